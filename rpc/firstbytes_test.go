@@ -211,6 +211,9 @@ func greetings(t testing.TB) [][]byte {
 // patience is how long a connection may last that the server does not serve.
 const patience = time.Minute
 
+// piecesMax bounds the writes of a client. Each one makes garbage in this process, which counts as the server's memory.
+const piecesMax = 2000
+
 // memoryMax is what the server may allocate for one connection: a message, and its buffers.
 const memoryMax = MessageBytesMax + 4<<20
 
@@ -256,9 +259,9 @@ func (e *entrance) approach(t *testing.T, a approach, ring *auth.Ring, b []byte,
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	_ = conn.SetDeadline(time.Now().Add(patience))
-	for rest := b; len(rest) > 0; {
+	for rest, pieces := b, 0; len(rest) > 0; pieces++ {
 		n := min(len(rest), max(piece*piece, 1))
-		if piece == 0 {
+		if piece == 0 || pieces == piecesMax {
 			n = len(rest)
 		}
 		if _, err := conn.Write(rest[:n]); err != nil {
