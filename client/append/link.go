@@ -300,6 +300,7 @@ func (a *Appender) refusedLocked(c *chunk, server dfs.NodeID, errno dfs.Errno, t
 	switch errno {
 	case dfs.ENOSPC, dfs.EDQUOT:
 		a.full[server] = time.Now().Add(fullPause)
+		c.queue.failures, c.queue.retryAt = 0, time.Time{} // a longer pause would hide from writers that the server is full
 	case dfs.EIO, dfs.EROFS:
 		a.slowLocked(server, time.Now(), text) // it is of no use, even if it is up
 		a.reportLocked(server, "append: "+errno.Error()+": "+text)

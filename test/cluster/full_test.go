@@ -95,3 +95,21 @@ func TestEmptyClusterHasNothingUsed(t *testing.T) {
 		}
 	})
 }
+
+func TestServersThatStayFullGiveENOSPCEachTime(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true})
+		fs := c.Client()
+		for _, s := range c.chunks {
+			total, free, err := s.fs.Usage(s.dir)
+			c.ok(err)
+			s.fs.(*disk.Mem).SetCapacity(total - free)
+		}
+		for i := range 20 {
+			if err := fs.WriteFile(t.Context(), root, fmt.Sprint("/", i), content(1, 300_000), 0o644); !errors.Is(err, dfs.ENOSPC) {
+				t.Fatalf("write %d: %v, want ENOSPC", i, err)
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
+}
