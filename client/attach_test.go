@@ -98,3 +98,20 @@ func TestKernelForgetsNamesWithTheLeases(t *testing.T) {
 		})
 	}
 }
+
+// A thread that gets no processor takes a name over late, and the kernel counts its time from then.
+func TestRecallExpiresNamesThatALateThreadMayHaveTaken(t *testing.T) {
+	const folder = dfs.Ino(7)
+	for late, want := range map[time.Duration]int{2 * time.Second: 1, time.Minute: 0} {
+		now := int64(time.Hour)
+		fs := &FS{ctx: t.Context(), cfg: Config{Clock: func() int64 { return now }}}
+		fs.leases = newLeases(fs)
+		kernel := forgetful{make(chan dfs.Ino, 1)}
+		fs.SetInvalidator(kernel)
+		fs.names.add(now, folder, "name", nameTimeShared, false)
+		now += int64(nameTimeShared + late)
+		if fs.expireNames(folder); len(kernel.folders) != want {
+			t.Errorf("%v after the name's time: %d expiries, want %d", late, len(kernel.folders), want)
+		}
+	}
+}

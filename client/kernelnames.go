@@ -28,9 +28,10 @@ const (
 	nameTimeShared = time.Second     // the same in folders on which several clients have leases
 	sharedQuiet    = 2 * time.Second // the kernel gets names of a shared folder after so long without a change
 	nameSlack      = 200 * time.Millisecond
-	nameBytesMax   = 200       // longer names do not fit in an invalidation, so the kernel may not cache them
-	kernelNamesMax = 128 << 10 // names
-	namedMax       = 32 << 10  // folders that the client asks a new leader to lease again
+	nameLate       = 3 * time.Second // the kernel counts a name's time from when the asking thread runs again: so much later on a busy machine
+	nameBytesMax   = 200             // longer names do not fit in an invalidation, so the kernel may not cache them
+	kernelNamesMax = 192 << 10       // names
+	namedMax       = 32 << 10        // folders that the client asks a new leader to lease again
 )
 
 // kernelNames is the names that the kernel may use without a request. It got each under a lease on
@@ -65,7 +66,7 @@ type folderNames struct {
 //
 // +checklocks:k.mu
 func (k *kernelNames) turnLocked(now int64) {
-	const period = int64(nameTime + nameSlack)
+	const period = int64(nameTime + nameSlack + nameLate)
 	if now-k.began < period {
 		return
 	}
@@ -98,7 +99,7 @@ func (k *kernelNames) add(now int64, folder dfs.Ino, name string, good time.Dura
 		f.names[name] = struct{}{}
 		p.count++
 	}
-	f.until = max(f.until, now+int64(good+nameSlack))
+	f.until = max(f.until, now+int64(good+nameSlack+nameLate))
 	return true
 }
 
@@ -252,7 +253,7 @@ func (fs *FS) NameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newName 
 	l.mu.Lock()
 	n := l.inodes[newFolder]
 	covered := lease != 0 && n != nil && !n.recalled && uint64(n.since) == lease && l.remaining() > 0
-	fs.names.add(now, newFolder, newName, time.Duration(until-now), true)
+	fs.names.add(now, newFolder, newName, time.Duration(until-now)-nameSlack-nameLate, true)
 	l.mu.Unlock()
 	if !covered {
 		fs.wg.Go(func() { fs.expireNames(newFolder) })
@@ -299,10 +300,19 @@ func (fs *FS) expireNames(folder dfs.Ino) {
 	defer fs.names.expired(folder)
 	ctx, cancel := context.WithTimeout(fs.ctx, time.Duration(taken.until-now))
 	defer cancel()
+	timely := time.AfterFunc(max(time.Duration(taken.until-now)-nameLate, lockedMin), func() {
+		if fs.leases.isBusy(folder) { // the change holds the folder's lock
+			cancel()
+		}
+	})
+	defer timely.Stop()
 	if i := fs.nameInvalidator(); i != nil {
 		i.ExpireNames(ctx, folder, taken.names)
 	}
 }
+
+// lockedMin is the least time that expireNames waits for a folder's lock.
+const lockedMin = 10 * time.Millisecond
 
 // expireAllNames makes the kernel forget all names, because the leases that cover them are gone or
 // about to go.

@@ -125,3 +125,10 @@ func (l *leases) cacheCommitted(ino dfs.Ino, attr *dfs.Attr) {
 		n.attr = *attr // so that no older ones are cached later
 	}
 }
+
+// isBusy reports whether the leader is making a change of the inode for this client.
+func (l *leases) isBusy(ino dfs.Ino) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.busy[ino] > 0
+}

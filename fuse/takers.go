@@ -33,6 +33,9 @@ type taking struct {
 	at     time.Time
 }
 
+// takingLate is how late a thread may take a reply over on a busy machine.
+const takingLate = 3 * time.Second
+
 // takingMax is how long a thread is remembered: no name is valid for longer.
 const takingMax = 10 * time.Second
 
