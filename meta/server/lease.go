@@ -66,6 +66,8 @@ type lease struct {
 	serial    uint64
 	recalled  time.Time // since when the leader wants it back; zero: it does not
 	downgrade bool      // a shared lease may stay
+	passed    bool      // a read has passed a change of permissions: the leader recalls the lease again
+	second    bool      // it has done so
 }
 
 // leaseEntry has all leases on one inode, and the changes of it that are under way.
@@ -207,7 +209,7 @@ func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard t
 		patience := time.Now().Add(guard)
 		for {
 			le := t.inodes[ino]
-			if le != nil && le.guards > 0 && time.Now().Before(patience) {
+			if le != nil && le.guards > 0 && time.Now().Before(patience) && !le.pass(session) {
 				// A reply with the old permissions and without a lease could reach the kernel after the change. The
 				// kernel would then decide by the old permissions.
 				if err := t.waitLocked(ctx, le); err != nil {
@@ -238,6 +240,18 @@ func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard t
 		t.tidyLocked(ino, le)
 	}
 	return out, nil
+}
+
+// pass reports whether a session's read may pass a change of permissions, because that change waits for the session's lease.
+// The read may hold a lock in the kernel that the client needs to return the lease. A second recall then invalidates the reply.
+func (le *leaseEntry) pass(session dfs.SessionID) bool {
+	for _, h := range le.leases {
+		if h.session.id == session && !h.recalled.IsZero() && !h.second {
+			h.passed = true
+			return true
+		}
+	}
+	return false
 }
 
 // noteUncoveredLocked notes that a session gets a reply without a lease.

@@ -525,3 +525,31 @@ func TestLookupsDoNotWaitForAChangeOfTheFoldersMode(t *testing.T) {
 		}
 	})
 }
+
+// A permission check holds the kernel's lock of the folder, which the client needs to return the lease.
+func TestReadUnderARecalledLeaseGetsASecondRecall(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		lt := table(t, 1, 2)
+		read(t, lt, 1)
+		changed := begins(func() { _ = lt.change(t.Context(), 2, []dfs.Ino{7}, true) })
+		if changed() || len(lt.unsentRecalls(lt.attached(1))) != 1 {
+			t.Fatal("the change recalls no lease")
+		}
+		if done := begins(func() { read(t, lt, 1) }); !done() {
+			t.Fatal("the read waits for a change that waits for its session")
+		}
+		if returns(lt, 1); changed() || len(lt.unsentRecalls(lt.attached(1))) != 1 {
+			t.Fatal("the reply with the old permissions is not recalled")
+		}
+		later := begins(func() { read(t, lt, 1) })
+		if later() {
+			t.Error("a read passes the second recall too")
+		}
+		if returns(lt, 1); !changed() {
+			t.Error("the change waits on")
+		}
+		if lt.done([]dfs.Ino{7}, true); !later() {
+			t.Error("the read waits on")
+		}
+	})
+}

@@ -128,6 +128,13 @@ func (t *leaseTable) takeBack(session dfs.SessionID, returned []*metapb.Returned
 		if r.Shared {
 			continue // another recall, which is on its way, wants all of it
 		}
+		if h.passed {
+			t.serial++
+			h.serial, h.exclusive, h.passed, h.second = t.serial, false, false, true
+			s.wake.Wake()
+			t.signalLocked(ino, t.entryLocked(ino))
+			continue
+		}
 		t.removeLocked(ino, h)
 	}
 }
