@@ -44,6 +44,6 @@ func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, name string, a *dfs.Attr) 
 	out.NodeId = fs.node(a.Ino)
 	out.Generation = 0 // inode numbers are never reused
 	fillAttr(&out.Attr, a)
-	out.SetAttrTimeout(fs.keepFor(a))
+	out.SetAttrTimeout(fs.keepFor(a, 0, !again))
 	return again
 }

@@ -54,6 +54,7 @@ type fileSystem struct {
 
 	lookups lookups
 	takers  takers
+	folders folderAttrs
 	gate    sync.RWMutex // each request holds it; a process that yields the mount keeps it for good
 
 	complainMu sync.Mutex

@@ -60,6 +60,7 @@ func (fs *fileSystem) Invalidate(inos []dfs.Ino, _ bool) {
 		if ino == fs.root && !fs.newRoot.known.Load() {
 			continue
 		}
+		fs.folders.outdate(ino, 0, func() {}) // the invalidation follows
 		status, listed := fs.invalidateListing(ino)
 		if !listed {
 			status = fs.invalidateAttr(ino)
@@ -113,18 +114,28 @@ const ownPagesMin = 256 << 10
 // The kernel drops a file's pages when mtime changes, even by its own writes. For a file that only
 // this mount has written, keepFor sends an invalidation that overtakes the reply: stat(2) returns
 // the new mtime to the program, and the pages stay. GetAttr handles the reads that then ask.
-func (fs *fileSystem) keepFor(a *dfs.Attr) time.Duration {
+//
+// thread and certain are those of folderAttrs.tell.
+func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Duration {
 	if _, own := fs.ownPages(a, false); own {
 		fs.invalidateAttr(a.Ino)
 		return 0
 	}
-	t := fs.client.Tell(a)
+	t := fs.tell(a, thread, certain)
 	if t > 0 && fs.state != nil {
 		if evicted := fs.state.remember(fs.node(a.Ino)); evicted != 0 {
 			fs.forget(evicted)
 		}
 	}
 	return t
+}
+
+// tell notes attributes that the kernel is about to get, and returns how long they are valid.
+func (fs *fileSystem) tell(a *dfs.Attr, thread uint32, certain bool) time.Duration {
+	if a.IsDir() {
+		return fs.folders.tell(a, thread, certain, fs.client.Tell)
+	}
+	return fs.client.Tell(a)
 }
 
 // forget makes the kernel forget a node that the takeover state has evicted.

@@ -57,5 +57,8 @@ func (fs *fileSystem) lookupHandle(r *request, header *gofuse.InHeader, name str
 // Forget notes that the kernel has forgotten an inode.
 func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 	fs.lookups.forgotten(fs.ino(nodeid), nlookup)
+	if fs.lookups.of(fs.ino(nodeid)).times() == 0 {
+		fs.folders.forget(fs.ino(nodeid))
+	}
 	fs.client.Forget(fs.ino(nodeid))
 }

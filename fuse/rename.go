@@ -23,6 +23,7 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, nam
 		}
 	}
 	if err == nil {
+		fs.folderChanged(to, input.Pid)
 		fs.nameMoved(from, name, to, newName, toLease)
 		if input.Flags&dfs.RenameExchange != 0 {
 			fs.nameMoved(to, newName, from, name, fromLease)

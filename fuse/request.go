@@ -42,6 +42,7 @@ type request struct {
 	start       time.Time
 	interrupt   <-chan struct{} // closed by go-fuse on FUSE_INTERRUPT
 	changes     bool            // something may be unwritten after it
+	folder      dfs.Ino         // whose names it changes; 0: none
 	pid         uint32          // the calling thread; 0 when it is in another pid namespace
 	watch       sync.Once
 	interrupted atomic.Bool
@@ -55,12 +56,18 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	}
 	fs.takers.remove(h.Pid)
 	r := &request{fs: fs, op: &fs.metrics[op], start: time.Now(), interrupt: cancel, changes: changes[op], pid: h.Pid}
+	if changesNames[op] {
+		r.folder = fs.ino(h.NodeId)
+	}
 	r.Context, r.stop = context.WithCancel(fs.base)
 	return r
 }
 
 // end counts the reply, and frees the request's context.
 func (r *request) end(status *gofuse.Status) {
+	if r.folder != 0 && *status == gofuse.OK {
+		r.fs.folderChanged(r.folder, r.pid)
+	}
 	if r.changes && *status == gofuse.OK {
 		r.fs.guard()
 	}

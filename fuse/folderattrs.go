@@ -1,0 +1,100 @@
+package fuse
+
+import (
+	"sync"
+	"time"
+
+	"dfs"
+)
+
+// folderAttrs is the replies with attributes of folders that may be on their way to the kernel.
+//
+// After a change of names the kernel marks the folder's attributes as old, but it discards no reply about them.
+// So a reply to another thread, from before the change, would count until its time is over. The change therefore
+// invalidates the folder. That discards all replies, and the kernel then decides by the permissions that it had.
+// So for a while after new permissions the kernel may keep no reply, and none needs to be discarded.
+type folderAttrs struct {
+	stripes [64]folderStripe
+}
+
+type folderStripe struct {
+	mu sync.Mutex
+	of map[dfs.Ino]folderReplies // the folders that the kernel knows
+}
+
+// folderReplies is the replies about one folder.
+type folderReplies struct {
+	permissions [3]uint32 // mode, owner and group of the last one
+	newUntil    time.Time // the kernel may have older permissions until then
+	kept        bool      // the kernel may keep one that came since the last change
+	thread      uint32    // that got all of those; 0: several threads, or unknown
+}
+
+func permissionsOf(a *dfs.Attr) [3]uint32 { return [3]uint32{a.Mode, a.UID, a.GID} }
+
+func (f *folderAttrs) stripe(ino dfs.Ino) *folderStripe {
+	return &f.stripes[ino%dfs.Ino(len(f.stripes))]
+}
+
+// tell notes a reply to a thread, and returns how long the kernel may keep it: at most what valid returns.
+// certain says that the kernel cannot discard this reply.
+func (f *folderAttrs) tell(a *dfs.Attr, thread uint32, certain bool, valid func(*dfs.Attr) time.Duration) (good time.Duration) {
+	s := f.stripe(a.Ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.of[a.Ino]
+	if r.permissions != permissionsOf(a) && !certain {
+		r.newUntil = time.Now().Add(answerGrace)
+	}
+	r.permissions = permissionsOf(a)
+	if r.newUntil.IsZero() || time.Now().After(r.newUntil) {
+		good = valid(a)
+	}
+	if good > 0 && !certain {
+		if r.kept && r.thread != thread {
+			thread = 0
+		}
+		r.kept, r.thread = true, thread
+	}
+	if s.of == nil {
+		s.of = map[dfs.Ino]folderReplies{}
+	}
+	s.of[a.Ino] = r
+	return good
+}
+
+// outdate notes that all replies about a folder are old. It calls discard if one may be on its way to another thread than this one.
+func (f *folderAttrs) outdate(ino dfs.Ino, thread uint32, discard func()) {
+	s := f.stripe(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.of[ino]
+	if !r.kept {
+		return
+	}
+	if r.thread == 0 || r.thread != thread {
+		discard()
+	}
+	r.kept = false
+	s.of[ino] = r
+}
+
+// forget notes that the kernel has forgotten an inode.
+func (f *folderAttrs) forget(ino dfs.Ino) {
+	s := f.stripe(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if delete(s.of, ino); len(s.of) == 0 {
+		s.of = nil // a map never shrinks
+	}
+}
+
+// changesNames has the requests that change names in their node.
+var changesNames = [opCount]bool{
+	opSymlink: true, opMknod: true, opMkdir: true, opUnlink: true, opRmdir: true, opRename: true, opLink: true, opCreate: true,
+}
+
+// folderChanged is called before a thread gets the reply to a change of names.
+func (fs *fileSystem) folderChanged(ino dfs.Ino, thread uint32) {
+	fs.folders.outdate(ino, thread, func() { fs.invalidateAttr(ino) })
+}
