@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"syscall"
 	"testing"
@@ -141,8 +142,18 @@ func TestPowerCuts(t *testing.T) {
 	if !*full {
 		return // half a minute for each cut; TestKillOfEverythingKeepsWhatWasSynced is a part of it
 	}
+	const each = 5 // cuts of one cluster: its disks are in memory, and grow by 1 GB with each
+	for first := 0; first < *powerCuts && !t.Failed(); first += each {
+		t.Run(fmt.Sprint("from cut ", first), func(t *testing.T) { cutPower(t, first, min(first+each, *powerCuts)) })
+		debug.FreeOSMemory()
+	}
+}
+
+// cutPower makes the cuts [first, end) on a new cluster.
+func cutPower(t *testing.T, first, end int) {
 	p := newPowered(t)
-	for i := range *powerCuts {
+	p.rng = rand.New(rand.NewPCG(*powerSeed, uint64(first)))
+	for i := first; i < end; i++ {
 		start := time.Now()
 		mode, rng := "forget", (*rand.Rand)(nil)
 		if i%2 == 1 {
