@@ -13,11 +13,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/memberlist"
 	"google.golang.org/grpc"
 
-	"github.com/hashicorp/memberlist"
-
 	"dfs"
+	"dfs/auth"
 	chunkserver "dfs/chunk/server"
 	"dfs/client"
 	"dfs/gossip"
@@ -179,13 +179,17 @@ func gossipAddr(t memberlist.Transport) string {
 }
 
 func (c *cluster) startMaster(d *daemon, l net.Listener, t memberlist.Transport) (*metaserver.Server, error) {
-	clocks := c.clocks.of(d.name)
+	clocks, mem := c.clocks.of(d.name), d.disk
 	cfg := metaserver.Config{
 		Name: d.name, Dir: "/data", FS: d.disk, Listen: d.addr, Listener: l, Dialer: c.net.dialer(d.name), Clock: clocks.boot, Now: clocks.wall,
 		Mover: func(ctx context.Context, masters []string) (metaserver.Mover, error) {
+			keys, err := disk.Load(mem, adminFile, auth.DecodeRing)
+			if err != nil {
+				return nil, err
+			}
 			return client.Dial(ctx, client.Config{
 				Masters: masters, Host: d.name, Mountpoint: "jobs", Dialer: c.net.dialer(d.name), Clock: clocks.boot, Now: clocks.wall,
-				CacheBytes: 4 << 20, DirtyBytes: 8 << 20, Keys: c.security.admin, Logger: c.logger.With("node", d.name),
+				CacheBytes: 4 << 20, DirtyBytes: 8 << 20, Keys: keys, Logger: c.logger.With("node", d.name),
 			})
 		},
 		GossipListen: "127.0.0.1:0", GossipTransport: t, Expected: len(c.masters), SessionTTL: c.ttl, DropWait: dropWait, ReclaimEvery: reclaimEvery,

@@ -19,19 +19,20 @@ import (
 
 // run is one simulation.
 type run struct {
-	t       *testing.T
-	seed    uint64
-	length  time.Duration // of the programs' work, virtual
-	lag     time.Duration // of the network in good weather
-	heavy   bool          // programs mostly append
-	large   bool          // files have large cells
-	layout  dfs.Layout    // of all files; 0: copies=3
-	only    []string      // kinds of faults; none: all
-	secured bool          // the cluster has certificates
-	log     lines
-	logger  *slog.Logger
-	faults  []fault
-	began   time.Time
+	t        *testing.T
+	seed     uint64
+	length   time.Duration // of the programs' work, virtual
+	lag      time.Duration // of the network in good weather
+	heavy    bool          // programs mostly append
+	large    bool          // files have large cells
+	layout   dfs.Layout    // of all files; 0: copies=3
+	only     []string      // kinds of faults; none: all
+	secured  bool          // the cluster has certificates
+	switches bool          // it gets them while the programs work
+	log      lines
+	logger   *slog.Logger
+	faults   []fault
+	began    time.Time
 
 	model   *model
 	writers []*writer
@@ -218,8 +219,14 @@ func (r *run) do(t *testing.T) {
 			}
 		})
 	}
+	if r.switches {
+		wg.Go(func() { r.switchSecurity(r.fork(13)) })
+	}
 	time.Sleep(r.length)
 	wg.Wait()
+	if r.switches && !r.failed() {
+		r.cluster.until("token", healTimeout, askEvery, r.cluster.makeToken)
+	}
 	r.end(rng)
 }
 

@@ -27,7 +27,6 @@ var securityKinds = []kind{{"revoke", 6, "client"}, {"require", 5, "security"}}
 // security is what an admin knows of the cluster's certificates. It is empty if the cluster has none.
 type security struct {
 	mode  metaserver.Security
-	admin *auth.Ring
 	token *auth.Token // admits all programs, also late ones
 	turn  turn        // held while an admin changes which programs are let in
 
@@ -39,21 +38,23 @@ type security struct {
 func (s *security) draw(rng *rand.Rand) {
 	s.mode = []metaserver.Security{metaserver.SecurityRequired, metaserver.SecurityOffered}[rng.IntN(2)]
 	s.turn = make(turn, 1)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.keys = map[string]*auth.Ring{}
 }
-
-func (s *security) on() bool { return s.mode != metaserver.SecurityNone }
 
 // unlock gets the admin's certificate from the disk of the first master, and makes a token for the other programs.
 func (c *cluster) unlock(first *daemon) error {
-	keys, err := disk.Load(first.disk, "/data/admin.pem", auth.DecodeKeys)
+	keys, err := disk.Load(first.disk, adminFile, auth.DecodeKeys)
 	if err != nil {
 		return err
 	}
-	c.security.admin = auth.NewRing(keys)
-	c.pool.Secure(c.security.admin)
+	c.pool.Secure(auth.NewRing(keys))
+	return c.makeToken()
+}
+
+// adminFile has the admin's certificate on the disk of a master.
+const adminFile = "/data/admin.pem"
+
+// makeToken makes the token for all later programs.
+func (c *cluster) makeToken() error {
 	const years = 10 * 365 * 24 * time.Hour
 	return c.call(bootTimeout, func(ctx context.Context, conn *grpc.ClientConn) error {
 		r, err := authpb.NewAuthClient(conn).NewToken(ctx, &authpb.NewTokenRequest{
@@ -71,7 +72,7 @@ func (c *cluster) unlock(first *daemon) error {
 // keysOf returns the certificate of the client on a host. The first time it asks the masters for one.
 func (c *cluster) keysOf(ctx context.Context, host string) (*auth.Ring, error) {
 	s := &c.security
-	if !s.on() {
+	if s.token == nil {
 		return nil, nil
 	}
 	s.mu.Lock()
@@ -91,6 +92,9 @@ func (c *cluster) keysOf(ctx context.Context, host string) (*auth.Ring, error) {
 	ring = auth.NewRing(keys)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.keys == nil {
+		s.keys = map[string]*auth.Ring{}
+	}
 	s.keys[host] = ring
 	return ring, nil
 }

@@ -22,6 +22,7 @@ var (
 	simFaults  = flag.String("sim.faults", "", "only these kinds of faults, separated by commas, such as flap,kill")
 	simPolicy  = flag.String("sim.policy", "", "policy of all files, such as ec=2+2; empty: copies=3")
 	simSecured = flag.Bool("sim.secured", false, "clusters with certificates")
+	simSwitch  = flag.Bool("sim.switch", false, "clusters that get certificates and a new authority while programs work")
 	simLength  = flag.Duration("sim.length", 40*time.Second, "how long programs work, in virtual time")
 )
 
@@ -63,6 +64,9 @@ func TestSimulation(t *testing.T) {
 			if !chosen && i >= len(fixed) {
 				r.length = min(r.length, andMoreLength)
 				r.secured = r.secured || i%andSecured == 0
+			}
+			if r.switches = *simSwitch || !chosen && i == len(seeds)-2; r.switches {
+				r.secured, r.only = false, switchKinds
 			}
 			if *simFaults != "" {
 				r.only = strings.Split(*simFaults, ",")
