@@ -11,12 +11,14 @@ import (
 const (
 	SecuritySetting  = "security" // one of these words, then the authorities, see Security
 	SecurityOffered  = "offered"  // programs get certificates, and are let in without
+	SecurityTokens   = "tokens"   // programs get certificates for tokens only, and are let in without
 	SecurityRequired = "required" // every program needs a certificate
 )
 
 // Security says which programs a cluster lets in. Each step of 'dfs auth' changes it as a whole.
 type Security struct {
 	Required bool // a program needs a certificate
+	Tokens   bool // a program needs a token to get a certificate, although none is required
 	// Authorities are the ids of the keys whose certificates count, the newest first. There are two while a new one
 	// replaces the old one. None: the cluster has no certificates.
 	Authorities []string
@@ -30,6 +32,8 @@ func (s Security) String() string {
 	word := SecurityOffered
 	if s.Required {
 		word = SecurityRequired
+	} else if s.Tokens {
+		word = SecurityTokens
 	}
 	return strings.Join(append([]string{word}, s.Authorities...), " ")
 }
@@ -54,7 +58,8 @@ func (m *ClusterMap) Security() Security {
 	if len(words) < 2 {
 		return Security{}
 	}
-	return Security{Required: words[0] != SecurityOffered, Authorities: words[1:]}
+	tokens := words[0] == SecurityTokens
+	return Security{Required: words[0] != SecurityOffered && !tokens, Tokens: tokens, Authorities: words[1:]}
 }
 
 // RevokedPrefix stands before the id of a certificate in the name of the setting that ends it.

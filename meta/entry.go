@@ -21,6 +21,7 @@ const (
 	TokenTable       = 2
 	AuditTable       = 3
 	RefusalTable     = 4
+	OwnerTable       = 5 // by session: the id of its certificate, 8 bytes
 )
 
 // Bounds of entries.

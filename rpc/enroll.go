@@ -158,6 +158,8 @@ func (e *Enroll) at(ctx context.Context, addr string) (*auth.Keys, error) {
 			return have, nil // the masters say what it does not allow
 		} else if about.Required {
 			return nil, ErrNeedsToken
+		} else if about.Tokens {
+			return nil, errPlain // it works without one until it starts with a token
 		}
 	}
 	key, err := auth.NewKey()

@@ -46,7 +46,11 @@ func (k *Keeper) Run(ctx context.Context) {
 			continue
 		}
 		next = keepRetry
-		if tries++; tries == keepQuiet {
+		if tries++; tries >= keepQuiet && k.Map().Security().Tokens {
+			if next = keepLook; tries == keepQuiet {
+				k.Logger.Warn("this program has no certificate: start it once with a token of 'dfs auth token'")
+			}
+		} else if tries == keepQuiet {
 			k.Logger.Warn("no certificate of the cluster's authority yet; trying again", "err", err)
 		}
 	}

@@ -163,6 +163,8 @@ func (g *global) fetchAuth(ctx context.Context) (v authView, err error) {
 	switch {
 	case r.Required:
 		v.Security = dfs.SecurityRequired
+	case r.TokensOnly:
+		v.Security = dfs.SecurityTokens
 	case r.Offered:
 		v.Security = dfs.SecurityOffered
 	}
@@ -256,6 +258,8 @@ func newAuthStatus(g *global) *cobra.Command {
 				switch v.Security {
 				case dfs.SecurityRequired:
 					fmt.Fprintln(out, "security   required: every connection needs a certificate")
+				case dfs.SecurityTokens:
+					fmt.Fprintln(out, "security   tokens: a program needs a token to get a certificate, and is let in without one; 'dfs auth require' ends that")
 				case dfs.SecurityOffered:
 					fmt.Fprintln(out, "security   offered: programs without a certificate are let in; 'dfs auth require' ends that")
 				default:
@@ -277,7 +281,7 @@ func newAuthStatus(g *global) *cobra.Command {
 }
 
 func newAuthEnable(g *global) *cobra.Command {
-	var renew bool
+	var renew, tokens bool
 	cmd := &cobra.Command{
 		Use:   "enable",
 		Short: "Give a cluster certificates while it works, or a new authority after a theft",
@@ -286,6 +290,9 @@ it while they run. Programs without one are let in until 'dfs auth require'.
 
 All masters and chunk servers must run this version of dfs. Older masters cannot come back
 after it.
+
+With --tokens each chunk server and mount needs one start with a token. Use it if strangers
+reach the network.
 
 With --new-ca another authority takes the place of the present one, whose key a thief may
 have. 'dfs auth require' then ends the old one.`,
@@ -297,13 +304,15 @@ have. 'dfs auth require' then ends the old one.`,
 				return err
 			}
 			switch {
+			case v.Security == dfs.SecurityOffered && tokens && !renew:
+				return cli.Refusedf("this cluster has given certificates without tokens already: look through 'dfs auth list', then run 'dfs auth require'")
 			case len(v.Authorities) > 0 && !renew:
 				fmt.Fprintln(cmd.OutOrStdout(), "this cluster has certificates already")
 				return nil
 			case len(v.Authorities) == 0 && renew:
 				return cli.Refusedf("this cluster has no certificates: run 'dfs auth enable' without --new-ca")
 			}
-			req := &authpb.EnableRequest{}
+			req := &authpb.EnableRequest{Tokens: tokens}
 			if renew {
 				req.Replaces = v.Authorities[0]
 			}
@@ -318,13 +327,18 @@ have. 'dfs auth require' then ends the old one.`,
 			case err != nil:
 				return err
 			}
-			fmt.Fprintln(cmd.OutOrStdout(), `each master, chunk server and mount gets its certificate now
+			first := "each master, chunk server and mount gets its certificate now"
+			if tokens && !renew {
+				first = "the masters have certificates; start each chunk server and mount once with a token\n  dfs auth token      makes one"
+			}
+			fmt.Fprintln(cmd.OutOrStdout(), first+`
   dfs auth status     lists those that have none yet
   dfs auth require    then lets in no program without one`)
 			return nil
 		},
 	}
 	cmd.Flags().BoolVar(&renew, "new-ca", false, "replace the authority, because a thief may have its key")
+	cmd.Flags().BoolVar(&tokens, "tokens", false, "give certificates only to programs that start with a token")
 	return cmd
 }
 

@@ -36,7 +36,7 @@ func (a authService) Describe(ctx context.Context, _ *authpb.DescribeRequest) (*
 	if m.Epoch == 0 || offered != (newest != "") {
 		return nil, rpc.Unavailable("this master does not know yet whom the cluster lets in")
 	}
-	out := &authpb.DescribeReply{Cluster: a.s.cluster.Load(), Offered: offered, Required: !(guard{a.s}).Open(), Authority: newest}
+	out := &authpb.DescribeReply{Cluster: a.s.cluster.Load(), Offered: offered, Required: !(guard{a.s}).Open(), Authority: newest, Tokens: m.Security().Tokens}
 	if out.Offered && a.s.security.authority.Load() != nil && rpc.Nearby(ctx) {
 		if name, err := filepath.Abs(filepath.Join(a.s.cfg.Dir, adminFile)); err == nil {
 			out.AdminFile = name
@@ -72,7 +72,7 @@ func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb
 		if err := a.genuine(ctx); err != nil {
 			return nil, err
 		}
-	case (guard{s}).Open() && (role == auth.Mount || role == auth.Chunk || role == auth.Master):
+	case s.trustsStrangers() && (role == auth.Mount || role == auth.Chunk || role == auth.Master):
 		if err := a.itself(ctx, role, req.Id); err != nil {
 			return nil, err
 		}
@@ -183,7 +183,7 @@ func (a authService) itself(ctx context.Context, role auth.Role, id uint64) erro
 // List returns the certificates and the tokens.
 func (a authService) List(ctx context.Context, _ *authpb.ListRequest) (*authpb.ListReply, error) {
 	security := a.s.mapNow().Security()
-	out := &authpb.ListReply{Offered: len(security.Authorities) > 0, Required: security.Required, Authorities: security.Authorities}
+	out := &authpb.ListReply{Offered: len(security.Authorities) > 0, Required: security.Required, TokensOnly: security.Tokens, Authorities: security.Authorities}
 	var certificates, tokens []meta.Entry
 	err := a.s.read(ctx, func(v meta.View) (err error) {
 		if certificates, err = v.Entries(meta.CertificateTable, 0, entriesAll); err != nil {

@@ -152,7 +152,7 @@ func (a authService) fromMember(ctx context.Context, req *authpb.AuthorityReques
 	caller := rpc.Identity(ctx)
 	id := dfs.NodeID(caller.ID)
 	if caller.Role == auth.Stranger {
-		if id = rpc.Caller(ctx); !(guard{a.s}).Open() {
+		if id = rpc.Caller(ctx); !a.s.trustsStrangers() {
 			return denied("the caller has no certificate")
 		}
 	} else if caller.Role != auth.Master {

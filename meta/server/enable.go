@@ -51,12 +51,13 @@ func (a authService) Enable(ctx context.Context, req *authpb.EnableRequest) (*au
 	if err != nil {
 		return nil, err
 	}
-	if err := l.spread(ctx, next); err != nil {
+	if err := l.spread(ctx, next, req.Tokens); err != nil {
 		return nil, err
 	}
 	if err := l.need(ctx, meta.LevelOf(&meta.PutEntries{})); err != nil {
 		return nil, s.failure(err)
 	}
+	now.Tokens = now.Tokens || req.Tokens
 	now.Authorities = append([]string{next.ID()}, now.Authorities...)
 	if err := s.carry(ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}); err != nil {
 		return nil, s.failure(err)
@@ -153,7 +154,8 @@ func (s *Server) olderServers(ctx context.Context, m *dfs.ClusterMap) (names []s
 }
 
 // spread gives the key of an authority to a majority of the voters, and to as many masters as answer.
-func (l *leadership) spread(ctx context.Context, next *auth.Authority) error {
+// With all, each master must get it.
+func (l *leadership) spread(ctx context.Context, next *auth.Authority, all bool) error {
 	s := l.s
 	s.security.files.Lock()
 	err := s.keepNext(next)
@@ -171,6 +173,9 @@ func (l *leadership) spread(ctx context.Context, next *auth.Authority) error {
 		wg.Go(func() { _, errs[i] = s.hold(ctx, p.ID, next.ID()) })
 	}
 	wg.Wait()
+	if err := errors.Join(errs...); all && err != nil {
+		return rpc.Unavailable("a master does not have the key of the new authority: %v", err)
+	}
 	voters, have := 0, 0
 	for i, p := range peers {
 		if p.Role == replica.Voter {

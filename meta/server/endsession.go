@@ -83,6 +83,7 @@ func (l *leadership) expireSessions() {
 		if time.Since(looked) > ttl {
 			looked = time.Now()
 			l.log("cannot list the sessions", l.adopt())
+			l.log("cannot forget the certificates of ended sessions", l.dropOwners())
 		}
 		for _, id := range l.leases.expired(ttl) {
 			done, ok := l.leases.expire(id, ttl) // it may be back, since the one before took long to end

@@ -146,6 +146,7 @@ func (l *leadership) takeOver() error {
 	var sessions []meta.Session
 	var masters []meta.Master
 	var uses []lockUse
+	var owners []meta.Entry
 	bootstrapped := false
 	err := s.node.Read(l.ctx, func(v meta.View) (err error) {
 		if bootstrapped, err = v.Bootstrapped(); err != nil || !bootstrapped {
@@ -155,6 +156,9 @@ func (l *leadership) takeOver() error {
 			return err
 		}
 		if sessions, err = v.Sessions(); err != nil {
+			return err
+		}
+		if owners, err = ownersOf(v, sessions); err != nil {
 			return err
 		}
 		uses, err = lockUses(v)
@@ -185,6 +189,7 @@ func (l *leadership) takeOver() error {
 	for _, session := range sessions {
 		l.register(session.ID, session.Restrict, false)
 	}
+	l.setOwners(owners...)
 	l.leases.beginGrace(sessions)
 	return s.lookAtMap() // whom the cluster lets in must count from the first request on
 }

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -30,6 +29,7 @@ type openFiles struct {
 	host      string        // the machine that the session's last heartbeat came from; empty: not known yet
 	caller    auth.Identity // whose certificate that heartbeat had
 	authority string        // that has signed that certificate
+	owner     uint64        // id of the certificate that it belongs to, as the replicated state says; 0: none
 }
 
 // register makes the record of a session's open files, if there is none. complete says that the session has none yet.
@@ -38,17 +38,6 @@ func (l *leadership) register(id dfs.SessionID, restrict dfs.Restrictions, compl
 	defer l.mu.Unlock()
 	if l.open[id] == nil {
 		l.open[id] = &openFiles{inodes: map[dfs.Ino]struct{}{}, complete: complete, restrict: restrict}
-	}
-}
-
-// noteCaller notes which machine and which certificate a session belongs to.
-func (l *leadership) noteCaller(ctx context.Context, id dfs.SessionID) {
-	host, caller := rpc.Host(ctx), rpc.Identity(ctx)
-	_, authority := rpc.Signer(ctx)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if f := l.open[id]; f != nil {
-		f.host, f.caller, f.authority = host, caller, authority
 	}
 }
 

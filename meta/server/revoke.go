@@ -81,7 +81,7 @@ func (l *leadership) endSessionsOf(ctx context.Context, certificate uint64) (end
 	l.mu.Lock()
 	var ids []dfs.SessionID
 	for id, f := range l.open {
-		if f.caller.ID == certificate && f.caller.Role != auth.Stranger {
+		if f.certificate() == certificate {
 			ids = append(ids, id)
 		}
 	}

@@ -3,9 +3,6 @@ package server
 import (
 	"sync/atomic"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"dfs"
 	"dfs/auth"
 	"dfs/internal/turn"
@@ -56,22 +53,5 @@ func (g guard) Admit(caller auth.Identity, method string, req any) error {
 	return nil
 }
 
-// owns refuses a session that another mount has opened. A mount with restricted rights needs a session for every request,
-// because the leader knows the restrictions by it.
-func (s *Server) owns(caller auth.Identity, id dfs.SessionID) error {
-	l := s.leading.Load()
-	if l == nil {
-		return nil // only the leader answers
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	switch f := l.open[id]; {
-	case f == nil && caller.Limited() && id != 0:
-		return rpc.Unavailable("session %v has ended", id)
-	case f == nil && caller.Limited():
-		return status.Error(codes.PermissionDenied, "the certificate of this mount is restricted: open a session first")
-	case f != nil && f.caller.Role == auth.Mount && f.caller.ID != caller.ID:
-		return status.Errorf(codes.PermissionDenied, "session %v belongs to another certificate", id)
-	}
-	return nil
-}
+// trustsStrangers reports whether a program gets keys without a certificate or a token.
+func (s *Server) trustsStrangers() bool { return guard{s}.Open() && !s.mapNow().Security().Tokens }

@@ -46,7 +46,9 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 		return nil, status.Errorf(codes.InvalidArgument, "open a session: %v", r.Errno)
 	}
 	l.addSession(r.Session, restrict)
-	l.noteCaller(ctx, r.Session)
+	if err := l.noteCaller(ctx, r.Session); err != nil {
+		return nil, err
+	}
 	return &metapb.OpenSessionReply{
 		Session: uint64(r.Session), TtlNanos: int64(s.cfg.SessionTTL), Inodes: rangeToProto(r.Inodes), Chunks: rangeToProto(r.Chunks), Area: uint64(area),
 	}, nil
@@ -102,7 +104,9 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		}
 	}
 	l.register(id, restrict, false)
-	l.noteCaller(ctx, id)
+	if err := l.noteCaller(ctx, id); err != nil {
+		return nil, err
+	}
 	complete, err := l.reported(id, req)
 	out.WantOpen = !complete
 	return out, err

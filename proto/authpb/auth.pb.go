@@ -67,6 +67,7 @@ type DescribeReply struct {
 	Required      bool                   `protobuf:"varint,3,opt,name=required,proto3" json:"required,omitempty"`                   // and lets no program in without one
 	AdminFile     string                 `protobuf:"bytes,4,opt,name=admin_file,json=adminFile,proto3" json:"admin_file,omitempty"` // to a program on this machine: the file with an admin's certificate
 	Authority     string                 `protobuf:"bytes,5,opt,name=authority,proto3" json:"authority,omitempty"`                  // id of the authority that signs certificates
+	Tokens        bool                   `protobuf:"varint,6,opt,name=tokens,proto3" json:"tokens,omitempty"`                       // it signs for tokens only, although it requires no certificate
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +135,13 @@ func (x *DescribeReply) GetAuthority() string {
 		return x.Authority
 	}
 	return ""
+}
+
+func (x *DescribeReply) GetTokens() bool {
+	if x != nil {
+		return x.Tokens
+	}
+	return false
 }
 
 // Certificate is one that the masters have signed.
@@ -838,6 +846,7 @@ func (x *HoldReply) GetHost() string {
 type EnableRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Replaces      string                 `protobuf:"bytes,1,opt,name=replaces,proto3" json:"replaces,omitempty"` // id of the newest authority that the caller knows; empty: none
+	Tokens        bool                   `protobuf:"varint,2,opt,name=tokens,proto3" json:"tokens,omitempty"`    // programs get certificates for tokens only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -877,6 +886,13 @@ func (x *EnableRequest) GetReplaces() string {
 		return x.Replaces
 	}
 	return ""
+}
+
+func (x *EnableRequest) GetTokens() bool {
+	if x != nil {
+		return x.Tokens
+	}
+	return false
 }
 
 type EnableReply struct {
@@ -1207,8 +1223,9 @@ type ListReply struct {
 	Sessions      []*Session             `protobuf:"bytes,4,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	Offered       bool                   `protobuf:"varint,5,opt,name=offered,proto3" json:"offered,omitempty"`
 	Required      bool                   `protobuf:"varint,6,opt,name=required,proto3" json:"required,omitempty"`
-	Authorities   []string               `protobuf:"bytes,7,rep,name=authorities,proto3" json:"authorities,omitempty"` // ids, the newest first; two while one replaces the other
-	Daemons       []string               `protobuf:"bytes,8,rep,name=daemons,proto3" json:"daemons,omitempty"`         // masters and chunk servers without a certificate of the newest one
+	Authorities   []string               `protobuf:"bytes,7,rep,name=authorities,proto3" json:"authorities,omitempty"`                  // ids, the newest first; two while one replaces the other
+	Daemons       []string               `protobuf:"bytes,8,rep,name=daemons,proto3" json:"daemons,omitempty"`                          // masters and chunk servers without a certificate of the newest one
+	TokensOnly    bool                   `protobuf:"varint,9,opt,name=tokens_only,json=tokensOnly,proto3" json:"tokens_only,omitempty"` // as DescribeReply.tokens
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1297,6 +1314,13 @@ func (x *ListReply) GetDaemons() []string {
 		return x.Daemons
 	}
 	return nil
+}
+
+func (x *ListReply) GetTokensOnly() bool {
+	if x != nil {
+		return x.TokensOnly
+	}
+	return false
 }
 
 type Session struct {
@@ -1765,14 +1789,15 @@ const file_auth_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
 	"auth.proto\x12\vdfs.auth.v1\"\x11\n" +
-	"\x0fDescribeRequest\"\x9c\x01\n" +
+	"\x0fDescribeRequest\"\xb4\x01\n" +
 	"\rDescribeReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x18\n" +
 	"\aoffered\x18\x02 \x01(\bR\aoffered\x12\x1a\n" +
 	"\brequired\x18\x03 \x01(\bR\brequired\x12\x1d\n" +
 	"\n" +
 	"admin_file\x18\x04 \x01(\tR\tadminFile\x12\x1c\n" +
-	"\tauthority\x18\x05 \x01(\tR\tauthority\"\x8b\x02\n" +
+	"\tauthority\x18\x05 \x01(\tR\tauthority\x12\x16\n" +
+	"\x06tokens\x18\x06 \x01(\bR\x06tokens\"\x8b\x02\n" +
 	"\vCertificate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\rR\x04role\x12\x12\n" +
@@ -1828,9 +1853,10 @@ const file_auth_proto_rawDesc = "" +
 	"\tauthority\x18\x01 \x01(\tR\tauthority\"A\n" +
 	"\tHoldReply\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\fR\vfingerprint\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\tR\x04host\"+\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\"C\n" +
 	"\rEnableRequest\x12\x1a\n" +
-	"\breplaces\x18\x01 \x01(\tR\breplaces\"+\n" +
+	"\breplaces\x18\x01 \x01(\tR\breplaces\x12\x16\n" +
+	"\x06tokens\x18\x02 \x01(\bR\x06tokens\"+\n" +
 	"\vEnableReply\x12\x1c\n" +
 	"\tauthority\x18\x01 \x01(\tR\tauthority\"\x99\x01\n" +
 	"\x0fNewTokenRequest\x12\x14\n" +
@@ -1849,7 +1875,7 @@ const file_auth_proto_rawDesc = "" +
 	"\x10PrepareAreaReply\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x1a\n" +
 	"\bnumbered\x18\x02 \x01(\x04R\bnumbered\"\r\n" +
-	"\vListRequest\"\xb3\x02\n" +
+	"\vListRequest\"\xd4\x02\n" +
 	"\tListReply\x12<\n" +
 	"\fcertificates\x18\x01 \x03(\v2\x18.dfs.auth.v1.CertificateR\fcertificates\x12*\n" +
 	"\x06tokens\x18\x02 \x03(\v2\x12.dfs.auth.v1.TokenR\x06tokens\x12\x18\n" +
@@ -1858,7 +1884,9 @@ const file_auth_proto_rawDesc = "" +
 	"\aoffered\x18\x05 \x01(\bR\aoffered\x12\x1a\n" +
 	"\brequired\x18\x06 \x01(\bR\brequired\x12 \n" +
 	"\vauthorities\x18\a \x03(\tR\vauthorities\x12\x18\n" +
-	"\adaemons\x18\b \x03(\tR\adaemons\"o\n" +
+	"\adaemons\x18\b \x03(\tR\adaemons\x12\x1f\n" +
+	"\vtokens_only\x18\t \x01(\bR\n" +
+	"tokensOnly\"o\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\x04R\vcertificate\x12\x12\n" +

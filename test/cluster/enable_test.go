@@ -158,21 +158,30 @@ func (c *Cluster) soon(what string, fn func() error) {
 	}
 }
 
+// becomeAdmin makes later calls use the certificate in the leader's folder.
+func (c *Cluster) becomeAdmin() error {
+	leader, _ := c.find(c.Leader())
+	fs := leader.fs
+	if fs == nil {
+		fs = disk.OS()
+	}
+	admin, err := disk.Load(fs, leader.dir+"/admin.pem", auth.DecodeRing)
+	if err != nil || admin == nil {
+		return fmt.Errorf("no certificate for the admin: %v", err)
+	}
+	c.Pool.Secure(admin)
+	return nil
+}
+
 // certified waits until each daemon and each session has a certificate of the newest authority, and returns the
 // authorities that count.
 func (c *Cluster) certified(authorities int) (list []string) {
 	c.t.Helper()
 	c.soon("certificate for each program", func() error {
-		leader, _ := c.find(c.Leader())
-		fs := leader.fs
-		if fs == nil {
-			fs = disk.OS()
+		err := c.becomeAdmin()
+		if err != nil {
+			return err
 		}
-		admin, err := disk.Load(fs, leader.dir+"/admin.pem", auth.DecodeRing)
-		if err != nil || admin == nil {
-			return fmt.Errorf("no certificate for the admin: %v", err)
-		}
-		c.Pool.Secure(admin)
 		var r *authpb.ListReply
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
