@@ -26,6 +26,7 @@ type fragment struct {
 	session   dfs.SessionID
 	volume    *volume
 	damaged   bool
+	unread    bool   // Open could not read the file behind end, so no seal may cut it there
 	recovered uint32 // Open found the records below this: of some, a crash may have left the header only
 
 	handle handle        // guarded by files.mu

@@ -188,6 +188,14 @@ func (s *Store) restore(c *fragment, window []byte) (kept bool, err error) {
 		from = 0
 	}
 	end, last, err := scan(file, c, scanRange{max(int64(from), dfs.FirstRecord), min(size, dfs.ChunkBytes)}, window)
+	if errors.Is(err, errUnread) && !lost && end > dfs.FirstRecord {
+		// Some kernels refuse to read what they could not write. But the rest may also hold acknowledged records,
+		// so the file stays as it is for the next start.
+		s.logger.Error("the end of a fragment file cannot be read; the records before it are served", "file", c.path(), "end", end, "err", err)
+		c.end, c.synced, c.recovered, c.zeroed, c.marked = end, end, end, end, end
+		c.unread, c.failed = true, err
+		return true, nil
+	}
 	if err != nil {
 		return false, err
 	}
@@ -259,6 +267,9 @@ func readMarks(file disk.File, id dfs.ChunkID) (m marks, err error) {
 	return m, nil
 }
 
+// errUnread says that scan could not read a file to its end. Its results hold for the part before.
+var errUnread = errors.New("the rest cannot be read")
+
 // scanBytes is how much of a file scan reads at once. A record always fits.
 const scanBytes = 2 << 20
 
@@ -271,11 +282,12 @@ type scanRange struct{ from, to int64 }
 func scan(file disk.File, c *fragment, r scanRange, window []byte) (end uint32, last *record.Header, err error) {
 	end = uint32(r.from)
 	var base, have int64 // the part of the file that window holds
+	var unread error
 	for off, size := r.from, r.to; off < size; {
 		if need := min(off+dfs.PageBytes+dfs.FragmentBytes, size); off < base || need > base+have {
 			n, err := file.ReadAt(window[:min(int64(len(window)), size-off)], off)
 			if err != nil && err != io.EOF {
-				return 0, nil, err
+				unread, size = fmt.Errorf("%w: %w", errUnread, err), off+int64(n)
 			}
 			base, have = off, int64(n)
 			if n == 0 {
@@ -299,7 +311,7 @@ func scan(file disk.File, c *fragment, r scanRange, window []byte) (end uint32, 
 			off += dfs.PageBytes
 		}
 	}
-	return end, last, nil
+	return end, last, unread
 }
 
 // whole reports whether b holds the payload of the record at its begin.

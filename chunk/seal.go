@@ -50,7 +50,7 @@ func (s *Store) mark(c *fragment) (end uint32, pending bool, err error) {
 	if c.closed {
 		return 0, false, verdict(ErrClosed)
 	}
-	if c.damaged {
+	if c.damaged || c.unread {
 		return 0, false, fmt.Errorf("chunk %s is damaged here: %w", c.id, dfs.EIO)
 	}
 	c.mu.Lock()

@@ -3,6 +3,7 @@ package chunk_test
 import (
 	"math/rand/v2"
 	"path"
+	"syscall"
 	"testing"
 
 	"dfs"
@@ -106,4 +107,31 @@ func TestStartWritesOnlyWhatMayNotBeOnDisk(t *testing.T) {
 	if n := starts(m.Kill()); n > 0 {
 		t.Errorf("a start after a clean end wrote %d times", n)
 	}
+}
+
+func TestUnreadableEndKeepsTheRecordsBeforeItAndIsNotCutOff(t *testing.T) {
+	m := disk.NewMem()
+	s := open(t, m, chunk.Config{})
+	first := testRecord(1, 1, dfs.FirstRecord, 9000)
+	second := testRecord(2, 1, dfs.FirstRecord+uint32(dfs.RecordSpace(9000)), 30_000)
+	read := func(r chunk.Record) {
+		t.Helper()
+		if _, err := s.Read(record.Piece{Chunk: r.Chunk, Record: r.Offset, Len: uint32(len(r.Data))}, nil); err != nil {
+			t.Fatalf("the record at %d: %v", r.Offset, err)
+		}
+	}
+	appendOK(t, s, first)
+	m = m.Kill()
+	appendOK(t, open(t, m, chunk.Config{}), second) // the start has marked the first record as safe
+	m = m.Kill()
+	m.Fail(disk.Rule{Op: disk.OpRead, Path: path.Base(file(first)), After: 2, Times: 1, Err: syscall.EIO}) // after two reads of the marks
+	s = open(t, m, chunk.Config{})
+	read(first)
+	_, err := s.Seal(first.Chunk)
+	wantErrno(t, err, dfs.EIO)
+	if _, err := s.Append(testRecord(3, 1, second.Offset, 100)); err == nil {
+		t.Error("an append overwrites what could not be read")
+	}
+	s = open(t, m.Kill(), chunk.Config{})
+	read(second)
 }
