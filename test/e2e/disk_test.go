@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -79,7 +80,7 @@ func TestDiskThatWasFullForAMoment(t *testing.T) {
 	d := newThinDisk(t)
 	open := func() *chunk.Store {
 		t.Helper()
-		s, err := chunk.Open(chunk.Config{Dirs: []string{filepath.Join(d.dir, "data")}, Reserve: 1 << 20})
+		s, err := chunk.Open(chunk.Config{Dirs: []string{filepath.Join(d.dir, "data")}, Reserve: 1 << 20, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 		must(t, err)
 		return s
 	}
@@ -161,9 +162,13 @@ func TestDaemonsWhoseFoldersAreGoneEnd(t *testing.T) {
 			t.Errorf("%s does not say %q: %v, %s", p.name, why, err, lastLines(p.log, 3))
 		}
 	}
-	must(t, os.RemoveAll(c.masterDir(2)))
+	remove := func(dir string) { // the daemon may make a file meanwhile
+		t.Helper()
+		must(t, eventually(10*time.Second, "the removal", func() error { return os.RemoveAll(dir) }))
+	}
+	remove(c.masterDir(2))
 	ends(c.masters[2], "was removed while this master ran")
-	must(t, os.RemoveAll(filepath.Join(c.dir, "chunk-3")))
+	remove(filepath.Join(c.dir, "chunk-3"))
 	must(t, writeSynced(filepath.Join(m.dir, "f"), []byte("goes on")))
 	begun := time.Now()
 	must(t, c.chunks[2].stop())
