@@ -12,10 +12,11 @@ import (
 	"syscall"
 	"time"
 
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
 	"dfs"
 	"dfs/client"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // How long a request continues after a signal.
@@ -214,7 +215,16 @@ func pendingSignal(pid uint32) signalEffect {
 func withoutProgram(pid uint32) bool {
 	// Not /proc/PID/stat: on some kernels, a read of that waits for the end of execve(2).
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	return err == nil && !hasProgram(status)
+	if err != nil || !hasProgram(status) {
+		return err == nil
+	}
+	// Linux 7.3 closes the files while the thread still has its old program.
+	call, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid))
+	number := -1
+	if err == nil {
+		_, err = fmt.Sscan(string(call), &number)
+	}
+	return err == nil && (number == unix.SYS_EXECVE || number == unix.SYS_EXECVEAT)
 }
 
 // hasProgram reports whether a thread has code in memory, by its /proc/PID/status.
