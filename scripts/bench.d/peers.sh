@@ -85,18 +85,19 @@ VOL
 }
 
 gluster_mount() {
-  in_netns glusterfs --volfile-server="$peer_ip" --volfile-id=bench -l "$1/mount.log" "$1/mnt"
-  wait_for 30 "the GlusterFS mount" mountpoint -q "$1/mnt"
-  wait_for 30 "all GlusterFS bricks connected" gluster_connected "$1"
+  local at=${2:-$1/mnt}
+  in_netns glusterfs --volfile-server="$peer_ip" --volfile-id=bench -l "$at.log" "$at"
+  wait_for 30 "the GlusterFS mount" mountpoint -q "$at"
+  wait_for 30 "all GlusterFS bricks connected" gluster_connected "$1" "$at"
 }
 
 # A replica that is not connected yet would make the numbers better than they are.
 gluster_connected() {
   local n=0 f
-  rm -f "$1/mnt/.probe"
-  : >"$1/mnt/.probe" || return 1
+  rm -f "$2/.probe"
+  : >"$2/.probe" || return 1
   for f in "$1"/brick-?/b/.probe; do [[ -e "$f" ]] && n=$((n + 1)); done
-  rm -f "$1/mnt/.probe"
+  rm -f "$2/.probe"
   ((n == 3))
 }
 
@@ -156,8 +157,8 @@ moosefs_three() {
 }
 
 moosefs_mount() {
-  in_netns mfsmount "$1/mnt" -H "$peer_ip" -P 9421 >>"$1/mount.log" 2>&1
-  wait_for 30 "the MooseFS mount" mountpoint -q "$1/mnt"
+  in_netns mfsmount "${2:-$1/mnt}" -H "$peer_ip" -P 9421 >>"$1/mount.log" 2>&1
+  wait_for 30 "the MooseFS mount" mountpoint -q "${2:-$1/mnt}"
 }
 
 moosefs_remount() {

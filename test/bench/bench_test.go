@@ -47,7 +47,7 @@ var allFailed = report{Results: []result{{Name: "create-1", Unit: "file", Error:
 
 func TestRunReportsWhatIsSelectedAndLeavesNothing(t *testing.T) {
 	folder := t.TempDir()
-	selected, err := selection([]string{"rename-1", "sync"})
+	selected, err := selection([]string{"rename-1", "sync"}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,31 @@ func TestRunReportsWhatIsSelectedAndLeavesNothing(t *testing.T) {
 }
 
 func TestUnknownWorkloadIsRefused(t *testing.T) {
-	if _, err := selection([]string{"nonsense"}); err == nil {
+	if _, err := selection([]string{"nonsense"}, false); err == nil {
 		t.Error("no error")
+	}
+}
+
+func TestSharedWorkloadsHaveFiguresOnlyForOneFileSystem(t *testing.T) {
+	folder := t.TempDir()
+	selected, err := selection(nil, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := run(t.Context(), folder, selected, options{quick: true, others: []string{folder}, progress: t.Output()})
+	if err != nil || r.failure() != nil || len(r.Results) != len(selected) {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	// Two folders are two file systems: each lacks what the other peer writes.
+	for name, x := range map[string][2]program{
+		"records": {writeRecords, readRecords}, "lines": {appendLines, readLines}, "files": {makeFiles(false), readFiles(false)},
+	} {
+		p := peer{options{quick: true}, t.TempDir(), 1, 2}
+		if _, err := x[0](t.Context(), p); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := x[1](t.Context(), p); err == nil {
+			t.Errorf("lost %s are not noticed", name)
+		}
 	}
 }

@@ -26,11 +26,12 @@ func newRun() *cobra.Command {
 	var jsonFile string
 	var only []string
 	cmd := &cobra.Command{
-		Use:   "run FOLDER",
+		Use:   "run FOLDER [THE SAME ON OTHER MOUNTS ...]",
 		Short: "Run the workloads in a new folder below FOLDER and remove it",
-		Args:  cobra.ExactArgs(1),
+		Args:  cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			selected, err := selection(only)
+			o.others = args[1:]
+			selected, err := selection(only, len(o.others) > 0)
 			if err != nil {
 				return err
 			}
@@ -118,7 +119,7 @@ func newList() *cobra.Command {
 				for _, s := range g.steps {
 					names = append(names, s.name)
 				}
-				fmt.Fprintf(cmd.OutOrStdout(), "%-8s  %s\n", g.name, strings.Join(names, " "))
+				fmt.Fprintf(cmd.OutOrStdout(), "%-14s  %s\n", g.name, strings.Join(names, " "))
 			}
 			return nil
 		},
@@ -129,6 +130,7 @@ func newList() *cobra.Command {
 type options struct {
 	quick    bool
 	remount  string
+	others   []string // the folder on other mounts
 	progress interface{ Write([]byte) (int, error) }
 }
 

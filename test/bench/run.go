@@ -28,8 +28,12 @@ type step struct {
 	name  string
 	unit  string // what is counted, per second; "s" is the time itself, where less is better
 	cold  bool   // wants empty caches
-	doing func(ctx context.Context, b *bench, shared any) (float64, error)
+	doing action
+	check action // runs afterwards, and its time does not count; may be nil
 }
+
+// action does some work, and returns how much.
+type action = func(ctx context.Context, b *bench, shared any) (float64, error)
 
 // bench is what a step may use.
 type bench struct {
@@ -41,15 +45,20 @@ type bench struct {
 func (b *bench) path(name string) string { return filepath.Join(b.dir, name) }
 
 func groups() []group {
-	return slices.Concat(streamGroups(), fileGroups(), treeGroups(), sqliteGroups())
+	return slices.Concat(streamGroups(), fileGroups(), treeGroups(), sqliteGroups(), sharedGroups())
 }
 
 // selection checks --only: names of groups and of workloads.
-func selection(only []string) (map[string]bool, error) {
+// Without names it selects those for one mount, or with several mounts the shared ones.
+func selection(only []string, several bool) (map[string]bool, error) {
 	selected := map[string]bool{}
 	for _, g := range groups() {
+		shared := slices.ContainsFunc(sharedGroups(), func(o group) bool { return o.name == g.name })
 		for _, s := range g.steps {
-			if len(only) == 0 || slices.Contains(only, g.name) || slices.Contains(only, s.name) {
+			if len(only) == 0 && shared == several || slices.Contains(only, g.name) || slices.Contains(only, s.name) {
+				if shared && !several {
+					return nil, cli.Usagef("%s needs several mounts: name the same folder on each", s.name)
+				}
 				selected[s.name] = true
 			}
 		}
@@ -121,6 +130,9 @@ func (b *bench) runGroup(ctx context.Context, g group, last int, selected map[st
 				work, err = s.doing(ctx, b, shared)
 				return err
 			})
+		}
+		if err == nil && s.check != nil {
+			_, err = s.check(ctx, b, shared)
 		}
 		if err != nil {
 			fmt.Fprintln(b.progress, "failed:", err)
