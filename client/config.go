@@ -32,14 +32,18 @@ type Config struct {
 	Clock      clock.Clock         // for leases; nil: the machine's; for tests
 	Now        func() time.Time    // wall clock; nil: the machine's; for tests
 	OnSession  func(dfs.SessionID) // called with each session before it is used; may be nil
+
+	MetadataBytes int64 // bound of the cache of names and attributes, about; 0 is 64 MiB
 }
 
 // Defaults and limits of Config.
 const (
-	opTimeoutDefault  = time.Minute
-	dirtyBytesDefault = 64 << 20
-	dirtyBytesMin     = 4 << 20
-	cacheBytesDefault = 128 << 20
+	opTimeoutDefault     = time.Minute
+	dirtyBytesDefault    = 64 << 20
+	dirtyBytesMin        = 4 << 20
+	cacheBytesDefault    = 128 << 20
+	metadataBytesDefault = 64 << 20
+	metadataBytesMin     = 1 << 20
 )
 
 func (c *Config) complete() error {
@@ -68,6 +72,8 @@ func (c *Config) complete() error {
 		return fmt.Errorf("operation timeout %v: must be positive", c.OpTimeout)
 	case c.DirtyBytes < dirtyBytesMin:
 		return fmt.Errorf("%d bytes for uncommitted writes: want at least %d", c.DirtyBytes, dirtyBytesMin)
+	case c.MetadataBytes != 0 && c.MetadataBytes < metadataBytesMin:
+		return fmt.Errorf("%d bytes for names and attributes: want at least %d", c.MetadataBytes, metadataBytesMin)
 	case c.CacheBytes < 0:
 		return fmt.Errorf("%d bytes of cache: must not be negative", c.CacheBytes)
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -10,15 +11,24 @@ import (
 
 // Bounds of what is cached under leases.
 const (
-	nodesMax   = 64 << 10  // inodes
-	namesMax   = 512 << 10 // names of all folders
+	inodeBytes = 1 << 10   // of memory for an inode, with inodeNames
+	inodeNames = 8         // names of all folders, for each inode
+	grantedOld = 128 << 10 // leases that a leader grants if it does not say how many
 	evictShare = 16        // this part of the inodes is evicted when there are too many
 )
+
+// bounds returns how many inodes and names the client caches. It leaves room for as many leases again:
+// the leader counts them until it hears of the eviction.
+func (l *leases) bounds() (inodes, names int) {
+	inodes = int(cmp.Or(l.fs.cfg.MetadataBytes, metadataBytesDefault) / inodeBytes)
+	return min(inodes, int(cmp.Or(l.granted.Load(), grantedOld)/2)), inodes * inodeNames
+}
 
 // wakeEvictLocked wakes evictLoop if too much is cached.
 //
 // +checklocks:l.mu
 func (l *leases) wakeEvictLocked() {
+	nodesMax, namesMax := l.bounds()
 	if len(l.inodes) > nodesMax || l.names > namesMax || len(l.evicted) > returnsMax {
 		l.evicting.Wake()
 	}
@@ -42,6 +52,7 @@ func (fs *FS) evictLoop() {
 func (l *leases) leastUsed() (old []dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	nodesMax, namesMax := l.bounds()
 	excess := 0
 	if len(l.inodes) > nodesMax || l.names > namesMax {
 		excess = max(len(l.inodes)-nodesMax+nodesMax/evictShare, 0)

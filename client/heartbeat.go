@@ -212,6 +212,7 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	fs.beatAt.Store(h.boot)
 	fs.full.Store(reply.Full)
 	fs.keepsNamed.Store(reply.KeepsNamed)
+	fs.leases.granted.Store(int64(reply.LeasesMax))
 	fs.setSkew(h.sent, h.boot, reply.Time)
 	if !h.attach || reply.LeaderTerm != h.term {
 		return

@@ -213,6 +213,9 @@ func (fs *FS) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) t
 	}
 	now := fs.cfg.Clock()
 	good := min(l.remaining(), nameTime)
+	if n.turn != nil && time.Since(n.turn.until) < sharedQuiet {
+		return 0 // a recall is likely, and would have to expire the name
+	}
 	if !n.exclusive {
 		// Two clients that change a folder at the same time may wait until one kernel has forgotten
 		// the names (expireNames). So the kernel gets no names where that is likely, and never for

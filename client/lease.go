@@ -23,6 +23,7 @@ import (
 type leases struct {
 	fs         *FS
 	noLeases   atomic.Bool  // the leader grants no leases at all
+	granted    atomic.Int64 // the most leases that the leader grants; 0: it does not say
 	validUntil atomic.Int64 // by Config.Clock; 0: the client is not attached
 
 	// The same before the client left the last leader. Stores in mappings are written under the old
@@ -49,7 +50,8 @@ type leases struct {
 	since    requestTime        // when the client attached
 	revoked  bool               // the leader has said since that the session has no leases
 	stamped  dfs.Time           // the latest time that a change in memory got
-	news     wait.News          // a pin goes, or the reply to a change comes
+	streak   streak
+	news     wait.News // a pin goes, or the reply to a change comes
 }
 
 // cachedInode is an inode that this client has a lease on, with what is cached of it.
@@ -67,6 +69,7 @@ type cachedInode struct {
 	entries       int                // names that are not absent
 	pins          int                // writes in progress
 	parts         *moreParts         // a write whose next part is to come; no other session may see the file before
+	turn          *turn              // nil: no other client wanted the lease when it became exclusive
 	queued        int                // queued changes of it
 	queuedCommits int                // those that are commits: the client does not know the result before the reply
 	busy          int                // changes of it that the leader is making, as in leases.busy
@@ -140,6 +143,9 @@ func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode 
 	}
 	if g.Serial != 0 {
 		n.serial, n.by = max(n.serial, g.Serial), at
+		if g.Exclusive && g.Contested && !n.exclusive {
+			n.turn = newTurn()
+		}
 		n.exclusive = n.exclusive || g.Exclusive
 		if g.Exclusive {
 			n.unlocked = g.Unlocked

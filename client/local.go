@@ -37,6 +37,10 @@ func (fs *FS) local(cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bo
 	c.mutation.Time = rpc.TimeToProto(at)
 	c.bytes += 256
 	l.countQueued(c)
+	l.streak.note(c.mutation)
+	for _, n := range c.cached {
+		n.turn.use()
+	}
 	fs.changes.add(c, false)
 	l.wakeEvictLocked()
 	return true
@@ -147,6 +151,7 @@ func (fs *FS) makeLocal(cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok bool
 		attr.Ino = ino
 		n := l.addLocked(ino)
 		n.exclusive, n.unlocked, n.cached, n.attr, n.target, n.opened = true, true, true, attr, string(c.Target), true
+		n.leaf = !isDir
 		l.setName(dir, name, ino)
 		dirs := 0
 		if isDir {

@@ -34,6 +34,7 @@ func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			return attr, lease, err
 		}
 	}
+	defer fs.leases.holdTurn(parent)()
 	for about := (subject{ino: parent, name: name}); ; about = anything {
 		at, reply, err := askFlushed(ctx, fs, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 			return &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Session: session}
@@ -50,7 +51,11 @@ func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		if err != nil {
 			return dfs.Attr{}, lease, err
 		}
-		attr, err := fs.show(ctx, at, rpc.AttrFromProto(reply.Attr), (*inode).cacheAttr)
+		attr := rpc.AttrFromProto(reply.Attr)
+		if len(reply.Extents) > 0 {
+			fs.leases.cacheExtents(at, &attr, reply.Extents)
+		}
+		attr, err = fs.show(ctx, at, attr, (*inode).cacheAttr)
 		return attr, lease, err
 	}
 }

@@ -102,6 +102,7 @@ func (l *leases) unpin(n *cachedInode, goesOn func() bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n.pins--
+	n.turn.use()
 	if goesOn != nil {
 		n.parts = &moreParts{goesOn, time.Now().Add(writePartMax)}
 	}

@@ -77,6 +77,7 @@ type recall struct {
 //  4. the leader learns that the lease is returned.
 func (fs *FS) answerRecall(lease *metapb.Lease) {
 	r := &recall{fs: fs, ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive}
+	fs.leases.finishTurn(r.ino)
 	if !r.begin() {
 		r.answerUnknown()
 		return

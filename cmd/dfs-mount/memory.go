@@ -8,8 +8,8 @@ import (
 )
 
 // baseMemory is what a mount may need besides its buffers before the garbage collector works
-// harder: code, stacks, requests in flight, what is known of files.
-const baseMemory = 192 << 20
+// harder: code, stacks, requests in flight.
+const baseMemory = 64 << 20
 
 // garbageMin is how much garbage may gather, however small the rest of the heap is.
 const garbageMin = 32 << 20
@@ -18,7 +18,7 @@ const garbageMin = 32 << 20
 // knows of files. GOGC and GOMEMLIMIT in the environment go first.
 func limitMemory(opts *options) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(int64(opts.dirty) + int64(opts.cache) + baseMemory)
+		debug.SetMemoryLimit(int64(opts.dirty) + int64(opts.cache) + 2*int64(opts.metadata) + baseMemory) // metadata makes as much garbage
 	}
 	if os.Getenv("GOGC") == "" {
 		paceCollector(100)

@@ -14,13 +14,14 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sys/unix"
+
 	"dfs"
 	"dfs/client"
 	"dfs/fuse"
 	"dfs/internal/admin"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sys/unix"
+	"dfs/internal/clock"
 )
 
 // checkMountpoint reports why a folder cannot be a mountpoint, before any process starts.
@@ -214,20 +215,22 @@ func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, si
 		return nil, err
 	}
 	cfg := client.Config{
-		Masters:    opts.masters,
-		Host:       host,
-		Mountpoint: opts.mountpoint,
-		Restrict:   opts.restrictions(),
-		OpTimeout:  opts.opTimeout,
-		DirtyBytes: int64(opts.dirty),
-		CacheBytes: int64(opts.cache),
-		Logger:     logger,
-		OnSession:  w.takeover.Session,
-		OnPending:  w.takeover.Pending,
-		Atime:      opts.atime,
-		NoDirAtime: opts.noDirAtime,
-		Keys:       w.readKeys(),
-		Token:      opts.token,
+		Masters:       opts.masters,
+		Host:          host,
+		Mountpoint:    opts.mountpoint,
+		Restrict:      opts.restrictions(),
+		OpTimeout:     opts.opTimeout,
+		DirtyBytes:    int64(opts.dirty),
+		CacheBytes:    int64(opts.cache),
+		MetadataBytes: int64(opts.metadata),
+		Clock:         clock.Cheap(),
+		Logger:        logger,
+		OnSession:     w.takeover.Session,
+		OnPending:     w.takeover.Pending,
+		Atime:         opts.atime,
+		NoDirAtime:    opts.noDirAtime,
+		Keys:          w.readKeys(),
+		Token:         opts.token,
 	}
 	var mounted atomic.Pointer[client.FS]
 	keep := func() {

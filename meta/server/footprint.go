@@ -10,12 +10,15 @@ import (
 
 // exclude begins changes by a session that it did not make under leases. Until done, no other session has a lease
 // on the returned inodes.
-func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, commands []meta.Command) (inos []dfs.Ino, done func(), err error) {
+func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, commands []meta.Command, wanted []uint64) (inos []dfs.Ino, done func(), err error) {
 	names, victims, inos := footprint(commands)
 	if len(inos) == 0 {
 		return nil, func() {}, nil
 	}
 	if err := l.recallUnsent(ctx, session, inos...); err != nil {
+		return nil, nil, err
+	}
+	if inos, err = l.withWanted(inos, wanted); err != nil {
 		return nil, nil, err
 	}
 	unlock, err := l.leases.lockNames(ctx, names)
@@ -56,6 +59,39 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 		return nil, nil, err
 	}
 	return append(slices.Clone(inos), children...), func() { l.leases.done(children, false); l.leases.done(first, guard); unlock() }, nil
+}
+
+// Bounds of inodes that a session expects to change.
+const (
+	wantedMax  = 1024
+	smallBytes = 1 << 20 // size of the largest small file. Other sessions would pay too much for the pages of a larger one
+)
+
+// withWanted adds wanted small files to the inodes of a change. They must be of the same area, which the session may see.
+func (l *leadership) withWanted(inos []dfs.Ino, wanted []uint64) (all []dfs.Ino, err error) {
+	if len(wanted) == 0 {
+		return inos, nil
+	}
+	err = l.s.node.LocalRead(func(v meta.View) error {
+		all = slices.Clone(inos)
+		first, err := v.GetAttr(inos[0])
+		if err != nil {
+			_, failure := verdict(err)
+			return failure
+		}
+		for _, ino := range wanted {
+			a, err := v.GetAttr(dfs.Ino(ino))
+			if _, failure := verdict(err); failure != nil {
+				return failure
+			}
+			if err == nil && !a.IsDir() && a.Size <= smallBytes && a.Area == first.Area {
+				all = append(all, a.Ino)
+			}
+		}
+		return nil
+	})
+	slices.Sort(all)
+	return slices.Compact(all), l.s.failure(err)
 }
 
 // guards reports whether a command may change permissions.

@@ -18,7 +18,7 @@ const (
 	leaseSlackMax  = 500 * time.Millisecond
 	recallMax      = 30 * time.Second       // a session that keeps a recalled lease for this long is not renewed
 	conflictPause  = 300 * time.Millisecond // after a conflict no session gets an exclusive lease, except by Acquire
-	leasesMax      = 128 << 10              // of one session
+	leasesMax      = 512 << 10              // of one session
 	speculativeMax = leasesMax / 2          // with more leases a session gets no speculative ones
 	nameStripes    = 1024
 	guardMax       = time.Second      // a read waits this long for a change of permissions
@@ -155,7 +155,7 @@ func (t *leaseTable) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must b
 	}
 	t.serial++ // a return of an earlier grant must not end this one
 	h.serial = t.serial
-	if len(le.leases) == 1 && (must || h.exclusive || le.conflictUntil.IsZero() || time.Now().After(le.conflictUntil)) {
+	if len(le.leases) == 1 && (must || h.exclusive || !le.contested()) {
 		h.exclusive = true
 	}
 	return h
@@ -170,6 +170,11 @@ func (t *leaseTable) grantSharedLocked(s *session, ino dfs.Ino) {
 		t.serial++
 		t.entryLocked(ino).add(s, ino).serial = t.serial
 	}
+}
+
+// contested reports whether there was a conflict just now.
+func (le *leaseEntry) contested() bool {
+	return le != nil && !le.conflictUntil.IsZero() && time.Now().Before(le.conflictUntil)
 }
 
 // add gives a session a lease.
@@ -352,30 +357,26 @@ func (t *leaseTable) change(ctx context.Context, session dfs.SessionID, inos []d
 			t.coverLocked(ino, le)
 		}
 	}
-	// Recall all leases first, then wait for them.
-	for waiting := true; waiting; {
-		waiting = false
+	// Recall all leases first, then wait for them. t.mu is unlocked meanwhile, so look at all inodes again.
+	for {
+		var last *leaseEntry
 		for _, ino := range inos {
 			le := t.entryLocked(ino)
-			others := false
 			for _, h := range le.leases {
 				if h.session.id != session {
 					t.recallLocked(ino, le, h, false)
-					others = true
+					last = le
 				}
 			}
-			if !others {
-				continue
-			}
-			waiting = true
-			if err := t.waitLocked(ctx, le); err != nil {
-				t.doneLocked(inos, guard)
-				return err
-			}
-			break // t.mu was unlocked: look at all inodes again
+		}
+		if last == nil {
+			return nil
+		}
+		if err := t.waitLocked(ctx, last); err != nil {
+			t.doneLocked(inos, guard)
+			return err
 		}
 	}
-	return nil
 }
 
 // done ends a change.
@@ -398,14 +399,15 @@ func (t *leaseTable) doneLocked(inos []dfs.Ino, guard bool) {
 }
 
 // grantChanged gives a session leases on what it is changing, unless another session changes it too.
-func (t *leaseTable) grantChanged(session dfs.SessionID, inos []dfs.Ino) []*metapb.Lease {
+// Right after a conflict it grants them only if the session wants them.
+func (t *leaseTable) grantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool) []*metapb.Lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var out []*metapb.Lease
 	s := t.attachedLocked(session)
 	for _, ino := range inos {
 		le := t.entryLocked(ino)
-		if le.changing > 1 || time.Now().Before(le.conflictUntil) {
+		if le.changing > 1 || le.contested() && !wanted {
 			continue // another session would recall the lease at once
 		}
 		if h := t.grantLocked(s, ino, le, true); h != nil {
@@ -419,7 +421,10 @@ func (t *leaseTable) grantChanged(session dfs.SessionID, inos []dfs.Ino) []*meta
 //
 // +checklocks:t.mu
 func (t *leaseTable) toProtoLocked(ino dfs.Ino, h *lease) *metapb.Lease {
-	return &metapb.Lease{Ino: uint64(ino), Exclusive: h.exclusive, Serial: h.serial, Unlocked: h.exclusive && t.l.locks.alone(h.session.id, ino)}
+	return &metapb.Lease{
+		Ino: uint64(ino), Exclusive: h.exclusive, Serial: h.serial,
+		Unlocked: h.exclusive && t.l.locks.alone(h.session.id, ino), Contested: t.inodes[ino].contested(),
+	}
 }
 
 // grantCreated gives a session the lease on an inode that it has created under leases.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 
 	"dfs"
 	"dfs/meta"
@@ -15,6 +16,7 @@ const (
 	entriesMax    = 1024
 	entriesFirst  = 256 // entries of a listing with attributes, which are larger
 	openExtentMax = 1024
+	smallExtents  = 8   // of a small file
 	nearMax       = 512 // inode numbers looked at
 )
 
@@ -71,10 +73,14 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 		return nil, err
 	}
 	// The inode under the name is known only after the first read, and the second may find another one.
-	for under := dfs.Ino(0); ; {
+	for under, contested := dfs.Ino(0), false; ; {
 		var attr dfs.Attr
+		var extents []dfs.Extent
 		err := s.read(ctx, func(v meta.View) (err error) {
 			attr, err = v.Lookup(s.credOf(req.Session, req.Cred), parent, name(req.Name))
+			if err == nil && contested { // a file that one mount hands to another is read next
+				extents, err = allExtents(v, &attr)
+			}
 			return err
 		})
 		if err != nil {
@@ -82,7 +88,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 			return &metapb.LookupReply{Errno: errno, Leases: leases}, err
 		}
 		if attr.Ino == under || attr.Ino == parent {
-			return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Leases: leases}, nil
+			return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), Leases: leases}, nil
 		}
 		under = attr.Ino
 		more, err := l.leases.read(ctx, session, under)
@@ -90,7 +96,20 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 			return nil, err
 		}
 		leases = append(leases, more...)
+		contested = slices.ContainsFunc(leases, (*metapb.Lease).GetContested)
 	}
+}
+
+// allExtents returns the extents of a small file; none if it has many.
+func allExtents(v meta.View, attr *dfs.Attr) ([]dfs.Extent, error) {
+	if !attr.IsFile() || attr.Size == 0 || attr.Size > smallBytes {
+		return nil, nil
+	}
+	extents, more, err := v.Extents(attr.Ino, 0, smallExtents)
+	if more {
+		return nil, err
+	}
+	return extents, err
 }
 
 // GetAttr returns an inode's attributes.

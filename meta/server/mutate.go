@@ -22,6 +22,7 @@ type mutation struct {
 	session  dfs.SessionID
 	commands []meta.Command
 	inos     []dfs.Ino // no other session has a lease on them; nil for changes that were made under leases
+	wanted   []uint64  // see metapb.Mutation
 	ends     []func()  // undo what the steps have locked, the last first
 }
 
@@ -102,6 +103,7 @@ func (m *mutation) decode(ctx context.Context) error {
 		if err != nil {
 			return status.Error(codes.InvalidArgument, err.Error())
 		}
+		m.wanted = append(m.wanted, x.Wanted[:min(len(x.Wanted), wantedMax-len(m.wanted))]...)
 		if policy, ok := op.(*meta.SetPolicy); ok {
 			refused, err := l.s.prepareLayout(ctx, policy.Layout, policy.KeepTimes)
 			if err != nil {
@@ -125,7 +127,7 @@ func (m *mutation) decode(ctx context.Context) error {
 // lock excludes other sessions from what the commands change, and from locks of the same files.
 func (m *mutation) lock(ctx context.Context) error {
 	if !m.req.Leased {
-		inos, done, err := m.l.exclude(ctx, m.session, m.commands)
+		inos, done, err := m.l.exclude(ctx, m.session, m.commands, m.wanted)
 		if err != nil {
 			return err
 		}
@@ -172,7 +174,7 @@ func (m *mutation) answer(replies []meta.Reply, refused []bool) (*metapb.MutateR
 	if err := l.fill(out.Leases); err != nil {
 		return nil, err
 	}
-	changed, err := l.grantChanged(m.session, m.inos)
+	changed, err := l.grantChanged(m.session, m.inos, len(m.wanted) > 0)
 	out.Leases = append(out.Leases, changed...)
 	return out, err
 }
@@ -205,11 +207,11 @@ func (m *mutation) applied(i int, r *meta.Reply, out *metapb.MutateReply) {
 const clockAhead = 2
 
 // grantChanged gives the session leases on what it has changed, with attributes.
-func (l *leadership) grantChanged(session dfs.SessionID, inos []dfs.Ino) ([]*metapb.Lease, error) {
+func (l *leadership) grantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool) ([]*metapb.Lease, error) {
 	if len(inos) == 0 || l.leases.attached(session) == nil {
 		return nil, nil
 	}
-	leases := l.leases.grantChanged(session, inos)
+	leases := l.leases.grantChanged(session, inos, wanted)
 	// The session may have old leases on the rest. Their attributes are sent too.
 	for _, ino := range inos {
 		if !slices.ContainsFunc(leases, func(g *metapb.Lease) bool { return g.Ino == uint64(ino) }) {

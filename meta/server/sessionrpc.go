@@ -61,7 +61,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		return nil, s.notReady()
 	}
 	id := dfs.SessionID(req.Session)
-	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true}
+	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: leasesMax}
 	// Only the leader can tell whether a session still exists, so this read is linearizable.
 	var restrict dfs.Restrictions
 	err := s.read(ctx, func(v meta.View) error {

@@ -512,9 +512,10 @@ type Lease struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
 	Exclusive     bool                   `protobuf:"varint,2,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
-	Serial        uint64                 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`     // number of the grant
-	Attr          *Attr                  `protobuf:"bytes,4,opt,name=attr,proto3" json:"attr,omitempty"`          // as of the grant; may be missing
-	Unlocked      bool                   `protobuf:"varint,5,opt,name=unlocked,proto3" json:"unlocked,omitempty"` // exclusive leases: no other session has a lock on the file or waits for one
+	Serial        uint64                 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`       // number of the grant
+	Attr          *Attr                  `protobuf:"bytes,4,opt,name=attr,proto3" json:"attr,omitempty"`            // as of the grant; may be missing
+	Unlocked      bool                   `protobuf:"varint,5,opt,name=unlocked,proto3" json:"unlocked,omitempty"`   // exclusive leases: no other session has a lock on the file or waits for one
+	Contested     bool                   `protobuf:"varint,6,opt,name=contested,proto3" json:"contested,omitempty"` // the leader has just recalled a lease on the inode
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -580,6 +581,13 @@ func (x *Lease) GetAttr() *Attr {
 func (x *Lease) GetUnlocked() bool {
 	if x != nil {
 		return x.Unlocked
+	}
+	return false
+}
+
+func (x *Lease) GetContested() bool {
+	if x != nil {
+		return x.Contested
 	}
 	return false
 }
@@ -1279,6 +1287,7 @@ type HeartbeatReply struct {
 	Time          *Time                  `protobuf:"bytes,7,opt,name=time,proto3" json:"time,omitempty"`                                // the leader's clock
 	Full          bool                   `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`                               // the masters' disks are full: they refuse changes that need more room
 	KeepsNamed    bool                   `protobuf:"varint,9,opt,name=keeps_named,json=keepsNamed,proto3" json:"keeps_named,omitempty"` // this leader uses HeartbeatRequest.named and CloseSessionRequest.heir
+	LeasesMax     uint32                 `protobuf:"varint,10,opt,name=leases_max,json=leasesMax,proto3" json:"leases_max,omitempty"`   // a session gets so many leases at most; 0: 128 Ki
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1374,6 +1383,13 @@ func (x *HeartbeatReply) GetKeepsNamed() bool {
 		return x.KeepsNamed
 	}
 	return false
+}
+
+func (x *HeartbeatReply) GetLeasesMax() uint32 {
+	if x != nil {
+		return x.LeasesMax
+	}
+	return 0
 }
 
 type CloseSessionRequest struct {
@@ -1647,7 +1663,10 @@ type Mutation struct {
 	//	*Mutation_Fallocate
 	//	*Mutation_CopyRange
 	//	*Mutation_Access
-	Op            isMutation_Op `protobuf_oneof:"op"`
+	Op isMutation_Op `protobuf_oneof:"op"`
+	// Inodes that the session expects to change next. The leader recalls their leases with those of this change,
+	// and grants exclusive ones, also right after a conflict. It may leave some out.
+	Wanted        []uint64 `protobuf:"varint,20,rep,packed,name=wanted,proto3" json:"wanted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1850,6 +1869,13 @@ func (x *Mutation) GetAccess() *Access {
 		if x, ok := x.Op.(*Mutation_Access); ok {
 			return x.Access
 		}
+	}
+	return nil
+}
+
+func (x *Mutation) GetWanted() []uint64 {
+	if x != nil {
+		return x.Wanted
 	}
 	return nil
 }
@@ -3519,6 +3545,7 @@ type LookupReply struct {
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
 	Attr          *Attr                  `protobuf:"bytes,2,opt,name=attr,proto3" json:"attr,omitempty"`
 	Leases        []*Lease               `protobuf:"bytes,15,rep,name=leases,proto3" json:"leases,omitempty"`
+	Extents       []*Extent              `protobuf:"bytes,3,rep,name=extents,proto3" json:"extents,omitempty"` // all those of a small file that another session has just used; else none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3570,6 +3597,13 @@ func (x *LookupReply) GetAttr() *Attr {
 func (x *LookupReply) GetLeases() []*Lease {
 	if x != nil {
 		return x.Leases
+	}
+	return nil
+}
+
+func (x *LookupReply) GetExtents() []*Extent {
+	if x != nil {
+		return x.Extents
 	}
 	return nil
 }
@@ -7106,13 +7140,14 @@ const file_meta_proto_rawDesc = "" +
 	"leaderAddr\"-\n" +
 	"\aIDRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\x92\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xb0\x01\n" +
 	"\x05Lease\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x12\x16\n" +
 	"\x06serial\x18\x03 \x01(\x04R\x06serial\x12%\n" +
 	"\x04attr\x18\x04 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x1a\n" +
-	"\bunlocked\x18\x05 \x01(\bR\bunlocked\"*\n" +
+	"\bunlocked\x18\x05 \x01(\bR\bunlocked\x12\x1c\n" +
+	"\tcontested\x18\x06 \x01(\bR\tcontested\"*\n" +
 	"\x0eRecallsRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\"4\n" +
 	"\x06Recall\x12*\n" +
@@ -7163,7 +7198,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04keep\x18\a \x03(\x04R\x04keep\x12\x1d\n" +
 	"\n" +
 	"lease_term\x18\b \x01(\x04R\tleaseTerm\x12\x14\n" +
-	"\x05named\x18\t \x03(\x04R\x05named\"\xae\x02\n" +
+	"\x05named\x18\t \x03(\x04R\x05named\"\xcd\x02\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -7176,7 +7211,10 @@ const file_meta_proto_rawDesc = "" +
 	"\x04time\x18\a \x01(\v2\x11.dfs.meta.v1.TimeR\x04time\x12\x12\n" +
 	"\x04full\x18\b \x01(\bR\x04full\x12\x1f\n" +
 	"\vkeeps_named\x18\t \x01(\bR\n" +
-	"keepsNamed\"Y\n" +
+	"keepsNamed\x12\x1d\n" +
+	"\n" +
+	"leases_max\x18\n" +
+	" \x01(\rR\tleasesMax\"Y\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05clean\x18\x02 \x01(\bR\x05clean\x12\x12\n" +
@@ -7194,7 +7232,7 @@ const file_meta_proto_rawDesc = "" +
 	"\areplies\x18\x01 \x03(\v2\x1a.dfs.meta.v1.MutationReplyR\areplies\x12\x18\n" +
 	"\aexpired\x18\x02 \x01(\bR\aexpired\x12*\n" +
 	"\x06leases\x18\x03 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12\x16\n" +
-	"\x06opened\x18\x04 \x03(\x04R\x06opened\"\xa1\a\n" +
+	"\x06opened\x18\x04 \x03(\x04R\x06opened\"\xb9\a\n" +
 	"\bMutation\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12%\n" +
 	"\x04cred\x18\x02 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12%\n" +
@@ -7217,7 +7255,8 @@ const file_meta_proto_rawDesc = "" +
 	"\tfallocate\x18\x11 \x01(\v2\x16.dfs.meta.v1.FallocateH\x00R\tfallocate\x127\n" +
 	"\n" +
 	"copy_range\x18\x12 \x01(\v2\x16.dfs.meta.v1.CopyRangeH\x00R\tcopyRange\x12-\n" +
-	"\x06access\x18\x13 \x01(\v2\x13.dfs.meta.v1.AccessH\x00R\x06accessB\x04\n" +
+	"\x06access\x18\x13 \x01(\v2\x13.dfs.meta.v1.AccessH\x00R\x06access\x12\x16\n" +
+	"\x06wanted\x18\x14 \x03(\x04R\x06wantedB\x04\n" +
 	"\x02op\"\xa1\x02\n" +
 	"\rMutationReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
@@ -7349,11 +7388,12 @@ const file_meta_proto_rawDesc = "" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12%\n" +
 	"\x04cred\x18\x03 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x18\n" +
-	"\asession\x18\x0f \x01(\x04R\asession\"v\n" +
+	"\asession\x18\x0f \x01(\x04R\asession\"\xa5\x01\n" +
 	"\vLookupReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12*\n" +
-	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"<\n" +
+	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12-\n" +
+	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"<\n" +
 	"\x0eGetAttrRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"w\n" +
@@ -7810,115 +7850,116 @@ var file_meta_proto_depIdxs = []int32{
 	2,   // 46: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
 	1,   // 47: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
 	6,   // 48: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	1,   // 49: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 50: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	2,   // 51: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	1,   // 52: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	3,   // 53: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	6,   // 54: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	1,   // 55: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	3,   // 56: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	6,   // 57: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	54,  // 58: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	6,   // 59: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	1,   // 60: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	3,   // 61: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	2,   // 62: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	57,  // 63: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	1,   // 64: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 65: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	1,   // 66: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	2,   // 67: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	2,   // 68: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	2,   // 69: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	36,  // 70: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	36,  // 71: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	36,  // 72: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	74,  // 73: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	76,  // 74: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	101, // 75: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	74,  // 76: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	88,  // 77: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	92,  // 78: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	103, // 79: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	104, // 80: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	88,  // 81: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	102, // 82: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	102, // 83: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	88,  // 84: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	13,  // 85: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	17,  // 86: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	19,  // 87: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	21,  // 88: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	7,   // 89: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	9,   // 90: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	12,  // 91: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	44,  // 92: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	46,  // 93: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	48,  // 94: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	50,  // 95: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	52,  // 96: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	55,  // 97: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	58,  // 98: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	60,  // 99: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	62,  // 100: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	72,  // 101: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	66,  // 102: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	68,  // 103: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	70,  // 104: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	64,  // 105: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	77,  // 106: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	79,  // 107: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	81,  // 108: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	83,  // 109: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	84,  // 110: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	86,  // 111: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	89,  // 112: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	91,  // 113: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	15,  // 114: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	97,  // 115: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	99,  // 116: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	94,  // 117: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	95,  // 118: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	14,  // 119: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	18,  // 120: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	20,  // 121: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	22,  // 122: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	8,   // 123: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	11,  // 124: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	47,  // 125: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	45,  // 126: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	47,  // 127: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	49,  // 128: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	51,  // 129: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	53,  // 130: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	56,  // 131: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	59,  // 132: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	61,  // 133: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	63,  // 134: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	73,  // 135: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	67,  // 136: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	69,  // 137: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	71,  // 138: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	65,  // 139: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	78,  // 140: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	80,  // 141: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	82,  // 142: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	75,  // 143: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	85,  // 144: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	87,  // 145: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	90,  // 146: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	93,  // 147: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	16,  // 148: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	98,  // 149: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	100, // 150: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	96,  // 151: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	96,  // 152: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	119, // [119:153] is the sub-list for method output_type
-	85,  // [85:119] is the sub-list for method input_type
-	85,  // [85:85] is the sub-list for extension type_name
-	85,  // [85:85] is the sub-list for extension extendee
-	0,   // [0:85] is the sub-list for field type_name
+	3,   // 49: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	1,   // 50: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 51: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	2,   // 52: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	1,   // 53: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	3,   // 54: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	6,   // 55: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	1,   // 56: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	3,   // 57: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	6,   // 58: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	54,  // 59: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	6,   // 60: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	1,   // 61: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	3,   // 62: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	2,   // 63: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	57,  // 64: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	1,   // 65: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 66: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	1,   // 67: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	2,   // 68: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	2,   // 69: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	2,   // 70: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	36,  // 71: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	36,  // 72: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	36,  // 73: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	74,  // 74: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	76,  // 75: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	101, // 76: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	74,  // 77: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	88,  // 78: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	92,  // 79: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	103, // 80: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	104, // 81: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	88,  // 82: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	102, // 83: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	102, // 84: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	88,  // 85: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	13,  // 86: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	17,  // 87: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	19,  // 88: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	21,  // 89: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	7,   // 90: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	9,   // 91: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	12,  // 92: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	44,  // 93: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	46,  // 94: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	48,  // 95: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	50,  // 96: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	52,  // 97: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	55,  // 98: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	58,  // 99: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	60,  // 100: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	62,  // 101: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	72,  // 102: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	66,  // 103: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	68,  // 104: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	70,  // 105: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	64,  // 106: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	77,  // 107: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	79,  // 108: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	81,  // 109: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	83,  // 110: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	84,  // 111: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	86,  // 112: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	89,  // 113: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	91,  // 114: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	15,  // 115: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	97,  // 116: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	99,  // 117: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	94,  // 118: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	95,  // 119: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	14,  // 120: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	18,  // 121: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	20,  // 122: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	22,  // 123: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	8,   // 124: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	11,  // 125: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	47,  // 126: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	45,  // 127: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	47,  // 128: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	49,  // 129: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	51,  // 130: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	53,  // 131: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	56,  // 132: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	59,  // 133: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	61,  // 134: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	63,  // 135: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	73,  // 136: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	67,  // 137: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	69,  // 138: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	71,  // 139: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	65,  // 140: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	78,  // 141: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	80,  // 142: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	82,  // 143: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	75,  // 144: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	85,  // 145: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	87,  // 146: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	90,  // 147: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	93,  // 148: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	16,  // 149: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	98,  // 150: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	100, // 151: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	96,  // 152: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	96,  // 153: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	120, // [120:154] is the sub-list for method output_type
+	86,  // [86:120] is the sub-list for method input_type
+	86,  // [86:86] is the sub-list for extension type_name
+	86,  // [86:86] is the sub-list for extension extendee
+	0,   // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }

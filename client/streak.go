@@ -1,0 +1,95 @@
+package client
+
+import (
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+)
+
+// Bounds of a streak.
+const (
+	streakGap   = 200 * time.Millisecond // between two of its changes, at most
+	streakMin   = 4                      // changes before the client wants the lease on a folder
+	sweepMin    = 8                      // files that were changed before it wants the leases on other files
+	sweepFactor = 32                     // it then wants so many for each of those,
+	sweepMost   = 1000                   // and so many at most
+)
+
+// streak notices that programs make one change after the other. When the leader has to make one of them,
+// the client asks for the leases that the next ones need. leases.mu guards it.
+type streak struct {
+	last    time.Time
+	changes int
+	swept   int    // files that were removed or got other attributes, as by rm -r and chmod -R, and that no request has counted
+	ino     uint64 // the last one that got other attributes
+}
+
+// note counts a change.
+func (s *streak) note(m *metapb.Mutation) {
+	now := time.Now()
+	if now.Sub(s.last) > streakGap {
+		*s = streak{}
+	}
+	s.last = now
+	s.changes++
+	switch set := m.GetSetAttr(); {
+	case m.GetCreate() != nil:
+		s.swept = 0 // the program works on files of its own
+	case m.GetUnlink() != nil, set != nil && set.Ino != s.ino:
+		s.swept, s.ino = min(s.swept+1, sweepMost), set.GetIno()
+	}
+}
+
+// want counts a change that the leader is about to make, and names in it the inodes that programs are likely to change next.
+func (l *leases) want(m *metapb.Mutation) (inos []dfs.Ino) {
+	names := namesOf(m)
+	if len(names) == 0 && m.GetSetAttr() == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s := &l.streak
+	s.note(m)
+	if s.swept >= sweepMin {
+		inos = l.neighbours(m, min(s.swept*sweepFactor, sweepMost))
+		s.swept -= (len(inos) + sweepFactor - 1) / sweepFactor
+	}
+	if s.changes >= streakMin {
+		for _, name := range names {
+			inos = append(inos, name.parent)
+		}
+	}
+	m.Wanted = nil
+	for _, ino := range inos {
+		m.Wanted = append(m.Wanted, uint64(ino))
+	}
+	return inos
+}
+
+// neighbours lists small files without an exclusive lease: those in the folder of a removal,
+// or those with numbers near a file whose attributes change.
+//
+// +checklocks:l.mu
+func (l *leases) neighbours(m *metapb.Mutation, most int) (inos []dfs.Ino) {
+	lacks := func(n *cachedInode) bool { return n.leaf && !n.exclusive && n.idle() && n.attr.Size <= nearBytes }
+	if dir := l.inodes[dfs.Ino(m.GetUnlink().GetParent())]; dir != nil {
+		looked := 0
+		for _, ino := range dir.names {
+			if looked++; len(inos) == most || looked > listMost {
+				break
+			}
+			if n := l.inodes[ino]; ino != 0 && (n == nil || lacks(n)) {
+				inos = append(inos, ino)
+			}
+		}
+	}
+	if set := m.GetSetAttr(); set != nil {
+		for ino := dfs.Ino(set.Ino - min(set.Ino, uint64(most/2))); ino < dfs.Ino(set.Ino)+dfs.Ino(most/2); ino++ {
+			if n := l.inodes[ino]; n != nil && lacks(n) {
+				inos = append(inos, ino)
+			}
+		}
+	}
+	return inos
+}
