@@ -45,9 +45,17 @@ type kernelNames struct {
 	inherited atomic.Int64
 
 	mu       sync.Mutex
-	periods  [2]namesPeriod            // this one, and the one before
-	began    int64                     // start of this period, by Config.Clock
-	expiring map[dfs.Ino]chan struct{} // folders whose names are being expired; closed at the end
+	periods  [2]namesPeriod // this one, and the one before
+	began    int64          // start of this period, by Config.Clock
+	expiring map[dfs.Ino]*expiry
+}
+
+// expiry is the names of a folder that are being expired. The kernel may still have each, and rename it.
+type expiry struct {
+	names   []string // sorted
+	until   int64
+	done    chan struct{} // closed at the end
+	renamed bool          // one of the names has escaped to another
 }
 
 // namesPeriod is the names of one period.
@@ -103,11 +111,16 @@ func (k *kernelNames) add(now int64, folder dfs.Ino, name string, good time.Dura
 	return true
 }
 
-// knownUntil returns until when the kernel may use a name; 0: it does not have it.
-func (k *kernelNames) knownUntil(now int64, folder dfs.Ino, name string) (until int64) {
+// renamed notes a rename, and returns until when the kernel may use the old name; 0: it does not have it.
+func (k *kernelNames) renamed(now int64, folder dfs.Ino, name string) (until int64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.turnLocked(now)
+	if e := k.expiring[folder]; e != nil && e.until > now {
+		if _, is := slices.BinarySearch(e.names, name); is {
+			until, e.renamed = e.until, true
+		}
+	}
 	for i := range k.periods {
 		if f := k.periods[i].folders[folder]; f != nil && f.until > now {
 			if _, is := f.names[name]; is {
@@ -158,8 +171,8 @@ type takenNames struct {
 func (k *kernelNames) take(now int64, folder dfs.Ino) (t takenNames) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if t.busy = k.expiring[folder]; t.busy != nil {
-		return t
+	if e := k.expiring[folder]; e != nil {
+		return takenNames{busy: e.done}
 	}
 	k.turnLocked(now)
 	for i := range k.periods {
@@ -173,23 +186,25 @@ func (k *kernelNames) take(now int64, folder dfs.Ino) (t takenNames) {
 			}
 		}
 	}
-	if t.until > now {
-		if k.expiring == nil {
-			k.expiring = map[dfs.Ino]chan struct{}{}
-		}
-		k.expiring[folder] = make(chan struct{})
-	}
 	slices.Sort(t.names)
 	t.names = slices.Compact(t.names)
+	if t.until > now {
+		if k.expiring == nil {
+			k.expiring = map[dfs.Ino]*expiry{}
+		}
+		k.expiring[folder] = &expiry{names: t.names, until: t.until, done: make(chan struct{})}
+	}
 	return t
 }
 
-// expired ends take.
-func (k *kernelNames) expired(folder dfs.Ino) {
+// expired ends take. It reports false if one of the names was renamed meanwhile.
+func (k *kernelNames) expired(folder dfs.Ino) (all bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	close(k.expiring[folder])
+	e := k.expiring[folder]
+	close(e.done)
 	delete(k.expiring, folder)
+	return !e.renamed
 }
 
 // TellName returns for how long the kernel may use a name that it is about to get. ino is what the
@@ -248,7 +263,7 @@ func (fs *FS) NameLease(folder dfs.Ino) uint64 {
 // the new folder from before the rename.
 func (fs *FS) NameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newName string, lease uint64) time.Duration {
 	now := fs.cfg.Clock()
-	until := fs.names.knownUntil(now, folder, name)
+	until := fs.names.renamed(now, folder, name)
 	if until == 0 {
 		return 0
 	}
@@ -287,30 +302,36 @@ func (fs *FS) expireNames(folder dfs.Ino) {
 	if left := fs.names.inherited.Load() - now; left > 0 {
 		fs.sleep(time.Duration(left)) // the names are unknown, so the client can only wait
 	}
-	taken := fs.names.take(now, folder)
-	for taken.busy != nil {
-		select {
-		case <-taken.busy:
-		case <-fs.ctx.Done():
-			return
-		}
+	for fs.ctx.Err() == nil {
 		now = fs.cfg.Clock()
-		taken = fs.names.take(now, folder)
+		switch taken := fs.names.take(now, folder); {
+		case taken.busy != nil:
+			select {
+			case <-taken.busy:
+			case <-fs.ctx.Done():
+			}
+		case taken.until <= now:
+			return
+		default:
+			if fs.expireTaken(folder, taken.names, time.Duration(taken.until-now)); fs.names.expired(folder) {
+				return
+			}
+		}
 	}
-	if taken.until <= now {
-		return
-	}
-	defer fs.names.expired(folder)
-	ctx, cancel := context.WithTimeout(fs.ctx, time.Duration(taken.until-now))
+}
+
+// expireTaken expires names that the kernel forgets by itself when the time left is over.
+func (fs *FS) expireTaken(folder dfs.Ino, names []string, left time.Duration) {
+	ctx, cancel := context.WithTimeout(fs.ctx, left)
 	defer cancel()
-	timely := time.AfterFunc(max(time.Duration(taken.until-now)-nameLate, lockedMin), func() {
+	timely := time.AfterFunc(max(left-nameLate, lockedMin), func() {
 		if fs.leases.isBusy(folder) { // the change holds the folder's lock
 			cancel()
 		}
 	})
 	defer timely.Stop()
 	if i := fs.nameInvalidator(); i != nil {
-		i.ExpireNames(ctx, folder, taken.names)
+		i.ExpireNames(ctx, folder, names)
 	}
 }
 

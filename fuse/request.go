@@ -55,7 +55,9 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	if !fs.newRoot.known.Load() {
 		fs.newRoot.returned(h.Pid)
 	}
-	fs.takers.remove(h.Pid)
+	if op != opRead && op != opWrite { // the thread may have sent these earlier, without waiting
+		fs.takers.remove(h.Pid)
+	}
 	r := &request{fs: fs, op: &fs.metrics[op], start: time.Now(), interrupt: cancel, changes: changes[op], pid: h.Pid}
 	if changesNames[op] {
 		r.folder = fs.ino(h.NodeId)

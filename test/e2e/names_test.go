@@ -98,6 +98,28 @@ func changeNames(t *testing.T, mounts []*mount) {
 	}
 }
 
+// The kernel keeps a renamed name for the time of the old one, also if the mount is expiring the old one just then.
+func TestNameThatIsRenamedDuringARecallExpires(t *testing.T) {
+	here := folder(t)
+	there := filepath.Join(shared.get(t).mount(t).dir, t.Name())
+	for round := range 20 {
+		path := func(mount string, name int) string { return filepath.Join(mount, fmt.Sprint(round), fmt.Sprint(name)) }
+		mkdir(t, filepath.Dir(path(here, 0)))
+		must(t, os.WriteFile(path(here, 0), nil, 0o644))
+		changed := make(chan error, 1)
+		go func() { changed <- os.Mkdir(path(there, -1), 0o755) }()
+		name := 0
+		for ; len(changed) == 0; name++ {
+			must(t, unix.Rename(path(here, name), path(here, name+1)))
+		}
+		must(t, errors.Join(<-changed, os.Remove(path(there, name))))
+		// The inode may be gone too. Without its attributes the kernel answers from the name alone.
+		if err := unix.Statx(unix.AT_FDCWD, path(here, name), unix.AT_STATX_DONT_SYNC, 0, new(unix.Statx_t)); !errors.Is(err, unix.ENOENT) {
+			t.Errorf("round %d: a name that another mount has removed: %v", round, err)
+		}
+	}
+}
+
 // Mounts inside a dfs mount stay, and open files and working folders keep their names, while another mount
 // changes the folders around them. If it moves or removes the mountpoint itself, the mount on it ends.
 func TestMountsInsideAMountStay(t *testing.T) {
