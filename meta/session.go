@@ -66,6 +66,16 @@ func addRange(list []Range, r Range) []Range {
 	return list[max(0, len(list)-rangesMax):]
 }
 
+// Ended reports whether there was such a session, and is none now. No session gets its id again.
+func (v View) Ended(id dfs.SessionID) (bool, error) {
+	c, err := v.counters()
+	if err != nil || id == 0 || uint64(id) >= c.nextSession {
+		return false, err
+	}
+	t, err := v.tally(id)
+	return t == nil && err == nil, err
+}
+
 // Writes reports whether a session writes a chunk, or may.
 func (v View) Writes(id dfs.SessionID, chunk dfs.ChunkID) (bool, error) {
 	c, err := v.chunk(chunk)

@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/meta"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -118,4 +119,14 @@ func (s *Server) owns(caller auth.Identity, id dfs.SessionID) error {
 		return status.Errorf(codes.PermissionDenied, "session %v belongs to another certificate", id)
 	}
 	return nil
+}
+
+// tellsEnd reports whether the reply to a request tells the client that its session has ended, so that it opens another one.
+func (s *Server) tellsEnd(req any, id dfs.SessionID) (ended bool) {
+	switch req.(type) {
+	case *metapb.HeartbeatRequest, *metapb.MutateRequest, *metapb.CloseSessionRequest:
+		err := s.node.LocalRead(func(v meta.View) (err error) { ended, err = v.Ended(id); return err })
+		return err == nil && ended
+	}
+	return false
 }

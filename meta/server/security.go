@@ -43,7 +43,8 @@ func (g guard) Admit(caller auth.Identity, method string, req any) error {
 		return err
 	}
 	if r, ok := req.(interface{ GetSession() uint64 }); ok {
-		if err := g.s.owns(caller, dfs.SessionID(r.GetSession())); err != nil {
+		session := dfs.SessionID(r.GetSession())
+		if err := g.s.owns(caller, session); err != nil && !g.s.tellsEnd(req, session) {
 			return err
 		}
 	}

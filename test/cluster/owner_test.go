@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/internal/virtualtime"
 	"dfs/proto/authpb"
@@ -99,6 +100,25 @@ func TestEnableWithTokensSignsForNoStranger(t *testing.T) {
 		})
 		if c.enroll(c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}})) == nil {
 			t.Error("a mount gets no certificate for a token")
+		}
+	})
+}
+
+func TestLimitedMountGoesOnAfterItsSessionHasEnded(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true})
+		c.enable(&authpb.EnableRequest{})
+		c.certified(1)
+		fs, err := c.dialAs(c.enroll(c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}, Restrict: uint32(dfs.ReadOnly)})))
+		c.ok(err)
+		defer fs.Close()
+		first := fs.Stats().Session
+		c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			_, err := metapb.NewMetaClient(conn).CloseSession(ctx, &metapb.CloseSessionRequest{Session: uint64(first)})
+			return err
+		}))
+		if _, err := fs.ReadDir(t.Context(), root, dfs.RootIno, 0, 10, false); err != nil || fs.Stats().Session == first {
+			t.Errorf("session %v after %v: %v", fs.Stats().Session, first, err)
 		}
 	})
 }
