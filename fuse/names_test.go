@@ -54,7 +54,7 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 			if _, err := fmt.Sscan(number, &i); err != nil {
 				t.Fatal(err)
 			}
-			if xs = len(rest); xs != i%200 || folder != dfs.Ino(i%7) || added[i]+int64(life+answerGrace) <= now {
+			if xs = len(rest); xs != i%200 || folder != dfs.Ino(i%7) || added[i]+int64(life+takingLate) <= now {
 				t.Fatalf("name %d of folder %d with %d letters, added at %d: not as it was added, or forgotten by now (%d)", i, folder, xs, added[i], now)
 			}
 			got++
@@ -62,14 +62,14 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 	}
 	want := 0
 	for _, at := range added {
-		if at+int64(life+answerGrace) > now {
+		if at+int64(life+takingLate) > now {
 			want++
 		}
 	}
 	if got != want || want == 0 {
 		t.Errorf("the next process finds %d names, want the %d that the kernel may have", got, want)
 	}
-	if left := open().all(now + int64(life+answerGrace)); len(left) != 0 {
+	if left := open().all(now + int64(life+takingLate)); len(left) != 0 {
 		t.Errorf("names that the kernel has forgotten are listed: %v", slices.Collect(maps.Keys(left)))
 	}
 }
