@@ -3,8 +3,9 @@ package client
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"dfs/internal/virtualtime"
 )
 
 func TestPageGuardKnowsLockedPages(t *testing.T) {
@@ -92,7 +93,7 @@ func TestPageThatWasReadAgainIsNotLockedByTheWrite(t *testing.T) {
 
 // The thread of a program changes the page before it sends the write.
 func TestPageMayBeReadAgainBeforeTheWriteComes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		read := func(g *pageGuard, s span) {
 			u := &pageUse{span: s}
 			g.add(u)

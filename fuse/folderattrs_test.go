@@ -2,14 +2,14 @@ package fuse
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"dfs"
+	"dfs/internal/virtualtime"
 )
 
 func TestChangeDiscardsRepliesToOtherThreadsButNoNewPermissions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var f folderAttrs
 		a := &dfs.Attr{Ino: 7, Mode: dfs.TypeDir | 0o755}
 		valid := func(*dfs.Attr) time.Duration { return time.Second }

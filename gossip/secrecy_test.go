@@ -5,15 +5,16 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"dfs/internal/virtualtime"
 )
 
 // inVirtualTime runs a test in a bubble. memberlist ends what it has begun only after its timers.
 func inVirtualTime(t *testing.T, test func(*testing.T)) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) })
 		test(t)
 	})

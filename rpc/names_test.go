@@ -4,8 +4,9 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"dfs/internal/virtualtime"
 )
 
 // TestNameOfAllMasters: the first machine of a name accepts connections and never answers.
@@ -27,7 +28,7 @@ func TestNameOfAllMasters(t *testing.T) {
 
 // TestMastersMoveOneAfterTheOther: in the end the program knows no address that it began with.
 func TestMastersMoveOneAfterTheOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 3)
 		c.elect("master-1:1")
 		m := c.masters(c.addrs...)

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dfs/internal/virtualtime"
 )
 
 func TestWritersExcludeAllAndNobodyStarves(t *testing.T) {
@@ -35,7 +37,7 @@ func TestWritersExcludeAllAndNobodyStarves(t *testing.T) {
 
 // Virtual time goes on while a writer and more readers wait for a reader.
 func TestTimeGoesOnWhileSomebodyWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var m RWMutex
 		began := time.Now()
 		var wg sync.WaitGroup

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"dfs/internal/virtualtime"
 )
 
 func TestForWaitsUntilTheTimeIsOverOrTheContextEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		began := time.Now()
 		if !For(t.Context(), time.Minute) || time.Since(began) != time.Minute {
 			t.Errorf("waited %v, want 1m", time.Since(began))
@@ -24,7 +25,7 @@ func TestForWaitsUntilTheTimeIsOverOrTheContextEnds(t *testing.T) {
 }
 
 func TestKickEndsOneWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		k := NewKick()
 		began := time.Now()
 		k.Wake() // no goroutine waits yet
@@ -57,7 +58,7 @@ func TestNewsWakesAllThatWaitAndNobodyLater(t *testing.T) {
 }
 
 func TestNewsIsWaitedForWithoutTheLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var n News
 		done := false

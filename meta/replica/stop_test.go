@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -15,6 +14,7 @@ import (
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/internal/disk/disktest"
+	"dfs/internal/virtualtime"
 	"dfs/meta"
 )
 
@@ -134,7 +134,7 @@ func TestReadOfAStoppedNodeIsAFailure(t *testing.T) {
 
 // A master whose disk is full can be closed, also while a goroutine waits for the disk.
 func TestNodeOnAFullDiskCloses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		mem := disk.NewMem()
 		n, err := Start(Config{ID: 1, Dir: "/m", FS: mem, Bootstrap: true, SegmentBytes: 1 << 16})
 		if err != nil {

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"dfs/internal/disk"
 	"dfs/internal/disk/disktest"
+	"dfs/internal/virtualtime"
 )
 
 // openLogged opens a store with one row, and returns its log.
@@ -31,7 +31,7 @@ func openLogged(t *testing.T, mem *disk.Mem) (*Store, *bytes.Buffer) {
 func TestFullDiskIsWaitedFor(t *testing.T) {
 	for _, what := range []string{"write *.sst", "write *MANIFEST*"} {
 		t.Run(what, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				mem := disk.NewMem()
 				s, log := openLogged(t, mem)
 				disktest.Fail(t, mem, what+" err=ENOSPC times=25")
@@ -58,7 +58,7 @@ func TestFullDiskIsWaitedFor(t *testing.T) {
 func TestStoreOnADiskThatRefusesAllCloses(t *testing.T) {
 	for _, rule := range []string{"write *.sst err=EIO", "sync *.sst err=EIO", "open *.sst err=EROFS", "write *.sst err=ENOSPC"} {
 		t.Run(rule, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				mem := disk.NewMem()
 				s, log := openLogged(t, mem)
 				heal := disktest.Fail(t, mem, rule)

@@ -131,6 +131,7 @@ var bans = []ban{
 	{"os", "Exit", func(s *source) bool { return s.ast.Name.Name != "main" && !isTestMain(s) }, "return an error; main exits"},
 	// memberlist wants a *log.Logger; gossip gives it one that writes to slog.
 	{"log", "*", func(s *source) bool { return notTest(s) && s.dir != "gossip" }, "log/slog, the logger that was passed in"},
+	{"testing/synctest", "Test", func(s *source) bool { return s.dir != "internal/virtualtime" }, "virtualtime.Test, in which the race detector does not crash"},
 	{"io/ioutil", "*", anywhere, "io and os"},
 	{"net/http", "DefaultServeMux Handle HandleFunc", notTest, "a mux of its own"},
 }
