@@ -135,55 +135,57 @@ func drain(n *Node) {
 }
 
 func TestSilentNodeIsNoticedAndComesBack(t *testing.T) {
-	t.Parallel()
-	network := NewNetwork()
-	var nodes []*Node
-	for i := range 5 {
-		n := start(t, network, member(i))
-		if i > 0 {
-			if err := n.Join([]string{nodes[0].Addr()}); err != nil {
-				t.Fatal(err)
+	inVirtualTime(t, func(t *testing.T) {
+		network := NewNetwork()
+		var nodes []*Node
+		for i := range 5 {
+			n := start(t, network, member(i))
+			if i > 0 {
+				if err := n.Join([]string{nodes[0].Addr()}); err != nil {
+					t.Fatal(err)
+				}
 			}
+			nodes = append(nodes, n)
 		}
-		nodes = append(nodes, n)
-	}
-	for _, n := range nodes {
-		waitFor(t, "all see all", func() bool { return sees(n) == 5 })
-	}
-	for _, n := range nodes[:4] {
-		network.Cut(n.Addr(), nodes[4].Addr())
-	}
-	d := waitFor(t, "the silent one is dead", func() bool { return !find(nodes[0], member(4).ID).Alive })
-	if d < time.Second || d > 6*time.Second {
-		t.Errorf("noticed after %v", d)
-	}
-	t.Logf("noticed after %v", d)
-	waitFor(t, "it thinks that all others are dead", func() bool { return sees(nodes[4]) == 1 })
-	for _, n := range nodes[:4] {
-		network.Heal(n.Addr(), nodes[4].Addr())
-	}
-	for _, n := range nodes {
-		waitFor(t, "all see all again", func() bool { return sees(n) == 5 })
-	}
+		for _, n := range nodes {
+			waitFor(t, "all see all", func() bool { return sees(n) == 5 })
+		}
+		for _, n := range nodes[:4] {
+			network.Cut(n.Addr(), nodes[4].Addr())
+		}
+		d := waitFor(t, "the silent one is dead", func() bool { return !find(nodes[0], member(4).ID).Alive })
+		if d < time.Second || d > 6*time.Second {
+			t.Errorf("noticed after %v", d)
+		}
+		t.Logf("noticed after %v", d)
+		waitFor(t, "it thinks that all others are dead", func() bool { return sees(nodes[4]) == 1 })
+		for _, n := range nodes[:4] {
+			network.Heal(n.Addr(), nodes[4].Addr())
+		}
+		for _, n := range nodes {
+			waitFor(t, "all see all again", func() bool { return sees(n) == 5 })
+		}
+	})
 }
 
 func TestSeedThatIsDownAtStartIsMetLater(t *testing.T) {
-	t.Parallel()
-	network := NewNetwork()
-	second := start(t, network, member(2))
-	late := network.Transport() // its address is known before it runs
-	seed := late.(*end).addr
-	network.Cut(second.Addr(), seed)
-	if err := second.Join([]string{seed}); err == nil {
-		t.Error("joined nobody without an error")
-	}
-	first, err := Start(Config{Self: member(1), Transport: late, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer first.Close()
-	network.Heal(second.Addr(), seed)
-	waitFor(t, "they meet", func() bool { return sees(first) == 2 && sees(second) == 2 })
+	inVirtualTime(t, func(t *testing.T) {
+		network := NewNetwork()
+		second := start(t, network, member(2))
+		late := network.Transport() // its address is known before it runs
+		seed := late.(*end).addr
+		network.Cut(second.Addr(), seed)
+		if err := second.Join([]string{seed}); err == nil {
+			t.Error("joined nobody without an error")
+		}
+		first, err := Start(Config{Self: member(1), Transport: late, Logger: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer first.Close()
+		network.Heal(second.Addr(), seed)
+		waitFor(t, "they meet", func() bool { return sees(first) == 2 && sees(second) == 2 })
+	})
 }
 
 func TestClustersDoNotMix(t *testing.T) {

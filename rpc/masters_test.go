@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/virtualtime"
 	"dfs/proto/metapb"
 )
 
@@ -143,95 +144,105 @@ func within(t *testing.T, d time.Duration) context.Context {
 }
 
 func TestMastersFindsTheLeaderFromAnySeed(t *testing.T) {
-	c := newFakeCluster(t, 3)
-	c.elect("master-3:1")
-	m := c.masters("master-1:1")
-	if who, err := ask(within(t, 5*time.Second), m); who != 3 || err != nil {
-		t.Fatalf("master %d answered: %v", who, err)
-	}
-	if got := m.Addrs(); len(got) != 3 {
-		t.Errorf("knows %v, want all three", got)
-	}
-	if m.Pool().Cluster() != c.cluster {
-		t.Errorf("the pool's cluster is %v", m.Pool().Cluster())
-	}
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3)
+		c.elect("master-3:1")
+		m := c.masters("master-1:1")
+		if who, err := ask(within(t, 5*time.Second), m); who != 3 || err != nil {
+			t.Fatalf("master %d answered: %v", who, err)
+		}
+		if got := m.Addrs(); len(got) != 3 {
+			t.Errorf("knows %v, want all three", got)
+		}
+		if m.Pool().Cluster() != c.cluster {
+			t.Errorf("the pool's cluster is %v", m.Pool().Cluster())
+		}
+	})
 }
 
 func TestMastersFollowsALeaderThatStepsDown(t *testing.T) {
-	c := newFakeCluster(t, 3)
-	c.elect("master-1:1")
-	m := c.masters(c.addrs...)
-	for i, addr := range []string{"master-1:1", "master-2:1", "master-3:1", "master-1:1"} {
-		c.elect(addr)
-		start := time.Now()
-		who, err := ask(within(t, 5*time.Second), m)
-		if err != nil || who != uint64(i%3+1) {
-			t.Fatalf("master %d answered: %v", who, err)
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3)
+		c.elect("master-1:1")
+		m := c.masters(c.addrs...)
+		for i, addr := range []string{"master-1:1", "master-2:1", "master-3:1", "master-1:1"} {
+			c.elect(addr)
+			start := time.Now()
+			who, err := ask(within(t, 5*time.Second), m)
+			if err != nil || who != uint64(i%3+1) {
+				t.Fatalf("master %d answered: %v", who, err)
+			}
+			if d := time.Since(start); d > time.Second {
+				t.Errorf("took %v", d)
+			}
 		}
-		if d := time.Since(start); d > time.Second {
-			t.Errorf("took %v", d)
-		}
-	}
+	})
 }
 
 func TestMastersLeavesAKilledLeader(t *testing.T) {
-	c := newFakeCluster(t, 3)
-	c.elect("master-1:1")
-	m := c.masters(c.addrs...)
-	if _, err := ask(within(t, 5*time.Second), m); err != nil {
-		t.Fatal(err)
-	}
-	c.stop("master-1:1")
-	c.elect("")
-	elected := make(chan time.Time, 1)
-	time.AfterFunc(700*time.Millisecond, func() { c.elect("master-2:1"); elected <- time.Now() })
-	who, err := ask(within(t, 10*time.Second), m)
-	if who != 2 || err != nil {
-		t.Fatalf("master %d answered: %v", who, err)
-	}
-	if d := time.Since(<-elected); d > 700*time.Millisecond {
-		t.Errorf("noticed the new leader after %v", d)
-	}
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3)
+		c.elect("master-1:1")
+		m := c.masters(c.addrs...)
+		if _, err := ask(within(t, 5*time.Second), m); err != nil {
+			t.Fatal(err)
+		}
+		c.stop("master-1:1")
+		c.elect("")
+		elected := make(chan time.Time, 1)
+		time.AfterFunc(700*time.Millisecond, func() { c.elect("master-2:1"); elected <- time.Now() })
+		who, err := ask(within(t, 10*time.Second), m)
+		if who != 2 || err != nil {
+			t.Fatalf("master %d answered: %v", who, err)
+		}
+		if d := time.Since(<-elected); d > 700*time.Millisecond {
+			t.Errorf("noticed the new leader after %v", d)
+		}
+	})
 }
 
 // A leader that is stopped or cut off accepts connections, and never answers.
 func TestMastersLeavesAHungLeaderInTime(t *testing.T) {
-	c := newFakeCluster(t, 3)
-	c.elect("master-1:1")
-	m := c.masters(c.addrs...)
-	if _, err := ask(within(t, 5*time.Second), m); err != nil {
-		t.Fatal(err)
-	}
-	c.net.Cut("client", "master-1:1")
-	c.elect("master-3:1")
-	start := time.Now()
-	who, err := ask(within(t, 10*time.Second), m)
-	if who != 3 || err != nil {
-		t.Fatalf("master %d answered: %v", who, err)
-	}
-	if d := time.Since(start); d > 1500*time.Millisecond {
-		t.Errorf("left it after %v", d)
-	}
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3)
+		c.elect("master-1:1")
+		m := c.masters(c.addrs...)
+		if _, err := ask(within(t, 5*time.Second), m); err != nil {
+			t.Fatal(err)
+		}
+		c.net.Cut("client", "master-1:1")
+		c.elect("master-3:1")
+		start := time.Now()
+		who, err := ask(within(t, 10*time.Second), m)
+		if who != 3 || err != nil {
+			t.Fatalf("master %d answered: %v", who, err)
+		}
+		if d := time.Since(start); d > 1500*time.Millisecond {
+			t.Errorf("left it after %v", d)
+		}
+	})
 }
 
 func TestMastersSaysWhatIsWrongWhenNobodyLeads(t *testing.T) {
-	c := newFakeCluster(t, 3)
-	m := c.masters(c.addrs...)
-	c.stop("master-1:1")
-	c.net.Cut("client", "master-2:1")
-	start := time.Now()
-	_, err := ask(within(t, 2500*time.Millisecond), m)
-	if d := time.Since(start); d < 2*time.Second || d > 4*time.Second {
-		t.Errorf("returned after %v", d)
-	}
-	if !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("%v does not wrap the context's error", err)
-	}
-	for _, want := range []string{"no master leads", "master-1:1 refused the connection", "master-2:1 timed out", "master-3:1 knows no leader"} {
-		if !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%q is not in: %v", want, err)
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3)
+		m := c.masters(c.addrs...)
+		c.stop("master-1:1")
+		c.net.Cut("client", "master-2:1")
+		start := time.Now()
+		_, err := ask(within(t, 2500*time.Millisecond), m)
+		if d := time.Since(start); d < 2*time.Second || d > 4*time.Second {
+			t.Errorf("returned after %v", d)
 		}
-	}
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%v does not wrap the context's error", err)
+		}
+		for _, want := range []string{"no master leads", "master-1:1 refused the connection", "master-2:1 timed out", "master-3:1 knows no leader"} {
+			if !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%q is not in: %v", want, err)
+			}
+		}
+	})
 }
 
 func TestMastersKeepsVerdictsAndFinalFailures(t *testing.T) {
@@ -250,22 +261,24 @@ func TestMastersKeepsVerdictsAndFinalFailures(t *testing.T) {
 // TestRevokedCertificateIsFinal: a call fails at once when masters refuse the certificate, also if another one does not
 // know it yet. While a leader takes calls, its word counts.
 func TestRevokedCertificateIsFinal(t *testing.T) {
-	c := newFakeCluster(t, 3)
-	c.elect("master-1:1")
-	m := c.masters(c.addrs...)
-	c.mu.Lock()
-	c.revoked = map[string]bool{"master-2:1": true}
-	c.mu.Unlock()
-	if _, err := ask(within(t, time.Minute), m); err != nil {
-		t.Errorf("the leader takes calls: %v", err)
-	}
-	c.mu.Lock()
-	c.revoked["master-1:1"] = true
-	c.mu.Unlock()
-	late := c.masters(c.addrs...)
-	if _, err := ask(within(t, time.Minute), late); !IsRevoked(err) {
-		t.Errorf("two masters refuse the certificate: %v", err)
-	}
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 3)
+		c.elect("master-1:1")
+		m := c.masters(c.addrs...)
+		c.mu.Lock()
+		c.revoked = map[string]bool{"master-2:1": true}
+		c.mu.Unlock()
+		if _, err := ask(within(t, time.Minute), m); err != nil {
+			t.Errorf("the leader takes calls: %v", err)
+		}
+		c.mu.Lock()
+		c.revoked["master-1:1"] = true
+		c.mu.Unlock()
+		late := c.masters(c.addrs...)
+		if _, err := ask(within(t, time.Minute), late); !IsRevoked(err) {
+			t.Errorf("two masters refuse the certificate: %v", err)
+		}
+	})
 }
 
 func TestMastersOfAnotherClusterAreRefused(t *testing.T) {
@@ -296,29 +309,31 @@ func TestMastersWithoutAddresses(t *testing.T) {
 }
 
 func TestStreamMovesToTheNewLeader(t *testing.T) {
-	c := newFakeCluster(t, 2)
-	c.elect("master-1:1")
-	m := c.masters(c.addrs...)
-	var tries atomic.Int64
-	done := make(chan error, 1)
-	ctx := within(t, 10*time.Second)
-	go func() {
-		done <- m.CallStream(ctx, func(ctx context.Context, _ *grpc.ClientConn) error {
-			if tries.Add(1) == 2 {
-				return nil
-			}
-			<-ctx.Done()
-			return ctx.Err()
-		})
-	}()
-	waitFor(t, func() bool { return tries.Load() == 1 })
-	c.elect("master-2:1")
-	if _, err := ask(ctx, m); err != nil { // notices that the leader changed
-		t.Fatal(err)
-	}
-	if err := <-done; err != nil || tries.Load() != 2 {
-		t.Errorf("%v after %d tries", err, tries.Load())
-	}
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 2)
+		c.elect("master-1:1")
+		m := c.masters(c.addrs...)
+		var tries atomic.Int64
+		done := make(chan error, 1)
+		ctx := within(t, 10*time.Second)
+		go func() {
+			done <- m.CallStream(ctx, func(ctx context.Context, _ *grpc.ClientConn) error {
+				if tries.Add(1) == 2 {
+					return nil
+				}
+				<-ctx.Done()
+				return ctx.Err()
+			})
+		}()
+		waitFor(t, func() bool { return tries.Load() == 1 })
+		c.elect("master-2:1")
+		if _, err := ask(ctx, m); err != nil { // notices that the leader changed
+			t.Fatal(err)
+		}
+		if err := <-done; err != nil || tries.Load() != 2 {
+			t.Errorf("%v after %d tries", err, tries.Load())
+		}
+	})
 }
 
 func TestCloseEndsWaitingCalls(t *testing.T) {
