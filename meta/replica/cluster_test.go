@@ -17,13 +17,16 @@ import (
 
 	"dfs"
 	"dfs/internal/disk"
+	"dfs/internal/virtualtime"
 	"dfs/meta"
 )
 
-// group is masters in one process over a network in memory.
+// group is masters in one process over a network in memory. In real time one slow sync can cause an election, so
+// a test that needs its leader to stay runs in virtual time.
 type group struct {
 	t    testing.TB
 	dir  string
+	born time.Time
 	mu   sync.Mutex
 	node map[dfs.NodeID]*Node
 	cut  map[dfs.NodeID]bool      // nothing comes or goes
@@ -42,7 +45,7 @@ type port struct {
 }
 
 func newGroup(t testing.TB) *group {
-	g := &group{t: t, dir: t.TempDir(), node: map[dfs.NodeID]*Node{}, cut: map[dfs.NodeID]bool{}, deaf: map[dfs.NodeID]bool{}}
+	g := &group{t: t, dir: t.TempDir(), born: time.Now(), node: map[dfs.NodeID]*Node{}, cut: map[dfs.NodeID]bool{}, deaf: map[dfs.NodeID]bool{}}
 	t.Cleanup(func() {
 		for id := range g.nodes() {
 			g.stop(id, true)
@@ -118,7 +121,7 @@ func (g *group) start(id dfs.NodeID, bootstrap bool) *Node {
 	p := &port{g: g, from: id, queue: make(chan []*raftpb.Message, 1024)}
 	n, err := Start(Config{
 		ID: id, Dir: filepath.Join(g.dir, id.String()), FS: g.logDisk(id), Bootstrap: bootstrap, Transport: p,
-		Tick: 10 * time.Millisecond, SegmentBytes: 1 << 20,
+		Tick: 10 * time.Millisecond, SegmentBytes: 1 << 20, Clock: func() int64 { return int64(time.Since(g.born)) },
 	})
 	if err != nil {
 		g.t.Fatal(err)
@@ -389,106 +392,112 @@ func TestAllStoppedAtOnceKeepEverything(t *testing.T) {
 }
 
 func TestEmptyMasterGetsSnapshot(t *testing.T) {
-	g, session, inos := bootstrapped(t, 1)
-	for seq := uint64(1); seq <= 50; seq++ {
-		g.retry(create(session, seq, inos.From+seq))
-	}
-	l := g.leader()
-	if err := l.Compact(0); err != nil {
-		t.Fatal(err)
-	}
-	g.start(2, false)
-	if err := l.AddLearner(t.Context(), 2); err != nil {
-		t.Fatal(err)
-	}
-	g.same()
-	// And one that was away while the log was shortened.
-	if err := l.Promote(t.Context(), 2); err != nil {
-		t.Fatal(err)
-	}
-	g.start(3, false)
-	if err := l.AddLearner(t.Context(), 3); err != nil {
-		t.Fatal(err)
-	}
-	g.catchUp()
-	g.stop(3, false)
-	for seq := uint64(51); seq <= 90; seq++ {
-		g.retry(create(session, seq, inos.From+seq))
-	}
-	if err := g.leader().Compact(0); err != nil {
-		t.Fatal(err)
-	}
-	g.start(3, false)
-	g.same()
-	g.stop(3, false)
-	g.start(3, false)
-	g.same()
+	virtualtime.Test(t, func(t *testing.T) {
+		g, session, inos := bootstrapped(t, 1)
+		for seq := uint64(1); seq <= 50; seq++ {
+			g.retry(create(session, seq, inos.From+seq))
+		}
+		l := g.leader()
+		if err := l.Compact(0); err != nil {
+			t.Fatal(err)
+		}
+		g.start(2, false)
+		if err := l.AddLearner(t.Context(), 2); err != nil {
+			t.Fatal(err)
+		}
+		g.same()
+		// And one that was away while the log was shortened.
+		if err := l.Promote(t.Context(), 2); err != nil {
+			t.Fatal(err)
+		}
+		g.start(3, false)
+		if err := l.AddLearner(t.Context(), 3); err != nil {
+			t.Fatal(err)
+		}
+		g.catchUp()
+		g.stop(3, false)
+		for seq := uint64(51); seq <= 90; seq++ {
+			g.retry(create(session, seq, inos.From+seq))
+		}
+		if err := g.leader().Compact(0); err != nil {
+			t.Fatal(err)
+		}
+		g.start(3, false)
+		g.same()
+		g.stop(3, false)
+		g.start(3, false)
+		g.same()
+	})
 }
 
 func TestCutOffLeaderDoesNotAnswerReads(t *testing.T) {
-	g, session, inos := bootstrapped(t, 3)
-	g.retry(create(session, 1, inos.From+1))
-	old := g.leader()
-	g.isolate(old.cfg.ID, true)
-	// The others elect one of them and change the state.
-	var next *Node
-	for deadline := time.Now().Add(20 * time.Second); next == nil; {
-		for id, n := range g.nodes() {
-			if id != old.cfg.ID && n.Status().Leading {
-				next = n
+	virtualtime.Test(t, func(t *testing.T) {
+		g, session, inos := bootstrapped(t, 3)
+		g.retry(create(session, 1, inos.From+1))
+		old := g.leader()
+		g.isolate(old.cfg.ID, true)
+		// The others elect one of them and change the state.
+		var next *Node
+		for deadline := time.Now().Add(20 * time.Second); next == nil; {
+			for id, n := range g.nodes() {
+				if id != old.cfg.ID && n.Status().Leading {
+					next = n
+				}
 			}
+			if time.Now().After(deadline) {
+				t.Fatal("no new leader")
+			}
+			time.Sleep(time.Millisecond)
 		}
-		if time.Now().After(deadline) {
-			t.Fatal("no new leader")
+		mustPropose(t, next, create(session, 2, inos.From+2))
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		seen := -1
+		if err := old.Read(ctx, func(v meta.View) error {
+			_, err := v.Lookup(dfs.Cred{}, dfs.RootIno, "f2")
+			seen = 0
+			if err == nil {
+				seen = 1
+			}
+			return nil
+		}); err == nil {
+			t.Fatalf("the old leader answered a read (new name seen: %d)", seen)
 		}
-		time.Sleep(time.Millisecond)
-	}
-	mustPropose(t, next, create(session, 2, inos.From+2))
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	seen := -1
-	if err := old.Read(ctx, func(v meta.View) error {
-		_, err := v.Lookup(dfs.Cred{}, dfs.RootIno, "f2")
-		seen = 0
-		if err == nil {
-			seen = 1
+		if _, err := old.Propose(ctx, create(session, 3, inos.From+3)); err == nil {
+			t.Fatal("the old leader acknowledged a change")
 		}
-		return nil
-	}); err == nil {
-		t.Fatalf("the old leader answered a read (new name seen: %d)", seen)
-	}
-	if _, err := old.Propose(ctx, create(session, 3, inos.From+3)); err == nil {
-		t.Fatal("the old leader acknowledged a change")
-	}
-	g.isolate(old.cfg.ID, false)
-	g.same()
+		g.isolate(old.cfg.ID, false)
+		g.same()
+	})
 }
 
 func TestMembershipChangesWhileItWorks(t *testing.T) {
-	g, session, inos := bootstrapped(t, 5)
-	g.retry(create(session, 1, inos.From+1))
-	for _, id := range []dfs.NodeID{5, 4} {
-		if err := g.leader().Remove(t.Context(), id); err != nil {
+	virtualtime.Test(t, func(t *testing.T) {
+		g, session, inos := bootstrapped(t, 5)
+		g.retry(create(session, 1, inos.From+1))
+		for _, id := range []dfs.NodeID{5, 4} {
+			if err := g.leader().Remove(t.Context(), id); err != nil {
+				t.Fatal(err)
+			}
+			g.stop(id, true)
+		}
+		l := g.leader()
+		to := dfs.NodeID(1)
+		if l.cfg.ID == 1 {
+			to = 2
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if err := l.Transfer(ctx, to); err != nil {
 			t.Fatal(err)
 		}
-		g.stop(id, true)
-	}
-	l := g.leader()
-	to := dfs.NodeID(1)
-	if l.cfg.ID == 1 {
-		to = 2
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	if err := l.Transfer(ctx, to); err != nil {
-		t.Fatal(err)
-	}
-	g.retry(create(session, 2, inos.From+2))
-	peers, _, err := g.leader().Peers(ctx)
-	if err != nil || len(peers) != 3 {
-		t.Fatalf("%v, %v", peers, err)
-	}
-	g.same()
+		g.retry(create(session, 2, inos.From+2))
+		peers, _, err := g.leader().Peers(ctx)
+		if err != nil || len(peers) != 3 {
+			t.Fatalf("%v, %v", peers, err)
+		}
+		g.same()
+	})
 }
 
 func TestBootstrapOverDataIsRefused(t *testing.T) {

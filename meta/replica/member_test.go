@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/internal/clock"
 	"dfs/internal/disk"
+	"dfs/internal/virtualtime"
 	"dfs/meta"
 )
 
@@ -127,77 +127,83 @@ func TestLearnerHasNoVote(t *testing.T) {
 }
 
 func TestFollowerSaysWhoLeads(t *testing.T) {
-	g, session, inos := bootstrapped(t, 3)
-	l := g.leader()
-	g.catchUp()
-	for id, n := range g.nodes() {
-		if id == l.cfg.ID {
-			continue
+	virtualtime.Test(t, func(t *testing.T) {
+		g, session, inos := bootstrapped(t, 3)
+		l := g.leader()
+		g.catchUp()
+		for id, n := range g.nodes() {
+			if id == l.cfg.ID {
+				continue
+			}
+			eventually(t, "the follower knows its leader", func() bool { return n.Status().Leader != 0 })
+			_, err := n.Propose(soon(t), create(session, 1, inos.From+1))
+			var other *NotLeaderError
+			if !errors.As(err, &other) || other.Leader != l.cfg.ID {
+				t.Fatalf("Propose: %v, want leader %v", err, l.cfg.ID)
+			}
+			err = n.Read(soon(t), func(meta.View) error { return nil })
+			if !errors.As(err, &other) || other.Leader != l.cfg.ID {
+				t.Fatalf("Read: %v, want leader %v", err, l.cfg.ID)
+			}
 		}
-		eventually(t, "the follower knows its leader", func() bool { return n.Status().Leader != 0 })
-		_, err := n.Propose(soon(t), create(session, 1, inos.From+1))
-		var other *NotLeaderError
-		if !errors.As(err, &other) || other.Leader != l.cfg.ID {
-			t.Fatalf("Propose: %v, want leader %v", err, l.cfg.ID)
-		}
-		err = n.Read(soon(t), func(meta.View) error { return nil })
-		if !errors.As(err, &other) || other.Leader != l.cfg.ID {
-			t.Fatalf("Read: %v, want leader %v", err, l.cfg.ID)
-		}
-	}
+	})
 }
 
 // A transfer to a node that cannot lead fails, and the leader goes on.
 func TestTransferToANodeThatCannotLeadIsRefused(t *testing.T) {
-	g, session, inos := bootstrapped(t, 3)
-	g.start(4, false)
-	l := g.leader()
-	if err := l.AddLearner(soon(t), 4); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "there is a lease", func() bool { return l.lease.Load().valid(clock.Boot()) })
-	for _, to := range []dfs.NodeID{4, 77} {
-		if err := l.Transfer(soon(t), to); !errors.Is(err, ErrNotVoter) {
-			t.Fatalf("transfer to %v: %v", to, err)
+	virtualtime.Test(t, func(t *testing.T) {
+		g, session, inos := bootstrapped(t, 3)
+		g.start(4, false)
+		l := g.leader()
+		if err := l.AddLearner(soon(t), 4); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if !l.Status().Leading || !l.lease.Load().valid(clock.Boot()) {
-		t.Fatal("leadership or lease was given up")
-	}
-	if err := l.Transfer(soon(t), l.cfg.ID); err != nil {
-		t.Fatalf("to itself: %v", err)
-	}
-	mustPropose(t, l, create(session, 1, inos.From+1))
+		eventually(t, "there is a lease", func() bool { return l.lease.Load().valid(l.cfg.Clock()) })
+		for _, to := range []dfs.NodeID{4, 77} {
+			if err := l.Transfer(soon(t), to); !errors.Is(err, ErrNotVoter) {
+				t.Fatalf("transfer to %v: %v", to, err)
+			}
+		}
+		if !l.Status().Leading || !l.lease.Load().valid(l.cfg.Clock()) {
+			t.Fatal("leadership or lease was given up")
+		}
+		if err := l.Transfer(soon(t), l.cfg.ID); err != nil {
+			t.Fatalf("to itself: %v", err)
+		}
+		mustPropose(t, l, create(session, 1, inos.From+1))
+	})
 }
 
 // A removed master learns that it was removed, so that its admin can stop it.
 func TestRemovedMasterKnows(t *testing.T) {
-	g, _, _ := bootstrapped(t, 3)
-	for range 2 {
-		g.catchUp() // the leader sends nothing more to a removed master that is behind
-		l := g.leader()
-		removed := l.cfg.ID // the leader first, then a follower
-		if l.cfg.ID == 1 || len(g.nodes()) < 3 {
-			for id := range g.nodes() {
-				if id != l.cfg.ID {
-					removed = id
+	virtualtime.Test(t, func(t *testing.T) {
+		g, _, _ := bootstrapped(t, 3)
+		for range 2 {
+			g.catchUp() // the leader sends nothing more to a removed master that is behind
+			l := g.leader()
+			removed := l.cfg.ID // the leader first, then a follower
+			if l.cfg.ID == 1 || len(g.nodes()) < 3 {
+				for id := range g.nodes() {
+					if id != l.cfg.ID {
+						removed = id
+					}
 				}
 			}
+			n := g.nodes()[removed]
+			if n.Status().Removed {
+				t.Fatal("said too early")
+			}
+			if err := l.Remove(soon(t), removed); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, "the removed master knows it", func() bool { return n.Status().Removed })
+			g.stop(removed, true)
+			if again := g.start(removed, false); !again.Status().Removed {
+				t.Error("it has forgotten that at the next start")
+			}
+			g.stop(removed, true)
 		}
-		n := g.nodes()[removed]
-		if n.Status().Removed {
-			t.Fatal("said too early")
-		}
-		if err := l.Remove(soon(t), removed); err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, "the removed master knows it", func() bool { return n.Status().Removed })
-		g.stop(removed, true)
-		if again := g.start(removed, false); !again.Status().Removed {
-			t.Error("it has forgotten that at the next start")
-		}
-		g.stop(removed, true)
-	}
+	})
 }
 
 // TestSyncThatFailsStopsTheNode: it says why, and acknowledges nothing more.
@@ -302,25 +308,27 @@ func TestProposeEndsWithItsContext(t *testing.T) {
 // An election that Transfer starts ignores read leases, so the leader must have given up its own before. Raft
 // forwards a follower's request for leadership behind the leader's back.
 func TestOnlyTheLeaderItselfHandsOver(t *testing.T) {
-	g, session, inos := bootstrapped(t, 3)
-	l := g.leader()
-	g.catchUp()
-	eventually(t, "there is a lease", func() bool { return l.lease.Load().valid(clock.Boot()) })
-	term := l.Status().Term
-	for id, n := range g.nodes() {
-		if id == l.cfg.ID {
-			continue
+	virtualtime.Test(t, func(t *testing.T) {
+		g, session, inos := bootstrapped(t, 3)
+		l := g.leader()
+		g.catchUp()
+		eventually(t, "there is a lease", func() bool { return l.lease.Load().valid(l.cfg.Clock()) })
+		term := l.Status().Term
+		for id, n := range g.nodes() {
+			if id == l.cfg.ID {
+				continue
+			}
+			eventually(t, "the follower knows its leader", func() bool { return n.Status().Leader == l.cfg.ID })
+			// As Transfer does in a node which has just lost its leadership.
+			if err := n.do(soon(t), func() { n.raft.TransferLeader(uint64(id)) }); err != nil {
+				t.Fatal(err)
+			}
 		}
-		eventually(t, "the follower knows its leader", func() bool { return n.Status().Leader == l.cfg.ID })
-		// As Transfer does in a node which has just lost its leadership.
-		if err := n.do(soon(t), func() { n.raft.TransferLeader(uint64(id)) }); err != nil {
-			t.Fatal(err)
+		for seq := uint64(1); seq <= 30; seq++ {
+			mustPropose(t, l, create(session, seq, inos.From+seq))
 		}
-	}
-	for seq := uint64(1); seq <= 30; seq++ {
-		mustPropose(t, l, create(session, seq, inos.From+seq))
-	}
-	if s := l.Status(); !s.Leading || s.Term != term {
-		t.Fatalf("it lost its leadership: %+v", s)
-	}
+		if s := l.Status(); !s.Leading || s.Term != term {
+			t.Fatalf("it lost its leadership: %+v", s)
+		}
+	})
 }
