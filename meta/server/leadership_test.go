@@ -21,6 +21,7 @@ import (
 	"dfs/meta"
 	"dfs/proto/chunkpb"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // newTerm is a term without a master.
@@ -180,38 +181,40 @@ func gone(t testing.TB, s *Server, ino uint64) {
 }
 
 func TestSessionExpiresAndItsOrphansAreFreed(t *testing.T) {
-	const ttl = 300 * time.Millisecond
-	s := startMaster(t, func(c *Config) { c.SessionTTL = ttl })
-	leads(t, s)
-	dead, live := openSession(t, s, 1), openSession(t, s, 2)
-	ino := dead.Inodes.From
-	mutate(t, s, dead.Session, 1, createOp("f", ino, true, true))
-	mutate(t, s, dead.Session, 2, unlinkOp("f"))
-	beat := func() *metapb.HeartbeatReply {
-		r, err := s.Heartbeat(t.Context(), &metapb.HeartbeatRequest{Session: live.Session})
-		if err != nil {
-			t.Fatal(err)
+	virtualtime.Test(t, func(t *testing.T) {
+		const ttl = 300 * time.Millisecond
+		s := startMaster(t, func(c *Config) { c.SessionTTL = ttl }, on(t, rpc.NewMemNetwork()))
+		leads(t, s)
+		dead, live := openSession(t, s, 1), openSession(t, s, 2)
+		ino := dead.Inodes.From
+		mutate(t, s, dead.Session, 1, createOp("f", ino, true, true))
+		mutate(t, s, dead.Session, 2, unlinkOp("f"))
+		beat := func() *metapb.HeartbeatReply {
+			r, err := s.Heartbeat(t.Context(), &metapb.HeartbeatRequest{Session: live.Session})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return r
 		}
-		return r
-	}
-	eventually(t, "the silent session to expire", func() error {
-		if beat().Expired {
-			t.Fatal("a session that beats expired")
+		eventually(t, "the silent session to expire", func() error {
+			if beat().Expired {
+				t.Fatal("a session that beats expired")
+			}
+			r, err := s.Mutate(t.Context(), &metapb.MutateRequest{Session: dead.Session, Mutations: []*metapb.Mutation{{Seq: 3, Op: unlinkOp("x").Op}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !r.Expired {
+				return errors.New("it lives")
+			}
+			return nil
+		})
+		gone(t, s, ino)
+		r, err := s.Heartbeat(t.Context(), &metapb.HeartbeatRequest{Session: dead.Session})
+		if err != nil || !r.Expired {
+			t.Errorf("heartbeat of the dead: %v, %v", r, err)
 		}
-		r, err := s.Mutate(t.Context(), &metapb.MutateRequest{Session: dead.Session, Mutations: []*metapb.Mutation{{Seq: 3, Op: unlinkOp("x").Op}}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !r.Expired {
-			return errors.New("it lives")
-		}
-		return nil
 	})
-	gone(t, s, ino)
-	r, err := s.Heartbeat(t.Context(), &metapb.HeartbeatRequest{Session: dead.Session})
-	if err != nil || !r.Expired {
-		t.Errorf("heartbeat of the dead: %v, %v", r, err)
-	}
 }
 
 // The client of OpenSession may be gone before the reply. It sends no heartbeat, and this leader does not know the

@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/virtualtime"
 	"dfs/meta"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -35,6 +37,19 @@ func startMaster(t testing.TB, edit ...func(*Config)) *Server {
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	return s
+}
+
+// on puts a master on a network in memory, for a test in virtual time. There a slow sync ends no session, and causes
+// no election. It comes after an edit of the name.
+func on(t testing.TB, network *rpc.MemNetwork) func(*Config) {
+	return func(c *Config) {
+		c.Listen = c.Name + ":7400"
+		l, err := network.Listen(c.Listen)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Listener, c.Dialer, c.Clock = l, network.Dialer(c.Name), func() int64 { return time.Now().UnixNano() }
+	}
 }
 
 // leads waits until the master serves changes.
@@ -186,11 +201,11 @@ func TestFolderIsUsedByOneProcess(t *testing.T) {
 }
 
 // pair is two masters, both with a vote; the first leads.
-func pair(t *testing.T) (first, second *Server) {
+func pair(t *testing.T, network *rpc.MemNetwork) (first, second *Server) {
 	t.Helper()
-	first = startMaster(t)
+	first = startMaster(t, on(t, network))
 	leads(t, first)
-	second = startMaster(t, func(c *Config) { c.Name, c.Bootstrap, c.Join = "master-2", false, []string{first.Addr()} })
+	second = startMaster(t, func(c *Config) { c.Name, c.Bootstrap, c.Join = "master-2", false, []string{first.Addr()} }, on(t, network))
 	eventually(t, "two votes", func() error {
 		st, err := first.Status(t.Context(), &adminpb.StatusRequest{})
 		if err != nil {
@@ -203,35 +218,44 @@ func pair(t *testing.T) (first, second *Server) {
 		}
 		return fmt.Errorf("masters: %v", st.Masters)
 	})
+	if err := second.node.WaitApplied(t.Context(), first.node.Applied()-1); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Wait() // until the second has its identity, and knows the address of the first
 	return first, second
 }
 
 func TestRemovedMasterDoesNotComeBack(t *testing.T) {
-	first, second := pair(t)
-	if _, err := first.RemoveMaster(t.Context(), &adminpb.RemoveMasterRequest{Name: "master-2"}); err != nil {
-		t.Fatal(err)
-	}
-	if err := second.Close(); err != nil {
-		t.Fatal(err)
-	}
-	// As a service manager would.
-	again, err := Start(t.Context(), second.cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer again.Close()
-	select {
-	case <-again.Done():
-	case <-time.After(testTimeout):
-		t.Fatal("it runs on")
-	}
-	if err := again.Err(); err == nil || !strings.Contains(err.Error(), "was removed") {
-		t.Errorf("it ended with %v", err)
-	}
-	peers, _, err := first.node.Peers(t.Context())
-	if err != nil || len(peers) != 1 {
-		t.Errorf("members: %v, %v", peers, err)
-	}
+	virtualtime.Test(t, func(t *testing.T) {
+		network := rpc.NewMemNetwork()
+		first, second := pair(t, network)
+		if _, err := first.RemoveMaster(t.Context(), &adminpb.RemoveMasterRequest{Name: "master-2"}); err != nil {
+			t.Fatal(err)
+		}
+		if err := second.Close(); err != nil {
+			t.Fatal(err)
+		}
+		// As a service manager would.
+		cfg := second.cfg
+		on(t, network)(&cfg)
+		again, err := Start(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer again.Close()
+		select {
+		case <-again.Done():
+		case <-time.After(testTimeout):
+			t.Fatal("it runs on")
+		}
+		if err := again.Err(); err == nil || !strings.Contains(err.Error(), "was removed") {
+			t.Errorf("it ended with %v", err)
+		}
+		peers, _, err := first.node.Peers(t.Context())
+		if err != nil || len(peers) != 1 {
+			t.Errorf("members: %v, %v", peers, err)
+		}
+	})
 }
 
 func TestMasterNameIsUnique(t *testing.T) {
@@ -249,51 +273,55 @@ func TestMasterNameIsUnique(t *testing.T) {
 }
 
 func TestLeadershipIsHandedOverAtClose(t *testing.T) {
-	first, second := pair(t)
-	led, end := make(chan struct{}), make(chan struct{})
-	defer close(end)
-	go func() { // master-2 leads for a moment only, because it is alone then
-		for !second.Leading() {
-			select {
-			case <-end:
-				return
-			case <-time.After(time.Millisecond):
+	virtualtime.Test(t, func(t *testing.T) {
+		first, second := pair(t, rpc.NewMemNetwork())
+		led, end := make(chan struct{}), make(chan struct{})
+		defer close(end)
+		go func() { // master-2 leads for a moment only, because it is alone then
+			for !second.Leading() {
+				select {
+				case <-end:
+					return
+				case <-time.After(time.Millisecond):
+				}
 			}
+			close(led)
+		}()
+		if err := first.Close(); err != nil {
+			t.Fatal(err)
 		}
-		close(led)
-	}()
-	if err := first.Close(); err != nil {
-		t.Fatal(err)
-	}
-	// It cannot win an election by itself: one vote of two is no majority.
-	select {
-	case <-led:
-	case <-time.After(testTimeout):
-		t.Error("master-2 never led")
-	}
+		// It cannot win an election by itself: one vote of two is no majority.
+		select {
+		case <-led:
+		case <-time.After(testTimeout):
+			t.Error("master-2 never led")
+		}
+	})
 }
 
 func TestFollowerSendsToTheLeader(t *testing.T) {
-	first, second := pair(t)
-	calls := map[string]func() error{
-		"mutate": func() error {
-			_, err := second.Mutate(t.Context(), &metapb.MutateRequest{Session: 1, Mutations: []*metapb.Mutation{unlinkOp("x")}})
-			return err
-		},
-		"lookup": func() error { _, err := second.Lookup(t.Context(), &metapb.LookupRequest{Parent: 1}); return err },
-		"open":   func() error { _, err := second.Open(t.Context(), &metapb.OpenRequest{Session: 1, Ino: 1}); return err },
-		"report": func() error {
-			_, err := second.ReportChunks(t.Context(), &metapb.ReportChunksRequest{Chunks: []uint64{1}})
-			return err
-		},
-		"status": func() error { _, err := second.Status(t.Context(), &adminpb.StatusRequest{}); return err },
-	}
-	for name, call := range calls {
-		id, addr, ok := rpc.IsNotLeader(call())
-		if !ok || id != first.id.Node || addr != first.Addr() {
-			t.Errorf("%s: leader %v at %q, %v", name, id, addr, ok)
+	virtualtime.Test(t, func(t *testing.T) {
+		first, second := pair(t, rpc.NewMemNetwork())
+		calls := map[string]func() error{
+			"mutate": func() error {
+				_, err := second.Mutate(t.Context(), &metapb.MutateRequest{Session: 1, Mutations: []*metapb.Mutation{unlinkOp("x")}})
+				return err
+			},
+			"lookup": func() error { _, err := second.Lookup(t.Context(), &metapb.LookupRequest{Parent: 1}); return err },
+			"open":   func() error { _, err := second.Open(t.Context(), &metapb.OpenRequest{Session: 1, Ino: 1}); return err },
+			"report": func() error {
+				_, err := second.ReportChunks(t.Context(), &metapb.ReportChunksRequest{Chunks: []uint64{1}})
+				return err
+			},
+			"status": func() error { _, err := second.Status(t.Context(), &adminpb.StatusRequest{}); return err },
 		}
-	}
+		for name, call := range calls {
+			id, addr, ok := rpc.IsNotLeader(call())
+			if !ok || id != first.id.Node || addr != first.Addr() {
+				t.Errorf("%s: leader %v at %q, %v", name, id, addr, ok)
+			}
+		}
+	})
 }
 
 func TestHostileChangesAreRefusedBeforeTheLog(t *testing.T) {
