@@ -140,8 +140,9 @@ func TestNodeOnAFullDiskCloses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for !n.Status().Leading {
-			time.Sleep(time.Millisecond)
+		// A node leads before it has applied the first entry of its term. Until then it has no rows to write.
+		if err := n.WaitApplied(t.Context(), 1); err != nil {
+			t.Fatal(err)
 		}
 		disktest.Fail(t, mem, "write *.sst err=ENOSPC")
 		compacted := make(chan error, 1)
