@@ -13,6 +13,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// awaitCall waits until a thread sleeps in a system call on a file. On its way there it may sleep in Go's scheduler.
+func awaitCall(t *testing.T, thread uint32, number, fd int) {
+	t.Helper()
+	for call := ""; !strings.HasPrefix(call, fmt.Sprintf("%d %#x ", number, fd)); time.Sleep(time.Millisecond) {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
+		if err != nil {
+			t.Fatal(err)
+		}
+		call = string(text)
+	}
+}
+
 // TestThreadMaySendTheNextPart: a thread that has had its answer is given up when it computes or sleeps.
 func TestThreadMaySendTheNextPart(t *testing.T) {
 	for name, after := range map[string]func(end <-chan struct{}){
@@ -44,14 +56,7 @@ func TestThreadMaySendTheNextPart(t *testing.T) {
 				after(end)
 			}()
 			id := uint32(<-thread)
-			for {
-				if a, err := activityOf(id); err != nil {
-					t.Fatal(err)
-				} else if a.state == 'S' {
-					break
-				}
-				time.Sleep(time.Millisecond)
-			}
+			awaitCall(t, id, unix.SYS_READ, request[0])
 			goesOn := mayGoOn(id)
 			for range 2 * partAsleep {
 				if !goesOn() {
@@ -91,13 +96,7 @@ func TestNextPartOfAWriteIsExpectedAfterTheReply(t *testing.T) {
 		done <- err
 	}()
 	thread := uint32(<-threads)
-	for call := ""; !strings.HasPrefix(call, fmt.Sprintf("%d ", unix.SYS_WRITE)); time.Sleep(time.Millisecond) {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
-		if err != nil {
-			t.Fatal(err)
-		}
-		call = string(text)
-	}
+	awaitCall(t, thread, unix.SYS_WRITE, pipe[1])
 	in := &gofuse.WriteIn{Offset: 1, Size: uint32(os.Getpagesize()) - 1}
 	in.Pid = thread
 	goesOn := new(fileHandle).goesOn(in)
