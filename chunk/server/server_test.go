@@ -20,6 +20,7 @@ import (
 	"dfs/chunk/server"
 	"dfs/internal/disk"
 	"dfs/internal/disk/disktest"
+	"dfs/internal/loopback"
 	"dfs/proto/chunkpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -473,12 +474,11 @@ func TestChunkThatLivesElsewhereIsRefused(t *testing.T) {
 }
 
 func TestServerStartsWithoutMastersAndOutlivesThem(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0") // without a listener
+	free, err := loopback.Free(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr := l.Addr().String()
-	l.Close()
+	addr := free[0]
 	n := startServer(t, addr, 1)
 	health := func() (int, string) {
 		resp, err := http.Get("http://" + n.AdminAddr() + "/healthz")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/loopback"
 	"dfs/meta"
 	"dfs/meta/backup"
 	"dfs/proto/adminpb"
@@ -17,7 +18,11 @@ import (
 // backedUp is a master with some state, and a backup of it.
 func backedUp(t *testing.T) (*Server, *metapb.OpenSessionReply, []byte) {
 	t.Helper()
-	s := startMaster(t)
+	free, err := loopback.Free(1) // a restored master takes the address again
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := startMaster(t, func(c *Config) { c.Listen = free[0] })
 	leads(t, s)
 	session := openSession(t, s, 7)
 	for i, name := range []string{"a", "b", "c"} {
