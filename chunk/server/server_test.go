@@ -354,8 +354,9 @@ func TestChainNamesTheServerThatFailed(t *testing.T) {
 	if r := exchange(t, stream, next(9, 9)); r.Errno != 0 {
 		t.Fatalf("after the faults: %s", r.Error)
 	}
-	// First a server is too slow, then it is gone.
-	remove := disktest.Fail(t, nodes[1].fs, "sync */chunks/*/* delay=3s times=1")
+	// First a server is too slow, then it is gone. The rule names the chunk, because the server may still sync the
+	// zeros that it writes ahead in the chunk before.
+	remove := disktest.Fail(t, nodes[1].fs, fmt.Sprintf("sync %s.* delay=3s times=1", dfs.ChunkID(next(10, 10).Chunk)))
 	if r := exchange(t, stream, next(10, 10)); r.Errno != uint32(dfs.EIO) || r.Failed != uint64(nodes[1].ID()) {
 		t.Fatalf("slow server: %v", r)
 	}
