@@ -395,7 +395,7 @@ func TestGarbageIsRefused(t *testing.T) {
 		"far offset":      func(r *chunkpb.AppendRequest) { r.Offset = dfs.ChunkBytes },
 		"farther offset":  func(r *chunkpb.AppendRequest) { r.Offset = 1<<32 - 4096 },
 		"not at the end":  func(r *chunkpb.AppendRequest) { r.Offset = 8192 },
-		"unknown hop":     func(r *chunkpb.AppendRequest) { r.Forward = []*chunkpb.Hop{{Addr: "192.0.2.1:22"}} },
+		"unknown hop":     func(r *chunkpb.AppendRequest) { r.Forward = []*chunkpb.Hop{{Addr: "127.0.0.1:0"}} },
 		"itself as a hop": func(r *chunkpb.AppendRequest) { r.Forward = forward(nodes[0]) },
 		"hop of nothing":  func(r *chunkpb.AppendRequest) { r.Forward = []*chunkpb.Hop{{}} },
 		"many hops": func(r *chunkpb.AppendRequest) {
