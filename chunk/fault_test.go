@@ -141,7 +141,7 @@ func TestFullDiskRefusesAppendsOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, free := s.Usage(); free > 200000 {
-		t.Fatalf("%d bytes are told to be free", free)
+		t.Fatalf("%d bytes are reported as free", free)
 	}
 	if err := s.Delete(all[0].Chunk); err != nil {
 		t.Fatal(err)

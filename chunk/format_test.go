@@ -102,7 +102,7 @@ func TestFormatsRoundTrip(t *testing.T) {
 	}
 }
 
-func TestNewerFormatsAreToldFromGarbage(t *testing.T) {
+func TestNewerFormatsDifferFromGarbage(t *testing.T) {
 	newer := func(b []byte, off int) []byte {
 		b[off]++
 		return b

@@ -15,7 +15,7 @@ import (
 
 // After a start all that a store returns is on its disk, even if a sync of the previous process has
 // failed. The kernel shows the lost bytes until it needs the memory, and no later sync saves them.
-func TestFragmentThatIsToldAtAStartIsOnDisk(t *testing.T) {
+func TestFragmentThatIsReportedAtAStartIsOnDisk(t *testing.T) {
 	found := map[bool]int{}
 	for seed := range uint64(24) {
 		m := disk.NewMem()

@@ -97,7 +97,7 @@ func (fs *FS) closeSession(ctx context.Context) error {
 	}
 	s := fs.session.Load()
 	return fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		_, err := metapb.NewMetaClient(conn).CloseSession(ctx, &metapb.CloseSessionRequest{Session: uint64(s.id), Clean: fs.app.Settled()})
+		_, err := metapb.NewMetaClient(conn).CloseSession(ctx, &metapb.CloseSessionRequest{Session: uint64(s.id), Clean: fs.app.Empty()})
 		return err
 	})
 }

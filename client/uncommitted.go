@@ -35,7 +35,7 @@ type uncommitted struct {
 
 	err          error  // of the last lost write
 	errSeq       uint64 // counts lost writes
-	reportedFull bool   // a program was told that there is no room
+	reportedFull bool   // a program has got the error that there is no room
 }
 
 func newUncommitted() uncommitted {

@@ -193,7 +193,7 @@ func (fs *fileSystem) detached() {
 	}
 }
 
-// attaching is held while a connection is made, so that its descriptor can be told from those of
+// attaching is held while a connection is made, so that its descriptor can be distinguished from those of
 // other mounts in this process.
 var attaching sync.Mutex
 

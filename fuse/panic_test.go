@@ -65,12 +65,12 @@ func serveRequestThatPanics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ledger, err := OpenTakeoverState(f)
+	state, err := OpenTakeoverState(f)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := Config{Logger: slog.New(slog.DiscardHandler)}
-	srv, err := attachTo(newFileSystem(t.Context(), cfg, dfs.Attr{}), os.NewFile(uintptr(pair[0]), "connection"), ledger, mountOptions(cfg))
+	srv, err := attachTo(newFileSystem(t.Context(), cfg, dfs.Attr{}), os.NewFile(uintptr(pair[0]), "connection"), state, mountOptions(cfg))
 	if err != nil {
 		t.Fatal(err)
 	}

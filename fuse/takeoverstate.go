@@ -66,7 +66,7 @@ const (
 )
 
 // NewTakeoverState makes the memory. The file must stay open as long as the mount exists.
-func NewTakeoverState() (*os.File, error) { return newMemory("ledger", stateBytes) }
+func NewTakeoverState() (*os.File, error) { return newMemory("takeover-state", stateBytes) }
 
 // OpenTakeoverState maps the memory. Only one process at a time may do so.
 func OpenTakeoverState(f *os.File) (*TakeoverState, error) {

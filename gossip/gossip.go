@@ -118,7 +118,7 @@ type Node struct {
 	changes wait.Kick
 	kick    wait.Kick // wakes rejoin
 	updated wait.Kick // wakes spread
-	protect wait.Kick // wakes settle
+	protect wait.Kick // wakes protectLoop
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 	close   sync.Once
@@ -165,7 +165,7 @@ func Start(cfg Config) (*Node, error) {
 	n.mu.Unlock()
 	n.wg.Go(func() { n.rejoin(ctx) })
 	n.wg.Go(func() { n.spread(ctx) })
-	n.wg.Go(func() { n.settle(ctx) })
+	n.wg.Go(func() { n.protectLoop(ctx) })
 	return n, nil
 }
 

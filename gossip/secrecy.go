@@ -90,8 +90,8 @@ func (n *Node) Protect(s Secrecy) {
 	}
 }
 
-// settle brings the node to the wanted protection, step by step.
-func (n *Node) settle(ctx context.Context) {
+// protectLoop brings the node to the wanted protection, step by step.
+func (n *Node) protectLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		n.mu.Lock()
 		have, want, since := n.have, n.want, n.renewed

@@ -119,7 +119,7 @@ func caller(ctx context.Context) (node dfs.NodeID, proof []byte, text string) {
 }
 
 // Check returns nil if a daemon has sent the call. addr is where the cluster reaches that daemon; empty: the cluster
-// has no such daemon. A daemon of a version without proofs cannot be told from other programs, and passes. So does a
+// has no such daemon. A daemon of a version without proofs looks like any other program, and passes. So does a
 // call within this process.
 func (c *Callers) Check(ctx context.Context, node dfs.NodeID, addr string) error {
 	if _, remote := metadata.FromIncomingContext(ctx); !remote {

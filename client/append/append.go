@@ -137,7 +137,7 @@ type Piece struct {
 	// Its place in the intents, see intent.go. Guarded by file.a.mu.
 	stamp, prev uint64   // dfs.Intent's Seq and Prev
 	hasIntent   bool     // the record has an intent of it
-	acked       bool     // a program was told that it is durable
+	acked       bool     // an fsync has reported it as durable
 	owed        []*chunk // chunks that it was in when it was acknowledged, if it is written again
 }
 
@@ -291,8 +291,8 @@ func (a *Appender) Seal() {
 	wg.Wait()
 }
 
-// Settled reports whether no piece is left.
-func (a *Appender) Settled() bool {
+// Empty reports whether no piece is left.
+func (a *Appender) Empty() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.files) == 0

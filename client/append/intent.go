@@ -37,7 +37,7 @@ func (f *File) WaitDurable(ctx context.Context, seq uint64) (bool, error) {
 	return f.wait(ctx, seq, true)
 }
 
-// Acknowledge notes that a program is told that all pieces up to seq are durable. It reports
+// Acknowledge notes that an fsync reports all pieces up to seq as durable. It reports
 // whether they are.
 func (f *File) Acknowledge(seq uint64) bool {
 	a := f.a

@@ -21,7 +21,7 @@ func (g *global) prepareArea(cmd *cobra.Command, path string) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	for told := time.Now(); ; {
+	for reported := time.Now(); ; {
 		var r *authpb.PrepareAreaReply
 		err := g.security(ctx, func(ctx context.Context, c authpb.AuthClient) (err error) {
 			r, err = c.PrepareArea(ctx, &authpb.PrepareAreaRequest{Ino: ino})
@@ -30,8 +30,8 @@ func (g *global) prepareArea(cmd *cobra.Command, path string) (uint64, error) {
 		if err != nil || r.Ready {
 			return ino, err
 		}
-		if time.Since(told) > areaTold {
-			told = time.Now()
+		if time.Since(reported) > areaReport {
+			reported = time.Now()
 			fmt.Fprintf(cmd.ErrOrStderr(), "preparing %s: %s so far; programs can use it meanwhile\n", cli.Printable(path), count(int(r.Numbered), "file"))
 		}
 		if !wait.For(ctx, areaPoll) {
@@ -41,8 +41,8 @@ func (g *global) prepareArea(cmd *cobra.Command, path string) (uint64, error) {
 }
 
 const (
-	areaPoll = 100 * time.Millisecond
-	areaTold = 5 * time.Second
+	areaPoll   = 100 * time.Millisecond
+	areaReport = 5 * time.Second
 )
 
 // folder returns the inode of a folder on a mount of this machine, or from the root of the file system.

@@ -42,7 +42,7 @@ func TestAnAddressOfItsOwnIsKept(t *testing.T) {
 }
 
 // Peers on the loopback interface do not show which address other machines can use.
-func TestAllAddressesAreNeverTold(t *testing.T) {
+func TestAllAddressesAreNeverAdvertised(t *testing.T) {
 	t.Parallel()
 	for _, listen := range []string{"0.0.0.0:7500", "[::]:7500"} {
 		got, err := Service{Listen: listen, Peers: []string{"127.0.0.1:7400"}}.Find()

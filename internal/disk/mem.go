@@ -194,8 +194,8 @@ func (m *Mem) Crash(rng *rand.Rand) *Mem {
 			}
 		}
 	}
-	var settle func(n *node)
-	settle = func(n *node) {
+	var rebuild func(n *node)
+	rebuild = func(n *node) {
 		n.names++
 		if !n.dir {
 			if n.names == 1 {
@@ -208,10 +208,10 @@ func (m *Mem) Crash(rng *rand.Rand) *Mem {
 		}
 		n.entries = maps.Clone(n.saved)
 		for _, c := range n.entries {
-			settle(c)
+			rebuild(c)
 		}
 	}
-	settle(out.root)
+	rebuild(out.root)
 	return out
 }
 

@@ -124,7 +124,7 @@ func (b *bench) runGroup(ctx context.Context, g group, last int, selected map[st
 		fmt.Fprintf(b.progress, "%-20s ", s.name)
 		var work float64
 		var took time.Duration
-		if err = b.settle(ctx, s.cold); err == nil {
+		if err = b.quiesce(ctx, s.cold); err == nil {
 			took, err = timed(func() error {
 				var err error
 				work, err = s.doing(ctx, b, shared)
@@ -145,10 +145,10 @@ func (b *bench) runGroup(ctx context.Context, g group, last int, selected map[st
 	return os.RemoveAll(b.dir)
 }
 
-// settle lets writing back of earlier work end, and where cold is wanted empties
+// quiesce lets writing back of earlier work end, and where cold is wanted empties
 // the caches of the kernel and, by mounting anew, those of the file system's
 // client.
-func (b *bench) settle(ctx context.Context, cold bool) error {
+func (b *bench) quiesce(ctx context.Context, cold bool) error {
 	unix.Sync()
 	if !cold {
 		return nil

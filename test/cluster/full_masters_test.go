@@ -219,7 +219,7 @@ func TestNewNamesAreRefusedAtOnceWhenMastersAreFull(t *testing.T) {
 		cfg := c.clientConfig(30 * time.Second)
 		var inMemory atomic.Bool // the client created files in memory
 		cfg.OnPending = func(yes bool) {
-			if yes { // the masters may be told at once
+			if yes { // the change queue may be flushed at once
 				inMemory.Store(true)
 			}
 		}

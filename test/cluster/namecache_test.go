@@ -31,7 +31,7 @@ type nameCache struct {
 	mu     sync.Mutex
 	names  map[string]*cachedName // +checklocks:mu
 	taking int                    // +checklocks:mu — answers that a thread takes over without the lock
-	told   int                    // +checklocks:mu — names that were good for some time
+	valid  int                    // +checklocks:mu — names that were valid for some time
 }
 
 type cachedName struct {
@@ -175,7 +175,7 @@ func (k *nameCache) keep(name string, ino dfs.Ino, good time.Duration) {
 	defer k.mu.Unlock()
 	k.names[name] = &cachedName{ino, time.Now().Add(good)}
 	if good > 0 {
-		k.told++
+		k.valid++
 	}
 }
 
@@ -331,8 +331,8 @@ func changeNames(t *testing.T, mounts int, lag time.Duration, kills bool) {
 	lookers.Wait()
 	for i, k := range kernels {
 		k.mu.Lock()
-		if k.told == 0 {
-			t.Errorf("the kernel of mount %d was never told that it may keep a name", i+1)
+		if k.valid == 0 {
+			t.Errorf("the kernel of mount %d never got a name that it may cache", i+1)
 		}
 		k.mu.Unlock()
 	}

@@ -114,20 +114,20 @@ func TestRemovedTreeIsFreedWithoutAClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Kill(c.Leader())
-	told := false
+	reported := false
 	c.Eventually("all of it freed", func() error {
 		st, err := c.Status()
 		if err != nil {
 			return err
 		}
 		b := st.Backlog
-		told = told || b.Chunks > 0 && b.Bytes > 0 || st.Orphans > 0
+		reported = reported || b.Chunks > 0 && b.Bytes > 0 || st.Orphans > 0
 		if now := c.bytesOnDisk(); now > 1<<20 || st.Orphans > 0 || b.Chunks > 0 {
 			return fmt.Errorf("%d KiB of %d are still taken, %d orphans, %v", now>>10, before>>10, st.Orphans, b)
 		}
 		return nil
 	})
-	if !told {
+	if !reported {
 		t.Error("the status never had anything to be freed")
 	}
 }

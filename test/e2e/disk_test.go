@@ -126,9 +126,9 @@ func TestDiskThatWasFullForAMoment(t *testing.T) {
 	}
 
 	s = open()
-	told := map[dfs.ChunkID]uint32{}
+	reported := map[dfs.ChunkID]uint32{}
 	s.List(func(i chunk.Info) bool {
-		told[i.Chunk] = i.End
+		reported[i.Chunk] = i.End
 		return true
 	})
 	t.Logf("%d appends failed, of %d the kernel showed the bytes", failed, kept)
@@ -137,11 +137,11 @@ func TestDiskThatWasFullForAMoment(t *testing.T) {
 	s = open()
 	defer func() { must(t, s.Close()) }()
 	for id, end := range ends {
-		if told[id] < end {
-			t.Errorf("chunk %s: %d bytes were acknowledged, and %d are there", id, end, told[id])
+		if reported[id] < end {
+			t.Errorf("chunk %s: %d bytes were acknowledged, and %d are there", id, end, reported[id])
 		}
-		if err := s.Verify(id, told[id], func(int) error { return nil }); err != nil {
-			t.Errorf("%d bytes were told to be there: %v", told[id], err)
+		if err := s.Verify(id, reported[id], func(int) error { return nil }); err != nil {
+			t.Errorf("%d bytes were reported: %v", reported[id], err)
 		}
 	}
 }

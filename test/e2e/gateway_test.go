@@ -100,7 +100,7 @@ func TestSambaServesAMount(t *testing.T) {
 }
 
 // TestNFSServesAMount offers a mount by NFS 4, with nfs-ganesha, which opens files by their handles. That
-// server caches attributes and listings for a minute, unless it is told not to.
+// server caches attributes and listings for a minute, unless an option turns that off.
 func TestNFSServesAMount(t *testing.T) {
 	t.Parallel() // it mostly waits
 	c := shared.get(t)

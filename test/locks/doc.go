@@ -37,7 +37,7 @@
 //
 //	// Lock order:
 //	//
-//	//	inode.mu > leases.mu > session.mu, lane.mu
+//	//	inode.mu > leases.mu > session.mu, changeQueue.mu
 //
 // A lock may be taken while one to the left of it is held, also by a function that is called. Every
 // other pair in one package is a fault. A package that holds its own lock may take those of packages

@@ -253,7 +253,7 @@ func (o *order) path(name, lock string) []string {
 	return names
 }
 
-// chain is a line of the lock order, such as "inode.mu > leases.mu > session.mu, lane.mu".
+// chain is a line of the lock order, such as "inode.mu > leases.mu > session.mu, changeQueue.mu".
 var chain = regexp.MustCompile(`^//\t([\w./]+(?:(?: > |, )[\w./]+)+)`)
 
 // state reads the lock order in the comment of a package.

@@ -26,7 +26,7 @@ var LockCases = []LockCase{
 	{"open file description locks", lockOFD},
 	{"of a process", lockProcess},
 	{"any close ends those of the process", lockClose},
-	{"is told with its bytes", lockGet},
+	{"is reported with its bytes", lockGet},
 	{"waits", lockWaits},
 	{"ends with the process", lockKilled},
 	{"EDEADLK", lockDeadlock},

@@ -225,8 +225,8 @@ func (m *model) sawNames(reader *writer, key string, th *thing, b bounds, list m
 	m.r.failf("%s listed %v of %s, which is none of its states from %d to %d (acknowledged %d): %v", reader.name, list, key, b.least, th.begun, b.likely, states)
 }
 
-// settle makes a state that its own writer has found, and synced, the one that later states follow.
-func (m *model) settle(th *thing, names map[string]dfs.Ino) {
+// rebase makes a state that its own writer has found, and synced, the one that later states follow.
+func (m *model) rebase(th *thing, names map[string]dfs.Ino) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	th.begun++

@@ -241,7 +241,7 @@ type stream struct {
 	ended    bool          // +checklocks:mu — the sender has closed it
 	broken   error         // +checklocks:mu — for the reader
 	deaf     bool          // +checklocks:mu — for the writer: nobody takes it any more
-	toldEnd  bool          // +checklocks:mu — the reader knows that it is over
+	endSeen  bool          // +checklocks:mu — the reader knows that it is over
 	deadline time.Time     // +checklocks:mu — of reads
 }
 
@@ -273,7 +273,7 @@ func (s *stream) take(p []byte) (int, error) {
 		passes, changed := s.n.passes(s.from, s.to)
 		s.mu.Lock()
 		if s.broken != nil {
-			s.toldEnd = true
+			s.endSeen = true
 			err := s.broken
 			s.mu.Unlock()
 			return 0, err
@@ -293,7 +293,7 @@ func (s *stream) take(p []byte) (int, error) {
 		case len(s.parts) > 0:
 			due = s.parts[0].due
 		case s.ended:
-			s.toldEnd = true
+			s.endSeen = true
 			s.mu.Unlock()
 			return 0, io.EOF
 		}
@@ -385,7 +385,7 @@ func (c *conn) Read(p []byte) (int, error) { return c.in.take(p) }
 // its reader, and would otherwise try again and again.
 func (c *conn) Write(p []byte) (int, error) {
 	c.in.mu.Lock()
-	over := c.in.toldEnd && c.in.broken != nil
+	over := c.in.endSeen && c.in.broken != nil
 	c.in.mu.Unlock()
 	if over {
 		return 0, errReset

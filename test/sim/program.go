@@ -194,7 +194,7 @@ func (p *program) lost(what string, err error) {
 	if p.dead.Load() {
 		return
 	}
-	p.logger.Info("a program was told of an error", "client", p.w.name, "call", what, "err", err)
+	p.logger.Info("a program got an error", "client", p.w.name, "call", what, "err", err)
 	p.model.shake(p.w)
 }
 
@@ -451,7 +451,7 @@ func (p *program) resync(ctx context.Context) bool {
 			return err
 		}
 		if !p.dead.Load() {
-			p.model.settle(th, list)
+			p.model.rebase(th, list)
 			p.names = list
 		}
 		return nil

@@ -248,7 +248,7 @@ func TestNoInitFunctions(t *testing.T) {
 }
 
 // An error is examined with errors.Is and errors.As, never by its words.
-func TestErrorsAreNotToldByTheirText(t *testing.T) {
+func TestErrorsAreNotMatchedByTheirText(t *testing.T) {
 	each(t, func(s *source) {
 		if !notTest(s) || s.made {
 			return
