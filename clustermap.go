@@ -39,8 +39,8 @@ type Server struct {
 	Zone   string
 	Weight uint32 // share of the data; by default its capacity in GiB, at least 1
 	State  ServerState
-	// Told is the weight that the server has reported. The masters may have given it another one,
-	// for the room on its disks; 0: they have not.
+	// Told is the weight that the server has reported, if the masters have replaced it because of the room on its
+	// disks. Otherwise it is 0.
 	Told uint32
 
 	// Set by an admin. They stay when the server joins again.
@@ -62,7 +62,7 @@ type ClusterMap struct {
 	// Acting holds the servers that the group's chunks live on now. It is Home with
 	// a hole (zero) for each server that is not there; Derive computes it.
 	Acting map[PG][]NodeID
-	// Settings of the whole cluster that are set, see Settings. The map is never changed.
+	// Settings has the cluster's settings that an admin has set, see Settings. The Go map is never modified.
 	Settings map[string]string
 }
 

@@ -237,7 +237,7 @@ func (t Time) Compare(u Time) int {
 	return 1
 }
 
-// Attr is what stat(2) tells of an inode.
+// Attr is what stat(2) reports of an inode.
 type Attr struct {
 	Ino    Ino
 	Mode   uint32 // st_mode: type and permission bits as in Linux
@@ -261,10 +261,10 @@ type Attr struct {
 	Area Ino
 }
 
-// Flags of Attr.Flags. They say what could else be known only by a look at another row.
+// Flags of Attr.Flags. Each saves a read of another row.
 const (
-	// FlagTmpfile is on a file that was made without a name and has got none yet: it may
-	// get one, which an inode that has lost its last name may not.
+	// FlagTmpfile marks a file that was created without a name and has none yet. It may get one, unlike an inode that
+	// has lost its last name.
 	FlagTmpfile    = 1 << iota
 	FlagAccessACL  // it has XattrAccessACL
 	FlagDefaultACL // it has XattrDefaultACL
@@ -295,13 +295,13 @@ func (a *Attr) IsFile() bool { return a.Type() == TypeFile }
 // Blocks is st_blocks, in units of 512 bytes.
 func (a *Attr) Blocks() uint64 { return (a.Alloc + 511) / 512 }
 
-// Moved tells how much of a file is stored by its new policy.
+// Moved says how much of a file a conversion has stored by the new policy.
 type Moved struct {
-	Bytes uint64 // that are
-	Left  uint64 // that are not, because programs write there again and again
+	Bytes uint64 // bytes that were moved
+	Left  uint64 // bytes that were not, because programs keep writing them
 }
 
-// FileExtent is an extent, and the file that it is of.
+// FileExtent is an extent with its file.
 type FileExtent struct {
 	Ino Ino
 	Extent
@@ -329,7 +329,7 @@ type Cred struct {
 	Umask uint32
 }
 
-// Restrictions are what a session may not do. The options of its mount say so.
+// Restrictions are what a session may not do. The options of its mount set them.
 type Restrictions uint32
 
 // The restrictions.
@@ -373,9 +373,8 @@ const (
 	XattrCapability = "security.capability"
 )
 
-// XattrFlush has no value. Reading it on a mount makes the mount send its queued changes, and
-// what was written to the file, to the masters first. Unlike fsync(2) it needs no open file, and
-// so no permission, and leaves lost writes to be reported to the program that wrote.
+// XattrFlush has no value. Reading it on a mount flushes the mount's queued changes and the file's dirty bytes. Unlike
+// fsync(2) it needs no open file, and so no permission. A lost write is still reported to the program that wrote.
 const XattrFlush = "system.dfs.flush"
 
 // XattrAsk begins the names of attributes by which the dfs command asks the masters about a file,
@@ -399,7 +398,7 @@ const (
 	FallocZeroRange = 0x10
 )
 
-// StatFS is what statvfs(3) tells, in bytes.
+// StatFS is what statvfs(3) reports, in bytes.
 type StatFS struct {
 	TotalBytes uint64 // as the default policy would store them: raw bytes over its overhead
 	FreeBytes  uint64

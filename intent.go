@@ -17,8 +17,8 @@ type Intent struct {
 	Mtime Time   // zero: it has been set since
 	Ctime Time
 
-	// Seq orders the pieces of a session, from 1. Prev is the one of the piece of the
-	// same file before; 0: not known. A piece counts when the file is as Prev has left it.
+	// Seq orders the pieces of a session, from 1. Prev is the Seq of the file's previous piece; 0: not known. A piece
+	// counts only if the file is still as that piece left it.
 	Seq, Prev uint64
 }
 

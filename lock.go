@@ -40,8 +40,8 @@ type Lock struct {
 	Start uint64 // first byte
 	End   uint64 // last byte, LockEnd at most
 	PID   uint32 // for people, and for F_GETLK
-	Token uint64 // of names: grows with each that is given, over all names
-	Name  string // of names
+	Token uint64 // of a named lock: the fencing token, which grows with each grant of any name
+	Name  string // of a named lock
 	Mount bool   // it excludes all of its kind that other sessions have of the file
 }
 
@@ -65,7 +65,7 @@ func (l Lock) Excludes(o Lock, same bool) bool {
 	return l.Against(o) || !same && (l.Mount || o.Mount) && l.Kind == o.Kind && l.Type != Unlocked && o.Type != Unlocked
 }
 
-// Locks is what one session holds of one file, in order; those of one owner do not overlap.
+// Locks are the locks that one session holds on one file, in order. Those of one owner do not overlap.
 type Locks []Lock
 
 // Conflict finds a lock of another owner that excludes want.
@@ -93,8 +93,8 @@ func (ls Locks) Holds(kind LockKind, owner uint64) bool {
 	return slices.ContainsFunc(ls, func(l Lock) bool { return l.Kind == kind && l.Owner == owner })
 }
 
-// Set returns what is held when an owner has set a lock, which takes the place of what the
-// owner had of those bytes, or has taken one away. ls stays as it is.
+// Set returns the locks after an owner has set or removed one. The new lock replaces the owner's locks on those bytes.
+// Set does not modify ls.
 func (ls Locks) Set(set Lock) Locks {
 	out := make(Locks, 0, len(ls)+2)
 	for _, l := range ls {
@@ -119,7 +119,7 @@ func (ls Locks) Set(set Lock) Locks {
 	return out.tidy()
 }
 
-// tidy joins what lies side by side and is the same.
+// tidy merges adjacent locks that are otherwise equal.
 func (ls Locks) tidy() Locks {
 	slices.SortFunc(ls, func(a, b Lock) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Owner, b.Owner), cmp.Compare(a.Start, b.Start))
@@ -139,17 +139,17 @@ func (ls Locks) tidy() Locks {
 	return out
 }
 
-// Closed returns what is held when an open file is gone with all locks set through it.
+// Closed returns the locks without those that were set through an open file.
 func (ls Locks) Closed(file uint64) Locks {
 	return slices.DeleteFunc(slices.Clone(ls), func(l Lock) bool { return l.File == file })
 }
 
-// LockClosing is how long a request that does not wait waits for a lock of a file that is being closed.
-// Linux reports close(2) to a file server before it returns. Whether it was the last one, which ends
-// the lock, Linux reports a moment later.
+// LockClosing is how long a non-blocking request waits for a lock of a file that is being closed. Linux reports
+// close(2) to a file server before it returns. It reports only a moment later that this was the last close, which ends
+// the lock.
 const LockClosing = 500 * time.Millisecond
 
-// lockNames is where numbers of names are: no shard has such a number.
+// lockNames is the range of inode numbers for named locks. No shard has such a number.
 const lockNames = Ino(0xffff) << 48
 
 // LockNameIno is the number of a name among the inodes that have locks. Two names with one number
@@ -159,5 +159,5 @@ func LockNameIno(name string) Ino {
 	return lockNames | Ino(binary.BigEndian.Uint64(sum[:])>>16)
 }
 
-// IsLockName reports whether a number is that of names.
+// IsLockName reports whether an inode number stands for a named lock.
 func (i Ino) IsLockName() bool { return i&lockNames == lockNames }

@@ -5,18 +5,16 @@ import (
 	"hash/crc32"
 )
 
-// A fragment file is a header block, then records one after the other. How much
-// room a record takes, and how its bytes are checked, is agreed on by the client
-// that writes it, the chunk servers and the client that reads it.
+// A fragment file is a header block, then records one after the other. Clients and chunk servers agree here on the
+// space of a record, and on its checksums.
 const (
 	FirstRecord       = PageBytes // offset of the first record in a fragment file
 	RecordHeaderBytes = 64        // of a record, before the checksums of its pages
 	PageCRCBytes      = 4         // one checksum
 )
 
-// RecordHead is how many bytes header and checksums take before the payload of a
-// record: exactly, when all fits in one page together with the payload, else
-// rounded up to whole pages.
+// RecordHead returns how many bytes header and checksums take before the payload of a record. It is rounded up to
+// whole pages, unless they fit in one page with the payload.
 func RecordHead(payload int) int {
 	head := RecordHeaderBytes + PageCRCBytes*Pages(payload)
 	if head+payload <= PageBytes {
@@ -25,12 +23,10 @@ func RecordHead(payload int) int {
 	return roundUp(head)
 }
 
-// RecordSpace is how many bytes a record takes in a fragment file when its payload
-// there is that long: the next record begins so much later.
+// RecordSpace returns how many bytes a record takes in a fragment file, given the length of its payload there.
 func RecordSpace(payload int) int { return roundUp(RecordHead(payload) + payload) }
 
-// IntentRoom is how many bytes of intents a record with such a payload has room for: what
-// is left of its first page, at the end.
+// IntentRoom returns how many bytes of intents fit in a record with such a payload. They use the end of its first page.
 func IntentRoom(payload int) int {
 	head := RecordHeaderBytes + PageCRCBytes*Pages(payload)
 	if head+payload <= PageBytes {

@@ -49,7 +49,7 @@ func (s Security) Newest() string {
 // Counts reports whether certificates of an authority count.
 func (s Security) Counts(authority string) bool { return slices.Contains(s.Authorities, authority) }
 
-// Security returns whom the cluster lets in.
+// Security returns which programs the cluster lets in.
 func (m *ClusterMap) Security() Security {
 	if m == nil {
 		return Security{}

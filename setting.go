@@ -97,8 +97,7 @@ func (s *Setting) Parse(value string) (int64, error) {
 
 var errNumber = errors.New("want a whole number, for example 3")
 
-// Canonical is a value in a form that each released version reads: they read no other forms than
-// 1h30m, 64MiB, 3 and 2026-01-31T12:00:00Z.
+// Canonical returns a value in a form that every released version reads: 1h30m, 64MiB, 3 or 2026-01-31T12:00:00Z.
 func (s *Setting) Canonical(value string) (string, error) {
 	n, err := s.Parse(value)
 	if err != nil || s.plain(value) {
@@ -152,7 +151,7 @@ func (s *Setting) format(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// Setting is the value of a setting that the cluster has, else otherwise. A value of a
+// Setting returns the value of a setting, or otherwise if it is not set. A value of a
 // later version that this one cannot read counts as not set.
 func (m *ClusterMap) Setting(name string, otherwise int64) int64 {
 	if m == nil || m.Settings[name] == "" {
