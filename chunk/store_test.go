@@ -150,7 +150,7 @@ func TestSameRecordAgainIsAcknowledged(t *testing.T) {
 		if info, _ := s.Stat(first.Chunk); info.End != end {
 			t.Fatalf("the chunk ends at %d, want %d", info.End, end)
 		}
-		// Once more, as found by the next process.
+		// The same holds after the next process has opened the store.
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}

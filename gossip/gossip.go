@@ -250,7 +250,7 @@ func (n *Node) Addr() string {
 	return n.self.Gossip
 }
 
-// Close tells the other members that this one leaves, and ends the node.
+// Close announces to the other members that this one leaves, and ends the node.
 func (n *Node) Close() error {
 	var err error
 	n.close.Do(func() {
@@ -316,7 +316,7 @@ func (n *Node) missing(now time.Time) (targets []string, soon bool) {
 		}
 	}
 	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-	// Those that worked a moment ago answer at once, and know the rest.
+	// Members that were alive a moment ago answer at once, and know the rest.
 	slices.SortStableFunc(targets, func(a, b string) int {
 		switch first := slices.Contains(again, a); {
 		case first == slices.Contains(again, b):

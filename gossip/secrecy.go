@@ -18,8 +18,8 @@ type Secrecy struct {
 	Required bool   // members need the key
 }
 
-// All members change their protection at about the same time, and none of them hears of it at once. So a member is
-// mixed for a while in between.
+// Members learn of a new protection at slightly different times. So each passes through a mixed state, in which it
+// understands both.
 type protection int
 
 const (
@@ -111,8 +111,8 @@ func (n *Node) protectLoop(ctx context.Context) {
 	}
 }
 
-// renew replaces memberlist, because that cannot change its rules. The other members notice no more than a restart that
-// takes a millisecond.
+// renew replaces memberlist, which cannot change its rules while it runs. Other members see a restart of about a
+// millisecond.
 func (n *Node) renew(s state) error {
 	n.mu.Lock()
 	n.round++

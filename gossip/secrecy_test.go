@@ -21,7 +21,7 @@ func inVirtualTime(t *testing.T, test func(*testing.T)) {
 }
 
 // TestProtectionChangesWithoutLoss lets the members of a cluster hear at different times that it is secured, that it has
-// another key, and that it is open again. All the while each sees all.
+// another key, and that it is open again. Each member sees all members throughout.
 func TestProtectionChangesWithoutLoss(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		network, nodes := NewNetwork(), []*Node(nil)

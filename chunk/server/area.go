@@ -99,7 +99,7 @@ func (s *Server) mayRead(ctx context.Context, req *chunkpb.ReadRequest) error {
 	return s.mayUse(ctx, rpc.Identity(ctx), dfs.ChunkID(req.Chunk), req.Record, req.Ino, req.At)
 }
 
-// A client on this machine reads fragment files by itself. It needs a secret for that, which the server tells only to
+// A client on this machine reads fragment files by itself. It needs a secret for that, which the server sends only to
 // programs that may read everything.
 //
 // errNoSecret is the answer to other programs.

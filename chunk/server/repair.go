@@ -380,7 +380,7 @@ func (s *Server) audit(ctx context.Context) bool {
 	return err == nil
 }
 
-// suspect has a chunk verified after a failed read.
+// suspect schedules the verification of a chunk after a failed read.
 func (s *Server) suspect(id dfs.ChunkID) {
 	m := &s.repairs
 	m.mu.Lock()

@@ -77,7 +77,7 @@ func (s *Server) openRevoked() error {
 	return nil
 }
 
-// rememberRevoked keeps the list in line with the cluster map, and tells the masters what they have forgotten.
+// rememberRevoked keeps the list in line with the cluster map, and reports revocations that the masters lack.
 func (s *Server) rememberRevoked(ctx context.Context) {
 	for next := time.Duration(0); s.revoked.kick.Wait(ctx, next); {
 		next = revokedLook

@@ -9,8 +9,8 @@ import (
 	"dfs/rpc"
 )
 
-// share divides an amount of memory between the machines that call. Each can have half of it. So a machine that does
-// not read its replies does not stop the other ones.
+// share divides an amount of memory between the calling machines. Each gets half of it at most, so a machine that does
+// not read its replies cannot block the rest.
 type share struct {
 	size int64 // bytes
 	all  *semaphore.Weighted

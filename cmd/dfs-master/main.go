@@ -87,7 +87,7 @@ func newCommand() *cobra.Command {
 			return run(cmd, cfg, logLevel)
 		},
 	}
-	host, _ := os.Hostname() // of no use when it is not known
+	host, _ := os.Hostname() // without a host name, --name has no default
 	f := cmd.Flags()
 	f.StringVar(&cfg.Name, "name", host, "name of this master, unique in the cluster")
 	f.StringVar(&cfg.Dir, "dir", "", "folder for the data (required)")
@@ -150,7 +150,7 @@ func countPeers(cfg *server.Config, peers string) error {
 // sessionTTLMin leaves a client time for some heartbeats.
 const sessionTTLMin = time.Second
 
-// moverCache is how many bytes a client that moves bytes keeps: it reads none of them again.
+// moverCache is the cache of the client that converts files, in bytes. It is small, because that client reads nothing twice.
 const moverCache = 8 << 20
 
 func run(cmd *cobra.Command, cfg server.Config, logLevel string) error {
@@ -190,7 +190,7 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string) error {
 	case <-s.Done():
 		err := s.Err()
 		cli.MustEnd(logger, os.Exit)
-		_ = s.Close() // it has ended already; why is what counts
+		_ = s.Close() // the server has ended already, and its reason matters more
 		return err
 	}
 }

@@ -52,7 +52,7 @@ func (g *global) ask(ctx context.Context, path string, question *adminpb.Questio
 	return proto.Unmarshal(value, answer)
 }
 
-// onMount waits for a system call on a mount. If the cluster is silent, that call ends with the mount's own patience.
+// onMount waits for a system call on a mount. If the cluster is silent, the mount's own timeout ends that call.
 func onMount[T any](ctx context.Context, g *global, path string, call func() (T, error)) (result T, err error) {
 	type ended struct {
 		result T

@@ -153,7 +153,7 @@ func (b *bench) run(ctx context.Context, w workload) (benchPoint, error) {
 			err = ctx.Err()
 		}
 		if err != nil {
-			_ = end() // the operation's own error is what matters
+			_ = end() // the operation's own error matters more
 			return benchPoint{}, err
 		}
 		took = append(took, time.Since(t))

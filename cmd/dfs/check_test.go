@@ -7,7 +7,7 @@ import (
 	"dfs/proto/adminpb"
 )
 
-// TestCheckCountsWhatAnotherMasterHadLookedAt: when the next one goes on behind that.
+// TestCheckCountsWhatAnotherMasterHadLookedAt: a check that resumes at a new leader keeps its earlier counts.
 func TestCheckCountsWhatAnotherMasterHadLookedAt(t *testing.T) {
 	v := viewAfter(nil, 0)
 	v.take(&adminpb.CheckReply{Files: 5, Chunks: 10, Fragments: 30, Bytes: 1000, Total: 40, Next: 0x77, Findings: []*adminpb.Finding{

@@ -181,8 +181,8 @@ type target struct {
 	path string
 }
 
-// resolve finds the target of a path. A path on a mount becomes its inode number, which the mount
-// shows as st_ino. When resolve returns, the masters have all changes that the mount shows there.
+// resolve finds the target of a path. A path on a mount becomes its inode number, which the mount shows as st_ino.
+// When resolve returns, the masters have all changes that the mount shows there.
 func (g *global) resolve(ctx context.Context, path string, fromRoot bool) (target, error) {
 	if fromRoot && !utf8.ValidString(path) {
 		return g.lookUp(ctx, path)
@@ -194,8 +194,8 @@ func (g *global) resolve(ctx context.Context, path string, fromRoot bool) (targe
 	return target{ino: ino}, err
 }
 
-// lookUp finds a path from the root of the file system that is not UTF-8, which the requests of
-// admins cannot hold.
+// lookUp resolves a path from the root of the file system. It is for paths that are not UTF-8, which admin requests
+// cannot carry.
 func (g *global) lookUp(ctx context.Context, path string) (target, error) {
 	addrs, err := g.addresses("")
 	if err != nil {

@@ -14,8 +14,7 @@ import (
 	"dfs/internal/cli"
 )
 
-// table is what people read: the columns after narrow are shown by -o wide only,
-// the first column is what -o name prints.
+// table is output for people. Only -o wide shows the columns after narrow, and -o name prints the first column.
 type table struct {
 	columns []string
 	narrow  int

@@ -64,7 +64,7 @@ remove.`,
 	return cmd
 }
 
-// awaitDrained waits until a server has nothing that is needed.
+// awaitDrained waits until the cluster needs no data of a server.
 func (g *global) awaitDrained(cmd *cobra.Command, name string) error {
 	for last := ""; ; {
 		status, err := g.fetchStatus(cmd.Context())
@@ -225,7 +225,7 @@ you set stays; 0 goes back to the default. Data moves at once.`,
 	}
 }
 
-// setServer changes a server. What is refused for safety ends with the code for that.
+// setServer changes a server. A refusal for safety has its own exit code.
 func (g *global) setServer(ctx context.Context, req *adminpb.SetServerRequest) error {
 	err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		_, err := c.SetServer(ctx, req)

@@ -40,12 +40,12 @@ type statusView struct {
 	Sessions []sessionView `json:"sessions"`
 }
 
-// backlogView is what is about to be freed, in raw bytes.
+// backlogView is the data that the cluster will free, in raw bytes.
 type backlogView struct {
 	Files     uint64 `json:"removed_files"` // their bytes are dead when they are gone
 	Chunks    uint64 `json:"dead_chunks"`
 	Bytes     uint64 `json:"dead_chunk_bytes"`
-	DeadBytes uint64 `json:"dead_bytes"` // in chunks of which a good part is dead, with what lies unused between small files
+	DeadBytes uint64 `json:"dead_bytes"` // in chunks that are largely dead, including the gaps between small files
 }
 
 type reasonView struct {
@@ -101,7 +101,7 @@ type groupView struct {
 	Misplaced  uint32 `json:"misplaced"`
 }
 
-// repairView is what of the chunks is missing somewhere.
+// repairView counts the chunks with missing fragments.
 type repairView struct {
 	Chunks   uint64 `json:"chunks"`
 	Critical uint64 `json:"critical"`
@@ -109,7 +109,7 @@ type repairView struct {
 	Waiting  uint64 `json:"waiting_fragments"`
 	Bytes    uint64 `json:"bytes"`
 	Rate     uint64 `json:"bytes_per_second"`
-	Epoch    uint64 `json:"epoch"` // of the map that this is by
+	Epoch    uint64 `json:"epoch"` // of the map that the counts are based on
 }
 
 type sessionView struct {
@@ -159,7 +159,7 @@ func (g *global) status(cmd *cobra.Command) error {
 	return nil
 }
 
-// clearScreen has a terminal begin anew.
+// clearScreen clears a terminal.
 const clearScreen = "\x1b[H\x1b[2J"
 
 func (g *global) watchStatus(cmd *cobra.Command) error {

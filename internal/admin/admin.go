@@ -1,7 +1,7 @@
 // Package admin serves HTTP for the operator of a daemon: /metrics for Prometheus, /healthz, and /debug/pprof.
 //
-// Programs on the same machine need no certificate. Others need one as soon as the cluster requires certificates, except
-// for /healthz.
+// Programs on the same machine need no certificate. Remote programs need one as soon as the cluster requires
+// certificates, except for /healthz.
 package admin
 
 import (
@@ -41,7 +41,7 @@ func NewRegistry() *prometheus.Registry {
 	return r
 }
 
-// Config is what a Server serves, and to whom.
+// Config says what a Server serves, and to which programs.
 type Config struct {
 	Addr     string               // host:port; port 0 picks one
 	Listener net.Listener         // in place of Addr
@@ -50,7 +50,7 @@ type Config struct {
 	Health func() error
 	Ring   *auth.Ring // certificates of the daemon
 	Guard  Guard      // nil: like Open
-	Open   bool       // let everybody read everything
+	Open   bool       // serve all pages without a certificate
 }
 
 // Guard knows the rules of the cluster.

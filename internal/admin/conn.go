@@ -95,7 +95,7 @@ func remember(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// callerOf returns whose certificate a request came with.
+// callerOf returns the caller that the certificate of a request names.
 func callerOf(r *http.Request) auth.Identity {
 	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
 		if s := c.tls.Load(); s != nil {

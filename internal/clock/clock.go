@@ -12,7 +12,7 @@ import (
 type Clock func() int64
 
 // Boot returns the time since the machine was started. It stands still while a hypervisor pauses the
-// machine. The leader then tells the client that it has missed something (client/lease.go).
+// machine. The client then learns from the leader's next reply that it has missed something (client/lease.go).
 func Boot() int64 {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {

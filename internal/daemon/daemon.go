@@ -28,8 +28,8 @@ func (l *Life) Fail(err error) {
 	})
 }
 
-// Done returns a channel that is closed when the server must not go on, as when its folder is of
-// another cluster. Err tells why. The server has to be closed then, as always.
+// Done returns a channel that is closed when the server must not go on, for instance with a folder of another cluster.
+// Err returns the reason. The caller still has to close the server.
 func (l *Life) Done() <-chan struct{} { return l.done }
 
 // Err returns why the server must not go on, and nil while it may.

@@ -53,8 +53,7 @@ func Dirs() []string {
 	return dirs
 }
 
-// Lines before a certificate in its file. A program that knows masters by such an address never talks to them without
-// the certificate.
+// Lines before a certificate in its file. A program always uses the certificate with masters at these addresses.
 const (
 	addressLine = "Masters: "
 	mountLine   = "Mountpoint: " // quoted

@@ -89,7 +89,7 @@ func TestEachMountHasItsRights(t *testing.T) {
 	for _, step := range []struct {
 		mountpoint string
 		keeps      auth.Identity
-		other      auth.Identity // what a mount without a certificate of its own has then
+		other      auth.Identity // the rights that a mount without its own certificate gets
 	}{
 		{"/mnt/ann's\nfiles", limited, auth.Identity{}},
 		{"/mnt/read", auth.Identity{ID: 2, Role: auth.Mount, Cluster: 5, Restrict: dfs.ReadOnly}, auth.Identity{ID: 2, Role: auth.Mount, Cluster: 5, Restrict: dfs.ReadOnly}},

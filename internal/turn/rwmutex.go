@@ -9,7 +9,7 @@ type RWMutex struct {
 
 	mu      sync.Mutex
 	readers int           // readers that have it
-	waiting int           // readers who wait for next
+	waiting int           // readers that wait for next
 	next    chan struct{} // closed when the writer has finished; nil: there is no writer
 	idle    chan struct{} // closed when the last reader has finished; nil: no writer waits
 }
