@@ -95,7 +95,7 @@ func TestCommandTakesEffectOnce(t *testing.T) {
 			Files:  []FileCommit{{Ino: 16, Extents: []dfs.Extent{{Len: 5, Chunk: testChunk(1), Record: 4096, RecordLen: 5}}}},
 		},
 		&Unlink{Parent: 1, Name: "f"},
-		&Unlink{Parent: 1, Name: "f"}, // ENOENT, and so it stays
+		&Unlink{Parent: 1, Name: "f"}, // ENOENT, also when it is repeated
 		&GrantIDs{Inodes: true, Chunks: true},
 		&Commit{Chunks: []ChunkCommit{{Chunk: testChunk(2), Committed: 8192, Servers: []dfs.NodeID{1, 0, 0}}}}, // stale map
 		&Unlink{Parent: 1, Name: "h"},

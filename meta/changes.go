@@ -2,7 +2,7 @@ package meta
 
 import "dfs"
 
-// Changes is what commands have changed of where chunks are. Its readers need not look at all rows.
+// Changes lists what commands have changed about the places of chunks, so that its readers need not scan all rows.
 type Changes struct {
 	Chunks []dfs.ChunkID // records that were written or deleted; some more than once
 	Groups []dfs.PG      // placement groups whose home was written

@@ -143,8 +143,8 @@ func TestProblemsSayWhatTheyAreAbout(t *testing.T) {
 	}
 }
 
-// TestCheckOfManyInodesTakesLittleMemory: of each it keeps a few numbers, which are found by
-// search, and damage is found wherever it is.
+// TestCheckOfManyInodesTakesLittleMemory: the check keeps only a few numbers for each inode, and still finds damage
+// anywhere.
 func TestCheckOfManyInodesTakesLittleMemory(t *testing.T) {
 	if size := reflect.TypeFor[facts]().Size(); size > 112 {
 		t.Errorf("%d bytes for each inode, at most 112 are wanted", size)

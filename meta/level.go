@@ -9,7 +9,7 @@ import (
 
 // Level is the format level that this program understands: all commands and rows of that level and below. The state
 // has a level too (View.Level). The leader raises it once every master understands more, and until then proposes
-// nothing newer. So the program of before can still take its place again.
+// nothing newer. So the previous version can still be started again.
 //
 // 1: everything in the first state. 2: SetLevel, SetConfig, FileCommit.Move, SetPolicy.KeepTimes, what an admin has
 // decided of a Server. 3: PutJob. 4: Replay.Few, Server.Told. 5: VoidLeases, Home.Seen. 6: PutEntries, PutArea,

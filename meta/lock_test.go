@@ -25,7 +25,7 @@ func TestTokensFenceOutTheLastHolder(t *testing.T) {
 	if rep := b.try(lock); rep.Errno != dfs.EAGAIN {
 		t.Fatalf("two programs have one lock: %v", rep.Errno)
 	}
-	b.own(&CloseSession{Session: late}) // the masters end it, since it is silent; its program does not know yet
+	b.own(&CloseSession{Session: late}) // the masters end the silent session, and its program does not know yet
 	if second := b.do(lock).Token; !accepts(second) {
 		t.Errorf("the second holder has token %d after %d, and is refused", second, first)
 	}

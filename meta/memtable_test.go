@@ -155,7 +155,7 @@ func (b *bench) try(op Op) Reply {
 	return b.apply(Command{Session: b.session, Seq: b.seq, Acked: b.seq, Time: b.time(), Cred: b.cred, Op: op})
 }
 
-// do is try of what must succeed.
+// do is try for a command that must succeed.
 func (b *bench) do(op Op) Reply {
 	b.t.Helper()
 	rep := b.try(op)

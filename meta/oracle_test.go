@@ -219,7 +219,7 @@ func (o *oracle) tmpfile(rt *rapid.T) {
 	}
 }
 
-// setACL sets lists of which most are sound.
+// setACL sets random lists, most of them valid.
 func (o *oracle) setACL(rt *rapid.T) {
 	perm := func(label string) uint16 { return rapid.SampledFrom([]uint16{0, 1, 3, 4, 5, 6, 7, 7}).Draw(rt, label) }
 	list := acl{{aclOwner, perm("owner"), 0}}

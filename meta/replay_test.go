@@ -35,7 +35,7 @@ func (p *pieces) commit(off, seq uint64) {
 	p.do(&c)
 }
 
-// replay carries out what follows prev, and reports whether it counted.
+// replay replays the piece after prev, and reports whether it took effect.
 func (p *pieces) replay(c Commit) bool {
 	p.t.Helper()
 	rep := p.own(&Replay{Session: p.session, Commit: c})
@@ -124,7 +124,7 @@ func TestReplayByTooFewServersIsStale(t *testing.T) {
 	}
 }
 
-// One copy is enough where the others are gone for good: else the session never ended.
+// One copy is enough if the other copies are gone for good. Otherwise the session could never end.
 func TestReplayOfWhatIsLeft(t *testing.T) {
 	p := newPieces(t)
 	p.commit(0, 3)

@@ -230,7 +230,7 @@ func (o *CloseSession) apply(tx *tx) (Reply, error) {
 	return Reply{}, nil
 }
 
-// VoidLeases says that the leader of a term continues without some sessions, whose old leases are void. Other
+// VoidLeases revokes the old leases of some sessions, because the leader of a term continues without them. Other
 // sessions may change the same inodes. Later leaders need to know, because such a session may attach to them first.
 type VoidLeases struct {
 	Term     uint64

@@ -134,7 +134,7 @@ func (s *script) split(path string) (parent dfs.Ino, name string) {
 	return s.at(path[:i]), path[i+1:]
 }
 
-// ask is a command of the session and its reply.
+// ask carries out a command of the session, and returns its reply.
 func (s *script) ask(a *args, op Op) string {
 	seq := a.value("seq", s.seq+1)
 	s.seq = max(s.seq, seq)
@@ -149,7 +149,7 @@ func (s *script) ask(a *args, op Op) string {
 	return s.reply(s.apply(c))
 }
 
-// order is a command of the masters.
+// order carries out a command of the masters.
 func (s *script) order(op Op) string {
 	return s.reply(s.apply(Command{Time: s.time(), Cred: s.cred, Op: op}))
 }
@@ -238,7 +238,7 @@ func (s *script) line(line string) (out string) {
 	return s.look(fields[0], a, w)
 }
 
-// change is what programs do to the namespace.
+// change runs the lines that change the namespace.
 func (s *script) change(cmd string, a *args, w []string) (string, bool) {
 	switch cmd {
 	case "as": // UID GID GROUP... [checked]
@@ -376,7 +376,7 @@ func (s *script) commit(a *args) *Commit {
 	return op
 }
 
-// admin is sessions, the masters' commands and retries.
+// admin runs the lines about sessions, the masters' commands and retries.
 func (s *script) admin(cmd string, a *args, w []string) (string, bool) {
 	switch cmd {
 	case "bootstrap": // cluster=N buckets=N
@@ -459,7 +459,7 @@ func parsePutMap(a *args) *PutMap {
 	return op
 }
 
-// look is what views answer.
+// look runs the lines that read a view.
 func (s *script) look(cmd string, a *args, w []string) string {
 	v := s.view()
 	switch cmd {

@@ -28,7 +28,7 @@ type Session struct {
 	Opened     dfs.Time
 	Restrict   dfs.Restrictions
 	Intents    bool    // its chunks may know of synced bytes that it has not sent: Replay has to come before CloseSession
-	Void       uint64  // its leases from leaders of terms before this one are void
+	Void       uint64  // its leases from leaders of earlier terms are revoked
 	Area       dfs.Ino // it sees nothing outside this folder; 0: it sees everything
 	Inodes     []Range // granted inode numbers, the latest last
 	Chunks     []Range // granted chunk sequence numbers without a record yet

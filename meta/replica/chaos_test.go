@@ -163,8 +163,8 @@ func (r *register) check(ctx context.Context, t *testing.T, g *group) {
 	}
 }
 
-// powerOff ends a node as a loss of power does, in the middle of what it writes:
-// from now on no sync of its log succeeds, and so nothing is applied or acknowledged.
+// powerOff ends a node as a loss of power does, in the middle of a write. No later sync of its log succeeds, so it
+// applies and acknowledges nothing more.
 func (g *group) powerOff(id dfs.NodeID, rng *rand.Rand) {
 	g.mu.Lock()
 	n, mem := g.node[id], g.logs[id]
@@ -180,7 +180,7 @@ func (g *group) powerOff(id dfs.NodeID, rng *rand.Rand) {
 	g.mu.Unlock()
 }
 
-// pause holds raft's goroutine, as a stopped process; what reads goes on.
+// pause blocks raft's goroutine, as in a stopped process. Reads continue.
 func (g *group) pause(n *Node, d time.Duration) {
 	g.wg.Go(func() {
 		n.later(func() {
@@ -200,10 +200,10 @@ func (g *group) heal() {
 	g.loss = 0
 }
 
-// trouble does one bad thing, for a while.
+// trouble causes one fault for a while.
 func (g *group) trouble(t *testing.T, rng *rand.Rand, size int) string {
 	id := dfs.NodeID(1 + rng.IntN(size))
-	if rng.IntN(2) == 0 { // the leader is where it hurts
+	if rng.IntN(2) == 0 { // a fault of the leader shows most
 		for other, n := range g.nodes() {
 			if n.Status().Leading {
 				id = other

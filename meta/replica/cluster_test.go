@@ -29,8 +29,8 @@ type group struct {
 	born time.Time
 	mu   sync.Mutex
 	node map[dfs.NodeID]*Node
-	cut  map[dfs.NodeID]bool      // nothing comes or goes
-	deaf map[dfs.NodeID]bool      // nothing comes
+	cut  map[dfs.NodeID]bool      // the node neither sends nor receives
+	deaf map[dfs.NodeID]bool      // the node receives nothing
 	loss int                      // percent of messages that are lost
 	logs map[dfs.NodeID]*disk.Mem // disks of the logs; nil: the machine's
 	wg   sync.WaitGroup
@@ -231,7 +231,7 @@ func bootstrappedOn(g *group, t testing.TB, size int) (*group, dfs.SessionID, me
 	return g, session, r.Inodes
 }
 
-// grantSeq is a sequence that the tests do not come to.
+// grantSeq is a sequence number that the tests never reach.
 const grantSeq = 50_000
 
 func mustPropose(t testing.TB, n *Node, c meta.Command) meta.Reply {
@@ -406,7 +406,7 @@ func TestEmptyMasterGetsSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.same()
-		// And one that was away while the log was shortened.
+		// The same for a node that was away while the log was shortened.
 		if err := l.Promote(t.Context(), 2); err != nil {
 			t.Fatal(err)
 		}
@@ -436,7 +436,7 @@ func TestCutOffLeaderDoesNotAnswerReads(t *testing.T) {
 		g.retry(create(session, 1, inos.From+1))
 		old := g.leader()
 		g.isolate(old.cfg.ID, true)
-		// The others elect one of them and change the state.
+		// The other nodes elect a leader and change the state.
 		var next *Node
 		for deadline := time.Now().Add(20 * time.Second); next == nil; {
 			for id, n := range g.nodes() {

@@ -62,8 +62,8 @@ func (s *slowPort) SendSnapshot(ctx context.Context, m *raftpb.Message, dir stri
 	return s.Transport.SendSnapshot(ctx, m, dir)
 }
 
-// TestCompactionWaitsForASnapshotOnItsWay: what comes after the snapshot is there
-// when it has come, so that it is not followed by another.
+// TestCompactionWaitsForASnapshotOnItsWay: the log keeps the entries after a snapshot until it has arrived, so the
+// follower needs no second one.
 func TestCompactionWaitsForASnapshotOnItsWay(t *testing.T) {
 	g, session, inos := bootstrapped(t, 1)
 	l := g.leader()

@@ -12,7 +12,7 @@ import (
 	"dfs/meta"
 )
 
-// TestSnapshotOfALaterLevelIsRefused: a master with an older program keeps what it has.
+// TestSnapshotOfALaterLevelIsRefused: a master with an older program keeps its rows.
 func TestSnapshotOfALaterLevelIsRefused(t *testing.T) {
 	g, _, _ := bootstrapped(t, 1)
 	n := g.leader()

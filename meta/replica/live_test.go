@@ -51,8 +51,8 @@ func hold(t testing.TB, n *Node) (release func()) {
 	return release
 }
 
-// TestSnapshotBehindEntriesIsInstalled: a follower has committed entries to apply
-// yet when the snapshot comes, as after a restart with much to replay.
+// TestSnapshotBehindEntriesIsInstalled: the snapshot arrives while a follower still has committed entries to apply, as
+// after a restart.
 func TestSnapshotBehindEntriesIsInstalled(t *testing.T) {
 	g, session, inos := bootstrapped(t, 1)
 	l := g.leader()
@@ -88,8 +88,8 @@ func TestSnapshotBehindEntriesIsInstalled(t *testing.T) {
 	g.same()
 }
 
-// TestMembershipIsInForceOnceRaftWentPastIt: raft allows the next change, and to
-// stand for election, once it holds the last change for applied.
+// TestMembershipIsInForceOnceRaftWentPastIt: raft allows the next change, and candidacy, as soon as it counts the last
+// change as applied.
 func TestMembershipIsInForceOnceRaftWentPastIt(t *testing.T) {
 	g, session, inos := bootstrapped(t, 1)
 	l := g.leader()
@@ -130,8 +130,7 @@ func TestMembershipIsInForceOnceRaftWentPastIt(t *testing.T) {
 	})
 }
 
-// TestSnapshotThatCannotBeOpenedHarmsNothing: the files that come are no checkpoint,
-// or are of another position.
+// TestSnapshotThatCannotBeOpenedHarmsNothing sends files that are no checkpoint, or are of another position.
 func TestSnapshotThatCannotBeOpenedHarmsNothing(t *testing.T) {
 	for _, damage := range []struct {
 		name string

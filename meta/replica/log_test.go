@@ -16,7 +16,7 @@ import (
 
 const testSegment = 16 << 10
 
-// openLog opens a log and answers the records that it holds.
+// openLog opens a log and returns its records.
 func openLog(fs disk.FS) (*wal, [][]byte, error) {
 	var got [][]byte
 	w, err := openWAL(fs, "disk/log", testSegment, func(r record) (uint64, error) {
@@ -36,14 +36,14 @@ func mustOpenLog(t *testing.T, fs disk.FS) (*wal, [][]byte) {
 	return w, got
 }
 
-// numbered is a record that says its index.
+// numbered returns a record that contains its index.
 func numbered(index uint64, size int) []byte {
 	b := bytes.Repeat([]byte{'.'}, size)
 	copy(b, strconv.FormatUint(index, 10))
 	return b
 }
 
-// newDisk is one with a folder that lasts.
+// newDisk returns a disk with a durable folder.
 func newDisk(t *testing.T) *disk.Mem {
 	t.Helper()
 	mem := disk.NewMem()
@@ -53,15 +53,15 @@ func newDisk(t *testing.T) *disk.Mem {
 	return mem
 }
 
-// TestLogKeepsWhatWasSynced writes records, gives up old ones, and cuts the power
-// again and again: what append acknowledged is there, in order.
+// TestLogKeepsWhatWasSynced appends records, compacts the log, and cuts the power repeatedly. All acknowledged records
+// survive, in order.
 func TestLogKeepsWhatWasSynced(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		mem := newDisk(t)
 		w, _ := mustOpenLog(t, mem)
 		want := map[uint64][]byte{}
-		index, kept := uint64(0), uint64(0) // records up to kept may have been given up
+		index, kept := uint64(0), uint64(0) // records up to kept may have been compacted
 		for round := range 4 {
 			for range rng.IntN(60) {
 				index++
@@ -131,7 +131,7 @@ func TestLogCutsATornEnd(t *testing.T) {
 			t.Fatalf("seed %d: %d records", seed, len(got))
 		}
 		torn += 6 - len(got)
-		// What comes now stands after what was kept, through another crash.
+		// A new record follows the kept ones, also after another crash.
 		if err := again.append(kindAppend, numbered(8, 10), 8); err != nil {
 			t.Fatal(err)
 		}
@@ -173,7 +173,7 @@ func TestLogRefusesDamageInTheMiddle(t *testing.T) {
 		if off != 9 && !errors.Is(err, ErrCorrupt) || off == 9 && !strings.Contains(err.Error(), "format version") {
 			t.Fatalf("at %d: %v", off, err)
 		}
-		// Nothing was destroyed: with the bit flipped back all is there.
+		// Nothing was destroyed: with the bit flipped back, all records are there.
 		if err := mem.Flip(name, off, 0x40); err != nil {
 			t.Fatal(err)
 		}

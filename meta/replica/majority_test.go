@@ -11,9 +11,9 @@ import (
 	"dfs/meta"
 )
 
-// TestMajorityDecidesTheMapAndItsEpochShutsOutOldReplicas is Paxos with a configuration master:
-// a leader without a majority cannot change which servers keep a placement group, and once a majority
-// has, a commit by the servers of the epoch before is refused.
+// TestMajorityDecidesTheMapAndItsEpochShutsOutOldReplicas is Paxos with a configuration master. A leader without a
+// majority cannot change which servers keep a placement group. After a majority has, a commit by the servers of the
+// previous epoch is refused.
 func TestMajorityDecidesTheMapAndItsEpochShutsOutOldReplicas(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g, session, inos := bootstrapped(t, 3)

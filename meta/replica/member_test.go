@@ -21,7 +21,7 @@ func soon(t testing.TB) context.Context {
 	return ctx
 }
 
-// change does something with the leader until it works: the leader may change.
+// change repeats a call at the leader until it succeeds, because the leader may change.
 func (g *group) change(do func(ctx context.Context, l *Node) error) {
 	g.t.Helper()
 	var err error
@@ -72,7 +72,7 @@ func TestMembershipGrowsAndShrinksUnderLoad(t *testing.T) {
 	for id := dfs.NodeID(2); id <= 5; id++ {
 		g.join(id)
 	}
-	g.leave(1) // the one that began
+	g.leave(1) // the first master
 	g.leave(2)
 	acked := r.acked.Load()
 	eventually(t, "work goes on", func() bool { return t.Failed() || r.acked.Load() > acked })
@@ -206,7 +206,7 @@ func TestRemovedMasterKnows(t *testing.T) {
 	})
 }
 
-// TestSyncThatFailsStopsTheNode: it says why, and acknowledges nothing more.
+// TestSyncThatFailsStopsTheNode: the node reports the reason, and acknowledges nothing more.
 func TestSyncThatFailsStopsTheNode(t *testing.T) {
 	g := newGroup(t)
 	g.logs = map[dfs.NodeID]*disk.Mem{}
@@ -236,7 +236,7 @@ func TestSyncThatFailsStopsTheNode(t *testing.T) {
 	_ = l.Abandon()
 }
 
-// TestEntryThatCannotBeAppliedStopsTheNode: skipping it would make it differ.
+// TestEntryThatCannotBeAppliedStopsTheNode: a node that skipped the entry would differ from the rest.
 func TestEntryThatCannotBeAppliedStopsTheNode(t *testing.T) {
 	for _, entry := range []struct {
 		name string
@@ -279,7 +279,7 @@ func TestEntryThatCannotBeAppliedStopsTheNode(t *testing.T) {
 	}
 }
 
-// TestProposeEndsWithItsContext: while no majority is there.
+// TestProposeEndsWithItsContext proposes while there is no majority.
 func TestProposeEndsWithItsContext(t *testing.T) {
 	g, session, inos := bootstrapped(t, 3)
 	l := g.leader()

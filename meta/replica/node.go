@@ -461,7 +461,7 @@ func split(messages []*raftpb.Message, leading bool) (early, late []*raftpb.Mess
 	return early, late
 }
 
-// worthwhile leaves out messages that only tell a follower of a higher commit index. The next entries or heartbeat
+// worthwhile leaves out messages that only send a follower a higher commit index. The next entries or heartbeat
 // say the same, and proposers wait at the leader. That saves half of all messages when changes come one by one.
 //
 // Two kinds without entries are sent. One may find out what a follower has. The other announces a change of the

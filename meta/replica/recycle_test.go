@@ -22,8 +22,8 @@ func (c *counted) OpenFile(name string, flag int) (disk.File, error) {
 	return c.FS.OpenFile(name, flag)
 }
 
-// TestSegmentsAreNotMadeAnewForEver: a log that is compacted as it grows lives on a
-// bounded number of files; zeros are not written beside each byte of it.
+// TestSegmentsAreNotMadeAnewForEver: a log that is compacted as it grows reuses a bounded number of files, instead of
+// filling new ones with zeros.
 func TestSegmentsAreNotMadeAnewForEver(t *testing.T) {
 	fs := &counted{FS: newDisk(t)}
 	w, _ := mustOpenLog(t, fs)

@@ -17,7 +17,7 @@ import (
 	"dfs/meta/store"
 )
 
-// at is a position whose only voter is node 1.
+// at returns a position whose only voter is node 1.
 func at(t *testing.T, index, term uint64) store.Position {
 	t.Helper()
 	conf, err := proto.Marshal(&raftpb.ConfState{Voters: []uint64{1}})
@@ -27,7 +27,7 @@ func at(t *testing.T, index, term uint64) store.Position {
 	return store.Position{Index: index, Term: term, ConfState: conf}
 }
 
-// entries are of one term.
+// entries returns entries of one term.
 func entriesOf(from, to, term uint64) []*raftpb.Entry {
 	var out []*raftpb.Entry
 	for i := from; i <= to; i++ {
@@ -57,8 +57,8 @@ func mustSave(t *testing.T, s *storage, state *raftpb.HardState, entries []*raft
 	}
 }
 
-// TestCrashBetweenInstallAndResetLeavesALogThatOpens: the rows of a snapshot are in
-// place, the log still ends before it. What is written then must be found again.
+// TestCrashBetweenInstallAndResetLeavesALogThatOpens: the rows of a snapshot are installed, and the log still ends
+// before it. Entries written afterwards must survive a restart.
 func TestCrashBetweenInstallAndResetLeavesALogThatOpens(t *testing.T) {
 	mem := newDisk(t)
 	s := mustOpenStorage(t, mem, at(t, 1, 1))
@@ -98,8 +98,8 @@ func TestEntriesOfAnotherHistoryDoNotComeBack(t *testing.T) {
 	}
 }
 
-// TestWhatWasReadAtStartLasts: a process is killed between write and sync; the next
-// one reads the record, acts upon it, and then the power goes.
+// TestWhatWasReadAtStartLasts kills a process between write and sync. The next one reads the record and relies on it,
+// and then the power fails.
 func TestWhatWasReadAtStartLasts(t *testing.T) {
 	for seed := range uint64(60) {
 		mem := newDisk(t)
@@ -222,7 +222,7 @@ func TestBootstrapOverALogIsRefused(t *testing.T) {
 	_ = dfs.NodeID(1)
 }
 
-// TestCheckpointsOfAKilledMasterAreRemoved: they keep the space of all rows that have changed since.
+// TestCheckpointsOfAKilledMasterAreRemoved: otherwise they would keep the space of all rows that have changed since.
 func TestCheckpointsOfAKilledMasterAreRemoved(t *testing.T) {
 	g, _, _ := bootstrapped(t, 1)
 	n := g.leader()
@@ -251,7 +251,7 @@ func TestRecordOfAFailedSyncLastsOnceItWasRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range seed / 6 {
-			mem.Kill() // each loses something else
+			mem.Kill() // each seed loses other bytes
 		}
 		heal := disktest.Fail(t, mem, "sync log/*")
 		if err := w.append(kindAppend, numbered(2, 3000), 2); err == nil {

@@ -34,9 +34,8 @@ func statusMiB(b *testing.B, name string) float64 {
 	return 0
 }
 
-// BenchmarkInodes makes b.N files through a group of one master, kills it, and
-// starts it again until all are there: with -benchtime 5000000x it shows what a
-// large name space costs.
+// BenchmarkInodes creates b.N files on one master, kills it, and restarts it until all files are there. With
+// -benchtime 5000000x it shows what a large namespace costs.
 func BenchmarkInodes(b *testing.B) {
 	const perCall, perFolder = 512, 1000
 	config := Config{ID: 1, Dir: b.TempDir(), Bootstrap: true}

@@ -37,8 +37,8 @@ func (s *spyPort) sent() []*raftpb.Message {
 	return s.messages
 }
 
-// TestStopDuringInstallAcknowledgesNothing: a leader that took the answer for true
-// would tell this master of a commit beyond its log, which raft panics at.
+// TestStopDuringInstallAcknowledgesNothing: after a wrong acknowledgement the leader would send a commit index beyond
+// this master's log, and raft would panic.
 func TestStopDuringInstallAcknowledgesNothing(t *testing.T) {
 	g, session, inos := bootstrapped(t, 1)
 	l := g.leader()
@@ -96,8 +96,7 @@ func TestStopDuringInstallAcknowledgesNothing(t *testing.T) {
 	g.same()
 }
 
-// TestReadOfAStoppedNodeIsAFailure: a call that comes while the node is closed, or
-// after, is answered and does no harm.
+// TestReadOfAStoppedNodeIsAFailure: a call during or after Close returns, and does no harm.
 func TestReadOfAStoppedNodeIsAFailure(t *testing.T) {
 	g, _, _ := bootstrapped(t, 1)
 	n := g.leader()

@@ -18,7 +18,7 @@ import (
 // Kinds of records in the log.
 const (
 	kindAppend = 1 // hard state, then entries that replace all from the first one's index on
-	kindReset  = 2 // hard state, then index and term of a snapshot: earlier entries are void
+	kindReset  = 2 // hard state, then index and term of a snapshot, which replaces all earlier entries
 )
 
 // storage is the log as raft reads it: recent entries are in memory, and all are in files. Only raft's goroutine
@@ -146,7 +146,7 @@ func (s *storage) load(r *replay, p store.Position) error {
 	s.state.Term = proto.Uint64(max(s.state.GetTerm(), p.Term))
 	s.position.Store(&p)
 	if void {
-		// A crash came before the reset. Without it, the next entries would be joined with void ones.
+		// A crash came before the reset. Without it, the next entries would be joined with replaced ones.
 		if err := s.wal.append(kindReset, s.resetRecord(p.Index, p.Term), p.Index); err != nil {
 			return err
 		}

@@ -40,12 +40,12 @@ func (m *logModel) ok(err error) {
 	}
 }
 
-// append writes entries of the newest term, in place of some that no majority had.
+// append writes entries of the newest term, which may replace uncommitted ones.
 func (m *logModel) append() {
 	from := m.last + 1
 	if m.last > m.commit && m.rng.IntN(3) == 0 {
 		from = m.commit + 1 + m.rng.Uint64N(m.last-m.commit)
-		m.term++ // only another leader overrules
+		m.term++ // only another leader replaces entries
 	}
 	var list []*raftpb.Entry
 	for i := from; i < from+1+m.rng.Uint64N(6); i++ {
@@ -69,7 +69,7 @@ func (m *logModel) elect() {
 	m.ok(m.s.save(hardState(m.term, m.vote, m.commit), nil, true))
 }
 
-// advance commits, lets the rows follow, and forgets what they have.
+// advance commits entries, applies them to the rows, and compacts the log.
 func (m *logModel) advance() {
 	m.commit += m.rng.Uint64N(m.last - m.commit + 1)
 	m.ok(m.s.save(hardState(m.term, m.vote, m.commit), nil, false))
@@ -109,7 +109,7 @@ func (m *logModel) rowsTerm() uint64 {
 	return m.term
 }
 
-// again starts another process, after the power went or only the process.
+// again starts another process, after a kill or a loss of power.
 func (m *logModel) again() {
 	old := m.s
 	if m.rng.IntN(2) == 0 {
@@ -149,8 +149,8 @@ func (m *logModel) again() {
 	}
 }
 
-// TestLogAndStateOutliveEveryEnd does at random what raft may ask of its storage,
-// and ends the process by a kill or a loss of power: all that was saved is there.
+// TestLogAndStateOutliveEveryEnd makes random requests of raft to the storage, and ends the process by a kill or a
+// loss of power. All saved state survives.
 func TestLogAndStateOutliveEveryEnd(t *testing.T) {
 	for seed := range uint64(250) {
 		m := &logModel{

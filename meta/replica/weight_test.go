@@ -15,7 +15,7 @@ import (
 // messageMax is rpc.MessageBytesMax: a follower never gets an entry that is larger, nor any after it.
 const messageMax = 8 << 20
 
-// long is operations with as much as many items in them.
+// long returns operations that have many items each.
 func long(many int) []meta.Op {
 	times, inodes, chunks, extents, locks := make([]dfs.Time, many), make([]dfs.Ino, many), make([]dfs.ChunkID, many), make([]dfs.Extent, many), make(dfs.Locks, many)
 	places := make([]meta.Place, many)

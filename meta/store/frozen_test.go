@@ -50,7 +50,7 @@ func TestSnapshotEndsReadersOfFrozenRows(t *testing.T) {
 	}
 }
 
-// TestFrozenRowsAreThoseOfOneMoment reads rows of all sizes while others take their place.
+// TestFrozenRowsAreThoseOfOneMoment reads rows of all sizes while commits replace them.
 func TestFrozenRowsAreThoseOfOneMoment(t *testing.T) {
 	s := mustOpen(t, t.TempDir())
 	defer mustClose(t, s)
@@ -91,8 +91,8 @@ func TestFrozenRowsAreThoseOfOneMoment(t *testing.T) {
 	}
 }
 
-// TestFormatIsThatOfTheFirstRelease: a program that raises it says so in docs/formats.md, since an
-// older one cannot open the store afterwards.
+// TestFormatIsThatOfTheFirstRelease: an older program cannot open a store of a higher format. A change that raises it
+// must say so in docs/formats.md.
 func TestFormatIsThatOfTheFirstRelease(t *testing.T) {
 	s := mustOpen(t, t.TempDir())
 	defer mustClose(t, s)

@@ -9,8 +9,7 @@ import (
 	"dfs/meta"
 )
 
-// Batches of random changes against a map: what gone remembers must never hide a
-// row, nor show one.
+// Batches of random changes are compared with a map. The keys in gone must neither hide a row nor show a deleted one.
 func TestDeletedRowsStayDeletedAndComeBack(t *testing.T) {
 	s, err := Open(disk.OS(), t.TempDir(), nil)
 	if err != nil {
@@ -53,7 +52,7 @@ func TestDeletedRowsStayDeletedAndComeBack(t *testing.T) {
 			}
 		}
 		check("batch", b, next)
-		if r.IntN(4) == 0 { // thrown away: nothing of it may be remembered
+		if r.IntN(4) == 0 { // discarded, so gone must remember nothing of it
 			if err := b.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -82,7 +81,7 @@ func TestGoneForgetsTheOldest(t *testing.T) {
 	}
 }
 
-// BenchmarkGetOfRowMadeAndDeletedOften must not grow with how often.
+// BenchmarkGetOfRowMadeAndDeletedOften: the time must not grow with the number of deletions.
 func BenchmarkGetOfRowMadeAndDeletedOften(b *testing.B) {
 	for _, n := range []int{10, 10_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

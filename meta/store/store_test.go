@@ -195,7 +195,7 @@ func TestScanMayReadMeanwhile(t *testing.T) {
 	}
 }
 
-// TestStoresOwnRowIsNotInTheTable: whatever range is asked for.
+// TestStoresOwnRowIsNotInTheTable: no range of keys contains it.
 func TestStoresOwnRowIsNotInTheTable(t *testing.T) {
 	s := mustOpen(t, t.TempDir())
 	defer mustClose(t, s)
@@ -257,8 +257,7 @@ func TestViewSeesNoHalfCommit(t *testing.T) {
 	wg.Wait()
 }
 
-// TestCrashLeavesAnEarlierCommitWhole: Flushed says which one at least, and the rows
-// are exactly those of Position.
+// TestCrashLeavesAnEarlierCommitWhole: the commit is at least that of Flushed, and the rows are exactly those of Position.
 func TestCrashLeavesAnEarlierCommitWhole(t *testing.T) {
 	for seed := range uint64(12) {
 		rng := rand.New(rand.NewPCG(seed, 2))
@@ -277,7 +276,7 @@ func TestCrashLeavesAnEarlierCommitWhole(t *testing.T) {
 			if got := rowsOf(t, s); !maps.Equal(got, history[p.Index]) {
 				t.Fatalf("seed %d: at %d: %d rows, want %d", seed, p.Index, len(got), len(history[p.Index]))
 			}
-			// The log is applied again from there, to another end.
+			// The log is applied again from there, with other changes.
 			index = p.Index
 			history = history[:index+1]
 			flushed := index
@@ -532,9 +531,9 @@ func TestFlushedRowsOutliveAFailedSyncBefore(t *testing.T) {
 			t.Fatal(err)
 		}
 		put(t, s, 2, map[string]string{"k": "2"})
-		var next *disk.Mem // as the process leaves it that this sync fails for
+		var next *disk.Mem // the disk as a process leaves it after this sync has failed
 		mem.Fail(disk.Rule{Op: disk.OpSync, Path: "MANIFEST-*", Times: 1, Do: func() {
-			for range seed + 1 { // each loses something else
+			for range seed + 1 { // each seed loses other bytes
 				next = mem.Kill()
 			}
 		}})

@@ -26,8 +26,8 @@ func openLogged(t *testing.T, mem *disk.Mem) (*Store, *bytes.Buffer) {
 	return s, log
 }
 
-// A disk that is full for a while: the rows are on it in the end, Pebble does not begin anew each time, and the log has a
-// line in ten seconds.
+// The disk is full for a while. The rows reach it in the end, Pebble does not start its flush over, and the log gets
+// one line in ten seconds.
 func TestFullDiskIsWaitedFor(t *testing.T) {
 	for _, what := range []string{"write *.sst", "write *MANIFEST*"} {
 		t.Run(what, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestFullDiskIsWaitedFor(t *testing.T) {
 	}
 }
 
-// A store whose disk takes nothing can be closed, and says what is not there; what the disk refuses is tried once a second.
+// A store whose disk refuses all writes tries once a second. Close ends it, and reports the unwritten rows.
 func TestStoreOnADiskThatRefusesAllCloses(t *testing.T) {
 	for _, rule := range []string{"write *.sst err=EIO", "sync *.sst err=EIO", "open *.sst err=EROFS", "write *.sst err=ENOSPC"} {
 		t.Run(rule, func(t *testing.T) {
