@@ -1,5 +1,4 @@
-// Command bench measures a file system through a folder of it: the workloads that
-// scripts/bench runs. It knows nothing of what stands behind the folder, so that
-// each system is measured by the same calls. A result is a rate or a time of one
-// workload; several runs of several systems become a table of medians and ratios.
+// Command bench measures a file system through one of its folders, with the workloads that scripts/bench runs. It does
+// not know which file system that is, so it measures each by the same calls. A result is the rate or the time of one
+// workload. Several runs of several systems become a table of medians and ratios.
 package main

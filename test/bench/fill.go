@@ -13,7 +13,7 @@ import (
 	"dfs/internal/cli"
 )
 
-// Of filling a folder.
+// Constants for filling a folder.
 const (
 	fillWriters   = 4
 	fillPerFolder = 1000 // files in a folder

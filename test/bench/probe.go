@@ -14,8 +14,8 @@ const (
 	flushColumn = 15 // of /sys/block/*/stat: flushes completed (Documentation/block/stat.rst)
 )
 
-// probe says how many flushes of the machine's disks the fsyncs of a file caused,
-// beyond those that happen anyway in the same time.
+// probe reports how many flushes of the machine's disks the fsyncs of a file cause. It subtracts those of an idle
+// period of the same length.
 func probe(folder string) (string, error) {
 	f, err := os.CreateTemp(folder, "probe-")
 	if err != nil {
@@ -48,7 +48,7 @@ func probe(folder string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	time.Sleep(took) // how many there are without us
+	time.Sleep(took) // the flushes without this program
 	idle, err := flushes()
 	if err != nil {
 		return "", err

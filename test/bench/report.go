@@ -15,7 +15,7 @@ import (
 // schema names the format of a report. Within a version names are only added.
 const schema = "dfs.bench/v1"
 
-// report is what one run found.
+// report has the results of one run.
 type report struct {
 	Schema  string    `json:"schema"`
 	Folder  string    `json:"folder"`
@@ -46,7 +46,7 @@ func newReport(folder string, o options) *report {
 	}
 }
 
-// add notes what a step did, when it is to be reported, and answers the value.
+// add notes the result of a step, if the step is selected, and returns the value.
 func (r *report) add(s step, work float64, took time.Duration, wanted bool) float64 {
 	res := result{Name: s.name, Unit: s.unit, Better: "more", Work: work, Seconds: took.Seconds()}
 	if s.unit == "s" {

@@ -23,7 +23,7 @@ type group struct {
 	steps []step
 }
 
-// A step is one workload. Its fn does the work and answers how much it did.
+// A step is one workload. Its fn does the work and returns how much it did.
 type step struct {
 	name  string
 	unit  string // what is counted, per second; "s" is the time itself, where less is better
@@ -145,9 +145,8 @@ func (b *bench) runGroup(ctx context.Context, g group, last int, selected map[st
 	return os.RemoveAll(b.dir)
 }
 
-// quiesce lets writing back of earlier work end, and where cold is wanted empties
-// the caches of the kernel and, by mounting anew, those of the file system's
-// client.
+// quiesce waits until earlier work is written back. With cold it also empties the kernel's caches and, by a new mount,
+// those of the file system's client.
 func (b *bench) quiesce(ctx context.Context, cold bool) error {
 	unix.Sync()
 	if !cold {

@@ -40,7 +40,7 @@ func (c *Cluster) limitedTo(path string) (*auth.Keys, dfs.Ino) {
 	return keys, attr.Ino
 }
 
-// bobs is what the files of another folder contain.
+// bobs is the content of the files in another folder.
 const bobs = "bob's secret"
 
 // TestMountOfOneFolder limits a mount to a folder that has files already, some of them packed together with others.
@@ -121,7 +121,7 @@ func TestMountOfOneFolder(t *testing.T) {
 	}
 }
 
-// testModified sends what a client sends that does not hold itself to its folder.
+// testModified sends the requests of a modified client that ignores the limit to its folder.
 func (c *Cluster) testModified(t *testing.T, keys *auth.Keys, foreign dfs.Ino, own []dfs.Ino) {
 	pool := rpc.NewPool(keys.Cluster, nil)
 	defer pool.Close()

@@ -380,7 +380,7 @@ func (c *Cluster) ChunkServer(name string) *chunkserver.Server {
 	return nil
 }
 
-// Leader waits for a leading master and tells its name.
+// Leader waits for a leading master and returns its name.
 func (c *Cluster) Leader() string {
 	c.t.Helper()
 	name := ""

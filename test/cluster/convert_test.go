@@ -16,7 +16,7 @@ import (
 	"dfs/proto/adminpb"
 )
 
-// keptAs counts the extents of a file that have a layout, and the others.
+// keptAs counts the extents of a file with a layout, and those without it.
 func (c *Cluster) keptAs(path string, layout dfs.Layout) (so, otherwise int) {
 	c.t.Helper()
 	err := c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {

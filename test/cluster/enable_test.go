@@ -45,7 +45,7 @@ func TestSecurityIsSwitchedInVirtualTime(t *testing.T) {
 	}
 }
 
-// TestLeaderWithoutTheKeyGetsItInVirtualTime makes a master lead that was cut off while the others got a new authority.
+// TestLeaderWithoutTheKeyGetsItInVirtualTime makes a master lead that was cut off while the other masters got a new authority.
 func TestLeaderWithoutTheKeyGetsItInVirtualTime(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c := Start(t, Options{ChunkServers: 3, Mem: true})

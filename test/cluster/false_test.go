@@ -22,7 +22,7 @@ import (
 	"dfs/rpc"
 )
 
-// impostor is a server that says it is a daemon of the cluster. It counts what it gets to know.
+// impostor is a server that claims to be a daemon of the cluster. It counts the tokens and requests that it receives.
 type impostor struct {
 	cluster dfs.ClusterID
 	secrets atomic.Int64 // tokens

@@ -13,7 +13,7 @@ import (
 	"dfs/internal/virtualtime"
 )
 
-// Writers leave a full server out while enough others have room. When all are full, the program gets ENOSPC,
+// Writers leave a full server out while enough other servers have room. When all are full, the program gets ENOSPC,
 // written data stays, and deletes work.
 func TestFullServersAreLeftOutAndAllFullIsENOSPC(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {

@@ -201,8 +201,8 @@ func (c *Cluster) testTokens(t *testing.T) {
 	}
 }
 
-// testRoles calls each method with each certificate. It sends an empty request: a method that may be called says
-// something else than that the caller may not.
+// testRoles calls each method with each certificate. It sends an empty request: a permitted method may fail, but not
+// for lack of permission.
 func (c *Cluster) testRoles(t *testing.T) {
 	rings := map[auth.Role]*auth.Ring{auth.Admin: c.admin()}
 	all := c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount), uint32(auth.Viewer), uint32(auth.Chunk)}})

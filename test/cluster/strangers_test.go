@@ -21,8 +21,8 @@ import (
 	"dfs/rpc"
 )
 
-// TestStrangersAreNoDaemons calls masters and chunk servers as a program that is none of them, and says that it is. The
-// daemons ask the one that it names, and refuse.
+// TestStrangersAreNoDaemons calls masters and chunk servers as a program that falsely claims to be one of them. The
+// daemons ask the named daemon, and refuse.
 func TestStrangersAreNoDaemons(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 3})

@@ -79,7 +79,7 @@ type role int
 
 const (
 	faithful role = iota // never silent for so long that it loses its session
-	// The others may lose their session, and with it all changes that they had not synced. So one of them syncs
+	// Clients of the other roles may lose their session, and with it all changes that they had not synced. So one of them syncs
 	// everything, and has one program: two would see each other's changes before they are durable. The other
 	// one only reads.
 	syncing

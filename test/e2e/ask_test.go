@@ -12,7 +12,7 @@ import (
 )
 
 // TestUsersSeeWhereTheirFilesAre runs dfs where as an ordinary user. This user has neither a certificate nor the addresses of the
-// masters. The mount asks for her, and the masters reply only about files that she may read.
+// masters. The mount asks in the user's name, and the masters reply only about files that the user may read.
 func TestUsersSeeWhereTheirFilesAre(t *testing.T) {
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))

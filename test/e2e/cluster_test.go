@@ -69,8 +69,8 @@ func (p *process) start() error {
 	return nil
 }
 
-// onStarter runs fn on one thread that never ends. The kernel sends the signal of
-// Pdeathsig when the thread that started the child ends, and those of Go do.
+// onStarter runs fn on one thread that never ends. The kernel sends the signal of Pdeathsig when the thread that
+// started the child ends, and Go's other threads may end.
 func onStarter(fn func() error) error {
 	starter.once.Do(func() {
 		go func() {
@@ -395,7 +395,7 @@ type mount struct {
 	dir string
 }
 
-// mount mounts in the foreground, so that the process is ours to kill.
+// mount mounts in the foreground, so that the test can kill the process.
 func (c *cluster) mount(t *testing.T, opts ...string) *mount {
 	t.Helper()
 	m, err := c.tryMount(opts...)

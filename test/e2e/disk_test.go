@@ -19,8 +19,8 @@ import (
 	"dfs/chunk"
 )
 
-// thinDisk is an ext4 whose blocks take room on another file system only once they are written: when that one is full,
-// the kernel accepts what is written here and fails to bring it to the disk.
+// thinDisk is an ext4 whose blocks take room on another file system only once they are written. When that one is full,
+// the kernel accepts writes here, and fails to write them back.
 type thinDisk struct {
 	outer, dir string
 	device     string
@@ -67,15 +67,15 @@ func (d *thinDisk) fill(t *testing.T) (release func()) {
 	return func() { must(t, os.Remove(name)) }
 }
 
-// evict has all of the disk read anew: what the kernel shows of it and did not bring there is gone.
+// evict drops the kernel's cached pages of the disk. Bytes that the kernel failed to write back are gone then.
 func (d *thinDisk) evict(t *testing.T) {
 	t.Helper()
 	must(t, unix.Unmount(d.dir, 0))
 	must(t, unix.Mount(d.device, d.dir, "ext4", 0, ""))
 }
 
-// TestDiskThatWasFullForAMoment: a sync fails, the next process finds the bytes in the kernel's memory, and tells the
-// masters that it has them. Then they must be on the disk.
+// TestDiskThatWasFullForAMoment: a sync fails, and the next process finds the bytes in the kernel's memory. If it
+// reports them to the masters, they must be on the disk.
 func TestDiskThatWasFullForAMoment(t *testing.T) {
 	d := newThinDisk(t)
 	open := func() *chunk.Store {
@@ -177,8 +177,8 @@ func TestDaemonsWhoseFoldersAreGoneEnd(t *testing.T) {
 	}
 }
 
-// Daemons on a disk that something else has filled to the last byte wait for room: they use no processor for that, write
-// little into their logs, and end when they are asked to. The cluster goes on.
+// Another program has filled the daemons' disk to the last byte. They wait for room without using the processor, log
+// little, and end when they are asked to. The cluster goes on.
 func TestDaemonsOnFullDisksAreCalmAndEnd(t *testing.T) {
 	var disks []string
 	own := func(name string) string {

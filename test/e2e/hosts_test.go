@@ -180,7 +180,7 @@ func (h *hosts) part(from, to string) error {
 	return h.shell.run(strings.Join(inside(h.all[to].holder, "nft"), " ") + " '" + rules + "'")
 }
 
-// join ends all partings towards a host.
+// join ends all partitions towards a host.
 func (h *hosts) join(to string) error {
 	return h.shell.run(strings.Join(inside(h.all[to].holder, "nft", "flush", "ruleset"), " "))
 }

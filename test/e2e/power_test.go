@@ -391,7 +391,7 @@ func (u *unsynced) path(root string, i int) string {
 
 func (u *unsynced) work(root string, i int) error {
 	u.count = i + 1
-	time.Sleep(time.Millisecond) // it is there to disturb the others, not to fill the disks
+	time.Sleep(time.Millisecond) // it only disturbs the other programs, and must not fill the disks
 	return os.WriteFile(u.path(root, i), random(20_000, uint64(i)), 0o644)
 }
 

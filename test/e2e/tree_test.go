@@ -367,8 +367,8 @@ func TestFioVerify(t *testing.T) {
 	}
 }
 
-// TestManySubfoldersAndManyLinks goes beyond what a local file system can: ext4 has 65,000
-// of each, and its st_nlink of a folder does not tell more.
+// TestManySubfoldersAndManyLinks goes beyond the limits of ext4, which has at most 65,000 links, and counts no more
+// subfolders in st_nlink.
 func TestManySubfoldersAndManyLinks(t *testing.T) {
 	folders, links := 3_000, 5_000
 	if *full {

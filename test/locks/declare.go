@@ -22,7 +22,7 @@ func (g guard) byType() bool { return strings.Contains(g.path, ".") }
 type declared struct {
 	fields map[types.Object]guard
 	needs  map[string]map[int]guard // by function and parameter; -1 is the receiver
-	makes  map[string]bool          // functions whose result nobody else has yet
+	makes  map[string]bool          // functions that return a new value, which is not shared yet
 	free   map[string]bool          // methods that use only what needs no lock
 	except map[string]*exception    // by line, as FILE:LINE
 	known  map[string]bool          // client.leases.mu: each field and each variable of a package

@@ -18,8 +18,8 @@ func faultsOf(t *testing.T, pattern string) []string {
 	return faults
 }
 
-// accepted are faults that are known, with the reason why they are there still. Each is the
-// beginning of a place and a part of the text.
+// accepted lists known faults, each with the reason why it stays. A fault is named by the beginning of its place and a
+// part of its text.
 var accepted = []struct{ at, text, reason string }{}
 
 func TestTreeFollowsTheRules(t *testing.T) {

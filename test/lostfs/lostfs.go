@@ -13,7 +13,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// unmountTimeout bounds how long an unmount waits for those who have files open.
+// unmountTimeout bounds how long an unmount waits for processes with open files.
 const unmountTimeout = 30 * time.Second
 
 // Disk is a mounted disk. Its methods are for one goroutine at a time.
@@ -31,7 +31,7 @@ func Mount(dir string) (*Disk, error) {
 }
 
 func (d *Disk) mount() error {
-	forever := time.Hour // nobody but the kernel changes anything
+	forever := time.Hour // all changes come through the kernel
 	server, err := fs.Mount(d.dir, &node{disk: d, mem: d.mem}, &fs.Options{
 		EntryTimeout: &forever, AttrTimeout: &forever,
 		MountOptions: fuse.MountOptions{
@@ -45,9 +45,8 @@ func (d *Disk) mount() error {
 	return nil
 }
 
-// Cut is the loss of power and its return: the disk is mounted anew as it may be found
-// afterwards. Of what was not synced, rng decides what is there; nil: nothing. Whoever
-// used the disk must be dead: an open file is EBUSY, after a while.
+// Cut simulates a loss of power, and mounts the disk again. rng decides which unsynced changes survive; nil: none. All
+// processes that used the disk must have ended. With an open file, Cut fails with EBUSY after a while.
 func (d *Disk) Cut(rng *rand.Rand) error {
 	if err := d.Unmount(); err != nil {
 		return err
@@ -56,16 +55,15 @@ func (d *Disk) Cut(rng *rand.Rand) error {
 	return d.mount()
 }
 
-// Lie makes every later fsync say that all is well, and do nothing.
+// Lie makes every later fsync succeed without syncing anything.
 func (d *Disk) Lie() { d.lies.Store(true) }
 
-// Unmount takes the disk away; what is on it stays for Cut. One that is not mounted is
-// nil.
+// Unmount unmounts the disk, and keeps its contents for Cut. It returns nil if the disk is not mounted.
 func (d *Disk) Unmount() error {
 	if d.server == nil {
 		return nil
 	}
-	// A process that was killed may still be giving up its files.
+	// A killed process may still be closing its files.
 	deadline := time.Now().Add(unmountTimeout)
 	for {
 		err := syscall.Unmount(d.dir, 0)

@@ -38,7 +38,7 @@ func must(t *testing.T, err error) {
 
 func rng(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
-// Through the kernel it is a disk like any other.
+// The mounted disk passes the suite for disks.
 func TestIsADisk(t *testing.T) {
 	disktest.Run(t, func(t *testing.T) (disk.FS, string) {
 		_, dir := mount(t)
@@ -108,7 +108,7 @@ func TestNamesLastWithTheirFolder(t *testing.T) {
 	}
 }
 
-// What daemons do to files, and fsync after it.
+// Each kind of write that daemons use survives a cut after an fsync.
 func TestWaysToWrite(t *testing.T) {
 	d, dir := mount(t)
 	name := filepath.Join(dir, "f")
@@ -118,8 +118,8 @@ func TestWaysToWrite(t *testing.T) {
 	must(t, unix.Fallocate(int(f.Fd()), 0, 0, 16384))
 	page, err := unix.Mmap(int(f.Fd()), 4096, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	must(t, err)
-	// A fault would hold a processor of this program, which serves the mount too: with a garbage
-	// collection under way both would wait for ever. A system call does not.
+	// A system call maps the page in advance. A page fault would hold a processor of this program, which also serves
+	// the mount. During a garbage collection both would then wait for ever.
 	must(t, unix.Madvise(page, unix.MADV_POPULATE_WRITE))
 	copy(page, "mapped")
 	aligned, err := unix.Mmap(-1, 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)

@@ -199,7 +199,7 @@ func (n *node) Create(ctx context.Context, name string, flags, _ uint32, out *fu
 	return child, made.opened(f), 0, 0
 }
 
-// Open opens a file. The kernel keeps its pages: nobody else changes it.
+// Open opens a file. The kernel keeps its pages, because all changes come through the kernel.
 func (n *node) Open(_ context.Context, flags uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	f, err := n.mem.OpenFile(n.name(), int(flags)&openFlags)
 	if err != nil {
@@ -241,7 +241,7 @@ func (n *node) Rmdir(_ context.Context, name string) syscall.Errno {
 	return errnoOf(n.mem.Remove(n.below(name)))
 }
 
-// Read reads; what is behind the end is not there.
+// Read reads up to the end of the file.
 func (n *node) Read(_ context.Context, f fs.FileHandle, dest []byte, off int64) (fuse.ReadResult, syscall.Errno) {
 	h, ok := f.(*handle)
 	if !ok {
@@ -254,7 +254,7 @@ func (n *node) Read(_ context.Context, f fs.FileHandle, dest []byte, off int64) 
 	return fuse.ReadResultData(dest[:got]), errnoOf(err)
 }
 
-// Write writes, which does not last yet, O_SYNC or not: the kernel follows with an fsync.
+// Write does not sync, not even with O_SYNC: the kernel sends an fsync afterwards.
 func (n *node) Write(_ context.Context, f fs.FileHandle, data []byte, off int64) (uint32, syscall.Errno) {
 	h, ok := f.(*handle)
 	if !ok {
@@ -286,7 +286,7 @@ func (n *node) Allocate(_ context.Context, f fs.FileHandle, off, size uint64, mo
 	}
 }
 
-// Fsync makes a file or a folder last, unless the disk lies.
+// Fsync makes a file or a folder durable, unless Lie was called.
 func (n *node) Fsync(_ context.Context, f fs.FileHandle, _ uint32) syscall.Errno {
 	if n.disk.lies.Load() {
 		return 0

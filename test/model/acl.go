@@ -53,7 +53,7 @@ func sound(list []ace) dfs.Errno {
 	return soundOrder(text)
 }
 
-// soundOrder is true for u U* g G* m? o, with m when there is U or G.
+// soundOrder reports whether the entries have the order u U* g G* m? o, with m if there is U or G.
 func soundOrder(text string) dfs.Errno {
 	count := map[byte]int{}
 	last := -1
@@ -90,7 +90,7 @@ func one(list []ace, who byte) *ace {
 	return nil
 }
 
-// classes are the entries that the nine bits of a mode stand for.
+// classes returns the entries that the nine bits of a mode stand for.
 func classes(list []ace) [3]*ace {
 	middle := one(list, 'm')
 	if middle == nil {

@@ -1,5 +1,4 @@
-// Package model is the file system as a few hundred obvious lines: the oracle
-// that meta is compared with. It keeps everything in maps and pointers, counts
-// what meta keeps counters of, and holds a file as one cell per byte. It was
-// written from the manual pages, not from meta, and shares no code with it.
+// Package model is a simple file system in memory: the oracle that tests compare meta with. It keeps everything in
+// maps and pointers, and a file as one cell per byte. Where meta keeps a counter, the model counts. It follows the
+// manual pages, and shares no code with meta.
 package model

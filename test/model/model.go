@@ -27,7 +27,7 @@ type Node struct {
 	Data                       []Cell           // of a file
 	Target                     string           // of a symlink
 	Xattrs                     map[string]string
-	Unnamed                    bool // made without a name, and may get its first
+	Unnamed                    bool // created without a name, and may still get one
 }
 
 // FS is the file system. Cred and Now are those of the next call.

@@ -86,7 +86,7 @@ func aclBasics(t *testing.T, dir string) {
 	path := filepath.Join(dir, "f")
 	write(t, path, []byte("x"))
 	hasACL(t, path, aclAccess)
-	must(t, unix.Removexattr(path, aclAccess)) // Linux has it so
+	must(t, unix.Removexattr(path, aclAccess)) // as on Linux
 	list := []entry{owner(6), user(userA, 7), user(userB, 0), ownGroup(4), namedGroup(groupA, 6), mask(6), others(0)}
 	before := stat(t, path)
 	setACL(t, path, aclAccess, list...)
@@ -99,7 +99,7 @@ func aclBasics(t *testing.T, dir string) {
 	hasACL(t, path, aclAccess, list...)
 	must(t, unix.Removexattr(path, aclAccess))
 	hasACL(t, path, aclAccess)
-	equal(t, "mode", perm(t, path), 0o660) // of the group is what the mask was
+	equal(t, "mode", perm(t, path), 0o660) // the group gets the former mask
 	setACL(t, dir, aclInherit, list...)
 	hasACL(t, dir, aclInherit, list...)
 	hasACL(t, dir, aclAccess)
@@ -136,7 +136,7 @@ func aclMode(t *testing.T, dir string) {
 	must(t, unix.Chmod(path, 0o4624))
 	equal(t, "mode", perm(t, path), 0o4624)
 	hasACL(t, path, aclAccess, owner(6), user(userA, 7), ownGroup(1), mask(2), others(4))
-	// One that says no more than the mode is the mode.
+	// A list that says no more than the mode only sets the mode.
 	setACL(t, path, aclAccess, owner(6), ownGroup(0), others(1))
 	equal(t, "mode", perm(t, path), 0o4601)
 	hasACL(t, path, aclAccess)
@@ -250,7 +250,7 @@ func aclDefault(t *testing.T, dir string) {
 	equal(t, "list of an O_TMPFILE", string(buf[:n]), string(aclBytes(owner(6), user(userA, 7), ownGroup(5), mask(6), others(0))))
 	must(t, name(tmp, at("t")))
 	hasACL(t, at("t"), aclAccess, owner(6), user(userA, 7), ownGroup(5), mask(6), others(0))
-	// Deeper, and a file that is there already stays as it is.
+	// Files in a subfolder inherit it too. A file that is moved there does not.
 	write(t, at("d/f"), nil)
 	hasACL(t, at("d/f"), aclAccess, owner(6), user(userA, 7), ownGroup(5), mask(4), others(4))
 	must(t, unix.Removexattr(at("f"), aclAccess))
@@ -291,7 +291,7 @@ func aclDefaultMinimal(t *testing.T, dir string) {
 
 func aclDefaultRemoved(t *testing.T, dir string) {
 	setACL(t, dir, aclInherit, owner(7), user(userA, 7), ownGroup(7), mask(7), others(7))
-	must(t, unix.Setxattr(dir, aclInherit, aclBytes(), 0)) // an empty one is none
+	must(t, unix.Setxattr(dir, aclInherit, aclBytes(), 0)) // an empty list counts as none
 	hasACL(t, dir, aclInherit)
 	write(t, filepath.Join(dir, "f"), nil)
 	equal(t, "mode", perm(t, filepath.Join(dir, "f")), 0o644)

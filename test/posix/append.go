@@ -47,8 +47,7 @@ func appendEnd(t *testing.T, dir string) {
 }
 
 func appendPwrite(t *testing.T, dir string) {
-	// POSIX wants the offset to count; Linux appends (pwrite(2), BUGS), and so
-	// must we, as programs were tested on it.
+	// POSIX wants the offset to count, but Linux appends (pwrite(2), BUGS). dfs follows Linux, on which programs are tested.
 	path := filepath.Join(dir, "f")
 	f := open(t, path, os.O_WRONLY|os.O_CREATE|os.O_APPEND)
 	_, err := unix.Pwrite(int(f.Fd()), []byte("one"), 0)

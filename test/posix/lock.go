@@ -17,7 +17,7 @@ type LockCase struct {
 	Run  func(t *testing.T, here, there string)
 }
 
-// LockCases are all of them.
+// LockCases lists all cases.
 var LockCases = []LockCase{
 	{"flock", lockFlock},
 	{"flock is converted", lockFlockConverted},
@@ -66,7 +66,7 @@ func lockFlockConverted(t *testing.T, here, there string) {
 	refuse(t, "beside exclusive", unix.Flock(int(b.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
 	must(t, unix.Flock(int(a.Fd()), unix.LOCK_SH))
 	must(t, unix.Flock(int(b.Fd()), unix.LOCK_SH|unix.LOCK_NB))
-	// Two that share and upgrade do not wait for each other.
+	// Two programs that upgrade their shared locks do not wait for each other.
 	first := make(chan error, 1)
 	go func() { first <- unix.Flock(int(a.Fd()), unix.LOCK_EX) }()
 	if !Waiting(first) {

@@ -19,8 +19,8 @@ import (
 // lockerEnv makes a test binary a Locker.
 const lockerEnv = "DFS_TEST_LOCKER"
 
-// ServeLocker is to be called by TestMain first: a test binary that was started as a
-// Locker is one until its end, and answers true then.
+// ServeLocker is the first call of TestMain. In a binary that was started as a Locker, it serves requests until their
+// end, and returns true.
 func ServeLocker() bool {
 	if os.Getenv(lockerEnv) == "" {
 		return false
@@ -61,38 +61,38 @@ func (l *Locker) End() {
 	_ = l.cmd.Wait()
 }
 
-// Kill ends it by SIGKILL.
+// Kill ends the process by SIGKILL.
 func (l *Locker) Kill() {
 	_ = l.cmd.Process.Kill()
 	_ = l.cmd.Wait()
 }
 
-// Signal sends it a signal.
+// Signal sends the process a signal.
 func (l *Locker) Signal(s os.Signal) { must(l.t, l.cmd.Process.Signal(s)) }
 
-// PID is its number.
+// PID returns the id of the process.
 func (l *Locker) PID() int { return l.cmd.Process.Pid }
 
-// Open has it open a file for reading and writing, under a number.
+// Open makes the process open a file for reading and writing, under a number.
 func (l *Locker) Open(n int, path string) {
 	l.t.Helper()
 	must(l.t, l.ask("open %d %s", n, path))
 }
 
-// Close has it close a descriptor.
+// Close makes the process close a descriptor.
 func (l *Locker) Close(n int) {
 	l.t.Helper()
 	must(l.t, l.ask("close %d", n))
 }
 
-// Dup has it duplicate a descriptor.
+// Dup makes the process duplicate a descriptor.
 func (l *Locker) Dup(n, to int) {
 	l.t.Helper()
 	must(l.t, l.ask("dup %d %d", n, to))
 }
 
-// Ask has it lock: "setlk", "setlkw", "ofd" or "ofdw" with F_RDLCK, F_WRLCK or F_UNLCK
-// and bytes, or "flock" with how as its type. The answer is the call's.
+// Ask makes the process lock, and returns the result. The call is "setlk", "setlkw", "ofd" or "ofdw" with F_RDLCK,
+// F_WRLCK or F_UNLCK and a range, or "flock" with its operation as the type.
 func (l *Locker) Ask(call string, n int, typ int, start, length int64) error {
 	return l.ask("%s %d %d %d %d", call, n, typ, start, length)
 }

@@ -12,8 +12,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// TestSuiteHoldsOnLocalFileSystem runs the suite where it must pass: only then
-// may it accuse a mount (test/e2e).
+// TestSuiteHoldsOnLocalFileSystem checks the suite itself, on a file system that must pass it. test/e2e runs it on a mount.
 func TestSuiteHoldsOnLocalFileSystem(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.Chmod(filepath.Dir(dir), 0o755)) // other users have to get there

@@ -279,8 +279,8 @@ func filled(c byte) []byte {
 }
 
 func renameRing(t *testing.T, dir string) {
-	// a into b and b into a at the same time: one of them must fail, else both
-	// would hang loose below each other.
+	// a moves into b, and b into a, at the same time. One rename must fail, or the two folders would form a circle
+	// outside the tree.
 	for range 20 {
 		a, b := filepath.Join(dir, "a"), filepath.Join(dir, "b")
 		must(t, os.Mkdir(a, 0o755))

@@ -28,7 +28,7 @@ func tmpfile(t *testing.T, dir string, flags int, mode uint32) *os.File {
 	return f
 }
 
-// name gives an open file a name as programs do that have no capabilities.
+// name links an open file, as a program without capabilities does.
 func name(f *os.File, path string) error {
 	return unix.Linkat(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", f.Fd()), unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW)
 }

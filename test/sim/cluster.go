@@ -245,7 +245,7 @@ func (c *cluster) stop(rng *rand.Rand, power bool, all ...*daemon) {
 	wg.Wait()
 }
 
-// part separates a host from others, in one or both directions, or joins it with them again.
+// part separates a host from other hosts, in one or both directions, or joins it with them again.
 func (c *cluster) part(name string, others []string, in, out, parted bool) {
 	for _, o := range others {
 		if o == name {

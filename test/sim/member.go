@@ -69,7 +69,7 @@ func (r *run) heeded() func() error {
 	}
 }
 
-// drain moves a chunk server's data to the others, or to a successor, and removes the server, while faults
+// drain moves a chunk server's data to other servers, or to a successor, and removes the server, while faults
 // continue. The end of the run waits for it.
 func (r *run) drain(d, successor *daemon, patience time.Duration) {
 	c := r.cluster

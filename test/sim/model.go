@@ -11,7 +11,7 @@ import (
 	"dfs"
 )
 
-// model notes what the clients were answered, and so what they may read.
+// model notes the replies to the clients, and so what they may read.
 //
 // A thing that one program changes (a cell of a file, the names of a folder) has one state after another,
 // counted from 0. A read may find any state from the last durable one to the last one begun. A state is durable
@@ -27,9 +27,9 @@ type model struct {
 	things     map[string]*thing // +checklocks:mu
 	suspicions []suspicion       // +checklocks:mu
 	log        journal           // +checklocks:mu
-	reads      int               // +checklocks:mu — that were held against the model
+	reads      int               // +checklocks:mu — that were compared with the model
 
-	times  map[string]dfs.Time // +checklocks:mu — of the last changes that others have seen
+	times  map[string]dfs.Time // +checklocks:mu — of the last changes that other clients have seen
 	guards [len(guards)]guard  // +checklocks:mu
 	stolen []stolen            // +checklocks:mu
 }
@@ -38,14 +38,14 @@ type model struct {
 type thing struct {
 	writer  *writer
 	begun   int                        // the last state that a call was made for
-	acked   int                        // the last whose call has succeeded, or what lasts if that was in vain
+	acked   int                        // the last state whose call has succeeded; after a loss, the last durable one
 	ackedIn int                        // the writer's era then
 	lasting int                        // the last durable state
 	halves  int                        // a state up to this one may be there in part, because its client was lost meanwhile
 	states  map[int]map[string]dfs.Ino // of a folder
 }
 
-// writer is a client, over the time of several clients if it is killed.
+// writer is a client, or the series of clients that replace it after kills.
 type writer struct {
 	id   int
 	era  int // counts losses: sessions, kills, errors
@@ -391,7 +391,7 @@ func (m *model) sawLog(reader *writer, must expected, data []byte) {
 		m.r.failf("%s read %d records of the journal, where %d were seen before", reader.name, len(list), must.fixed)
 		return
 	}
-	// Behind the last record of others there may be unsynced records of this client.
+	// Unsynced records of this client may follow the last record of other clients.
 	n := len(list)
 	for n > 0 && list[n-1].writer == reader.id && !m.log.lasting[list[n-1]] {
 		n--

@@ -240,8 +240,8 @@ type stream struct {
 	last     time.Time     // +checklocks:mu — when the last part comes
 	ended    bool          // +checklocks:mu — the sender has closed it
 	broken   error         // +checklocks:mu — for the reader
-	deaf     bool          // +checklocks:mu — for the writer: nobody takes it any more
-	endSeen  bool          // +checklocks:mu — the reader knows that it is over
+	deaf     bool          // +checklocks:mu — for the writer: the reader is gone
+	endSeen  bool          // +checklocks:mu — the reader has got the end of the stream
 	deadline time.Time     // +checklocks:mu — of reads
 }
 
@@ -278,7 +278,7 @@ func (s *stream) take(p []byte) (int, error) {
 			s.mu.Unlock()
 			return 0, err
 		}
-		var due time.Time // of what is to be waited for
+		var due time.Time // when the next part arrives
 		switch {
 		case !passes:
 		case len(s.parts) > 0 && !s.parts[0].due.After(time.Now()):

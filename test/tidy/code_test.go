@@ -58,8 +58,7 @@ func TestEveryExportedNameHasAComment(t *testing.T) {
 	})
 }
 
-// isKnownMethod says that a method needs no comment of its own: that of a type
-// which is not exported, or one whose meaning its interface states.
+// isKnownMethod reports whether a method needs no comment: its type is not exported, or an interface states its meaning.
 func isKnownMethod(s *source, d *ast.FuncDecl) bool {
 	if d.Recv == nil {
 		return false
@@ -88,8 +87,7 @@ func isKnownMethod(s *source, d *ast.FuncDecl) bool {
 	return s.dir == "fuse"
 }
 
-// checkSpecs wants a comment on each exported type, constant and variable, or on
-// the group that it stands in.
+// checkSpecs requires a comment on each exported type, constant and variable, or on its group.
 func checkSpecs(t *testing.T, s *source, d *ast.GenDecl) {
 	for _, spec := range d.Specs {
 		switch x := spec.(type) {
@@ -107,8 +105,8 @@ func checkSpecs(t *testing.T, s *source, d *ast.GenDecl) {
 	}
 }
 
-// pure are the packages that take values and return values: no clock, no goroutine,
-// no chance. A replica must come to the same state from the same commands.
+// pure lists the packages without a clock, a goroutine or a random number. Each replica must reach the same state from
+// the same commands.
 const pure = "meta placement meta/repair chunk/code"
 
 // banned calls, each with what to do instead.
@@ -163,15 +161,14 @@ func TestBannedCalls(t *testing.T) {
 	})
 }
 
-// isName says that an expression is the name of a package, not of a variable that
-// hides it.
+// isName reports whether an expression names a package, and not a variable that hides it.
 func isName(x ast.Expr, name string) bool {
 	id, ok := x.(*ast.Ident)
 	return ok && id.Name == name && id.Obj == nil //nolint:staticcheck // Obj is enough within one file
 }
 
-// A context without an end is only the beginning of one that has: of a life that
-// Close ends, or of a bound. Anything else loses the caller's wish to stop.
+// A context without an end may only be the parent of one that ends, by Close or by a timeout. Any other use ignores
+// the caller's cancellation.
 func TestNoContextWithoutAnEnd(t *testing.T) {
 	each(t, func(s *source) {
 		if !notMain(s) || s.made {
@@ -215,7 +212,7 @@ func TestPurePackagesStartNoGoroutines(t *testing.T) {
 	})
 }
 
-// The loggers that we give to the Raft library and to Pebble must not return from
+// The loggers for the Raft library and to Pebble must not return from
 // Fatal and Panic: their state may be wrong, and going on could lose data.
 func TestNothingPanicsButInvariants(t *testing.T) {
 	each(t, func(s *source) {
@@ -247,7 +244,7 @@ func TestNoInitFunctions(t *testing.T) {
 	})
 }
 
-// An error is examined with errors.Is and errors.As, never by its words.
+// Code examines an error with errors.Is and errors.As, never by its text.
 func TestErrorsAreNotMatchedByTheirText(t *testing.T) {
 	each(t, func(s *source) {
 		if !notTest(s) || s.made {
@@ -274,7 +271,7 @@ func TestErrorsAreNotMatchedByTheirText(t *testing.T) {
 	})
 }
 
-// isErrorText says that an expression is a call x.Error() without arguments.
+// isErrorText reports whether an expression is a call x.Error() without arguments.
 func isErrorText(x ast.Expr) bool {
 	call, ok := x.(*ast.CallExpr)
 	if !ok || len(call.Args) > 0 {
@@ -284,8 +281,7 @@ func isErrorText(x ast.Expr) bool {
 	return ok && sel.Sel.Name == "Error"
 }
 
-// notEmpty says that an expression is not the empty string: whether an error says
-// anything at all may be asked.
+// notEmpty reports whether an expression is anything but the empty string. Code may test whether an error has a text at all.
 func notEmpty(x ast.Expr) bool {
 	lit, ok := x.(*ast.BasicLit)
 	return !ok || lit.Value != `""`

@@ -26,8 +26,7 @@ func TestLinksInDocumentsLeadSomewhere(t *testing.T) {
 	}
 }
 
-// A document that names a file of ours, such as `meta/rename.go`, must be changed
-// with it.
+// Each file that a document names, such as `meta/rename.go`, must exist.
 func TestFilesInDocumentsExist(t *testing.T) {
 	quoted := regexp.MustCompile("`([a-z][a-z0-9_-]*(?:/[A-Za-z0-9_.-]+)+\\.(?:go|proto|md|txt|mod))`")
 	for _, name := range documents(t) {
@@ -42,12 +41,12 @@ func TestFilesInDocumentsExist(t *testing.T) {
 	}
 }
 
-// A test that a document calls a proof must be there.
+// Each test that a document names must exist.
 func TestTestsInDocumentsExist(t *testing.T) {
 	tests := map[string]bool{}
 	each(t, func(s *source) {
 		if s.test {
-			for name := range s.ast.Scope.Objects { //nolint:staticcheck // names at the top are all that is asked
+			for name := range s.ast.Scope.Objects { //nolint:staticcheck // documents name top-level tests only
 				tests[name] = true
 			}
 		}

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// row says what packages may import of ours. A name that ends in /* stands for all
-// below it.
+// row says which packages of this module some packages may import. A name that ends in /* stands for all below it.
 type row struct {
 	packages string // separated by spaces; "." is the root package
 	may      string
@@ -46,7 +45,7 @@ var table = []row{
 	{"cmd/*", ". auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 
-// importers are the packages that alone may import something from outside.
+// importers has, for each dependency, the only packages that may import it.
 var importers = map[string]string{
 	"github.com/hashicorp/memberlist":   "gossip",
 	"github.com/klauspost/reedsolomon":  "chunk/code",
@@ -67,7 +66,7 @@ var importers = map[string]string{
 	"github.com/cockroachdb/datadriven": "",
 }
 
-// has says whether a list of names holds the package, by name or by NAME/*.
+// has reports whether a list of names contains the package, by name or by NAME/*.
 func has(list, pkg string) bool {
 	for name := range strings.FieldsSeq(list) {
 		below, all := strings.CutSuffix(name, "/*")
@@ -78,7 +77,7 @@ func has(list, pkg string) bool {
 	return false
 }
 
-// mayImport says what the table allows a package; ok is false when no row names it.
+// mayImport returns what the table allows a package to import. ok is false when no row names it.
 func mayImport(pkg string) (may string, ok bool) {
 	for _, r := range table {
 		if has(r.packages, pkg) {
@@ -156,7 +155,7 @@ func TestDependenciesHaveTheirOneImporter(t *testing.T) {
 		for p := range s.imports() {
 			host, _, _ := strings.Cut(p, "/")
 			if !strings.Contains(host, ".") {
-				continue // the standard library or ours
+				continue // the standard library, or this module
 			}
 			known := false
 			for prefix, allowed := range importers {

@@ -48,7 +48,7 @@ func (s *source) imports() map[string]string {
 	return names
 }
 
-// files are the files of the repository, but for what is built or kept by tools.
+// files lists the files of the repository, without those that tools build or keep.
 var files = sync.OnceValues(func() ([]string, error) {
 	var names []string
 	err := filepath.WalkDir(root, func(p string, d fs.DirEntry, err error) error {
@@ -65,7 +65,7 @@ var files = sync.OnceValues(func() ([]string, error) {
 			}
 			return nil
 		}
-		if d.Type().IsRegular() && name != ".git" { // which is a file in a work tree of git's
+		if d.Type().IsRegular() && name != ".git" { // .git is a file in a work tree
 			names = append(names, filepath.ToSlash(name))
 		}
 		return nil
@@ -117,7 +117,7 @@ func each(t *testing.T, fn func(*source)) {
 	}
 }
 
-// text is a file's contents.
+// text returns a file's contents.
 func text(t *testing.T, name string) string {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join(root, name))
