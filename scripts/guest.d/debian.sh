@@ -76,7 +76,7 @@ shutdown_test() {
   start_debian
   run "$serve && findmnt -n /mnt/dfs"
   run 'cp -r /usr/lib/systemd /mnt/dfs/ && cd /usr/lib/systemd && find . -type f -exec sha256sum {} + | sort >/var/tmp/sums && sync -f /var/tmp/sums; wc -l </var/tmp/sums'
-  # Not one byte more is synced by hand; the last files are a moment old.
+  # The test syncs nothing more on the mount, and the last files are a moment old.
   run 'head -c 50000000 /dev/urandom >/var/tmp/last; sync -f /var/tmp; cp /var/tmp/last /mnt/dfs/last; systemctl poweroff --no-block'
   while live; do sleep 0.2; done
   start_debian
@@ -126,11 +126,11 @@ pause_test() {
     run "cat /mnt/dfs/file && ls /mnt/dfs/folder-$n && stat -c %n /mnt/dfs/file"
     echo stop >"$dir/monitor.in"
     sleep 2
-    # Who waits for the leases of a machine that does not answer waits until they are over.
+    # A change that needs the leases of a silent machine waits until they have expired.
     echo "after $n" >"$dir/out/mnt/new" && mv "$dir/out/mnt/new" "$dir/out/mnt/file" && rmdir "$dir/out/mnt/folder-$n"
     sleep 2
     echo cont >"$dir/monitor.in"
-    # What it shows in each tenth of a second after it goes on.
+    # Record what the guest sees in each tenth of a second after the pause.
     run "for i in 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do echo \$i \$(cat /mnt/dfs/file) \$(ls -d /mnt/dfs/folder-$n 2>/dev/null); sleep 0.1; done" >"$dir/seen"
     awk -v n="$n" '$2 == "before" || NF > 3 { old = $1 } END { printf "pause %d: nothing old after %.1f s\n", n, (old == "" ? 0 : old + 1) / 10; exit old >= 15 }' "$dir/seen" || late=1
   done
