@@ -46,12 +46,12 @@ const DefaultRepairAfter = 10 * time.Minute
 
 // Settings lists what can be set, in order of name.
 var Settings = []Setting{
-	{"backup-every", SettingDuration, "1h", int64(time.Second), int64(30 * 24 * time.Hour), "the metadata is copied to chunk servers so often"},
-	{"backup-keep", SettingNumber, "3", 1, 100, "so many of these copies are kept on a chunk server"},
+	{"backup-every", SettingDuration, "1h", int64(time.Second), int64(30 * 24 * time.Hour), "how often the masters copy the metadata to chunk servers"},
+	{"backup-keep", SettingNumber, "3", 1, 100, "how many copies of the metadata a chunk server keeps"},
 	{"keep-unknown-until", SettingTime, "", 0, 0, "until then no chunk is deleted from servers (set by dfs meta restore)"},
-	{"repair-after", SettingDuration, "10m", int64(time.Second), int64(365 * 24 * time.Hour), "a server that is down for so long, or a disk that fails, is replaced by others (--repair-after of the masters)"},
+	{"repair-after", SettingDuration, "10m", int64(time.Second), int64(365 * 24 * time.Hour), "how long a server or a disk may be down before its data is restored elsewhere (--repair-after of the masters)"},
 	{"repair-rate", SettingBytes, "128MiB", 64 << 10, 1 << 40, "bytes a second that a server restores at most (--repair-rate of dfs-chunk)"},
-	{"scrub-every", SettingDuration, "168h", int64(time.Minute), int64(365 * 24 * time.Hour), "all data is read and checked so often (--scrub-every of dfs-chunk)"},
+	{"scrub-every", SettingDuration, "168h", int64(time.Minute), int64(365 * 24 * time.Hour), "how often the scrub reads and checks all data (--scrub-every of dfs-chunk)"},
 	{"scrub-rate", SettingBytes, "32MiB", 64 << 10, 1 << 40, "bytes a second that a server checks at most (--scrub-rate of dfs-chunk)"},
 }
 

@@ -87,9 +87,9 @@ func (s *Server) mayUse(ctx context.Context, caller auth.Identity, chunk dfs.Chu
 	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("the masters do not say what the caller may use: %w: %w", err, dfs.EAGAIN)
+		return fmt.Errorf("cannot ask the masters what the caller may use: %w: %w", err, dfs.EAGAIN)
 	case !s.uses.allows(key, record):
-		return fmt.Errorf("chunk %s has nothing there for the caller's certificate: %w", chunk, dfs.ENOENT)
+		return fmt.Errorf("the caller's certificate does not allow this part of chunk %s: %w", chunk, dfs.ENOENT)
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
 	}
 	info := first.Info
 	if info == nil || dfs.ClusterID(info.Cluster) != s.store.Cluster() || first.Keep < 1 || first.Keep > backupsKeepMax {
-		return status.Error(codes.InvalidArgument, "a backup of this cluster is to be sent, and how many are to be kept")
+		return status.Error(codes.InvalidArgument, "the first part of a backup must name this cluster, and a valid number of backups to keep")
 	}
 	if err := s.fromMaster(in.Context()); err != nil {
 		return err

@@ -170,7 +170,7 @@ func dead(in []*source, end uint32) (h record.Header, data []byte, bad int, err 
 				}
 			}
 			if src.end() > end && src.head.Hole == 0 {
-				return h, nil, i, fmt.Errorf("it has a record at %d where others have a hole up to %d", src.head.Offset, end)
+				return h, nil, i, fmt.Errorf("it has a record at %d where other servers have a hole up to %d", src.head.Offset, end)
 			}
 			if src.end() > end {
 				end, again = src.end(), true

@@ -255,7 +255,7 @@ func mountOf(path string) (mountinfo.Mount, error) {
 	}
 	table, err := mountinfo.Read()
 	if err != nil {
-		return mountinfo.Mount{}, fmt.Errorf("%s: cannot tell which mount it is on: %w", path, err)
+		return mountinfo.Mount{}, fmt.Errorf("%s: cannot find the mount that it is on: %w", path, err)
 	}
 	var best mountinfo.Mount
 	for _, m := range table {

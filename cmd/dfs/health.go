@@ -65,7 +65,7 @@ func newHealth(g *global) *cobra.Command {
 			}
 			// The general meaning is useful even if no cluster answers.
 			if status, err := g.fetchStatus(cmd.Context()); err != nil {
-				fmt.Fprintln(cmd.ErrOrStderr(), "the cluster does not say whether this is so now:", err)
+				fmt.Fprintln(cmd.ErrOrStderr(), "cannot ask the cluster whether it has this problem now:", err)
 			} else {
 				for _, r := range status.Reasons {
 					if r.Code == v.Code {

@@ -57,7 +57,7 @@ func newWhere(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "where PATH",
 		Short: "Show on which servers a file's bytes are",
-		Long: `where shows on which servers a file's bytes are. For a path on a mount, it needs neither a
+		Long: `Shows on which servers a file's bytes are. For a path on a mount, it needs neither a
 certificate nor --masters, if the user may read the file.`,
 		Example: `  dfs where /mnt/dfs/big.iso
   dfs where --root /big.iso --masters 10.0.0.1:7400 -o json`,

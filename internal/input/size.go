@@ -10,7 +10,7 @@ import (
 )
 
 var (
-	errSize  = errors.New("want a number of bytes, if you like with a unit (K, M, G, T), for example 64MiB")
+	errSize  = errors.New("want a number of bytes, with an optional unit (K, M, G, T), for example 64MiB")
 	errLarge = errors.New("want less than 8EiB")
 	errBits  = errors.New("b may stand for bits: write 64MB/s or 64MiB/s for bytes")
 )

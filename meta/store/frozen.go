@@ -12,7 +12,7 @@ import (
 
 // ErrReplaced says that Frozen cannot continue. This master has lagged, and a snapshot of the leader has replaced
 // the rows that it reads.
-var ErrReplaced = errors.New("these rows were replaced by newer ones of the leading master: ask that one")
+var ErrReplaced = errors.New("a snapshot has replaced the rows of this master: ask the leading master")
 
 // Bytes of rows that frozen reads at once. It begins with few, because most callers want few.
 const (
