@@ -285,7 +285,7 @@ func TestDamagedFileHindersNoOther(t *testing.T) {
 	appendOK(t, s, all[1])
 }
 
-func TestFoldersOfOthersAreRefusedAndLeftAlone(t *testing.T) {
+func TestForeignFoldersAreRefusedAndLeftAlone(t *testing.T) {
 	m := disk.NewMem()
 	s := open(t, m, chunk.Config{Node: 5, Cluster: 7})
 	r := testRecord(1, 1, dfs.FirstRecord, 100)

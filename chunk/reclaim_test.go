@@ -134,7 +134,7 @@ func TestCrashWhileReclaiming(t *testing.T) {
 }
 
 // A crash comes after the block of the hole is on disk, and before the space is freed.
-func TestReclaimThatACrashCutOffIsMadeGood(t *testing.T) {
+func TestReclaimThatACrashCutOffIsCompleted(t *testing.T) {
 	mem := disk.NewMem()
 	s := open(t, mem, chunk.Config{Node: 1, Cluster: 9})
 	records, end := fill(t, s, 5)

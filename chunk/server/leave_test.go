@@ -11,7 +11,7 @@ import (
 )
 
 // The limit holds for every caller.
-func TestNobodyLeavesForLongerThanADrillMay(t *testing.T) {
+func TestNoServerLeavesForLongerThanADrillMay(t *testing.T) {
 	_, nodes, pool := cluster(t, 1)
 	c := client(t, pool, nodes[0].Addr())
 	for nanos, want := range map[int64]codes.Code{-1: codes.InvalidArgument, int64(dfs.DrillMax) + 1: codes.InvalidArgument, 0: codes.OK} {

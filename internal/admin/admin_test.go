@@ -11,7 +11,7 @@ import (
 	"dfs/internal/admin"
 )
 
-func TestServerTellsHealthMetricsAndProfiles(t *testing.T) {
+func TestServerServesHealthMetricsAndProfiles(t *testing.T) {
 	var sick atomic.Bool
 	s, err := admin.Serve(admin.Config{Addr: "127.0.0.1:0", Registry: admin.NewRegistry(), Health: func() error {
 		if sick.Load() {

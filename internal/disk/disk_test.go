@@ -184,7 +184,7 @@ func TestCrashWithoutChanceForgetsAll(t *testing.T) {
 	}
 }
 
-func TestFailedSyncIsNeverMadeGood(t *testing.T) {
+func TestLaterSyncDoesNotSaveWhatAFailedOneLost(t *testing.T) {
 	m := disk.NewMem()
 	f := create(t, m, "a", nil)
 	if err := errors.Join(f.Sync(), m.SyncDir("/")); err != nil {
@@ -349,7 +349,7 @@ func TestWhatIsReadAfterSecureLasts(t *testing.T) {
 	}
 }
 
-func TestSecureTellsADiskThatFails(t *testing.T) {
+func TestSecureReportsADiskThatFails(t *testing.T) {
 	for _, rule := range []string{"sync a", "write a", "read a"} {
 		m := disk.NewMem()
 		f := create(t, m, "a", []byte("x"))

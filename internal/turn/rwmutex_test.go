@@ -9,7 +9,7 @@ import (
 	"dfs/internal/virtualtime"
 )
 
-func TestWritersExcludeAllAndNobodyStarves(t *testing.T) {
+func TestWritersExcludeAllAndNoGoroutineStarves(t *testing.T) {
 	var m RWMutex
 	var wg sync.WaitGroup
 	n, seen := 0, make([]int, 8)
@@ -36,7 +36,7 @@ func TestWritersExcludeAllAndNobodyStarves(t *testing.T) {
 }
 
 // Virtual time goes on while a writer and more readers wait for a reader.
-func TestTimeGoesOnWhileSomebodyWaits(t *testing.T) {
+func TestTimeGoesOnWhileAGoroutineWaits(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var m RWMutex
 		began := time.Now()

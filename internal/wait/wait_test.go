@@ -43,7 +43,7 @@ func TestKickEndsOneWait(t *testing.T) {
 	})
 }
 
-func TestNewsWakesAllThatWaitAndNobodyLater(t *testing.T) {
+func TestNewsWakesOnlyGoroutinesThatWaitAlready(t *testing.T) {
 	var n News
 	n.Wake() // no goroutine waits
 	first, second := n.Next(), n.Next()

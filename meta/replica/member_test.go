@@ -126,7 +126,7 @@ func TestLearnerHasNoVote(t *testing.T) {
 	g.same()
 }
 
-func TestFollowerSaysWhoLeads(t *testing.T) {
+func TestFollowerNamesTheLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		g, session, inos := bootstrapped(t, 3)
 		l := g.leader()

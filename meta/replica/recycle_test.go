@@ -22,9 +22,9 @@ func (c *counted) OpenFile(name string, flag int) (disk.File, error) {
 	return c.FS.OpenFile(name, flag)
 }
 
-// TestSegmentsAreNotMadeAnewForEver: a log that is compacted as it grows reuses a bounded number of files, instead of
+// TestSegmentsAreReused: a log that is compacted as it grows reuses a bounded number of files, instead of
 // filling new ones with zeros.
-func TestSegmentsAreNotMadeAnewForEver(t *testing.T) {
+func TestSegmentsAreReused(t *testing.T) {
 	fs := &counted{FS: newDisk(t)}
 	w, _ := mustOpenLog(t, fs)
 	index := uint64(0)

@@ -44,8 +44,8 @@ func (c *Cluster) check(req *adminpb.CheckRequest) (findings map[uint32]*adminpb
 	return findings, last
 }
 
-// TestCheckFindsWhatIsWrongAndWhoseItIs damages data, checks it, and has it repaired.
-func TestCheckFindsWhatIsWrongAndWhoseItIs(t *testing.T) {
+// TestCheckFindsDamageAndNamesItsFiles damages data, checks it, and has it repaired.
+func TestCheckFindsDamageAndNamesItsFiles(t *testing.T) {
 	c := Start(t, Options{ChunkServers: 3})
 	fs := c.dialNow()
 	if _, err := fs.MkdirAll(context.Background(), root, "/a", 0o755); err != nil {

@@ -180,7 +180,7 @@ func TestClientThatIsCutOffAnswersNothingOld(t *testing.T) {
 
 // A change that a client made just before it was cut off is there or not, and that stays so. No part of it
 // arrives later, after another client has seen that it is not there.
-func TestWhatOthersSawOfAClientThatIsCutOffStays(t *testing.T) {
+func TestWhatOtherClientsSawOfAClientThatIsCutOffStays(t *testing.T) {
 	t.Parallel()
 	const n, ttl = 12, 3 * time.Second
 	c := Start(t, Options{Masters: 1, ChunkServers: 3, SessionTTL: ttl})
@@ -274,7 +274,7 @@ func TestNothingIsBuiltOnWhatWasLost(t *testing.T) {
 
 // A program appends behind the appends of other clients. This also holds if the append waited for memory, and
 // its session was lost meanwhile.
-func TestAppendThatWaitsForMemoryIsNotPutOverOthers(t *testing.T) {
+func TestAppendThatWaitsForMemoryOverwritesNoOtherAppend(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{Masters: 1, ChunkServers: 3})
 	w := &Wire{}

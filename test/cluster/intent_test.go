@@ -220,7 +220,7 @@ func (c *Cluster) ok(err error) {
 
 // The leader finds an acknowledged record when the session ends, although another file's commit has moved the
 // chunk's committed length past it.
-func TestWhatWasSyncedBeforeOthersCommitOutlivesItsClient(t *testing.T) {
+func TestWhatWasSyncedBeforeAnotherFilesCommitOutlivesItsClient(t *testing.T) {
 	c := Start(t, Options{ChunkServers: 3, SessionTTL: 2 * time.Second})
 	s := newScribe(c)
 	f, other := s.create("f"), s.create("other")

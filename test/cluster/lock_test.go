@@ -12,7 +12,7 @@ import (
 
 // A program gives up a request for a lock just when the leader grants it. The program must not have the lock,
 // because it would never unlock.
-func TestLockThatNobodyWaitsForIsNotKept(t *testing.T) {
+func TestLockOfACancelledRequestIsNotKept(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{Masters: 1, ChunkServers: 3})
 	a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}

@@ -107,9 +107,9 @@ func (c *Cluster) verify() error {
 	return nil
 }
 
-// TestWhatAServerMissedIsMadeGood writes files while a server is down. Soon after its return the server has
+// TestWhatAServerMissedIsRestored writes files while a server is down. Soon after its return the server has
 // them, so that it can be the only one left.
-func TestWhatAServerMissedIsMadeGood(t *testing.T) {
+func TestWhatAServerMissedIsRestored(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 3})
 	files := c.writeSome("before")
@@ -241,9 +241,9 @@ func TestWhatIsDamagedEverywhereIsMadeOfWhatIsLeft(t *testing.T) {
 	c.readAll(files)
 }
 
-// TestScrubOfAServerThatIsOftenStartedAnew restarts a server so often that it never runs from one scrub to the
+// TestScrubOfAServerThatIsOftenRestarted restarts a server so often that it never runs from one scrub to the
 // next. The scrub finds the damage nevertheless.
-func TestScrubOfAServerThatIsOftenStartedAnew(t *testing.T) {
+func TestScrubOfAServerThatIsOftenRestarted(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 3, ScrubEvery: 8 * time.Second})
 	c.writeSome("some")
@@ -462,9 +462,9 @@ func (c *Cluster) bytesOnDisk() (sum int64) {
 	return sum
 }
 
-// TestDeadRecordsAreGivenBack overwrites a file again and again in small pieces. In the end it takes about its
+// TestDeadRecordsAreReclaimed overwrites a file again and again in small pieces. In the end it takes about its
 // own space. The rest of the chunks can be read, checked and restored.
-func TestDeadRecordsAreGivenBack(t *testing.T) {
+func TestDeadRecordsAreReclaimed(t *testing.T) {
 	t.Parallel()
 	for policy, spare := range map[string][]string{"copies=3": {"chunk-2", "chunk-3"}, "ec=2+1": {"chunk-2"}} {
 		t.Run(policy, func(t *testing.T) {

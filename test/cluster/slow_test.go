@@ -208,7 +208,7 @@ func TestRepairPassesOverADiskThatDoesNotAnswer(t *testing.T) {
 
 // A disk fails or stops answering while its server runs. After a while its data is restored on another disk of
 // that server, or on other servers if it has none.
-func TestWhatWasOnADeadDiskIsMadeAnew(t *testing.T) {
+func TestWhatWasOnADeadDiskIsRestored(t *testing.T) {
 	for _, f := range []struct {
 		name  string
 		disks int

@@ -12,9 +12,9 @@ import (
 	"dfs/proto/adminpb"
 )
 
-// TestDataLeavesAServerThatOthersFill: something else fills the disk of a chunk server. Its data moves to the
+// TestDataLeavesAServerThatOtherProgramsFill: something else fills the disk of a chunk server. Its data moves to the
 // other servers by itself, once, until it has room again. A restart changes nothing.
-func TestDataLeavesAServerThatOthersFill(t *testing.T) {
+func TestDataLeavesAServerThatOtherProgramsFill(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		c := Start(t, Options{Masters: 1, ChunkServers: 4, Mem: true, Sized: true, UnevenAfter: 30 * time.Second})
 		files := map[string][]byte{}

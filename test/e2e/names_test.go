@@ -170,7 +170,7 @@ func TestMountsInsideAMountStay(t *testing.T) {
 }
 
 // inotify reports the changes of this machine only. A program must look to see those of another mount.
-func TestInotifyTellsOfThisMountOnly(t *testing.T) {
+func TestInotifyReportsThisMountOnly(t *testing.T) {
 	c := shared.get(t)
 	here, there := c.mount(t), c.mount(t)
 	watched := filepath.Join(here.dir, "watched")

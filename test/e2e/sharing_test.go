@@ -22,7 +22,7 @@ import (
 
 // A program reads a file that another mount replaces all the time. It sees each version as a whole, and none
 // older than one that it has seen.
-func TestRenameOverIsAtomicForOthers(t *testing.T) {
+func TestRenameOverIsAtomicForOtherMounts(t *testing.T) {
 	c := shared.get(t)
 	writer, reader := c.mount(t), c.mount(t)
 	const name = "renamed-over"
