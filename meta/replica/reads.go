@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/store"
 )
@@ -43,7 +44,7 @@ type read struct {
 type readIndexes struct {
 	mu      sync.Mutex
 	pending []*read
-	signal  chan struct{} // made by wake
+	kick    wait.Kick // made by kickLocked
 
 	// Of raft's goroutine:
 	asked map[uint64]*question
@@ -57,25 +58,22 @@ type readIndexes struct {
 func (r *readIndexes) wake() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.signalLocked()
+	return r.kickLocked()
 }
 
 // +checklocks:r.mu
-func (r *readIndexes) signalLocked() chan struct{} {
-	if r.signal == nil {
-		r.signal = make(chan struct{}, 1)
+func (r *readIndexes) kickLocked() wait.Kick {
+	if r.kick == nil {
+		r.kick = wait.NewKick()
 	}
-	return r.signal
+	return r.kick
 }
 
 func (r *readIndexes) add(w *read) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pending = append(r.pending, w)
-	select {
-	case r.signalLocked() <- struct{}{}:
-	default:
-	}
+	r.kickLocked().Wake()
 }
 
 func (r *readIndexes) take() []*read {
