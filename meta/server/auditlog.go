@@ -23,7 +23,12 @@ const (
 	refusalsKept  = 1000
 	refusalsEvery = time.Minute // so often the leader writes refusals down
 	removedAtOnce = 50          // old events, by one change
+	eventRunes    = 500         // of the text of an event
 )
+
+// keepsLog reports whether events go into the replicated state too. In a cluster without certificates they would raise the
+// format level, and older masters could not come back.
+func (s *Server) keepsLog() bool { return s.mapNow().Security().Newest() != "" }
 
 // note adds an event to the log of the cluster's security.
 func (a authService) note(ctx context.Context, format string, args ...any) {
@@ -31,7 +36,10 @@ func (a authService) note(ctx context.Context, format string, args ...any) {
 	if l == nil {
 		return
 	}
-	event := l.event(ctx, rpc.Identity(ctx), rpc.HostName(ctx), fmt.Sprintf(format, args...))
+	event := l.event(ctx, rpc.Identity(ctx), rpc.HostName(ctx), fmt.Sprintf("%.*s", eventRunes, fmt.Sprintf(format, args...)))
+	if !a.s.keepsLog() {
+		return
+	}
 	err := l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		last, err := v.LastEntry(meta.AuditTable)
 		if err != nil {
@@ -95,6 +103,9 @@ func (l *leadership) writeRefusals(ctx context.Context) error {
 			what += fmt.Sprintf(" (%d times)", n)
 		}
 		events[r] = l.event(ctx, r.Caller, r.Host, what)
+	}
+	if !l.s.keepsLog() {
+		return nil
 	}
 	var rows map[rpc.Refusal]refusedRow
 	err := l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {

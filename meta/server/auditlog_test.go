@@ -6,9 +6,15 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"dfs/auth"
+	"dfs/internal/virtualtime"
 	"dfs/meta"
+	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -96,4 +102,28 @@ func TestLogOfSecurityIsBounded(t *testing.T) {
 	if err := l.writeRefusals(t.Context()); err != nil {
 		t.Error(err)
 	}
+}
+
+// Older masters must be able to come back until an admin uses something new. Neither a stranger nor an admin's usual work is that.
+func TestLogOfSecurityRaisesNoLevel(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := rpc.NewMemNetwork()
+		s := startMaster(t, on(t, network))
+		l := leads(t, s)
+		pool := rpc.NewPool(s.clusterID(), network.Dialer("stranger"))
+		defer pool.Close()
+		conn, err := pool.Conn(s.Addr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := metapb.NewClusterClient(conn).ReportChunks(t.Context(), &metapb.ReportChunksRequest{Server: 7}); status.Code(err) != codes.PermissionDenied {
+			t.Fatalf("a report of a stranger: %v", err)
+		}
+		if _, err := adminpb.NewAdminClient(conn).SetConfig(t.Context(), &adminpb.SetConfigRequest{Name: "backup-keep", Value: "4"}); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.writeRefusals(t.Context()); err != nil || s.node.Level() != meta.BaseLevel {
+			t.Errorf("the level is %d: %v", s.node.Level(), err)
+		}
+	})
 }

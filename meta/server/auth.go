@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"path/filepath"
 
 	"google.golang.org/grpc/codes"
@@ -117,7 +118,11 @@ func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	a.note(ctx, "a certificate for %s %s on %s", role, req.Name, req.Host)
+	by := ""
+	if req.Number != 0 {
+		by = fmt.Sprintf(", by token %d", req.Number)
+	}
+	a.note(ctx, "a certificate for %s %s on %s%s", role, c.Name, req.Host, by)
 	return &authpb.JoinReply{Certificate: signed, Authority: authority.Certificate()}, nil
 }
 

@@ -28,9 +28,14 @@ const (
 
 // followSecurity keeps the certificates of this master in line with the replicated state.
 func (s *Server) followSecurity() {
-	last := ""
+	last, wasOpen := "", false
 	for tries := 1; s.ctx.Err() == nil; tries++ {
-		_, _, changed := s.maps.get()
+		m, _, changed := s.maps.get()
+		open := m.Security().Newest() != "" && !m.Security().Required
+		if open && !wasOpen {
+			s.logger.Warn("this cluster lets in programs without a certificate: 'dfs auth require' closes it")
+		}
+		wasOpen = open
 		if err := s.useNewest(s.ctx); err != nil && s.ctx.Err() == nil {
 			if text := err.Error(); text != last && tries > followQuiet {
 				last = text

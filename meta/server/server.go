@@ -230,7 +230,7 @@ func (s *Server) start() (err error) {
 	metapb.RegisterMetaServer(s.grpc, s)
 	metapb.RegisterClusterServer(s.grpc, s)
 	metapb.RegisterRaftServer(s.grpc, s)
-	adminpb.RegisterAdminServer(s.grpc, s)
+	adminpb.RegisterAdminServer(s.grpc, audited{s})
 	rpc.RegisterDaemon(s.grpc, s.pool)
 	authpb.RegisterAuthServer(s.grpc, authService{s: s})
 	s.wg.Go(func() {

@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -66,9 +67,27 @@ func (a authService) NewToken(ctx context.Context, req *authpb.NewTokenRequest) 
 	if err != nil {
 		return nil, err
 	}
-	a.note(ctx, "a token")
+	a.note(ctx, "token %d for %s", token.Number, describeToken(t))
 	masters, err := s.masterAddrs()
 	return &authpb.NewTokenReply{Token: token.String(), Ends: t.Ends, Masters: masters}, err
+}
+
+// describeToken says which programs a token admits, and with which rights.
+func describeToken(t *authpb.Token) string {
+	var words []string
+	for _, role := range t.Roles {
+		words = append(words, auth.Role(role).String())
+	}
+	if t.Area != 0 {
+		words = append(words, "only "+string(t.Path))
+	}
+	if dfs.Restrictions(t.Restrict)&dfs.ReadOnly != 0 {
+		words = append(words, "read-only")
+	}
+	if dfs.Restrictions(t.Restrict)&dfs.SquashRoot != 0 {
+		words = append(words, "root is nobody")
+	}
+	return strings.Join(words, ", ")
 }
 
 // Bounds of tokens.
@@ -108,7 +127,7 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 	case t.Uses == 0:
 		return refuse("was used already")
 	case !slices.Contains(t.Roles, req.Role):
-		return refuse(fmt.Sprintf("does not admit a %s", auth.Role(req.Role)))
+		return refuse(fmt.Sprintf("does not admit the role %s", auth.Role(req.Role)))
 	}
 	if t.Uses != unlimited {
 		t.Uses--

@@ -191,7 +191,7 @@ func (c *Cluster) testTokens(t *testing.T) {
 		{"used already", auth.Mount, once, "used already"},
 		{"too late", auth.Mount, short, "not valid any more"},
 		{"a wrong secret", auth.Mount, &wrong, "is wrong"},
-		{"another role", auth.Admin, c.token(&authpb.NewTokenRequest{Roles: mount}), "does not admit a admin"},
+		{"another role", auth.Admin, c.token(&authpb.NewTokenRequest{Roles: mount}), "does not admit the role admin"},
 		{"of another cluster", auth.Mount, &foreign, "not the cluster that the token is for"},
 		{"none", auth.Mount, nil, "dfs auth token"},
 	} {

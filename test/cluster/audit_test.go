@@ -1,0 +1,169 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"dfs"
+	"dfs/auth"
+	"dfs/internal/virtualtime"
+	metaserver "dfs/meta/server"
+	"dfs/proto/adminpb"
+	"dfs/proto/authpb"
+)
+
+// events returns the log of the cluster's security, a line for each event.
+func (c *Cluster) events() (text string) {
+	c.t.Helper()
+	var r *authpb.LogReply
+	c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		r, err = authpb.NewAuthClient(conn).Log(ctx, &authpb.LogRequest{})
+		return err
+	}))
+	for _, e := range r.Events {
+		text += fmt.Sprintf("%s: %s\n", e.Who, e.What)
+	}
+	return text
+}
+
+// toEnd reads a stream to its end.
+func toEnd[T any](in grpc.ServerStreamingClient[T], err error) error {
+	for err == nil {
+		_, err = in.Recv()
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// TestAuditLogNamesEachChange makes each call that only an admin may make, and looks for it in the log. A new method of
+// admins needs a row here.
+func TestAuditLogNamesEachChange(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		endless := func(ctx context.Context, _ dfs.Ino) error { <-ctx.Done(); return ctx.Err() }
+		c := Start(t, Options{ChunkServers: 4, Mem: true, Moving: endless})
+		fs := c.dialNow()
+		c.ok(fs.WriteFile(t.Context(), root, "/file", []byte("bytes"), 0o644))
+		file, err := fs.Stat(t.Context(), "/file")
+		c.ok(errors.Join(err, fs.Close()))
+		two, err := dfs.ParseLayout("copies=2")
+		c.ok(err)
+		c.enable(&authpb.EnableRequest{})
+		c.certified(1)
+		token := c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}, Restrict: uint32(dfs.ReadOnly), Name: []byte("ann")})
+		ann := auth.NewRing(c.enroll(token))
+		if err := c.callAs(ann, func(ctx context.Context, conn *grpc.ClientConn) error {
+			return errorOf(adminpb.NewAdminClient(conn).SetConfig(ctx, &adminpb.SetConfigRequest{Name: "backup-keep", Value: "1"}))
+		}); err == nil {
+			t.Error("a mount changes a setting")
+		}
+		log := c.events()
+		for _, want := range []string{
+			fmt.Sprintf("token %d for mount, read-only\n", token.Number), fmt.Sprintf("a certificate for mount ann on , by token %d\n", token.Number),
+			"ann (mount) on ", "refused: the certificate of a mount does not allow Admin.SetConfig",
+		} {
+			if !strings.Contains(log, want) {
+				t.Errorf("the log lacks %q:\n%s", want, log)
+			}
+		}
+
+		covered := map[string]bool{}
+		var a adminpb.AdminClient
+		call := func(method, want string, fn func(ctx context.Context) error) {
+			t.Helper()
+			covered[method] = true
+			c.soon(method, func() error {
+				return c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+					a = adminpb.NewAdminClient(conn)
+					return fn(ctx)
+				})
+			})
+			for line := range strings.Lines(c.events()) {
+				if strings.HasPrefix(line, "admin on ") && strings.Contains(line, want) {
+					return
+				}
+			}
+			t.Errorf("after %s the log lacks %q of an admin:\n%s", method, want, c.events())
+		}
+		call("SetConfig", "setting backup-keep: 4", func(ctx context.Context) error {
+			return errorOf(a.SetConfig(ctx, &adminpb.SetConfigRequest{Name: "backup-keep", Value: "4"}))
+		})
+		call("SetServer", "chunk server chunk-2: weight 1", func(ctx context.Context) error {
+			return errorOf(a.SetServer(ctx, &adminpb.SetServerRequest{Name: "chunk-2", Change: adminpb.SetServerRequest_WEIGHT, Weight: 1}))
+		})
+		call("Backup", "backup of the metadata", func(ctx context.Context) error { return toEnd(a.Backup(ctx, &adminpb.BackupRequest{})) })
+		call("Check", "check with repair", func(ctx context.Context) error { return toEnd(a.Check(ctx, &adminpb.CheckRequest{Repair: true})) })
+		var job *adminpb.StartJobReply
+		call("StartJob", "convert /file", func(ctx context.Context) (err error) {
+			job, err = a.StartJob(ctx, &adminpb.StartJobRequest{Kind: "convert", Path: "/file", Ino: uint64(file.Ino), Layout: uint32(two)})
+			return err
+		})
+		call("ControlJob", "job "+job.Id+": cancel", func(ctx context.Context) error {
+			return errorOf(a.ControlJob(ctx, &adminpb.ControlJobRequest{Id: job.Id, Change: adminpb.ControlJobRequest_CANCEL}))
+		})
+		call("Drill", "drill of 1s without chunk-1", func(ctx context.Context) error {
+			return errorOf(a.Drill(ctx, &adminpb.DrillRequest{Server: "chunk-1", Nanos: int64(time.Second)}))
+		})
+		call("TransferLeader", "master-2 leads", func(ctx context.Context) error {
+			return errorOf(a.TransferLeader(ctx, &adminpb.TransferLeaderRequest{Name: "master-2"}))
+		})
+		call("AddMaster", "master master-3: add", func(ctx context.Context) error {
+			return errorOf(a.AddMaster(ctx, &adminpb.AddMasterRequest{Addr: c.masters[2].addr}))
+		})
+		call("RemoveMaster", "master master-3: remove", func(ctx context.Context) error {
+			return errorOf(a.RemoveMaster(ctx, &adminpb.RemoveMasterRequest{Name: "master-3"}))
+		})
+		for method := range auth.Methods() {
+			if name, ok := strings.CutPrefix(auth.ShortMethod(method), "Admin."); ok && !auth.Viewer.MayCall(method) && !covered[name] {
+				t.Errorf("this test does not look for %s in the log", name)
+			}
+		}
+	})
+}
+
+// TestOpenClusterSaysSo looks for the command that closes the cluster, in the status and in the log of the masters.
+func TestOpenClusterSaysSo(t *testing.T) {
+	var c *Cluster
+	virtualtime.Test(t, func(t *testing.T) {
+		c = Start(t, Options{Masters: 1, Mem: true, Security: metaserver.SecurityOffered})
+		open := func() bool {
+			st, err := c.Status()
+			c.ok(err)
+			return slices.ContainsFunc(st.Reasons, func(r *adminpb.HealthReason) bool {
+				return r.Code == "OPEN_TO_ALL" && strings.Contains(r.Next, "dfs auth require")
+			})
+		}
+		if !open() {
+			t.Error("the status does not say that the cluster is open")
+		}
+		c.require()
+		if open() {
+			t.Error("the status says that the cluster is open, and it is closed")
+		}
+	})
+	if n := strings.Count(c.said.String(), "'dfs auth require' closes it"); n != 1 {
+		t.Errorf("the log says %d times that the cluster is open", n)
+	}
+}
+
+// require lets in no program without a certificate.
+func (c *Cluster) require() {
+	c.t.Helper()
+	c.soon("closed cluster", func() error {
+		return c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+			return errorOf(authpb.NewAuthClient(conn).SetSecurity(ctx, &authpb.SetSecurityRequest{Offered: true, Required: true, Force: true}))
+		})
+	})
+	time.Sleep(time.Second) // for the map to reach all daemons
+}
