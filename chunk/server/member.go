@@ -53,6 +53,7 @@ func (s *Server) member(ctx context.Context) {
 	}
 	s.wg.Go(func() { s.followSecurity(ctx) })
 	s.wg.Go(func() { s.rememberRevoked(ctx) })
+	s.wg.Go(func() { s.logRefusals(ctx) })
 	s.wg.Go(func() { s.report(ctx) })
 	s.wg.Go(func() { s.update(ctx) })
 	s.wg.Go(func() { s.repair(ctx) })
@@ -75,6 +76,10 @@ func (s *Server) join(ctx context.Context) bool {
 		}
 		if errors.Is(err, errWrongCluster) || rpc.IsWrongCluster(err) {
 			s.Fail(fmt.Errorf("data folder %s does not belong to the cluster of the masters %v: %w", s.cfg.Dirs[0], s.cfg.Masters, err))
+			return false
+		}
+		if rpc.IsRevoked(err) {
+			s.Fail(s.errRevoked())
 			return false
 		}
 		if text := err.Error(); text != last || time.Since(at) > logAgainAfter {
@@ -279,6 +284,10 @@ func (s *Server) watchMap(ctx context.Context) {
 				s.setMap(rpc.ClusterMapFromProto(m))
 			}
 		})
+		if rpc.IsRevoked(err) {
+			s.Fail(s.errRevoked())
+			return
+		}
 		if ctx.Err() == nil {
 			s.logger.Debug("watch of the cluster map ended; starting it again", "err", err)
 			wait.For(ctx, watchRetry)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -11,6 +12,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/internal/disk"
+	"dfs/internal/wait"
 	"dfs/proto/chunkpb"
 	"dfs/rpc"
 )
@@ -87,6 +89,23 @@ func (s *Server) enroll(ctx context.Context) bool {
 		s.Fail(fmt.Errorf("the masters refuse this server: %w", err))
 	}
 	return err == nil
+}
+
+// errRevoked ends a server whose certificate is revoked. The certificate names the id of the data folders, so no token helps.
+func (s *Server) errRevoked() error {
+	return fmt.Errorf("the certificate of this server is revoked for good: run 'dfs servers remove %s', then start it with empty folders and a token of 'dfs auth token'", s.cfg.Name)
+}
+
+// refusalsEvery is the time between log lines about refused calls, so that strangers cannot fill the log.
+const refusalsEvery = time.Minute
+
+// logRefusals writes refused calls to the log of this process.
+func (s *Server) logRefusals(ctx context.Context) {
+	for wait.For(ctx, refusalsEvery) {
+		for r, n := range s.grpc.Refused() {
+			s.logger.Info("security", "by", fmt.Sprintf("%s %016x on %s", r.Caller.Role, r.Caller.ID, r.Host), "what", "refused: "+r.Why, "times", n)
+		}
+	}
 }
 
 // followSecurity gets certificates while the server runs.

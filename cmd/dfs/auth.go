@@ -405,7 +405,7 @@ func newAuthRevoke(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "revoke NAME | revoke --token NUMBER",
 		Short:   "End a certificate or a token at once",
-		Long:    "NAME is a name or an id of 'dfs auth list'. The sessions of the certificate end.",
+		Long:    "NAME is a name or an id of 'dfs auth list'. The sessions of the certificate end.\nA revoked master or chunk server can join again with empty folders only.",
 		Example: "  dfs auth revoke root@web-1\n  dfs auth revoke --token 4711",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -420,7 +420,9 @@ func newAuthRevoke(g *global) *cobra.Command {
 			if err := g.security(cmd.Context(), func(ctx context.Context, c authpb.AuthClient) (err error) {
 				r, err = c.Revoke(ctx, req)
 				return err
-			}); err != nil {
+			}); status.Code(err) == codes.FailedPrecondition {
+				return &cli.ExitCode{Code: cli.ExitRefused, Err: err}
+			} else if err != nil {
 				return err
 			}
 			if r == nil {
@@ -456,7 +458,7 @@ func newAuthLog(g *global) *cobra.Command {
 	var since string
 	cmd := &cobra.Command{
 		Use:     "log",
-		Short:   "Show who got a certificate or a token, and what was revoked",
+		Short:   "Show joins, tokens, revocations, changes of the cluster and refused calls",
 		Example: "  dfs auth log --since 1h",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -64,6 +64,8 @@ func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb
 		req.Id = 0 // a mount must not get the sessions of another one
 	}
 	switch {
+	case s.mapNow().Revoked(req.Id): // a new certificate with this id would bring the old one back
+		return nil, status.Errorf(codes.PermissionDenied, "the %s with the id %v is revoked for good: remove it from the cluster, and start it with empty folders and a token", role, dfs.NodeID(req.Id))
 	case req.Number != 0:
 		// A daemon that has lost its certificate keeps its id. While the daemon with that id runs, this is another program.
 		if err := a.itself(ctx, role, req.Id); status.Code(err) == codes.PermissionDenied {

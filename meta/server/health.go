@@ -86,6 +86,9 @@ func (s *Server) ping(ctx context.Context, server *dfs.Server) error {
 
 // condition asks a server itself how its disks are. Any member can say anything about another one by gossip.
 func (s *Server) condition(ctx context.Context, server *dfs.Server) (*chunkpb.PingReply, error) {
+	if s.mapNow().Revoked(uint64(server.ID)) {
+		return nil, fmt.Errorf("the certificate of chunk server %s is revoked", server.Name)
+	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	conn, err := s.pool.ConnTo(server.Addr, server.ID)
@@ -163,6 +166,8 @@ func (l *leadership) observe(m *dfs.ClusterMap, alive map[dfs.NodeID]bool, compl
 		server := &m.Servers[i]
 		states[i] = server.State
 		switch {
+		case serves(m, server.ID) && m.Revoked(uint64(server.ID)): // it may still answer, and must get no more data
+			states[i] = dfs.ServerDown
 		case serves(m, server.ID) && !alive[server.ID] && complete:
 			wg.Go(func() {
 				if !l.s.probe(l.ctx, server) {

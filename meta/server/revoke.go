@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -13,6 +15,7 @@ import (
 	"dfs/auth"
 	"dfs/meta"
 	"dfs/proto/authpb"
+	"dfs/rpc"
 )
 
 // Revoke ends a certificate or a token at once.
@@ -46,8 +49,12 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 			if done || string(c.Name) != req.Name && fmt.Sprintf("%016x", c.Id) != req.Name {
 				continue
 			}
-			if role := auth.Role(c.Role); (role == auth.Chunk || role == auth.Master) && !req.Force {
-				return nil, status.Errorf(codes.FailedPrecondition, "%s is a %s that the cluster uses: remove it from the cluster first, or repeat with --force", c.Name, role)
+			role, err := memberRole(v, c.Id)
+			if err != nil {
+				return nil, err
+			}
+			if role != auth.Stranger && !req.Force {
+				return nil, status.Errorf(codes.FailedPrecondition, "the cluster uses %s %s, which can never come back with its data after this: remove it from the cluster first, or repeat with --force", role, c.Name)
 			}
 			c.Revoked = s.now().Sec
 			next, err := entryOf(e, c)
@@ -71,8 +78,28 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 		}
 		out.Sessions += l.endSessionsOf(ctx, id)
 	}
+	l.look.Wake() // a revoked chunk server counts as down
 	a.note(ctx, "revoked %v", out.Revoked)
 	return out, nil
+}
+
+// memberRole returns the role of the daemon with an id. It returns auth.Stranger if the cluster uses no such daemon.
+func memberRole(v meta.View, id uint64) (auth.Role, error) {
+	masters, err := v.Masters()
+	if err != nil {
+		return auth.Stranger, err
+	}
+	if slices.ContainsFunc(masters, func(m meta.Master) bool { return m.ID == dfs.NodeID(id) }) {
+		return auth.Master, nil
+	}
+	m, err := v.Map()
+	if err != nil {
+		return auth.Stranger, err
+	}
+	if x := m.Server(dfs.NodeID(id)); x != nil && x.State != dfs.ServerGone {
+		return auth.Chunk, nil
+	}
+	return auth.Stranger, nil
 }
 
 // endSessionsOf ends the sessions of a certificate. Those that cannot be ended now end when they are silent for long
@@ -97,7 +124,7 @@ func (l *leadership) endSessionsOf(ctx context.Context, certificate uint64) (end
 }
 
 // Remember revokes certificates again whose revocation the backup did not have. Chunk servers can do so only for a while
-// after a restore, and never for a daemon.
+// after a restore. One of them must not end the cluster: so it takes a majority to revoke a chunk server, and none revokes a master.
 func (a authService) Remember(ctx context.Context, req *authpb.RememberRequest) (*authpb.RememberReply, error) {
 	s, l := a.s, a.s.leading.Load()
 	if l == nil {
@@ -110,13 +137,19 @@ func (a authService) Remember(ctx context.Context, req *authpb.RememberRequest) 
 		return &authpb.RememberReply{}, nil
 	}
 	for _, id := range req.Revoked {
-		var c *authpb.Certificate
-		if err := s.read(ctx, func(v meta.View) (err error) { c, err = certificate(v, id); return err }); err != nil {
+		var role auth.Role
+		if err := s.read(ctx, func(v meta.View) (err error) { role, err = memberRole(v, id); return err }); err != nil {
 			return nil, err
 		}
-		role := auth.Role(c.Role)
-		if s.mapNow().Revoked(id) || role == auth.Master || role == auth.Chunk {
+		m := s.mapNow()
+		if m.Revoked(id) || role == auth.Master {
 			continue
+		}
+		if role == auth.Chunk && !s.security.witnesses.add(m, dfs.NodeID(id), dfs.NodeID(rpc.Identity(ctx).ID)) {
+			continue
+		}
+		if err := l.markRevoked(ctx, id); err != nil {
+			return nil, err
 		}
 		if err := s.carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}); err != nil {
 			return nil, s.failure(err)
@@ -125,6 +158,54 @@ func (a authService) Remember(ctx context.Context, req *authpb.RememberRequest) 
 		a.note(ctx, "revoked %016x again, which the restored backup did not know", id)
 	}
 	return &authpb.RememberReply{}, nil
+}
+
+// markRevoked makes the list of certificates show one as revoked, if the list has it.
+func (l *leadership) markRevoked(ctx context.Context, id uint64) error {
+	return l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+		have, err := v.Entry(meta.CertificateTable, id)
+		if err != nil || have.Revision == 0 {
+			return nil, err
+		}
+		c := &authpb.Certificate{}
+		if err := proto.Unmarshal(have.Value, c); err != nil {
+			return nil, err
+		}
+		c.Revoked = l.s.now().Sec
+		e, err := entryOf(have, c)
+		return []meta.Entry{e}, err
+	})
+}
+
+// witnesses knows which chunk servers remember that another one is revoked. They repeat it to each leader.
+type witnesses struct {
+	mu   sync.Mutex
+	said map[testimony]bool // +checklocks:mu
+}
+
+type testimony struct{ about, by dfs.NodeID }
+
+// add notes what a server of the map says. It reports whether a majority of the servers has said so.
+func (w *witnesses) add(m *dfs.ClusterMap, about, by dfs.NodeID) bool {
+	if m.Server(by) == nil {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.said == nil {
+		w.said = map[testimony]bool{}
+	}
+	w.said[testimony{about, by}] = true
+	servers, agree := 0, 0
+	for _, x := range m.Servers {
+		if x.State != dfs.ServerGone {
+			servers++
+			if w.said[testimony{about, x.ID}] {
+				agree++
+			}
+		}
+	}
+	return agree > servers/2
 }
 
 // revokedMax bounds the revocations in one request.

@@ -101,7 +101,8 @@ type master struct {
 
 type chunk struct {
 	name, addr, dir string
-	fs              disk.FS // nil: the machine's
+	fs              disk.FS     // nil: the machine's
+	token           *auth.Token // nil: none
 	server          *chunkserver.Server
 }
 
@@ -307,7 +308,7 @@ func (c *Cluster) startChunk(s *chunk) {
 	}
 	server, err := chunkserver.Start(context.Background(), chunkserver.Config{
 		Name: s.name, Dirs: dirs, FS: s.fs, Listen: s.addr, Listener: l, Dialer: c.dialer(s.name),
-		GossipListen: "127.0.0.1:0", GossipTransport: transport, Masters: c.Masters(), Host: s.name, Weight: weight, ReadFile: os.ReadFile,
+		GossipListen: "127.0.0.1:0", GossipTransport: transport, Masters: c.Masters(), Host: s.name, Weight: weight, ReadFile: os.ReadFile, Token: s.token,
 		ReportInterval: c.o.ReportInterval, ScrubEvery: c.o.ScrubEvery, Version: "test", Logger: c.logger.With("node", s.name),
 	})
 	if err != nil {
