@@ -31,6 +31,7 @@ type Server struct {
 	methods map[string]method // not changed after Serve
 
 	connections *connections
+	joining     *connections // counts the calls of strangers while the cluster requires certificates
 
 	turns    turns // of handshakes
 	refusals refusals
@@ -60,7 +61,7 @@ type method struct {
 
 // NewServer returns a server with ServerOptions. Services register with it as with a grpc.Server.
 func NewServer(cluster func() dfs.ClusterID, anonymous ...string) *Server {
-	s := &Server{check: newClusterCheck(cluster, anonymous), methods: map[string]method{}, lines: map[*line]struct{}{}, connections: newConnections(), peers: map[net.Conn]visitor{}, turns: make(turns, handshakesMax)}
+	s := &Server{check: newClusterCheck(cluster, anonymous), methods: map[string]method{}, lines: map[*line]struct{}{}, connections: newConnections(), joining: newJoining(), peers: map[net.Conn]visitor{}, turns: make(turns, handshakesMax)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	options := append(ServerOptions(cluster, anonymous...), grpc.WaitForHandlers(true), grpc.Creds(splitter{s}), grpc.InTapHandle(s.tap), grpc.MaxHeaderListSize(headersMax),
 		grpc.ChainUnaryInterceptor(s.admitUnary), grpc.ChainStreamInterceptor(s.admitStream))
@@ -133,12 +134,16 @@ func (s *Server) open() bool { return s.guard == nil || s.guard.Open() }
 
 // tap refuses a call that needs a certificate before the server reads its message. gRPC must not wait for it.
 func (s *Server) tap(ctx context.Context, call *tap.Info) (context.Context, error) {
-	if info, remote := infoOf(ctx); remote && info.Role == auth.Stranger && !info.Role.MayCall(call.FullMethodName) && !s.open() {
+	info, remote := infoOf(ctx)
+	if !remote || info.Role != auth.Stranger || s.open() {
+		return ctx, nil
+	}
+	if !info.Role.MayCall(call.FullMethodName) {
 		err := s.guard.Admit(info.Identity, call.FullMethodName, nil)
 		s.refusals.note(ctx, err)
 		return ctx, err
 	}
-	return ctx, nil
+	return ctx, s.joining.during(ctx)
 }
 
 // admit refuses a call that its caller may not make.
@@ -281,6 +286,8 @@ func (p splitter) split(conn net.Conn, leave func()) (net.Conn, credentials.Auth
 	case !info.encrypted && !open:
 		_, _ = io.WriteString(conn, wantsTLS)
 		return nil, nil, errClear
+	case string(b) != preface && info.Role == auth.Stranger && !open:
+		return &rationed{Conn: &begun{Conn: conn, head: b, leave: leave}, left: strangerBytesMax, open: p.s.open}, info, nil
 	case string(b) != preface:
 		return &begun{Conn: conn, head: b, leave: leave}, info, nil
 	case info.Role == auth.Stranger && !open:
