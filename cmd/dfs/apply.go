@@ -233,7 +233,7 @@ func retriable(err error) bool { return cli.Code(err) == cli.ExitTimeout }
 
 // applyDry counts the files that a job would change.
 func (g *global) applyDry(cmd *cobra.Command, path string, fromRoot bool, where *whereView) error {
-	addrs, err := g.addresses(path)
+	addrs, err := g.addresses(cmd.Context(), path)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/internal/cli"
+	"dfs/internal/mountinfo"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
@@ -24,9 +25,6 @@ var errNotByMount = errors.New("the mount cannot ask the masters")
 // ask asks the masters about a path on a mount, through the mount and with the rights of this user. So it needs neither
 // a certificate nor an address. The user must be able to read the file.
 func (g *global) ask(ctx context.Context, path string, question *adminpb.Question, answer proto.Message) error {
-	if _, err := mountOf(path); err != nil {
-		return err
-	}
 	b, err := proto.Marshal(question)
 	if err != nil {
 		return err
@@ -42,6 +40,8 @@ func (g *global) ask(ctx context.Context, path string, question *adminpb.Questio
 		}
 	})
 	switch {
+	case errors.Is(err, errNotMounted):
+		return err
 	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.ENODATA):
 		return errNotByMount
 	case errors.Is(err, unix.EACCES):
@@ -53,18 +53,26 @@ func (g *global) ask(ctx context.Context, path string, question *adminpb.Questio
 }
 
 // onMount waits for a system call on a mount. If the cluster is silent, the mount's own timeout ends that call.
+// The masters of this command must be those of the mount from then on.
 func onMount[T any](ctx context.Context, g *global, path string, call func() (T, error)) (result T, err error) {
 	type ended struct {
+		mount  mountinfo.Mount
 		result T
 		err    error
 	}
 	done := make(chan ended, 1)
 	go func() {
-		result, err := call()
-		done <- ended{result, err}
+		var e ended
+		if e.mount, e.err = mountOf(path); e.err == nil {
+			e.result, e.err = call()
+		}
+		done <- e
 	}()
 	select {
 	case e := <-done:
+		if e.err == nil {
+			g.use(e.mount)
+		}
 		return e.result, e.err
 	case <-time.After(g.timeout):
 		return result, &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("%s: no answer from the mount within %v: 'dfs status' says whether the cluster works", path, g.timeout)}

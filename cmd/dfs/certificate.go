@@ -65,7 +65,7 @@ daemons, and an admin also /debug/pprof.`,
 
 // newKeys gets a certificate by a token that admits one program.
 func (g *global) newKeys(ctx context.Context, role auth.Role, name string) (*auth.Keys, error) {
-	addrs, err := g.addresses("")
+	addrs, err := g.addresses(ctx, "")
 	if err != nil {
 		return nil, err
 	}

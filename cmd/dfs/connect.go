@@ -38,6 +38,7 @@ type global struct {
 	token   *auth.Token // that stood before the masters; nil: none
 	output  string
 	timeout time.Duration
+	mount   *usedMount // that has given an inode number to this command; nil: none
 }
 
 func (g *global) register(f *pflag.FlagSet) {
@@ -61,14 +62,12 @@ func (g *global) check() error {
 	return nil
 }
 
-// addresses lists the masters: those given, or those of the mount that path lies
-// on (path may be empty).
-func (g *global) addresses(path string) ([]string, error) {
+// addresses lists the masters: those given, or those of a mount (see defaultMasters). It refuses given masters of
+// another cluster than the mount that this command has an inode number from.
+func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 	list := g.masters
-	if list == "" && path != "" {
-		if m, err := mountOf(path); err == nil {
-			list = m.Source
-		}
+	if list == "" {
+		list = g.defaultMasters(path)
 	}
 	token, list, err := auth.CutToken(list)
 	if err != nil {
@@ -82,7 +81,7 @@ func (g *global) addresses(path string) ([]string, error) {
 	if len(addrs) == 0 {
 		return nil, cli.Usagef("no master given: use --masters HOST:PORT,... or set DFS_MASTERS")
 	}
-	return addrs, nil
+	return addrs, g.checkMount(ctx, addrs)
 }
 
 // pool returns connections with the admin's certificate, if the cluster has certificates.
@@ -109,7 +108,7 @@ func (g *global) admin(ctx context.Context, path string, fn func(context.Context
 
 // leader calls the leading master, within the time allowed.
 func (g *global) leader(ctx context.Context, path string, fn func(context.Context, *grpc.ClientConn) error) error {
-	addrs, err := g.addresses(path)
+	addrs, err := g.addresses(ctx, path)
 	if err != nil {
 		return err
 	}
@@ -153,7 +152,7 @@ func ownWords(err error) error {
 
 // adminStream is admin for a reply that comes as a stream, without a time limit.
 func (g *global) adminStream(ctx context.Context, path string, fn func(context.Context, adminpb.AdminClient) error) error {
-	addrs, err := g.addresses(path)
+	addrs, err := g.addresses(ctx, path)
 	if err != nil {
 		return err
 	}
@@ -197,7 +196,7 @@ func (g *global) resolve(ctx context.Context, path string, fromRoot bool) (targe
 // lookUp resolves a path from the root of the file system. It is for paths that are not UTF-8, which admin requests
 // cannot carry.
 func (g *global) lookUp(ctx context.Context, path string) (target, error) {
-	addrs, err := g.addresses("")
+	addrs, err := g.addresses(ctx, "")
 	if err != nil {
 		return target{}, err
 	}
@@ -214,9 +213,6 @@ func (g *global) lookUp(ctx context.Context, path string) (target, error) {
 
 // flushed has the mount send its changes to the masters, and returns the inode at path.
 func flushed(path string) (dfs.Ino, error) {
-	if _, err := mountOf(path); err != nil {
-		return 0, err
-	}
 	info, err := os.Lstat(path)
 	if err != nil {
 		return 0, err
@@ -253,6 +249,11 @@ func mountOf(path string) (mountinfo.Mount, error) {
 	if dir, err := filepath.EvalSymlinks(filepath.Dir(abs)); err == nil {
 		abs = filepath.Join(dir, filepath.Base(abs))
 	}
+	return mountAt(abs, path)
+}
+
+// mountAt is mountOf for an absolute path without symlinks. It does not touch the mount, which may be silent.
+func mountAt(abs, path string) (mountinfo.Mount, error) {
 	table, err := mountinfo.Read()
 	if err != nil {
 		return mountinfo.Mount{}, fmt.Errorf("%s: cannot find the mount that it is on: %w", path, err)

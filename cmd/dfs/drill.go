@@ -221,7 +221,7 @@ type probe struct {
 
 // startProbe starts a probe, and returns after its first successful write.
 func (g *global) startProbe(ctx context.Context) (*probe, error) {
-	addrs, err := g.addresses("")
+	addrs, err := g.addresses(ctx, "")
 	if err != nil {
 		return nil, err
 	}

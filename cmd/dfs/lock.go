@@ -178,7 +178,7 @@ func (o *lockRun) run(cmd *cobra.Command, g *global, name string, command []stri
 	if err != nil {
 		return &cli.ExitCode{Code: noCommand, Err: err}
 	}
-	addrs, err := g.addresses("")
+	addrs, err := g.addresses(cmd.Context(), "")
 	if err != nil {
 		return err
 	}

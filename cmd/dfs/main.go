@@ -15,7 +15,8 @@ func main() { os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:])) 
 
 const long = `dfs shows and changes a dfs cluster.
 
-Commands find the masters by --masters or DFS_MASTERS, or by a path on a mount.
+Commands find the masters by --masters or DFS_MASTERS, or by a path on a mount, or by
+the working folder if that is on a mount.
 They print a table. -o json and -o yaml print the same facts for programs, with a
 "schema" that keeps its meaning within a version.
 

@@ -108,7 +108,7 @@ func (g *global) backup(ctx context.Context, name string) (c metaserver.Checked,
 	if _, err := os.Lstat(name); err == nil {
 		return c, cli.Refusedf("%s is there already: choose another name", name)
 	}
-	addrs, err := g.addresses("")
+	addrs, err := g.addresses(ctx, "")
 	if err != nil {
 		return c, err
 	}

@@ -125,7 +125,7 @@ func upServers(status *statusView) int {
 }
 
 func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.Layout) error {
-	addrs, err := g.addresses(path)
+	addrs, err := g.addresses(cmd.Context(), path)
 	if err != nil {
 		return err
 	}
