@@ -1,6 +1,8 @@
 package auth_test
 
 import (
+	"path"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -17,12 +19,21 @@ import (
 // TestEveryMethodHasARow compares the table with all services of dfs. A new method needs a row with its roles.
 func TestEveryMethodHasARow(t *testing.T) {
 	rows := auth.Methods()
+	files, err := filepath.Glob("../proto/*/*_grpc.pb.go")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no files with services: %v", err)
+	}
+	unseen := map[string]bool{}
+	for _, name := range files {
+		unseen[strings.TrimSuffix(filepath.Base(name), "_grpc.pb.go")+".proto"] = true
+	}
 	protoregistry.GlobalFiles.RangeFiles(func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			s := f.Services().Get(i)
 			if !strings.HasPrefix(string(s.FullName()), "dfs.") {
 				continue
 			}
+			delete(unseen, path.Base(f.Path()))
 			for j := range s.Methods().Len() {
 				name := "/" + string(s.FullName()) + "/" + string(s.Methods().Get(j).Name())
 				if !rows[name] {
@@ -33,6 +44,9 @@ func TestEveryMethodHasARow(t *testing.T) {
 		}
 		return true
 	})
+	for name := range unseen {
+		t.Errorf("this test does not see the services of %s: import its package here", name)
+	}
 	for name := range rows {
 		t.Errorf("the table has %s, which no service has", name)
 	}

@@ -1,10 +1,37 @@
 package server
 
 import (
+	"io"
 	"testing"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/internal/disk"
 	"dfs/proto/chunkpb"
 )
+
+// endlessBackup sends parts, and never the last one.
+type endlessBackup struct {
+	chunkpb.Chunk_PutBackupServer
+	parts int
+}
+
+func (e *endlessBackup) Recv() (*chunkpb.PutBackupPart, error) {
+	if e.parts++; e.parts > 100 {
+		return nil, io.EOF
+	}
+	data := make([]byte, 1000)
+	return &chunkpb.PutBackupPart{Data: data, Crc: dfs.CRC(data)}, nil
+}
+
+func TestBackupEndsAtTheFreeRoom(t *testing.T) {
+	in := &endlessBackup{}
+	if err := receiveBackup(disk.NewMem(), "/backup", in, 10_000); status.Code(err) != codes.ResourceExhausted || in.parts != 11 {
+		t.Errorf("after %d parts: %v", in.parts, err)
+	}
+}
 
 func TestLaterBackupsComeLaterInOrderOfName(t *testing.T) {
 	last := ""

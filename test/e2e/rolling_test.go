@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dfs/meta"
 )
 
 var old = flag.String("old", "", "folder with the binaries of an older version, for TestUpgradeAndBackUnderLoad")
@@ -94,7 +96,7 @@ func TestRollingRestartIsNoError(t *testing.T) {
 }
 
 // TestUpgradeAndBackUnderLoad replaces the masters and chunk servers of an older version one by one, while a
-// mount of that version works. As long as one master is old, the others can go back. When the format level is the same, all
+// mount of that version works. As long as one master is old, the other daemons can go back. When the format level is the same, all
 // of them can. A cluster without certificates then gets them. See scripts/upgrade-test.
 func TestUpgradeAndBackUnderLoad(t *testing.T) {
 	if *old == "" {
@@ -129,12 +131,18 @@ func TestUpgradeAndBackUnderLoad(t *testing.T) {
 			step(p, this)
 		}
 	}
-	if s, err := c.status(10 * time.Second); err == nil && s.Level == before.Level {
+	t.Log("all daemons run this version")
+	if before.Level >= meta.BaseLevel { // nothing new is in use, so the level must stay
+		c.says(t, 0, "", "config", "set", "backup-keep=4") // an event of the log of security
 		for _, programs := range []string{*old, this} {
+			if s, err := c.status(10 * time.Second); err != nil || s.Level != before.Level {
+				t.Fatalf("the upgrade alone has raised the level from %d to %d: %v", before.Level, s.Level, err)
+			}
 			for _, p := range c.all() {
 				step(p, programs)
 			}
 		}
+		t.Log("all daemons went back, and forward again")
 	}
 	var level uint32
 	must(t, eventually(healthyTimeout, "the level of this version", func() error {
@@ -154,6 +162,7 @@ func TestUpgradeAndBackUnderLoad(t *testing.T) {
 	if strings.Contains(text, "this cluster has no certificates") {
 		must(t, errors.Join(fresh.remove(), m.remove()))
 		c.secure(t, *old)
+		t.Log("the cluster got certificates, required them, got a new authority, and is open again")
 		s, err := c.status(10 * time.Second)
 		must(t, err)
 		level = s.Level
