@@ -65,7 +65,7 @@ func TestKeysAndAuthorityAreReadBack(t *testing.T) {
 	}
 }
 
-// shake connects both ends, and returns who each one takes the other for.
+// shake connects both ends, and returns the identity that each end sees of its peer.
 func shake(t *testing.T, server, client *tls.Config) (caller, daemon Identity, err error) {
 	t.Helper()
 	a, b := net.Pipe()

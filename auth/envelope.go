@@ -9,7 +9,7 @@ import (
 // Envelope carries an authority from one master to another. Only the receiver can open it, whatever the connection is.
 type Envelope struct{ key hpke.PrivateKey }
 
-// envelopeUse separates these messages from others that may be sealed one day.
+// envelopeUse separates these messages from other kinds that may be sealed one day.
 const envelopeUse = "dfs authority"
 
 // NewEnvelope returns an envelope for one authority.

@@ -52,7 +52,7 @@ type Identity struct {
 	Area     dfs.Ino          // a mount sees nothing outside this folder; 0: it sees everything
 }
 
-// Limited reports whether a mount may do less than others.
+// Limited reports whether a mount lacks some rights of a mount.
 func (i Identity) Limited() bool { return i.Restrict != 0 || i.Area != 0 }
 
 // String returns the identity as it is in the certificate: ID.ROLE.CLUSTER.dfs.

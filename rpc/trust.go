@@ -10,7 +10,7 @@ import (
 	"dfs/auth"
 )
 
-// trust is how a connection proves who both ends are.
+// trust is how both ends of a connection prove their identity.
 type trust struct {
 	made      bool   // a connection was made
 	authority string // that has signed the certificates; empty: there are none
@@ -34,7 +34,7 @@ func (p *Pool) connect(ctx context.Context, t target) (net.Conn, trust, error) {
 	return conn, how, err
 }
 
-// prove makes a connection on which both ends prove who they are.
+// prove makes a connection on which both ends prove their identity.
 func (p *Pool) prove(ctx context.Context, t target, ring *auth.Ring) (net.Conn, trust, error) {
 	how := trust{made: true}
 	config := func() *tls.Config {

@@ -184,7 +184,7 @@ func (p *Program) read() (list []found, err error) {
 	return list, nil
 }
 
-// rank orders certificates: its own, then others of the same role.
+// rank orders certificates: its own, then the rest of the same role.
 func (p *Program) rank(f found) int {
 	switch {
 	case f.own:
