@@ -14,8 +14,9 @@ import (
 // audited is the admin's service. It adds each call that changes the cluster or copies its metadata to the log of security.
 type audited struct{ *Server }
 
-// auditTimeout bounds the wait for the log, which must not hold up an admin that mends the cluster.
-const auditTimeout = 3 * time.Second
+// auditTimeout bounds the wait for the log, which must not hold up an admin that mends the cluster. It is shorter than
+// the first try of a call, so that the caller does not repeat a change that is done.
+const auditTimeout = time.Second
 
 // audit notes a call that has not failed.
 func (a audited) audit(ctx context.Context, failed error, format string, args ...any) {

@@ -18,6 +18,8 @@ import (
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
+	"dfs/proto/chunkpb"
+	"dfs/rpc"
 )
 
 // events returns the log of the cluster's security, a line for each event.
@@ -52,14 +54,13 @@ func errorOf[T any](_ T, err error) error { return err }
 func TestAuditLogNamesEachChange(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		endless := func(ctx context.Context, _ dfs.Ino) error { <-ctx.Done(); return ctx.Err() }
-		c := Start(t, Options{ChunkServers: 4, Mem: true, Moving: endless})
+		c := Start(t, Options{ChunkServers: 4, Mem: true, Moving: endless, Security: metaserver.SecurityOffered})
 		fs := c.dialNow()
 		c.ok(fs.WriteFile(t.Context(), root, "/file", []byte("bytes"), 0o644))
 		file, err := fs.Stat(t.Context(), "/file")
 		c.ok(errors.Join(err, fs.Close()))
 		two, err := dfs.ParseLayout("copies=2")
 		c.ok(err)
-		c.enable(&authpb.EnableRequest{})
 		c.certified(1)
 		token := c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}, Restrict: uint32(dfs.ReadOnly), Name: []byte("ann")})
 		ann := auth.NewRing(c.enroll(token))
@@ -166,4 +167,25 @@ func (c *Cluster) require() {
 		})
 	})
 	time.Sleep(time.Second) // for the map to reach all daemons
+}
+
+func TestChunkServerLogsRefusals(t *testing.T) {
+	var c *Cluster
+	virtualtime.Test(t, func(t *testing.T) {
+		c = Start(t, Options{Masters: 1, ChunkServers: 1, Mem: true, Security: metaserver.SecurityOffered})
+		c.certified(1)
+		c.require()
+		pool := rpc.NewPool(c.Pool.Cluster(), c.network.Dialer("mount"))
+		defer pool.Close()
+		pool.Secure(auth.NewRing(c.enroll(c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}}))))
+		conn, err := pool.Conn(c.chunks[0].addr)
+		c.ok(err)
+		if _, err := chunkpb.NewChunkClient(conn).Backups(t.Context(), &chunkpb.BackupsRequest{}); err == nil {
+			t.Error("a mount lists the copies of the metadata")
+		}
+		time.Sleep(time.Minute)
+	})
+	if !strings.Contains(c.said.String(), "refused: the certificate of a mount does not allow Chunk.Backups") {
+		t.Error("the log lacks the refusal")
+	}
 }

@@ -46,8 +46,7 @@ func (c *Cluster) isRevoked(id uint64) bool {
 // TestRevokedChunkServerComesBackEmpty revokes a chunk server that runs, and brings its machine back as the manual says.
 func TestRevokedChunkServerComesBackEmpty(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		c := Start(t, Options{ChunkServers: 3, Mem: true})
-		c.enable(&authpb.EnableRequest{})
+		c := Start(t, Options{ChunkServers: 3, Mem: true, Security: metaserver.SecurityOffered})
 		c.certified(1)
 		fs, want := c.Client(), content(1, 100_000)
 		c.ok(fs.WriteFile(t.Context(), root, "/file", want, 0o644))
