@@ -40,6 +40,7 @@ type codec struct{}
 type outgoing struct {
 	message proto.Message
 	free    func()
+	counted bool        // the message is large, and free waits until it is sent, also if it has no file data
 	taken   atomic.Bool // the codec calls free
 }
 
@@ -126,6 +127,10 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 		b, err := marshal(m, 0)
 		if err != nil {
 			b, err = marshal(readable(m), 0)
+		}
+		if err == nil && out != nil && out.counted {
+			encoded := b.ReadOnlyData()
+			return mem.BufferSlice{mem.NewBuffer(&encoded, &outgoing{free: func() { b.Free(); out.free() }})}, nil
 		}
 		if out != nil {
 			out.free()

@@ -49,6 +49,7 @@ type line struct {
 	conn   net.Conn
 	in     *bufio.Reader
 	caller callerInfo // on the server's side
+	held   int        // bytes of the last frame in caller.account; only the reader uses it
 
 	mu   sync.Mutex
 	out  []byte // scratch
@@ -88,6 +89,12 @@ func (l *line) message(open []byte, m any) error {
 	n := data.Len()
 	if n > MessageBytesMax {
 		return status.Errorf(codes.ResourceExhausted, "message of %d bytes: at most %d", n, MessageBytesMax)
+	}
+	if n > lineBuffer {
+		if err := l.caller.account.take(n); err != nil {
+			return err
+		}
+		defer l.caller.account.give(n)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,6 +171,8 @@ func (l *line) flushLocked() error {
 
 // next reads the header of a frame.
 func (l *line) next() (kind byte, n int, err error) {
+	l.caller.account.give(l.held)
+	l.held = 0
 	b, err := l.in.Peek(frameHeader)
 	if err != nil {
 		if err == io.EOF && len(b) > 0 {
@@ -179,6 +188,12 @@ func (l *line) next() (kind byte, n int, err error) {
 	}
 	if size > limit {
 		return 0, 0, fmt.Errorf("frame of kind %d with %d bytes: at most %d", kind, size, limit)
+	}
+	if size > lineBuffer {
+		if err := l.caller.account.take(int(size)); err != nil {
+			return 0, 0, err
+		}
+		l.held = int(size)
 	}
 	return kind, int(size), nil
 }

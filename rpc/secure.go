@@ -181,6 +181,7 @@ type callerInfo struct {
 	encrypted bool              // or on this machine, after a handshake
 	public    ed25519.PublicKey // of its certificate
 	authority string            // that has signed the certificate
+	account   *account          // of the connection
 }
 
 var _ credentials.AuthInfo = callerInfo{}

@@ -31,6 +31,7 @@ type Server struct {
 	methods map[string]method // not changed after Serve
 
 	connections *connections
+	memory      *memory
 	joining     *connections // counts the calls of strangers while the cluster requires certificates
 
 	turns    turns // of handshakes
@@ -62,8 +63,10 @@ type method struct {
 // NewServer returns a server with ServerOptions. Services register with it as with a grpc.Server.
 func NewServer(cluster func() dfs.ClusterID, anonymous ...string) *Server {
 	s := &Server{check: newClusterCheck(cluster, anonymous), methods: map[string]method{}, lines: map[*line]struct{}{}, connections: newConnections(), joining: newJoining(), peers: map[net.Conn]visitor{}, turns: make(turns, handshakesMax)}
+	s.memory = &memory{most: hostBytesMax, hosts: map[string]int{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	options := append(ServerOptions(cluster, anonymous...), grpc.WaitForHandlers(true), grpc.Creds(splitter{s}), grpc.InTapHandle(s.tap), grpc.MaxHeaderListSize(headersMax),
+	options := append([]grpc.ServerOption{grpc.ChainUnaryInterceptor(countUnary), grpc.ChainStreamInterceptor(countStream)}, ServerOptions(cluster, anonymous...)...)
+	options = append(options, grpc.WaitForHandlers(true), grpc.Creds(splitter{s}), grpc.InTapHandle(s.tap), grpc.MaxHeaderListSize(headersMax),
 		grpc.ChainUnaryInterceptor(s.admitUnary), grpc.ChainStreamInterceptor(s.admitStream))
 	s.Server = grpc.NewServer(options...)
 	return s
@@ -136,7 +139,7 @@ func (s *Server) open() bool { return s.guard == nil || s.guard.Open() }
 func (s *Server) tap(ctx context.Context, call *tap.Info) (context.Context, error) {
 	info, remote := infoOf(ctx)
 	if !remote || info.Role != auth.Stranger || s.open() {
-		return ctx, nil
+		return ctx, countCall(ctx, info.account)
 	}
 	if !info.Role.MayCall(call.FullMethodName) {
 		err := s.guard.Admit(info.Identity, call.FullMethodName, nil)
@@ -219,7 +222,9 @@ func (p splitter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 		return nil, nil, err
 	}
 	setUserTimeout(conn)
-	out, info, err := p.split(conn, leave)
+	a, left := &account{of: p.s.memory, host: hostOf(conn.RemoteAddr())}, leave
+	leave = func() { a.close(); left() }
+	out, info, err := p.split(conn, a, leave)
 	if err != nil && !errors.Is(err, credentials.ErrConnDispatched) {
 		leave()
 	}
@@ -258,7 +263,7 @@ func (s *Server) meet(conn net.Conn, info callerInfo) {
 	}
 }
 
-func (p splitter) split(conn net.Conn, leave func()) (net.Conn, credentials.AuthInfo, error) {
+func (p splitter) split(conn net.Conn, a *account, leave func()) (net.Conn, credentials.AuthInfo, error) {
 	var info callerInfo
 	raw := conn
 	if isLocal(conn) {
@@ -279,6 +284,7 @@ func (p splitter) split(conn net.Conn, leave func()) (net.Conn, credentials.Auth
 			return nil, nil, err
 		}
 	}
+	info.account = a
 	p.s.meet(raw, info)
 	switch open := p.s.open(); {
 	case err != nil:
@@ -287,9 +293,9 @@ func (p splitter) split(conn net.Conn, leave func()) (net.Conn, credentials.Auth
 		_, _ = io.WriteString(conn, wantsTLS)
 		return nil, nil, errClear
 	case string(b) != preface && info.Role == auth.Stranger && !open:
-		return &rationed{Conn: &begun{Conn: conn, head: b, leave: leave}, left: strangerBytesMax, open: p.s.open}, info, nil
+		return &rationed{Conn: meter(&begun{Conn: conn, head: b, leave: leave}, a), left: strangerBytesMax, open: p.s.open}, info, nil
 	case string(b) != preface:
-		return &begun{Conn: conn, head: b, leave: leave}, info, nil
+		return meter(&begun{Conn: conn, head: b, leave: leave}, a), info, nil
 	case info.Role == auth.Stranger && !open:
 		return nil, nil, errNoCertificate
 	}
