@@ -221,7 +221,7 @@ func withoutProgram(pid uint32) bool {
 		return err == nil
 	}
 	// Linux 7.3 closes the files while the thread still has its old program.
-	call, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", pid))
+	call, err := systemCallOf(pid)
 	number := -1
 	if err == nil {
 		_, err = fmt.Sscan(string(call), &number)

@@ -81,7 +81,7 @@ func (h *fileHandle) goesOn(in *gofuse.WriteIn) func() bool {
 	h.writing = writing{call: call, left: bytes - uint64(in.Size)}
 	thread := in.Pid // the request is used again before the function is called
 	return func() bool {
-		now, err := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread))
+		now, err := systemCallOf(thread)
 		return err == nil && (string(now) == call || isRunning(now))
 	}
 }
@@ -92,6 +92,24 @@ const (
 	asleepPoll = 20 * time.Microsecond
 )
 
+// nap gives the processor to another thread for a moment. time.Sleep would take a millisecond in an idle process.
+func nap(d time.Duration) {
+	t := unix.NsecToTimespec(int64(d))
+	_ = unix.Nanosleep(&t, nil) // a signal only shortens it
+}
+
+// systemCallOf reads /proc/PID/syscall. os.ReadFile would take three times as many system calls, for each unaligned write.
+func systemCallOf(thread uint32) ([]byte, error) {
+	fd, err := unix.Open(fmt.Sprintf("/proc/%d/syscall", thread), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fd)
+	text := make([]byte, 256) // a number and eight registers
+	n, err := unix.Read(fd, text)
+	return text[:max(n, 0)], err
+}
+
 // isRunning reports whether the kernel shows only that a thread runs or is ready.
 func isRunning(call []byte) bool { return strings.HasPrefix(string(call), "running") }
 
@@ -99,8 +117,8 @@ func isRunning(call []byte) bool { return strings.HasPrefix(string(call), "runni
 // write(2) or pwrite(2).
 func writeCall(thread uint32) (call string, bytes uint64, err error) {
 	var text []byte
-	for end := time.Now().Add(asleepIn); ; time.Sleep(asleepPoll) {
-		if text, err = os.ReadFile(fmt.Sprintf("/proc/%d/syscall", thread)); err != nil {
+	for end := time.Now().Add(asleepIn); ; nap(asleepPoll) {
+		if text, err = systemCallOf(thread); err != nil {
 			return "", 0, err
 		}
 		// The thread is about to wait for the reply. Before it does, the kernel does not show its
