@@ -34,7 +34,7 @@ table_shared() {
 shared() {
   local system
   for system in "${systems[@]}"; do
-    [[ $system != local && $system != loopback ]] || bad "$system has one mount only; shared measures dfs, gluster, moosefs and insecure"
+    [[ $system != local && $system != loopback ]] || bad "$system has one mount only; shared measures dfs, gluster, moosefs, insecure and single"
   done
   compare
 }

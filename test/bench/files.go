@@ -153,16 +153,23 @@ func readSmall(path string) error {
 // list is ls -l of the folder of the only caller.
 func list(ctx context.Context, b *bench, shared any) (float64, error) {
 	s := shared.(set)
-	var lines lineCounter
-	cmd := exec.CommandContext(ctx, "ls", "-l", s.dir(b, 0))
-	cmd.Stdout, cmd.Stderr = &lines, os.Stderr
-	if err := cmd.Run(); err != nil {
+	lines, err := countLines(ctx, "ls", "-l", s.dir(b, 0))
+	if err != nil {
 		return 0, err
 	}
-	if int(lines) != s.files+1 { // the first line is the total
-		return 0, fmt.Errorf("ls -l printed %d lines for %d files", int(lines), s.files)
+	if lines != s.files+1 { // the first line is the total
+		return 0, fmt.Errorf("ls -l printed %d lines for %d files", lines, s.files)
 	}
 	return float64(s.files), nil
+}
+
+// countLines runs a program, and returns how many lines it has printed.
+func countLines(ctx context.Context, program string, args ...string) (int, error) {
+	var lines lineCounter
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Stdout, cmd.Stderr = &lines, os.Stderr
+	err := cmd.Run()
+	return int(lines), err
 }
 
 // lineCounter counts what is written to it.

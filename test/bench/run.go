@@ -21,6 +21,7 @@ type group struct {
 	name  string
 	start func(ctx context.Context, b *bench) (any, error) // what the steps share; nil: nothing
 	steps []step
+	extra bool // it runs only if --only names it, because it takes minutes on most systems
 }
 
 // A step is one workload. Its fn does the work and returns how much it did.
@@ -55,7 +56,7 @@ func selection(only []string, several bool) (map[string]bool, error) {
 	for _, g := range groups() {
 		shared := slices.ContainsFunc(sharedGroups(), func(o group) bool { return o.name == g.name })
 		for _, s := range g.steps {
-			if len(only) == 0 && shared == several || slices.Contains(only, g.name) || slices.Contains(only, s.name) {
+			if len(only) == 0 && shared == several && !g.extra || slices.Contains(only, g.name) || slices.Contains(only, s.name) {
 				if shared && !several {
 					return nil, cli.Usagef("%s needs several mounts: name the same folder on each", s.name)
 				}
