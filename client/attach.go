@@ -86,7 +86,7 @@ func (l *leases) dropAll() { l.replace(func(map[dfs.Ino]*cachedInode) {}) }
 func (l *leases) replace(next func(old map[dfs.Ino]*cachedInode)) {
 	l.mu.Lock()
 	old := l.inodes
-	l.inodes, l.names, l.evicted = map[dfs.Ino]*cachedInode{}, 0, nil
+	l.inodes, l.names, l.evicted, l.kept = map[dfs.Ino]*cachedInode{}, 0, nil, nil
 	l.order.Init()
 	next(old)
 	l.news.Wake()
@@ -135,6 +135,7 @@ func (l *leases) attach(term uint64, until int64, at requestTime, kept []*metapb
 func (l *leases) renew(term uint64, until int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.beats++
 	if l.term == term && !l.revoked {
 		l.validUntil.Store(until)
 	}

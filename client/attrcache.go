@@ -144,6 +144,9 @@ func (l *leases) lookup(parent dfs.Ino, name string) (attr dfs.Attr, err error, 
 	if child == nil || !child.cached || !child.usable() {
 		return dfs.Attr{}, nil, false
 	}
+	if child.cameWith == parent {
+		n.turn.use()
+	}
 	return child.attr, nil, true
 }
 

@@ -18,6 +18,7 @@ import (
 // Bounds of the change queue.
 const (
 	queueDelay = 100 * time.Millisecond // changes gather for so long if no caller waits for them
+	queueLazy  = 2 * time.Millisecond   // the same behind a lazy commit: the next fsync would wait for a request with that alone
 	queueBatch = 512                    // in one request
 	queueMany  = 128                    // so many are sent at once
 	queueMax   = 4096                   // with more queued changes, the leader makes each change itself
@@ -43,6 +44,7 @@ type changeQueue struct {
 	added    uint64
 	done     uint64    // so many changes are answered or lost
 	urgent   uint64    // a caller waits for so many
+	lazy     uint64    // sequence of the last lazy commit
 	progress wait.News // done grows
 	lost     error     // lost changes that no call has reported
 	lastName uint64    // sequence of the last change that is no commit; 0: it is answered
@@ -57,8 +59,12 @@ type change struct {
 	mutation *metapb.Mutation
 	inos     []dfs.Ino      // that the change concerns
 	cached   []*cachedInode // the same inodes: each counts the change
-	commit   bool
-	attr     *dfs.Attr // what the client expects the inode to be afterwards; nil: not checked
+	named    dfs.Ino        // the one that a rename or link gives a name; 0: none
+	commit   bool           // the client does not know its result before the reply
+	urgent   bool           // it is sent at once
+	lazy     bool           // it is sent after queueLazy
+	made     bool           // the leader has made the change, and returned the expected inode; leases.mu guards it
+	attr     *dfs.Attr      // what the client expects the inode to be afterwards; nil: not checked
 	bytes    int
 	seq      uint64
 	answered func(*metapb.MutateReply, error) // gets the reply, or why there is none; nil: no caller waits
@@ -75,7 +81,7 @@ func (l *changeQueue) open() bool {
 
 // add queues a change. The caller holds leases.mu, so that the order is that of the changes in
 // memory.
-func (l *changeQueue) add(c *change, urgent bool) {
+func (l *changeQueue) add(c *change) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.queue) == 0 {
@@ -89,10 +95,13 @@ func (l *changeQueue) add(c *change, urgent bool) {
 		}
 		l.lastName = l.added
 	}
-	if urgent {
+	switch {
+	case c.lazy:
+		l.lazy = l.added
+	case c.urgent:
 		l.urgent = l.added
 	}
-	if len(l.queue) == 1 || urgent || len(l.queue) == queueMany {
+	if len(l.queue) == 1 || c.lazy || c.urgent || len(l.queue) == queueMany {
 		l.due.Wake()
 	}
 }
@@ -115,7 +124,7 @@ func (l *changeQueue) flush(ctx context.Context) error {
 	return nil
 }
 
-// empty reports whether no change is queued or on its way.
+// empty reports whether no change is queued or waits for its reply.
 func (l *changeQueue) empty() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,7 +161,7 @@ func (l *changeQueue) reportLost(context.Context) error {
 	return err
 }
 
-// noteLoss notes that changes were lost. The next one is refused, and all others for a while.
+// noteLoss notes that changes were lost. The next change is refused, and so are further ones for a while.
 func (l *changeQueue) noteLoss(refuse time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -204,6 +213,9 @@ func (l *changeQueue) take() []*change {
 		n := len(l.queue)
 		due := n > 0 && (l.done < l.urgent || n >= queueMany)
 		wait := queueDelay - time.Since(l.since)
+		if l.done < l.lazy {
+			wait -= queueDelay - queueLazy
+		}
 		if due || n > 0 && wait <= 0 {
 			k, bytes := 0, 0
 			for k < n && k < queueBatch && bytes < queueBytes && l.queue[k].session == l.queue[0].session {

@@ -54,6 +54,7 @@ func (l *leases) conclude(batch []*change, reply *metapb.MutateReply) (wrong []m
 	for i, c := range batch {
 		r := reply.Replies[i]
 		agrees := l.agrees(c, r)
+		c.made = agrees && r.Errno == 0 && r.Attr != nil
 		if !agrees {
 			wrong = append(wrong, mismatch{c, r})
 			if r.Errno == uint32(dfs.ENOSPC) {

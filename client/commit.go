@@ -76,7 +76,7 @@ func (m masters) Commit(ctx context.Context, b *appender.Batch) (appender.Result
 	}
 	fs.leases.noteCommitting(inos)
 	mutation := &metapb.Mutation{Op: &metapb.Mutation_Commit{Commit: commitToProto(b)}}
-	reply, err := fs.commitHere(ctx, s, mutation, inos)
+	reply, err := fs.commitHere(ctx, s, mutation, inos, b.Lazy)
 	if reply == nil && err == nil {
 		reply, _, err = fs.mutateAlone(ctx, s, mutation, inos, anyLosses)
 	}
@@ -109,7 +109,7 @@ func (m masters) Commit(ctx context.Context, b *appender.Batch) (appender.Result
 
 // commitHere queues a commit of files with exclusive leases, behind the changes that made the
 // files. It returns nil, nil if the client lacks such a lease.
-func (fs *FS) commitHere(ctx context.Context, s *session, m *metapb.Mutation, inos []dfs.Ino) (*metapb.MutateReply, error) {
+func (fs *FS) commitHere(ctx context.Context, s *session, m *metapb.Mutation, inos []dfs.Ino, lazy bool) (*metapb.MutateReply, error) {
 	type answer struct {
 		reply *metapb.MutateReply
 		err   error
@@ -124,11 +124,11 @@ func (fs *FS) commitHere(ctx context.Context, s *session, m *metapb.Mutation, in
 		ok = ok && n != nil && n.exclusive && n.busy == 0
 	}
 	if ok {
-		c := &change{session: s, mutation: m, inos: inos, commit: true, bytes: 256 * len(inos), answered: func(r *metapb.MutateReply, err error) {
+		c := &change{session: s, mutation: m, inos: inos, commit: true, urgent: !lazy, lazy: lazy, bytes: 256 * len(inos), answered: func(r *metapb.MutateReply, err error) {
 			answers <- answer{r, err}
 		}}
 		l.countQueued(c)
-		fs.changes.add(c, true)
+		fs.changes.add(c)
 	}
 	l.mu.Unlock()
 	if !ok {

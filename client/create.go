@@ -17,7 +17,7 @@ func (fs *FS) Create(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		Excl: flags&flagExcl != 0, Open: true, Umask: cred.Umask,
 	}
 	for try := 1; ; try++ {
-		if attr, ok := fs.makeLocal(cred, c); ok {
+		if attr, ok := fs.makeHere(ctx, cred, c); ok {
 			return fs.created(cred, attr, parent, name, flags, false), attr, nil
 		}
 		attr, existed, err := fs.create(ctx, cred, c)
@@ -77,11 +77,20 @@ func (in *inode) setName(parent dfs.Ino, name string) {
 
 // make makes an inode and does not open it.
 func (fs *FS) make(ctx context.Context, cred dfs.Cred, c *metapb.Create) (dfs.Attr, error) {
-	if attr, ok := fs.makeLocal(cred, c); ok {
+	if attr, ok := fs.makeHere(ctx, cred, c); ok {
 		return attr, nil
 	}
 	attr, _, err := fs.create(ctx, cred, c)
 	return attr, err
+}
+
+// makeHere makes an inode in memory, if that is possible.
+func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok bool) {
+	fs.inTurn(ctx, dfs.Ino(c.Parent), func() bool {
+		attr, ok = fs.makeLocal(cred, c)
+		return ok
+	})
+	return attr, ok
 }
 
 // create has the leader make an inode of any type, under a number of this session.

@@ -43,25 +43,38 @@ func (n *cachedInode) idle() bool {
 // without a name.
 func (fs *FS) evictLoop() {
 	for fs.leases.evicting.Wait(fs.ctx, evictEvery) {
-		fs.evict(fs.leases.leastUsed())
-		fs.sendEvicted()
+		fs.returnLeases(append(fs.evict(fs.leases.leastUsed()), fs.leases.takeEvicted()...)...)
 	}
 }
 
-// leastUsed lists the inodes to evict, the least recently used first.
+// crowded reports whether new leases soon make the client evict others.
+//
+// +checklocks:l.mu
+func (l *leases) crowded() bool {
+	nodesMax, _ := l.bounds()
+	return len(l.inodes) >= nodesMax-2*nodesMax/evictShare
+}
+
+// leastUsed lists the inodes to evict, the least recently used first. If there are too many names, it drops those of
+// folders in the same order. Their leases stay, because the kernel may have names under them.
 func (l *leases) leastUsed() (old []dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	nodesMax, namesMax := l.bounds()
 	excess := 0
-	if len(l.inodes) > nodesMax || l.names > namesMax {
-		excess = max(len(l.inodes)-nodesMax+nodesMax/evictShare, 0)
+	if len(l.inodes) > nodesMax {
+		excess = len(l.inodes) - nodesMax + nodesMax/evictShare
 	}
-	names := l.names
-	for e := l.order.Front(); e != nil && (len(old) < excess || names > namesMax); e = e.Next() {
-		if n := e.Value.(*cachedInode); l.evictable(n) {
+	if l.names > namesMax {
+		namesMax -= namesMax / evictShare
+	}
+	for e := l.order.Front(); e != nil && (len(old) < excess || l.names > namesMax); e = e.Next() {
+		n := e.Value.(*cachedInode)
+		if l.names > namesMax && n.idle() {
+			l.dropNames(n)
+		}
+		if len(old) < excess && l.evictable(n) {
 			old = append(old, n.ino)
-			names -= len(n.names)
 		}
 	}
 	return old
@@ -75,10 +88,10 @@ func (l *leases) evictable(n *cachedInode) bool {
 	return n.idle() && (n.leaf || !l.fs.names.has(l.fs.cfg.Clock(), n.ino))
 }
 
-// evict evicts leases, except those on inodes in use.
-func (fs *FS) evict(inos []dfs.Ino) {
+// evict evicts leases, except those on inodes in use. The caller returns the result to the leader.
+func (fs *FS) evict(inos []dfs.Ino) (back []*metapb.Returned) {
 	if len(inos) == 0 {
-		return
+		return nil
 	}
 	l, folders := fs.leases, false
 	fs.mu.RLock() // until the leases are gone: no file may be opened meanwhile whose pages the kernel has under them
@@ -87,7 +100,7 @@ func (fs *FS) evict(inos []dfs.Ino) {
 	for _, ino := range inos {
 		if n := l.inodes[ino]; n != nil && l.evictable(n) {
 			folders = folders || !n.leaf
-			l.evictLeaseLocked(n)
+			back = append(back, l.evictLeaseLocked(n))
 		}
 	}
 	l.mu.Unlock()
@@ -101,16 +114,15 @@ func (fs *FS) evict(inos []dfs.Ino) {
 	if len(inos) > 0 {
 		fs.invalidateKernel(folders, inos...)
 	}
+	return back
 }
 
-// sendEvicted returns evicted leases to the leader.
-func (fs *FS) sendEvicted() {
-	l := fs.leases
+// takeEvicted returns what evictNameless has evicted.
+func (l *leases) takeEvicted() (back []*metapb.Returned) {
 	l.mu.Lock()
-	returned := l.evicted
-	l.evicted = nil
-	l.mu.Unlock()
-	fs.returnLeases(returned...)
+	defer l.mu.Unlock()
+	back, l.evicted = l.evicted, nil
+	return back
 }
 
 // evictNameless evicts leases on inodes without a name, unless they are open.
@@ -129,18 +141,18 @@ func (l *leases) evictNameless() {
 	defer l.mu.Unlock()
 	for _, ino := range gone {
 		if n := l.inodes[ino]; n != nil && n.idle() {
-			l.evictLeaseLocked(n)
+			l.evicted = append(l.evicted, l.evictLeaseLocked(n))
 		}
 	}
 }
 
-// evictLeaseLocked removes a lease. sendEvicted returns it to the leader.
+// evictLeaseLocked removes a lease, and returns what the leader has to learn.
 //
 // +checklocks:l.mu
-func (l *leases) evictLeaseLocked(n *cachedInode) {
-	l.evicted = append(l.evicted, &metapb.Returned{Ino: uint64(n.ino), Serial: n.serial})
+func (l *leases) evictLeaseLocked(n *cachedInode) *metapb.Returned {
 	l.removeLocked(n)
 	l.clock.recalled(n.ino)
+	return &metapb.Returned{Ino: uint64(n.ino), Serial: n.serial}
 }
 
 // +checklocks:l.mu

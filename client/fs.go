@@ -42,6 +42,7 @@ type FS struct {
 	atimes      atimes
 	skew        atomic.Pointer[skew] // nil before the first heartbeat
 	beatAt      atomic.Int64         // Config.Clock before the last heartbeat that was answered
+	syncedNew   atomic.Int64         // Config.Clock at the last fsync of a new file
 	lockIDs     atomic.Uint64        // numbers open files and owners of locked names
 	asked       atomic.Uint64        // requests to the leader that change nothing
 	fetched     atomic.Uint64        // requests to chunk servers for bytes, and reads of their files

@@ -10,7 +10,7 @@ import (
 
 // GetAttr returns an inode's attributes, with the size and mtime of uncommitted bytes.
 func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
-	for {
+	for first := true; ; first = false {
 		at := fs.leases.now()
 		if attr, ok := fs.leases.attr(ino); ok {
 			if attr, certain := fs.withUncommitted(at, attr, (*inode).cacheLeased); certain {
@@ -18,10 +18,13 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 			}
 			continue
 		}
+		if first && fs.awaitTurn(ctx, ino) {
+			continue
+		}
 		if err := fs.awaitLeases(ctx, ino); err != nil {
 			return dfs.Attr{}, err
 		}
-		attr, certain, err := fs.askAttr(ctx, ino)
+		attr, certain, err := fs.askAttr(ctx, ino, false)
 		if err != nil || certain {
 			return attr, err
 		}
@@ -29,12 +32,17 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 }
 
 // askAttr requests attributes, and adds uncommitted bytes. certain is as in inode.certain.
-func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino) (_ dfs.Attr, certain bool, err error) {
+// With turn it requests the exclusive lease.
+func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, certain bool, err error) {
+	kept := fs.leases.keptSerial(ino)
 	at, reply, err := query(ctx, fs, subject{ino: ino}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
-		return &metapb.GetAttrRequest{Ino: uint64(ino), Session: session}
+		return &metapb.GetAttrRequest{Ino: uint64(ino), Session: session, NamesOf: kept, Turn: turn}
 	})
 	if err != nil {
 		return dfs.Attr{}, false, err
+	}
+	if kept != 0 {
+		fs.cacheMissed(at, ino, kept, reply)
 	}
 	attr, certain := fs.withUncommitted(at, rpc.AttrFromProto(reply.Attr), (*inode).cacheAttr)
 	return attr, certain, nil

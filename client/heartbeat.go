@@ -112,7 +112,7 @@ type heartbeat struct {
 
 // beat sends one heartbeat. When it fails, the next one lists the closed files again.
 func (fs *FS) beat(ctx context.Context, s *session, b beat) (*metapb.HeartbeatReply, error) {
-	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete}}
+	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Understands: features}}
 	if err := fs.listOpen(ctx, h); err != nil {
 		return nil, err
 	}
@@ -212,7 +212,8 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	fs.beatAt.Store(h.boot)
 	fs.full.Store(reply.Full)
 	fs.keepsNamed.Store(reply.KeepsNamed)
-	fs.leases.granted.Store(int64(reply.LeasesMax))
+	l.granted.Store(int64(reply.LeasesMax))
+	l.takesTurns.Store(reply.Understands&uint32(metapb.Feature_FEATURE_TURNS) != 0)
 	fs.setSkew(h.sent, h.boot, reply.Time)
 	if !h.attach || reply.LeaderTerm != h.term {
 		return

@@ -157,7 +157,7 @@ func (in *inode) release() {
 	if drop {
 		in.discardDirty()
 	} else if dirty {
-		fs.app.Push()
+		fs.app.PushSoon()
 	}
 	fs.forget(in)
 }

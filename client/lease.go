@@ -23,6 +23,7 @@ import (
 type leases struct {
 	fs         *FS
 	noLeases   atomic.Bool  // the leader grants no leases at all
+	takesTurns atomic.Bool  // the leader understands metapb.Feature_FEATURE_TURNS
 	granted    atomic.Int64 // the most leases that the leader grants; 0: it does not say
 	validUntil atomic.Int64 // by Config.Clock; 0: the client is not attached
 
@@ -51,7 +52,13 @@ type leases struct {
 	revoked  bool               // the leader has said since that the session has no leases
 	stamped  dfs.Time           // the latest time that a change in memory got
 	streak   streak
+	beats    uint32    // counts heartbeats
 	news     wait.News // a pin goes, or the reply to a change comes
+
+	acquiring map[dfs.Ino]int // requests for exclusive leases that are under way
+	kept      []*keptNames    // the oldest first
+	pages     listingPages
+	missedIn  [4]dfs.Ino // the folders of the last lookups that the leader had to answer
 }
 
 // cachedInode is an inode that this client has a lease on, with what is cached of it.
@@ -70,6 +77,8 @@ type cachedInode struct {
 	pins          int                // writes in progress
 	parts         *moreParts         // a write whose next part is to come; no other session may see the file before
 	turn          *turn              // nil: no other client wanted the lease when it became exclusive
+	cameWith      dfs.Ino            // the folder whose lease has brought this one, see turn; 0: none
+	used          uint32             // leases.beats at the last use
 	queued        int                // queued changes of it
 	queuedCommits int                // those that are commits: the client does not know the result before the reply
 	busy          int                // changes of it that the leader is making, as in leases.busy
@@ -90,7 +99,7 @@ type cachedInode struct {
 }
 
 func newLeases(fs *FS) *leases {
-	l := &leases{fs: fs, busy: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*cachedInode{}, locks: map[dfs.Ino]*fileLocks{}, order: list.New(), evicting: wait.NewKick()}
+	l := &leases{fs: fs, busy: map[dfs.Ino]int{}, acquiring: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*cachedInode{}, locks: map[dfs.Ino]*fileLocks{}, order: list.New(), evicting: wait.NewKick()}
 	l.clock.events = map[dfs.Ino]inodeEvents{}
 	l.clock.value.Store(1)
 	return l
@@ -160,7 +169,7 @@ func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode 
 
 // +checklocks:l.mu
 func (l *leases) addLocked(ino dfs.Ino) *cachedInode {
-	n := &cachedInode{ino: ino, busy: l.busy[ino], since: l.clock.next(), quietSince: l.fs.cfg.Clock()}
+	n := &cachedInode{ino: ino, busy: l.busy[ino], since: l.clock.next(), quietSince: l.fs.cfg.Clock(), used: l.beats}
 	n.place = l.order.PushBack(n)
 	l.inodes[ino] = n
 	return n
@@ -175,6 +184,7 @@ func (l *leases) useLocked(ino dfs.Ino) *cachedInode {
 		return nil
 	}
 	l.order.MoveToBack(n.place)
+	n.used = l.beats
 	return n
 }
 

@@ -11,7 +11,11 @@ import (
 // Link gives an inode another name.
 func (fs *FS) Link(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (dfs.Attr, error) {
 	at := fs.leases.now()
-	if attr, ok := fs.linkLocal(cred, ino, parent, name); ok {
+	var attr dfs.Attr
+	if fs.inTurn(ctx, parent, func() (ok bool) {
+		attr, ok = fs.linkLocal(cred, ino, parent, name)
+		return ok
+	}) {
 		return fs.changed(ctx, at, attr, (*inode).cacheLeased), nil
 	}
 	if err := fs.flushIno(ctx, ino); err != nil {

@@ -41,7 +41,10 @@ func (fs *FS) local(cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bo
 	for _, n := range c.cached {
 		n.turn.use()
 	}
-	fs.changes.add(c, false)
+	if dir := l.inodes[folderOf(c.mutation)]; dir != nil {
+		dir.turn.named(c.named)
+	}
+	fs.changes.add(c)
 	l.wakeEvictLocked()
 	return true
 }
@@ -257,7 +260,7 @@ func (fs *FS) renameLocal(cred dfs.Cred, parent dfs.Ino, name string, newParent 
 			mutation: &metapb.Mutation{Op: &metapb.Mutation_Rename{Rename: &metapb.Rename{
 				Parent: uint64(parent), Name: []byte(name), NewParent: uint64(newParent), NewName: []byte(newName), Flags: flags,
 			}}},
-			inos: inos, attr: &expect, bytes: len(name) + len(newName),
+			inos: inos, named: source, attr: &expect, bytes: len(name) + len(newName),
 		}
 	})
 	return moved, victim, ok
@@ -281,7 +284,7 @@ func (fs *FS) linkLocal(cred dfs.Cred, ino, parent dfs.Ino, name string) (attr d
 		expect := attr
 		return &change{
 			mutation: &metapb.Mutation{Op: &metapb.Mutation_Link{Link: &metapb.Link{Ino: uint64(ino), Parent: uint64(parent), Name: []byte(name)}}},
-			inos:     []dfs.Ino{parent, ino}, attr: &expect, bytes: len(name),
+			inos:     []dfs.Ino{parent, ino}, named: ino, attr: &expect, bytes: len(name),
 		}
 	})
 	return attr, ok

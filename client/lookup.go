@@ -22,6 +22,10 @@ func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		lease = fs.NameLease(parent) // before the lookup: if it is the same afterwards, nothing was recalled meanwhile
 		at := fs.leases.now()
 		attr, err, known := fs.leases.lookup(parent, name)
+		if !known && (lease == 0 && fs.awaitTurn(ctx, parent) || fs.askMissed(ctx, parent)) {
+			lease = fs.NameLease(parent)
+			attr, err, known = fs.leases.lookup(parent, name)
+		}
 		if !known && fs.prefetchNames(ctx, cred, parent) {
 			lease = fs.NameLease(parent)
 			attr, err, known = fs.leases.lookup(parent, name)
@@ -46,7 +50,7 @@ func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			continue // the leader lacks changes of the inode that the name leads to
 		}
 		fs.leases.cacheReply(at, reply)
-		fs.cacheLookup(at, parent, name, reply.Attr.GetIno(), err)
+		fs.cacheLookup(at, parent, name, reply, err)
 		lease = fs.leases.leaseFor(parent, at)
 		if err != nil {
 			return dfs.Attr{}, lease, err
@@ -61,12 +65,12 @@ func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 }
 
 // cacheLookup caches what the leader has found under a name: an inode, or the errno err.
-func (fs *FS) cacheLookup(at requestTime, parent dfs.Ino, name string, ino uint64, err error) {
-	fs.leases.countLookup(parent)
+func (fs *FS) cacheLookup(at requestTime, parent dfs.Ino, name string, reply *metapb.LookupReply, err error) {
+	fs.leases.countLookup(parent, reply.Cookie)
 	switch {
 	case !nameable(name):
 	case err == nil:
-		fs.leases.cacheName(at, parent, name, dfs.Ino(ino))
+		fs.leases.cacheName(at, parent, name, dfs.Ino(reply.Attr.GetIno()))
 	case errors.Is(err, dfs.ENOENT):
 		fs.leases.cacheAbsent(at, parent, name)
 	}

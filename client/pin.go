@@ -13,7 +13,7 @@ import (
 // pin lets the caller change the bytes of an inode in memory until unpin. It acquires the exclusive
 // lease if the client does not have it, and no other session has a lease meanwhile.
 //
-// The result is for unpin. The file's cached attributes are as good as the lease.
+// The result is for unpin. The file's cached attributes are valid as long as the lease.
 func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 	for {
 		l.mu.Lock()
@@ -57,6 +57,10 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 
 // acquire requests the exclusive lease, and pins it at once.
 func (l *leases) acquire(ctx context.Context, in *inode) (pinned *cachedInode, err error) {
+	l.mu.Lock()
+	l.acquiring[in.ino]++
+	l.mu.Unlock()
+	defer l.endAcquiring(in.ino)
 	at, reply, err := askFlushed(ctx, l.fs, subject{ino: in.ino}, metapb.MetaClient.Acquire, func(session uint64) *metapb.AcquireRequest {
 		return &metapb.AcquireRequest{Session: session, Ino: uint64(in.ino)}
 	})

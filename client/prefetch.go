@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +23,8 @@ const (
 	listPays     = 128         // so many entries cost about as much as one lookup
 	listMost     = 16 << 10    // entries of the largest folder that is listed
 	listInline   = 64          // entries that are listed in place of a lookup; larger folders are listed in the background, unless their names are being changed
+	listSteps    = 2           // lookups in the order of a larger folder's listing that show that a program follows it
+	listStep     = 32          // entries from one of those to the next, about, at most
 	listTired    = 6           // times that the price doubles after lists that did not help
 	prefetchWait = time.Second // bound of a request in place of another one
 
@@ -44,15 +47,30 @@ type listing struct {
 	asked   int  // lookups that the leader had to answer since the last list
 	times   int  // lists so far
 	running bool // a list is under way
+
+	cookie uint64 // of the last name that the leader has looked up or listed
+	steps  int    // lookups in a row that have followed the order of the listing
 }
 
-// countLookup counts a lookup that the leader has answered.
-func (l *leases) countLookup(parent dfs.Ino) {
+// countLookup counts a lookup that the leader has answered. cookie is that of the name; 0: it has none.
+func (l *leases) countLookup(parent dfs.Ino, cookie uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := l.inodes[parent]; n != nil {
-		n.listing.asked++
+	again := remember(l.missedIn[:], parent)
+	n := l.inodes[parent]
+	if n == nil {
+		return
 	}
+	s := &n.listing
+	if !again && l.crowded() {
+		s.asked = 0 // a program that jumps between folders would not use the list before it is evicted
+	}
+	s.asked++
+	// Cookies are hashes of 63 bits, so they are spread evenly.
+	if s.steps++; n.attr.Size <= listMost || cookie <= s.cookie || cookie-s.cookie > math.MaxInt64/n.attr.Size*listStep {
+		s.steps = 0
+	}
+	s.cookie = cookie
 }
 
 // beginList reports whether listing a folder pays, when the client is about to look a name up
@@ -80,7 +98,7 @@ func (l *leases) beginList(parent dfs.Ino) (inline, pays bool) {
 	n.listing = listing{times: n.listing.times + 1, running: true}
 	// A program that removes the files it goes through would change the folder during a list in the
 	// background, and nothing of that could be cached.
-	return entries <= listInline || n.queued > 0, true
+	return entries <= listInline || n.queued > 0 || n.turnLeft(turnMax) > 0, true
 }
 
 func (l *leases) endList(parent dfs.Ino) {
@@ -96,17 +114,18 @@ func (l *leases) endList(parent dfs.Ino) {
 func (fs *FS) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
 	inline, pays := fs.leases.beginList(parent)
 	if !pays {
-		return false
+		return fs.prefetchNext(ctx, cred, parent)
 	}
 	list := func(ctx context.Context) {
 		defer fs.leases.endList(parent)
 		for cookie, more := uint64(0), true; more && ctx.Err() == nil; {
-			cookie, more = fs.prefetchPage(ctx, cred, parent, cookie, listMax)
+			cookie, more = fs.prefetchPage(ctx, cred, parent, cookie, true)
 		}
 	}
 	if inline {
 		ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 		defer cancel()
+		defer fs.leases.holdTurn(parent)()
 		list(ctx) // a lookup follows if the list does not have the name
 		return true
 	}
@@ -117,28 +136,42 @@ func (fs *FS) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) 
 }
 
 // prefetchPage caches entries of a folder behind the one with that cookie, as far as leases cover
-// them. more says that there are others behind next.
-func (fs *FS) prefetchPage(ctx context.Context, cred dfs.Cred, parent dfs.Ino, cookie uint64, limit int) (next uint64, more bool) {
-	at, reply, err := query(ctx, fs, anything, metapb.MetaClient.ReadDir, func(session uint64) *metapb.ReadDirRequest {
-		return &metapb.ReadDirRequest{
-			Ino: uint64(parent), Cookie: cookie, Limit: uint32(limit), Plus: true, Hint: true,
-			Cred: rpc.CredToProto(cred), Session: session,
-		}
+// them. With hint the leader recalls no lease for that. more says that there are others behind next.
+func (fs *FS) prefetchPage(ctx context.Context, cred dfs.Cred, parent dfs.Ino, cookie uint64, hint bool) (next uint64, more bool) {
+	_, reply, err := fs.askPage(ctx, &metapb.ReadDirRequest{
+		Ino: uint64(parent), Cookie: cookie, Limit: listMax, Plus: true, Hint: hint, Cred: rpc.CredToProto(cred),
 	})
-	if err != nil {
+	if err != nil || len(reply.Entries) == 0 {
 		return 0, false
 	}
-	more = reply.Attr != nil && !reply.End && reply.Attr.Size <= listMost
-	for _, e := range reply.Entries {
-		fs.leases.cacheName(at, parent, string(e.Name), dfs.Ino(e.Ino))
-		if e.Attr != nil {
-			attr := rpc.AttrFromProto(e.Attr)
-			fs.leases.cacheAttr(at, &attr)
-			fs.noteAttr(attr)
-		}
-		next = e.Cookie
+	next = reply.Entries[len(reply.Entries)-1].Cookie
+	return next, next > cookie && !reply.End && (!hint || reply.Attr != nil && reply.Attr.Size <= listMost)
+}
+
+// prefetchNext requests the next entries of a large folder, if a program looks names up in the order of its listing.
+// It reports whether the name may be cached now.
+func (fs *FS) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
+	l := fs.leases
+	l.mu.Lock()
+	n := l.inodes[parent]
+	follows := n != nil && !n.recalled && n.listing.steps >= listSteps && !n.listing.running
+	var cookie uint64
+	if follows {
+		n.listing.running, cookie = true, n.listing.cookie
 	}
-	return next, more && next > cookie
+	l.mu.Unlock()
+	if !follows {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	defer cancel()
+	cookie, more := fs.prefetchPage(ctx, cred, parent, cookie, false)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n.listing.running, n.listing.cookie = false, cookie; !more {
+		n.listing.steps = 0
+	}
+	return true
 }
 
 // streams follows programs that go from one place to the next.

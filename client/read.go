@@ -120,7 +120,12 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view) (int
 			}
 			continue
 		}
-		if err := in.fs.fetch(ctx, parts); err != nil {
+		done := func() {}
+		if len(parts) > 0 && parts[0].packed {
+			done = in.fs.leases.holdTurn(in.ino)
+		}
+		err := in.fs.fetch(ctx, parts)
+		if done(); err != nil {
 			return 0, err
 		}
 		// The fetch may have taken long. Writes that were lost since are not shown.

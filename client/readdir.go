@@ -24,37 +24,83 @@ type Listing struct {
 
 // ReadDir lists up to limit entries behind the one with that cookie; 0 begins. With plus, each
 // entry has its Attr. A Listing may be shorter than limit before the end.
-func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (Listing, error) {
-	at, reply, err := query(ctx, fs, anything, metapb.MetaClient.ReadDir, func(session uint64) *metapb.ReadDirRequest {
-		return &metapb.ReadDirRequest{
-			Ino: uint64(ino), Cookie: cookie, Limit: uint32(max(1, min(limit, listMax))), Plus: plus, Cred: rpc.CredToProto(cred),
-			Session: session,
+func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (list Listing, err error) {
+	limit = max(1, min(limit, listMax))
+	at := fs.leases.now()
+	var listed requestTime
+	known := false
+	if cookie != 0 && cred.Checked {
+		list, listed, known = fs.leases.list(ino, cookie, limit, plus)
+	}
+	if !known {
+		if list, listed, err = fs.askEntries(ctx, cred, ino, cookie, limit, plus); err != nil {
+			return Listing{}, err
 		}
-	})
-	if err != nil {
-		return Listing{}, err
+		at = listed
 	}
 	if !fs.cfg.NoDirAtime {
 		fs.accessedIno(ino)
 	}
-	l := Listing{Entries: make([]dfs.Entry, len(reply.Entries)), End: reply.End, Parent: dfs.Ino(reply.Parent)}
-	for i, e := range reply.Entries {
-		l.Entries[i] = dfs.Entry{Name: string(e.Name), Ino: dfs.Ino(e.Ino), Type: e.Type, Cookie: e.Cookie}
-		fs.leases.cacheName(at, ino, string(e.Name), dfs.Ino(e.Ino))
+	for i := range list.Entries {
+		e := &list.Entries[i]
+		if e.Attr.Ino == 0 {
+			continue
+		}
+		if shown, err := fs.show(ctx, at, e.Attr, (*inode).cacheLeased); err == nil {
+			e.Attr = shown
+		} else if !rpc.IsVerdict(err) {
+			return Listing{}, err
+		}
+	}
+	list.Lease = fs.leases.leaseFor(ino, listed)
+	return list, nil
+}
+
+// askEntries requests entries. A program that has come beyond the first part is likely to go on, so the client then
+// requests as many as it can, and keeps the rest.
+func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (Listing, requestTime, error) {
+	req := &metapb.ReadDirRequest{Ino: uint64(ino), Cookie: cookie, Limit: uint32(limit), Plus: plus, Cred: rpc.CredToProto(cred)}
+	if cookie != 0 && cred.Checked && fs.leases.leased(ino) {
+		req.Limit = listMax
+	}
+	at, reply, err := fs.askPage(ctx, req)
+	if err != nil {
+		return Listing{}, at, err
+	}
+	list := Listing{Entries: make([]dfs.Entry, min(limit, len(reply.Entries))), End: reply.End && len(reply.Entries) <= limit, Parent: dfs.Ino(reply.Parent)}
+	for i := range list.Entries {
+		list.Entries[i] = entryFromProto(reply.Entries[i])
+	}
+	fs.leases.cachePage(at, ino, cookie, reply)
+	return list, at, nil
+}
+
+// askPage sends a request for entries, and caches their names and attributes as far as leases cover them.
+func (fs *FS) askPage(ctx context.Context, req *metapb.ReadDirRequest) (requestTime, *metapb.ReadDirReply, error) {
+	at, reply, err := query(ctx, fs, anything, metapb.MetaClient.ReadDir, func(session uint64) *metapb.ReadDirRequest {
+		req.Session = session
+		return req
+	})
+	if err != nil {
+		return at, nil, err
+	}
+	for _, e := range reply.Entries {
+		fs.leases.cacheName(at, dfs.Ino(req.Ino), string(e.Name), dfs.Ino(e.Ino))
 		if e.Attr != nil {
 			attr := rpc.AttrFromProto(e.Attr)
 			fs.leases.cacheAttr(at, &attr)
-			shown, err := fs.show(ctx, at, attr, (*inode).cacheAttr)
-			if err != nil && !rpc.IsVerdict(err) {
-				return Listing{}, err
-			} else if err == nil {
-				attr = shown
-			}
-			l.Entries[i].Attr = attr
+			fs.noteAttr(attr)
 		}
 	}
-	l.Lease = fs.leases.leaseFor(ino, at)
-	return l, nil
+	return at, reply, nil
+}
+
+func entryFromProto(e *metapb.DirEntry) dfs.Entry {
+	entry := dfs.Entry{Name: string(e.Name), Ino: dfs.Ino(e.Ino), Type: e.Type, Cookie: e.Cookie}
+	if e.Attr != nil {
+		entry.Attr = rpc.AttrFromProto(e.Attr)
+	}
+	return entry
 }
 
 // CountsEachListing reports whether each listing of a folder counts as an access to it.

@@ -28,9 +28,7 @@ func (fs *FS) recallLoop() {
 					fs.beatNow() // another master may lead, and wait for this client
 					return err
 				}
-				for _, lease := range r.Leases {
-					fs.wg.Go(func() { fs.answerRecall(lease) })
-				}
+				fs.answer(r)
 			}
 		})
 		stop()
@@ -43,6 +41,20 @@ func (fs *FS) recallLoop() {
 }
 
 const recallPause = 20 * time.Millisecond // between streams of recalls
+
+// answer begins to do what a message of the stream asks for.
+func (fs *FS) answer(r *metapb.Recall) {
+	switch r.Kind {
+	case metapb.Recall_LEASES:
+		for _, lease := range r.Leases {
+			fs.wg.Go(func() { fs.answerRecall(lease) })
+		}
+	case metapb.Recall_FLUSH_ALL:
+		fs.wg.Go(func() { fs.answerFlushAll(r.Number) })
+	case metapb.Recall_RETURN_UNUSED:
+		fs.wg.Go(fs.answerReturnUnused)
+	}
+}
 
 // awaitPart waits a moment, without l.mu, and reports whether more parts of a write are to come.
 //
@@ -59,15 +71,19 @@ func (l *leases) awaitPart(p *moreParts) bool {
 
 const partPoll = 200 * time.Microsecond
 
-// recall is a lease that the leader has recalled, on its way back.
+// recall is a recalled lease that the client is returning.
 type recall struct {
 	fs        *FS
 	ino       dfs.Ino
 	serial    uint64
 	downgrade bool // the client keeps the lease as a shared one
+	acquired  bool // the leader has granted it to a request for the exclusive lease
 
 	lease *cachedInode
 	in    *inode // nil: no file is open, and no bytes are uncommitted
+
+	keepsNames bool               // see keptNames
+	with       []*metapb.Returned // other leases that go back with this one
 }
 
 // answerRecall returns a lease, or downgrades it if that is enough for the leader:
@@ -76,8 +92,8 @@ type recall struct {
 //  3. the client forgets the lease and what it has cached, and makes the kernel forget it;
 //  4. the leader learns that the lease is returned.
 func (fs *FS) answerRecall(lease *metapb.Lease) {
-	r := &recall{fs: fs, ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive}
-	fs.leases.finishTurn(r.ino)
+	r := &recall{fs: fs, ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested}
+	fs.leases.finishTurn(r)
 	if !r.begin() {
 		r.answerUnknown()
 		return
@@ -87,10 +103,11 @@ func (fs *FS) answerRecall(lease *metapb.Lease) {
 	}
 	r.quiesce()
 	r.dropPages()
+	r.with = r.passFiles()
 	for done := false; !done; done = r.end() {
 		r.quiesce()
 		if !r.flush() {
-			return // the session is over, and the lease with it
+			return // the session is over, and the leases with it
 		}
 	}
 	if !r.downgrade {
@@ -201,9 +218,13 @@ func (r *recall) end() bool {
 	case r.downgrade:
 		n.exclusive, n.quietSince = false, r.fs.cfg.Clock()
 	default:
+		r.keepsNames = l.keepNames(n, r.serial)
 		l.removeLocked(n)
 	}
 	if !gone {
+		if n.turn != nil && !n.turn.changed {
+			l.streak.endsIn(r.ino) // a client that only looks into the folder needs no turns
+		}
 		l.clock.recalled(r.ino)
 		n.recalled = n.recalls > 0
 	}
@@ -229,7 +250,7 @@ func (r *recall) invalidate() {
 
 // sendReturn returns the lease to the leader.
 func (r *recall) sendReturn() {
-	r.fs.returnLeases(&metapb.Returned{Ino: uint64(r.ino), Serial: r.serial, Shared: r.downgrade})
+	r.fs.returnLeases(append(r.with, &metapb.Returned{Ino: uint64(r.ino), Serial: r.serial, Shared: r.downgrade, KeepsNames: r.keepsNames})...)
 }
 
 // flushRecalled writes back a file whose lease is recalled. If the servers have no room, the write

@@ -11,6 +11,9 @@ import (
 // Rename is renameat2(2). It first commits what this client has written to the file. A program that
 // replaces a file by a new version must not find the new name without the bytes after a crash.
 func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, newParent dfs.Ino, newName string, flags uint32) error {
+	if parent == newParent { // else the kernel holds the lock of a folder that has names
+		fs.awaitTurnToChange(ctx, parent)
+	}
 	if ok, err := fs.renameHere(ctx, cred, parent, name, newParent, newName, flags); ok || err != nil {
 		return err
 	}
@@ -48,7 +51,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 	in := fs.named(parent, name)
 	if in != nil {
 		defer in.release()
-		if !fs.leases.free(newParent, newName) {
+		if !fs.leases.free(newParent, newName) && !in.durable() {
 			if err := in.flush(ctx); err != nil {
 				return false, err
 			}
@@ -69,6 +72,9 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			err = in.flush(ctx)
 		}
 		return false, err
+	}
+	if in != nil && fs.leases.passesFiles(newParent) {
+		fs.app.Push() // another client is likely to wait for this name
 	}
 	if victim != 0 {
 		fs.discard(victim)

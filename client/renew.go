@@ -100,7 +100,7 @@ func (fs *FS) checkUncommitted(s *session, term uint64) {
 		if !attached && term != 0 {
 			// The leader grants leases only to sessions that have asked for them in a heartbeat.
 			_, err := ask(fs.ctx, fs, metapb.MetaClient.Heartbeat, func(uint64) *metapb.HeartbeatRequest {
-				return &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: term, AttachedTerm: term}
+				return &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: term, AttachedTerm: term, Understands: features}
 			})
 			if attached = err == nil; attached {
 				fs.leases.lastTerm.Store(term)

@@ -14,7 +14,7 @@ import (
 // and go together: a program that lists a folder needs the leases on all its files.
 const returnSenders = 2
 
-// returnQueue is leases on their way back to the leader.
+// returnQueue has the leases that the client is returning.
 type returnQueue struct {
 	mu      sync.Mutex
 	queue   []*metapb.Returned
@@ -54,7 +54,11 @@ func (fs *FS) sendReturns(back []*metapb.Returned) {
 		}
 	}
 	fs.mu.Unlock()
-	req := &metapb.ReturnRequest{Session: fs.leases.session(), Leases: back}
+	fs.sendReturn(&metapb.ReturnRequest{Leases: back})
+}
+
+func (fs *FS) sendReturn(req *metapb.ReturnRequest) {
+	req.Session = fs.leases.session()
 	ctx, cancel := context.WithTimeout(fs.ctx, opTimeoutDefault)
 	defer cancel()
 	err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {

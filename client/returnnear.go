@@ -51,13 +51,15 @@ func (r *recall) returnNear() {
 	if w == 0 || !fs.returned.begin(r.ino, from, to) {
 		return
 	}
-	near := fs.leases.idleFiles(from, to)
-	if r.downgrade {
-		fs.returnLeases(fs.share(near)...)
-		return
+	fs.returnLeases(fs.giveUpLeases(fs.leases.idleFiles(from, to), r.downgrade)...)
+}
+
+// giveUpLeases ends leases or makes them shared, except those on inodes in use. The caller returns the result to the leader.
+func (fs *FS) giveUpLeases(inos []dfs.Ino, downgrade bool) []*metapb.Returned {
+	if downgrade {
+		return fs.share(inos)
 	}
-	fs.evict(near)
-	fs.sendEvicted()
+	return fs.evict(inos)
 }
 
 // idleFiles lists files with numbers in [from, to) whose leases no program needs now.

@@ -10,7 +10,10 @@ import (
 
 // Rmdir removes an empty folder.
 func (fs *FS) Rmdir(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) error {
-	if _, _, ok := fs.removeLocal(cred, parent, name, true); ok {
+	if fs.inTurn(ctx, parent, func() bool {
+		_, _, ok := fs.removeLocal(cred, parent, name, true)
+		return ok
+	}) {
 		return nil
 	}
 	_, alone, err := fs.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Rmdir{

@@ -25,14 +25,14 @@ func (fs *FS) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error {
 	done := make(chan error, 1)
 	l.mu.Lock()
 	fs.changes.add(&change{
-		session: s, mutation: &metapb.Mutation{Op: &metapb.Mutation_PutLocks{PutLocks: put}}, bytes: 64 * (1 + len(held)),
+		session: s, mutation: &metapb.Mutation{Op: &metapb.Mutation_PutLocks{PutLocks: put}}, bytes: 64 * (1 + len(held)), urgent: true,
 		answered: func(reply *metapb.MutateReply, err error) {
 			if err == nil {
 				err = rpc.Errno(reply.Replies[0].Errno)
 			}
 			done <- err
 		},
-	}, true)
+	})
 	l.mu.Unlock()
 	var err error
 	select {

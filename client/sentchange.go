@@ -79,6 +79,9 @@ func (l *leases) end(a sentChange, granted []*metapb.Lease) (alone requestTime) 
 		if n := l.inodes[c.parent]; n != nil {
 			l.dropName(n, c.name)
 		}
+		if k := l.keptOf(c.parent); k != nil { // the leader may have made the change before it began to note changes
+			k.drop(c.name)
+		}
 	}
 	for _, g := range granted {
 		l.cacheLeaseLocked(a.at, g)

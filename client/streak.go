@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"dfs"
@@ -23,6 +25,8 @@ type streak struct {
 	changes int
 	swept   int    // files that were removed or got other attributes, as by rm -r and chmod -R, and that no request has counted
 	ino     uint64 // the last one that got other attributes
+
+	folders [4]dfs.Ino // whose names it has changed last
 }
 
 // note counts a change.
@@ -33,11 +37,41 @@ func (s *streak) note(m *metapb.Mutation) {
 	}
 	s.last = now
 	s.changes++
+	if folder := folderOf(m); folder != 0 {
+		remember(s.folders[:], folder)
+	}
 	switch set := m.GetSetAttr(); {
 	case m.GetCreate() != nil:
 		s.swept = 0 // the program works on files of its own
 	case m.GetUnlink() != nil, set != nil && set.Ino != s.ino:
 		s.swept, s.ino = min(s.swept+1, sweepMost), set.GetIno()
+	}
+}
+
+// folderOf returns the folder in which a change gives or removes a name; 0: there is none.
+func folderOf(m *metapb.Mutation) dfs.Ino {
+	return dfs.Ino(cmp.Or(m.GetCreate().GetParent(), m.GetUnlink().GetParent(), m.GetRmdir().GetParent(), m.GetLink().GetParent(), m.GetRename().GetNewParent()))
+}
+
+// remember puts an inode at the head of a short list, unless the list has it. It reports whether the list had it.
+func remember(last []dfs.Ino, ino dfs.Ino) (had bool) {
+	if had = slices.Contains(last, ino); !had {
+		copy(last[1:], last)
+		last[0] = ino
+	}
+	return had
+}
+
+// goesOn reports whether programs are likely to make more changes.
+func (s *streak) goesOn() bool { return s.changes >= streakMin && time.Since(s.last) <= streakGap }
+
+// isIn reports whether the next changes are likely to be in a folder.
+func (s *streak) isIn(folder dfs.Ino) bool { return slices.Contains(s.folders[:], folder) }
+
+// endsIn makes isIn false for a folder, until the next change there.
+func (s *streak) endsIn(folder dfs.Ino) {
+	if i := slices.Index(s.folders[:], folder); i >= 0 {
+		s.folders[i] = 0
 	}
 }
 
@@ -51,6 +85,9 @@ func (l *leases) want(m *metapb.Mutation) (inos []dfs.Ino) {
 	defer l.mu.Unlock()
 	s := &l.streak
 	s.note(m)
+	if dir := l.inodes[folderOf(m)]; dir != nil {
+		dir.turn.named(0)
+	}
 	if s.swept >= sweepMin {
 		inos = l.neighbours(m, min(s.swept*sweepFactor, sweepMost))
 		s.swept -= (len(inos) + sweepFactor - 1) / sweepFactor

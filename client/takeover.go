@@ -142,8 +142,4 @@ func (fs *FS) LostChanges() {
 }
 
 // Clean reports whether all bytes that this client has written to the file are durable.
-func (f *File) Clean() bool {
-	f.in.mu.Lock()
-	defer f.in.mu.Unlock()
-	return !f.in.data.isDirty() && len(f.in.data.stores) == 0 && (len(f.in.data.submitted) == 0 || f.in.file.Acknowledged())
-}
+func (f *File) Clean() bool { return f.in.durable() }

@@ -1,57 +1,84 @@
 package client
 
 import (
+	"context"
+	"slices"
 	"time"
 
 	"dfs"
 	"dfs/internal/wait"
+	"dfs/proto/metapb"
 )
 
-// Times of a turn.
+// Bounds of a turn.
 const (
-	turnMax  = 20 * time.Millisecond // from the grant
-	turnIdle = time.Millisecond      // without a change
+	turnMax    = 40 * time.Millisecond // from the grant
+	turnReader = 5 * time.Millisecond  // the same while a client waits to read the folder: a listing waits for each of its parts
+	turnIdle   = time.Millisecond      // without a change. Each turnBusy uses add as much, because a busy machine makes programs pause,
+	turnBusy   = 8
+	turnPause  = 5 * time.Millisecond   // up to this
+	turnLate   = 10 * time.Millisecond  // a recall waits so long for the grant that it has overtaken
+	turnFiles  = 4                      // so few files of a turn go with the folder,
+	turnFlush  = 100 * time.Millisecond // if they are written back in this time
 )
 
 // turn is the first moments of an exclusive lease that other clients want too. To pass a lease on costs as much as
 // hundreds of changes in memory. So a recall waits while a program makes one change after the other.
 // leases.mu guards it.
 type turn struct {
-	until   time.Time
-	used    time.Time // the last change
-	waiting int       // lookups in the folder that are with the leader: a creation follows each
+	began   time.Time
+	used    time.Time // the last change, or the last use of a file that came with the folder
+	uses    int
+	waiting int       // requests under way for the program that has the turn
+	changed bool      // a name has changed
+	files   []dfs.Ino // that were renamed or linked into the folder; one more than turnFiles at most
 }
 
 func newTurn() *turn {
 	now := time.Now()
-	return &turn{until: now.Add(turnMax), used: now}
+	return &turn{began: now, used: now}
 }
 
-// use notes a change in memory. The turn may be nil.
+// use keeps the turn going. The turn may be nil.
 func (t *turn) use() {
 	if t != nil {
-		t.used = time.Now()
+		t.used, t.uses = time.Now(), t.uses+1
+	}
+}
+
+// named notes a change of names in the folder. ino is as in change.named. The turn may be nil.
+func (t *turn) named(ino dfs.Ino) {
+	if t == nil {
+		return
+	}
+	t.changed = true
+	if ino != 0 && len(t.files) <= turnFiles && !slices.Contains(t.files, ino) {
+		t.files = append(t.files, ino)
 	}
 }
 
 // turnLeft returns how long a recall waits before it looks again; not positive: the turn is over.
-func (n *cachedInode) turnLeft() time.Duration {
+func (n *cachedInode) turnLeft(most time.Duration) time.Duration {
 	t := n.turn
 	if t == nil || !n.exclusive || n.recalled {
 		return 0
 	}
+	left := most - time.Since(t.began)
 	if n.pins > 0 || t.waiting > 0 {
-		return min(time.Until(t.until), turnIdle)
+		return min(left, turnIdle)
 	}
-	return min(time.Until(t.until), turnIdle-time.Since(t.used))
+	return min(left, min(turnIdle*time.Duration(1+t.uses/turnBusy), turnPause)-time.Since(t.used))
 }
 
 // finishTurn waits for the end of the turn on an inode. To the leader that is a recall that takes longer to arrive.
-func (l *leases) finishTurn(ino dfs.Ino) {
+func (l *leases) finishTurn(r *recall) {
+	l.awaitGrant(r)
 	for left := time.Duration(0); ; left = 0 {
 		l.mu.Lock()
-		if n := l.inodes[ino]; n != nil {
-			left = n.turnLeft()
+		if n := l.inodes[r.ino]; n != nil && !n.leaf && r.downgrade {
+			left = n.turnLeft(turnReader)
+		} else if n != nil {
+			left = n.turnLeft(turnMax)
 		}
 		l.mu.Unlock()
 		if left <= 0 || !wait.For(l.fs.ctx, left) {
@@ -60,12 +87,45 @@ func (l *leases) finishTurn(ino dfs.Ino) {
 	}
 }
 
-// holdTurn counts the time until done as a use of the turn on a folder.
-func (l *leases) holdTurn(folder dfs.Ino) (done func()) {
+// awaitGrant waits for the reply with an exclusive lease that the leader has recalled already, because the next client waits.
+func (l *leases) awaitGrant(r *recall) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[folder]
-	if n == nil || n.turnLeft() <= 0 {
+	overtaken := func() bool {
+		n := l.inodes[r.ino]
+		return r.acquired && l.acquiring[r.ino] > 0 && (n == nil || n.serial < r.serial || n.exclusive && !n.recalled)
+	}
+	if !overtaken() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(l.fs.ctx, turnLate)
+	defer cancel()
+	for overtaken() && l.waitLocked(ctx) == nil {
+	}
+}
+
+// endAcquiring ends a request for an exclusive lease, which leases.acquiring has counted.
+func (l *leases) endAcquiring(ino dfs.Ino) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.acquiring[ino]--; l.acquiring[ino] == 0 {
+		delete(l.acquiring, ino)
+	}
+	if n := l.inodes[ino]; n != nil {
+		n.turn.use()
+	}
+	l.news.Wake()
+}
+
+// holdTurn counts the time until done as a use of the turn on a folder, or on the folder that a file has come with.
+func (l *leases) holdTurn(ino dfs.Ino) (done func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := l.inodes[ino]
+	if n != nil && n.cameWith != 0 {
+		n = l.inodes[n.cameWith]
+	}
+	if n == nil || n.leaf || n.turn == nil || time.Since(n.turn.began) > turnMax {
 		return func() {}
 	}
 	t := n.turn
@@ -76,4 +136,114 @@ func (l *leases) holdTurn(folder dfs.Ino) (done func()) {
 		t.waiting--
 		t.use()
 	}
+}
+
+// joinTurn notes that a file has come with the lease on a folder.
+func (l *leases) joinTurn(file, folder dfs.Ino) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n := l.inodes[file]; n != nil {
+		n.cameWith = folder
+	}
+}
+
+// wantsTurn reports whether the client should wait for the exclusive lease on a folder: its programs keep changing
+// names there.
+//
+// A request that waits may hold the folder's lock in the kernel. So the kernel must have no names of the folder: the
+// client would need that lock to return the lease to the clients before it in the queue.
+//
+// +checklocks:l.mu
+func (l *leases) wantsTurn(folder dfs.Ino) bool {
+	if !l.streak.isIn(folder) || !l.streak.goesOn() || !l.takesTurns.Load() || !l.valid() || l.busy[folder] > 0 {
+		return false
+	}
+	n := l.inodes[folder]
+	return (n == nil || !n.exclusive || n.recalled) && !l.fs.names.has(l.fs.cfg.Clock(), folder)
+}
+
+// awaitTurn gets the exclusive lease on a folder, if the client wants a turn. It reports whether the caller should look
+// into the cache again.
+func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
+	l := fs.leases
+	l.mu.Lock()
+	if !l.wantsTurn(folder) {
+		l.mu.Unlock()
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	defer cancel()
+	// The last turn must be over, and one request serves all programs.
+	for n := l.inodes[folder]; (n != nil && n.recalled || l.acquiring[folder] > 0) && l.waitLocked(ctx) == nil; {
+		n = l.inodes[folder]
+	}
+	asks := ctx.Err() == nil && l.wantsTurn(folder)
+	if asks {
+		l.acquiring[folder]++
+	}
+	l.mu.Unlock()
+	if asks {
+		defer l.endAcquiring(folder)
+		_, _, _ = fs.askAttr(ctx, folder, true) // the caller's own request meets the same error
+	}
+	return true
+}
+
+// inTurn tries to change names of a folder in memory. If that fails, it waits for a turn and tries again.
+func (fs *FS) inTurn(ctx context.Context, folder dfs.Ino, try func() bool) bool {
+	return try() || fs.awaitTurnToChange(ctx, folder) && try()
+}
+
+// awaitTurnToChange is awaitTurn before a change of names in the folder.
+func (fs *FS) awaitTurnToChange(ctx context.Context, folder dfs.Ino) bool {
+	fs.leases.mu.Lock()
+	remember(fs.leases.streak.folders[:], folder)
+	fs.leases.mu.Unlock()
+	return fs.awaitTurn(ctx, folder)
+}
+
+// passesFiles reports whether the files that were renamed into a folder will go with its lease.
+func (l *leases) passesFiles(folder dfs.Ino) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := l.inodes[folder]
+	return n != nil && n.turn != nil && len(n.turn.files) <= turnFiles
+}
+
+// passFiles writes back the few small files that were renamed into place in a turn, and gives up their leases as the leader wants
+// that on the folder. The next client is likely to read them, and would need a recall for each.
+func (r *recall) passFiles() (back []*metapb.Returned) {
+	fs := r.fs
+	fs.leases.mu.Lock()
+	var files []dfs.Ino
+	if t := r.lease.turn; t != nil && len(t.files) <= turnFiles {
+		files, t.files = t.files, nil
+	}
+	fs.leases.mu.Unlock()
+	if len(files) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(fs.ctx, turnFlush)
+	defer cancel()
+	for _, ino := range files {
+		if in := fs.find(ino); in != nil {
+			if in.closedAndSmall() {
+				_ = in.flush(ctx) // the lease on a file with uncommitted bytes stays
+			}
+			in.release()
+		}
+	}
+	if fs.changes.flush(ctx) != nil {
+		return nil
+	}
+	return fs.giveUpLeases(files, r.downgrade)
+}
+
+// closedAndSmall reports whether programs are done with a small file.
+func (in *inode) closedAndSmall() bool {
+	in.fs.mu.RLock()
+	defer in.fs.mu.RUnlock()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.opens == 0 && in.size() <= nearBytes
 }

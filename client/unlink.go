@@ -10,10 +10,13 @@ import (
 
 // Unlink removes a name of anything but a folder.
 func (fs *FS) Unlink(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) error {
-	if ino, gone, ok := fs.removeLocal(cred, parent, name, false); ok {
-		if gone {
+	if fs.inTurn(ctx, parent, func() bool {
+		ino, gone, ok := fs.removeLocal(cred, parent, name, false)
+		if ok && gone {
 			fs.discard(ino)
 		}
+		return ok
+	}) {
 		return nil
 	}
 	_, alone, err := fs.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Unlink{

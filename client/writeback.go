@@ -12,6 +12,9 @@ import (
 
 // sync makes all bytes of the file durable. early says that the leader does not have them yet.
 func (in *inode) sync(ctx context.Context) (early bool, err error) {
+	if err := in.syncNew(ctx); err != nil {
+		return false, err
+	}
 	in.mu.Lock()
 	if in.syncs++; in.syncs == tracksFrom {
 		in.file.Track()
@@ -33,6 +36,13 @@ func (in *inode) sync(ctx context.Context) (early bool, err error) {
 		}
 	}
 	return false, in.await(ctx, seq)
+}
+
+// durable reports whether fsync has acknowledged all uncommitted bytes.
+func (in *inode) durable() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return !in.data.isDirty() && len(in.data.stores) == 0 && (len(in.data.submitted) == 0 || in.file.Acknowledged())
 }
 
 // flush submits all dirty bytes, and waits until they are committed.

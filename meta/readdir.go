@@ -70,3 +70,6 @@ func (v View) ReadDir(cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus
 	}
 	return l, nil
 }
+
+// CookieNear returns the cookie of a name, or one just below it if names of the folder have the same hash.
+func CookieNear(name string) uint64 { return hashName(name) << slotBits }

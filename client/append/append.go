@@ -35,7 +35,7 @@ const (
 	fullRetry   = time.Minute            // until a chunk without such a server is replaced, while a program writes on and on
 	chunkIdle   = 30 * time.Second       // seal an open chunk after this time without a write
 	sealAfter   = time.Second            // a finished chunk's seal waits so long for a Commit to go with
-	sealTimeout = time.Second            // bound of telling the chunk servers about a sealed chunk
+	sealTimeout = time.Second            // for sending a seal to the chunk servers
 )
 
 // ErrClosed is the failure of pieces that were not committed before Close.
@@ -52,7 +52,7 @@ var ErrGone = fmt.Errorf("the file has been removed: %w", dfs.EIO)
 type Masters interface {
 	// ChunkIDs returns unused chunk numbers [from, to) for the session that it names.
 	ChunkIDs(ctx context.Context) (session dfs.SessionID, from, to uint64, err error)
-	// Report tells the leader that a server does not answer, and waits for the decision: whether
+	// Report reports to the leader that a server does not answer, and waits for the decision: whether
 	// the server is up, and the epoch of the map that says so.
 	Report(ctx context.Context, server dfs.NodeID, reason string) (up bool, epoch dfs.Epoch, err error)
 	// Refresh fetches the cluster map and passes it to SetMap before it returns.
@@ -67,6 +67,7 @@ type Batch struct {
 	Session dfs.SessionID
 	Files   []FileCommit
 	Chunks  []ChunkCommit
+	Lazy    bool // all pieces were acknowledged, and no caller waits for the Commit
 }
 
 // FileCommit is one file's part of a Batch.
@@ -199,7 +200,7 @@ type Appender struct {
 	closed   bool
 	session  dfs.SessionID   // of ids and chunks
 	cluster  *dfs.ClusterMap // nil before the first
-	mapWait  chan struct{}   // closed when cluster changes
+	mapNews  wait.News       // cluster changes
 	ids      []uint64        // chunk numbers, oldest first
 	granting bool            // a request for more is under way
 	queues   map[dfs.Layout]*layoutQueue
@@ -215,6 +216,8 @@ type Appender struct {
 	lazy     bool                     // a Commit is due in a moment
 	alone    int                      // so many Commits have one file each, to find the file that is refused
 	stats    Stats
+
+	gathering bool // a Push follows in a moment
 }
 
 // Stats counts what an appender did.
@@ -238,8 +241,7 @@ func New(cfg Config) *Appender {
 	a := &Appender{
 		cfg: cfg, ctx: ctx, cancel: cancel, key: rand.Uint64() | 1,
 		kick: wait.NewKick(), commit: wait.NewKick(), timed: wait.NewKick(),
-		mapWait: make(chan struct{}),
-		queues:  map[dfs.Layout]*layoutQueue{}, links: map[dfs.NodeID]*link{},
+		queues: map[dfs.Layout]*layoutQueue{}, links: map[dfs.NodeID]*link{},
 		files: map[*File]struct{}{}, suspects: map[dfs.NodeID]*suspect{}, full: map[dfs.NodeID]time.Time{},
 		paces: map[dfs.NodeID]*pace{},
 	}
@@ -271,7 +273,7 @@ func (a *Appender) Close() error {
 	return nil
 }
 
-// Seal tells the chunk servers that the open chunks will not grow. The masters seal them when the
+// Seal seals the open chunks on the chunk servers. The masters seal them when the
 // session is closed, which follows.
 func (a *Appender) Seal() {
 	a.mu.Lock()
@@ -311,7 +313,7 @@ func (a *Appender) NewFile(ino dfs.Ino, owner Owner) *File {
 }
 
 // Submit queues pieces behind earlier ones, and returns the sequence of the last one, for Wait.
-// Call Push afterwards, when you hold no lock.
+// Call Push or PushSoon afterwards, when you hold no lock.
 func (f *File) Submit(pieces ...*Piece) uint64 {
 	a := f.a
 	a.mu.Lock()
@@ -406,9 +408,9 @@ func (f *File) Discard(err error) {
 	}
 }
 
-// finish has tell tell the owner about the file's first pieces, then drops them.
-func (a *Appender) finish(f *File, pieces []*Piece, tell func()) {
-	tell()
+// finish calls notify, which reports the file's first pieces to their owner, and then drops them.
+func (a *Appender) finish(f *File, pieces []*Piece, notify func()) {
+	notify()
 	a.mu.Lock()
 	f.pieces = f.pieces[len(pieces):]
 	if len(f.pieces) == 0 {
@@ -470,8 +472,7 @@ func (a *Appender) SetMap(m *dfs.ClusterMap) {
 		return
 	}
 	a.cluster = m
-	close(a.mapWait)
-	a.mapWait = make(chan struct{})
+	a.mapNews.Wake()
 	for _, l := range a.queues {
 		l.failures, l.retryAt = 0, time.Time{}
 		if l.chunk != nil {

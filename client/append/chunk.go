@@ -395,13 +395,13 @@ func (a *Appender) awaitMap(epoch dfs.Epoch) {
 	defer cancel()
 	for {
 		a.mu.Lock()
-		m, wait := a.cluster, a.mapWait
+		m, changed := a.cluster, a.mapNews.Next()
 		a.mu.Unlock()
 		if m != nil && m.Epoch >= epoch {
 			return
 		}
 		select {
-		case <-wait:
+		case <-changed:
 		case <-ctx.Done():
 			if err := a.cfg.Masters.Refresh(a.ctx); err != nil {
 				a.cfg.Logger.Warn("cannot get the cluster map", "err", err)

@@ -42,7 +42,7 @@ type gathered struct {
 func (a *Appender) collect() *gathered {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	g := &gathered{batch: &Batch{Session: a.session}, taken: map[*chunk]int{}}
+	g := &gathered{batch: &Batch{Session: a.session, Lazy: true}, taken: map[*chunk]int{}}
 	a.chooseFilesLocked(g)
 	if len(a.files) == 0 {
 		a.alone = 0
@@ -109,6 +109,7 @@ func (g *gathered) add(f *File, pieces []*Piece) {
 	g.files, g.pieces, g.batch.Files = append(g.files, f), append(g.pieces, pieces), append(g.batch.Files, fc)
 	for _, p := range pieces {
 		p.state = committing
+		g.batch.Lazy = g.batch.Lazy && p.acked && f.hurry == 0
 		c := p.rec.chunk
 		if g.taken[c] == 0 {
 			g.chunks = append(g.chunks, c)
@@ -221,7 +222,7 @@ func (a *Appender) conclude(g *gathered) {
 	}
 }
 
-// committed tells the owners, and drops the pieces.
+// committed reports the commit to the owners, and drops the pieces.
 func (a *Appender) committed(g *gathered, res Result, took time.Duration) {
 	var sealed []*chunk
 	a.mu.Lock()

@@ -17,6 +17,7 @@ type layoutQueue struct {
 	// All guarded by Appender.mu.
 	queue       []*Piece // of state queued, in order
 	queuedBytes int
+	due         bool   // the queue is sent until it is empty; else its pieces gather
 	chunk       *chunk // the open one; nil: take another
 	pumping     bool   // a goroutine is sending records; there is only one, so that they go in order
 	records     int    // without an answer
@@ -61,7 +62,7 @@ func (a *Appender) requeueLocked(pieces []*Piece) {
 		run := pieces[n:]
 		pieces = pieces[:n]
 		l := a.queueLocked(run[0].Layout)
-		l.queue = slices.Concat(run, l.queue)
+		l.queue, l.due = slices.Concat(run, l.queue), true
 		for _, p := range run {
 			p.state, p.rec, p.hasIntent = queued, nil, false
 			l.queuedBytes += len(p.Data)
@@ -103,33 +104,6 @@ func (r *record) sentOne() {
 	}
 }
 
-// Push sends all submitted pieces that can be sent now. It does not wait for answers.
-func (a *Appender) Push() {
-	var queues [4]*layoutQueue // more layouts than that at once are rare
-	a.mu.Lock()
-	todo := queues[:0]
-	for _, l := range a.queues {
-		if len(l.queue) > 0 && !l.pumping {
-			todo = append(todo, l)
-		}
-	}
-	a.mu.Unlock()
-	for _, l := range todo {
-		a.pump(l)
-	}
-}
-
-func (a *Appender) pumpLoop() {
-	for {
-		select {
-		case <-a.kick:
-			a.Push()
-		case <-a.ctx.Done():
-			return
-		}
-	}
-}
-
 // pumpMax is how many records one caller of Push sends, before it leaves the rest to pumpLoop:
 // other callers may submit pieces as fast as it sends them.
 const pumpMax = windowRecords
@@ -168,7 +142,7 @@ func (a *Appender) pump(l *layoutQueue) {
 //
 // +checklocks:a.mu
 func (a *Appender) nextLocked(l *layoutQueue) *record {
-	if len(l.queue) == 0 || a.closed || l.bytes >= windowBytes || l.records >= windowRecords ||
+	if len(l.queue) == 0 || !l.due || a.closed || l.bytes >= windowBytes || l.records >= windowRecords ||
 		l.records >= gatherRecords && l.queuedBytes < gatherBelow {
 		return nil
 	}
@@ -188,7 +162,7 @@ func (a *Appender) nextLocked(l *layoutQueue) *record {
 	r := &record{chunk: c, off: c.end, end: c.end + uint32(space), length: length, pieces: slices.Clone(l.queue[:n])}
 	l.queue = l.queue[n:]
 	if len(l.queue) == 0 {
-		l.queue = nil
+		l.queue, l.due = nil, false
 	}
 	end := 0
 	for i, p := range r.pieces {

@@ -42,13 +42,7 @@ func (f *File) Pause(ctx context.Context) (resume func(), err error) {
 	a := f.a
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	f.paused++
-	resume = func() {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		f.paused--
-		a.readyLocked(f)
-	}
+	resume = f.pauseLocked()
 	for f.committingLocked() {
 		changed := f.changed.Next()
 		a.mu.Unlock()
@@ -67,4 +61,15 @@ func (f *File) Pause(ctx context.Context) (resume func(), err error) {
 		}
 	}
 	return resume, nil
+}
+
+// +checklocks:f.a.mu
+func (f *File) pauseLocked() (resume func()) {
+	f.paused++
+	return func() {
+		f.a.mu.Lock()
+		defer f.a.mu.Unlock()
+		f.paused--
+		f.a.readyLocked(f)
+	}
 }

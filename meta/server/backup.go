@@ -29,11 +29,20 @@ func (s *Server) writeBackup(w io.Writer) (head backup.Head, tail backup.Tail, e
 	return head, tail, err
 }
 
-// Backup sends all metadata, as it is when the call comes.
+// backupFlush is how long a backup waits for what mounts have changed in memory.
+const backupFlush = 2 * time.Second
+
+// Backup sends all metadata, with what programs have changed before the call.
 func (s *Server) Backup(_ *adminpb.BackupRequest, out adminpb.Admin_BackupServer) error {
 	ctx := out.Context()
-	if s.leading.Load() == nil {
+	l := s.leading.Load()
+	if l == nil {
 		return s.notReady()
+	}
+	brief, cancel := context.WithTimeout(ctx, backupFlush)
+	defer cancel()
+	if late := l.leases.flushAll(brief); len(late) > 0 {
+		s.logger.Warn("the backup lacks the last changes that these sessions have not synced", "sessions", late)
 	}
 	if err := s.read(ctx, func(meta.View) error { return nil }); err != nil {
 		return err

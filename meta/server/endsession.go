@@ -37,7 +37,7 @@ func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
 			return err
 		}
 		l.s.logger.Error("session abandoned: its last fsyncs could not be read from the chunk servers and may be lost", "session", id, "err", err)
-		if l.s.node.Level() >= meta.LevelOf(&meta.VoidLeases{}) && !l.voidBefore(l.term+1, []dfs.SessionID{id}) {
+		if l.s.node.Level() >= meta.LevelOf(&meta.VoidLeases{}) && !l.revokeBefore(l.term+1, []dfs.SessionID{id}) {
 			return l.s.notReady()
 		}
 		l.closeAll(id)
@@ -75,7 +75,7 @@ func (l *leadership) adopt() error {
 	return err
 }
 
-// expireSessions ends sessions whose clients are gone.
+// expireSessions ends sessions whose clients are gone, and recalls unused leases when there are many.
 func (l *leadership) expireSessions() {
 	ttl := l.s.cfg.SessionTTL
 	looked := time.Now()
@@ -85,6 +85,7 @@ func (l *leadership) expireSessions() {
 			l.log("cannot list the sessions", l.adopt())
 			l.log("cannot forget the certificates of ended sessions", l.dropOwners())
 		}
+		l.leases.recallUnused(leasesMany)
 		for _, id := range l.leases.expired(ttl) {
 			done, ok := l.leases.expire(id, ttl) // it may be back, since the one before took long to end
 			if !ok {

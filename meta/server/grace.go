@@ -18,7 +18,7 @@ func (t *leaseTable) beginGrace(sessions []meta.Session) {
 	defer t.mu.Unlock()
 	for i := range sessions {
 		s := t.recordLocked(sessions[i].ID)
-		s.seen, s.intents, s.void = time.Now(), sessions[i].Intents, sessions[i].Void
+		s.seen, s.intents, s.revoked = time.Now(), sessions[i].Intents, sessions[i].Void
 		t.setStateLocked(s, sessionAwaited)
 	}
 	t.endGraceLocked()
@@ -31,8 +31,7 @@ func (t *leaseTable) beginGrace(sessions []meta.Session) {
 }
 
 // endGrace ends the grace period although some sessions have not attached. It first ends those that may have
-// acknowledged an fsync that the masters do not know. Then it has the replicated state say that the leases of the
-// rest are void.
+// acknowledged an fsync that the masters do not know. Then it revokes the leases of the rest in the replicated state.
 func (t *leaseTable) endGrace() {
 	var wg sync.WaitGroup
 	t.mu.Lock()
@@ -130,32 +129,32 @@ func (t *leaseTable) honours(id dfs.SessionID, term uint64) bool {
 	case s.state == sessionAttached:
 		return true
 	}
-	return !t.over && s.state != sessionAbandoned && (term == 0 || term >= s.void)
+	return !t.over && s.state != sessionAbandoned && (term == 0 || term >= s.revoked)
 }
 
-// voidLeases has the next leaders know that this one continues without some sessions. While an old master could not
+// revokeOld has the next leaders know that this one continues without some sessions. While an old master could not
 // understand that, it ends the sessions.
-func (l *leadership) voidLeases(sessions []dfs.SessionID) bool {
+func (l *leadership) revokeOld(sessions []dfs.SessionID) bool {
 	if l.s.node.Level() < meta.LevelOf(&meta.VoidLeases{}) {
 		for _, id := range sessions {
 			l.endSession(id, l.leases.ending(id), "it has not attached to the new leader")
 		}
 		return l.ctx.Err() == nil
 	}
-	return l.voidBefore(l.term, sessions)
+	return l.revokeBefore(l.term, sessions)
 }
 
-// voidBefore makes the leases void that sessions have from leaders of terms before one.
-func (l *leadership) voidBefore(term uint64, sessions []dfs.SessionID) bool {
+// revokeBefore revokes the leases that sessions have from leaders of terms before one.
+func (l *leadership) revokeBefore(term uint64, sessions []dfs.SessionID) bool {
 	slices.Sort(sessions)
-	for some := range slices.Chunk(sessions, voidMost) {
+	for some := range slices.Chunk(sessions, revokeMost) {
 		command := meta.Command{Time: l.s.now(), Op: &meta.VoidLeases{Term: term, Sessions: some}}
 		for {
 			_, err := l.s.node.ProposeIn(l.ctx, l.term, []meta.Command{command})
 			if err == nil {
 				break
 			}
-			l.log("cannot make the leases of silent sessions void", err)
+			l.log("cannot revoke the leases of silent sessions", err)
 			if !wait.For(l.ctx, endPause) {
 				return false
 			}
@@ -164,4 +163,4 @@ func (l *leadership) voidBefore(term uint64, sessions []dfs.SessionID) bool {
 	return true
 }
 
-const voidMost = 1024 // sessions in one command
+const revokeMost = 1024 // sessions in one command

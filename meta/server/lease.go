@@ -51,6 +51,10 @@ type leaseTable struct {
 	serial    uint64           // of the last grant. The high bits are the term, so that no lease of another leader has the same
 	over      bool             // graceOver is closed
 	uncovered []uncoveredReply // the first reply of each inode without a lease, in order
+	missed    missedNames
+	flushes   uint64    // number of the last FLUSH_ALL, with the term as in serial
+	returned  wait.News // a session has returned leases, flushed, or ended
+	unusedAt  time.Time // of the last RETURN_UNUSED
 }
 
 // uncoveredReply is a reply that the leader sent without a lease.
@@ -68,6 +72,7 @@ type lease struct {
 	downgrade bool      // a shared lease may stay
 	passed    bool      // a read has passed a change of permissions: the leader recalls the lease again
 	second    bool      // it has done so
+	acquired  bool      // the last grant was by acquire
 }
 
 // leaseEntry has all leases on one inode, and the changes of it that are under way.
@@ -75,6 +80,8 @@ type leaseEntry struct {
 	leases        []*lease
 	changing      int        // changes under way: the leader grants no leases
 	guards        int        // those that change permissions: reads of other sessions wait
+	reads         int        // that wait for an exclusive lease to end
+	queue         []*waiter  // for the exclusive lease, in order
 	conflictUntil time.Time  // no exclusive lease before, because of a conflict
 	changed       wait.News  // a lease or a change has ended
 	uncovered     []*session // sessions with an uncovered reply
@@ -86,8 +93,8 @@ const serialBits = 40
 
 func newLeaseTable(l *leadership) *leaseTable {
 	t := &leaseTable{
-		l: l, goOnWithout: l.voidLeases, seed: maphash.MakeSeed(), graceOver: make(chan struct{}), serial: l.term << serialBits,
-		inodes: map[dfs.Ino]*leaseEntry{}, sessions: map[dfs.SessionID]*session{},
+		l: l, goOnWithout: l.revokeOld, seed: maphash.MakeSeed(), graceOver: make(chan struct{}), serial: l.term << serialBits,
+		flushes: l.term << serialBits, inodes: map[dfs.Ino]*leaseEntry{}, sessions: map[dfs.SessionID]*session{},
 	}
 	for i := range t.names {
 		t.names[i] = make(chan struct{}, 1)
@@ -111,7 +118,7 @@ func (t *leaseTable) entryLocked(ino dfs.Ino) *leaseEntry {
 //
 // +checklocks:t.mu
 func (t *leaseTable) tidyLocked(ino dfs.Ino, le *leaseEntry) {
-	if len(le.leases) == 0 && le.changing == 0 && len(le.uncovered) == 0 {
+	if len(le.leases) == 0 && le.changing == 0 && len(le.uncovered) == 0 && len(le.queue) == 0 && le.reads == 0 {
 		delete(t.inodes, ino)
 	}
 }
@@ -154,7 +161,7 @@ func (t *leaseTable) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must b
 		h = le.add(s, ino)
 	}
 	t.serial++ // a return of an earlier grant must not end this one
-	h.serial = t.serial
+	h.serial, h.acquired = t.serial, false
 	if len(le.leases) == 1 && (must || h.exclusive || !le.contested()) {
 		h.exclusive = true
 	}
@@ -445,26 +452,6 @@ func (t *leaseTable) hasLease(session dfs.SessionID, ino dfs.Ino) bool {
 	defer t.mu.Unlock()
 	s := t.attachedLocked(session)
 	return s != nil && s.leases[ino] != nil
-}
-
-// acquire gives a session the exclusive lease on an inode, also right after a conflict.
-func (t *leaseTable) acquire(ctx context.Context, session dfs.SessionID, ino dfs.Ino) ([]*metapb.Lease, error) {
-	inos := []dfs.Ino{ino}
-	if err := t.change(ctx, session, inos, false); err != nil {
-		return nil, err
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	le := t.entryLocked(ino)
-	le.changing--
-	var out []*metapb.Lease
-	if s := t.attachedLocked(session); s != nil && le.changing == 0 {
-		if h := t.grantLocked(s, ino, le, true); h != nil && h.exclusive {
-			out = append(out, t.toProtoLocked(ino, h))
-		}
-	}
-	t.signalLocked(ino, le)
-	return out, nil
 }
 
 // withoutLease lists the inodes on which no session has a lease.

@@ -399,7 +399,7 @@ func TestSessionThatComesTooLateWithWrittenBytesIsEnded(t *testing.T) {
 }
 
 // A leader has continued without a session, and the next one leads before that session attaches. The session's old
-// leases are as void as they were for the first.
+// leases are revoked, as they were for the first.
 func TestVoidLeasesStayVoidUnderTheNextLeader(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		lt, l := table(t), newTerm()

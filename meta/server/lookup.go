@@ -14,7 +14,6 @@ import (
 const (
 	extentsMax    = 4096
 	entriesMax    = 1024
-	entriesFirst  = 256 // entries of a listing with attributes, which are larger
 	openExtentMax = 1024
 	smallExtents  = 8   // of a small file
 	nearMax       = 512 // inode numbers looked at
@@ -29,14 +28,20 @@ func (s *Server) serving(ctx context.Context) (*leadership, error) {
 	return l, l.leases.ready(ctx)
 }
 
+// servingInode is serving for a request about an inode, which another session may have made in memory.
+func (s *Server) servingInode(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, error) {
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return l, l.recallUnsent(ctx, dfs.SessionID(session), ino)
+}
+
 // leaseToRead waits until no other session has unsent changes of the inode, and grants the session a lease if it
 // can.
 func (s *Server) leaseToRead(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, []*metapb.Lease, error) {
-	l, err := s.serving(ctx)
+	l, err := s.servingInode(ctx, session, ino)
 	if err != nil {
-		return nil, nil, err
-	}
-	if err := l.recallUnsent(ctx, dfs.SessionID(session), ino); err != nil {
 		return nil, nil, err
 	}
 	leases, err := l.leases.read(ctx, dfs.SessionID(session), ino)
@@ -45,14 +50,21 @@ func (s *Server) leaseToRead(ctx context.Context, session uint64, ino dfs.Ino) (
 
 // leaseToList is leaseToRead for names in a folder.
 func (s *Server) leaseToList(ctx context.Context, session uint64, folder dfs.Ino) (*leadership, []*metapb.Lease, error) {
-	l, err := s.serving(ctx)
+	l, err := s.servingInode(ctx, session, folder)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := l.recallUnsent(ctx, dfs.SessionID(session), folder); err != nil {
+	leases, err := l.leases.readNames(ctx, dfs.SessionID(session), folder)
+	return l, leases, err
+}
+
+// leaseToChange is leaseToRead with the exclusive lease.
+func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, []*metapb.Lease, error) {
+	l, err := s.servingInode(ctx, session, ino)
+	if err != nil {
 		return nil, nil, err
 	}
-	leases, err := l.leases.readNames(ctx, dfs.SessionID(session), folder)
+	leases, err := l.leases.acquire(ctx, dfs.SessionID(session), ino)
 	return l, leases, err
 }
 
@@ -88,7 +100,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 			return &metapb.LookupReply{Errno: errno, Leases: leases}, err
 		}
 		if attr.Ino == under || attr.Ino == parent {
-			return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), Leases: leases}, nil
+			return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), Cookie: meta.CookieNear(name(req.Name)), Leases: leases}, nil
 		}
 		under = attr.Ino
 		more, err := l.leases.read(ctx, session, under)
@@ -114,11 +126,19 @@ func allExtents(v meta.View, attr *dfs.Attr) ([]dfs.Extent, error) {
 
 // GetAttr returns an inode's attributes.
 func (s *Server) GetAttr(ctx context.Context, req *metapb.GetAttrRequest) (*metapb.GetAttrReply, error) {
-	_, leases, err := s.leaseToRead(ctx, req.Session, dfs.Ino(req.Ino))
+	lease := s.leaseToRead
+	if req.Turn {
+		lease = s.leaseToChange
+	}
+	l, leases, err := lease(ctx, req.Session, dfs.Ino(req.Ino))
 	if err != nil {
 		return nil, err
 	}
-	return s.attrReply(ctx, dfs.Ino(req.Ino), leases)
+	out, err := s.attrReply(ctx, dfs.Ino(req.Ino), leases)
+	if err == nil && req.NamesOf != 0 {
+		err = l.addMissed(ctx, req, out)
+	}
+	return out, err
 }
 
 // attrReply returns the attributes of an inode with the granted leases.
@@ -137,18 +157,7 @@ func (s *Server) attrReply(ctx context.Context, ino dfs.Ino, leases []*metapb.Le
 
 // Acquire gives the session the exclusive lease on an inode.
 func (s *Server) Acquire(ctx context.Context, req *metapb.AcquireRequest) (*metapb.GetAttrReply, error) {
-	l, err := s.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := l.recallUnsent(ctx, dfs.SessionID(req.Session), dfs.Ino(req.Ino)); err != nil {
-		return nil, err
-	}
-	leases, err := l.leases.acquire(ctx, dfs.SessionID(req.Session), dfs.Ino(req.Ino))
-	if err != nil {
-		return nil, err
-	}
-	return s.attrReply(ctx, dfs.Ino(req.Ino), leases)
+	return s.GetAttr(ctx, &metapb.GetAttrRequest{Session: req.Session, Ino: req.Ino, Turn: true})
 }
 
 // Open registers that a session has an inode open, then reads it.
@@ -351,9 +360,6 @@ func (s *Server) prefetchDir(ctx context.Context, req *metapb.ReadDirRequest) (*
 // list reads the entries that a request asks for, without attributes.
 func (s *Server) list(v meta.View, req *metapb.ReadDirRequest) (meta.Listing, error) {
 	limit := int(min(req.Limit, entriesMax))
-	if req.Plus {
-		limit = min(limit, entriesFirst)
-	}
 	return v.ReadDir(s.credOf(req.Session, req.Cred), dfs.Ino(req.Ino), req.Cookie, max(limit, 1), false)
 }
 

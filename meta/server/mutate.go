@@ -59,7 +59,7 @@ func (s *Server) Mutate(ctx context.Context, req *metapb.MutateRequest) (*metapb
 	if err != nil {
 		return nil, err
 	}
-	replies, err := m.propose(ctx, allowed)
+	replies, err := m.propose(allowed)
 	if err != nil {
 		return nil, err
 	}
@@ -141,12 +141,12 @@ func (m *mutation) lock(ctx context.Context) error {
 }
 
 // propose commits commands in this term only, because the next leader grants leases of its own.
-func (m *mutation) propose(ctx context.Context, commands []meta.Command) ([]meta.Reply, error) {
-	if m.req.Leased {
-		// The session's fence waits until the commands are applied or never will be, even if the client gives up.
-		ctx = m.l.ctx
-	}
-	replies, err := m.l.s.node.ProposeIn(ctx, m.l.term, commands)
+//
+// It waits until the commands are applied or never will be, even if the client gives up. Until then the leader must grant
+// no lease on what they change, and the session's fence waits.
+func (m *mutation) propose(commands []meta.Command) ([]meta.Reply, error) {
+	replies, err := m.l.s.node.ProposeIn(m.l.ctx, m.l.term, commands)
+	m.l.leases.noteChanged(m.commands)
 	return replies, m.l.s.failure(err)
 }
 

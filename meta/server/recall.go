@@ -96,7 +96,12 @@ func (t *leaseTable) awaitDowngradeLocked(ctx context.Context, session dfs.Sessi
 			return nil
 		}
 		t.recallLocked(ino, le, h, true)
-		if err := t.waitLocked(ctx, le); err != nil {
+		le.reads++
+		err := t.waitLocked(ctx, le)
+		if le.reads--; le.reads == 0 && (err != nil || le.exclusive(session) == nil) {
+			t.signalLocked(ino, le)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -110,6 +115,7 @@ func (t *leaseTable) takeBack(session dfs.SessionID, returned []*metapb.Returned
 	if s == nil {
 		return
 	}
+	t.returned.Wake()
 	for _, r := range returned {
 		ino := dfs.Ino(r.Ino)
 		h := s.leases[ino]
@@ -135,11 +141,24 @@ func (t *leaseTable) takeBack(session dfs.SessionID, returned []*metapb.Returned
 			t.signalLocked(ino, t.entryLocked(ino))
 			continue
 		}
+		if r.KeepsNames {
+			t.missed.begin(ino, session, r.Serial)
+		}
 		t.removeLocked(ino, h)
 	}
 }
 
-// unsentRecalls lists the recalls that the stream has not carried yet.
+// nextRecall returns what the stream has not carried yet, or nil.
+func (t *leaseTable) nextRecall(s *session) *metapb.Recall {
+	if leases := t.unsentRecalls(s); len(leases) > 0 {
+		return &metapb.Recall{Leases: leases}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return s.all.next()
+}
+
+// unsentRecalls lists the recalled leases that the stream has not carried yet.
 func (t *leaseTable) unsentRecalls(s *session) []*metapb.Lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -147,7 +166,7 @@ func (t *leaseTable) unsentRecalls(s *session) []*metapb.Lease {
 	for ino, h := range s.recalls {
 		if s.sentRecalls[ino] != h.serial {
 			s.sentRecalls[ino] = h.serial
-			out = append(out, &metapb.Lease{Ino: uint64(ino), Exclusive: h.downgrade, Serial: h.serial})
+			out = append(out, &metapb.Lease{Ino: uint64(ino), Exclusive: h.downgrade, Serial: h.serial, Contested: h.acquired})
 		}
 	}
 	slices.SortFunc(out, func(a, b *metapb.Lease) int { return cmp.Compare(a.Ino, b.Ino) })
@@ -213,13 +232,14 @@ func (s *Server) Recalls(req *metapb.RecallsRequest, stream metapb.Meta_RecallsS
 	}
 	t.mu.Lock()
 	clear(attached.sentRecalls) // the last stream may have lost them
+	attached.all.flushSent = attached.all.flushed
 	t.mu.Unlock()
 	for {
 		if t.attached(id) != attached {
 			return rpc.Unavailable("the session is over")
 		}
-		if leases := t.unsentRecalls(attached); len(leases) > 0 {
-			if err := stream.Send(&metapb.Recall{Leases: leases}); err != nil {
+		if recall := t.nextRecall(attached); recall != nil {
+			if err := stream.Send(recall); err != nil {
 				return err
 			}
 			continue
@@ -250,6 +270,9 @@ func (s *Server) Return(ctx context.Context, req *metapb.ReturnRequest) (*metapb
 		}
 	}
 	l.leases.takeBack(session, req.Leases)
+	if req.Flushed != 0 {
+		l.leases.noteFlushed(session, req.Flushed)
+	}
 	return &metapb.ReturnReply{}, nil
 }
 

@@ -20,7 +20,7 @@ const (
 	sessionAttached                      // it may have leases
 	sessionSilent                        // its leases have expired, and it may come back
 	sessionEnding                        // the leader is ending it, and renews no leases
-	sessionAbandoned                     // its leases are void, and its last fsyncs cannot be read yet
+	sessionAbandoned                     // its leases are revoked, and its last fsyncs cannot be read yet
 )
 
 // String is the name of a state in the docs.
@@ -40,9 +40,11 @@ type session struct {
 	recalls     map[dfs.Ino]*lease // leases that the leader wants back
 	sentRecalls map[dfs.Ino]uint64 // serials of the recalls that the stream has carried
 	wake        wait.Kick          // there are recalls to send
+	all         sessionRecalls
+	features    uint32 // of its client: see metapb.Feature
 
 	intents bool   // it may have acknowledged an fsync that only chunk servers know of: see meta.Session
-	void    uint64 // its leases from leaders of terms before this one are void: see meta.Session
+	revoked uint64 // its leases from leaders of terms before this one are revoked: see meta.Session
 
 	ends  int       // attempts to end it that are under way
 	stuck time.Time // since when it cannot be ended, because its intents cannot be read
@@ -147,12 +149,12 @@ func (t *leaseTable) idle(id dfs.SessionID) time.Duration {
 	return 0
 }
 
-// attach gives a session leases, or renews those that it has. It fails with good 0 while the leader is ending the
+// attach gives a session leases, or renews those that it has. It returns a validity of 0 while the leader is ending the
 // session, and when the session has kept a recalled lease for too long.
 //
 // An awaited session keeps its exclusive leases on the files in keep, which have unwritten bytes, and gets shared ones
-// on the folders in named, of which its kernel has names. All other leases of the last leader are void.
-func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (good time.Duration, kept []*metapb.Lease) {
+// on the folders in named, of which its kernel has names. All other leases of the last leader are revoked.
+func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (valid time.Duration, kept []*metapb.Lease) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.recordLocked(id)
@@ -186,9 +188,9 @@ func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (good time.D
 			return 0, nil
 		}
 	}
-	good = t.l.s.leaseTime()
-	s.until, s.stuck = time.Now().Add(good+t.l.s.leaseSlack()), time.Time{}
-	return good, kept
+	valid = t.l.s.leaseTime()
+	s.until, s.stuck = time.Now().Add(valid+t.l.s.leaseSlack()), time.Time{}
+	return valid, kept
 }
 
 // attached finds a session that has attached to this leader; nil when it has not.
@@ -345,4 +347,5 @@ func (t *leaseTable) revokeLocked(s *session, state sessionState) {
 	}
 	t.setStateLocked(s, state)
 	s.wake.Wake()
+	t.returned.Wake()
 }

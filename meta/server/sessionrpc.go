@@ -46,6 +46,7 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 		return nil, status.Errorf(codes.InvalidArgument, "open a session: %v", r.Errno)
 	}
 	l.addSession(r.Session, restrict)
+	l.leases.noteFeatures(r.Session, req.Understands)
 	if err := l.noteCaller(ctx, r.Session); err != nil {
 		return nil, err
 	}
@@ -61,7 +62,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		return nil, s.notReady()
 	}
 	id := dfs.SessionID(req.Session)
-	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: leasesMax}
+	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: leasesMax, Understands: features}
 	// Only the leader can tell whether a session still exists, so this read is linearizable.
 	var restrict dfs.Restrictions
 	err := s.read(ctx, func(v meta.View) error {
@@ -97,9 +98,10 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		return &metapb.HeartbeatReply{LeaderTerm: l.term, Expired: true}, nil
 	}
 	l.leases.heard(id)
+	l.leases.noteFeatures(id, req.Understands)
 	if req.AttachedTerm == l.term {
-		good, kept := l.leases.attach(id, req.Keep, req.Named)
-		if out.LeaseNanos, out.Leases = int64(good), kept; good == 0 {
+		valid, kept := l.leases.attach(id, req.Keep, req.Named)
+		if out.LeaseNanos, out.Leases = int64(valid), kept; valid == 0 {
 			out.LeaseNanos = -1
 		}
 	}

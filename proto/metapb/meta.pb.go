@@ -25,6 +25,105 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Feature is a part of the protocol that older programs lack. A field "understands" is a sum of features.
+type Feature int32
+
+const (
+	Feature_FEATURE_NONE         Feature = 0
+	Feature_FEATURE_RECALL_KINDS Feature = 1 // Recall.kind
+	Feature_FEATURE_TURNS        Feature = 2 // the queue for exclusive leases, and missed names
+)
+
+// Enum value maps for Feature.
+var (
+	Feature_name = map[int32]string{
+		0: "FEATURE_NONE",
+		1: "FEATURE_RECALL_KINDS",
+		2: "FEATURE_TURNS",
+	}
+	Feature_value = map[string]int32{
+		"FEATURE_NONE":         0,
+		"FEATURE_RECALL_KINDS": 1,
+		"FEATURE_TURNS":        2,
+	}
+)
+
+func (x Feature) Enum() *Feature {
+	p := new(Feature)
+	*p = x
+	return p
+}
+
+func (x Feature) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Feature) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_proto_enumTypes[0].Descriptor()
+}
+
+func (Feature) Type() protoreflect.EnumType {
+	return &file_meta_proto_enumTypes[0]
+}
+
+func (x Feature) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Feature.Descriptor instead.
+func (Feature) EnumDescriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{0}
+}
+
+type Recall_Kind int32
+
+const (
+	Recall_LEASES        Recall_Kind = 0 // return these leases. With exclusive set: downgrade the lease to a shared one
+	Recall_FLUSH_ALL     Recall_Kind = 1 // send all queued changes and commit all written bytes, then answer. The leases stay
+	Recall_RETURN_UNUSED Recall_Kind = 2 // return what programs have not used lately
+)
+
+// Enum value maps for Recall_Kind.
+var (
+	Recall_Kind_name = map[int32]string{
+		0: "LEASES",
+		1: "FLUSH_ALL",
+		2: "RETURN_UNUSED",
+	}
+	Recall_Kind_value = map[string]int32{
+		"LEASES":        0,
+		"FLUSH_ALL":     1,
+		"RETURN_UNUSED": 2,
+	}
+)
+
+func (x Recall_Kind) Enum() *Recall_Kind {
+	p := new(Recall_Kind)
+	*p = x
+	return p
+}
+
+func (x Recall_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Recall_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_proto_enumTypes[1].Descriptor()
+}
+
+func (Recall_Kind) Type() protoreflect.EnumType {
+	return &file_meta_proto_enumTypes[1]
+}
+
+func (x Recall_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Recall_Kind.Descriptor instead.
+func (Recall_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{8, 0}
+}
+
 type Time struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sec           int64                  `protobuf:"varint,1,opt,name=sec,proto3" json:"sec,omitempty"`
@@ -515,7 +614,7 @@ type Lease struct {
 	Serial        uint64                 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`       // number of the grant
 	Attr          *Attr                  `protobuf:"bytes,4,opt,name=attr,proto3" json:"attr,omitempty"`            // as of the grant; may be missing
 	Unlocked      bool                   `protobuf:"varint,5,opt,name=unlocked,proto3" json:"unlocked,omitempty"`   // exclusive leases: no other session has a lock on the file or waits for one
-	Contested     bool                   `protobuf:"varint,6,opt,name=contested,proto3" json:"contested,omitempty"` // the leader has just recalled a lease on the inode
+	Contested     bool                   `protobuf:"varint,6,opt,name=contested,proto3" json:"contested,omitempty"` // the leader has just recalled a lease on the inode. In a Recall: it was granted as a turn, whose reply may come later
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -638,7 +737,9 @@ func (x *RecallsRequest) GetSession() uint64 {
 
 type Recall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Leases        []*Lease               `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"` // with exclusive set: downgrade the lease to a shared one
+	Leases        []*Lease               `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
+	Kind          Recall_Kind            `protobuf:"varint,2,opt,name=kind,proto3,enum=dfs.meta.v1.Recall_Kind" json:"kind,omitempty"` // only sessions with FEATURE_RECALL_KINDS get other kinds than LEASES
+	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`                          // of a FLUSH_ALL, for ReturnRequest.flushed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -680,10 +781,25 @@ func (x *Recall) GetLeases() []*Lease {
 	return nil
 }
 
+func (x *Recall) GetKind() Recall_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Recall_LEASES
+}
+
+func (x *Recall) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 type ReturnRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	Leases        []*Returned            `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
+	Flushed       uint64                 `protobuf:"varint,3,opt,name=flushed,proto3" json:"flushed,omitempty"` // answers the FLUSH_ALL with this number, and all earlier ones
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -732,12 +848,20 @@ func (x *ReturnRequest) GetLeases() []*Returned {
 	return nil
 }
 
+func (x *ReturnRequest) GetFlushed() uint64 {
+	if x != nil {
+		return x.Flushed
+	}
+	return 0
+}
+
 type Returned struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
 	Serial        uint64                 `protobuf:"varint,2,opt,name=serial,proto3" json:"serial,omitempty"`
-	Shared        bool                   `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"` // the session keeps a shared lease
-	Open          bool                   `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`     // the session has the inode open
+	Shared        bool                   `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`                           // the session keeps a shared lease
+	Open          bool                   `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`                               // the session has the inode open
+	KeepsNames    bool                   `protobuf:"varint,5,opt,name=keeps_names,json=keepsNames,proto3" json:"keeps_names,omitempty"` // of a folder: the client will ask which names it has missed (GetAttrRequest.names_of)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -796,6 +920,13 @@ func (x *Returned) GetShared() bool {
 func (x *Returned) GetOpen() bool {
 	if x != nil {
 		return x.Open
+	}
+	return false
+}
+
+func (x *Returned) GetKeepsNames() bool {
+	if x != nil {
+		return x.KeepsNames
 	}
 	return false
 }
@@ -893,8 +1024,9 @@ type OpenSessionRequest struct {
 	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
 	Mountpoint    string                 `protobuf:"bytes,2,opt,name=mountpoint,proto3" json:"mountpoint,omitempty"`
 	Version       string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	Nonce         uint64                 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`       // random; a request with the same nonce returns the same session
-	Restrict      uint32                 `protobuf:"varint,5,opt,name=restrict,proto3" json:"restrict,omitempty"` // changes that the session may not make; see dfs.Restrictions
+	Nonce         uint64                 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`             // random; a request with the same nonce returns the same session
+	Restrict      uint32                 `protobuf:"varint,5,opt,name=restrict,proto3" json:"restrict,omitempty"`       // changes that the session may not make; see dfs.Restrictions
+	Understands   uint32                 `protobuf:"varint,6,opt,name=understands,proto3" json:"understands,omitempty"` // features of the client
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -960,6 +1092,13 @@ func (x *OpenSessionRequest) GetNonce() uint64 {
 func (x *OpenSessionRequest) GetRestrict() uint32 {
 	if x != nil {
 		return x.Restrict
+	}
+	return 0
+}
+
+func (x *OpenSessionRequest) GetUnderstands() uint32 {
+	if x != nil {
+		return x.Understands
 	}
 	return 0
 }
@@ -1179,6 +1318,7 @@ type HeartbeatRequest struct {
 	Keep          []uint64               `protobuf:"varint,7,rep,packed,name=keep,proto3" json:"keep,omitempty"`                              // except exclusive leases on these inodes, which have uncommitted bytes
 	LeaseTerm     uint64                 `protobuf:"varint,8,opt,name=lease_term,json=leaseTerm,proto3" json:"lease_term,omitempty"`          // term of the leader that granted the leases in keep
 	Named         []uint64               `protobuf:"varint,9,rep,packed,name=named,proto3" json:"named,omitempty"`                            // folders of which the client's kernel caches names: the session keeps shared leases on them
+	Understands   uint32                 `protobuf:"varint,10,opt,name=understands,proto3" json:"understands,omitempty"`                      // as in OpenSessionRequest, for a new leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1276,6 +1416,13 @@ func (x *HeartbeatRequest) GetNamed() []uint64 {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetUnderstands() uint32 {
+	if x != nil {
+		return x.Understands
+	}
+	return 0
+}
+
 type HeartbeatReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Expired       bool                   `protobuf:"varint,1,opt,name=expired,proto3" json:"expired,omitempty"` // the session has ended: open a new one
@@ -1288,6 +1435,7 @@ type HeartbeatReply struct {
 	Full          bool                   `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`                               // the masters' disks are full: they refuse changes that need more room
 	KeepsNamed    bool                   `protobuf:"varint,9,opt,name=keeps_named,json=keepsNamed,proto3" json:"keeps_named,omitempty"` // this leader uses HeartbeatRequest.named and CloseSessionRequest.heir
 	LeasesMax     uint32                 `protobuf:"varint,10,opt,name=leases_max,json=leasesMax,proto3" json:"leases_max,omitempty"`   // a session gets so many leases at most; 0: 128 Ki
+	Understands   uint32                 `protobuf:"varint,11,opt,name=understands,proto3" json:"understands,omitempty"`                // features of the leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1388,6 +1536,13 @@ func (x *HeartbeatReply) GetKeepsNamed() bool {
 func (x *HeartbeatReply) GetLeasesMax() uint32 {
 	if x != nil {
 		return x.LeasesMax
+	}
+	return 0
+}
+
+func (x *HeartbeatReply) GetUnderstands() uint32 {
+	if x != nil {
+		return x.Understands
 	}
 	return 0
 }
@@ -3546,6 +3701,7 @@ type LookupReply struct {
 	Attr          *Attr                  `protobuf:"bytes,2,opt,name=attr,proto3" json:"attr,omitempty"`
 	Leases        []*Lease               `protobuf:"bytes,15,rep,name=leases,proto3" json:"leases,omitempty"`
 	Extents       []*Extent              `protobuf:"bytes,3,rep,name=extents,proto3" json:"extents,omitempty"` // all those of a small file that another session has just used; else none
+	Cookie        uint64                 `protobuf:"varint,4,opt,name=cookie,proto3" json:"cookie,omitempty"`  // about where the name is in a listing; 0: the leader does not say
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3608,10 +3764,19 @@ func (x *LookupReply) GetExtents() []*Extent {
 	return nil
 }
 
+func (x *LookupReply) GetCookie() uint64 {
+	if x != nil {
+		return x.Cookie
+	}
+	return 0
+}
+
 type GetAttrRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
-	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"` // the session that gets leases; 0: none
+	NamesOf       uint64                 `protobuf:"varint,2,opt,name=names_of,json=namesOf,proto3" json:"names_of,omitempty"` // serial of the lease on this folder that the session returned with keeps_names
+	Turn          bool                   `protobuf:"varint,3,opt,name=turn,proto3" json:"turn,omitempty"`                      // the session is about to change the inode: it waits for the exclusive lease, as by Acquire
+	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`               // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3653,6 +3818,20 @@ func (x *GetAttrRequest) GetIno() uint64 {
 	return 0
 }
 
+func (x *GetAttrRequest) GetNamesOf() uint64 {
+	if x != nil {
+		return x.NamesOf
+	}
+	return 0
+}
+
+func (x *GetAttrRequest) GetTurn() bool {
+	if x != nil {
+		return x.Turn
+	}
+	return false
+}
+
 func (x *GetAttrRequest) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -3664,6 +3843,7 @@ type GetAttrReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
 	Attr          *Attr                  `protobuf:"bytes,2,opt,name=attr,proto3" json:"attr,omitempty"`
+	Missed        *MissedNames           `protobuf:"bytes,3,opt,name=missed,proto3" json:"missed,omitempty"` // missing: the reply has no lease, or the leader does not know what the session has missed
 	Leases        []*Lease               `protobuf:"bytes,15,rep,name=leases,proto3" json:"leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3713,9 +3893,69 @@ func (x *GetAttrReply) GetAttr() *Attr {
 	return nil
 }
 
+func (x *GetAttrReply) GetMissed() *MissedNames {
+	if x != nil {
+		return x.Missed
+	}
+	return nil
+}
+
 func (x *GetAttrReply) GetLeases() []*Lease {
 	if x != nil {
 		return x.Leases
+	}
+	return nil
+}
+
+// MissedNames has each name of a folder that may have changed since a session returned its lease.
+type MissedNames struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []*MissedNames_Name    `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	Files         []*NearFile            `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"` // if the names lead to few files: those with speculative leases. Only small ones have extents
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissedNames) Reset() {
+	*x = MissedNames{}
+	mi := &file_meta_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissedNames) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissedNames) ProtoMessage() {}
+
+func (x *MissedNames) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissedNames.ProtoReflect.Descriptor instead.
+func (*MissedNames) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *MissedNames) GetNames() []*MissedNames_Name {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *MissedNames) GetFiles() []*NearFile {
+	if x != nil {
+		return x.Files
 	}
 	return nil
 }
@@ -3733,7 +3973,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3745,7 +3985,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3758,7 +3998,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{48}
+	return file_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *OpenRequest) GetSession() uint64 {
@@ -3809,7 +4049,7 @@ type OpenReply struct {
 
 func (x *OpenReply) Reset() {
 	*x = OpenReply{}
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3821,7 +4061,7 @@ func (x *OpenReply) String() string {
 func (*OpenReply) ProtoMessage() {}
 
 func (x *OpenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3834,7 +4074,7 @@ func (x *OpenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenReply.ProtoReflect.Descriptor instead.
 func (*OpenReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{49}
+	return file_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *OpenReply) GetErrno() uint32 {
@@ -3884,7 +4124,7 @@ type ExtentsRequest struct {
 
 func (x *ExtentsRequest) Reset() {
 	*x = ExtentsRequest{}
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3896,7 +4136,7 @@ func (x *ExtentsRequest) String() string {
 func (*ExtentsRequest) ProtoMessage() {}
 
 func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3909,7 +4149,7 @@ func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsRequest.ProtoReflect.Descriptor instead.
 func (*ExtentsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{50}
+	return file_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ExtentsRequest) GetIno() uint64 {
@@ -3953,7 +4193,7 @@ type ExtentsReply struct {
 
 func (x *ExtentsReply) Reset() {
 	*x = ExtentsReply{}
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3965,7 +4205,7 @@ func (x *ExtentsReply) String() string {
 func (*ExtentsReply) ProtoMessage() {}
 
 func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3978,7 +4218,7 @@ func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsReply.ProtoReflect.Descriptor instead.
 func (*ExtentsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{51}
+	return file_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ExtentsReply) GetErrno() uint32 {
@@ -4027,7 +4267,7 @@ type NearRequest struct {
 
 func (x *NearRequest) Reset() {
 	*x = NearRequest{}
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4039,7 +4279,7 @@ func (x *NearRequest) String() string {
 func (*NearRequest) ProtoMessage() {}
 
 func (x *NearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4052,7 +4292,7 @@ func (x *NearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearRequest.ProtoReflect.Descriptor instead.
 func (*NearRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{52}
+	return file_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *NearRequest) GetSession() uint64 {
@@ -4086,7 +4326,7 @@ type NearReply struct {
 
 func (x *NearReply) Reset() {
 	*x = NearReply{}
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4098,7 +4338,7 @@ func (x *NearReply) String() string {
 func (*NearReply) ProtoMessage() {}
 
 func (x *NearReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4111,7 +4351,7 @@ func (x *NearReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearReply.ProtoReflect.Descriptor instead.
 func (*NearReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{53}
+	return file_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *NearReply) GetFiles() []*NearFile {
@@ -4138,7 +4378,7 @@ type NearFile struct {
 
 func (x *NearFile) Reset() {
 	*x = NearFile{}
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4150,7 +4390,7 @@ func (x *NearFile) String() string {
 func (*NearFile) ProtoMessage() {}
 
 func (x *NearFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4163,7 +4403,7 @@ func (x *NearFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearFile.ProtoReflect.Descriptor instead.
 func (*NearFile) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{54}
+	return file_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *NearFile) GetAttr() *Attr {
@@ -4197,7 +4437,7 @@ type ReadDirRequest struct {
 
 func (x *ReadDirRequest) Reset() {
 	*x = ReadDirRequest{}
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4209,7 +4449,7 @@ func (x *ReadDirRequest) String() string {
 func (*ReadDirRequest) ProtoMessage() {}
 
 func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4222,7 +4462,7 @@ func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirRequest.ProtoReflect.Descriptor instead.
 func (*ReadDirRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{55}
+	return file_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReadDirRequest) GetIno() uint64 {
@@ -4288,7 +4528,7 @@ type ReadDirReply struct {
 
 func (x *ReadDirReply) Reset() {
 	*x = ReadDirReply{}
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4300,7 +4540,7 @@ func (x *ReadDirReply) String() string {
 func (*ReadDirReply) ProtoMessage() {}
 
 func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4313,7 +4553,7 @@ func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirReply.ProtoReflect.Descriptor instead.
 func (*ReadDirReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{56}
+	return file_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ReadDirReply) GetErrno() uint32 {
@@ -4371,7 +4611,7 @@ type DirEntry struct {
 
 func (x *DirEntry) Reset() {
 	*x = DirEntry{}
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4383,7 +4623,7 @@ func (x *DirEntry) String() string {
 func (*DirEntry) ProtoMessage() {}
 
 func (x *DirEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4396,7 +4636,7 @@ func (x *DirEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirEntry.ProtoReflect.Descriptor instead.
 func (*DirEntry) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{57}
+	return file_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DirEntry) GetName() []byte {
@@ -4444,7 +4684,7 @@ type ReadlinkRequest struct {
 
 func (x *ReadlinkRequest) Reset() {
 	*x = ReadlinkRequest{}
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4456,7 +4696,7 @@ func (x *ReadlinkRequest) String() string {
 func (*ReadlinkRequest) ProtoMessage() {}
 
 func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4469,7 +4709,7 @@ func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkRequest.ProtoReflect.Descriptor instead.
 func (*ReadlinkRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{58}
+	return file_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReadlinkRequest) GetIno() uint64 {
@@ -4496,7 +4736,7 @@ type ReadlinkReply struct {
 
 func (x *ReadlinkReply) Reset() {
 	*x = ReadlinkReply{}
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4748,7 @@ func (x *ReadlinkReply) String() string {
 func (*ReadlinkReply) ProtoMessage() {}
 
 func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4761,7 @@ func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkReply.ProtoReflect.Descriptor instead.
 func (*ReadlinkReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{59}
+	return file_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReadlinkReply) GetErrno() uint32 {
@@ -4550,7 +4790,7 @@ type GetXattrRequest struct {
 
 func (x *GetXattrRequest) Reset() {
 	*x = GetXattrRequest{}
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4562,7 +4802,7 @@ func (x *GetXattrRequest) String() string {
 func (*GetXattrRequest) ProtoMessage() {}
 
 func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4575,7 +4815,7 @@ func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrRequest.ProtoReflect.Descriptor instead.
 func (*GetXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{60}
+	return file_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetXattrRequest) GetIno() uint64 {
@@ -4616,7 +4856,7 @@ type GetXattrReply struct {
 
 func (x *GetXattrReply) Reset() {
 	*x = GetXattrReply{}
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4628,7 +4868,7 @@ func (x *GetXattrReply) String() string {
 func (*GetXattrReply) ProtoMessage() {}
 
 func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4641,7 +4881,7 @@ func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrReply.ProtoReflect.Descriptor instead.
 func (*GetXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{61}
+	return file_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetXattrReply) GetErrno() uint32 {
@@ -4669,7 +4909,7 @@ type ListXattrRequest struct {
 
 func (x *ListXattrRequest) Reset() {
 	*x = ListXattrRequest{}
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4681,7 +4921,7 @@ func (x *ListXattrRequest) String() string {
 func (*ListXattrRequest) ProtoMessage() {}
 
 func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4694,7 +4934,7 @@ func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrRequest.ProtoReflect.Descriptor instead.
 func (*ListXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{62}
+	return file_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListXattrRequest) GetIno() uint64 {
@@ -4728,7 +4968,7 @@ type ListXattrReply struct {
 
 func (x *ListXattrReply) Reset() {
 	*x = ListXattrReply{}
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +4980,7 @@ func (x *ListXattrReply) String() string {
 func (*ListXattrReply) ProtoMessage() {}
 
 func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +4993,7 @@ func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrReply.ProtoReflect.Descriptor instead.
 func (*ListXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{63}
+	return file_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ListXattrReply) GetErrno() uint32 {
@@ -4782,7 +5022,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4794,7 +5034,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4807,7 +5047,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{64}
+	return file_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AskRequest) GetSession() uint64 {
@@ -4848,7 +5088,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4860,7 +5100,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4873,7 +5113,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{65}
+	return file_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AskReply) GetErrno() uint32 {
@@ -4901,7 +5141,7 @@ type WaitLockRequest struct {
 
 func (x *WaitLockRequest) Reset() {
 	*x = WaitLockRequest{}
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4913,7 +5153,7 @@ func (x *WaitLockRequest) String() string {
 func (*WaitLockRequest) ProtoMessage() {}
 
 func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4926,7 +5166,7 @@ func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockRequest.ProtoReflect.Descriptor instead.
 func (*WaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{66}
+	return file_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *WaitLockRequest) GetSession() uint64 {
@@ -4959,7 +5199,7 @@ type WaitLockReply struct {
 
 func (x *WaitLockReply) Reset() {
 	*x = WaitLockReply{}
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4971,7 +5211,7 @@ func (x *WaitLockReply) String() string {
 func (*WaitLockReply) ProtoMessage() {}
 
 func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4984,7 +5224,7 @@ func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockReply.ProtoReflect.Descriptor instead.
 func (*WaitLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *WaitLockReply) GetErrno() uint32 {
@@ -5005,7 +5245,7 @@ type ClosingLockRequest struct {
 
 func (x *ClosingLockRequest) Reset() {
 	*x = ClosingLockRequest{}
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5017,7 +5257,7 @@ func (x *ClosingLockRequest) String() string {
 func (*ClosingLockRequest) ProtoMessage() {}
 
 func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5030,7 +5270,7 @@ func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockRequest.ProtoReflect.Descriptor instead.
 func (*ClosingLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClosingLockRequest) GetSession() uint64 {
@@ -5062,7 +5302,7 @@ type ClosingLockReply struct {
 
 func (x *ClosingLockReply) Reset() {
 	*x = ClosingLockReply{}
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5074,7 +5314,7 @@ func (x *ClosingLockReply) String() string {
 func (*ClosingLockReply) ProtoMessage() {}
 
 func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5087,7 +5327,7 @@ func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockReply.ProtoReflect.Descriptor instead.
 func (*ClosingLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_proto_rawDescGZIP(), []int{70}
 }
 
 type GetLockRequest struct {
@@ -5101,7 +5341,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5113,7 +5353,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5126,7 +5366,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetLockRequest) GetSession() uint64 {
@@ -5161,7 +5401,7 @@ type GetLockReply struct {
 
 func (x *GetLockReply) Reset() {
 	*x = GetLockReply{}
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5173,7 +5413,7 @@ func (x *GetLockReply) String() string {
 func (*GetLockReply) ProtoMessage() {}
 
 func (x *GetLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5186,7 +5426,7 @@ func (x *GetLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockReply.ProtoReflect.Descriptor instead.
 func (*GetLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetLockReply) GetErrno() uint32 {
@@ -5219,7 +5459,7 @@ type StatFSRequest struct {
 
 func (x *StatFSRequest) Reset() {
 	*x = StatFSRequest{}
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5231,7 +5471,7 @@ func (x *StatFSRequest) String() string {
 func (*StatFSRequest) ProtoMessage() {}
 
 func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5244,7 +5484,7 @@ func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSRequest.ProtoReflect.Descriptor instead.
 func (*StatFSRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *StatFSRequest) GetIno() uint64 {
@@ -5265,7 +5505,7 @@ type StatFSReply struct {
 
 func (x *StatFSReply) Reset() {
 	*x = StatFSReply{}
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5277,7 +5517,7 @@ func (x *StatFSReply) String() string {
 func (*StatFSReply) ProtoMessage() {}
 
 func (x *StatFSReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5290,7 +5530,7 @@ func (x *StatFSReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSReply.ProtoReflect.Descriptor instead.
 func (*StatFSReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *StatFSReply) GetTotalBytes() uint64 {
@@ -5329,7 +5569,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5341,7 +5581,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5354,7 +5594,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Server) GetId() uint64 {
@@ -5420,7 +5660,7 @@ type ClusterMap struct {
 
 func (x *ClusterMap) Reset() {
 	*x = ClusterMap{}
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5432,7 +5672,7 @@ func (x *ClusterMap) String() string {
 func (*ClusterMap) ProtoMessage() {}
 
 func (x *ClusterMap) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5445,7 +5685,7 @@ func (x *ClusterMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMap.ProtoReflect.Descriptor instead.
 func (*ClusterMap) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ClusterMap) GetCluster() uint64 {
@@ -5500,7 +5740,7 @@ type Acting struct {
 
 func (x *Acting) Reset() {
 	*x = Acting{}
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5512,7 +5752,7 @@ func (x *Acting) String() string {
 func (*Acting) ProtoMessage() {}
 
 func (x *Acting) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5525,7 +5765,7 @@ func (x *Acting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acting.ProtoReflect.Descriptor instead.
 func (*Acting) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Acting) GetPg() uint32 {
@@ -5550,7 +5790,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5562,7 +5802,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5575,7 +5815,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_proto_rawDescGZIP(), []int{78}
 }
 
 type HelloReply struct {
@@ -5597,7 +5837,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5609,7 +5849,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5622,7 +5862,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *HelloReply) GetCluster() uint64 {
@@ -5714,7 +5954,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5726,7 +5966,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5739,7 +5979,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *JoinRequest) GetServer() *Server {
@@ -5782,7 +6022,7 @@ type JoinReply struct {
 
 func (x *JoinReply) Reset() {
 	*x = JoinReply{}
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +6034,7 @@ func (x *JoinReply) String() string {
 func (*JoinReply) ProtoMessage() {}
 
 func (x *JoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +6047,7 @@ func (x *JoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinReply.ProtoReflect.Descriptor instead.
 func (*JoinReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *JoinReply) GetCluster() uint64 {
@@ -5852,7 +6092,7 @@ type JoinMasterRequest struct {
 
 func (x *JoinMasterRequest) Reset() {
 	*x = JoinMasterRequest{}
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5864,7 +6104,7 @@ func (x *JoinMasterRequest) String() string {
 func (*JoinMasterRequest) ProtoMessage() {}
 
 func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5877,7 +6117,7 @@ func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterRequest.ProtoReflect.Descriptor instead.
 func (*JoinMasterRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *JoinMasterRequest) GetId() uint64 {
@@ -5932,7 +6172,7 @@ type JoinMasterReply struct {
 
 func (x *JoinMasterReply) Reset() {
 	*x = JoinMasterReply{}
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5944,7 +6184,7 @@ func (x *JoinMasterReply) String() string {
 func (*JoinMasterReply) ProtoMessage() {}
 
 func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5957,7 +6197,7 @@ func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterReply.ProtoReflect.Descriptor instead.
 func (*JoinMasterReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *JoinMasterReply) GetCluster() uint64 {
@@ -5983,7 +6223,7 @@ type WatchMapRequest struct {
 
 func (x *WatchMapRequest) Reset() {
 	*x = WatchMapRequest{}
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5995,7 +6235,7 @@ func (x *WatchMapRequest) String() string {
 func (*WatchMapRequest) ProtoMessage() {}
 
 func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6008,7 +6248,7 @@ func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMapRequest.ProtoReflect.Descriptor instead.
 func (*WatchMapRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *WatchMapRequest) GetEpoch() uint64 {
@@ -6028,7 +6268,7 @@ type ReportServerRequest struct {
 
 func (x *ReportServerRequest) Reset() {
 	*x = ReportServerRequest{}
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6040,7 +6280,7 @@ func (x *ReportServerRequest) String() string {
 func (*ReportServerRequest) ProtoMessage() {}
 
 func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6053,7 +6293,7 @@ func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerRequest.ProtoReflect.Descriptor instead.
 func (*ReportServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReportServerRequest) GetServer() uint64 {
@@ -6080,7 +6320,7 @@ type ReportServerReply struct {
 
 func (x *ReportServerReply) Reset() {
 	*x = ReportServerReply{}
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6092,7 +6332,7 @@ func (x *ReportServerReply) String() string {
 func (*ReportServerReply) ProtoMessage() {}
 
 func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6105,7 +6345,7 @@ func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerReply.ProtoReflect.Descriptor instead.
 func (*ReportServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReportServerReply) GetEpoch() uint64 {
@@ -6132,7 +6372,7 @@ type ReportChunksRequest struct {
 
 func (x *ReportChunksRequest) Reset() {
 	*x = ReportChunksRequest{}
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6144,7 +6384,7 @@ func (x *ReportChunksRequest) String() string {
 func (*ReportChunksRequest) ProtoMessage() {}
 
 func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6157,7 +6397,7 @@ func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksRequest.ProtoReflect.Descriptor instead.
 func (*ReportChunksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReportChunksRequest) GetServer() uint64 {
@@ -6183,7 +6423,7 @@ type ReportChunksReply struct {
 
 func (x *ReportChunksReply) Reset() {
 	*x = ReportChunksReply{}
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6195,7 +6435,7 @@ func (x *ReportChunksReply) String() string {
 func (*ReportChunksReply) ProtoMessage() {}
 
 func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6208,7 +6448,7 @@ func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksReply.ProtoReflect.Descriptor instead.
 func (*ReportChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReportChunksReply) GetFree() []uint64 {
@@ -6229,7 +6469,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6241,7 +6481,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6254,7 +6494,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Fragment) GetChunk() uint64 {
@@ -6288,7 +6528,7 @@ type ExpectRequest struct {
 
 func (x *ExpectRequest) Reset() {
 	*x = ExpectRequest{}
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6300,7 +6540,7 @@ func (x *ExpectRequest) String() string {
 func (*ExpectRequest) ProtoMessage() {}
 
 func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6313,7 +6553,7 @@ func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectRequest.ProtoReflect.Descriptor instead.
 func (*ExpectRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ExpectRequest) GetServer() uint64 {
@@ -6340,7 +6580,7 @@ type ExpectReply struct {
 
 func (x *ExpectReply) Reset() {
 	*x = ExpectReply{}
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6352,7 +6592,7 @@ func (x *ExpectReply) String() string {
 func (*ExpectReply) ProtoMessage() {}
 
 func (x *ExpectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6365,7 +6605,7 @@ func (x *ExpectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectReply.ProtoReflect.Descriptor instead.
 func (*ExpectReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ExpectReply) GetFragments() []*Fragment {
@@ -6395,7 +6635,7 @@ type RepairsRequest struct {
 
 func (x *RepairsRequest) Reset() {
 	*x = RepairsRequest{}
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6407,7 +6647,7 @@ func (x *RepairsRequest) String() string {
 func (*RepairsRequest) ProtoMessage() {}
 
 func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6420,7 +6660,7 @@ func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsRequest.ProtoReflect.Descriptor instead.
 func (*RepairsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RepairsRequest) GetServer() uint64 {
@@ -6470,7 +6710,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6482,7 +6722,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6495,7 +6735,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Scrub) GetDone() uint64 {
@@ -6529,7 +6769,7 @@ type RepairsReply struct {
 
 func (x *RepairsReply) Reset() {
 	*x = RepairsReply{}
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6541,7 +6781,7 @@ func (x *RepairsReply) String() string {
 func (*RepairsReply) ProtoMessage() {}
 
 func (x *RepairsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6554,7 +6794,7 @@ func (x *RepairsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply.ProtoReflect.Descriptor instead.
 func (*RepairsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RepairsReply) GetRepairs() []*RepairsReply_Repair {
@@ -6581,7 +6821,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6593,7 +6833,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6606,7 +6846,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RaftMessage) GetTo() uint64 {
@@ -6637,7 +6877,7 @@ type SnapshotPart struct {
 
 func (x *SnapshotPart) Reset() {
 	*x = SnapshotPart{}
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6649,7 +6889,7 @@ func (x *SnapshotPart) String() string {
 func (*SnapshotPart) ProtoMessage() {}
 
 func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6662,7 +6902,7 @@ func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPart.ProtoReflect.Descriptor instead.
 func (*SnapshotPart) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SnapshotPart) GetTo() uint64 {
@@ -6715,7 +6955,7 @@ type RaftDone struct {
 
 func (x *RaftDone) Reset() {
 	*x = RaftDone{}
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6727,7 +6967,7 @@ func (x *RaftDone) String() string {
 func (*RaftDone) ProtoMessage() {}
 
 func (x *RaftDone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6740,7 +6980,7 @@ func (x *RaftDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftDone.ProtoReflect.Descriptor instead.
 func (*RaftDone) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_proto_rawDescGZIP(), []int{97}
 }
 
 type LeaveRequest struct {
@@ -6753,7 +6993,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6765,7 +7005,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6778,7 +7018,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -6803,7 +7043,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6815,7 +7055,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6828,7 +7068,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_proto_rawDescGZIP(), []int{99}
 }
 
 type ConfirmRequest struct {
@@ -6841,7 +7081,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6853,7 +7093,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6866,7 +7106,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ConfirmRequest) GetNode() uint64 {
@@ -6892,7 +7132,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6904,7 +7144,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6917,7 +7157,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ConfirmReply) GetOwn() bool {
@@ -6925,6 +7165,58 @@ func (x *ConfirmReply) GetOwn() bool {
 		return x.Own
 	}
 	return false
+}
+
+type MissedNames_Name struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"` // what it leads to now; 0: it is absent
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissedNames_Name) Reset() {
+	*x = MissedNames_Name{}
+	mi := &file_meta_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissedNames_Name) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissedNames_Name) ProtoMessage() {}
+
+func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissedNames_Name.ProtoReflect.Descriptor instead.
+func (*MissedNames_Name) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{48, 0}
+}
+
+func (x *MissedNames_Name) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *MissedNames_Name) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
 }
 
 type RepairsReply_Source struct {
@@ -6937,7 +7229,7 @@ type RepairsReply_Source struct {
 
 func (x *RepairsReply_Source) Reset() {
 	*x = RepairsReply_Source{}
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6949,7 +7241,7 @@ func (x *RepairsReply_Source) String() string {
 func (*RepairsReply_Source) ProtoMessage() {}
 
 func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6962,7 +7254,7 @@ func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Source.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Source) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93, 0}
+	return file_meta_proto_rawDescGZIP(), []int{94, 0}
 }
 
 func (x *RepairsReply_Source) GetFragment() uint32 {
@@ -6990,7 +7282,7 @@ type RepairsReply_Repair struct {
 
 func (x *RepairsReply_Repair) Reset() {
 	*x = RepairsReply_Repair{}
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7002,7 +7294,7 @@ func (x *RepairsReply_Repair) String() string {
 func (*RepairsReply_Repair) ProtoMessage() {}
 
 func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7015,7 +7307,7 @@ func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Repair.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Repair) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93, 1}
+	return file_meta_proto_rawDescGZIP(), []int{94, 1}
 }
 
 func (x *RepairsReply_Repair) GetFragment() *Fragment {
@@ -7050,7 +7342,7 @@ type RepairsReply_Reclaim struct {
 
 func (x *RepairsReply_Reclaim) Reset() {
 	*x = RepairsReply_Reclaim{}
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7062,7 +7354,7 @@ func (x *RepairsReply_Reclaim) String() string {
 func (*RepairsReply_Reclaim) ProtoMessage() {}
 
 func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7075,7 +7367,7 @@ func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Reclaim.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Reclaim) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93, 2}
+	return file_meta_proto_rawDescGZIP(), []int{94, 2}
 }
 
 func (x *RepairsReply_Reclaim) GetFragment() *Fragment {
@@ -7149,21 +7441,31 @@ const file_meta_proto_rawDesc = "" +
 	"\bunlocked\x18\x05 \x01(\bR\bunlocked\x12\x1c\n" +
 	"\tcontested\x18\x06 \x01(\bR\tcontested\"*\n" +
 	"\x0eRecallsRequest\x12\x18\n" +
-	"\asession\x18\x01 \x01(\x04R\asession\"4\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\"\xb0\x01\n" +
 	"\x06Recall\x12*\n" +
-	"\x06leases\x18\x01 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"X\n" +
+	"\x06leases\x18\x01 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12,\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x18.dfs.meta.v1.Recall.KindR\x04kind\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"4\n" +
+	"\x04Kind\x12\n" +
+	"\n" +
+	"\x06LEASES\x10\x00\x12\r\n" +
+	"\tFLUSH_ALL\x10\x01\x12\x11\n" +
+	"\rRETURN_UNUSED\x10\x02\"r\n" +
 	"\rReturnRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
-	"\x06leases\x18\x02 \x03(\v2\x15.dfs.meta.v1.ReturnedR\x06leases\"`\n" +
+	"\x06leases\x18\x02 \x03(\v2\x15.dfs.meta.v1.ReturnedR\x06leases\x12\x18\n" +
+	"\aflushed\x18\x03 \x01(\x04R\aflushed\"\x81\x01\n" +
 	"\bReturned\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12\x16\n" +
 	"\x06shared\x18\x03 \x01(\bR\x06shared\x12\x12\n" +
-	"\x04open\x18\x04 \x01(\bR\x04open\"\r\n" +
+	"\x04open\x18\x04 \x01(\bR\x04open\x12\x1f\n" +
+	"\vkeeps_names\x18\x05 \x01(\bR\n" +
+	"keepsNames\"\r\n" +
 	"\vReturnReply\"<\n" +
 	"\x0eAcquireRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
-	"\x03ino\x18\x02 \x01(\x04R\x03ino\"\x94\x01\n" +
+	"\x03ino\x18\x02 \x01(\x04R\x03ino\"\xb6\x01\n" +
 	"\x12OpenSessionRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1e\n" +
 	"\n" +
@@ -7171,7 +7473,8 @@ const file_meta_proto_rawDesc = "" +
 	"mountpoint\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
 	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x1a\n" +
-	"\brestrict\x18\x05 \x01(\rR\brestrict\"\xb9\x01\n" +
+	"\brestrict\x18\x05 \x01(\rR\brestrict\x12 \n" +
+	"\vunderstands\x18\x06 \x01(\rR\vunderstands\"\xb9\x01\n" +
 	"\x10OpenSessionReply\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1b\n" +
 	"\tttl_nanos\x18\x02 \x01(\x03R\bttlNanos\x12,\n" +
@@ -7186,7 +7489,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x02at\x18\x05 \x01(\x04R\x02at\"?\n" +
 	"\vMayUseReply\x12\x16\n" +
 	"\x06writes\x18\x01 \x01(\bR\x06writes\x12\x18\n" +
-	"\arecords\x18\x02 \x03(\rR\arecords\"\x90\x02\n" +
+	"\arecords\x18\x02 \x03(\rR\arecords\"\xb2\x02\n" +
 	"\x10HeartbeatRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -7198,7 +7501,9 @@ const file_meta_proto_rawDesc = "" +
 	"\x04keep\x18\a \x03(\x04R\x04keep\x12\x1d\n" +
 	"\n" +
 	"lease_term\x18\b \x01(\x04R\tleaseTerm\x12\x14\n" +
-	"\x05named\x18\t \x03(\x04R\x05named\"\xcd\x02\n" +
+	"\x05named\x18\t \x03(\x04R\x05named\x12 \n" +
+	"\vunderstands\x18\n" +
+	" \x01(\rR\vunderstands\"\xef\x02\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -7214,7 +7519,8 @@ const file_meta_proto_rawDesc = "" +
 	"keepsNamed\x12\x1d\n" +
 	"\n" +
 	"leases_max\x18\n" +
-	" \x01(\rR\tleasesMax\"Y\n" +
+	" \x01(\rR\tleasesMax\x12 \n" +
+	"\vunderstands\x18\v \x01(\rR\vunderstands\"Y\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05clean\x18\x02 \x01(\bR\x05clean\x12\x12\n" +
@@ -7388,19 +7694,29 @@ const file_meta_proto_rawDesc = "" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12%\n" +
 	"\x04cred\x18\x03 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x18\n" +
-	"\asession\x18\x0f \x01(\x04R\asession\"\xa5\x01\n" +
+	"\asession\x18\x0f \x01(\x04R\asession\"\xbd\x01\n" +
 	"\vLookupReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12*\n" +
 	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12-\n" +
-	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\"<\n" +
+	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\x12\x16\n" +
+	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\"k\n" +
 	"\x0eGetAttrRequest\x12\x10\n" +
-	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x18\n" +
-	"\asession\x18\x0f \x01(\x04R\asession\"w\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x19\n" +
+	"\bnames_of\x18\x02 \x01(\x04R\anamesOf\x12\x12\n" +
+	"\x04turn\x18\x03 \x01(\bR\x04turn\x12\x18\n" +
+	"\asession\x18\x0f \x01(\x04R\asession\"\xa9\x01\n" +
 	"\fGetAttrReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
-	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12*\n" +
-	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"\x90\x01\n" +
+	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x120\n" +
+	"\x06missed\x18\x03 \x01(\v2\x18.dfs.meta.v1.MissedNamesR\x06missed\x12*\n" +
+	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"\x9d\x01\n" +
+	"\vMissedNames\x123\n" +
+	"\x05names\x18\x01 \x03(\v2\x1d.dfs.meta.v1.MissedNames.NameR\x05names\x12+\n" +
+	"\x05files\x18\x02 \x03(\v2\x15.dfs.meta.v1.NearFileR\x05files\x1a,\n" +
+	"\x04Name\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x10\n" +
+	"\x03ino\x18\x02 \x01(\x04R\x03ino\"\x90\x01\n" +
 	"\vOpenRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x14\n" +
@@ -7639,7 +7955,11 @@ const file_meta_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x14\n" +
 	"\x05proof\x18\x02 \x01(\fR\x05proof\" \n" +
 	"\fConfirmReply\x12\x10\n" +
-	"\x03own\x18\x01 \x01(\bR\x03own2\x93\v\n" +
+	"\x03own\x18\x01 \x01(\bR\x03own*H\n" +
+	"\aFeature\x12\x10\n" +
+	"\fFEATURE_NONE\x10\x00\x12\x18\n" +
+	"\x14FEATURE_RECALL_KINDS\x10\x01\x12\x11\n" +
+	"\rFEATURE_TURNS\x10\x022\x93\v\n" +
 	"\x04Meta\x12M\n" +
 	"\vOpenSession\x12\x1f.dfs.meta.v1.OpenSessionRequest\x1a\x1d.dfs.meta.v1.OpenSessionReply\x12G\n" +
 	"\tHeartbeat\x12\x1d.dfs.meta.v1.HeartbeatRequest\x1a\x1b.dfs.meta.v1.HeartbeatReply\x12P\n" +
@@ -7692,274 +8012,283 @@ func file_meta_proto_rawDescGZIP() []byte {
 	return file_meta_proto_rawDescData
 }
 
-var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
+var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
 var file_meta_proto_goTypes = []any{
-	(*Time)(nil),                 // 0: dfs.meta.v1.Time
-	(*Attr)(nil),                 // 1: dfs.meta.v1.Attr
-	(*Cred)(nil),                 // 2: dfs.meta.v1.Cred
-	(*Extent)(nil),               // 3: dfs.meta.v1.Extent
-	(*NotLeader)(nil),            // 4: dfs.meta.v1.NotLeader
-	(*IDRange)(nil),              // 5: dfs.meta.v1.IDRange
-	(*Lease)(nil),                // 6: dfs.meta.v1.Lease
-	(*RecallsRequest)(nil),       // 7: dfs.meta.v1.RecallsRequest
-	(*Recall)(nil),               // 8: dfs.meta.v1.Recall
-	(*ReturnRequest)(nil),        // 9: dfs.meta.v1.ReturnRequest
-	(*Returned)(nil),             // 10: dfs.meta.v1.Returned
-	(*ReturnReply)(nil),          // 11: dfs.meta.v1.ReturnReply
-	(*AcquireRequest)(nil),       // 12: dfs.meta.v1.AcquireRequest
-	(*OpenSessionRequest)(nil),   // 13: dfs.meta.v1.OpenSessionRequest
-	(*OpenSessionReply)(nil),     // 14: dfs.meta.v1.OpenSessionReply
-	(*MayUseRequest)(nil),        // 15: dfs.meta.v1.MayUseRequest
-	(*MayUseReply)(nil),          // 16: dfs.meta.v1.MayUseReply
-	(*HeartbeatRequest)(nil),     // 17: dfs.meta.v1.HeartbeatRequest
-	(*HeartbeatReply)(nil),       // 18: dfs.meta.v1.HeartbeatReply
-	(*CloseSessionRequest)(nil),  // 19: dfs.meta.v1.CloseSessionRequest
-	(*CloseSessionReply)(nil),    // 20: dfs.meta.v1.CloseSessionReply
-	(*MutateRequest)(nil),        // 21: dfs.meta.v1.MutateRequest
-	(*MutateReply)(nil),          // 22: dfs.meta.v1.MutateReply
-	(*Mutation)(nil),             // 23: dfs.meta.v1.Mutation
-	(*MutationReply)(nil),        // 24: dfs.meta.v1.MutationReply
-	(*Create)(nil),               // 25: dfs.meta.v1.Create
-	(*Link)(nil),                 // 26: dfs.meta.v1.Link
-	(*Unlink)(nil),               // 27: dfs.meta.v1.Unlink
-	(*Rmdir)(nil),                // 28: dfs.meta.v1.Rmdir
-	(*Rename)(nil),               // 29: dfs.meta.v1.Rename
-	(*SetAttr)(nil),              // 30: dfs.meta.v1.SetAttr
-	(*SetXattr)(nil),             // 31: dfs.meta.v1.SetXattr
-	(*RemoveXattr)(nil),          // 32: dfs.meta.v1.RemoveXattr
-	(*Commit)(nil),               // 33: dfs.meta.v1.Commit
-	(*FileCommit)(nil),           // 34: dfs.meta.v1.FileCommit
-	(*ChunkCommit)(nil),          // 35: dfs.meta.v1.ChunkCommit
-	(*Lock)(nil),                 // 36: dfs.meta.v1.Lock
-	(*SetLock)(nil),              // 37: dfs.meta.v1.SetLock
-	(*PutLocks)(nil),             // 38: dfs.meta.v1.PutLocks
-	(*Fallocate)(nil),            // 39: dfs.meta.v1.Fallocate
-	(*CopyRange)(nil),            // 40: dfs.meta.v1.CopyRange
-	(*Access)(nil),               // 41: dfs.meta.v1.Access
-	(*SetPolicy)(nil),            // 42: dfs.meta.v1.SetPolicy
-	(*GrantIDs)(nil),             // 43: dfs.meta.v1.GrantIDs
-	(*LookupRequest)(nil),        // 44: dfs.meta.v1.LookupRequest
-	(*LookupReply)(nil),          // 45: dfs.meta.v1.LookupReply
-	(*GetAttrRequest)(nil),       // 46: dfs.meta.v1.GetAttrRequest
-	(*GetAttrReply)(nil),         // 47: dfs.meta.v1.GetAttrReply
-	(*OpenRequest)(nil),          // 48: dfs.meta.v1.OpenRequest
-	(*OpenReply)(nil),            // 49: dfs.meta.v1.OpenReply
-	(*ExtentsRequest)(nil),       // 50: dfs.meta.v1.ExtentsRequest
-	(*ExtentsReply)(nil),         // 51: dfs.meta.v1.ExtentsReply
-	(*NearRequest)(nil),          // 52: dfs.meta.v1.NearRequest
-	(*NearReply)(nil),            // 53: dfs.meta.v1.NearReply
-	(*NearFile)(nil),             // 54: dfs.meta.v1.NearFile
-	(*ReadDirRequest)(nil),       // 55: dfs.meta.v1.ReadDirRequest
-	(*ReadDirReply)(nil),         // 56: dfs.meta.v1.ReadDirReply
-	(*DirEntry)(nil),             // 57: dfs.meta.v1.DirEntry
-	(*ReadlinkRequest)(nil),      // 58: dfs.meta.v1.ReadlinkRequest
-	(*ReadlinkReply)(nil),        // 59: dfs.meta.v1.ReadlinkReply
-	(*GetXattrRequest)(nil),      // 60: dfs.meta.v1.GetXattrRequest
-	(*GetXattrReply)(nil),        // 61: dfs.meta.v1.GetXattrReply
-	(*ListXattrRequest)(nil),     // 62: dfs.meta.v1.ListXattrRequest
-	(*ListXattrReply)(nil),       // 63: dfs.meta.v1.ListXattrReply
-	(*AskRequest)(nil),           // 64: dfs.meta.v1.AskRequest
-	(*AskReply)(nil),             // 65: dfs.meta.v1.AskReply
-	(*WaitLockRequest)(nil),      // 66: dfs.meta.v1.WaitLockRequest
-	(*WaitLockReply)(nil),        // 67: dfs.meta.v1.WaitLockReply
-	(*ClosingLockRequest)(nil),   // 68: dfs.meta.v1.ClosingLockRequest
-	(*ClosingLockReply)(nil),     // 69: dfs.meta.v1.ClosingLockReply
-	(*GetLockRequest)(nil),       // 70: dfs.meta.v1.GetLockRequest
-	(*GetLockReply)(nil),         // 71: dfs.meta.v1.GetLockReply
-	(*StatFSRequest)(nil),        // 72: dfs.meta.v1.StatFSRequest
-	(*StatFSReply)(nil),          // 73: dfs.meta.v1.StatFSReply
-	(*Server)(nil),               // 74: dfs.meta.v1.Server
-	(*ClusterMap)(nil),           // 75: dfs.meta.v1.ClusterMap
-	(*Acting)(nil),               // 76: dfs.meta.v1.Acting
-	(*HelloRequest)(nil),         // 77: dfs.meta.v1.HelloRequest
-	(*HelloReply)(nil),           // 78: dfs.meta.v1.HelloReply
-	(*JoinRequest)(nil),          // 79: dfs.meta.v1.JoinRequest
-	(*JoinReply)(nil),            // 80: dfs.meta.v1.JoinReply
-	(*JoinMasterRequest)(nil),    // 81: dfs.meta.v1.JoinMasterRequest
-	(*JoinMasterReply)(nil),      // 82: dfs.meta.v1.JoinMasterReply
-	(*WatchMapRequest)(nil),      // 83: dfs.meta.v1.WatchMapRequest
-	(*ReportServerRequest)(nil),  // 84: dfs.meta.v1.ReportServerRequest
-	(*ReportServerReply)(nil),    // 85: dfs.meta.v1.ReportServerReply
-	(*ReportChunksRequest)(nil),  // 86: dfs.meta.v1.ReportChunksRequest
-	(*ReportChunksReply)(nil),    // 87: dfs.meta.v1.ReportChunksReply
-	(*Fragment)(nil),             // 88: dfs.meta.v1.Fragment
-	(*ExpectRequest)(nil),        // 89: dfs.meta.v1.ExpectRequest
-	(*ExpectReply)(nil),          // 90: dfs.meta.v1.ExpectReply
-	(*RepairsRequest)(nil),       // 91: dfs.meta.v1.RepairsRequest
-	(*Scrub)(nil),                // 92: dfs.meta.v1.Scrub
-	(*RepairsReply)(nil),         // 93: dfs.meta.v1.RepairsReply
-	(*RaftMessage)(nil),          // 94: dfs.meta.v1.RaftMessage
-	(*SnapshotPart)(nil),         // 95: dfs.meta.v1.SnapshotPart
-	(*RaftDone)(nil),             // 96: dfs.meta.v1.RaftDone
-	(*LeaveRequest)(nil),         // 97: dfs.meta.v1.LeaveRequest
-	(*LeaveReply)(nil),           // 98: dfs.meta.v1.LeaveReply
-	(*ConfirmRequest)(nil),       // 99: dfs.meta.v1.ConfirmRequest
-	(*ConfirmReply)(nil),         // 100: dfs.meta.v1.ConfirmReply
-	nil,                          // 101: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),  // 102: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),  // 103: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil), // 104: dfs.meta.v1.RepairsReply.Reclaim
+	(Feature)(0),                 // 0: dfs.meta.v1.Feature
+	(Recall_Kind)(0),             // 1: dfs.meta.v1.Recall.Kind
+	(*Time)(nil),                 // 2: dfs.meta.v1.Time
+	(*Attr)(nil),                 // 3: dfs.meta.v1.Attr
+	(*Cred)(nil),                 // 4: dfs.meta.v1.Cred
+	(*Extent)(nil),               // 5: dfs.meta.v1.Extent
+	(*NotLeader)(nil),            // 6: dfs.meta.v1.NotLeader
+	(*IDRange)(nil),              // 7: dfs.meta.v1.IDRange
+	(*Lease)(nil),                // 8: dfs.meta.v1.Lease
+	(*RecallsRequest)(nil),       // 9: dfs.meta.v1.RecallsRequest
+	(*Recall)(nil),               // 10: dfs.meta.v1.Recall
+	(*ReturnRequest)(nil),        // 11: dfs.meta.v1.ReturnRequest
+	(*Returned)(nil),             // 12: dfs.meta.v1.Returned
+	(*ReturnReply)(nil),          // 13: dfs.meta.v1.ReturnReply
+	(*AcquireRequest)(nil),       // 14: dfs.meta.v1.AcquireRequest
+	(*OpenSessionRequest)(nil),   // 15: dfs.meta.v1.OpenSessionRequest
+	(*OpenSessionReply)(nil),     // 16: dfs.meta.v1.OpenSessionReply
+	(*MayUseRequest)(nil),        // 17: dfs.meta.v1.MayUseRequest
+	(*MayUseReply)(nil),          // 18: dfs.meta.v1.MayUseReply
+	(*HeartbeatRequest)(nil),     // 19: dfs.meta.v1.HeartbeatRequest
+	(*HeartbeatReply)(nil),       // 20: dfs.meta.v1.HeartbeatReply
+	(*CloseSessionRequest)(nil),  // 21: dfs.meta.v1.CloseSessionRequest
+	(*CloseSessionReply)(nil),    // 22: dfs.meta.v1.CloseSessionReply
+	(*MutateRequest)(nil),        // 23: dfs.meta.v1.MutateRequest
+	(*MutateReply)(nil),          // 24: dfs.meta.v1.MutateReply
+	(*Mutation)(nil),             // 25: dfs.meta.v1.Mutation
+	(*MutationReply)(nil),        // 26: dfs.meta.v1.MutationReply
+	(*Create)(nil),               // 27: dfs.meta.v1.Create
+	(*Link)(nil),                 // 28: dfs.meta.v1.Link
+	(*Unlink)(nil),               // 29: dfs.meta.v1.Unlink
+	(*Rmdir)(nil),                // 30: dfs.meta.v1.Rmdir
+	(*Rename)(nil),               // 31: dfs.meta.v1.Rename
+	(*SetAttr)(nil),              // 32: dfs.meta.v1.SetAttr
+	(*SetXattr)(nil),             // 33: dfs.meta.v1.SetXattr
+	(*RemoveXattr)(nil),          // 34: dfs.meta.v1.RemoveXattr
+	(*Commit)(nil),               // 35: dfs.meta.v1.Commit
+	(*FileCommit)(nil),           // 36: dfs.meta.v1.FileCommit
+	(*ChunkCommit)(nil),          // 37: dfs.meta.v1.ChunkCommit
+	(*Lock)(nil),                 // 38: dfs.meta.v1.Lock
+	(*SetLock)(nil),              // 39: dfs.meta.v1.SetLock
+	(*PutLocks)(nil),             // 40: dfs.meta.v1.PutLocks
+	(*Fallocate)(nil),            // 41: dfs.meta.v1.Fallocate
+	(*CopyRange)(nil),            // 42: dfs.meta.v1.CopyRange
+	(*Access)(nil),               // 43: dfs.meta.v1.Access
+	(*SetPolicy)(nil),            // 44: dfs.meta.v1.SetPolicy
+	(*GrantIDs)(nil),             // 45: dfs.meta.v1.GrantIDs
+	(*LookupRequest)(nil),        // 46: dfs.meta.v1.LookupRequest
+	(*LookupReply)(nil),          // 47: dfs.meta.v1.LookupReply
+	(*GetAttrRequest)(nil),       // 48: dfs.meta.v1.GetAttrRequest
+	(*GetAttrReply)(nil),         // 49: dfs.meta.v1.GetAttrReply
+	(*MissedNames)(nil),          // 50: dfs.meta.v1.MissedNames
+	(*OpenRequest)(nil),          // 51: dfs.meta.v1.OpenRequest
+	(*OpenReply)(nil),            // 52: dfs.meta.v1.OpenReply
+	(*ExtentsRequest)(nil),       // 53: dfs.meta.v1.ExtentsRequest
+	(*ExtentsReply)(nil),         // 54: dfs.meta.v1.ExtentsReply
+	(*NearRequest)(nil),          // 55: dfs.meta.v1.NearRequest
+	(*NearReply)(nil),            // 56: dfs.meta.v1.NearReply
+	(*NearFile)(nil),             // 57: dfs.meta.v1.NearFile
+	(*ReadDirRequest)(nil),       // 58: dfs.meta.v1.ReadDirRequest
+	(*ReadDirReply)(nil),         // 59: dfs.meta.v1.ReadDirReply
+	(*DirEntry)(nil),             // 60: dfs.meta.v1.DirEntry
+	(*ReadlinkRequest)(nil),      // 61: dfs.meta.v1.ReadlinkRequest
+	(*ReadlinkReply)(nil),        // 62: dfs.meta.v1.ReadlinkReply
+	(*GetXattrRequest)(nil),      // 63: dfs.meta.v1.GetXattrRequest
+	(*GetXattrReply)(nil),        // 64: dfs.meta.v1.GetXattrReply
+	(*ListXattrRequest)(nil),     // 65: dfs.meta.v1.ListXattrRequest
+	(*ListXattrReply)(nil),       // 66: dfs.meta.v1.ListXattrReply
+	(*AskRequest)(nil),           // 67: dfs.meta.v1.AskRequest
+	(*AskReply)(nil),             // 68: dfs.meta.v1.AskReply
+	(*WaitLockRequest)(nil),      // 69: dfs.meta.v1.WaitLockRequest
+	(*WaitLockReply)(nil),        // 70: dfs.meta.v1.WaitLockReply
+	(*ClosingLockRequest)(nil),   // 71: dfs.meta.v1.ClosingLockRequest
+	(*ClosingLockReply)(nil),     // 72: dfs.meta.v1.ClosingLockReply
+	(*GetLockRequest)(nil),       // 73: dfs.meta.v1.GetLockRequest
+	(*GetLockReply)(nil),         // 74: dfs.meta.v1.GetLockReply
+	(*StatFSRequest)(nil),        // 75: dfs.meta.v1.StatFSRequest
+	(*StatFSReply)(nil),          // 76: dfs.meta.v1.StatFSReply
+	(*Server)(nil),               // 77: dfs.meta.v1.Server
+	(*ClusterMap)(nil),           // 78: dfs.meta.v1.ClusterMap
+	(*Acting)(nil),               // 79: dfs.meta.v1.Acting
+	(*HelloRequest)(nil),         // 80: dfs.meta.v1.HelloRequest
+	(*HelloReply)(nil),           // 81: dfs.meta.v1.HelloReply
+	(*JoinRequest)(nil),          // 82: dfs.meta.v1.JoinRequest
+	(*JoinReply)(nil),            // 83: dfs.meta.v1.JoinReply
+	(*JoinMasterRequest)(nil),    // 84: dfs.meta.v1.JoinMasterRequest
+	(*JoinMasterReply)(nil),      // 85: dfs.meta.v1.JoinMasterReply
+	(*WatchMapRequest)(nil),      // 86: dfs.meta.v1.WatchMapRequest
+	(*ReportServerRequest)(nil),  // 87: dfs.meta.v1.ReportServerRequest
+	(*ReportServerReply)(nil),    // 88: dfs.meta.v1.ReportServerReply
+	(*ReportChunksRequest)(nil),  // 89: dfs.meta.v1.ReportChunksRequest
+	(*ReportChunksReply)(nil),    // 90: dfs.meta.v1.ReportChunksReply
+	(*Fragment)(nil),             // 91: dfs.meta.v1.Fragment
+	(*ExpectRequest)(nil),        // 92: dfs.meta.v1.ExpectRequest
+	(*ExpectReply)(nil),          // 93: dfs.meta.v1.ExpectReply
+	(*RepairsRequest)(nil),       // 94: dfs.meta.v1.RepairsRequest
+	(*Scrub)(nil),                // 95: dfs.meta.v1.Scrub
+	(*RepairsReply)(nil),         // 96: dfs.meta.v1.RepairsReply
+	(*RaftMessage)(nil),          // 97: dfs.meta.v1.RaftMessage
+	(*SnapshotPart)(nil),         // 98: dfs.meta.v1.SnapshotPart
+	(*RaftDone)(nil),             // 99: dfs.meta.v1.RaftDone
+	(*LeaveRequest)(nil),         // 100: dfs.meta.v1.LeaveRequest
+	(*LeaveReply)(nil),           // 101: dfs.meta.v1.LeaveReply
+	(*ConfirmRequest)(nil),       // 102: dfs.meta.v1.ConfirmRequest
+	(*ConfirmReply)(nil),         // 103: dfs.meta.v1.ConfirmReply
+	(*MissedNames_Name)(nil),     // 104: dfs.meta.v1.MissedNames.Name
+	nil,                          // 105: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),  // 106: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),  // 107: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil), // 108: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
-	0,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
-	0,   // 1: dfs.meta.v1.Attr.mtime:type_name -> dfs.meta.v1.Time
-	0,   // 2: dfs.meta.v1.Attr.ctime:type_name -> dfs.meta.v1.Time
-	0,   // 3: dfs.meta.v1.Attr.btime:type_name -> dfs.meta.v1.Time
-	1,   // 4: dfs.meta.v1.Lease.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 5: dfs.meta.v1.Recall.leases:type_name -> dfs.meta.v1.Lease
-	10,  // 6: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
-	5,   // 7: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
-	5,   // 8: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
-	6,   // 9: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
-	0,   // 10: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
-	23,  // 11: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	24,  // 12: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
-	6,   // 13: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
-	2,   // 14: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
-	0,   // 15: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	25,  // 16: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	26,  // 17: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	27,  // 18: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	28,  // 19: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	29,  // 20: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	30,  // 21: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	31,  // 22: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	32,  // 23: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	33,  // 24: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	42,  // 25: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	43,  // 26: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	37,  // 27: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	38,  // 28: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	39,  // 29: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	40,  // 30: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	41,  // 31: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	1,   // 32: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 33: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	5,   // 34: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	0,   // 35: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	0,   // 36: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	34,  // 37: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	35,  // 38: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	3,   // 39: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	0,   // 40: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	0,   // 41: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	3,   // 42: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	36,  // 43: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	36,  // 44: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	0,   // 45: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	2,   // 46: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	1,   // 47: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 48: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 49: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	1,   // 50: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 51: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	2,   // 52: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	1,   // 53: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	3,   // 54: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	6,   // 55: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	1,   // 56: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	3,   // 57: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	6,   // 58: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	54,  // 59: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	6,   // 60: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	1,   // 61: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	3,   // 62: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	2,   // 63: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	57,  // 64: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	1,   // 65: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 66: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	1,   // 67: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	2,   // 68: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	2,   // 69: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	2,   // 70: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	36,  // 71: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	36,  // 72: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	36,  // 73: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	74,  // 74: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	76,  // 75: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	101, // 76: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	74,  // 77: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	88,  // 78: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	92,  // 79: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	103, // 80: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	104, // 81: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	88,  // 82: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	102, // 83: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	102, // 84: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	88,  // 85: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	13,  // 86: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	17,  // 87: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	19,  // 88: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	21,  // 89: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	7,   // 90: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	9,   // 91: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	12,  // 92: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	44,  // 93: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	46,  // 94: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	48,  // 95: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	50,  // 96: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	52,  // 97: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	55,  // 98: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	58,  // 99: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	60,  // 100: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	62,  // 101: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	72,  // 102: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	66,  // 103: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	68,  // 104: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	70,  // 105: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	64,  // 106: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	77,  // 107: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	79,  // 108: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	81,  // 109: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	83,  // 110: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	84,  // 111: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	86,  // 112: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	89,  // 113: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	91,  // 114: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	15,  // 115: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	97,  // 116: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	99,  // 117: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	94,  // 118: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	95,  // 119: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	14,  // 120: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	18,  // 121: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	20,  // 122: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	22,  // 123: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	8,   // 124: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	11,  // 125: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	47,  // 126: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	45,  // 127: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	47,  // 128: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	49,  // 129: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	51,  // 130: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	53,  // 131: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	56,  // 132: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	59,  // 133: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	61,  // 134: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	63,  // 135: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	73,  // 136: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	67,  // 137: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	69,  // 138: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	71,  // 139: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	65,  // 140: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	78,  // 141: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	80,  // 142: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	82,  // 143: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	75,  // 144: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	85,  // 145: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	87,  // 146: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	90,  // 147: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	93,  // 148: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	16,  // 149: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	98,  // 150: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	100, // 151: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	96,  // 152: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	96,  // 153: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	120, // [120:154] is the sub-list for method output_type
-	86,  // [86:120] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	2,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
+	2,   // 1: dfs.meta.v1.Attr.mtime:type_name -> dfs.meta.v1.Time
+	2,   // 2: dfs.meta.v1.Attr.ctime:type_name -> dfs.meta.v1.Time
+	2,   // 3: dfs.meta.v1.Attr.btime:type_name -> dfs.meta.v1.Time
+	3,   // 4: dfs.meta.v1.Lease.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 5: dfs.meta.v1.Recall.leases:type_name -> dfs.meta.v1.Lease
+	1,   // 6: dfs.meta.v1.Recall.kind:type_name -> dfs.meta.v1.Recall.Kind
+	12,  // 7: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
+	7,   // 8: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
+	7,   // 9: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
+	8,   // 10: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
+	2,   // 11: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
+	25,  // 12: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
+	26,  // 13: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	8,   // 14: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 15: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
+	2,   // 16: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
+	27,  // 17: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	28,  // 18: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	29,  // 19: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	30,  // 20: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	31,  // 21: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	32,  // 22: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	33,  // 23: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	34,  // 24: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	35,  // 25: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	44,  // 26: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	45,  // 27: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	39,  // 28: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	40,  // 29: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	41,  // 30: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	42,  // 31: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	43,  // 32: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	3,   // 33: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	7,   // 34: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	7,   // 35: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	2,   // 36: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	2,   // 37: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	36,  // 38: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	37,  // 39: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	5,   // 40: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	2,   // 41: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	2,   // 42: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	5,   // 43: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	38,  // 44: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	38,  // 45: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	2,   // 46: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	4,   // 47: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 48: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 49: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	5,   // 50: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 51: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	50,  // 52: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	8,   // 53: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	104, // 54: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	57,  // 55: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	4,   // 56: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 57: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 58: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	8,   // 59: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 60: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 61: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	8,   // 62: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	57,  // 63: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	8,   // 64: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 65: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 66: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	4,   // 67: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	60,  // 68: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	3,   // 69: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 70: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 71: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	4,   // 72: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 73: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 74: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	38,  // 75: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	38,  // 76: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	38,  // 77: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	77,  // 78: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	79,  // 79: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	105, // 80: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	77,  // 81: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	91,  // 82: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	95,  // 83: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	107, // 84: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	108, // 85: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	91,  // 86: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	106, // 87: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	106, // 88: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	91,  // 89: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	15,  // 90: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	19,  // 91: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	21,  // 92: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	23,  // 93: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	9,   // 94: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	11,  // 95: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	14,  // 96: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	46,  // 97: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	48,  // 98: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	51,  // 99: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	53,  // 100: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	55,  // 101: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	58,  // 102: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	61,  // 103: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	63,  // 104: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	65,  // 105: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	75,  // 106: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	69,  // 107: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	71,  // 108: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	73,  // 109: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	67,  // 110: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	80,  // 111: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	82,  // 112: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	84,  // 113: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	86,  // 114: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	87,  // 115: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	89,  // 116: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	92,  // 117: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	94,  // 118: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	17,  // 119: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	100, // 120: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	102, // 121: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	97,  // 122: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	98,  // 123: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	16,  // 124: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	20,  // 125: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	22,  // 126: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	24,  // 127: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	10,  // 128: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	13,  // 129: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	49,  // 130: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	47,  // 131: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	49,  // 132: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	52,  // 133: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	54,  // 134: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	56,  // 135: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	59,  // 136: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	62,  // 137: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	64,  // 138: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	66,  // 139: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	76,  // 140: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	70,  // 141: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	72,  // 142: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	74,  // 143: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	68,  // 144: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	81,  // 145: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	83,  // 146: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	85,  // 147: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	78,  // 148: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	88,  // 149: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	90,  // 150: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	93,  // 151: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	96,  // 152: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	18,  // 153: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	101, // 154: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	103, // 155: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	99,  // 156: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	99,  // 157: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	124, // [124:158] is the sub-list for method output_type
+	90,  // [90:124] is the sub-list for method input_type
+	90,  // [90:90] is the sub-list for extension type_name
+	90,  // [90:90] is the sub-list for extension extendee
+	0,   // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -7991,13 +8320,14 @@ func file_meta_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   105,
+			NumEnums:      2,
+			NumMessages:   107,
 			NumExtensions: 0,
 			NumServices:   4,
 		},
 		GoTypes:           file_meta_proto_goTypes,
 		DependencyIndexes: file_meta_proto_depIdxs,
+		EnumInfos:         file_meta_proto_enumTypes,
 		MessageInfos:      file_meta_proto_msgTypes,
 	}.Build()
 	File_meta_proto = out.File

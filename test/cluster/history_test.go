@@ -288,6 +288,7 @@ type past struct {
 	folders [folders]dfs.Ino
 	home    dfs.Ino // of the files
 	files   []dfs.Ino
+	closed  []dfs.Ino // files that no program opens, so that clients may return their leases together
 
 	mu    sync.Mutex
 	names []porcupine.Operation // +checklocks:mu
@@ -295,7 +296,10 @@ type past struct {
 }
 
 // The files of a history: each has registers at these places in it.
-const historyFiles = 4
+const (
+	historyFiles  = 4
+	historyClosed = 12
+)
 
 var places = [...]int64{0, 5000}
 
@@ -455,6 +459,37 @@ func (p *program) register() {
 			return err
 		}
 	}
+	p.record(c, &a, fn)
+}
+
+// sweep reads or sets the owners of all closed files, as ls -l and chown -R do.
+func (p *program) sweep() {
+	write := p.rng.IntN(2) == 0 && !p.looks
+	for n, ino := range p.closed {
+		c := regCall{key: fmt.Sprint("owner of closed ", n), write: write, value: uint64(p.next.Add(1))}
+		var a regAnswer
+		p.record(c, &a, func(ctx context.Context) (err error) {
+			var attr dfs.Attr
+			if write {
+				attr, err = p.fs.SetAttr(ctx, root, ino, client.SetAttr{UID: new(uint32(c.value))})
+			} else {
+				attr, err = p.fs.GetAttr(ctx, ino)
+			}
+			a.value = uint64(attr.UID)
+			return err
+		})
+	}
+}
+
+// streak makes calls about names without a pause, so that the client takes turns.
+func (p *program) streak() {
+	for range 12 {
+		p.name()
+	}
+}
+
+// record makes a call of a register, which sets a.
+func (p *program) record(c regCall, a *regAnswer, fn func(ctx context.Context) error) {
 	o, verdict, unknown := p.timed(p.lasting(fn, !c.write))
 	if verdict != dfs.OK {
 		p.t.Errorf("%v: %v", c, error(verdict))
@@ -464,7 +499,7 @@ func (p *program) register() {
 		return
 	}
 	a.unknown = unknown
-	o.Input, o.Output = c, a
+	o.Input, o.Output = c, *a
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.regs = append(p.regs, o)
@@ -559,9 +594,14 @@ func (p *program) run(over func() bool) {
 		p.files[i] = f
 	}
 	for i := 0; i < p.calls && !over() && !p.t.Failed(); i++ {
-		if p.rng.IntN(2) == 0 {
+		switch k := p.rng.IntN(100); {
+		case k < 2:
+			p.sweep()
+		case k < 5:
+			p.streak()
+		case k < 50:
 			p.name()
-		} else {
+		default:
 			p.register()
 		}
 		if p.rng.IntN(4) == 0 {
@@ -717,6 +757,9 @@ func (h *past) make(u user) {
 		ino := u.create(h.home, fmt.Sprint("f", i))
 		u.set(ino, client.SetAttr{Mode: new(uint32(0))})
 		h.files = append(h.files, ino)
+	}
+	for i := range historyClosed {
+		h.closed = append(h.closed, u.create(h.home, fmt.Sprint("closed", i)))
 	}
 	u.ok("sync", u.fs.Sync(u.t.Context()))
 }

@@ -1,0 +1,88 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// The fsync of a new file needs the leader for the name, and the chunk servers for the bytes. It asks both at once:
+// the leader gets an anchor with the name, and the bytes carry intents that follow the anchor. See docs/fsync.md.
+
+// anchorGap is the most time between fsyncs of new files that get an anchor. A single one gets none: the
+// leader has to read the intents of a session that dies, and other mounts wait for that.
+const anchorGap = time.Second
+
+// anchor is a commit without bytes, in the change queue.
+type anchor struct {
+	change *change
+	lease  *cachedInode
+	stamp  uint64
+	resume func()
+}
+
+// syncNew makes the name of a new file durable while its bytes are on their way, if that is possible. Then the bytes
+// are durable without their commit.
+func (in *inode) syncNew(ctx context.Context) error {
+	a := in.queueAnchor()
+	if a == nil {
+		return nil
+	}
+	defer a.resume()
+	in.fs.app.Push()
+	if err := in.fs.changes.flushInTime(ctx); err != nil {
+		return err
+	}
+	l := in.fs.leases
+	l.mu.Lock()
+	made := a.change.made
+	if made {
+		in.committed = a.lease
+	}
+	l.mu.Unlock()
+	if made {
+		in.file.Anchored(a.change.session.id, a.stamp)
+	}
+	return nil
+}
+
+// queueAnchor queues an anchor and submits the dirty bytes behind it. It returns nil unless the file is small and new.
+func (in *inode) queueAnchor() *anchor {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	fs, u := in.fs, &in.data
+	if in.syncs > 0 || in.attr.Size > 0 || !u.isDirty() || len(u.submitted) > 0 || u.killSuid || u.truncateAt != forever || u.end > dfs.RecordBytes {
+		return nil
+	}
+	if now := fs.cfg.Clock(); now-fs.syncedNew.Swap(now) > int64(anchorGap) {
+		return nil
+	}
+	a := &anchor{}
+	if a.stamp = in.file.NewAnchor(in.attr.Layout); a.stamp == 0 {
+		return nil
+	}
+	var attr dfs.Attr
+	if !fs.local(dfs.Cred{Checked: true}, func(l *leases, _ dfs.Time) *change {
+		n := l.inode(in.ino)
+		if n == nil || n.attr.Nlink == 0 || n.attr.Flags&dfs.FlagCapability != 0 || fs.full.Load() {
+			return nil
+		}
+		n.attr.Change++
+		attr = n.attr
+		file := &metapb.FileCommit{Ino: uint64(in.ino), Seq: a.stamp, Ctime: rpc.TimeToProto(attr.Ctime)}
+		a.lease, a.change = n, &change{
+			mutation: &metapb.Mutation{Op: &metapb.Mutation_Commit{Commit: &metapb.Commit{Files: []*metapb.FileCommit{file}}}},
+			inos:     []dfs.Ino{in.ino}, attr: new(attr), urgent: true,
+		}
+		return a.change
+	}) {
+		return nil
+	}
+	in.cacheLeased(&attr)
+	a.resume = in.file.Follow(a.stamp)
+	in.submitLocked()
+	return a
+}

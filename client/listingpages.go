@@ -1,0 +1,72 @@
+package client
+
+import (
+	"slices"
+	"sort"
+
+	"dfs"
+	"dfs/proto/metapb"
+)
+
+// listingPages is the last replies with entries of folders. The kernel lists a folder in small parts, and asks once
+// more at the end. One reply serves many of these calls. leases.mu guards it.
+type listingPages struct {
+	pages [4]listingPage
+	next  int // the one to be replaced
+}
+
+// listingPage is the entries of a folder behind a cookie, without attributes. It counts as long as the reply could be cached.
+type listingPage struct {
+	folder  dfs.Ino
+	at      requestTime
+	from    uint64
+	entries []*metapb.DirEntry
+	end     bool
+	parent  dfs.Ino
+}
+
+// cachePage keeps a reply. It takes the attributes out of it.
+func (l *leases) cachePage(at requestTime, folder dfs.Ino, from uint64, reply *metapb.ReadDirReply) {
+	for _, e := range reply.Entries {
+		e.Attr = nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := &l.pages
+	i := slices.IndexFunc(p.pages[:], func(o listingPage) bool { return o.folder == folder })
+	if i < 0 {
+		i, p.next = p.next, (p.next+1)%len(p.pages)
+	}
+	p.pages[i] = listingPage{folder: folder, at: at, from: from, entries: reply.Entries, end: reply.End, parent: dfs.Ino(reply.Parent)}
+}
+
+// list is ReadDir from memory, with cached attributes. at is the request time of the entries.
+func (l *leases) list(folder dfs.Ino, cookie uint64, limit int, plus bool) (list Listing, at requestTime, known bool) {
+	if !l.valid() {
+		return Listing{}, 0, false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	i := slices.IndexFunc(l.pages.pages[:], func(o listingPage) bool { return o.folder == folder && o.from <= cookie })
+	if i < 0 || !l.cacheable(folder, l.pages.pages[i].at) {
+		return Listing{}, 0, false
+	}
+	p := &l.pages.pages[i]
+	rest := p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].Cookie > cookie }):]
+	if len(rest) == 0 && !p.end {
+		return Listing{}, 0, false
+	}
+	list = Listing{Entries: make([]dfs.Entry, min(limit, len(rest))), End: p.end && len(rest) <= limit, Parent: p.parent}
+	for i := range list.Entries {
+		e := &list.Entries[i]
+		if *e = entryFromProto(rest[i]); !plus {
+			continue
+		}
+		n := l.useLocked(e.Ino)
+		if n == nil || !n.cached || !n.usable() {
+			return Listing{}, 0, false
+		}
+		e.Attr = n.attr
+	}
+	return list, p.at, true
+}

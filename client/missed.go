@@ -1,0 +1,160 @@
+package client
+
+import (
+	"context"
+	"slices"
+
+	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// When the leader recalls the lease on a folder, the client keeps its cached names aside. The leader notes which names
+// change from then on, and sends those with the next lease. So mounts that share a folder need no lookup for each name.
+
+// Bounds of kept names.
+const (
+	keptFolders = 16
+	keptShare   = 4 // they take at most this part of the bound of cached names
+	keptLookups = 4 // lookups that ask for missed names in vain, before the client drops the folder's names
+)
+
+// keptNames is the names of a folder as they were at the end of a lease. The client answers nothing from them.
+// leases.mu guards it.
+type keptNames struct {
+	folder  dfs.Ino
+	serial  uint64 // of that lease
+	names   map[string]dfs.Ino
+	entries int
+	listing listing
+	lookups int
+}
+
+// keepNames keeps the names of a folder whose lease ends. It reports whether the leader has to note changes from now on.
+//
+// +checklocks:l.mu
+func (l *leases) keepNames(n *cachedInode, serial uint64) bool {
+	if n.leaf || !l.takesTurns.Load() {
+		return false
+	}
+	if old := l.keptOf(n.ino); old != nil && len(old.names) > len(n.names) {
+		return false // the leader still notes changes since the earlier lease
+	}
+	l.dropKept(n.ino)
+	if n.whole() {
+		n.listing.times = 0 // the lists have helped
+	}
+	l.kept = append(l.kept, &keptNames{folder: n.ino, serial: serial, names: n.names, entries: n.entries, listing: n.listing})
+	_, namesMax := l.bounds()
+	for i, names := len(l.kept)-1, 0; i >= 0; i-- { // the newest stay
+		if names += len(l.kept[i].names); names > namesMax/keptShare || len(l.kept)-i > keptFolders {
+			l.kept = slices.Delete(l.kept, 0, i+1)
+			break
+		}
+	}
+	return len(l.kept) > 0
+}
+
+// +checklocks:l.mu
+func (l *leases) keptOf(folder dfs.Ino) *keptNames {
+	for _, k := range l.kept {
+		if k.folder == folder {
+			return k
+		}
+	}
+	return nil
+}
+
+// +checklocks:l.mu
+func (l *leases) dropKept(folder dfs.Ino) {
+	l.kept = slices.DeleteFunc(l.kept, func(k *keptNames) bool { return k.folder == folder })
+}
+
+// drop forgets one name.
+func (k *keptNames) drop(name string) {
+	if k.names[name] != 0 {
+		k.entries--
+	}
+	delete(k.names, name)
+}
+
+// keptSerial returns the serial under which the client keeps names of a folder; 0: it keeps none.
+func (l *leases) keptSerial(folder dfs.Ino) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if k := l.keptOf(folder); k != nil {
+		return k.serial
+	}
+	return 0
+}
+
+// askMissed requests the missed names of a folder in place of a lookup. It reports whether the name may be cached now.
+func (fs *FS) askMissed(ctx context.Context, folder dfs.Ino) bool {
+	l := fs.leases
+	l.mu.Lock()
+	k := l.keptOf(folder)
+	// A lookup may hold the folder's lock in the kernel. A change of permissions would wait for that, and this request for the change.
+	asks := k != nil && !fs.names.has(fs.cfg.Clock(), folder)
+	if asks {
+		if k.lookups++; k.lookups > keptLookups {
+			l.dropKept(folder)
+			asks = false
+		}
+	}
+	l.mu.Unlock()
+	if !asks {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	defer cancel()
+	_, _, err := fs.askAttr(ctx, folder, false)
+	return err == nil
+}
+
+// cacheMissed takes over the reply to a request that has named the serial of kept names.
+func (fs *FS) cacheMissed(at requestTime, folder dfs.Ino, serial uint64, reply *metapb.GetAttrReply) {
+	if len(reply.Leases) == 0 {
+		return // a later request may do better
+	}
+	fs.leases.resumeNames(at, folder, serial, reply.Missed)
+	for _, f := range reply.Missed.GetFiles() {
+		attr := rpc.AttrFromProto(f.Attr)
+		fs.leases.cacheAttr(at, &attr)
+		if len(f.Extents) > 0 {
+			fs.leases.cacheExtents(at, &attr, f.Extents)
+		}
+		fs.noteAttr(attr)
+		fs.leases.joinTurn(attr.Ino, folder)
+	}
+}
+
+// resumeNames makes kept names cached ones again, with the changes that the client has missed.
+func (l *leases) resumeNames(at requestTime, folder dfs.Ino, serial uint64, missed *metapb.MissedNames) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	k := l.keptOf(folder)
+	if k == nil || k.serial != serial || !l.cacheable(folder, at) {
+		return
+	}
+	l.dropKept(folder)
+	if missed == nil {
+		return
+	}
+	for _, m := range missed.Names {
+		k.drop(string(m.Name))
+	}
+	n := l.inodes[folder]
+	newer := n.names
+	l.names += len(k.names) - len(newer)
+	n.names, n.entries = k.names, k.entries
+	n.listing.asked, n.listing.times = n.listing.asked+k.listing.asked, k.listing.times
+	for _, m := range missed.Names {
+		if name := string(m.Name); nameable(name) {
+			l.setName(n, name, dfs.Ino(m.Ino))
+		}
+	}
+	for name, ino := range newer {
+		l.setName(n, name, ino)
+	}
+	l.wakeEvictLocked()
+}

@@ -1,0 +1,39 @@
+package client
+
+import (
+	"dfs"
+	"dfs/proto/metapb"
+)
+
+// This file answers the recalls that name no inode.
+
+// features is what this client understands.
+const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS)
+
+// unusedBeats is how many heartbeats make a lease unused.
+const unusedBeats = 30
+
+// answerFlushAll sends the leader all changes and bytes, and says so. It does not answer if that fails.
+func (fs *FS) answerFlushAll(number uint64) {
+	if err := fs.WriteBack(fs.ctx); err != nil {
+		if fs.ctx.Err() == nil {
+			fs.cfg.Logger.Warn("cannot write everything back for the leader", "err", err)
+		}
+		return
+	}
+	fs.sendReturn(&metapb.ReturnRequest{Flushed: number})
+}
+
+// answerReturnUnused returns the leases that programs have not used lately.
+func (fs *FS) answerReturnUnused() { fs.returnLeases(fs.evict(fs.leases.unused())...) }
+
+func (l *leases) unused() (inos []dfs.Ino) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for ino, n := range l.inodes {
+		if l.beats-n.used > unusedBeats {
+			inos = append(inos, ino)
+		}
+	}
+	return inos
+}

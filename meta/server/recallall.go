@@ -1,0 +1,134 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+)
+
+// This file has the recalls that name no inode.
+
+// features is what this leader understands.
+const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS)
+
+// leasesMany is how many leases of all sessions together make the leader ask for the unused ones. Each takes some 300 bytes.
+const leasesMany = 2 << 20
+
+// sessionRecalls is the recalls without an inode that a session has to get. leaseTable.mu guards it.
+type sessionRecalls struct {
+	flushAsked, flushSent, flushed uint64 // numbers of FLUSH_ALL
+	unused                         bool   // a RETURN_UNUSED is due
+}
+
+// next returns a recall that the stream has not carried yet, or nil.
+func (r *sessionRecalls) next() *metapb.Recall {
+	switch {
+	case r.flushSent < r.flushAsked:
+		r.flushSent = r.flushAsked
+		return &metapb.Recall{Kind: metapb.Recall_FLUSH_ALL, Number: r.flushAsked}
+	case r.unused:
+		r.unused = false
+		return &metapb.Recall{Kind: metapb.Recall_RETURN_UNUSED}
+	}
+	return nil
+}
+
+func (s *session) understands(f metapb.Feature) bool { return s.features&uint32(f) != 0 }
+
+// noteFeatures notes what the client of a session understands.
+func (t *leaseTable) noteFeatures(id dfs.SessionID, features uint32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.sessions[id]; s != nil {
+		s.features = features
+	}
+}
+
+// flushAll waits until the leader has every change and every byte that a program has finished before. An older client
+// flushes by downgrading its exclusive leases. When ctx ends first, flushAll returns the sessions that have not flushed.
+func (t *leaseTable) flushAll(ctx context.Context) (late []dfs.SessionID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.flushes++
+	number := t.flushes
+	asked := map[*session]map[dfs.Ino]*lease{} // with the recalled leases of an older client
+	for _, s := range t.sessions {
+		if s.state == sessionAttached {
+			asked[s] = t.askFlushLocked(s, number)
+		}
+	}
+	for {
+		for s, leases := range asked {
+			for ino, h := range leases {
+				if s.leases[ino] == h && !h.recalled.IsZero() {
+					break
+				}
+				delete(leases, ino)
+			}
+			if s.state != sessionAttached || len(leases) == 0 && s.all.flushed >= number {
+				delete(asked, s)
+			}
+		}
+		if len(asked) == 0 || t.returned.Wait(ctx, &t.mu) != nil {
+			break
+		}
+	}
+	for s := range asked {
+		late = append(late, s.id)
+	}
+	return late
+}
+
+// askFlushLocked asks one session to flush. It returns the leases that it has recalled for that.
+//
+// +checklocks:t.mu
+func (t *leaseTable) askFlushLocked(s *session, number uint64) map[dfs.Ino]*lease {
+	if s.understands(metapb.Feature_FEATURE_RECALL_KINDS) {
+		s.all.flushAsked = number
+		s.wake.Wake()
+		return nil
+	}
+	s.all.flushed = number
+	recalled := map[dfs.Ino]*lease{}
+	for ino, h := range s.leases {
+		if h.exclusive {
+			t.recallLocked(ino, t.entryLocked(ino), h, true)
+			recalled[ino] = h
+		}
+	}
+	return recalled
+}
+
+// noteFlushed takes the answer to a FLUSH_ALL.
+func (t *leaseTable) noteFlushed(id dfs.SessionID, number uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.attachedLocked(id); s != nil && number <= s.all.flushAsked {
+		s.all.flushed = max(s.all.flushed, number)
+		t.returned.Wake()
+	}
+}
+
+// recallUnused asks all sessions for their unused leases, if they have more than most together.
+func (t *leaseTable) recallUnused(most int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	count := 0
+	for _, s := range t.sessions {
+		count += len(s.leases)
+	}
+	if count <= most || time.Since(t.unusedAt) < unusedEvery {
+		return
+	}
+	t.unusedAt = time.Now()
+	for _, s := range t.sessions {
+		if s.understands(metapb.Feature_FEATURE_RECALL_KINDS) {
+			s.all.unused = true
+			s.wake.Wake()
+		}
+	}
+}
+
+const unusedEvery = 10 * time.Second

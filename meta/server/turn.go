@@ -1,0 +1,85 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+)
+
+// returnWait is how long a session's turn waits for the lease that the session is returning.
+const returnWait = 20 * time.Millisecond
+
+// waiter is a request in the queue for an exclusive lease.
+type waiter struct{ session dfs.SessionID }
+
+// acquire gives a session the exclusive lease on an inode, also right after a conflict. It grants none if another
+// change of the inode is under way then.
+func (t *leaseTable) acquire(ctx context.Context, session dfs.SessionID, ino dfs.Ino) ([]*metapb.Lease, error) {
+	leave, err := t.enqueue(ctx, session, ino)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	inos := []dfs.Ino{ino}
+	if err := t.change(ctx, session, inos, false); err != nil {
+		return nil, err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	defer t.doneLocked(inos, false)
+	le := t.entryLocked(ino)
+	// Reads that have waited for the last exclusive lease go first, or writers could shut them out.
+	for le.reads > 0 && le.exclusive(0) == nil {
+		if err := t.waitLocked(ctx, le); err != nil {
+			return nil, err
+		}
+	}
+	if s := t.attachedLocked(session); s != nil && le.changing == 1 {
+		if h := t.grantLocked(s, ino, le, true); h != nil && h.exclusive {
+			h.acquired = true
+			return []*metapb.Lease{t.toProtoLocked(ino, h)}, nil
+		}
+	}
+	return nil, nil
+}
+
+// enqueue waits until the sessions that asked earlier have had the exclusive lease. The next one recalls it right after
+// leave, and that recall may overtake the reply. Older clients would lose their turn by that, so they pass the queue.
+func (t *leaseTable) enqueue(ctx context.Context, session dfs.SessionID, ino dfs.Ino) (leave func(), err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.attachedLocked(session)
+	if s == nil || !s.understands(metapb.Feature_FEATURE_TURNS) {
+		return func() {}, nil
+	}
+	le, w := t.entryLocked(ino), &waiter{session}
+	le.queue = append(le.queue, w)
+	for le.queue[0] != w && err == nil {
+		err = t.waitLocked(ctx, le)
+	}
+	if err != nil {
+		t.dequeueLocked(ino, le, w)
+		return nil, err
+	}
+	// The request may have overtaken the return. The leader grants nothing on a recalled lease.
+	if h := s.leases[ino]; h != nil && !h.recalled.IsZero() {
+		brief, cancel := context.WithTimeout(ctx, returnWait)
+		defer cancel()
+		for s.leases[ino] == h && !h.recalled.IsZero() && t.waitLocked(brief, le) == nil {
+		}
+	}
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.dequeueLocked(ino, le, w)
+	}, nil
+}
+
+// +checklocks:t.mu
+func (t *leaseTable) dequeueLocked(ino dfs.Ino, le *leaseEntry, w *waiter) {
+	le.queue = slices.DeleteFunc(le.queue, func(o *waiter) bool { return o == w })
+	t.signalLocked(ino, le)
+}
