@@ -18,7 +18,7 @@ import (
 // Bounds of the change queue.
 const (
 	queueDelay = 100 * time.Millisecond // changes gather for so long if no caller waits for them
-	queueLazy  = 2 * time.Millisecond   // the same behind a lazy commit: the next fsync would wait for a request with that alone
+	queueLazy  = 20 * time.Millisecond  // the same behind a lazy commit: the next fsync would wait for a request with that alone
 	queueBatch = 512                    // in one request
 	queueMany  = 128                    // so many are sent at once
 	queueMax   = 4096                   // with more queued changes, the leader makes each change itself
@@ -122,6 +122,16 @@ func (l *changeQueue) flush(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// hurry sends lazy commits at once, because a caller is about to wait for a commit.
+func (l *changeQueue) hurry() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lazy > max(l.done, l.urgent) {
+		l.urgent = l.lazy
+		l.due.Wake()
+	}
 }
 
 // empty reports whether no change is queued or waits for its reply.

@@ -86,7 +86,7 @@ func (fs *FS) make(ctx context.Context, cred dfs.Cred, c *metapb.Create) (dfs.At
 
 // makeHere makes an inode in memory, if that is possible.
 func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok bool) {
-	fs.inTurn(ctx, dfs.Ino(c.Parent), func() bool {
+	fs.inTurn(ctx, cred, dfs.Ino(c.Parent), c.Open, func() bool {
 		attr, ok = fs.makeLocal(cred, c)
 		return ok
 	})

@@ -195,6 +195,7 @@ func (fs *FS) WriteBack(ctx context.Context) error {
 	}
 	if len(all) > 0 {
 		fs.app.Push()
+		fs.changes.hurry()
 	}
 	for _, w := range all {
 		if err := w.in.file.Wait(ctx, w.seq); err != nil {

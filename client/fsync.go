@@ -46,6 +46,7 @@ func (fs *FS) FlushInode(ctx context.Context, ino dfs.Ino) error {
 		}
 		if seq > 0 {
 			fs.app.Push()
+			fs.changes.hurry()
 			bounded, cancel := fs.bound(ctx)
 			defer cancel()
 			if err := in.file.Wait(bounded, seq); err != nil && bounded.Err() != nil {

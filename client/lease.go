@@ -56,7 +56,8 @@ type leases struct {
 	news     wait.News // a pin goes, or the reply to a change comes
 
 	acquiring map[dfs.Ino]int // requests for exclusive leases that are under way
-	kept      []*keptNames    // the oldest first
+	wishes    wishes
+	kept      []*keptNames // the oldest first
 	pages     listingPages
 	missedIn  [4]dfs.Ino // the folders of the last lookups that the leader had to answer
 }
@@ -205,15 +206,15 @@ func (l *leases) stillHeld(n *cachedInode) bool {
 	return l.inodes[n.ino] == n
 }
 
-// changeable reports whether the inode can be changed in memory now.
-func (l *leases) changeable(ino dfs.Ino) bool {
+// exclusive reports whether no other client can see the inode before a recall, which has not begun.
+func (l *leases) exclusive(ino dfs.Ino) bool {
 	if !l.valid() {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[ino]
-	return n != nil && n.changeable() && n.queuedCommits == 0
+	return n != nil && n.changeable()
 }
 
 // changeable reports whether the inode may be changed in memory.

@@ -12,7 +12,7 @@ import (
 func (fs *FS) Link(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (dfs.Attr, error) {
 	at := fs.leases.now()
 	var attr dfs.Attr
-	if fs.inTurn(ctx, parent, func() (ok bool) {
+	if fs.inTurn(ctx, cred, parent, false, func() (ok bool) {
 		attr, ok = fs.linkLocal(cred, ino, parent, name)
 		return ok
 	}) {

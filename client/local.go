@@ -16,9 +16,7 @@ import (
 // change, or nil if that is impossible here.
 func (fs *FS) local(cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bool {
 	l := fs.leases
-	// The leader checks permissions that the kernel has not checked, and refuses what a restricted
-	// session may not do.
-	if !cred.Checked || fs.cfg.Restrict&dfs.ReadOnly != 0 || !l.valid() || !fs.changes.open() {
+	if !fs.mayChangeHere(cred) || !l.valid() || !fs.changes.open() {
 		return false
 	}
 	s := fs.session.Load()
@@ -41,12 +39,19 @@ func (fs *FS) local(cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bo
 	for _, n := range c.cached {
 		n.turn.use()
 	}
-	if dir := l.inodes[folderOf(c.mutation)]; dir != nil {
+	if dir := l.inodes[folderOf(c.mutation)]; dir != nil && (dir.turn != nil || l.streak.goesOn()) {
 		dir.turn.named(c.named)
+		l.wishes.add(dir.ino)
 	}
 	fs.changes.add(c)
 	l.wakeEvictLocked()
 	return true
+}
+
+// mayChangeHere reports whether a caller's changes may be made in memory. The leader checks permissions that the
+// kernel has not checked, and refuses what a restricted session may not do.
+func (fs *FS) mayChangeHere(cred dfs.Cred) bool {
+	return cred.Checked && fs.cfg.Restrict&dfs.ReadOnly == 0
 }
 
 // time returns the leader's clock, as far as the client knows it.

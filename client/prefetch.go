@@ -35,8 +35,8 @@ const (
 	nearExtents = 8        // and the most extents of one
 	packedBytes = 64 << 10 // a record may hold many files up to this size
 
-	packedSpan  = 512 << 10 // bytes of a chunk between two files that are neighbours
-	packedFirst = 64 << 10  // bytes of the first fetch; later ones have twice as many
+	packedSpan  = 2 << 20  // bytes of a chunk between two files that are neighbours
+	packedFirst = 64 << 10 // bytes of the first fetch; later ones have twice as many
 	packedMost  = 256 << 10
 
 	streamsMax = 16 // programs that are followed, for names and for bytes each
@@ -56,7 +56,11 @@ type listing struct {
 func (l *leases) countLookup(parent dfs.Ino, cookie uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	again := remember(l.missedIn[:], parent)
+	again := slices.Contains(l.missedIn[:], parent)
+	if !again {
+		copy(l.missedIn[1:], l.missedIn[:])
+		l.missedIn[0] = parent
+	}
 	n := l.inodes[parent]
 	if n == nil {
 		return
@@ -75,30 +79,31 @@ func (l *leases) countLookup(parent dfs.Ino, cookie uint64) {
 
 // beginList reports whether listing a folder pays, when the client is about to look a name up
 // there. inline says that the list replaces the lookup. endList must follow.
-func (l *leases) beginList(parent dfs.Ino) (inline, pays bool) {
+func (l *leases) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
 	if !l.valid() {
-		return false, false
+		return false, false, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[parent]
 	if n == nil || n.recalled || n.listing.running {
-		return false, false
+		return false, false, false
 	}
 	entries := 0
 	if n.cached {
 		if n.attr.Size > listMost {
-			return false, false
+			return false, false, false
 		}
 		entries = int(n.attr.Size)
 	}
 	if n.listing.asked+1 < max(listFirst, entries/listPays)<<min(n.listing.times, listTired) {
-		return false, false
+		return false, false, false
 	}
 	n.listing = listing{times: n.listing.times + 1, running: true}
 	// A program that removes the files it goes through would change the folder during a list in the
 	// background, and nothing of that could be cached.
-	return entries <= listInline || n.queued > 0 || n.turnLeft(turnMax) > 0, true
+	inTurn = n.turnLeft(turnMax) > 0
+	return entries <= listInline || n.queued > 0 || inTurn, inTurn, true
 }
 
 func (l *leases) endList(parent dfs.Ino) {
@@ -112,14 +117,15 @@ func (l *leases) endList(parent dfs.Ino) {
 // prefetchNames lists a folder if a program goes through its names. It reports whether the name may
 // be cached now.
 func (fs *FS) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
-	inline, pays := fs.leases.beginList(parent)
+	inline, inTurn, pays := fs.leases.beginList(parent)
 	if !pays {
 		return fs.prefetchNext(ctx, cred, parent)
 	}
 	list := func(ctx context.Context) {
 		defer fs.leases.endList(parent)
 		for cookie, more := uint64(0), true; more && ctx.Err() == nil; {
-			cookie, more = fs.prefetchPage(ctx, cred, parent, cookie, true)
+			// In a turn another client waits for the folder, and the leader would grant no speculative lease.
+			cookie, more = fs.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: !inTurn, Hint: !inTurn}, cred)
 		}
 	}
 	if inline {
@@ -135,17 +141,16 @@ func (fs *FS) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) 
 	return false
 }
 
-// prefetchPage caches entries of a folder behind the one with that cookie, as far as leases cover
-// them. With hint the leader recalls no lease for that. more says that there are others behind next.
-func (fs *FS) prefetchPage(ctx context.Context, cred dfs.Cred, parent dfs.Ino, cookie uint64, hint bool) (next uint64, more bool) {
-	_, reply, err := fs.askPage(ctx, &metapb.ReadDirRequest{
-		Ino: uint64(parent), Cookie: cookie, Limit: listMax, Plus: true, Hint: hint, Cred: rpc.CredToProto(cred),
-	})
+// prefetchPage caches as many entries of a folder as one reply has, as far as leases cover them. more says that there are
+// others behind next.
+func (fs *FS) prefetchPage(ctx context.Context, req *metapb.ReadDirRequest, cred dfs.Cred) (next uint64, more bool) {
+	req.Limit, req.Cred = listMax, rpc.CredToProto(cred)
+	_, reply, err := fs.askPage(ctx, req)
 	if err != nil || len(reply.Entries) == 0 {
 		return 0, false
 	}
 	next = reply.Entries[len(reply.Entries)-1].Cookie
-	return next, next > cookie && !reply.End && (!hint || reply.Attr != nil && reply.Attr.Size <= listMost)
+	return next, next > req.Cookie && !reply.End && (!req.Hint || reply.Attr != nil && reply.Attr.Size <= listMost)
 }
 
 // prefetchNext requests the next entries of a large folder, if a program looks names up in the order of its listing.
@@ -165,7 +170,7 @@ func (fs *FS) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) b
 	}
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
-	cookie, more := fs.prefetchPage(ctx, cred, parent, cookie, false)
+	cookie, more := fs.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: true}, cred)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n.listing.running, n.listing.cookie = false, cookie; !more {
@@ -335,5 +340,8 @@ func (in *inode) useCachedExtents() bool {
 func (fs *FS) packedWindow(e dfs.Extent, to int) (lo, hi int) {
 	from := int(e.Start)
 	w := int(fs.packed.advise(e.Chunk, int64(e.Record)+int64(from), packedSpan, packedFirst, 2, min(packedMost, fs.cfg.CacheBytes/16)))
+	if w > packedFirst && int(e.RecordLen) <= 3*w {
+		return 0, int(e.RecordLen) // a program that follows a listing reads them in another order
+	}
 	return max(from-w/4, 0), min(max(to, from+w), int(e.RecordLen))
 }

@@ -223,7 +223,7 @@ func (r *recall) end() bool {
 	}
 	if !gone {
 		if n.turn != nil && !n.turn.changed {
-			l.streak.endsIn(r.ino) // a client that only looks into the folder needs no turns
+			l.wishes.end(r.ino) // a client that only looks into the folder needs no turns
 		}
 		l.clock.recalled(r.ino)
 		n.recalled = n.recalls > 0

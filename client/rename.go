@@ -12,7 +12,7 @@ import (
 // replaces a file by a new version must not find the new name without the bytes after a crash.
 func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, newParent dfs.Ino, newName string, flags uint32) error {
 	if parent == newParent { // else the kernel holds the lock of a folder that has names
-		fs.awaitTurnToChange(ctx, parent)
+		fs.awaitTurnToChange(ctx, cred, parent, false)
 	}
 	if ok, err := fs.renameHere(ctx, cred, parent, name, newParent, newName, flags); ok || err != nil {
 		return err

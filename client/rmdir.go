@@ -10,7 +10,7 @@ import (
 
 // Rmdir removes an empty folder.
 func (fs *FS) Rmdir(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) error {
-	if fs.inTurn(ctx, parent, func() bool {
+	if fs.inTurn(ctx, cred, parent, false, func() bool {
 		_, _, ok := fs.removeLocal(cred, parent, name, true)
 		return ok
 	}) {

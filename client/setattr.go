@@ -80,6 +80,7 @@ func (in *inode) betweenCommits(ctx context.Context, try func() bool) bool {
 	}
 	ctx, cancel := in.fs.bound(ctx)
 	defer cancel()
+	in.fs.changes.hurry()
 	resume, err := in.file.Pause(ctx)
 	if err != nil {
 		return false

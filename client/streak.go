@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"dfs"
@@ -25,8 +24,6 @@ type streak struct {
 	changes int
 	swept   int    // files that were removed or got other attributes, as by rm -r and chmod -R, and that no request has counted
 	ino     uint64 // the last one that got other attributes
-
-	folders [4]dfs.Ino // whose names it has changed last
 }
 
 // note counts a change.
@@ -37,9 +34,6 @@ func (s *streak) note(m *metapb.Mutation) {
 	}
 	s.last = now
 	s.changes++
-	if folder := folderOf(m); folder != 0 {
-		remember(s.folders[:], folder)
-	}
 	switch set := m.GetSetAttr(); {
 	case m.GetCreate() != nil:
 		s.swept = 0 // the program works on files of its own
@@ -53,27 +47,8 @@ func folderOf(m *metapb.Mutation) dfs.Ino {
 	return dfs.Ino(cmp.Or(m.GetCreate().GetParent(), m.GetUnlink().GetParent(), m.GetRmdir().GetParent(), m.GetLink().GetParent(), m.GetRename().GetNewParent()))
 }
 
-// remember puts an inode at the head of a short list, unless the list has it. It reports whether the list had it.
-func remember(last []dfs.Ino, ino dfs.Ino) (had bool) {
-	if had = slices.Contains(last, ino); !had {
-		copy(last[1:], last)
-		last[0] = ino
-	}
-	return had
-}
-
 // goesOn reports whether programs are likely to make more changes.
 func (s *streak) goesOn() bool { return s.changes >= streakMin && time.Since(s.last) <= streakGap }
-
-// isIn reports whether the next changes are likely to be in a folder.
-func (s *streak) isIn(folder dfs.Ino) bool { return slices.Contains(s.folders[:], folder) }
-
-// endsIn makes isIn false for a folder, until the next change there.
-func (s *streak) endsIn(folder dfs.Ino) {
-	if i := slices.Index(s.folders[:], folder); i >= 0 {
-		s.folders[i] = 0
-	}
-}
 
 // want counts a change that the leader is about to make, and names in it the inodes that programs are likely to change next.
 func (l *leases) want(m *metapb.Mutation) (inos []dfs.Ino) {

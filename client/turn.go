@@ -12,11 +12,11 @@ import (
 
 // Bounds of a turn.
 const (
-	turnMax    = 40 * time.Millisecond // from the grant
-	turnReader = 5 * time.Millisecond  // the same while a client waits to read the folder: a listing waits for each of its parts
-	turnIdle   = time.Millisecond      // without a change. Each turnBusy uses add as much, because a busy machine makes programs pause,
-	turnBusy   = 8
-	turnPause  = 5 * time.Millisecond   // up to this
+	turnMax    = 40 * time.Millisecond  // from the grant
+	turnReader = 5 * time.Millisecond   // the same while a client waits to read the folder: a listing waits for each of its parts
+	turnIdle   = time.Millisecond       // without a use, if programs seem to be done
+	turnPause  = 5 * time.Millisecond   // else: a busy machine makes programs pause
+	turnBusy   = 8                      // writes after which programs do not seem to be done with a file
 	turnLate   = 10 * time.Millisecond  // a recall waits so long for the grant that it has overtaken
 	turnFiles  = 4                      // so few files of a turn go with the folder,
 	turnFlush  = 100 * time.Millisecond // if they are written back in this time
@@ -31,6 +31,7 @@ type turn struct {
 	uses    int
 	waiting int       // requests under way for the program that has the turn
 	changed bool      // a name has changed
+	placed  bool      // the last change has put one of a few files into place
 	files   []dfs.Ino // that were renamed or linked into the folder; one more than turnFiles at most
 }
 
@@ -51,7 +52,7 @@ func (t *turn) named(ino dfs.Ino) {
 	if t == nil {
 		return
 	}
-	t.changed = true
+	t.changed, t.placed = true, ino != 0 && len(t.files) < turnFiles
 	if ino != 0 && len(t.files) <= turnFiles && !slices.Contains(t.files, ino) {
 		t.files = append(t.files, ino)
 	}
@@ -64,10 +65,14 @@ func (n *cachedInode) turnLeft(most time.Duration) time.Duration {
 		return 0
 	}
 	left := most - time.Since(t.began)
-	if n.pins > 0 || t.waiting > 0 {
+	if n.pins > 0 || n.busy > 0 || t.waiting > 0 {
 		return min(left, turnIdle)
 	}
-	return min(left, min(turnIdle*time.Duration(1+t.uses/turnBusy), turnPause)-time.Since(t.used))
+	idle := turnPause
+	if n.leaf && t.uses < turnBusy || t.placed {
+		idle = turnIdle
+	}
+	return min(left, turnIdle, idle-time.Since(t.used))
 }
 
 // finishTurn waits for the end of the turn on an inode. To the leader that is a recall that takes longer to arrive.
@@ -145,61 +150,6 @@ func (l *leases) joinTurn(file, folder dfs.Ino) {
 	if n := l.inodes[file]; n != nil {
 		n.cameWith = folder
 	}
-}
-
-// wantsTurn reports whether the client should wait for the exclusive lease on a folder: its programs keep changing
-// names there.
-//
-// A request that waits may hold the folder's lock in the kernel. So the kernel must have no names of the folder: the
-// client would need that lock to return the lease to the clients before it in the queue.
-//
-// +checklocks:l.mu
-func (l *leases) wantsTurn(folder dfs.Ino) bool {
-	if !l.streak.isIn(folder) || !l.streak.goesOn() || !l.takesTurns.Load() || !l.valid() || l.busy[folder] > 0 {
-		return false
-	}
-	n := l.inodes[folder]
-	return (n == nil || !n.exclusive || n.recalled) && !l.fs.names.has(l.fs.cfg.Clock(), folder)
-}
-
-// awaitTurn gets the exclusive lease on a folder, if the client wants a turn. It reports whether the caller should look
-// into the cache again.
-func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
-	l := fs.leases
-	l.mu.Lock()
-	if !l.wantsTurn(folder) {
-		l.mu.Unlock()
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
-	defer cancel()
-	// The last turn must be over, and one request serves all programs.
-	for n := l.inodes[folder]; (n != nil && n.recalled || l.acquiring[folder] > 0) && l.waitLocked(ctx) == nil; {
-		n = l.inodes[folder]
-	}
-	asks := ctx.Err() == nil && l.wantsTurn(folder)
-	if asks {
-		l.acquiring[folder]++
-	}
-	l.mu.Unlock()
-	if asks {
-		defer l.endAcquiring(folder)
-		_, _, _ = fs.askAttr(ctx, folder, true) // the caller's own request meets the same error
-	}
-	return true
-}
-
-// inTurn tries to change names of a folder in memory. If that fails, it waits for a turn and tries again.
-func (fs *FS) inTurn(ctx context.Context, folder dfs.Ino, try func() bool) bool {
-	return try() || fs.awaitTurnToChange(ctx, folder) && try()
-}
-
-// awaitTurnToChange is awaitTurn before a change of names in the folder.
-func (fs *FS) awaitTurnToChange(ctx context.Context, folder dfs.Ino) bool {
-	fs.leases.mu.Lock()
-	remember(fs.leases.streak.folders[:], folder)
-	fs.leases.mu.Unlock()
-	return fs.awaitTurn(ctx, folder)
 }
 
 // passesFiles reports whether the files that were renamed into a folder will go with its lease.

@@ -10,7 +10,7 @@ import (
 
 // Unlink removes a name of anything but a folder.
 func (fs *FS) Unlink(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) error {
-	if fs.inTurn(ctx, parent, func() bool {
+	if fs.inTurn(ctx, cred, parent, false, func() bool {
 		ino, gone, ok := fs.removeLocal(cred, parent, name, false)
 		if ok && gone {
 			fs.discard(ino)

@@ -77,6 +77,7 @@ func (in *inode) submit(ctx context.Context) (seq uint64, err error) {
 func (in *inode) await(ctx context.Context, seq uint64) error {
 	ctx, cancel := in.fs.bound(ctx)
 	defer cancel()
+	in.fs.changes.hurry()
 	err := in.file.Wait(ctx, seq)
 	if errors.Is(err, dfs.ENOSPC) {
 		in.mu.Lock()

@@ -264,7 +264,7 @@ func TestBackupMakesClientsFlush(t *testing.T) {
 		silent.attr(dfs.RootIno)
 		w.cut(true)
 		began = time.Now()
-		if c.backup(); time.Since(began) > 3*time.Second {
+		if c.backup(); time.Since(began) > 5*time.Second {
 			t.Errorf("a silent client has held a backup up for %v", time.Since(began))
 		}
 	})

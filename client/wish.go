@@ -1,0 +1,112 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"dfs"
+)
+
+// This file decides when the client asks for a turn on a folder.
+
+// wishTime is how long after a change in a folder the client asks for a turn as soon as it needs the folder again.
+const wishTime = time.Second
+
+// wishes is the folders in which programs are likely to change names again. leases.mu guards it.
+type wishes [4]struct {
+	folder dfs.Ino
+	at     time.Time
+}
+
+// add notes a change in a folder. It replaces the oldest wish.
+func (w *wishes) add(folder dfs.Ino) {
+	oldest := 0
+	for i := range w {
+		if w[i].folder == folder {
+			oldest = i
+			break
+		}
+		if w[i].at.Before(w[oldest].at) {
+			oldest = i
+		}
+	}
+	w[oldest].folder, w[oldest].at = folder, time.Now()
+}
+
+func (w *wishes) has(folder dfs.Ino) bool {
+	for i := range w {
+		if w[i].folder == folder {
+			return time.Since(w[i].at) < wishTime
+		}
+	}
+	return false
+}
+
+func (w *wishes) end(folder dfs.Ino) {
+	for i := range w {
+		if w[i].folder == folder {
+			w[i].at = time.Time{}
+		}
+	}
+}
+
+// wantsTurn reports whether the client should wait for the exclusive lease on a folder.
+//
+// A request that waits may hold the folder's lock in the kernel. So the kernel must have no names of the folder: the
+// client would need that lock to return the lease to the clients before it in the queue.
+//
+// +checklocks:l.mu
+func (l *leases) wantsTurn(folder dfs.Ino) bool {
+	if !l.wishes.has(folder) || !l.takesTurns.Load() || !l.valid() || l.busy[folder] > 0 {
+		return false
+	}
+	n := l.inodes[folder]
+	return (n == nil || !n.exclusive || n.recalled) && !l.fs.names.has(l.fs.cfg.Clock(), folder)
+}
+
+// awaitTurn gets the exclusive lease on a folder, if the client wants a turn. It reports whether the caller should look
+// into the cache again.
+func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
+	l := fs.leases
+	l.mu.Lock()
+	if !l.wantsTurn(folder) {
+		l.mu.Unlock()
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	defer cancel()
+	// The last turn must be over, and one request serves all programs.
+	for n := l.inodes[folder]; (n != nil && n.recalled || l.acquiring[folder] > 0) && l.waitLocked(ctx) == nil; {
+		n = l.inodes[folder]
+	}
+	asks := ctx.Err() == nil && l.wantsTurn(folder)
+	if asks {
+		l.acquiring[folder]++
+	}
+	l.mu.Unlock()
+	if asks {
+		defer l.endAcquiring(folder)
+		_, _, _ = fs.askAttr(ctx, folder, true) // the caller's own request meets the same error
+	}
+	return true
+}
+
+// inTurn tries to change names of a folder in memory. If that fails, it may wait for a turn and try again.
+func (fs *FS) inTurn(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool, try func() bool) bool {
+	return try() || fs.awaitTurnToChange(ctx, cred, folder, opens) && try()
+}
+
+// awaitTurnToChange is awaitTurn before a change of names. A turn pays if more changes follow: in a streak, and when a
+// program makes and opens a file. The leader makes other changes itself.
+func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool) bool {
+	if !fs.mayChangeHere(cred) {
+		return false
+	}
+	l := fs.leases
+	l.mu.Lock()
+	if opens || l.streak.goesOn() {
+		l.wishes.add(folder)
+	}
+	l.mu.Unlock()
+	return fs.awaitTurn(ctx, folder)
+}
