@@ -141,7 +141,7 @@ func (d *direct) acquire(ctx context.Context, key directKey, addr string) *direc
 }
 
 // request asks a server for the file of a fragment. A cluster with certificates wants its secret too, which the server
-// tells only over a connection with one.
+// sends only over a connection with one.
 func (d *direct) request(ctx context.Context, key directKey, addr string) (*os.File, error) {
 	d.mu.Lock()
 	secret, known := d.secrets[key.server]

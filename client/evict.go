@@ -47,7 +47,7 @@ func (fs *FS) evictLoop() {
 	}
 }
 
-// crowded reports whether new leases soon make the client evict others.
+// crowded reports whether new leases soon make the client evict old ones.
 //
 // +checklocks:l.mu
 func (l *leases) crowded() bool {

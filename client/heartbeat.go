@@ -279,7 +279,7 @@ func (s *skew) step(offset int64) time.Duration {
 	return 0
 }
 
-// leaderTime returns the leader's wall clock, as far as heartbeats tell.
+// leaderTime returns the leader's wall clock, as far as heartbeats report it.
 func (fs *FS) leaderTime() time.Time {
 	now := fs.cfg.Now()
 	s := fs.skew.Load()

@@ -18,7 +18,7 @@ type inode struct {
 	// These channels are locks that are held over I/O: so a context can end the wait for them. They are
 	// taken in this order.
 	mapping  chan struct{} // by a caller that writes a store in a mapping at once
-	writing  chan struct{} // by a caller that changes bytes or size: each write and truncation is one step for the others
+	writing  chan struct{} // by a caller that changes bytes or size: each write and truncation is atomic for other callers
 	applying chan struct{} // by a caller that makes stores in mappings dirty
 
 	users      int  // +checklocks:fs.mu — users of this state: Files and calls
@@ -125,7 +125,7 @@ func (in *inode) countLocked(flags uint32, n int) {
 	}
 }
 
-// closed counts one File less. The next heartbeat tells the leader of the last one.
+// closed counts one File less. The next heartbeat reports the last close to the leader.
 func (in *inode) closed(flags uint32) {
 	fs := in.fs
 	fs.mu.Lock()

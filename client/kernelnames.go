@@ -87,7 +87,7 @@ func (k *kernelNames) turnLocked(now int64) {
 
 // add notes that the kernel is about to get a name. It reports false if there are too many, unless
 // must is set.
-func (k *kernelNames) add(now int64, folder dfs.Ino, name string, good time.Duration, must bool) bool {
+func (k *kernelNames) add(now int64, folder dfs.Ino, name string, valid time.Duration, must bool) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.turnLocked(now)
@@ -107,7 +107,7 @@ func (k *kernelNames) add(now int64, folder dfs.Ino, name string, good time.Dura
 		f.names[name] = struct{}{}
 		p.count++
 	}
-	f.until = max(f.until, now+int64(good+nameSlack+nameLate))
+	f.until = max(f.until, now+int64(valid+nameSlack+nameLate))
 	return true
 }
 
@@ -227,7 +227,7 @@ func (fs *FS) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) t
 		return 0 // this client has changed the name since
 	}
 	now := fs.cfg.Clock()
-	good := min(l.remaining(), nameTime)
+	valid := min(l.remaining(), nameTime)
 	if n.turn != nil && time.Since(n.turn.began) < sharedQuiet || l.acquiring[folder] > 0 {
 		return 0 // a recall is likely, and would have to expire the name
 	}
@@ -238,12 +238,12 @@ func (fs *FS) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) t
 		if now-n.quietSince < int64(sharedQuiet) {
 			return 0
 		}
-		good = min(good, nameTimeShared)
+		valid = min(valid, nameTimeShared)
 	}
-	if good <= 0 || !fs.names.add(now, folder, name, good, false) {
+	if valid <= 0 || !fs.names.add(now, folder, name, valid, false) {
 		return 0
 	}
-	return good
+	return valid
 }
 
 // NameLease names the lease on a folder, for TellName: it covers what the client finds out about

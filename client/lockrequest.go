@@ -57,7 +57,7 @@ func (fs *FS) setLock(ctx context.Context, c lockChange) (token uint64, err erro
 }
 
 // awaitTurn waits for the gate of the locks. A change that only takes locks away does not wait: it
-// reports false, and waits later, when nobody can cancel it.
+// reports false, and waits later, when the call cannot be cancelled.
 func (l *leases) awaitTurn(ctx context.Context, fl *fileLocks, c *lockChange) (inTurn bool, err error) {
 	err = l.awaitClosing(ctx, fl, func(h dfs.Lock) bool { return h.Against(c.lock) && h.Owner != c.lock.Owner && !c.unlocks() })
 	if err != nil || fl.tryLock() {

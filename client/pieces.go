@@ -33,7 +33,7 @@ func (fs *FS) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExten
 			p.direct = true
 			p.ask(ctx, src)
 		} else {
-			p.left = append(p.left, src) // the others answer sooner
+			p.left = append(p.left, src) // other servers answer sooner
 		}
 	}
 	t := time.NewTimer(bound)

@@ -76,7 +76,7 @@ func (in *inode) Failed(pieces []*appender.Piece, err error) {
 	if !errors.Is(err, errDiscarded) {
 		in.reportLoss(err)
 	}
-	if errors.Is(err, appender.ErrGone) { // the programs that have the file open learn of it; to all others nothing is lost
+	if errors.Is(err, appender.ErrGone) { // only programs that have the file open get the error
 		in.fs.mu.Lock()
 		delete(in.fs.lostWrites, in.ino)
 		in.fs.mu.Unlock()

@@ -163,8 +163,8 @@ func (u *uncommitted) discardDirty() {
 	}
 }
 
-// discard discards all bytes. The appender still has the submitted ones, and nobody sees them any
-// more. It reports whether some were not submitted.
+// discard discards all bytes. The appender still has the submitted ones, but reads no longer
+// see them. It reports whether some were not submitted.
 func (u *uncommitted) discard() (dirty bool) {
 	dirty = u.isDirty()
 	u.dirty.cut(0)

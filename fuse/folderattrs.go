@@ -36,9 +36,9 @@ func (f *folderAttrs) stripe(ino dfs.Ino) *folderStripe {
 	return &f.stripes[ino%dfs.Ino(len(f.stripes))]
 }
 
-// tell notes a reply to a thread, and returns how long the kernel may keep it: at most what valid returns.
+// noteReply notes a reply to a thread, and returns how long the kernel may keep it: at most what valid returns.
 // certain says that the kernel cannot discard this reply.
-func (f *folderAttrs) tell(a *dfs.Attr, thread uint32, certain bool, valid func(*dfs.Attr) time.Duration) (good time.Duration) {
+func (f *folderAttrs) noteReply(a *dfs.Attr, thread uint32, certain bool, valid func(*dfs.Attr) time.Duration) (keep time.Duration) {
 	s := f.stripe(a.Ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,9 +48,9 @@ func (f *folderAttrs) tell(a *dfs.Attr, thread uint32, certain bool, valid func(
 	}
 	r.permissions = permissionsOf(a)
 	if r.newUntil.IsZero() || time.Now().After(r.newUntil) {
-		good = valid(a)
+		keep = valid(a)
 	}
-	if good > 0 && !certain {
+	if keep > 0 && !certain {
 		if r.kept && r.thread != thread {
 			thread = 0
 		}
@@ -60,7 +60,7 @@ func (f *folderAttrs) tell(a *dfs.Attr, thread uint32, certain bool, valid func(
 		s.of = map[dfs.Ino]folderReplies{}
 	}
 	s.of[a.Ino] = r
-	return good
+	return keep
 }
 
 // outdate notes that all replies about a folder are old. It calls discard if one may be on its way to another thread than this one.

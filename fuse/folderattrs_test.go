@@ -16,7 +16,7 @@ func TestChangeDiscardsRepliesToOtherThreadsButNoNewPermissions(t *testing.T) {
 		check := func(what string, kept, discarded bool, threads ...uint32) {
 			t.Helper()
 			for _, thread := range threads {
-				if got := f.tell(a, thread, false, valid); got > 0 != kept {
+				if got := f.noteReply(a, thread, false, valid); got > 0 != kept {
 					t.Errorf("%s: the kernel keeps the reply for %v", what, got)
 				}
 			}
@@ -25,7 +25,7 @@ func TestChangeDiscardsRepliesToOtherThreadsButNoNewPermissions(t *testing.T) {
 				t.Errorf("%s: discarded: %v", what, got)
 			}
 		}
-		f.tell(a, 0, true, valid)
+		f.noteReply(a, 0, true, valid)
 		check("the changing thread", true, false, 1)
 		check("another thread", true, true, 2)
 		check("both", true, true, 2, 1)

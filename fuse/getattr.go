@@ -34,7 +34,7 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, input *gofuse.GetAttrIn, o
 	fillAttr(&out.Attr, &attr)
 	if input.NodeId == gofuse.FUSE_ROOT_ID && !fs.newRoot.known.Load() {
 		fs.newRoot.sent(input.Pid)
-		fs.tell(&attr, input.Pid, true)
+		fs.noteReply(&attr, input.Pid, true)
 		return gofuse.OK
 	}
 	out.SetTimeout(fs.keepFor(&attr, input.Pid, false))

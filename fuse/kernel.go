@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernelCache makes the kernel forget. The kernel caches attributes, names and pages as long as the
+// kernelCache invalidates the kernel's caches. The kernel caches attributes, names and pages as long as the
 // client's leases are valid, and must forget them before the client returns a lease.
 //
 // Attributes are invalidated by inode, and the kernel then discards replies about them that are on
@@ -115,13 +115,13 @@ const ownPagesMin = 256 << 10
 // this mount has written, keepFor sends an invalidation that overtakes the reply: stat(2) returns
 // the new mtime to the program, and the pages stay. GetAttr handles the reads that then ask.
 //
-// thread and certain are those of folderAttrs.tell.
+// thread and certain are those of folderAttrs.noteReply.
 func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Duration {
 	if _, own := fs.ownPages(a, false); own {
 		fs.invalidateAttr(a.Ino)
 		return 0
 	}
-	t := fs.tell(a, thread, certain)
+	t := fs.noteReply(a, thread, certain)
 	if t > 0 && fs.state != nil {
 		if evicted := fs.state.remember(fs.node(a.Ino)); evicted != 0 {
 			fs.forget(evicted)
@@ -130,10 +130,10 @@ func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Dur
 	return t
 }
 
-// tell notes attributes that the kernel is about to get, and returns how long they are valid.
-func (fs *fileSystem) tell(a *dfs.Attr, thread uint32, certain bool) time.Duration {
+// noteReply notes attributes that the kernel is about to get, and returns how long they are valid.
+func (fs *fileSystem) noteReply(a *dfs.Attr, thread uint32, certain bool) time.Duration {
 	if a.IsDir() {
-		return fs.folders.tell(a, thread, certain, fs.client.Tell)
+		return fs.folders.noteReply(a, thread, certain, fs.client.Tell)
 	}
 	return fs.client.Tell(a)
 }

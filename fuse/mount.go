@@ -42,7 +42,7 @@ type Config struct {
 	Source     string  // first column of df, by convention the addresses of masters
 	ReadOnly   bool
 	Restrict   dfs.Restrictions // of the client's session; with SquashRoot the leader checks what root may do
-	AllowOther bool             // other users than the one who mounts
+	AllowOther bool             // users other than the mounting one
 	Options    []string         // of the kernel: dev, suid, noexec and their opposites; sync, dirsync, nosymfollow; labels of SELinux
 	Debug      bool             // log each request
 	Logger     *slog.Logger
@@ -349,7 +349,7 @@ func Abort(mountpoint string) error {
 func Detach(mountpoint string) error { return umount(mountpoint, unix.MNT_DETACH) }
 
 // replaceTimeout is how long requests under way may take before another process serves the mount.
-// The kernel sends the others to that process again.
+// The kernel sends the rest to that process again.
 const replaceTimeout = 5 * time.Second
 
 // Yield stops serving, so that another process can take the mount over. It returns when everything

@@ -115,7 +115,7 @@ func WriteNotifications(device int, msg []byte) {
 // to, 0 if it is absent. again says that the kernel may have the name already. thread is the one
 // that gets the reply.
 func (fs *fileSystem) keepName(out *gofuse.EntryOut, folder dfs.Ino, name string, ino dfs.Ino, lease uint64, thread uint32, again bool) {
-	if !fs.kernel.names.Load() || again && thread == 0 { // the thread is in another pid namespace, and no one can see when it has taken the reply over
+	if !fs.kernel.names.Load() || again && thread == 0 { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
 		return
 	}
 	if again {
@@ -134,8 +134,8 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, folder dfs.Ino, name string
 
 // nameMoved says that the kernel will use another name as it uses this one.
 func (fs *fileSystem) nameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newName string, lease uint64) {
-	if good := fs.client.NameMoved(folder, name, newFolder, newName, lease); good > 0 && fs.state != nil && fs.state.names != nil {
-		fs.state.names.add(fs.client.Clock(), good, newFolder, newName)
+	if valid := fs.client.NameMoved(folder, name, newFolder, newName, lease); valid > 0 && fs.state != nil && fs.state.names != nil {
+		fs.state.names.add(fs.client.Clock(), valid, newFolder, newName)
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// newRoot says whether the kernel has attributes of the mount's root. At first the root belongs to
-// nobody, so an invalidation that overtakes the first reply would make the first program fail.
+// newRoot says whether the kernel has attributes of the mount's root. At first it knows no owner
+// of the root, so an invalidation that overtakes the first reply would make the first program fail.
 // Until the kernel has taken a reply over, the root is not invalidated, and the kernel keeps
 // nothing of it.
 type newRoot struct {

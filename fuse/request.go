@@ -106,7 +106,7 @@ func (r *request) watchSignals() {
 		case <-look:
 			// A program that ends closes its files, and may have caught the signal that made it
 			// end. So does the child of a program before it runs another one, with the files that it
-			// has inherited. No one reads what close(2) returns then, and the parent waits. While the
+			// has inherited. No program reads what close(2) returns then, and the parent waits. While the
 			// leader does not answer, no other mount sees the file.
 			if r.fs.client.Silent() && withoutProgram(r.pid) {
 				r.interrupted.Store(true)

@@ -31,7 +31,7 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 		return r.status(err)
 	}
 	fillAttr(&out.Attr, &attr)
-	fs.tell(&attr, input.Pid, true)
+	fs.noteReply(&attr, input.Pid, true)
 	// The kernel takes this reply over even if an invalidation has overtaken it. So it must request
 	// the attributes again before it uses them.
 	out.SetTimeout(0)

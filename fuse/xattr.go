@@ -39,7 +39,7 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 	}
 	value, kept, err := fs.client.GetXattrKept(r, fs.cred(header), ino, name)
 	if !kept {
-		// Without a lease, no one would invalidate the ACL that the kernel caches. An invalidation
+		// Without a lease, no recall would invalidate the ACL that the kernel caches. An invalidation
 		// that overtakes the reply makes the kernel discard it. The kernel then also discards
 		// attributes that are on their way, and decides by older ones. So this is the last resort.
 		fs.invalidateAttr(ino)

@@ -30,7 +30,7 @@ func refuse(format string, args ...any) error {
 	return refusal(codes.FailedPrecondition, wrongCluster, "wrong cluster: "+fmt.Sprintf(format, args...))
 }
 
-// refusal returns a status with a reason that programs can tell from others.
+// refusal returns a status with a reason that programs can recognize.
 func refusal(code codes.Code, reason, text string) error {
 	s, err := status.New(code, text).WithDetails(&errdetails.ErrorInfo{Reason: reason, Domain: "dfs"})
 	if err != nil { // only if the detail cannot be encoded

@@ -68,7 +68,7 @@ func newLines(addr string, dial Dialer) *lines {
 	return ls
 }
 
-// close closes the idle lines. The others end with their calls and streams.
+// close closes the idle lines. Other lines end with their calls and streams.
 func (ls *lines) close() {
 	ls.mu.Lock()
 	ls.closed = true

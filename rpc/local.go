@@ -14,7 +14,7 @@ import (
 
 // Between programs on one machine, encryption would cost a good part of the processor. There a daemon also listens on
 // an abstract Unix socket, which is named after its address, and which only this network namespace has. Both ends prove
-// who they are by a TLS handshake on it. After that the bytes travel in clear text, because no other process can read
+// their identities by a TLS handshake on it. After that the bytes travel in clear text, because no other process can read
 // them.
 //
 // The server sends the first byte after the handshake. So neither end reads clear text as a part of the handshake.

@@ -438,7 +438,7 @@ func (m *Masters) askAll(ctx context.Context, addrs []string) <-chan answer {
 }
 
 // ask calls Hello at all addresses. It believes a master that says that it leads, if its term is
-// not older than the known one. It uses what masters say about others only when all have answered or the
+// not older than the known one. It uses what masters say about other masters only when all have answered or the
 // time is over.
 func (m *Masters) ask(addrs []string) error {
 	ctx, cancel := context.WithTimeout(m.ctx, helloTimeout)
@@ -475,7 +475,7 @@ func (m *Masters) ask(addrs []string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if h := hearsay.hello; h != nil && m.leader == "" {
-		// No master says that it leads. The one that others name may be slow or gone. A try at it costs little.
+		// No master says that it leads. The one that they name may be slow or gone. A try at it costs little.
 		if t := m.trouble[h.LeaderAddr]; t == "" || !slices.Contains(addrs, h.LeaderAddr) {
 			m.setLeaderLocked(h.LeaderAddr, h.Term)
 		}

@@ -89,7 +89,7 @@ func (p *Pool) SetCluster(id dfs.ClusterID) bool {
 	return p.cluster.CompareAndSwap(0, uint64(id)) || p.Cluster() == id
 }
 
-// Secure makes later connections prove who both ends are, and encrypts those over a network. While the ring has no
+// Secure makes later connections authenticate both ends, and encrypts those over a network. While the ring has no
 // keys, connections stay as they are.
 func (p *Pool) Secure(ring *auth.Ring) { p.ring.Store(ring) }
 

@@ -207,7 +207,7 @@ type Appender struct {
 	links    map[dfs.NodeID]*link
 	suspects map[dfs.NodeID]*suspect
 	full     map[dfs.NodeID]time.Time // servers without room, until then
-	paces    map[dfs.NodeID]*pace     // of servers that are slower than others
+	paces    map[dfs.NodeID]*pace     // of servers that are slower than the rest
 	closing  []*chunk                 // finished chunks that the masters have not sealed yet
 	files    map[*File]struct{}       // that have pieces
 	ready    []*File                  // whose first piece is ready

@@ -244,7 +244,7 @@ func (a *Appender) stuckLocked(l *layoutQueue, now time.Time) {
 	}
 }
 
-// fullLocked tells all callers that wait for pieces of a layout that there is no room.
+// fullLocked reports the lack of room to all callers that wait for pieces of a layout.
 //
 // +checklocks:a.mu
 func (a *Appender) fullLocked(l *layoutQueue, now time.Time) {
@@ -352,7 +352,7 @@ func (a *Appender) failedLocked(c *chunk) {
 
 func cool(failures int) time.Duration { return min(coolMin<<min(failures, 10), coolMax) }
 
-// reportLocked tells the leader that a server does not answer. The server gets no new chunk until
+// reportLocked reports a silent server to the leader. The server gets no new chunk until
 // the leader has decided.
 //
 // +checklocks:a.mu
@@ -411,7 +411,7 @@ func (a *Appender) awaitMap(epoch dfs.Epoch) {
 	}
 }
 
-// sendSeal tells a chunk's servers that it will not grow, so that they can free reserved space. It
+// sendSeal seals a chunk on its servers, so that they can free reserved space. It
 // is a hint: a server that misses it learns it from the masters.
 func (a *Appender) sendSeal(c *chunk) {
 	ctx, cancel := context.WithTimeout(a.ctx, sealTimeout)

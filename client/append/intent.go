@@ -13,7 +13,7 @@ import (
 // servers have them: if this client dies, the leader finds the intents there. The client then sends
 // the commits of many syncs together, a moment later.
 
-// lazyDelay is how long a Commit waits for others to go with, if no caller waits for it.
+// lazyDelay is how long a Commit waits for more pieces, if no caller waits for it.
 const lazyDelay = 20 * time.Millisecond
 
 // Track gives intents to the records of the file from now on.
@@ -221,7 +221,7 @@ func (a *Appender) doomedLocked(pieces []*Piece) []*Piece {
 	return again
 }
 
-// failLocked tells the owner that doomed pieces have failed, once none of them is in a record or a
+// failLocked reports the failure of doomed pieces to their owner, once none of them is in a record or a
 // Batch.
 //
 // +checklocks:a.mu

@@ -108,8 +108,8 @@ func (r *record) sentOne() {
 // other callers may submit pieces as fast as it sends them.
 const pumpMax = windowRecords
 
-// pump sends records of a layout while the window allows. Only one goroutine does so at a time; the
-// others leave their pieces to it.
+// pump sends records of a layout while the window allows. Only one goroutine does so at a time.
+// Other callers leave their pieces to it.
 func (a *Appender) pump(l *layoutQueue) {
 	a.mu.Lock()
 	if l.pumping {

@@ -17,7 +17,7 @@ import (
 
 // Times of a link.
 const (
-	reportAfter = 700 * time.Millisecond // without an answer: tell the leader about the server
+	reportAfter = 700 * time.Millisecond // without an answer: report the server to the leader
 	stallAfter  = 2 * time.Second        // without an answer: the appends have failed; doubles while the leader finds the server up
 	stallMax    = 16 * time.Second
 	answerMax   = 30 * time.Second // for one append, while the server answers later appends

@@ -23,7 +23,7 @@ const (
 	asideMax = 5 * time.Minute
 )
 
-// pace is how a server answers, compared with others that got the same records.
+// pace is how a server answers, compared with other servers that got the same records.
 type pace struct {
 	late  int       // late answers in a row
 	since time.Time // when the first of them was sent
@@ -87,7 +87,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// judgeLocked compares how long a server took for a record with how long others took.
+// judgeLocked compares how long a server took for a record with how long other servers took.
 //
 // +checklocks:a.mu
 func (a *Appender) judgeLocked(r *record, server dfs.NodeID, now time.Time) {
@@ -117,7 +117,7 @@ func (a *Appender) judgeLocked(r *record, server dfs.NodeID, now time.Time) {
 }
 
 // moveLocked breaks the chunk if its oldest record waits only for servers that take much longer
-// than others.
+// than the rest.
 //
 // +checklocks:a.mu
 func (a *Appender) moveLocked(c *chunk, now time.Time) {

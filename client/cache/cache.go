@@ -138,8 +138,8 @@ func (c *Cache) drop(s *span) {
 	}
 }
 
-// Begin decides which reader fetches bytes [off, end) of a record. If fetch is true, it is the
-// caller, who must call End. Else another reader is fetching the byte at off: wait for the flight's
+// Begin decides which reader fetches bytes [off, end) of a record. If fetch is true, the caller
+// does, and must call End. Else another reader is fetching the byte at off: wait for the flight's
 // Done, and look again. If flight is nil too, the byte at off is cached.
 func (c *Cache) Begin(k Key, off, end int) (flight *Flight, fetch bool) {
 	return c.BeginAround(k, off, end, off, end)

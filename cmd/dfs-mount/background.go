@@ -18,8 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readyFD is the variable that tells a background process on which descriptor
-// its parent waits for the word that the mount can be used.
+// readyFD names the variable with the descriptor on which the parent waits until the mount is ready.
 const readyFD = "DFS_MOUNT_READY_FD"
 
 // readyWord is what the child writes when it is mounted; anything else is why
@@ -32,7 +31,7 @@ func readyPipe() *os.File {
 	if err != nil || fd < 3 {
 		return nil
 	}
-	os.Unsetenv(readyFD) // not for the helpers that we start
+	os.Unsetenv(readyFD) // helper programs must not inherit it
 	unix.CloseOnExec(fd)
 	return os.NewFile(uintptr(fd), "ready")
 }
@@ -78,7 +77,7 @@ func startBackground(ctx context.Context) error {
 	return fmt.Errorf("the background process ended before it mounted: %w", child.Wait())
 }
 
-// work serves as a worker. ready is the pipe to who started the mount; nil for one that
+// work serves as a worker. ready is the pipe to the process that started the mount; nil for one that
 // takes it over, and in the foreground.
 func work(ctx context.Context, opts *options, w *worker, ready *os.File) error {
 	opts.mountpoint, opts.logFile, opts.pidFile = w.state.Mountpoint, w.state.LogFile, w.state.PidFile
@@ -117,8 +116,7 @@ func backgroundLog() (w io.Writer, keepStderr bool) {
 	return io.Discard, false
 }
 
-// detachStdio lets go of the terminal or the pipe that we were started from:
-// whoever reads it would wait for us for ever.
+// detachStdio closes the inherited terminal or pipe, whose reader would wait for ever otherwise.
 func detachStdio(keepStderr bool) {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {

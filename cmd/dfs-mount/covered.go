@@ -10,7 +10,7 @@ import (
 )
 
 // checkCovered refuses a mountpoint that hides files which the mount needs while it serves.
-// Whoever opened one would wait for the mount, and the mount for him.
+// Opening such a file would wait for the mount, which waits for that open.
 func checkCovered(opts *options) error {
 	exe, err := os.Executable()
 	if err != nil {
@@ -51,7 +51,7 @@ func checkServers(mountpoint string) error {
 		}
 		process := filepath.Dir(name)
 		if ns, err := os.Readlink(filepath.Join(process, "ns/mnt")); err != nil || ns != own {
-			continue // its paths are not ours
+			continue // it sees other paths than this process
 		}
 		files, err := filepath.Glob(filepath.Join(process, "fd/*"))
 		if err != nil {

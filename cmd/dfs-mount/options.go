@@ -170,7 +170,7 @@ func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 		return err
 	}
 	if o.opTimeout <= 0 {
-		return cli.Usagef("op-timeout=%v: must be more than nothing, for example 60s", o.opTimeout)
+		return cli.Usagef("op-timeout=%v: must be more than 0, for example 60s", o.opTimeout)
 	}
 	if !strings.HasPrefix(o.path, "/") {
 		return cli.Usagef("path=%s: must begin with /, the root of the file system", o.path)

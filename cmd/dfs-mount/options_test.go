@@ -94,7 +94,7 @@ func TestMistakesAreOneLineAndExitCode2(t *testing.T) {
 		{[]string{"-o", "frobnicate", "a", dir}, `unknown mount option "frobnicate"`},
 		{[]string{"-o", "op-timeout", "a", dir}, "wants a value"},
 		{[]string{"-o", "op-timeout=soon", "a", dir}, "op-timeout=soon"},
-		{[]string{"--op-timeout=-1s", "a", dir}, "must be more than nothing"},
+		{[]string{"--op-timeout=-1s", "a", dir}, "must be more than 0"},
 		{[]string{"-o", "dirty=lots", "a", dir}, "want a number of bytes"},
 		{[]string{"-o", "dirty=1K", "a", dir}, "at least 8M"},
 		{[]string{"-o", "path=sub", "a", dir}, "must begin with /"},

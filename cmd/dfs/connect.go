@@ -57,7 +57,7 @@ func (g *global) check() error {
 	}
 	g.output = output
 	if g.timeout <= 0 {
-		return cli.Usagef("--timeout=%v: want more than nothing, for example 10s", g.timeout)
+		return cli.Usagef("--timeout=%v: want more than 0, for example 10s", g.timeout)
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func (o *devOptions) check() error {
 		return cli.Usagef("--chunk-servers=%d: want 1 to %d", o.chunks, devMax)
 	}
 	if o.opTimeout <= 0 {
-		return cli.Usagef("--op-timeout=%v: want more than nothing, for example 60s", o.opTimeout)
+		return cli.Usagef("--op-timeout=%v: want more than 0, for example 60s", o.opTimeout)
 	}
 	if o.dir == "" {
 		return cli.Usagef("--dir is empty: want a folder for the data")

@@ -68,7 +68,7 @@ or writes depend on that part.`,
 			Args:    cobra.ExactArgs(1),
 			RunE: func(cmd *cobra.Command, args []string) error {
 				if d <= 0 || d > dfs.DrillMax {
-					return cli.Usagef("--for=%v: want more than nothing and at most %v, for example 30s", d, dfs.DrillMax)
+					return cli.Usagef("--for=%v: want more than 0 and at most %v, for example 30s", d, dfs.DrillMax)
 				}
 				if wait < 0 {
 					return cli.Usagef("--wait=%v: want 0 or more, for example 10m", wait)

@@ -217,7 +217,7 @@ Start the other masters with empty folders and --join. Chunk servers and clients
 by themselves. Each file that was open reports one I/O error.
 
 If the cluster has certificates, give it --authority FILE: authority.pem from the folder of any
-of its masters. Without it the certificates are void, and each program needs a token once.
+of its masters. Without it all certificates end, and each program needs a token once.
 
 The chunk servers delete nothing for --keep, so that data written after the backup stays on
 their disks.`,
@@ -289,7 +289,7 @@ their disks.`,
 // warnNewAuthority says what is left to do after the loss of the key that signs certificates.
 func warnNewAuthority(cmd *cobra.Command, c metaserver.Checked) {
 	if c.NewAuthority {
-		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates are void: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token'")
+		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token'")
 	}
 }
 

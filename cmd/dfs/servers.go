@@ -180,7 +180,7 @@ on the server.`,
 			if end {
 				d = 0
 			} else if d <= 0 {
-				return cli.Usagef("--for=%v: want more than nothing, for example 1h", d)
+				return cli.Usagef("--for=%v: want more than 0, for example 1h", d)
 			}
 			err := g.setServer(cmd.Context(), &adminpb.SetServerRequest{Name: args[0], Change: adminpb.SetServerRequest_MAINTENANCE, ForNanos: int64(d)})
 			if err != nil {

@@ -234,8 +234,8 @@ type namesInode interface{ GetIno() uint64 }
 // namesFolder is a request about a name in a folder.
 type namesFolder interface{ GetParent() uint64 }
 
-// confine refuses a request of a mount that is limited to an area, if it is about an inode outside. Nobody else's lease
-// is recalled then.
+// confine refuses a request of a mount that is limited to an area, if it is about an inode outside. Such a request
+// recalls no lease of another session.
 func (s *Server) confine(area dfs.Ino, req any) error {
 	var inos []dfs.Ino
 	if r, ok := req.(namesInode); ok {

@@ -32,7 +32,7 @@ const (
 	bootstrapGrace = 10 * time.Second // a new leader's gossip has not met all servers yet
 )
 
-// Hello says who this master is, and who leads.
+// Hello returns this master's identity, and the leader.
 func (s *Server) Hello(context.Context, *metapb.HelloRequest) (*metapb.HelloReply, error) {
 	st := s.node.Status()
 	out := &metapb.HelloReply{

@@ -51,7 +51,7 @@ func (l *leadership) changeMapLocked(ctx context.Context, layouts []dfs.Layout, 
 	return 0, rpc.Unavailable("the cluster map changes too fast: try again")
 }
 
-// filledGroups tells which placement groups of the map have chunks.
+// filledGroups reports which placement groups of the map have chunks.
 func filledGroups(v meta.View, m *dfs.ClusterMap) (map[dfs.PG]bool, error) {
 	filled := make(map[dfs.PG]bool, len(m.Home))
 	for pg := range m.Home {

@@ -8,6 +8,9 @@
 //
 // A request for a change goes through mutate.go, leases are in lease.go, and sessions in session.go.
 //
+// The locks of names (leaseTable.names) are channels, because a change holds them over recalls and proposals. It takes them
+// before any mutex.
+//
 // Lock order:
 //
 //	leadership.enabling > security.files, leadership.levelMu, leadership.mu

@@ -123,7 +123,7 @@ func (s *Server) writeAuthority(name string, a *auth.Authority) error {
 }
 
 // writeAdminFile gives the admin of this machine a certificate. It is made anew at each start, so that a lost or revoked
-// one locks nobody out.
+// one does not lock the admin out.
 func (s *Server) writeAdminFile(a *auth.Authority) error {
 	keys, err := a.Admin()
 	if err != nil {

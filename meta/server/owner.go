@@ -121,8 +121,8 @@ func (s *Server) owns(caller auth.Identity, id dfs.SessionID) error {
 	return nil
 }
 
-// tellsEnd reports whether the reply to a request tells the client that its session has ended, so that it opens another one.
-func (s *Server) tellsEnd(req any, id dfs.SessionID) (ended bool) {
+// reportsEnd reports whether the reply to a request says that the session has ended, so that the client opens another one.
+func (s *Server) reportsEnd(req any, id dfs.SessionID) (ended bool) {
 	switch req.(type) {
 	case *metapb.HeartbeatRequest, *metapb.MutateRequest, *metapb.CloseSessionRequest:
 		err := s.node.LocalRead(func(v meta.View) (err error) { ended, err = v.Ended(id); return err })

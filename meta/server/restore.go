@@ -31,7 +31,7 @@ type Checked struct {
 	backup.Head
 	backup.Tail
 	Problems []meta.Problem // rows that contradict each other
-	// NewAuthority says that all certificates are void: each program needs a token once.
+	// NewAuthority says that all certificates end: each program needs a token once.
 	NewAuthority bool
 	authority    *auth.Authority // nil: the cluster has no certificates
 }

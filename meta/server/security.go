@@ -45,7 +45,7 @@ func (g guard) Admit(caller auth.Identity, method string, req any) error {
 	}
 	if r, ok := req.(interface{ GetSession() uint64 }); ok {
 		session := dfs.SessionID(r.GetSession())
-		if err := g.s.owns(caller, session); err != nil && !g.s.tellsEnd(req, session) {
+		if err := g.s.owns(caller, session); err != nil && !g.s.reportsEnd(req, session) {
 			return err
 		}
 	}

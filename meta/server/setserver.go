@@ -35,7 +35,7 @@ func (s *Server) SetServer(ctx context.Context, req *adminpb.SetServerRequest) (
 		if err != nil {
 			return nil, err
 		}
-		// Look now, because this change may have waited for others by which the server got data.
+		// Look now, because this change may have waited for other changes by which the server got data.
 		st := l.chunks.repairState()
 		var m *dfs.ClusterMap
 		var level uint32

@@ -415,7 +415,7 @@ const (
 	peerQueueMax      = 512                    // batches for one master; more are dropped
 	peersMax          = 64                     // known masters
 	redialAfter       = 100 * time.Millisecond // between attempts to open a stream
-	searchTimeout     = time.Second            // to ask one master who it is
+	searchTimeout     = time.Second            // to ask one master for its identity
 	snapshotPartBytes = 1 << 20
 	snapshotFilesMax  = 1 << 20
 )

@@ -43,8 +43,8 @@ const (
 type AuthClient interface {
 	// Describe says whether the cluster has certificates, to every caller.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeReply, error)
-	// Join returns a certificate to a program with a token. An admin needs none, and while the cluster
-	// is open nobody does.
+	// Join returns a certificate to a program with a token. An admin needs none, and neither does
+	// any program while the cluster is open.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinReply, error)
 	// Renew returns a certificate of the newest authority for the key that the caller has one for.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*JoinReply, error)
@@ -215,8 +215,8 @@ func (c *authClient) Log(ctx context.Context, in *LogRequest, opts ...grpc.CallO
 type AuthServer interface {
 	// Describe says whether the cluster has certificates, to every caller.
 	Describe(context.Context, *DescribeRequest) (*DescribeReply, error)
-	// Join returns a certificate to a program with a token. An admin needs none, and while the cluster
-	// is open nobody does.
+	// Join returns a certificate to a program with a token. An admin needs none, and neither does
+	// any program while the cluster is open.
 	Join(context.Context, *JoinRequest) (*JoinReply, error)
 	// Renew returns a certificate of the newest authority for the key that the caller has one for.
 	Renew(context.Context, *RenewRequest) (*JoinReply, error)
