@@ -25,6 +25,7 @@
 //   - leases: what is cached of inodes, each under a lease
 //   - replyClock: which replies may be cached
 //   - recall: the way of a lease back to the leader
+//   - turn: how long a recall waits while other clients want the same lease
 //   - changeQueue: changes that the leader does not have yet
 //   - uncommitted: bytes of a file that the leader does not have yet
 //   - pageGuard: pages of a file that the kernel has locked

@@ -40,6 +40,24 @@ func (l *leases) cachePage(at requestTime, folder dfs.Ino, from uint64, reply *m
 	p.pages[i] = listingPage{folder: folder, at: at, from: from, entries: reply.Entries, end: reply.End, parent: dfs.Ino(reply.Parent)}
 }
 
+// pageOf returns the page of a folder, if it still counts.
+//
+// +checklocks:l.mu
+func (l *leases) pageOf(folder dfs.Ino) *listingPage {
+	for i := range l.pages.pages {
+		if p := &l.pages.pages[i]; p.folder == folder && l.cacheable(folder, p.at) {
+			return p
+		}
+	}
+	return nil
+}
+
+func (l *leases) hasPage(folder dfs.Ino) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.pageOf(folder) != nil
+}
+
 // list is ReadDir from memory, with cached attributes. at is the request time of the entries.
 func (l *leases) list(folder dfs.Ino, cookie uint64, limit int, plus bool) (list Listing, at requestTime, known bool) {
 	if !l.valid() {
@@ -47,11 +65,10 @@ func (l *leases) list(folder dfs.Ino, cookie uint64, limit int, plus bool) (list
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := slices.IndexFunc(l.pages.pages[:], func(o listingPage) bool { return o.folder == folder && o.from <= cookie })
-	if i < 0 || !l.cacheable(folder, l.pages.pages[i].at) {
+	p := l.pageOf(folder)
+	if p == nil || p.from > cookie {
 		return Listing{}, 0, false
 	}
-	p := &l.pages.pages[i]
 	rest := p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].Cookie > cookie }):]
 	if len(rest) == 0 && !p.end {
 		return Listing{}, 0, false

@@ -56,11 +56,11 @@ func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie ui
 	return list, nil
 }
 
-// askEntries requests entries. A program that has come beyond the first part is likely to go on, so the client then
-// requests as many as it can, and keeps the rest.
+// askEntries requests entries. A program that has come beyond the first part is likely to go on. So the client
+// requests as many as it can, and keeps the rest, unless the folder has changed since the last part.
 func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (Listing, requestTime, error) {
 	req := &metapb.ReadDirRequest{Ino: uint64(ino), Cookie: cookie, Limit: uint32(limit), Plus: plus, Cred: rpc.CredToProto(cred)}
-	if cookie != 0 && cred.Checked && fs.leases.leased(ino) {
+	if cookie != 0 && cred.Checked && fs.leases.hasPage(ino) {
 		req.Limit = listMax
 	}
 	at, reply, err := fs.askPage(ctx, req)

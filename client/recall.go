@@ -77,6 +77,7 @@ type recall struct {
 	ino       dfs.Ino
 	serial    uint64
 	downgrade bool // the client keeps the lease as a shared one
+	queued    bool // another client waits for a turn
 	acquired  bool // the leader has granted it to a request for the exclusive lease
 
 	lease *cachedInode
@@ -92,7 +93,7 @@ type recall struct {
 //  3. the client forgets the lease and what it has cached, and makes the kernel forget it;
 //  4. the leader learns that the lease is returned.
 func (fs *FS) answerRecall(lease *metapb.Lease) {
-	r := &recall{fs: fs, ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested}
+	r := &recall{fs: fs, ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued}
 	fs.leases.finishTurn(r)
 	if !r.begin() {
 		r.answerUnknown()

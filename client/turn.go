@@ -12,14 +12,14 @@ import (
 
 // Bounds of a turn.
 const (
-	turnMax    = 40 * time.Millisecond  // from the grant
-	turnReader = 5 * time.Millisecond   // the same while a client waits to read the folder: a listing waits for each of its parts
-	turnIdle   = time.Millisecond       // without a use, if programs seem to be done
-	turnPause  = 5 * time.Millisecond   // else: a busy machine makes programs pause
-	turnBusy   = 8                      // writes after which programs do not seem to be done with a file
-	turnLate   = 10 * time.Millisecond  // a recall waits so long for the grant that it has overtaken
-	turnFiles  = 4                      // so few files of a turn go with the folder,
-	turnFlush  = 100 * time.Millisecond // if they are written back in this time
+	turnMax   = 40 * time.Millisecond  // from the grant, if another client waits for a turn
+	turnBrief = 5 * time.Millisecond   // the same if the other client needs the inode for one call only
+	turnIdle  = time.Millisecond       // without a use, if programs seem to be done
+	turnPause = 5 * time.Millisecond   // else: a busy machine makes programs pause
+	turnBusy  = 8                      // writes after which programs do not seem to be done with a file
+	turnLate  = 10 * time.Millisecond  // a recall waits so long for the grant that it has overtaken
+	turnFiles = 4                      // so few files of a turn go with the folder,
+	turnFlush = 100 * time.Millisecond // if they are written back in this time
 )
 
 // turn is the first moments of an exclusive lease that other clients want too. To pass a lease on costs as much as
@@ -78,12 +78,14 @@ func (n *cachedInode) turnLeft(most time.Duration) time.Duration {
 // finishTurn waits for the end of the turn on an inode. To the leader that is a recall that takes longer to arrive.
 func (l *leases) finishTurn(r *recall) {
 	l.awaitGrant(r)
+	most := turnBrief
+	if r.queued {
+		most = turnMax
+	}
 	for left := time.Duration(0); ; left = 0 {
 		l.mu.Lock()
-		if n := l.inodes[r.ino]; n != nil && !n.leaf && r.downgrade {
-			left = n.turnLeft(turnReader)
-		} else if n != nil {
-			left = n.turnLeft(turnMax)
+		if n := l.inodes[r.ino]; n != nil {
+			left = n.turnLeft(most)
 		}
 		l.mu.Unlock()
 		if left <= 0 || !wait.For(l.fs.ctx, left) {

@@ -166,7 +166,7 @@ func (t *leaseTable) unsentRecalls(s *session) []*metapb.Lease {
 	for ino, h := range s.recalls {
 		if s.sentRecalls[ino] != h.serial {
 			s.sentRecalls[ino] = h.serial
-			out = append(out, &metapb.Lease{Ino: uint64(ino), Exclusive: h.downgrade, Serial: h.serial, Contested: h.acquired})
+			out = append(out, &metapb.Lease{Ino: uint64(ino), Exclusive: h.downgrade, Serial: h.serial, Contested: h.acquired, Queued: t.queuedLocked(ino)})
 		}
 	}
 	slices.SortFunc(out, func(a, b *metapb.Lease) int { return cmp.Compare(a.Ino, b.Ino) })

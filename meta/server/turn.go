@@ -78,6 +78,14 @@ func (t *leaseTable) enqueue(ctx context.Context, session dfs.SessionID, ino dfs
 	}, nil
 }
 
+// queuedLocked reports whether a session waits for a turn on an inode.
+//
+// +checklocks:t.mu
+func (t *leaseTable) queuedLocked(ino dfs.Ino) bool {
+	le := t.inodes[ino]
+	return le != nil && len(le.queue) > 0
+}
+
 // +checklocks:t.mu
 func (t *leaseTable) dequeueLocked(ino dfs.Ino, le *leaseEntry, w *waiter) {
 	le.queue = slices.DeleteFunc(le.queue, func(o *waiter) bool { return o == w })

@@ -615,6 +615,7 @@ type Lease struct {
 	Attr          *Attr                  `protobuf:"bytes,4,opt,name=attr,proto3" json:"attr,omitempty"`            // as of the grant; may be missing
 	Unlocked      bool                   `protobuf:"varint,5,opt,name=unlocked,proto3" json:"unlocked,omitempty"`   // exclusive leases: no other session has a lock on the file or waits for one
 	Contested     bool                   `protobuf:"varint,6,opt,name=contested,proto3" json:"contested,omitempty"` // the leader has just recalled a lease on the inode. In a Recall: it was granted as a turn, whose reply may come later
+	Queued        bool                   `protobuf:"varint,7,opt,name=queued,proto3" json:"queued,omitempty"`       // in a Recall: another session waits for a turn
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -687,6 +688,13 @@ func (x *Lease) GetUnlocked() bool {
 func (x *Lease) GetContested() bool {
 	if x != nil {
 		return x.Contested
+	}
+	return false
+}
+
+func (x *Lease) GetQueued() bool {
+	if x != nil {
+		return x.Queued
 	}
 	return false
 }
@@ -7432,14 +7440,15 @@ const file_meta_proto_rawDesc = "" +
 	"leaderAddr\"-\n" +
 	"\aIDRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xb0\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xc8\x01\n" +
 	"\x05Lease\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x12\x16\n" +
 	"\x06serial\x18\x03 \x01(\x04R\x06serial\x12%\n" +
 	"\x04attr\x18\x04 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x1a\n" +
 	"\bunlocked\x18\x05 \x01(\bR\bunlocked\x12\x1c\n" +
-	"\tcontested\x18\x06 \x01(\bR\tcontested\"*\n" +
+	"\tcontested\x18\x06 \x01(\bR\tcontested\x12\x16\n" +
+	"\x06queued\x18\a \x01(\bR\x06queued\"*\n" +
 	"\x0eRecallsRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\"\xb0\x01\n" +
 	"\x06Recall\x12*\n" +
