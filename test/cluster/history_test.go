@@ -311,6 +311,7 @@ type program struct {
 	id    int
 	sync  bool                       // a change counts as done when it is durable
 	looks bool                       // it only reads
+	lost  bool                       // the last call got no answer
 	idle  time.Duration              // the longest pauses; 0: none but short ones
 	files [historyFiles]*client.File // open all the time
 }
@@ -341,6 +342,7 @@ func (p *program) timed(fn func(ctx context.Context) error) (o porcupine.Operati
 	if verdict == dfs.EIO || verdict == dfs.ETIMEDOUT || verdict == dfs.EINTR {
 		o.Return, unknown, verdict = math.MaxInt64, true, dfs.OK
 	}
+	p.lost = unknown
 	return o, verdict, unknown
 }
 
@@ -466,6 +468,9 @@ func (p *program) register() {
 func (p *program) sweep() {
 	write := p.rng.IntN(2) == 0 && !p.looks
 	for n, ino := range p.closed {
+		if n > 0 && p.lost {
+			return
+		}
 		c := regCall{key: fmt.Sprint("owner of closed ", n), write: write, value: uint64(p.next.Add(1))}
 		var a regAnswer
 		p.record(c, &a, func(ctx context.Context) (err error) {
@@ -481,9 +486,10 @@ func (p *program) sweep() {
 	}
 }
 
-// streak makes calls about names without a pause, so that the client takes turns.
+// streak makes calls about names without a pause, so that the client takes turns. It ends with a call that gets no
+// answer, because each of these doubles the orders that the check has to try.
 func (p *program) streak() {
-	for range 12 {
+	for i := 0; i == 0 || i < 12 && !p.lost; i++ {
 		p.name()
 	}
 }
@@ -606,6 +612,9 @@ func (p *program) run(over func() bool) {
 		}
 		if p.rng.IntN(4) == 0 {
 			time.Sleep(time.Duration(p.rng.IntN(20_000)) * time.Microsecond)
+		}
+		if p.idle > 0 && p.lost {
+			time.Sleep(rand.N(time.Second)) // a client that has lost changes refuses all for a second
 		}
 		if p.idle > 0 && p.rng.IntN(10) == 0 {
 			time.Sleep(rand.N(p.idle))
