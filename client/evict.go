@@ -151,7 +151,7 @@ func (l *leases) evictNameless() {
 // +checklocks:l.mu
 func (l *leases) evictLeaseLocked(n *cachedInode) *metapb.Returned {
 	l.removeLocked(n)
-	l.clock.recalled(n.ino)
+	l.clock.recalled(n.ino, n.serial)
 	return &metapb.Returned{Ino: uint64(n.ino), Serial: n.serial}
 }
 

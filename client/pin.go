@@ -72,7 +72,7 @@ func (l *leases) acquire(ctx context.Context, in *inode) (pinned *cachedInode, e
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, g := range reply.Leases {
-		if n := l.cacheLeaseLocked(at, g); n != nil {
+		if n := l.cacheLeaseLocked(l.clock.grantTime(dfs.Ino(g.Ino), g.Serial, at), g); n != nil {
 			if n.busy > 0 {
 				continue
 			}

@@ -123,7 +123,7 @@ func (r *recall) begin() bool {
 	l := r.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.clock.recalled(r.ino)
+	l.clock.recalled(r.ino, r.serial)
 	r.lease = l.inodes[r.ino]
 	if r.lease == nil {
 		return false
@@ -226,7 +226,7 @@ func (r *recall) end() bool {
 		if n.turn != nil && !n.turn.changed {
 			l.wishes.end(r.ino) // a client that only looks into the folder needs no turns
 		}
-		l.clock.recalled(r.ino)
+		l.clock.recalled(r.ino, r.serial)
 		n.recalled = n.recalls > 0
 	}
 	l.news.Wake()

@@ -28,6 +28,7 @@ type inodeEvents struct {
 	change requestTime // a change or a recall
 	recall requestTime
 	commit requestTime // of its bytes
+	serial uint64      // of the newest lease that was recalled
 }
 
 // now is the value of the latest request or event.
@@ -47,9 +48,18 @@ func (c *replyClock) changed(ino dfs.Ino) {
 	c.note(ino, func(e *inodeEvents, now requestTime) { e.change = now })
 }
 
-// recalled notes that the lease on an inode is recalled, or gone.
-func (c *replyClock) recalled(ino dfs.Ino) {
-	c.note(ino, func(e *inodeEvents, now requestTime) { e.change, e.recall = now, now })
+// recalled notes that the lease with this serial is recalled, or gone.
+func (c *replyClock) recalled(ino dfs.Ino, serial uint64) {
+	c.note(ino, func(e *inodeEvents, now requestTime) { e.change, e.recall, e.serial = now, now, max(e.serial, serial) })
+}
+
+// grantTime returns the request time that counts for a granted lease. Recalls of older leases do not overtake it,
+// although they may come while its request waits for a turn.
+func (c *replyClock) grantTime(ino dfs.Ino, serial uint64, at requestTime) requestTime {
+	if e := c.events[ino]; at >= c.floor && serial > e.serial {
+		return max(at, e.recall)
+	}
+	return at
 }
 
 // committed notes that bytes of a file were committed.
