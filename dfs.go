@@ -403,4 +403,5 @@ type StatFS struct {
 	TotalBytes uint64 // as the default policy would store them: raw bytes over its overhead
 	FreeBytes  uint64
 	Files      uint64 // inodes in use
+	FilesMax   uint64 // that a quota allows; 0: any number
 }

@@ -44,6 +44,11 @@ const (
 // DefaultRepairAfter is how long a server or a disk is down before its data is restored on other servers.
 const DefaultRepairAfter = 10 * time.Minute
 
+// DefaultSnapshotEvery is the time between the scheduled snapshots of a new cluster.
+const DefaultSnapshotEvery = 5 * time.Minute
+
+const keepMax = int64(20 * 365 * 24 * time.Hour)
+
 // Settings lists what can be set, in order of name.
 var Settings = []Setting{
 	{"backup-every", SettingDuration, "1h", int64(time.Second), int64(30 * 24 * time.Hour), "how often the masters copy the metadata to chunk servers"},
@@ -53,6 +58,10 @@ var Settings = []Setting{
 	{"repair-rate", SettingBytes, "128MiB", 64 << 10, 1 << 40, "bytes a second that a server restores at most (--repair-rate of dfs-chunk)"},
 	{"scrub-every", SettingDuration, "168h", int64(time.Minute), int64(365 * 24 * time.Hour), "how often the scrub reads and checks all data (--scrub-every of dfs-chunk)"},
 	{"scrub-rate", SettingBytes, "32MiB", 64 << 10, 1 << 40, "bytes a second that a server checks at most (--scrub-rate of dfs-chunk)"},
+	{"snapshot-every", SettingDuration, "0s", 0, int64(30 * 24 * time.Hour), "how often the leader creates a snapshot; 0s: never"},
+	{"snapshot-keep-all", SettingDuration, "24h", 0, keepMax, "how long all scheduled snapshots stay"},
+	{"snapshot-keep-daily", SettingDuration, "720h", 0, keepMax, "how long one scheduled snapshot of each day stays"},
+	{"snapshot-keep-hourly", SettingDuration, "168h", 0, keepMax, "how long one scheduled snapshot of each hour stays"},
 }
 
 // FindSetting finds a setting by its name, in any case and with _ for -; nil when there is none.

@@ -15,8 +15,13 @@ import (
 // messages of the masters' admin service. The leader first gets what this client has changed. It fails with EACCES if
 // the user may not read the inode, and with EOPNOTSUPP if the masters do not know the question.
 func (fs *FS) Ask(ctx context.Context, cred dfs.Cred, ino dfs.Ino, question []byte) ([]byte, error) {
-	if err := fs.FlushInode(ctx, ino); err != nil {
+	if err := fs.FlushInode(ctx, ino.Real()); err != nil {
 		return nil, err
+	}
+	if fs.rules()&dfs.RuleQuotas != 0 { // so that the use of quotas is that of now
+		if err := fs.writeBack(ctx, false); err != nil && !rpc.IsVerdict(err) {
+			return nil, err
+		}
 	}
 	reply, err := ask(ctx, fs, metapb.MetaClient.Ask, func(session uint64) *metapb.AskRequest {
 		return &metapb.AskRequest{Session: session, Ino: uint64(ino), Cred: rpc.CredToProto(cred), Question: question}

@@ -44,7 +44,7 @@ type atimes struct {
 // Accessed notes that a program reads an inode with these attributes. It reports whether that
 // changes the access time.
 func (fs *FS) Accessed(attr *dfs.Attr) bool {
-	if fs.cfg.Atime == NoAtime || fs.cfg.Restrict&dfs.ReadOnly != 0 {
+	if fs.cfg.Atime == NoAtime || fs.cfg.Restrict&dfs.ReadOnly != 0 || attr.Ino.IsHidden() {
 		return false
 	}
 	if fs.cfg.Atime == Relatime && attr.Atime.Compare(attr.Mtime) > 0 && attr.Atime.Compare(attr.Ctime) > 0 && time.Now().Unix()-attr.Atime.Sec < atimeFresh {

@@ -64,6 +64,7 @@ func (l *leases) detach() {
 		l.mu.Lock()
 	}
 	l.term = 0
+	l.grants.dropAll()
 	l.validUntil.Store(0)
 	l.clock.restart()
 }

@@ -87,7 +87,12 @@ func (fs *FS) make(ctx context.Context, cred dfs.Cred, c *metapb.Create) (dfs.At
 // makeHere makes an inode in memory, if that is possible.
 func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok bool) {
 	fs.inTurn(ctx, cred, dfs.Ino(c.Parent), c.Open, func() bool {
-		attr, ok = fs.makeLocal(cred, c)
+		var ungranted bool
+		if attr, ok, ungranted = fs.makeLocal(cred, c); ungranted {
+			if _, err := fs.askGrant(ctx, attr.Account(), dfs.Use{Files: 1}); err == nil { // else the leader decides
+				attr, ok, _ = fs.makeLocal(cred, c)
+			}
+		}
 		return ok
 	})
 	return attr, ok

@@ -29,6 +29,7 @@
 //   - changeQueue: changes that the leader does not have yet
 //   - uncommitted: bytes of a file that the leader does not have yet
 //   - pageGuard: pages of a file that the kernel has locked
+//   - grants: room in quotas that the leader has promised
 //   - lockRequest: a change of file locks that the leader makes
 //
 // # Locks

@@ -26,6 +26,7 @@ const (
 type File struct {
 	in       *inode
 	id       uint64 // of this session, for locks
+	version  uint64 // Attr.Change at the open; 0: unknown
 	flags    uint32
 	cred     dfs.Cred
 	released atomic.Bool
@@ -44,9 +45,9 @@ func newFile(in *inode, cred dfs.Cred, flags uint32, registered bool) *File {
 // newFile returns a File that openedLocked has counted.
 func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	in.mu.Lock()
-	seq := in.data.errSeq
+	seq, version := in.data.errSeq, in.attr.Change
 	in.mu.Unlock()
-	return &File{in: in, id: in.fs.lockIDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
+	return &File{in: in, version: version, id: in.fs.lockIDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
 }
 
 // Ino returns the inode number.

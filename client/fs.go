@@ -29,6 +29,7 @@ type FS struct {
 	returning returnQueue
 	recalled  streams[bool] // by whether the leader wanted shared leases
 	returned  returned
+	room      roomAsks
 	packed    streams[dfs.ChunkID]
 	ctx       context.Context // ends at Close
 	cancel    context.CancelFunc
@@ -50,6 +51,8 @@ type FS struct {
 	invalidator atomic.Pointer[Invalidator]
 	names       kernelNames
 	keepsNamed  atomic.Bool           // the leader grants leases again on folders whose names the kernel has
+	ruleBits    atomic.Uint32         // dfs.Rules
+	holdUntil   atomic.Int64          // Config.Clock until which a snapshot may be under way: see metapb.Recall.hold
 	full        atomic.Bool           // the masters have no room for new names: the client asks for each
 	revoked     atomic.Pointer[error] // the refusal of the last heartbeat, if that was because the certificate is revoked
 	flushing    wait.Kick             // wakes flushLoop
@@ -172,7 +175,10 @@ func (fs *FS) Sync(ctx context.Context) error {
 
 // WriteBack is Sync for callers that have not written the files: it leaves lost writes for the next
 // Sync to report.
-func (fs *FS) WriteBack(ctx context.Context) error {
+func (fs *FS) WriteBack(ctx context.Context) error { return fs.writeBack(ctx, true) }
+
+// writeBack is WriteBack. Without stores it leaves out what programs have stored in mappings, which may wait for a lease.
+func (fs *FS) writeBack(ctx context.Context, stores bool) error {
 	type waiter struct {
 		in  *inode
 		seq uint64
@@ -183,9 +189,11 @@ func (fs *FS) WriteBack(ctx context.Context) error {
 	var errs []error
 	failed := 0
 	for _, in := range fs.snapshot() {
-		if err := in.flushStores(ctx); err != nil {
-			failed++
-			errs = append(errs, fmt.Errorf("inode %d: %w", in.ino, err))
+		if stores {
+			if err := in.flushStores(ctx); err != nil {
+				failed++
+				errs = append(errs, fmt.Errorf("inode %d: %w", in.ino, err))
+			}
 		}
 		in.mu.Lock()
 		if seq := in.submitLocked(); seq > 0 {
@@ -198,7 +206,7 @@ func (fs *FS) WriteBack(ctx context.Context) error {
 		fs.changes.hurry()
 	}
 	for _, w := range all {
-		if err := w.in.file.Wait(ctx, w.seq); err != nil {
+		if err := w.in.waitCommitted(ctx, w.seq); err != nil {
 			failed++
 			if len(errs) < 4 { // if the cluster does not answer, the errors are alike
 				errs = append(errs, fmt.Errorf("inode %d: %w", w.in.ino, err))

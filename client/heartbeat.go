@@ -148,6 +148,11 @@ func (fs *FS) listOpen(ctx context.Context, h *heartbeat) error {
 	}
 	fs.beatDone, fs.releasing, fs.released = make(chan struct{}), fs.released, map[dfs.Ino]bool{}
 	for ino := range fs.releasing {
+		if in := fs.inodes[ino]; in != nil && in.opening > 0 {
+			delete(fs.releasing, ino)
+			fs.released[ino] = true
+			continue
+		}
 		h.request.Released = append(h.request.Released, uint64(ino))
 	}
 	if h.complete {
@@ -211,6 +216,7 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	l := fs.leases
 	fs.beatAt.Store(h.boot)
 	fs.full.Store(reply.Full)
+	fs.ruleBits.Or(reply.Rules)
 	fs.keepsNamed.Store(reply.KeepsNamed)
 	l.granted.Store(int64(reply.LeasesMax))
 	l.takesTurns.Store(reply.Understands&uint32(metapb.Feature_FEATURE_TURNS) != 0)

@@ -23,6 +23,7 @@ type inode struct {
 
 	users      int  // +checklocks:fs.mu — users of this state: Files and calls
 	opens      int  // +checklocks:fs.mu — Files
+	opening    int  // +checklocks:fs.mu — requests to the leader that open it, until they count as Files
 	readers    int  // +checklocks:fs.mu — Files that can be read
 	storers    int  // +checklocks:fs.mu — Files that can be read and written: a program may store in a mapping
 	registered bool // +checklocks:fs.mu — the leader has registered it as open
@@ -84,7 +85,17 @@ func (in *inode) opened(flags uint32, registered bool) {
 // +checklocks:in.fs.mu
 func (in *inode) openedLocked(flags uint32, registered bool) {
 	in.countLocked(flags, 1)
-	in.registered = in.registered || registered
+	if registered {
+		in.registered = true
+		delete(in.fs.released, in.ino) // from before the leader registered it
+	}
+}
+
+// countOpening counts requests that open the inode. No heartbeat says meanwhile that it is closed.
+func (in *inode) countOpening(n int) {
+	in.fs.mu.Lock()
+	defer in.fs.mu.Unlock()
+	in.opening += n
 }
 
 // openedByName is opened for a caller that has looked the file up. Without a kernel, it refuses a

@@ -62,6 +62,15 @@ func (fs *FS) Tell(a *dfs.Attr) time.Duration {
 	return l.remaining()
 }
 
+// Outdated reports whether this client has changed an inode since it had these attributes.
+func (fs *FS) Outdated(a *dfs.Attr) bool {
+	l := fs.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := l.inodes[a.Ino]
+	return n != nil && a.Change < n.attr.Change
+}
+
 // OwnPages reports whether the kernel's size and bytes of a file are valid although its attributes
 // are old. They are if every change of the file came through this kernel. shown is the mtime that
 // the kernel was sent last.

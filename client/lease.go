@@ -56,6 +56,7 @@ type leases struct {
 	news     wait.News // a pin goes, or the reply to a change comes
 
 	acquiring map[dfs.Ino]int // requests for exclusive leases that are under way
+	grants    grants
 	wishes    wishes
 	kept      []*keptNames // the oldest first
 	pages     listingPages

@@ -113,8 +113,8 @@ func nameable(name string) bool {
 	return name != "" && name != "." && name != ".." && len(name) <= dfs.NameMax && strings.IndexByte(name, '/') < 0 && strings.IndexByte(name, 0) < 0
 }
 
-// makeLocal is Create in memory.
-func (fs *FS) makeLocal(cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok bool) {
+// makeLocal is Create in memory. ungranted says that only a grant for the account of attr is missing.
+func (fs *FS) makeLocal(cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ungranted bool) {
 	s := fs.session.Load()
 	parent, name, typ := dfs.Ino(c.Parent), string(c.Name), c.Mode&dfs.TypeMask
 	isDir := typ == dfs.TypeDir
@@ -152,6 +152,9 @@ func (fs *FS) makeLocal(cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok bool
 				attr.Mode |= 0o2000
 			}
 		}
+		if ungranted = !l.spendFile(attr.Account()); ungranted {
+			return nil
+		}
 		ino, there := fs.tryIno(s)
 		if !there {
 			return nil
@@ -174,7 +177,7 @@ func (fs *FS) makeLocal(cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok bool
 			inos: []dfs.Ino{parent, ino}, attr: &expect, bytes: len(name) + len(c.Target),
 		}
 	})
-	return attr, ok
+	return attr, ok, ungranted
 }
 
 // removeLocal is Unlink and Rmdir in memory. gone says that the inode has no name any more.
@@ -313,6 +316,9 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 		}
 		if set.Mode != nil && n.attr.Flags&dfs.FlagAccessACL != 0 || (set.owner() || set.KillSuid) && n.attr.Flags&dfs.FlagCapability != 0 {
 			return nil // an extended attribute changes too
+		}
+		if fs.movesUse(set, &n.attr) {
+			return nil
 		}
 		if !may() {
 			return nil

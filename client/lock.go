@@ -49,6 +49,9 @@ func (f *File) SetLock(ctx context.Context, lock dfs.Lock, wait bool) error {
 	if !lock.Valid() {
 		return dfs.EINVAL
 	}
+	if f.in.ino.IsHidden() {
+		return nil // no program changes the file, and databases lock what they read
+	}
 	fs := f.in.fs
 	s := lockChange{ino: f.in.ino, lock: lock, waits: wait && lock.Type != dfs.Unlocked}
 	if s.unlocks() {
@@ -76,6 +79,9 @@ func (f *File) GetLock(ctx context.Context, lock dfs.Lock) (found dfs.Lock, is b
 		return dfs.Lock{}, false, dfs.EINVAL
 	}
 	fs, ino := f.in.fs, f.in.ino
+	if ino.IsHidden() {
+		return dfs.Lock{}, false, nil
+	}
 	l := fs.leases
 	fl := l.enterLocks(ino)
 	defer l.leaveLocks(ino, fl)

@@ -18,6 +18,20 @@ func (fs *FS) Lookup(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 // LookupName is Lookup. It also names the lease on the folder under which the kernel may cache the
 // result, also that the name is absent: see TellName. 0: there is none.
 func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
+	attr, lease, err = fs.lookupReal(ctx, cred, parent, name)
+	if errors.Is(err, dfs.ENOENT) && (name == dfs.SnapshotsName || name == dfs.TrashName) && !parent.IsHidden() {
+		attr, err = fs.lookupHiddenFolder(ctx, cred, parent, name)
+		return attr, 0, err
+	}
+	return attr, lease, err
+}
+
+// lookupReal is LookupName without the hidden folders of a real folder.
+func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
+	if parent.IsHidden() {
+		attr, err = fs.lookupInHidden(ctx, cred, parent, name)
+		return attr, 0, err
+	}
 	if cred.Checked {
 		lease = fs.NameLease(parent) // before the lookup: if it is the same afterwards, nothing was recalled meanwhile
 		at := fs.leases.now()

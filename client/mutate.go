@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -92,6 +93,9 @@ func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*meta
 // build makes the change for a session. inos is what it is known to concern. alone is that of
 // leases.end.
 func (fs *FS) change(ctx context.Context, inos []dfs.Ino, build func(ctx context.Context, s *session) (*metapb.Mutation, error)) (r *metapb.MutationReply, alone requestTime, err error) {
+	if slices.ContainsFunc(inos, dfs.Ino.IsHidden) {
+		return nil, 0, dfs.EROFS
+	}
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	losses := uint64(anyLosses)

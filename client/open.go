@@ -12,6 +12,9 @@ import (
 // Open opens a regular file. It uses these flags of open(2): the access mode, O_TRUNC, O_APPEND,
 // O_SYNC, O_DSYNC and O_DIRECT.
 func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32) (*File, error) {
+	if ino.IsHidden() && flags&(flagAccess|flagTrunc) != flagRead {
+		return nil, dfs.EROFS
+	}
 	in := fs.use(ino)
 	if attr, ok := fs.leases.attr(ino); ok && cred.Checked && attr.Nlink > 0 {
 		// Under a lease this needs no request: a session that removes the last name needs the lease
@@ -29,10 +32,12 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 			return nil, err
 		}
 	}
+	in.countOpening(1)
 	err := in.open(ctx, cred, flags)
 	if err == nil && !in.openedByName(flags, true) {
 		err = dfs.ESTALE // the kernel looks the name up again
 	}
+	in.countOpening(-1)
 	if err != nil {
 		fs.noteUnopened(ino)
 		in.release()
@@ -41,14 +46,14 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 	return in.truncated(ctx, cred, flags, in.newFile(cred, flags))
 }
 
-// openHere opens a file without a request, if the client still has the lease once the file counts
-// as open.
+// openHere opens a file without a request, if the client still has the lease, and the file a name,
+// once the file counts as open.
 func (in *inode) openHere(cred dfs.Cred, flags uint32) (*File, bool) {
 	if !in.openedByName(flags, false) {
 		return nil, false
 	}
 	f := in.newFile(cred, flags)
-	if in.fs.leases.leased(in.ino) {
+	if attr, ok := in.fs.leases.attr(in.ino); ok && attr.Nlink > 0 {
 		return f, true
 	}
 	in.fs.mu.Lock()

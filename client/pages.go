@@ -152,7 +152,7 @@ func (l *leases) coverRead(ctx context.Context, in *inode, u *pageUse, state pag
 // them. With direct, the kernel does not keep them.
 func (f *File) ReadPages(ctx context.Context, p []byte, off int64, direct bool) (int, error) {
 	in, l := f.in, f.in.fs.leases
-	if in.fs.invalidator.Load() == nil || off < 0 || off > dfs.FileMax-int64(len(p)) {
+	if in.fs.invalidator.Load() == nil || in.ino.IsHidden() || off < 0 || off > dfs.FileMax-int64(len(p)) {
 		return f.Read(ctx, p, off)
 	}
 	u := &pageUse{span: span{off, off + int64(len(p))}}

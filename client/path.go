@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -129,6 +130,7 @@ func splitPath(path string) (dir, name string) {
 // without a listing, so ".." goes back along the folders on the way.
 type walker struct {
 	fs      *FS
+	root    dfs.Ino // 0: that of the client
 	cred    dfs.Cred
 	links   int     // symbolic links followed
 	parent  dfs.Ino // of the last name looked up
@@ -139,7 +141,7 @@ func (w *walker) walk(ctx context.Context, path string, follow bool) (dfs.Attr, 
 	if !strings.HasPrefix(path, "/") {
 		return dfs.Attr{}, pathError("walk", path, dfs.EINVAL)
 	}
-	root, err := w.fs.GetAttr(ctx, w.fs.Root())
+	root, err := w.fs.GetAttr(ctx, cmp.Or(w.root, w.fs.Root()))
 	if err != nil {
 		return dfs.Attr{}, pathError("stat", path, err)
 	}

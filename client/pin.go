@@ -42,12 +42,17 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 			}
 			return n, nil
 		}
+		// Between two parts of a write the client keeps the lease, also under the next leader. A request would wait in the
+		// queue behind clients that wait for this write.
+		keeps := n != nil && n.exclusive && n.parts != nil && !l.valid() && time.Now().Before(n.parts.until)
 		l.mu.Unlock()
 		if l.noLeases.Load() {
 			return nil, errNoLeases
 		}
-		if n, err := l.acquire(ctx, in); n != nil || err != nil {
-			return n, err
+		if !keeps {
+			if n, err := l.acquire(ctx, in); n != nil || err != nil {
+				return n, err
+			}
 		}
 		if err := l.pauseFor(ctx, time.Millisecond); err != nil {
 			return nil, err

@@ -42,6 +42,9 @@ func (f *File) Read(ctx context.Context, p []byte, off int64) (int, error) {
 		if err != nil {
 			return 0, err // the extents must be current
 		}
+		if in.ino.InSnapshot() && f.version != 0 && attr.Change != f.version {
+			return 0, dfs.ESTALE // another snapshot has the slot of the removed one
+		}
 		n, err := in.read(ctx, p, off, viewNow)
 		if errors.Is(err, errUncertain) {
 			continue
@@ -181,7 +184,7 @@ func (in *inode) planLocked(p []byte, off int64) (n int, parts []part, missing s
 
 // load requests extents from off on.
 func (in *inode) load(ctx context.Context, off int64) error {
-	if in.useCachedExtents() || in.small() && in.fs.prefetchNear(ctx, in.ino) && in.useCachedExtents() {
+	if in.useCachedExtents() || in.small() && !in.ino.IsHidden() && in.fs.prefetchNear(ctx, in.ino) && in.useCachedExtents() {
 		return nil
 	}
 	at, reply, err := query(ctx, in.fs, subject{ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {

@@ -44,13 +44,21 @@ const recallPause = 20 * time.Millisecond // between streams of recalls
 
 // answer begins to do what a message of the stream asks for.
 func (fs *FS) answer(r *metapb.Recall) {
+	fs.ruleBits.Or(r.Rules)
 	switch r.Kind {
 	case metapb.Recall_LEASES:
 		for _, lease := range r.Leases {
 			fs.wg.Go(func() { fs.answerRecall(lease) })
 		}
 	case metapb.Recall_FLUSH_ALL:
+		if r.Hold {
+			fs.holdUntil.Store(fs.cfg.Clock() + int64(holdMax))
+		}
 		fs.wg.Go(func() { fs.answerFlushAll(r.Number) })
+	case metapb.Recall_RESUME:
+		fs.holdUntil.Store(0)
+	case metapb.Recall_RETURN_GRANTS:
+		fs.wg.Go(func() { fs.answerReturnGrants(r) })
 	case metapb.Recall_RETURN_UNUSED:
 		fs.wg.Go(fs.answerReturnUnused)
 	}

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"time"
+
 	"dfs"
 	"dfs/proto/metapb"
 )
@@ -8,10 +10,19 @@ import (
 // This file answers the recalls that name no inode.
 
 // features is what this client understands.
-const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS)
+const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS)
 
 // unusedBeats is how many heartbeats make a lease unused.
 const unusedBeats = 30
+
+// holdMax ends a hold whose RESUME was lost. The leader waits a minute for mounts.
+const holdMax = 70 * time.Second
+
+// holds reports whether a snapshot is under way. It would lack bytes that only the chunk servers know of.
+func (fs *FS) holds() bool { return fs.cfg.Clock() < fs.holdUntil.Load() }
+
+// rules returns what the cluster has begun to use.
+func (fs *FS) rules() dfs.Rules { return dfs.Rules(fs.ruleBits.Load()) }
 
 // answerFlushAll sends the leader all changes and bytes, and says so. It does not answer if that fails.
 func (fs *FS) answerFlushAll(number uint64) {

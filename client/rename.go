@@ -11,13 +11,19 @@ import (
 // Rename is renameat2(2). It first commits what this client has written to the file. A program that
 // replaces a file by a new version must not find the new name without the bytes after a crash.
 func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, newParent dfs.Ino, newName string, flags uint32) error {
+	if err := fs.flushForTrash(ctx, newParent, newName); err != nil {
+		return err
+	}
+	op := &metapb.Rename{Parent: uint64(parent), Name: []byte(name), NewParent: uint64(newParent), NewName: []byte(newName), Flags: flags}
+	if parent.InTrash() {
+		return fs.changeTrash(ctx, cred, &metapb.Mutation{Op: &metapb.Mutation_Rename{Rename: op}}, newParent, fs.leases.child(newParent, newName))
+	}
 	if parent == newParent { // else the kernel holds the lock of a folder that has names
 		fs.awaitTurnToChange(ctx, cred, parent, false)
 	}
 	if ok, err := fs.renameHere(ctx, cred, parent, name, newParent, newName, flags); ok || err != nil {
 		return err
 	}
-	op := &metapb.Rename{Parent: uint64(parent), Name: []byte(name), NewParent: uint64(newParent), NewName: []byte(newName), Flags: flags}
 	about := []dfs.Ino{parent, newParent, fs.leases.child(parent, name), fs.leases.child(newParent, newName)}
 	reply, alone, err := fs.change(ctx, about, func(ctx context.Context, s *session) (*metapb.Mutation, error) {
 		if flags&dfs.RenameWhiteout != 0 {

@@ -10,6 +10,12 @@ import (
 
 // Rmdir removes an empty folder.
 func (fs *FS) Rmdir(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) error {
+	if parent.InTrash() {
+		return fs.changeTrash(ctx, cred, &metapb.Mutation{Op: &metapb.Mutation_Rmdir{Rmdir: &metapb.Rmdir{Parent: uint64(parent), Name: []byte(name)}}})
+	}
+	if parent.IsHidden() {
+		return fs.changeSnapshots(ctx, cred, parent, name, true)
+	}
 	if fs.inTurn(ctx, cred, parent, false, func() bool {
 		_, _, ok := fs.removeLocal(cred, parent, name, true)
 		return ok

@@ -106,12 +106,12 @@ func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
 	return attr, ok
 }
 
-// loses reports whether the change concerns set-id bits that uncommitted bytes take away: those
-// bytes go first.
+// loses reports whether the change concerns set-id bits that uncommitted bytes take away, or the
+// quotas that they count for: those bytes go first.
 func (in *inode) loses(set *SetAttr) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return set.owner() && (in.data.killSuid || in.attr.Mode&0o6000 != 0)
+	return set.owner() && (in.data.killSuid || in.attr.Mode&0o6000 != 0) || in.fs.movesUse(set, &in.attr)
 }
 
 // overwrites reports whether uncommitted bytes lie before the end of the committed ones. After a

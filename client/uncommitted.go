@@ -89,6 +89,19 @@ func (u *uncommitted) lay(gaps []gap, p []byte, off int64) []gap {
 	return gaps
 }
 
+// spans appends where the bytes overlap a span.
+func (u *uncommitted) spans(list []span, s span) []span {
+	for i := u.dirty.after(s.from); i < len(u.dirty.segs) && u.dirty.segs[i].off < s.to; i++ {
+		list = append(list, span{u.dirty.segs[i].off, u.dirty.segs[i].end()})
+	}
+	for _, p := range u.submitted[u.discarded:] {
+		if piece := (span{p.Off, p.Off + int64(len(p.Data))}); piece.overlaps(s) {
+			list = append(list, piece)
+		}
+	}
+	return list
+}
+
 // overlay adds size and times of the bytes to committed attributes.
 func (u *uncommitted) overlay(attr *dfs.Attr) {
 	if !u.shown() {

@@ -10,6 +10,12 @@ import (
 
 // Unlink removes a name of anything but a folder.
 func (fs *FS) Unlink(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) error {
+	if parent.InTrash() {
+		return fs.changeTrash(ctx, cred, &metapb.Mutation{Op: &metapb.Mutation_Unlink{Unlink: &metapb.Unlink{Parent: uint64(parent), Name: []byte(name)}}})
+	}
+	if err := fs.flushForTrash(ctx, parent, name); err != nil {
+		return err
+	}
 	if fs.inTurn(ctx, cred, parent, false, func() bool {
 		ino, gone, ok := fs.removeLocal(cred, parent, name, false)
 		if ok && gone {
@@ -59,7 +65,7 @@ func (fs *FS) discardUnless(ino dfs.Ino, known bool) {
 		fs.unnamed[ino] = struct{}{}
 	}
 	fs.mu.Unlock()
-	if unread && !known {
+	if unread && !known && (fs.rules()&dfs.RuleTrash == 0 || in.nameless()) { // it may be back from the trash
 		in.discardDirty()
 	}
 }

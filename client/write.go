@@ -49,8 +49,16 @@ func (f *File) writePart(ctx context.Context, p []byte, off int64, goesOn func()
 		in.fs.leases.disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}
 	n, kill, err := f.writeLeased(ctx, u, p, off, goesOn, atEnd)
-	for n == 0 && errors.Is(err, errLeaseGone) {
-		in.fs.leases.uncover(u)
+	for lack := (*lack)(nil); n == 0 && (errors.Is(err, errLeaseGone) || errors.As(err, &lack)); lack = nil {
+		if in.fs.leases.uncover(u); lack != nil {
+			whole := len(p)
+			if p, err = in.findRoom(ctx, lack, p); err != nil {
+				break
+			}
+			if len(p) < whole {
+				goesOn = nil // the kernel sends no further part after a short one
+			}
+		}
 		n, kill, err = f.writeLeased(ctx, u, p, off, goesOn, atEnd)
 	}
 	in.unlockWriting()
@@ -85,8 +93,13 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 		return 0, false, err
 	}
 	readsWait := held != nil && in.fs.leases.beginWrite(in, u, held)
+	var spent *grant
 	if err = in.applyStores(ctx); err == nil {
+		spent, err = in.spend(len(p), off, atEnd)
+	}
+	if err == nil {
 		n, kill, err = f.write(ctx, held, p, off, atEnd)
+		in.fs.leases.endSpending(spent)
 	}
 	in.fs.leases.endWrite(in, readsWait)
 	if held != nil {
@@ -128,9 +141,6 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		suid := in.attr.Mode&0o6000 != 0 && f.cred.UID != 0
 		kill = suid || in.attr.Flags&dfs.FlagCapability != 0 // the leader removes it with any commit
 		full := in.fs.app.Full(in.attr.Layout)
-		if full {
-			in.data.reportedFull = true
-		}
 		var k int
 		var push, first bool
 		if !full {
@@ -147,15 +157,21 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		if n == len(p) {
 			return n, kill, nil
 		}
-		if full {
-			return n, kill, dfs.ENOSPC
-		}
-		// There is no memory: wait until some bytes are written back.
 		if bounded == nil {
 			var cancel context.CancelFunc
 			bounded, cancel = in.fs.bound(ctx)
 			defer cancel()
 		}
+		if full {
+			if in.fs.awaitRoom(bounded) {
+				continue
+			}
+			in.mu.Lock()
+			in.data.reportedFull = true
+			in.mu.Unlock()
+			return n, kill, dfs.ENOSPC
+		}
+		// There is no memory: wait until some bytes are written back.
 		if err := bounded.Err(); err != nil {
 			return n, kill, fmt.Errorf("no memory for the write, because older writes are not on the chunk servers yet: %w", err)
 		}

@@ -31,7 +31,7 @@ func (in *inode) sync(ctx context.Context) (early bool, err error) {
 		cancel()
 		// The lease counts after the bytes are durable: a session that gets the lease later waits
 		// for the commit.
-		if err == nil && durable && in.fs.leases.isSoleWriter(in) && in.file.Acknowledge(seq) {
+		if err == nil && durable && in.fs.leases.isSoleWriter(in) && !in.fs.holds() && in.file.Acknowledge(seq) {
 			return true, nil
 		}
 	}
@@ -78,7 +78,7 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 	ctx, cancel := in.fs.bound(ctx)
 	defer cancel()
 	in.fs.changes.hurry()
-	err := in.file.Wait(ctx, seq)
+	err := in.waitCommitted(ctx, seq)
 	if errors.Is(err, dfs.ENOSPC) {
 		in.mu.Lock()
 		in.data.reportedFull = true

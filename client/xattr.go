@@ -26,6 +26,10 @@ const (
 // GetXattrKept is GetXattr. kept says that the result, also that the attribute is absent, holds
 // until the Invalidator hears otherwise. It tries for a while to get a lease for that.
 func (fs *FS) GetXattrKept(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name string) (value []byte, kept bool, err error) {
+	if ino.IsHidden() { // the kernel forgets ACLs whenever it looks the name up again
+		value, err = fs.GetXattr(ctx, cred, ino, name)
+		return value, true, err
+	}
 	for range keptTries {
 		if value, kept, err = fs.getXattr(ctx, cred, ino, name); kept || fs.leases.noLeases.Load() || ctx.Err() != nil {
 			break

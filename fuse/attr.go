@@ -42,7 +42,10 @@ func (fs *fileSystem) fillMade(out *gofuse.EntryOut, folder dfs.Ino, name string
 func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, name string, a *dfs.Attr) (again bool) {
 	again = fs.lookups.add(a.Ino, name) // before the reply: an invalidation from here on waits until the kernel knows the inode
 	out.NodeId = fs.node(a.Ino)
-	out.Generation = 0 // inode numbers are never reused
+	out.Generation = 0 // inode numbers are never reused, except in the slot of a removed snapshot
+	if a.Ino.InSnapshot() {
+		out.Generation = a.Change
+	}
 	fillAttr(&out.Attr, a)
 	out.SetAttrTimeout(fs.keepFor(a, 0, !again))
 	return again

@@ -63,6 +63,14 @@ func (f *folderAttrs) noteReply(a *dfs.Attr, thread uint32, certain bool, valid 
 	return keep
 }
 
+// mayDiscard reports whether the kernel has the folder's permissions, even if it discards replies.
+func (f *folderAttrs) mayDiscard(ino dfs.Ino) bool {
+	s := f.stripe(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Now().After(s.of[ino].newUntil)
+}
+
 // outdate notes that all replies about a folder are old. It calls discard if one may be on its way to another thread than this one.
 func (f *folderAttrs) outdate(ino dfs.Ino, thread uint32, discard func()) {
 	s := f.stripe(ino)

@@ -109,6 +109,10 @@ func (fs *fileSystem) DropPages(ctx context.Context, ino dfs.Ino, off, n int64) 
 // its attributes.
 const ownPagesMin = 256 << 10
 
+// snapshotKeep is how long the kernel keeps names and attributes in a snapshot, which has no leases. It keeps no name of a
+// folder .snapshots, so a path into a removed snapshot fails at once.
+const snapshotKeep = time.Second
+
 // keepFor returns how long the kernel may keep the attributes that it is about to get.
 //
 // The kernel drops a file's pages when mtime changes, even by its own writes. For a file that only
@@ -117,6 +121,9 @@ const ownPagesMin = 256 << 10
 //
 // thread and certain are those of folderAttrs.noteReply.
 func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Duration {
+	if a.Ino.InSnapshot() {
+		return snapshotKeep
+	}
 	if _, own := fs.ownPages(a, false); own {
 		fs.invalidateAttr(a.Ino)
 		return 0
@@ -132,10 +139,15 @@ func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Dur
 
 // noteReply notes attributes that the kernel is about to get, and returns how long they are valid.
 func (fs *fileSystem) noteReply(a *dfs.Attr, thread uint32, certain bool) time.Duration {
-	if a.IsDir() {
-		return fs.folders.noteReply(a, thread, certain, fs.client.Tell)
+	if !a.IsDir() {
+		return fs.client.Tell(a)
 	}
-	return fs.client.Tell(a)
+	keep := fs.folders.noteReply(a, thread, certain, fs.client.Tell)
+	if keep == 0 && !certain && fs.client.Outdated(a) && fs.folders.mayDiscard(a.Ino) {
+		// A change has overtaken this reply. If the kernel took it over, it would discard the reply to a later stat(2).
+		fs.invalidateAttr(a.Ino)
+	}
+	return keep
 }
 
 // forget makes the kernel forget a node that the takeover state has evicted.

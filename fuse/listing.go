@@ -67,7 +67,7 @@ func (fs *fileSystem) beginList(ino dfs.Ino) {
 // endList is called before the kernel gets a part of a folder. beginning says that it is the first
 // one, end that there are no more. lease is the one that covers it.
 func (fs *fileSystem) endList(ino dfs.Ino, beginning, end bool, lease uint64) {
-	if fs.state != nil && beginning {
+	if fs.state != nil && beginning && !ino.IsHidden() {
 		if evicted := fs.state.remember(fs.node(ino) | listedNode); evicted != 0 {
 			fs.forget(evicted)
 		}

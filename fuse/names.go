@@ -115,6 +115,10 @@ func WriteNotifications(device int, msg []byte) {
 // to, 0 if it is absent. again says that the kernel may have the name already. thread is the one
 // that gets the reply.
 func (fs *fileSystem) keepName(out *gofuse.EntryOut, folder dfs.Ino, name string, ino dfs.Ino, lease uint64, thread uint32, again bool) {
+	if folder.InSnapshot() && ino != 0 {
+		out.SetEntryTimeout(snapshotKeep)
+		return
+	}
 	if !fs.kernel.names.Load() || again && thread == 0 { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
 		return
 	}

@@ -19,7 +19,7 @@ func (fs *fileSystem) StatFs(cancel <-chan struct{}, header *gofuse.InHeader, ou
 		fs.writeBack(r)
 	}
 	stop := r.orUmount()
-	st, err := fs.client.StatFS(r)
+	st, err := fs.client.StatFSOf(r, fs.ino(header.NodeId))
 	unmounts := stop(err)
 	fs.known.mu.Lock()
 	defer fs.known.mu.Unlock()
@@ -40,6 +40,9 @@ func (fs *fileSystem) StatFs(cancel <-chan struct{}, header *gofuse.InHeader, ou
 		Bsize:   dfs.PageBytes,
 		Frsize:  dfs.PageBytes,
 		NameLen: dfs.NameMax,
+	}
+	if st.FilesMax > 0 {
+		out.Files, out.Ffree = st.FilesMax, st.FilesMax-min(st.Files, st.FilesMax)
 	}
 	fs.known.stat = *out
 	return gofuse.OK

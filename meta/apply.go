@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -15,13 +16,23 @@ const PendingMax = 1 << 16
 // Apply carries out one command. An error means that the store is broken, or has rows that this version cannot
 // read. The master must then stop, because it cannot do what the rest do.
 func Apply(t Table, c Command) (Reply, error) {
-	return apply(t, &c, hashName)
+	return new(Memo).Apply(t, c)
 }
 
-func apply(t Table, c *Command, hash func(string) uint64) (Reply, error) {
-	tx := &tx{t: t, c: c, v: View{r: t, hash: hash}}
+// Apply is the function Apply, without reading again what the memo has.
+func (m *Memo) Apply(t Table, c Command) (Reply, error) { return m.apply(t, &c, hashName) }
+
+func (m *Memo) apply(t Table, c *Command, hash func(string) uint64) (Reply, error) {
+	tx := &tx{t: t, memo: m, c: c, v: View{r: t, hash: hash}}
 	if c.Op == nil {
 		return Reply{Errno: dfs.EINVAL}, nil
+	}
+	if err := m.load(tx.v); err != nil {
+		return Reply{}, err
+	}
+	if m.newest() != 0 {
+		tx.keeper = &keeper{Table: t, tx: tx}
+		tx.t = tx.keeper
 	}
 	if c.Session == 0 {
 		return tx.applyOwn()
@@ -193,6 +204,11 @@ func (tx *tx) deleteSome(lo, hi []byte, limit int) (int, error) {
 	}
 	return len(keys), nil
 }
+
+// Refuse stands for a command that the leader has refused, so that a retry gets the same answer.
+type Refuse struct{ Errno dfs.Errno }
+
+func (o *Refuse) apply(*tx) (Reply, error) { return Reply{}, cmp.Or(o.Errno, dfs.EINVAL) }
 
 // needSession refuses commands that need a client's session.
 func (tx *tx) needSession() error {

@@ -2,12 +2,14 @@ package meta
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 
 	"dfs"
 )
 
-// An area is a folder, with all that is below it, to which certificates can be limited. Each inode has the number of the
+// An area is a folder, with all that is below it, that has a quota or to which certificates can be limited.
+// Each inode has the number of the
 // nearest area above it, so one comparison decides whether a session may see the inode. Areas may contain other areas.
 //
 // Names cannot move or lead from one area to another. So what an area contains keeps its number.
@@ -16,14 +18,22 @@ import (
 type area struct {
 	above dfs.Ino // the next area above; 0: there is none
 	open  bool    // the leader has not numbered yet all that it contains
+	gone  bool    // the folder is gone. Files without a name may still count for the quotas above it
 }
 
-const areaOpen = 1
+// Flags of the row of an area.
+const (
+	areaOpen = 1 << iota
+	areaGone
+)
 
 func (a *area) encode(b []byte) []byte {
 	var flags byte
 	if a.open {
 		flags |= areaOpen
+	}
+	if a.gone {
+		flags |= areaGone
 	}
 	return binary.AppendUvarint(append(b, rowVersion, flags), uint64(a.above))
 }
@@ -31,10 +41,10 @@ func (a *area) encode(b []byte) []byte {
 func decodeArea(b []byte) (*area, error) {
 	d := decode("area", b)
 	flags := d.byte()
-	if flags&^areaOpen != 0 {
+	if flags&^(areaOpen|areaGone) != 0 {
 		d.fail(fmt.Errorf("unknown flags %#x", flags))
 	}
-	return &area{open: flags&areaOpen != 0, above: dfs.Ino(d.uvarint())}, d.done()
+	return &area{open: flags&areaOpen != 0, gone: flags&areaGone != 0, above: dfs.Ino(d.uvarint())}, d.done()
 }
 
 func (v View) area(folder dfs.Ino) (*area, error) {
@@ -96,6 +106,25 @@ func (o *PutArea) apply(tx *tx) (Reply, error) {
 	}
 	a.open = a.open && !o.Done
 	return tx.attr(top), tx.t.Set(key1(kindArea, uint64(o.Ino)), a.encode(nil))
+}
+
+// endArea removes the area and the quota of a folder that is being freed.
+func (tx *tx) endArea(folder *inode) error {
+	if folder.Area != folder.Ino {
+		return nil
+	}
+	k := key1(kindArea, uint64(folder.Ino))
+	if tx.memo.rules&dfs.RuleQuotas == 0 {
+		return tx.t.Delete(k)
+	}
+	a, err := tx.v.area(folder.Ino)
+	if err == nil {
+		err = tx.dropQuota(QuotaID{FolderQuota, uint64(folder.Ino)})
+	}
+	if err != nil || a == nil || a.above == 0 {
+		return errors.Join(err, tx.t.Delete(k))
+	}
+	return tx.t.Set(k, (&area{above: a.above, gone: true}).encode(nil))
 }
 
 // enter gives the inode to an area. Its times stay.
@@ -233,7 +262,8 @@ func (v View) visible(in *inode) error {
 // Area says whether a folder is an area, and whether all that it contains has its number.
 func (v View) Area(folder dfs.Ino) (is, numbered bool, err error) {
 	a, err := v.area(folder)
-	return a != nil, a != nil && !a.open, err
+	is = a != nil && !a.gone
+	return is, is && !a.open, err
 }
 
 // HasAreas reports whether there is an area.
@@ -328,7 +358,7 @@ func (v View) walkArea(folder dfs.Ino, fn func(dir dfs.Ino, name string, in *ino
 func (c *checker) readAreas() {
 	c.each(kindArea, 1, func(k, b []byte) error {
 		folder := dfs.Ino(number(k, 0))
-		if _, err := decodeArea(b); err != nil {
+		if a, err := decodeArea(b); err != nil || a.gone {
 			return err
 		}
 		in, err := c.v.inode(folder)

@@ -91,7 +91,7 @@ type facts struct {
 	mode, nlink, flags, xattrBytes uint32
 	names, entries, sub            uint32
 	xattrs, wants                  uint32 // wants: flags that its xattrs call for
-	orphan, reached                bool   // reached: a walk up from here ends at the root
+	orphan, trashed, reached       bool   // reached: a walk up from here ends at the root
 }
 
 func (f *facts) is(kind uint32) bool { return f.mode&dfs.TypeMask == kind }
@@ -162,6 +162,7 @@ type checker struct {
 	groups   map[dfs.PG]uint64
 	sessions map[dfs.SessionID]*Session
 	sum      counts
+	trashed  int // inodes
 	problems []Problem
 }
 
@@ -207,7 +208,7 @@ func (c *checker) has(ino dfs.Ino) bool { return ino >= c.from && (c.to == 0 || 
 func (c *checker) span(lo, hi []byte, numbers int, fn func(k, b []byte) error) {
 	kind := lo[0]
 	err := c.v.r.Scan(lo, hi, func(k, b []byte) (bool, error) {
-		if len(k) < 1+8*numbers || kind != kindXattr && kind != kindSetting && len(k) != 1+8*numbers {
+		if len(k) < 1+8*numbers || !namedKind(kind) && len(k) != 1+8*numbers {
 			c.other("key %x has the wrong length", k)
 			return true, nil
 		}
@@ -223,6 +224,11 @@ func (c *checker) span(lo, hi []byte, numbers int, fn func(k, b []byte) error) {
 	if err != nil {
 		c.other("reading rows of kind %c: %v", kind, err)
 	}
+}
+
+// namedKind reports whether keys of a kind differ in length.
+func namedKind(kind byte) bool {
+	return kind == kindXattr || kind == kindSetting || kind == kindOld || kind == kindOldIndex || kind == kindPurge
 }
 
 // errEnough ends a scan of rows.
@@ -246,6 +252,9 @@ func (c *checker) rest() {
 	c.readSessions()
 	c.readLocks()
 	c.readAreas()
+	c.readSnapshots()
+	c.readTrash()
+	c.readQuotas()
 	c.readChunks()
 	c.readMap()
 	c.judgeCounters()
@@ -253,7 +262,7 @@ func (c *checker) rest() {
 
 // strangers finds rows of no known kind.
 func (c *checker) strangers() {
-	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYq"
+	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZfpqrstuwyz"
 	lo := []byte{0}
 	for i := range len(kinds) + 1 {
 		hi := []byte{0xff, 0xff}
@@ -295,7 +304,7 @@ func (c *checker) readInodes() {
 		}
 		c.inodes.add(facts{
 			ino: ino, parent: in.parent, body: in.body, size: in.Size, has: in.Alloc,
-			mode: in.Mode, nlink: in.Nlink, flags: in.Flags, xattrBytes: in.XattrBytes,
+			mode: in.Mode, nlink: in.Nlink, flags: in.Flags, xattrBytes: in.XattrBytes, trashed: in.trashed != 0,
 		})
 		return nil
 	})
@@ -434,7 +443,9 @@ func (c *checker) eachInode(fn func(in *inode)) {
 func (c *checker) sumUp() {
 	c.bodies = map[uint64]dfs.Ino{}
 	c.eachInode(func(in *inode) {
-		c.sum.files++
+		if c.sum.files++; in.trashed != 0 {
+			c.trashed++
+		}
 		c.sum.bytes += int64(in.Alloc)
 		if in.body == 0 {
 			return
@@ -506,8 +517,11 @@ func (c *checker) judgeInode(f *facts) {
 	if f.nlink != links {
 		c.ino(f.ino, "nlink is %d, should be %d", f.nlink, links)
 	}
-	if f.orphan != (f.names == 0) {
+	if !f.trashed && f.orphan != (f.names == 0) {
 		c.ino(f.ino, "has %d names, orphan: %v", f.names, f.orphan)
+	}
+	if f.trashed && (f.orphan || f.names > 0) {
+		c.ino(f.ino, "is in the trash, has %d names, orphan: %v", f.names, f.orphan)
 	}
 	if f.has != f.alloc {
 		c.ino(f.ino, "alloc is %d, extents have %d bytes", f.has, f.alloc)

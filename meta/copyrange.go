@@ -2,69 +2,95 @@ package meta
 
 import "dfs"
 
-// apply has a file share extents of another one. It copies no bytes. It covers as much as extentsEach extents of
-// each file allow, and Reply.Copied says how much.
-func (o *CopyRange) apply(tx *tx) (Reply, error) {
-	from, err := tx.stale(o.From)
+// copying is the part of a CopyRange that one command covers: as much as extentsEach extents of each file allow.
+type copying struct {
+	to      *inode
+	bytes   uint64
+	extents []dfs.Extent // of the source, at their offsets in the target
+}
+
+// plan finds what the command copies. read reads an inode of today.
+func (o *CopyRange) plan(v View, read func(dfs.Ino) (*inode, error)) (c copying, err error) {
+	source, from := v, (*inode)(nil)
+	if o.From.IsHidden() {
+		source, from, err = v.behind(o.From)
+	} else {
+		from, err = read(o.From)
+	}
 	if err != nil {
-		return Reply{}, err
+		return c, err
 	}
-	to := from
-	if o.To != o.From {
-		if to, err = tx.stale(o.To); err != nil {
-			return Reply{}, err
-		}
+	if c.to, err = read(o.To); err != nil {
+		return c, err
 	}
-	if !from.IsFile() || !to.IsFile() {
-		return Reply{}, dfs.EINVAL
+	if !from.IsFile() || !c.to.IsFile() {
+		return c, dfs.EINVAL
 	}
 	if o.FromOff > dfs.FileMax || o.ToOff > dfs.FileMax {
-		return Reply{}, dfs.EFBIG
+		return c, dfs.EFBIG
 	}
 	n := min(o.Len, max(from.Size, o.FromOff)-o.FromOff)
 	switch {
-	case from.Layout != to.Layout || from.Area != to.Area:
-		return Reply{}, dfs.EOPNOTSUPP // the target has chunks or records of its own, so the bytes have to be copied
+	case from.Layout != c.to.Layout || from.Area != c.to.Area:
+		return c, dfs.EOPNOTSUPP // the target has chunks or records of its own, so the bytes have to be copied
 	case n > dfs.FileMax-o.ToOff:
-		return Reply{}, dfs.EFBIG
-	case to == from && o.FromOff < o.ToOff+n && o.ToOff < o.FromOff+n:
-		return Reply{}, dfs.EINVAL
+		return c, dfs.EFBIG
+	case o.To == o.From && o.FromOff < o.ToOff+n && o.ToOff < o.FromOff+n:
+		return c, dfs.EINVAL
 	case n == 0:
-		return Reply{Attr: tx.attr(to).Attr}, nil
+		return c, nil
 	}
-	end, err := tx.bound(from, o.FromOff, o.FromOff+n)
+	end, err := source.bound(from, o.FromOff, o.FromOff+n)
+	if err != nil {
+		return c, err
+	}
+	if end, err = v.bound(c.to, o.ToOff, o.ToOff+end-o.FromOff); err != nil {
+		return c, err
+	}
+	c.bytes = end - o.ToOff
+	c.extents, err = source.clipped(from, o.FromOff, o.FromOff+c.bytes)
+	for i := range c.extents {
+		c.extents[i].Off += o.ToOff - o.FromOff
+	}
+	return c, err
+}
+
+// clipped returns the parts of a file's extents in [off, end).
+func (v View) clipped(in *inode, off, end uint64) ([]dfs.Extent, error) {
+	if in.Alloc == 0 {
+		return nil, nil
+	}
+	list, err := v.overlapping(in, off, end)
+	for i, e := range list {
+		list[i] = head(tail(e, max(e.Off, off)), min(e.End(), end))
+	}
+	return list, err
+}
+
+// apply has a file share extents of another one. It copies no bytes. Reply.Copied says how much it covers.
+func (o *CopyRange) apply(tx *tx) (Reply, error) {
+	v := tx.v
+	if tx.tally != nil {
+		v = v.Within(tx.tally.area)
+	}
+	c, err := o.plan(v, tx.stale)
 	if err != nil {
 		return Reply{}, err
 	}
-	n = end - o.FromOff
-	if end, err = tx.bound(to, o.ToOff, o.ToOff+n); err != nil {
+	if c.bytes == 0 {
+		return tx.attr(c.to), nil
+	}
+	if err := tx.cut(c.to, o.ToOff, o.ToOff+c.bytes); err != nil {
 		return Reply{}, err
 	}
-	n = end - o.ToOff
-	var extents []dfs.Extent
-	if from.Alloc > 0 {
-		if extents, err = tx.overlapping(from, o.FromOff, o.FromOff+n); err != nil {
+	for _, e := range c.extents {
+		if err := tx.write(c.to, e); err != nil {
 			return Reply{}, err
 		}
 	}
-	if err := tx.cut(to, o.ToOff, o.ToOff+n); err != nil {
+	c.to.Size = max(c.to.Size, o.ToOff+c.bytes)
+	if err := tx.written(c.to); err != nil {
 		return Reply{}, err
 	}
-	for _, e := range extents {
-		if e.Off < o.FromOff {
-			e = tail(e, o.FromOff)
-		}
-		if e.End() > o.FromOff+n {
-			e = head(e, o.FromOff+n)
-		}
-		e.Off = e.Off - o.FromOff + o.ToOff
-		if err := tx.write(to, e); err != nil {
-			return Reply{}, err
-		}
-	}
-	to.Size = max(to.Size, o.ToOff+n)
-	if err := tx.written(to); err != nil {
-		return Reply{}, err
-	}
-	return Reply{Attr: tx.attr(to).Attr, Copied: n}, nil
+	return Reply{Attr: tx.attr(c.to).Attr, Copied: c.bytes}, nil
 }

@@ -39,7 +39,17 @@ var rowKinds = map[byte]struct {
 	kindSetting:   {"setting", func(_, b []byte) (any, error) { return decodeSetting(b) }},
 	kindArea:      {"area", func(_, b []byte) (any, error) { return decodeArea(b) }},
 	kindJob:       {"job", func(k, b []byte) (any, error) { return decodeJob(number(k, 0), b) }},
-	kindXattr:     {"xattr", func(_, b []byte) (any, error) { return b[1:], nil }},
+	kindXattr:     {"xattr", func(_, b []byte) (any, error) { return decodeXattr(b) }},
+
+	kindFeatures:  {"features", func(_, b []byte) (any, error) { return decodeFeatures(b) }},
+	kindSnapshot:  {"snapshot", func(_, b []byte) (any, error) { return decodeSnapshot(b) }},
+	kindOldIndex:  {"old-index", decodeAny("old index")},
+	kindPurge:     {"purge", func(_, b []byte) (any, error) { return decodePurging(b) }},
+	kindTrashRule: {"trash-rule", func(_, b []byte) (any, error) { return decodeTrashRule(b) }},
+	kindTrash:     {"trash", func(_, b []byte) (any, error) { return decodeTrashed(0, 0, b) }},
+	kindTrashName: {"trash-name", decodeMarker},
+	kindTrashDue:  {"trash-due", decodeMarker},
+	kindQuota:     {"quota", func(_, b []byte) (any, error) { return decodeQuota(QuotaID{}, b) }},
 }
 
 func decodeMarker(_, _ []byte) (any, error) { return nil, nil }
@@ -54,17 +64,27 @@ type DumpedRow struct {
 	Numbers []uint64 `json:"numbers,omitempty"` // of the key, see docs/formats.md
 	Name    string   `json:"name,omitempty"`    // what follows the numbers
 	Value   any      `json:"value,omitempty"`
+	Born    uint64   `json:"born,omitempty"` // only later snapshots have the row
+	Last    uint64   `json:"last,omitempty"` // of an old row: no later snapshot has it
 
 	NameBytes []byte `json:"name_bytes,omitempty"` // of a name that is not UTF-8
 }
 
 // Dump converts a row into a form for people.
 func Dump(k, b []byte) (DumpedRow, error) {
+	if key, last, ok := cutOldKey(k); ok {
+		r, err := Dump(key, b)
+		r.Kind, r.Last = "old-"+r.Kind, last
+		return r, err
+	}
 	kind, known := rowKinds[k[0]]
 	if !known || len(b) == 0 {
 		return DumpedRow{}, fmt.Errorf("meta: key %x is of no known kind", k)
 	}
 	r := DumpedRow{Kind: kind.name}
+	if keptKind(k[0]) {
+		r.Born, _ = cutBorn(b)
+	}
 	rest := k[1:]
 	if k[0] != kindSetting {
 		for limit := 2; len(rest) >= 8 && limit > 0 && (k[0] != kindXattr || limit == 2); limit-- {

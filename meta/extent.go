@@ -45,15 +45,13 @@ func (tx *tx) truncate(in *inode, size uint64) error {
 
 // shed moves all extents of a file to a new orphan.
 func (tx *tx) shed(in *inode) error {
-	c, err := tx.v.counters()
+	ino, err := tx.nextIno()
 	if err != nil {
 		return err
 	}
-	ghost := &inode{Attr: in.Attr, body: dfs.Ino(in.bodyOf())}
-	ghost.Ino, ghost.Nlink = dfs.Ino(c.nextIno), 0
-	c.nextIno++
-	if err := tx.t.Set(key0(kindCounters), c.encode(nil)); err != nil {
-		return err
+	ghost := &inode{Attr: in.Attr, body: dfs.Ino(in.bodyOf()), lastIn: in.lastIn}
+	if ghost.Ino, ghost.Nlink = ino, 0; in.Nlink > 0 {
+		ghost.lastIn = tx.memo.newest()
 	}
 	tx.keep(ghost)
 	tx.change(ghost)
@@ -62,12 +60,22 @@ func (tx *tx) shed(in *inode) error {
 	return tx.orphan(ghost.Ino)
 }
 
+// nextIno takes an inode number that no session gets.
+func (tx *tx) nextIno() (dfs.Ino, error) {
+	c, err := tx.v.counters()
+	if err != nil {
+		return 0, err
+	}
+	c.nextIno++
+	return dfs.Ino(c.nextIno - 1), tx.t.Set(key0(kindCounters), c.encode(nil))
+}
+
 // cut removes the bytes in [off, end) from the extents of a file.
 func (tx *tx) cut(in *inode, off, end uint64) error {
 	if in.Alloc == 0 {
 		return nil
 	}
-	old, err := tx.overlapping(in, off, end)
+	old, err := tx.v.overlapping(in, off, end)
 	if err != nil {
 		return err
 	}
@@ -95,30 +103,30 @@ func (tx *tx) cut(in *inode, off, end uint64) error {
 }
 
 // overlapping lists the extents of a file that have bytes in [off, end).
-func (tx *tx) overlapping(in *inode, off, end uint64) ([]dfs.Extent, error) {
+func (v View) overlapping(in *inode, off, end uint64) ([]dfs.Extent, error) {
 	var list []dfs.Extent
-	first, err := tx.extentBefore(in, off)
+	first, err := v.extentBefore(in, off)
 	if err != nil {
 		return nil, err
 	}
 	if first.End() > off {
 		list = append(list, first)
 	}
-	err = tx.t.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, v []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), v)
+	err = v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, b []byte) (bool, error) {
+		e, err := decodeExtent(number(k, 1), b)
 		list = append(list, e)
 		return true, err
 	})
 	return list, err
 }
 
-// extentBefore returns the last extent that begins before off; one of length 0 when there is none.
-func (tx *tx) extentBefore(in *inode, off uint64) (dfs.Extent, error) {
-	k, v, err := tx.t.Last(key1(kindExtent, in.bodyOf()), key2(kindExtent, in.bodyOf(), off))
+// extentBefore returns the last extent that begins before off and may reach it; one of length 0 when there is none.
+func (v View) extentBefore(in *inode, off uint64) (dfs.Extent, error) {
+	k, b, err := v.r.Last(key2(kindExtent, in.bodyOf(), off-min(off, extentBytesMax)), key2(kindExtent, in.bodyOf(), off))
 	if err != nil || k == nil {
 		return dfs.Extent{}, err
 	}
-	return decodeExtent(number(k, 1), v)
+	return decodeExtent(number(k, 1), b)
 }
 
 // head returns the part of e before off.
@@ -174,7 +182,7 @@ func (tx *tx) write(in *inode, e dfs.Extent) error {
 // join merges e with the extents beside it, if they are parts of the same record. Only a record that an earlier
 // command has committed can have some.
 func (tx *tx) join(in *inode, e dfs.Extent) (dfs.Extent, error) {
-	prev, err := tx.extentBefore(in, e.Off)
+	prev, err := tx.v.extentBefore(in, e.Off)
 	if err != nil {
 		return e, err
 	}

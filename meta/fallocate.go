@@ -28,7 +28,7 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 	}
 	var rep Reply
 	if holes {
-		to, err := tx.bound(in, o.Off, end)
+		to, err := tx.v.bound(in, o.Off, end)
 		if err != nil {
 			return Reply{}, err
 		}
@@ -51,12 +51,12 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 const extentsEach = 4096
 
 // bound shortens [off, end) so that it has at most extentsEach extents.
-func (tx *tx) bound(in *inode, off, end uint64) (uint64, error) {
+func (v View) bound(in *inode, off, end uint64) (uint64, error) {
 	if in.Alloc == 0 {
 		return end, nil
 	}
 	n := 0
-	err := tx.t.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, _ []byte) (bool, error) {
+	err := v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, _ []byte) (bool, error) {
 		if n++; n > extentsEach {
 			end = number(k, 1)
 		}

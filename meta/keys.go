@@ -35,7 +35,17 @@ const (
 	kindSetting   = 'W' // name -> value
 	kindXattr     = 'X' // inode, name -> value
 	kindJob       = 'Y' // job -> its definition and progress
+	kindOld       = 'Z' // key of a row, last snapshot that may have it -> the row as it was
+	kindFeatures  = 'f' // the rules in use, and the last number of a snapshot
+	kindPurge     = 'p' // first bytes of keys -> their rows are being removed from snapshots
 	kindArea      = 'q' // folder -> the next area above it
+	kindTrashRule = 'r' // folder -> how long removed files stay below it
+	kindSnapshot  = 's' // slot -> snapshot
+	kindTrash     = 't' // folder, inode -> name and time of the removal
+	kindQuota     = 'u' // kind, folder or user or group -> limits and use
+	kindTrashName = 'w' // folder, hash of the name, time, inode -> marker: it has a row of kind t
+	kindTrashDue  = 'y' // when it may be freed, inode -> marker: it has a row of kind t
+	kindOldIndex  = 'z' // last, key of a row -> born: it has a row of kind Z
 )
 
 func key0(kind byte) []byte { return []byte{kind} }

@@ -13,8 +13,8 @@ import (
 //
 // 1: everything in the first state. 2: SetLevel, SetConfig, FileCommit.Move, SetPolicy.KeepTimes, what an admin has
 // decided of a Server. 3: PutJob. 4: Replay.Few, Server.Told. 5: VoidLeases, Home.Seen. 6: PutEntries, PutArea,
-// OpenSession.Area.
-const Level = 6
+// OpenSession.Area. 7: snapshots, trash and quotas.
+const Level = 7
 
 // BaseLevel is the level that the leader gives every state by itself. It raises the state above it when something that
 // needs it is first used. So an upgrade alone can be undone.
@@ -34,6 +34,16 @@ func LevelOf(op Op) uint32 {
 		return 5
 	case *PutEntries, *PutArea:
 		return 6
+	case *PutSnapshot, *RemoveSnapshot, *Sweep, *Purge, *Recover, *PutTrashRule, *Untrash, *FreeTrash, *PutQuota, *CountQuota, *Refuse:
+		return 7
+	case *Unlink:
+		return hiddenLevel(op.Parent)
+	case *Rmdir:
+		return hiddenLevel(op.Parent)
+	case *Rename:
+		return hiddenLevel(op.Parent)
+	case *CopyRange:
+		return hiddenLevel(op.From)
 	case *OpenSession:
 		if op.Area != 0 {
 			return 6
@@ -59,6 +69,14 @@ func LevelOf(op Op) uint32 {
 		if slices.ContainsFunc(op.Files, func(f FileCommit) bool { return f.Move }) {
 			return 2
 		}
+	}
+	return 1
+}
+
+// hiddenLevel returns the level of a command that takes something from a hidden folder, if it does.
+func hiddenLevel(from dfs.Ino) uint32 {
+	if from.IsHidden() {
+		return 7
 	}
 	return 1
 }

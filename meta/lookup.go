@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"errors"
 	"strings"
 
 	"dfs"
@@ -8,6 +9,9 @@ import (
 
 // Lookup finds a name in a folder that cred may search; also "." and "..".
 func (v View) Lookup(cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, error) {
+	if parent.IsHidden() {
+		return v.lookupHidden(&cred, parent, name)
+	}
 	in, err := v.lookup(&cred, parent, name)
 	if err != nil {
 		return dfs.Attr{}, err
@@ -49,7 +53,11 @@ func (v View) lookup(cred *dfs.Cred, parent dfs.Ino, name string) (*inode, error
 	if i < 0 {
 		return nil, dfs.ENOENT
 	}
-	return v.stale(b.list[i].ino)
+	in, err := v.stale(b.list[i].ino)
+	if v.snapshot != 0 && errors.Is(err, dfs.ESTALE) {
+		err = dfs.ENOENT // purged
+	}
+	return in, err
 }
 
 // Resolve walks a path from the root as open(2) does. It follows symlinks, also the last one. Relative paths begin

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/google/btree"
@@ -86,6 +87,8 @@ type tester interface {
 type bench struct {
 	t       tester
 	table   *memTable
+	memo    Memo
+	through Table // that commands use; nil: table
 	hash    func(string) uint64
 	now     int64
 	seq     uint64
@@ -131,7 +134,7 @@ func (b *bench) time() dfs.Time {
 // apply carries out a command as it is.
 func (b *bench) apply(c Command) Reply {
 	b.t.Helper()
-	rep, err := apply(b.table, &c, b.hash)
+	rep, err := b.memo.apply(cmp.Or(b.through, Table(b.table)), &c, b.hash)
 	if err != nil {
 		b.t.Fatalf("%T: %v", c.Op, err)
 	}

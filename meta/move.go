@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"errors"
 	"slices"
 
 	"dfs"
@@ -13,7 +14,7 @@ import (
 func (tx *tx) moveFile(f *FileCommit, in *inode) error {
 	for i := range f.Extents {
 		e := f.Extents[i]
-		now, err := tx.overlapping(in, e.Off, e.End())
+		now, err := tx.v.overlapping(in, e.Off, e.End())
 		if err != nil {
 			return err
 		}
@@ -26,10 +27,40 @@ func (tx *tx) moveFile(f *FileCommit, in *inode) error {
 		if old := partsOf(now, e.Off, e.End()); len(old) == 0 || !slices.Equal(old, partsOf(was, e.Off, e.End())) {
 			continue
 		}
-		if err := tx.write(in, e); err != nil {
+		if tx.keeper != nil {
+			err = tx.moveInPlace(in, now, e)
+		} else {
+			err = tx.write(in, e)
+			in.dirty = true
+		}
+		if err != nil {
 			return err
 		}
-		in.dirty = true
+	}
+	return nil
+}
+
+// moveInPlace replaces the parts of rows that e covers, for the snapshots that have these rows too. Each row has other
+// snapshots, so e is cut where the rows begin and end.
+func (tx *tx) moveInPlace(in *inode, rows []dfs.Extent, e dfs.Extent) error {
+	for _, old := range rows {
+		row, err := tx.t.Get(tx.extentKey(in, old.Off))
+		if err != nil {
+			return err
+		}
+		born, _ := cutBorn(row)
+		from, to := max(old.Off, e.Off), min(old.End(), e.End())
+		for _, part := range [...]dfs.Extent{head(old, from), head(tail(e, from), to), tail(old, to)} {
+			if part.Len == 0 {
+				continue
+			}
+			if err := tx.keeper.put(tx.extentKey(in, part.Off), born, encodeExtent(tx.value[:0], part)); err != nil {
+				return err
+			}
+		}
+		if err := errors.Join(tx.live(old.Chunk, -int64(to-from)), tx.live(e.Chunk, int64(to-from))); err != nil {
+			return err
+		}
 	}
 	return nil
 }

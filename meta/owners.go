@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"errors"
 	"strings"
 
 	"dfs"
@@ -9,7 +10,7 @@ import (
 // Check is Check of the table that v reads.
 func (v View) Check() []Problem { return check(v) }
 
-// Owners finds the files that have bytes in chunks. It reads all extents.
+// Owners finds the files that have bytes in chunks, also in snapshots. It reads all extents.
 func (v View) Owners(chunks map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, error) {
 	type use struct {
 		body  dfs.Ino
@@ -17,15 +18,14 @@ func (v View) Owners(chunks map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, er
 	}
 	uses := map[use]bool{}
 	bodies := map[dfs.Ino]dfs.Ino{} // the inode of each body
-	err := v.r.Scan(key0(kindExtent), key0(kindExtent+1), func(k, b []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), b)
-		if err == nil && chunks[e.Chunk] {
-			body := dfs.Ino(number(k, 0))
+	note := func(body dfs.Ino, e dfs.Extent) error {
+		if chunks[e.Chunk] {
 			uses[use{body, e.Chunk}] = true
 			bodies[body] = body
 		}
-		return true, err
-	})
+		return nil
+	}
+	err := errors.Join(v.EachExtent(note), v.EachOldExtent(note))
 	if err != nil || len(uses) == 0 {
 		return nil, err
 	}
@@ -98,6 +98,39 @@ func (v View) Path(folder dfs.Ino) (string, error) {
 		path = strings.TrimSuffix(path, "/")
 	}
 	return path, err
+}
+
+// FolderPaths is Path for many folders. It reads the names of each of their parents once.
+func (v View) FolderPaths(folders []dfs.Ino) (map[dfs.Ino]string, error) {
+	paths, parents, known := map[dfs.Ino]string{}, map[dfs.Ino]bool{}, map[dfs.Ino]string{dfs.RootIno: "/"}
+	for _, folder := range folders {
+		in, err := v.inode(folder)
+		if err != nil {
+			return nil, err
+		}
+		if paths[folder] = known[folder]; in != nil && in.Nlink > 0 {
+			parents[in.parent] = true
+		}
+	}
+	for parent := range parents {
+		top, err := v.dirPath(parent, known)
+		if err != nil {
+			return nil, err
+		}
+		err = v.r.Scan(key1(kindDentry, uint64(parent)), after(kindDentry, uint64(parent)), func(_, b []byte) (bool, error) {
+			list, err := decodeDentries(b)
+			for _, e := range list {
+				if _, wanted := paths[e.ino]; wanted {
+					paths[e.ino] = top + e.name
+				}
+			}
+			return true, err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return paths, nil
 }
 
 // dirPath returns the path of a folder, with a final slash; empty when it has none. known has the paths found

@@ -18,6 +18,9 @@ type Listing struct {
 // Entries come in the order of the hash of their names. So a listing continues at the right place however the
 // folder changes, and shows each lasting entry exactly once. Cookies are at least 256 and fit in 63 bits.
 func (v View) ReadDir(cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (Listing, error) {
+	if ino.IsHidden() {
+		return v.listHidden(&cred, ino, cookie, limit)
+	}
 	dir, err := v.stale(ino)
 	if err != nil {
 		return Listing{}, err
@@ -45,6 +48,7 @@ func (v View) ReadDir(cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus
 			}
 			switch {
 			case e.Cookie <= cookie:
+			case v.snapshot != 0 && v.purged(e.Ino):
 			case len(l.Entries) >= limit:
 				l.End = false
 				return false, nil

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"errors"
 	"fmt"
 
 	"dfs"
@@ -37,6 +38,7 @@ func (o *Reap) apply(tx *tx) (Reply, error) {
 		if in == nil {
 			return Reply{}, fmt.Errorf("meta: orphan %d has no row", ino)
 		}
+		tx.read(in)
 		n, done, err := tx.reap(in, left)
 		if err != nil {
 			return Reply{}, err
@@ -74,11 +76,14 @@ func (tx *tx) reap(in *inode, limit int) (n int, done bool, err error) {
 		n += m
 	}
 	if in.Alloc > 0 || in.XattrBytes > 0 {
-		return n, false, tx.t.Set(key1(kindInode, uint64(in.Ino)), in.encode(nil))
+		return n, false, errors.Join(tx.recharge(in, in.charge()), tx.t.Set(key1(kindInode, uint64(in.Ino)), in.encode(nil)))
 	}
 	tx.counts.files--
-	if in.Area == in.Ino {
-		if err := tx.t.Delete(key1(kindArea, uint64(in.Ino))); err != nil {
+	if err := tx.recharge(in, charge{}); err != nil {
+		return n, false, err
+	}
+	if in.IsDir() {
+		if err := errors.Join(tx.endArea(in), tx.dropTrashRule(in.Ino)); err != nil {
 			return n, false, err
 		}
 	}

@@ -26,6 +26,9 @@ func (o *Rename) apply(tx *tx) (Reply, error) {
 	if err := r.names(); err != nil {
 		return Reply{}, err
 	}
+	if o.Parent.InTrash() {
+		return tx.renameTrashed(o)
+	}
 	if err := r.find(); err != nil {
 		return Reply{}, err
 	}
@@ -239,7 +242,7 @@ func (r *renaming) replace() error {
 		entries = 0
 		err = tx.setName(b, b.find(r.NewName), r.source)
 		if err == nil {
-			err = tx.dropLink(r.target)
+			err = tx.dropLink(r.target, r.to, r.NewName)
 		}
 	} else {
 		err = tx.addName(b, r.NewName, r.source)

@@ -31,13 +31,13 @@ type Reply struct {
 	Session  dfs.SessionID // OpenSession
 	Inodes   Range         // OpenSession, GrantIDs
 	Chunks   Range         // OpenSession, GrantIDs: sequence numbers
-	Orphaned []dfs.Ino     // inodes that lost their last link
+	Orphaned []dfs.Ino     // inodes that lost their last link, or left the trash for good
 	Skipped  []dfs.Ino     // Commit: files that are gone
 	Reaped   []dfs.Ino     // Reap: inodes that are gone now
-	More     bool          // Reap: ExtentsMax was reached; Fallocate: not done yet, ask again
+	More     bool          // Reap: ExtentsMax was reached; Fallocate, Sweep, Recover: not done yet, ask again
 	Dropped  []dfs.ChunkID // DropChunks: chunks whose record is gone now
 	Epoch    dfs.Epoch     // PutMap: of the map after the command, also when refused
-	Token    uint64        // SetLock of a name
+	Token    uint64        // SetLock of a name; PutSnapshot: the number of the snapshot
 	Copied   uint64        // CopyRange: bytes
 
 	// Replayed says that this is the kept answer of an earlier Apply. It is not kept itself.

@@ -28,7 +28,7 @@ func Restored(t Table, at, keep dfs.Time, program string) error {
 		ops = append(ops, &RemoveMaster{ID: m.ID})
 	}
 	ops = append(ops,
-		&SetLevel{Level: Level, Program: program},
+		&SetLevel{Level: BaseLevel, Program: program},
 		&SetConfig{Name: "keep-unknown-until", Value: time.Unix(keep.Sec, 0).UTC().Format(time.RFC3339)})
 	for _, op := range ops {
 		rep, err := Apply(t, Command{Time: at, Op: op})
@@ -36,6 +36,14 @@ func Restored(t Table, at, keep dfs.Time, program string) error {
 			err = rep.Errno
 		}
 		if err != nil {
+			return err
+		}
+	}
+	if f, err := v.features(); err != nil {
+		return err
+	} else if f.rules != 0 {
+		f.lastSnapshot += dfs.RestoreJump
+		if err := t.Set(key0(kindFeatures), f.encode(nil)); err != nil {
 			return err
 		}
 	}

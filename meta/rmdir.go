@@ -9,6 +9,9 @@ func (o *Rmdir) apply(tx *tx) (Reply, error) {
 	case "..":
 		return Reply{}, dfs.ENOTEMPTY
 	}
+	if o.Parent.InTrash() {
+		return Reply{}, tx.removeTrashed(o.Parent.Real(), o.Name, true)
+	}
 	v, err := tx.victim(o.Parent, o.Name)
 	switch {
 	case err != nil:

@@ -22,7 +22,12 @@ type inode struct {
 	target string  // of a symlink
 	writer writer  // the session whose intents continue the file as it is
 
-	dirty bool
+	lastIn  uint64  // of an inode without a name: no later snapshot contains it
+	trashed dfs.Ino // the folder whose trash has it; 0: none
+
+	dirty   bool
+	inPlace bool   // the change is nothing that a snapshot has to keep
+	charged charge // what quotas have counted of it
 }
 
 // writer is a session, with the last piece that it has put into a file; see dfs.Intent.
@@ -43,6 +48,8 @@ const (
 	inodeTarget
 	inodeWriter
 	inodeArea
+	inodeLastIn
+	inodeTrashed
 	inodeEnd
 )
 
@@ -64,6 +71,8 @@ func (in *inode) encode(b []byte) []byte {
 	set(inodeTarget, in.target != "")
 	set(inodeWriter, in.writer != (writer{}))
 	set(inodeArea, in.Area != 0)
+	set(inodeLastIn, in.lastIn != 0)
+	set(inodeTrashed, in.trashed != 0)
 
 	b = append(b, rowVersion)
 	for _, v := range [...]uint64{has, uint64(in.Mode), uint64(in.Nlink), uint64(in.UID), uint64(in.GID),
@@ -105,11 +114,17 @@ func (in *inode) encode(b []byte) []byte {
 	if has&inodeArea != 0 {
 		b = binary.AppendUvarint(b, uint64(in.Area))
 	}
+	if has&inodeLastIn != 0 {
+		b = binary.AppendUvarint(b, in.lastIn)
+	}
+	if has&inodeTrashed != 0 {
+		b = binary.AppendUvarint(b, uint64(in.trashed))
+	}
 	return b
 }
 
 func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
-	d := decode("inode", b)
+	d := decodeKept("inode", b)
 	in := &inode{}
 	has := d.uvarint()
 	if has >= inodeEnd {
@@ -159,6 +174,12 @@ func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 	if has&inodeArea != 0 {
 		in.Area = dfs.Ino(d.uvarint())
 	}
+	if has&inodeLastIn != 0 {
+		in.lastIn = d.uvarint()
+	}
+	if has&inodeTrashed != 0 {
+		in.trashed = dfs.Ino(d.uvarint())
+	}
 	return in, d.done()
 }
 
@@ -190,7 +211,7 @@ func encodeDentries(b []byte, list []dentry) []byte {
 }
 
 func decodeDentries(b []byte) ([]dentry, error) {
-	d := decode("dentry", b)
+	d := decodeKept("dentry", b)
 	list := make([]dentry, 0, 1)
 	for first := true; first || len(d.b) > 0; first = false {
 		e := dentry{slot: d.byte(), mode: uint32(d.byte()) << 12}
@@ -221,7 +242,7 @@ func encodeExtent(b []byte, e dfs.Extent) []byte {
 }
 
 func decodeExtent(off uint64, b []byte) (dfs.Extent, error) {
-	d := decode("extent", b)
+	d := decodeKept("extent", b)
 	e := dfs.Extent{
 		Off: off, Len: d.uvarint32(), Chunk: dfs.ChunkID(d.fixed64()),
 		Record: d.uvarint32(), RecordLen: d.uvarint32(), Start: d.uvarint32(),

@@ -35,6 +35,8 @@ type Table interface {
 // command is not refused. An operation writes other rows only when nothing can refuse it any more.
 type tx struct {
 	t      Table
+	keeper *keeper // t while there are snapshots, else nil
+	memo   *Memo
 	v      View // of t
 	c      *Command
 	tally  *tally // of the command's session; nil for commands of the masters
@@ -44,6 +46,7 @@ type tx struct {
 	byIno   map[dfs.Ino]*inode
 	chunks  map[dfs.ChunkID]*chunk
 	orphans []dfs.Ino // inodes that lost their last link
+	growth  growth    // what the command adds to quotas
 
 	key   [32]byte
 	value [512]byte
@@ -75,9 +78,16 @@ func (tx *tx) inode(ino dfs.Ino) (*inode, error) {
 		return nil, err
 	}
 	if in != nil {
+		tx.read(in)
 		tx.keep(in)
 	}
 	return in, nil
+}
+
+// read notes what snapshots and quotas have to know of an inode before it changes.
+func (tx *tx) read(in *inode) {
+	in.charged = in.charge()
+	tx.keeper.noteNameless(in)
 }
 
 // keep adds an inode to those that flush writes if they are dirty.
@@ -127,13 +137,17 @@ func (tx *tx) changeDir(in *inode, entries, dirs int) {
 	}
 }
 
-// dropLink removes one name of an inode; a folder has only one. An inode without names becomes an orphan, which the
-// leader reaps when no session has it open.
-func (tx *tx) dropLink(in *inode) error {
+// dropLink removes a name of an inode in a folder; a folder has only one. An inode without names goes to the trash, or
+// becomes an orphan, which the leader reaps when no session has it open.
+func (tx *tx) dropLink(in, dir *inode, name string) error {
 	in.DropLink(tx.c.Time)
 	in.dirty = true
 	if in.Nlink > 0 {
 		return nil
+	}
+	in.lastIn = tx.memo.newest()
+	if trashed, err := tx.trash(in, dir, name); trashed || err != nil {
+		return err
 	}
 	return tx.orphan(in.Ino)
 }
@@ -148,6 +162,7 @@ func (tx *tx) orphan(ino dfs.Ino) error {
 // adopt makes an inode that was created without a name no orphan any more.
 func (tx *tx) adopt(in *inode) error {
 	in.Flags &^= dfs.FlagTmpfile
+	tx.keeper.noteNamed(in)
 	tx.counts.orphans--
 	return tx.t.Delete(key1(kindOrphan, uint64(in.Ino)))
 }
@@ -196,9 +211,19 @@ func (tx *tx) flush() error {
 			continue
 		}
 		k := appendKey1(tx.key[:0], kindInode, uint64(in.Ino))
-		if err := tx.t.Set(k, in.encode(tx.value[:0])); err != nil {
+		set := tx.t.Set
+		if in.inPlace && tx.keeper != nil {
+			set = tx.keeper.replace
+		}
+		if err := set(k, in.encode(tx.value[:0])); err != nil {
 			return err
 		}
+		if err := tx.recharge(in, in.charge()); err != nil {
+			return err
+		}
+	}
+	if err := tx.flushQuotas(); err != nil {
+		return err
 	}
 	if len(tx.chunks) > 0 {
 		return tx.flushChunks()

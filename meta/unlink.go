@@ -7,6 +7,9 @@ import (
 )
 
 func (o *Unlink) apply(tx *tx) (Reply, error) {
+	if o.Parent.InTrash() {
+		return Reply{}, tx.removeTrashed(o.Parent.Real(), o.Name, false)
+	}
 	if isDot(o.Name) {
 		return Reply{}, dfs.EISDIR
 	}
@@ -52,11 +55,12 @@ func (tx *tx) victim(parent dfs.Ino, name string) (victim, error) {
 
 // remove removes the name.
 func (tx *tx) remove(v victim, dirs int) error {
+	name := v.b.list[v.i].name
 	if err := tx.removeName(v.b, v.i); err != nil {
 		return err
 	}
 	tx.changeDir(v.dir, -1, dirs)
-	return tx.dropLink(v.in)
+	return tx.dropLink(v.in, v.dir, name)
 }
 
 // entryInode reads the inode of an entry, which must be there.

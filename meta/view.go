@@ -13,6 +13,9 @@ type View struct {
 	r      Reader
 	hash   func(name string) uint64
 	within dfs.Ino // see Within
+
+	snapshot uint64 // number of the snapshot that r shows; 0: the present
+	today    *View  // the present, if permissions are narrowed to it: see narrow
 }
 
 // NewView returns a view of r.
@@ -70,11 +73,11 @@ type Counters struct {
 
 // GetAttr returns the attributes of an inode; ESTALE when it is gone.
 func (v View) GetAttr(ino dfs.Ino) (dfs.Attr, error) {
-	in, err := v.stale(ino)
+	v, in, err := v.behind(ino)
 	if err != nil {
 		return dfs.Attr{}, err
 	}
-	return in.Attr, nil
+	return v.shown(ino, in), nil
 }
 
 // Writer returns the session that has written a file last, with its last piece, see dfs.Intent. It returns 0 when
@@ -89,7 +92,7 @@ func (v View) Writer(ino dfs.Ino) (dfs.SessionID, uint64, error) {
 
 // Access returns nil when cred may do all of mask (4 read, 2 write, 1 execute or search), else EACCES.
 func (v View) Access(cred dfs.Cred, ino dfs.Ino, mask uint32) error {
-	in, err := v.stale(ino)
+	v, in, err := v.behind(ino)
 	if err != nil {
 		return err
 	}
@@ -99,25 +102,29 @@ func (v View) Access(cred dfs.Cred, ino dfs.Ino, mask uint32) error {
 // Extents lists at most limit extents of a file in order, from the first that ends after off. more says that there
 // are others.
 func (v View) Extents(ino dfs.Ino, off uint64, limit int) (list []dfs.Extent, more bool, err error) {
-	in, err := v.stale(ino)
-	if err != nil || in.Alloc == 0 {
+	v, in, err := v.behind(ino)
+	if err != nil {
 		return nil, false, err
+	}
+	return v.extents(in, off, limit)
+}
+
+// extentBytesMax is the length of the longest extent.
+const extentBytesMax = dfs.DataMax * dfs.FragmentBytes
+
+func (v View) extents(in *inode, off uint64, limit int) (list []dfs.Extent, more bool, err error) {
+	if in.Alloc == 0 {
+		return nil, false, nil
 	}
 	body := in.bodyOf()
 	lo := key2(kindExtent, body, off)
 	if off > 0 { // the extent before may reach beyond off
-		k, b, err := v.r.Last(key1(kindExtent, body), lo)
+		e, err := v.extentBefore(in, off)
 		if err != nil {
 			return nil, false, err
 		}
-		if k != nil {
-			e, err := decodeExtent(number(k, 1), b)
-			if err != nil {
-				return nil, false, err
-			}
-			if e.End() > off {
-				lo = key2(kindExtent, body, e.Off)
-			}
+		if e.End() > off {
+			lo = key2(kindExtent, body, e.Off)
 		}
 	}
 	err = v.r.Scan(lo, after(kindExtent, body), func(k, b []byte) (bool, error) {
@@ -187,7 +194,7 @@ func (v View) SmallFiles(from, to dfs.Ino, extents bool) ([]SmallFile, error) {
 
 // Readlink returns the target of a symlink; EINVAL for anything else.
 func (v View) Readlink(ino dfs.Ino) (string, error) {
-	in, err := v.stale(ino)
+	_, in, err := v.behind(ino)
 	if err != nil {
 		return "", err
 	}
@@ -521,10 +528,13 @@ func (v View) inode(ino dfs.Ino) (*inode, error) {
 		return nil, err
 	}
 	in, err := decodeInode(ino, b)
-	if err == nil {
-		err = v.visible(in)
+	if err != nil || v.snapshot != 0 && in.Nlink == 0 {
+		return nil, err
 	}
-	return in, err
+	if err := v.visible(in); err != nil || v.today == nil {
+		return in, err
+	}
+	return in, v.narrow(in)
 }
 
 // stale reads an inode that the caller knows by number; ESTALE when it is gone.

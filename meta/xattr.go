@@ -162,9 +162,15 @@ func (tx *tx) xattr(ino dfs.Ino, name string) (in *inode, old bool, err error) {
 
 // GetXattr returns the value of an extended attribute.
 func (v View) GetXattr(cred dfs.Cred, ino dfs.Ino, name string) ([]byte, error) {
-	in, err := v.stale(ino)
+	v, in, err := v.behind(ino)
 	if err != nil {
 		return nil, err
+	}
+	if figure := quotaXattrs[name]; figure != nil {
+		return v.quotaXattr(in, &cred, figure)
+	}
+	if name == dfs.XattrCapability && ino.InSnapshot() {
+		return nil, dfs.ENODATA // see narrow
 	}
 	if err := v.checkXattr(in, &cred, name, mayRead); err != nil {
 		return nil, err
@@ -172,7 +178,7 @@ func (v View) GetXattr(cred dfs.Cred, ino dfs.Ino, name string) ([]byte, error) 
 	if in.XattrBytes == 0 {
 		return nil, dfs.ENODATA
 	}
-	b, err := v.r.Get(xattrKey(ino, name))
+	b, err := v.r.Get(xattrKey(in.Ino, name))
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +189,7 @@ func (v View) GetXattr(cred dfs.Cred, ino dfs.Ino, name string) ([]byte, error) 
 }
 
 func decodeXattr(b []byte) ([]byte, error) {
-	d := decode("xattr", b)
+	d := decodeKept("xattr", b)
 	value := append([]byte{}, d.b...)
 	d.b = nil
 	return value, d.done()
@@ -191,13 +197,14 @@ func decodeXattr(b []byte) ([]byte, error) {
 
 // ListXattr lists the names of the extended attributes that cred may see.
 func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
-	in, err := v.stale(ino)
+	v, in, err := v.behind(ino)
 	if err != nil || in.XattrBytes == 0 {
 		return nil, err
 	}
 	var names []string
-	err = v.r.Scan(key1(kindXattr, uint64(ino)), after(kindXattr, uint64(ino)), func(k, _ []byte) (bool, error) {
-		if name := string(k[9:]); root(&cred) || !strings.HasPrefix(name, dfs.XattrTrusted) {
+	err = v.r.Scan(key1(kindXattr, uint64(in.Ino)), after(kindXattr, uint64(in.Ino)), func(k, _ []byte) (bool, error) {
+		name := string(k[9:])
+		if (root(&cred) || !strings.HasPrefix(name, dfs.XattrTrusted)) && (name != dfs.XattrCapability || !ino.InSnapshot()) {
 			names = append(names, name)
 		}
 		return true, nil

@@ -175,3 +175,13 @@ func HomeFromProto(a *metapb.Acting) (dfs.PG, []dfs.NodeID) {
 	}
 	return dfs.PG(a.GetPg()), home
 }
+
+// AccountToProto converts an account for the wire.
+func AccountToProto(a dfs.Account) *metapb.Account {
+	return &metapb.Account{Area: uint64(a.Area), Uid: a.UID, Gid: a.GID}
+}
+
+// AccountFromProto converts an account from the wire.
+func AccountFromProto(a *metapb.Account) dfs.Account {
+	return dfs.Account{Area: dfs.Ino(a.GetArea()), UID: a.GetUid(), GID: a.GetGid()}
+}

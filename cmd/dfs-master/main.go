@@ -105,6 +105,7 @@ func newCommand() *cobra.Command {
 	f.IntVar(&cfg.Expected, "expected", 0, "number of masters that the cluster should have; dfs status warns about fewer")
 	f.DurationVar(&cfg.SessionTTL, "session-ttl", server.DefaultSessionTTL, "end the session of a client that is silent this long")
 	f.DurationVar(&cfg.BackupEvery, "backup-every", server.DefaultBackupEvery, "how often to copy the metadata to chunk servers, for the loss of all masters")
+	f.DurationVar(&cfg.SnapshotEvery, "snapshot-every", dfs.DefaultSnapshotEvery, "with --bootstrap: how often the new cluster creates a snapshot; 0: never")
 	f.DurationVar(&cfg.RepairAfter, "repair-after", dfs.DefaultRepairAfter, "restore a chunk server's data on other servers after it has been down this long")
 	f.StringVar(&reserve, "reserve", "", "free space to keep on the disk, such as 2GiB; below it a master with room takes the lead (default: a twentieth, at most 1GiB)")
 	f.StringVar(&cfg.Zone, "zone", "", "zone of the machine: room, rack or data centre")

@@ -32,6 +32,7 @@ type options struct {
 	allowOther  bool
 	debug       bool
 	path        string
+	at          string // name or time of a snapshot; empty: the present
 	opTimeout   time.Duration
 	dirty       byteSize
 	cache       byteSize
@@ -67,6 +68,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.rootSquash, "root-squash", o.rootSquash, "give root of this machine the rights of the user nobody (65534) only; the masters check")
 	f.BoolVar(&o.allowOther, "allow-other", o.allowOther, "let other users use the mount; needs user_allow_other in /etc/fuse.conf unless root mounts")
 	f.StringVar(&o.path, "path", o.path, "which folder of the file system to mount")
+	f.StringVar(&o.at, "at", o.at, "mount a snapshot, read-only: its name, or a time such as 14:05 or 2026-12-20T14:05Z")
 	f.DurationVar(&o.opTimeout, "op-timeout", o.opTimeout, "how long a call waits for the cluster before it fails with ETIMEDOUT")
 	f.Var(&o.dirty, "dirty", "memory for written bytes that the servers do not have yet")
 	f.Var(&o.cache, "cache", "memory for bytes that were read")
@@ -175,6 +177,7 @@ func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 	if !strings.HasPrefix(o.path, "/") {
 		return cli.Usagef("path=%s: must begin with /, the root of the file system", o.path)
 	}
+	o.readOnly = o.readOnly || o.at != ""
 	if o.dirty < minDirty {
 		return cli.Usagef("dirty=%s: want at least %s", o.dirty.String(), byteSize(minDirty))
 	}

@@ -276,10 +276,16 @@ func resolve(ctx context.Context, fs *client.FS, opts *options, w *worker) (dfs.
 	if w.takeover.Mounted() {
 		return w.takeover.Root(), nil
 	}
-	if opts.path == "/" {
+	stat := fs.Stat
+	if opts.at != "" {
+		if _, err := fs.InSnapshot(ctx, opts.at, "/"); errors.Is(err, dfs.ENOENT) {
+			return 0, fmt.Errorf("at=%s: no snapshot has this name or is as old as this time: see 'dfs snapshot list'", opts.at)
+		}
+		stat = func(ctx context.Context, path string) (dfs.Attr, error) { return fs.InSnapshot(ctx, opts.at, path) }
+	} else if opts.path == "/" {
 		return fs.Root(), nil
 	}
-	attr, err := fs.Stat(ctx, opts.path)
+	attr, err := stat(ctx, opts.path)
 	if err != nil {
 		return 0, fmt.Errorf("path=%s: %w", opts.path, err)
 	}

@@ -139,7 +139,7 @@ files could not be converted.`,
 			return g.policyApply(cmd, args[0], fromRoot, where, wait)
 		},
 	}
-	cmd.Flags().BoolVar(&fromRoot, "root", false, "PATH is from the root of the file system, not of this machine")
+	rootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it is done")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only count the files to convert")

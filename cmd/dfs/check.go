@@ -107,7 +107,7 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&fromRoot, "root", false, "PATH is from the root of the file system, not of this machine")
+	rootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&quick, "quick", false, "check presence and length only, read no data")
 	cmd.Flags().BoolVar(&repair, "repair", false, "restore damaged copies, and wait for it")
 	cmd.Flags().StringVar(&after, "after", "", "resume an interrupted check after this chunk")

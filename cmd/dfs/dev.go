@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"dfs"
 	chunkserver "dfs/chunk/server"
 	"dfs/client"
 	"dfs/fuse"
@@ -182,7 +183,7 @@ func (d *dev) startServers(ctx context.Context) error {
 		if i > 0 {
 			cfg.Join = addrs[:1]
 		} else {
-			cfg.Bootstrap = fresh
+			cfg.Bootstrap, cfg.SnapshotEvery = fresh, dfs.DefaultSnapshotEvery
 		}
 		s, err := metaserver.Start(ctx, cfg)
 		if err != nil {

@@ -40,6 +40,8 @@ var healthCodes = []healthCode{
 	{"PG_DEGRADED", "Some placement groups have fewer servers than their policy wants. New data gets fewer copies.", "start the servers that are down"},
 	{"PG_UNWRITABLE", "Some placement groups have too few servers for writes. Programs that write there wait.", "start the servers that are down"},
 	{"POLICY_UNSATISFIED", "A policy in use needs more chunk servers than the cluster has.", "add chunk servers"},
+	{"QUOTA_NEAR", "Some quota has a tenth or less left. At its limit, programs get \"Disk quota exceeded\".", "run 'dfs quota list'; remove files, or raise the limit with 'dfs quota set'"},
+	{"HISTORY_SHORTENED", "A chunk server has less than a sixteenth of its space free, or the masters' disks are full. The leader has freed scheduled snapshots and trash early, and creates no snapshots meanwhile. Lost files may not come back.", "delete files, remove snapshots that users have made, or add servers or disks"},
 	{"BACKUP_OLD", "The masters copy the metadata to chunk servers every hour (backup-every). No copy has succeeded for three times as long. If the disks of all masters were lost now, the changes since then would be lost too.", "read the reason in dfs status; 'dfs meta backup FILE' makes a copy by hand"},
 }
 

@@ -67,7 +67,7 @@ func newPolicyGet(g *global) *cobra.Command {
 			return g.emit(cmd, v, v.table(), nil)
 		},
 	}
-	cmd.Flags().BoolVar(&fromRoot, "root", false, "PATH is from the root of the file system, not of this machine")
+	rootFlag(cmd, &fromRoot)
 	return cmd
 }
 
@@ -109,7 +109,7 @@ cluster has too few chunk servers for it.`,
 			return g.emit(cmd, v, v.table(), nil)
 		},
 	}
-	cmd.Flags().BoolVar(&fromRoot, "root", false, "PATH is from the root of the file system, not of this machine")
+	rootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only test whether the cluster can hold it")
 	return cmd
 }

@@ -70,7 +70,7 @@ certificate nor --masters, if the user may read the file.`,
 			return g.emit(cmd, view, view.table(), func(w io.Writer) { view.print(w, g.output == "wide") })
 		},
 	}
-	cmd.Flags().BoolVar(&fromRoot, "root", false, "PATH is from the root of the file system, not of this machine")
+	rootFlag(cmd, &fromRoot)
 	cmd.Flags().Uint64Var(&off, "offset", 0, "first byte of the file to look at")
 	cli.Reads(cmd.Flags(), "offset", func(text string) (string, error) {
 		if _, err := strconv.ParseUint(text, 0, 64); err == nil {

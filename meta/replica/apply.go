@@ -156,8 +156,12 @@ func (n *Node) applyBatch(t meta.Table, data []byte) (a answered, latest dfs.Tim
 		}
 	}()
 	a = answered{id: id, replies: make([]meta.Reply, len(commands))}
+	apply := n.cfg.apply
+	if apply == nil {
+		apply = n.memo.Apply
+	}
 	for i, c := range commands {
-		if a.replies[i], err = n.cfg.apply(t, c); err != nil {
+		if a.replies[i], err = apply(t, c); err != nil {
 			return answered{}, dfs.Time{}, fmt.Errorf("%T: %w", c.Op, err)
 		}
 		latest = later(latest, c.Time)
@@ -249,6 +253,7 @@ func (n *Node) installRows(snapshot *raftpb.Snapshot) error {
 	if err := n.readLevel(); err != nil {
 		return err
 	}
+	n.memo = meta.Memo{}
 	n.storage.position.Store(&p)
 	n.notify(&meta.Changes{}, true)
 	n.applied.set(p.Index)

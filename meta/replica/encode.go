@@ -294,7 +294,9 @@ func commandToProto(c *meta.Command) (*logpb.Command, error) {
 		}
 		p.Op = &logpb.Command_VoidLeases{VoidLeases: v}
 	default:
-		return nil, fmt.Errorf("the log has no form for %T", c.Op)
+		if !keepingToProto(p, op) {
+			return nil, fmt.Errorf("the log has no form for %T", c.Op)
+		}
 	}
 	return p, nil
 }
@@ -389,7 +391,9 @@ func commandFromProto(p *logpb.Command) (meta.Command, error) {
 		}
 		c.Op = v
 	default:
-		return meta.Command{}, fmt.Errorf("the log holds an operation that this program does not know: a newer version of dfs wrote it")
+		if c.Op = keepingFromProto(p); c.Op == nil {
+			return meta.Command{}, fmt.Errorf("the log holds an operation that this program does not know: a newer version of dfs wrote it")
+		}
 	}
 	return c, nil
 }

@@ -79,7 +79,7 @@ type Config struct {
 	Clock        clock.Clock   // of read leases; nil: the machine's
 	SegmentBytes int64         // of the log's files; 0: SegmentBytes
 
-	apply func(meta.Table, meta.Command) (meta.Reply, error) // nil: meta.Apply; tests have their own
+	apply func(meta.Table, meta.Command) (meta.Reply, error) // nil: that of the memo; tests have their own
 }
 
 // These errors are failures: the caller may send the request again under the same name.
@@ -126,6 +126,7 @@ type Node struct {
 	applied   waterline
 	level     atomic.Uint32 // of the rows
 	raised    bool          // of the applier: the level changes within a batch
+	memo      meta.Memo     // of the applier
 	incoming  chan struct{} // held while a snapshot is received
 	compactAt compaction
 
@@ -164,9 +165,6 @@ func Start(cfg Config) (*Node, error) {
 	}
 	if cfg.Level == 0 {
 		cfg.Level = meta.Level
-	}
-	if cfg.apply == nil {
-		cfg.apply = meta.Apply
 	}
 	if cfg.ID == 0 {
 		return nil, errors.New("a master needs an id that is not 0")

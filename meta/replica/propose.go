@@ -95,6 +95,12 @@ func weight(commands []meta.Command) int {
 			n += 9 * (len(op.Have) + len(op.Lack))
 		case *meta.DropChunks:
 			n += 9 * len(op.Chunks)
+		case *meta.FreeTrash:
+			n += 9 * len(op.Inodes)
+		case *meta.Untrash:
+			n += len(op.Name)
+		case *meta.Recover:
+			n += len(op.Name)
 		case *meta.PutJob:
 			n += len(op.Job.Path) + len(op.Job.Error) + 20*len(op.Job.Places)
 		case *meta.PutEntries:

@@ -48,31 +48,37 @@ func (a authService) PrepareArea(ctx context.Context, req *authpb.PrepareAreaReq
 	if (guard{s}).Open() {
 		return nil, status.Error(codes.FailedPrecondition, "this cluster lets in programs without a certificate, which no limit holds: run 'dfs auth require' first")
 	}
-	folder := dfs.Ino(req.Ino)
-	var is, numbered bool
-	err := s.read(ctx, func(v meta.View) (err error) {
-		is, numbered, err = v.Area(folder)
-		return err
-	})
+	was, numbered, err := l.beginArea(ctx, dfs.Ino(req.Ino))
 	if err != nil {
 		return nil, err
 	}
-	if !is {
-		if err := l.need(ctx, meta.LevelOf(&meta.PutArea{})); err != nil {
-			return nil, s.failure(err)
-		}
-		switch r, err := l.putArea(ctx, &meta.PutArea{Ino: folder}); {
-		case err != nil:
-			return nil, s.failure(err)
-		case r.Errno == dfs.EBUSY:
-			return nil, rpc.Unavailable("another folder is being prepared: try again later")
-		case r.Errno != dfs.OK:
-			return nil, status.Errorf(codes.InvalidArgument, "inode %d: %v: want a folder below the root", folder, r.Errno)
-		}
-		a.note(ctx, "inode %d is prepared for certificates of its own", folder)
+	if !was {
+		a.note(ctx, "inode %d is prepared for certificates of its own", req.Ino)
 	}
-	l.areas.kick.Wake()
 	return &authpb.PrepareAreaReply{Ready: numbered, Numbered: l.areas.numbered.Load()}, nil
+}
+
+// beginArea makes a folder an area, unless it was one. numbered says that the area is ready.
+func (l *leadership) beginArea(ctx context.Context, folder dfs.Ino) (was, numbered bool, err error) {
+	defer l.areas.kick.Wake()
+	err = l.s.read(ctx, func(v meta.View) (err error) {
+		was, numbered, err = v.Area(folder)
+		return err
+	})
+	if err != nil || was {
+		return was, numbered, err
+	}
+	if err := l.need(ctx, meta.LevelOf(&meta.PutArea{})); err != nil {
+		return false, false, l.s.failure(err)
+	}
+	r, err := l.putArea(ctx, &meta.PutArea{Ino: folder})
+	switch {
+	case r.Errno == dfs.EBUSY:
+		err = rpc.Unavailable("another folder is being prepared: try again later")
+	case r.Errno != dfs.OK:
+		err = status.Errorf(codes.InvalidArgument, "inode %d: %v: want a folder below the root", folder, r.Errno)
+	}
+	return false, false, l.s.failure(err)
 }
 
 // readyArea refuses a token for a folder that is not ready, and returns the path of one that is.
@@ -126,7 +132,7 @@ func (l *leadership) numberAreas() {
 		}
 		delay := areaEvery
 		if err != nil {
-			l.log("cannot prepare a folder for certificates of its own yet", err)
+			l.log("cannot prepare a folder for a quota or for certificates of its own yet", err)
 			delay = areaRetry
 		}
 		l.areas.kick.Wait(l.ctx, delay)

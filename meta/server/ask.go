@@ -28,37 +28,52 @@ func (s *Server) Ask(ctx context.Context, req *metapb.AskRequest) (*metapb.AskRe
 	if err := l.recallUnsent(ctx, dfs.SessionID(req.Session), ino); err != nil {
 		return nil, err
 	}
-	out := &metapb.AskReply{}
-	err = s.read(ctx, func(v meta.View) error {
-		if err := v.Access(s.credOf(req.Session, req.Cred), ino, accessMask(0)); err != nil {
-			return err
-		}
-		answer, err := answerTo(v, ino, q)
-		if err != nil {
-			return err
-		}
-		out.Answer, err = proto.Marshal(answer)
-		return err
-	})
-	if err == nil {
-		return out, nil
+	answer, err := l.answerTo(ctx, dfs.SessionID(req.Session), s.credOf(req.Session, req.Cred), ino, q)
+	if err != nil {
+		errno, err := verdict(err)
+		return &metapb.AskReply{Errno: errno}, err
 	}
-	errno, err := verdict(err)
-	return &metapb.AskReply{Errno: errno}, err
+	b, err := proto.Marshal(answer)
+	return &metapb.AskReply{Answer: b}, err
 }
 
 // answerTo has a case for each question.
-func answerTo(v meta.View, ino dfs.Ino, q *adminpb.Question) (proto.Message, error) {
-	if about := q.GetWhere(); about != nil {
-		reply, err := where(v, &adminpb.WhereRequest{Ino: uint64(ino), Off: about.Off, Limit: about.Limit})
-		if err != nil {
+func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred dfs.Cred, ino dfs.Ino, q *adminpb.Question) (answer proto.Message, err error) {
+	if q.GetUntrash() != nil || q.GetTrash() != nil {
+		if err := l.leases.awaitDowngrade(ctx, session, ino.Real()); err != nil {
 			return nil, err
 		}
-		fitWhere(reply)
-		return reply, nil
 	}
-	return nil, dfs.EOPNOTSUPP // it is of a later version
+	if about := q.GetUntrash(); about != nil {
+		return l.untrash(ctx, session, cred, ino, about)
+	}
+	err = l.s.read(ctx, func(v meta.View) (err error) {
+		if err := v.Access(cred, ino, accessMask(0)); err != nil {
+			return err
+		}
+		switch about := q.About.(type) {
+		case *adminpb.Question_Where:
+			reply, err := where(v, &adminpb.WhereRequest{Ino: uint64(ino), Off: about.Where.Off, Limit: about.Where.Limit})
+			if answer = reply; err == nil {
+				fitWhere(reply)
+			}
+			return err
+		case *adminpb.Question_Snapshots:
+			answer, err = listSnapshots(v, about.Snapshots.After)
+		case *adminpb.Question_Trash:
+			answer, err = listTrash(v, ino.Real(), about.Trash.Cookie)
+		case *adminpb.Question_Quotas:
+			answer, err = quotasFor(v, &cred, ino)
+		default:
+			err = dfs.EOPNOTSUPP // it is of a later version
+		}
+		return err
+	})
+	return answer, err
 }
+
+// answerEntries is how many entries with two names fit in an answer.
+const answerEntries = 100
 
 // fitWhere leaves out the last extents that do not fit in an answer.
 func fitWhere(reply *adminpb.WhereReply) {

@@ -102,3 +102,51 @@ func (a audited) Check(req *adminpb.CheckRequest, out adminpb.Admin_CheckServer)
 	}
 	return a.Server.Check(req, out)
 }
+
+func (a audited) CreateSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest) (*adminpb.Snapshot, error) {
+	r, err := a.Server.CreateSnapshot(ctx, req)
+	a.audit(ctx, err, "snapshot %d: create as %s", r.GetNumber(), req.Name)
+	return r, err
+}
+
+func (a audited) RemoveSnapshot(ctx context.Context, req *adminpb.RemoveSnapshotRequest) (*adminpb.RemoveSnapshotReply, error) {
+	r, err := a.Server.RemoveSnapshot(ctx, req)
+	a.audit(ctx, err, "snapshot %d: remove", req.Number)
+	return r, err
+}
+
+// Restore is noted first, because a caller that breaks off has restored a part.
+func (a audited) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreServer) error {
+	a.audit(out.Context(), nil, "asked to restore %s from snapshot %d", targetText(req.Target), req.From)
+	return a.Server.Restore(req, out)
+}
+
+func (a audited) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
+	r, err := a.Server.Purge(ctx, req)
+	if !req.DryRun {
+		a.audit(ctx, err, "purged %s", targetText(req.Target))
+	}
+	return r, err
+}
+
+func (a audited) FreeSpace(ctx context.Context, req *adminpb.FreeSpaceRequest) (*adminpb.FreeSpaceReply, error) {
+	r, err := a.Server.FreeSpace(ctx, req)
+	if !req.DryRun {
+		a.audit(ctx, err, "freed %d scheduled snapshots and %d entries of the trash", r.GetSnapshots(), r.GetTrashed())
+	}
+	return r, err
+}
+
+func (a audited) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*adminpb.SetTrashReply, error) {
+	r, err := a.Server.SetTrash(ctx, req)
+	rule := "as the folder above"
+	if req.Rule != nil {
+		rule = fmt.Sprint(req.Rule.KeepSeconds, " s")
+	}
+	a.audit(ctx, err, "trash of inode %d: %s", req.Ino, rule)
+	return r, err
+}
+
+func targetText(t *adminpb.Target) string {
+	return fmt.Sprintf("%.200q below inode %d", t.GetPath(), cmp.Or(t.GetFolder(), uint64(dfs.RootIno)))
+}

@@ -14,9 +14,17 @@ import (
 // chunk servers delete them.
 func (l *leadership) dropChunks() {
 	since := map[dfs.ChunkID]time.Time{} // when each was first found dead
-	for wait.For(l.ctx, min(dropEvery, l.s.cfg.DropWait)) {
+	for wait.For(l.ctx, min(dropEvery, l.dropWait())) {
 		l.log("cannot drop chunks", l.dropDead(since))
 	}
+}
+
+// dropWait returns how long dead bytes stay for readers that are on their way. A reader that comes too late begins again.
+func (l *leadership) dropWait() time.Duration {
+	if l.room.hurries() {
+		return min(l.s.cfg.DropWait, time.Second)
+	}
+	return l.s.cfg.DropWait
 }
 
 func (l *leadership) dropDead(since map[dfs.ChunkID]time.Time) error {
@@ -39,7 +47,7 @@ func (l *leadership) dropDead(since map[dfs.ChunkID]time.Time) error {
 			seen[id] = true
 			if t, ok := since[id]; !ok {
 				since[id] = time.Now()
-			} else if time.Since(t) >= l.s.cfg.DropWait {
+			} else if time.Since(t) >= l.dropWait() {
 				ripe = append(ripe, id)
 			}
 		}

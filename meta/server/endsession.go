@@ -45,6 +45,7 @@ func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
 		l.locks.drop(id)
 		return nil
 	}
+	l.snapshots.current.Store(false)
 	return l.dropSession(ctx, id)
 }
 

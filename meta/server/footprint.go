@@ -45,8 +45,8 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 			if _, failure := verdict(err); failure != nil {
 				return failure
 			}
-			if err == nil && !slices.Contains(inos, attr.Ino) && !slices.Contains(children, attr.Ino) {
-				children = append(children, attr.Ino)
+			if ino := present(attr.Ino); err == nil && !slices.Contains(inos, ino) && !slices.Contains(children, ino) {
+				children = append(children, ino)
 			}
 		}
 		return nil
@@ -103,6 +103,8 @@ func guards(c meta.Command) bool {
 		return op.Name == dfs.XattrAccessACL
 	case *meta.RemoveXattr:
 		return op.Name == dfs.XattrAccessACL
+	case *meta.Recover:
+		return op.Into != 0
 	}
 	return false
 }
@@ -138,6 +140,14 @@ func footprint(commands []meta.Command) (names, victims []entryName, inos []dfs.
 			inos = append(inos, op.From, op.To)
 		case *meta.SetPolicy:
 			inos = append(inos, op.Ino)
+		case *meta.Recover:
+			if op.Into == 0 {
+				names = append(names, entryName{op.Folder, op.Name})
+			}
+			inos = append(inos, max(op.Folder, op.Into))
+		case *meta.Untrash:
+			names = append(names, entryName{op.Folder, op.Name})
+			inos = append(inos, op.Folder, op.Ino)
 		case *meta.Commit:
 			for _, f := range op.Files {
 				if !f.Move { // a move changes nothing that a program sees
@@ -146,6 +156,10 @@ func footprint(commands []meta.Command) (names, victims []entryName, inos []dfs.
 			}
 		}
 	}
+	for i, ino := range inos {
+		inos[i] = present(ino)
+	}
+	inos = slices.DeleteFunc(inos, dfs.Ino.IsHidden)
 	slices.Sort(inos)
 	return append(names, victims...), victims, slices.Compact(inos)
 }

@@ -25,9 +25,13 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	}
 	var m *dfs.ClusterMap
 	var kept []meta.Job
+	var unswept int
 	err := s.read(ctx, func(v meta.View) (err error) {
 		if m, err = v.Map(); err == nil {
 			kept, err = v.Jobs()
+		}
+		if err == nil {
+			unswept, err = v.Unswept()
 		}
 		return err
 	})
@@ -35,6 +39,9 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 		return nil, err
 	}
 	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m), l.scrubJobs(m), l.spaceJobs(m))}
+	if unswept > 0 {
+		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "sweep", Kind: "sweep", State: "runs", Text: "frees what removed snapshots and purged files had"})
+	}
 	if l.checks.TryLock() {
 		l.checks.Unlock()
 	} else {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -38,13 +39,21 @@ type leadership struct {
 	damages  damages
 	refused  refused
 
+	snapshots snapshots
+	room      yielding
+	quotas    quotas
+
 	mu       sync.Mutex
 	open     map[dfs.SessionID]*openFiles
 	reaping  map[dfs.Ino]struct{} // orphans that are being freed: no session can open them any more
 	suspects []dfs.Ino            // may be orphans that no session has open
 	scan     bool                 // there may be more of them: look at all orphans
 
+	ruleBits atomic.Uint32 // dfs.Rules of the state
+
 	probes singleflight.Group // of servers that clients have reported
+
+	reaper turn.Mutex // held while orphans are freed, over proposals
 
 	checks sync.Mutex // held while a check runs
 
@@ -119,6 +128,8 @@ func (s *Server) serveTerm(term uint64) {
 	}
 	l.leases, l.locks = newLeaseTable(l), newLockQueue(l)
 	l.repairs.kick, l.jobs.kick, l.damages.kick, l.areas.kick = wait.NewKick(), wait.NewKick(), wait.NewKick(), wait.NewKick()
+	l.reclaims.kick, l.snapshots.sweep, l.room.kick = wait.NewKick(), wait.NewKick(), wait.NewKick()
+	l.quotas.count, l.quotas.settle = wait.NewKick(), wait.NewKick()
 	l.chunks = newChunkIndex(s.node)
 	defer l.chunks.close()
 	if err := l.takeOver(); err != nil {
@@ -130,7 +141,11 @@ func (s *Server) serveTerm(term uint64) {
 	}
 	s.leading.Store(l)
 	s.logger.Info("leading", "term", term)
-	for _, duty := range []func(){l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.raiseLevel, l.keepCopies, l.findRepairs, l.rebalance, l.reclaimDead, l.runJobs, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals} {
+	for _, duty := range []func(){
+		l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.raiseLevel, l.keepCopies, l.findRepairs, l.rebalance,
+		l.reclaimDead, l.runJobs, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
+		l.followSchedule, l.sweepOld, l.expireTrash, l.yieldSpace, l.countQuotas, l.settleGrants,
+	} {
 		l.wg.Go(duty)
 	}
 	<-ctx.Done()
@@ -147,6 +162,7 @@ func (l *leadership) takeOver() error {
 	var masters []meta.Master
 	var uses []lockUse
 	var owners []meta.Entry
+	var rules dfs.Rules
 	bootstrapped := false
 	err := s.node.Read(l.ctx, func(v meta.View) (err error) {
 		if bootstrapped, err = v.Bootstrapped(); err != nil || !bootstrapped {
@@ -159,6 +175,9 @@ func (l *leadership) takeOver() error {
 			return err
 		}
 		if owners, err = ownersOf(v, sessions); err != nil {
+			return err
+		}
+		if rules, err = v.Rules(); err != nil {
 			return err
 		}
 		uses, err = lockUses(v)
@@ -174,6 +193,11 @@ func (l *leadership) takeOver() error {
 		if err := l.raiseOnce(l.ctx, min(s.cfg.Level, meta.BaseLevel)); err != nil { // this master is the only member
 			return err
 		}
+		if s.cfg.SnapshotEvery > 0 {
+			if err := s.carry(l.ctx, &meta.SetConfig{Name: "snapshot-every", Value: s.cfg.SnapshotEvery.String()}); err != nil {
+				return err
+			}
+		}
 	}
 	if err := l.secure(); err != nil {
 		return err
@@ -186,6 +210,7 @@ func (l *leadership) takeOver() error {
 	}
 	s.transport.refresh()
 	l.locks.load(uses)
+	l.ruleBits.Store(uint32(rules))
 	for _, session := range sessions {
 		l.register(session.ID, session.Restrict, false)
 	}
@@ -193,6 +218,9 @@ func (l *leadership) takeOver() error {
 	l.leases.beginGrace(sessions)
 	return s.lookAtMap() // whom the cluster lets in must count from the first request on
 }
+
+// rules returns what the cluster has begun to use.
+func (l *leadership) rules() dfs.Rules { return dfs.Rules(l.ruleBits.Load()) }
 
 // log reports an error of a duty, unless the term is just over.
 func (l *leadership) log(what string, err error) {

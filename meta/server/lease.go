@@ -55,6 +55,8 @@ type leaseTable struct {
 	flushes   uint64    // number of the last FLUSH_ALL, with the term as in serial
 	returned  wait.News // a session has returned leases, flushed, or ended
 	unusedAt  time.Time // of the last RETURN_UNUSED
+	holding   bool      // a snapshot is being created: see metapb.Recall.hold
+	grants    grantTable
 }
 
 // uncoveredReply is a reply that the leader sent without a lease.
@@ -95,6 +97,7 @@ func newLeaseTable(l *leadership) *leaseTable {
 	t := &leaseTable{
 		l: l, goOnWithout: l.revokeOld, seed: maphash.MakeSeed(), graceOver: make(chan struct{}), serial: l.term << serialBits,
 		flushes: l.term << serialBits, inodes: map[dfs.Ino]*leaseEntry{}, sessions: map[dfs.SessionID]*session{},
+		grants: newGrantTable(l.term),
 	}
 	for i := range t.names {
 		t.names[i] = make(chan struct{}, 1)
@@ -147,7 +150,7 @@ func (t *leaseTable) signalLocked(ino dfs.Ino, le *leaseEntry) {
 //
 // +checklocks:t.mu
 func (t *leaseTable) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) *lease {
-	if s == nil || le.changing > 0 && !must {
+	if s == nil || le.changing > 0 && !must || ino.IsHidden() {
 		return nil
 	}
 	h := s.leases[ino]
@@ -210,6 +213,7 @@ func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard t
 	defer t.mu.Unlock()
 	// Recall all exclusive leases first, then wait for them.
 	for _, ino := range inos {
+		ino = present(ino)
 		if le := t.inodes[ino]; le != nil {
 			if h := le.exclusive(session); h != nil {
 				t.recallLocked(ino, le, h, true)
@@ -218,6 +222,12 @@ func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard t
 	}
 	var out []*metapb.Lease
 	for _, ino := range inos {
+		if ino.IsHidden() {
+			if err := t.awaitDowngradeLocked(ctx, session, present(ino)); err != nil {
+				return nil, err
+			}
+			continue
+		}
 		patience := time.Now().Add(guard)
 		for {
 			le := t.inodes[ino]
@@ -252,6 +262,14 @@ func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard t
 		t.tidyLocked(ino, le)
 	}
 	return out, nil
+}
+
+// present returns the inode of today that a number shows. What is in the trash is such an inode.
+func present(ino dfs.Ino) dfs.Ino {
+	if ino.InTrash() {
+		return ino.Real()
+	}
+	return ino
 }
 
 // pass reports whether a session's read may pass a change of permissions, because that change waits for the session's lease.
@@ -460,7 +478,7 @@ func (t *leaseTable) withoutLease(inos []dfs.Ino) []dfs.Ino {
 	defer t.mu.Unlock()
 	var out []dfs.Ino
 	for _, ino := range inos {
-		if le := t.inodes[ino]; le == nil || len(le.leases) == 0 {
+		if le := t.inodes[ino]; !ino.IsHidden() && (le == nil || len(le.leases) == 0) {
 			out = append(out, ino)
 		}
 	}

@@ -58,6 +58,15 @@ func (s *Server) leaseToList(ctx context.Context, session uint64, folder dfs.Ino
 	return l, leases, err
 }
 
+// leaseNothing is leaseToRead for a reply that no client caches.
+func (s *Server) leaseNothing(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, []*metapb.Lease, error) {
+	l, err := s.servingInode(ctx, session, ino)
+	if err != nil {
+		return nil, nil, err
+	}
+	return l, nil, l.leases.awaitDowngrade(ctx, dfs.SessionID(session), ino)
+}
+
 // leaseToChange is leaseToRead with the exclusive lease.
 func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, []*metapb.Lease, error) {
 	l, err := s.servingInode(ctx, session, ino)
@@ -80,9 +89,16 @@ func (s *Server) readUnder(ctx context.Context, session uint64, ino dfs.Ino, fn 
 // Lookup finds a name.
 func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb.LookupReply, error) {
 	session, parent := dfs.SessionID(req.Session), dfs.Ino(req.Parent)
-	l, leases, err := s.leaseToList(ctx, req.Session, parent)
+	lease := s.leaseToList
+	if req.Hidden {
+		lease = s.leaseNothing
+	}
+	l, leases, err := lease(ctx, req.Session, parent)
 	if err != nil {
 		return nil, err
+	}
+	if req.Hidden {
+		return s.lookupHiddenFolder(ctx, req)
 	}
 	// The inode under the name is known only after the first read, and the second may find another one.
 	for under, contested := dfs.Ino(0), false; ; {
@@ -110,6 +126,20 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 		leases = append(leases, more...)
 		contested = slices.ContainsFunc(leases, (*metapb.Lease).GetContested)
 	}
+}
+
+// lookupHiddenFolder finds the folder .snapshots or .trash.
+func (s *Server) lookupHiddenFolder(ctx context.Context, req *metapb.LookupRequest) (*metapb.LookupReply, error) {
+	var attr dfs.Attr
+	err := s.read(ctx, func(v meta.View) (err error) {
+		attr, err = v.HiddenFolder(s.credOf(req.Session, req.Cred), dfs.Ino(req.Parent), name(req.Name))
+		return err
+	})
+	if err == nil {
+		return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr)}, nil
+	}
+	errno, err := verdict(err)
+	return &metapb.LookupReply{Errno: errno}, err
 }
 
 // allExtents returns the extents of a small file; none if it has many.
@@ -442,14 +472,18 @@ func (s *Server) ListXattr(ctx context.Context, req *metapb.ListXattrRequest) (*
 	return out, err
 }
 
-// StatFS returns the space of the cluster, as the folder's policy would use it.
+// StatFS returns the space of the cluster, as the folder's policy would use it, within the quotas of the folders above.
 func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb.StatFSReply, error) {
 	l, counters := dfs.DefaultLayout, meta.Counters{}
+	var quotas []*meta.Quota
 	err := s.read(ctx, func(v meta.View) error {
-		if attr, err := v.GetAttr(dfs.Ino(req.Ino)); err == nil && attr.Layout.Valid() {
+		attr, err := v.GetAttr(dfs.Ino(req.Ino))
+		if err == nil && attr.Layout.Valid() {
 			l = attr.Layout
 		}
-		var err error
+		if quotas, err = v.QuotasOf(attr.Account()); err != nil {
+			return err
+		}
 		counters, err = v.Counters()
 		return err
 	})
@@ -457,7 +491,9 @@ func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb
 		return nil, err
 	}
 	total, free := s.capacity()
-	return &metapb.StatFSReply{
+	out := &metapb.StatFSReply{
 		TotalBytes: total / uint64(l.Width()) * uint64(l.Data()), FreeBytes: free / uint64(l.Width()) * uint64(l.Data()), Files: counters.Inodes,
-	}, nil
+	}
+	showQuotas(out, quotas)
+	return out, nil
 }

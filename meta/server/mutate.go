@@ -52,7 +52,7 @@ func (s *Server) Mutate(ctx context.Context, req *metapb.MutateRequest) (*metapb
 	if err := m.confine(ctx); err != nil {
 		return nil, err
 	}
-	if err := m.lock(ctx); err != nil {
+	if err := m.lockWithinQuotas(ctx); err != nil {
 		return nil, err
 	}
 	allowed, refused, err := s.withinSpace(ctx, m.commands)
@@ -147,7 +147,41 @@ func (m *mutation) lock(ctx context.Context) error {
 func (m *mutation) propose(commands []meta.Command) ([]meta.Reply, error) {
 	replies, err := m.l.s.node.ProposeIn(m.l.ctx, m.l.term, commands)
 	m.l.leases.noteChanged(m.commands)
+	if slices.ContainsFunc(commands, changesFiles) {
+		m.l.snapshots.current.Store(false)
+	}
 	return replies, m.l.s.failure(err)
+}
+
+// changesFiles reports whether a command may change what a snapshot would have.
+func changesFiles(c meta.Command) bool {
+	switch op := c.Op.(type) {
+	case *meta.Access, *meta.GrantIDs, *meta.SetLock, *meta.PutLocks:
+		return false
+	case *meta.Commit:
+		return slices.ContainsFunc(op.Files, func(f meta.FileCommit) bool { return !f.Move })
+	}
+	return true
+}
+
+// change carries out changes of names and attributes that the leader makes for an admin or a user.
+func (l *leadership) change(ctx context.Context, cred dfs.Cred, ops []meta.Op) ([]meta.Reply, error) {
+	m := &mutation{l: l, req: &metapb.MutateRequest{}}
+	defer m.end()
+	for _, op := range ops {
+		m.commands = append(m.commands, meta.Command{Time: l.s.now(), Cred: cred, Op: op})
+	}
+	if l.s.space.full.Load() {
+		return nil, dfs.ENOSPC
+	}
+	if err := m.lockWithinQuotas(ctx); err != nil {
+		return nil, err
+	}
+	replies, err := m.propose(m.commands)
+	for i := range replies {
+		l.suspect(replies[i].Orphaned...)
+	}
+	return replies, err
 }
 
 // answer takes over what the commands have changed, and grants leases on it. refused says for which commands there was

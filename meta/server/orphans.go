@@ -1,7 +1,6 @@
 package server
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -120,7 +119,9 @@ func (l *leadership) suspectLocked(inodes []dfs.Ino) {
 	if len(l.suspects)+len(inodes) > suspectsMax {
 		l.scan = true
 	} else {
-		l.suspects = append(l.suspects, inodes...)
+		for _, ino := range inodes {
+			l.suspects = append(l.suspects, present(ino))
+		}
 	}
 	l.reap.Wake()
 }
@@ -130,7 +131,7 @@ func (l *leadership) suspectLocked(inodes []dfs.Ino) {
 func (l *leadership) opened(id dfs.SessionID, ino dfs.Ino) (before, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, late := l.reaping[ino]; late {
+	if _, late := l.reaping[present(ino)]; late {
 		return false, false
 	}
 	if f := l.open[id]; f != nil && f.inodes != nil {
@@ -184,7 +185,11 @@ func (l *leadership) claim(orphans []dfs.Ino) (idle []dfs.Ino, done func(), ok b
 		if !f.complete {
 			return nil, nil, false
 		}
-		orphans = slices.DeleteFunc(orphans, func(i dfs.Ino) bool { _, open := f.inodes[i]; return open })
+		orphans = slices.DeleteFunc(orphans, func(i dfs.Ino) bool {
+			_, open := f.inodes[i]
+			_, inTrash := f.inodes[i.In(dfs.SlotTrash)]
+			return open || inTrash
+		})
 	}
 	for _, ino := range orphans {
 		l.reaping[ino] = struct{}{}
@@ -204,25 +209,35 @@ func (l *leadership) reapOrphans() {
 		if !wait.For(l.ctx, reapDelay) {
 			return
 		}
-		l.mu.Lock()
-		suspects, scan := l.suspects, l.scan || time.Since(scanned) > scanEvery
-		l.suspects, l.scan = nil, false
-		l.mu.Unlock()
-		var err error
-		known := true
+		scan := time.Since(scanned) > scanEvery
 		if scan {
 			scanned = time.Now()
-			known, err = l.reapAll()
-		} else {
-			known, err = l.reapSome(suspects)
 		}
-		if err != nil || !known {
-			l.mu.Lock()
-			l.scan = true
-			l.mu.Unlock()
-		}
-		l.log("cannot free orphans", err)
+		l.reapNow(scan)
 	}
+}
+
+// reapNow frees the suspects, or with scan all orphans. When it returns, earlier suspects are free too.
+func (l *leadership) reapNow(scan bool) {
+	l.reaper.Lock()
+	defer l.reaper.Unlock()
+	l.mu.Lock()
+	suspects, scan := l.suspects, scan || l.scan
+	l.suspects, l.scan = nil, false
+	l.mu.Unlock()
+	var err error
+	var known bool
+	if scan {
+		known, err = l.reapAll()
+	} else {
+		known, err = l.reapSome(suspects)
+	}
+	if err != nil || !known {
+		l.mu.Lock()
+		l.scan = true
+		l.mu.Unlock()
+	}
+	l.log("cannot free orphans", err)
 }
 
 // reapSome frees those of the inodes that are orphans.
@@ -232,12 +247,11 @@ func (l *leadership) reapSome(suspects []dfs.Ino) (known bool, err error) {
 		err := l.s.node.Read(l.ctx, func(v meta.View) error {
 			orphans = nil
 			for _, ino := range page {
-				attr, err := v.GetAttr(ino)
-				switch {
-				case errors.Is(err, dfs.ESTALE): // freed already
-				case err != nil:
+				is, err := v.IsOrphan(ino)
+				if err != nil {
 					return err
-				case attr.Nlink == 0:
+				}
+				if is {
 					orphans = append(orphans, ino)
 				}
 			}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/meta"
 	"dfs/placement"
 	"dfs/proto/adminpb"
 )
@@ -43,7 +44,7 @@ type diagnosis struct {
 }
 
 // addReasons says why the cluster is not healthy, the worst first.
-func (s *Server) addReasons(out *adminpb.StatusReply, snap *snapshot) {
+func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	d := &diagnosis{out, s}
 	if len(out.Servers) > 0 {
 		d.groups()
@@ -60,6 +61,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *snapshot) {
 		d.policies(snap)
 	}
 	d.security()
+	d.keeping(snap.quotas)
 	out.Health = healthOf(out.Reasons)
 	order := []string{critical, warning, note}
 	slices.SortStableFunc(out.Reasons, func(a, b *adminpb.HealthReason) int {
@@ -93,6 +95,21 @@ func (d *diagnosis) security() {
 	}
 	if len(d.s.mapNow().Security().Authorities) > 1 {
 		d.say("OLD_AUTHORITY", note, "run 'dfs auth status', then 'dfs auth require'", "certificates of the authority that was replaced still count")
+	}
+}
+
+// keeping looks for quotas that are nearly reached, and for snapshots and trash that have gone early.
+func (d *diagnosis) keeping(quotas []*meta.Quota) {
+	const part = 10
+	near := slices.DeleteFunc(quotas, func(q *meta.Quota) bool {
+		room := q.Room()
+		return room.Bytes > q.Max.Bytes/part && room.Files > q.Max.Files/part
+	})
+	if len(near) > 0 {
+		d.say("QUOTA_NEAR", note, "run 'dfs quota list'", "%d of the quotas have a tenth or less left", len(near))
+	}
+	if l := d.s.leading.Load(); l != nil && l.room.yieldedWithin(yieldShown) {
+		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short: scheduled snapshots and trash go early, and the schedule pauses")
 	}
 }
 
@@ -208,7 +225,7 @@ func (d *diagnosis) masters() {
 }
 
 // policies looks for policies in use that the servers cannot satisfy.
-func (d *diagnosis) policies(snap *snapshot) {
+func (d *diagnosis) policies(snap *overview) {
 	for _, l := range snap.layouts {
 		if err := placement.Holds(snap.m.Servers, l); err != nil {
 			d.say("POLICY_UNSATISFIED", warning, "add chunk servers", "%s: %v", l, err)

@@ -155,7 +155,7 @@ func (t *leaseTable) nextRecall(s *session) *metapb.Recall {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return s.all.next()
+	return s.all.next(t.l.rules())
 }
 
 // unsentRecalls lists the recalled leases that the stream has not carried yet.
@@ -232,7 +232,7 @@ func (s *Server) Recalls(req *metapb.RecallsRequest, stream metapb.Meta_RecallsS
 	}
 	t.mu.Lock()
 	clear(attached.sentRecalls) // the last stream may have lost them
-	attached.all.flushSent = attached.all.flushed
+	attached.all.flushSent, attached.all.settleSent = attached.all.flushed, false
 	t.mu.Unlock()
 	for {
 		if t.attached(id) != attached {
@@ -272,6 +272,9 @@ func (s *Server) Return(ctx context.Context, req *metapb.ReturnRequest) (*metapb
 	l.leases.takeBack(session, req.Leases)
 	if req.Flushed != 0 {
 		l.leases.noteFlushed(session, req.Flushed)
+	}
+	if req.Settled != 0 {
+		l.leases.noteSettled(session, req.Settled)
 	}
 	return &metapb.ReturnReply{}, nil
 }

@@ -11,7 +11,7 @@ import (
 // This file has the recalls that name no inode.
 
 // features is what this leader understands.
-const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS)
+const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS)
 
 // leasesMany is how many leases of all sessions together make the leader ask for the unused ones. Each takes some 300 bytes.
 const leasesMany = 2 << 20
@@ -20,14 +20,24 @@ const leasesMany = 2 << 20
 type sessionRecalls struct {
 	flushAsked, flushSent, flushed uint64 // numbers of FLUSH_ALL
 	unused                         bool   // a RETURN_UNUSED is due
+	hold, resume                   bool   // the FLUSH_ALL holds; a RESUME is due
+
+	settle     *metapb.Recall // the RETURN_GRANTS that it has not answered; nil: none
+	settleSent bool
 }
 
 // next returns a recall that the stream has not carried yet, or nil.
-func (r *sessionRecalls) next() *metapb.Recall {
+func (r *sessionRecalls) next(rules dfs.Rules) *metapb.Recall {
 	switch {
+	case r.resume:
+		r.resume = false
+		return &metapb.Recall{Kind: metapb.Recall_RESUME}
+	case r.settle != nil && !r.settleSent:
+		r.settleSent = true
+		return r.settle
 	case r.flushSent < r.flushAsked:
 		r.flushSent = r.flushAsked
-		return &metapb.Recall{Kind: metapb.Recall_FLUSH_ALL, Number: r.flushAsked}
+		return &metapb.Recall{Kind: metapb.Recall_FLUSH_ALL, Number: r.flushAsked, Hold: r.hold, Rules: uint32(rules)}
 	case r.unused:
 		r.unused = false
 		return &metapb.Recall{Kind: metapb.Recall_RETURN_UNUSED}
@@ -86,7 +96,7 @@ func (t *leaseTable) flushAll(ctx context.Context) (late []dfs.SessionID) {
 // +checklocks:t.mu
 func (t *leaseTable) askFlushLocked(s *session, number uint64) map[dfs.Ino]*lease {
 	if s.understands(metapb.Feature_FEATURE_RECALL_KINDS) {
-		s.all.flushAsked = number
+		s.all.flushAsked, s.all.hold = number, t.holding
 		s.wake.Wake()
 		return nil
 	}
@@ -99,6 +109,24 @@ func (t *leaseTable) askFlushLocked(s *session, number uint64) map[dfs.Ino]*leas
 		}
 	}
 	return recalled
+}
+
+// hold makes each FLUSH_ALL hold, until resume.
+func (t *leaseTable) hold() (resume func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.holding = true
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.holding = false
+		for _, s := range t.sessions {
+			if s.all.hold {
+				s.all.hold, s.all.resume = false, true
+				s.wake.Wake()
+			}
+		}
+	}
 }
 
 // noteFlushed takes the answer to a FLUSH_ALL.

@@ -42,6 +42,7 @@ const (
 type reclaims struct {
 	extents   uint64        // at the last look; only reclaimDead uses it
 	gathering atomic.Uint64 // bytes still to rewrite
+	kick      wait.Kick     // space is needed now
 
 	mu     sync.Mutex
 	orders map[dfs.ChunkID]*reclaim
@@ -58,7 +59,7 @@ type reclaim struct {
 
 // reclaimDead reclaims dead bytes from time to time.
 func (l *leadership) reclaimDead() {
-	for wait.For(l.ctx, l.s.cfg.ReclaimEvery) {
+	for l.reclaims.kick.Wait(l.ctx, l.s.cfg.ReclaimEvery) {
 		for more := true; more; {
 			var err error
 			more, err = l.reclaimOnce()
@@ -86,7 +87,7 @@ func (l *leadership) reclaimOnce() (more bool, err error) {
 		return false, err
 	}
 	// A reader may still use older extents. A reader that takes longer than this begins again.
-	if !wait.For(l.ctx, l.s.cfg.DropWait) {
+	if !wait.For(l.ctx, l.dropWait()) {
 		return false, l.ctx.Err()
 	}
 	var holes, sparse []*dying
@@ -129,7 +130,7 @@ func (l *leadership) reclaimWorth() (bool, error) {
 	if l.shortOfSpace() {
 		dead *= reclaimShort
 	}
-	return dead >= l.reclaims.extents*reclaimPays, nil
+	return l.room.hurries() || dead >= l.reclaims.extents*reclaimPays, nil
 }
 
 // shortOfSpace reports whether a chunk server has little free space.
@@ -168,6 +169,9 @@ const (
 // extents to rewrite.
 func (l *leadership) findLive() (list []*dying, gathered []dfs.FileExtent, err error) {
 	mayMove := l.s.cfg.Mover != nil && l.s.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}})
+	if l.room.hurries() && l.spaceIsShort() {
+		mayMove = false // the copies would wait for the room that the holes are to make
+	}
 	found := map[dfs.ChunkID]*dying{}
 	extents := uint64(0)
 	noted := gatherable{rankMax: reclaimChunks}
@@ -181,6 +185,16 @@ func (l *leadership) findLive() (list []*dying, gathered []dfs.FileExtent, err e
 			if layout := d.chunk.ID.Layout(); mayMove && d.chunk.Live/uint64(layout.Data()) <= uint64(d.chunk.Committed)/2 {
 				d.gather = gatherMaybe
 			}
+		}
+		err := v.EachOldExtent(func(_ dfs.Ino, e dfs.Extent) error {
+			if d := found[e.Chunk]; d != nil {
+				d.mark(&e)
+				d.gather = gatherNot // extents of snapshots do not move, so the chunk would stay
+			}
+			return l.ctx.Err()
+		})
+		if err != nil {
+			return err
 		}
 		began := time.Now()
 		return v.EachExtent(func(ino dfs.Ino, e dfs.Extent) error {

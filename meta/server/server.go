@@ -63,6 +63,8 @@ type Config struct {
 	Version    string // of the program
 	Reserve    uint64 // bytes of its disk below which the metadata may not grow; 0: a twentieth, at most 1 GiB
 
+	SnapshotEvery time.Duration // the setting snapshot-every of the new cluster, with Bootstrap; 0: no schedule
+
 	Security Security    // of the new cluster, with Bootstrap
 	Token    *auth.Token // of the cluster to join; nil: none
 	// ReadFile reads the file with an admin's certificate that another master on this machine names; nil: none is read.

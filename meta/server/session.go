@@ -41,6 +41,7 @@ type session struct {
 	sentRecalls map[dfs.Ino]uint64 // serials of the recalls that the stream has carried
 	wake        wait.Kick          // there are recalls to send
 	all         sessionRecalls
+	grants      map[dfs.Account]*grant
 	features    uint32 // of its client: see metapb.Feature
 
 	intents bool   // it may have acknowledged an fsync that only chunk servers know of: see meta.Session
@@ -171,6 +172,9 @@ func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (valid time.
 			}
 		}
 		t.setStateLocked(s, sessionAttached)
+		if t.holding {
+			t.askFlushLocked(s, t.flushes)
+		}
 	}
 	// The client asks again for what it keeps when it did not get the first reply.
 	for _, ino := range keep {
@@ -344,6 +348,9 @@ func (t *leaseTable) abandon(id dfs.SessionID) {
 func (t *leaseTable) revokeLocked(s *session, state sessionState) {
 	for ino, h := range s.leases {
 		t.removeLocked(ino, h)
+	}
+	for account := range s.grants {
+		t.grants.release(s, account, true)
 	}
 	t.setStateLocked(s, state)
 	s.wake.Wake()

@@ -30,6 +30,9 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 	if err := s.knowsAreas(ctx); err != nil {
 		return nil, err
 	}
+	if l.rules()&dfs.RuleQuotas != 0 && req.Understands&uint32(metapb.Feature_FEATURE_QUOTAS) == 0 {
+		return nil, status.Error(codes.FailedPrecondition, "this cluster has quotas, which this version of the client would exceed: update dfs-mount")
+	}
 	restrict := dfs.Restrictions(req.Restrict) | rpc.Identity(ctx).Restrict // a mount can only do without more
 	area := rpc.Identity(ctx).Area
 	// Messages hold valid UTF-8 only, so a character must not be cut in two.
@@ -86,7 +89,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		out.Expired = true
 		return out, nil
 	}
-	out.Time = rpc.TimeToProto(s.now())
+	out.Time, out.Rules = rpc.TimeToProto(s.now()), uint32(l.rules())
 	if err := bound("leases to keep", len(req.Keep)+len(req.Named), leasesMax); err != nil {
 		return nil, err
 	}

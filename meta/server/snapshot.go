@@ -1,169 +1,250 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"dfs"
-	"dfs/internal/disk"
-	"dfs/meta/replica"
+	"dfs/auth"
+	"dfs/internal/turn"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
-// SendSnapshot implements replica.Transport.
-func (t *transport) SendSnapshot(ctx context.Context, m *replica.Message, dir string) error {
-	client, err := t.client(dfs.NodeID(m.GetTo()))
-	if err != nil {
-		return err
+// Times of snapshots.
+const (
+	flushMax   = time.Minute // for the mounts to flush
+	sweepEvery = time.Minute // between looks for old rows to free, without a wake-up
+)
+
+// snapshots is what the leader knows of snapshots beside the state.
+type snapshots struct {
+	creating  turn.Mutex   // held while mounts flush for a snapshot
+	current   atomic.Bool  // nothing has changed since the last scheduled one
+	restoring atomic.Int32 // restores under way: the schedule removes no snapshot meanwhile
+	sweep     wait.Kick    // there may be old rows to free
+}
+
+// keep proposes a command of snapshots, trash or quotas, and raises the level for it. A refusal is a dfs.Errno.
+func (l *leadership) keep(ctx context.Context, op meta.Op) (meta.Reply, error) {
+	if err := l.need(ctx, meta.LevelOf(op)); err != nil {
+		return meta.Reply{}, l.s.failure(err)
 	}
-	ctx, cancel := context.WithCancel(t.signed(ctx))
+	// The leader must learn the result, even if the caller gives up.
+	replies, err := l.s.node.ProposeIn(l.ctx, l.term, []meta.Command{{Time: l.s.now(), Op: op}})
+	if err != nil {
+		return meta.Reply{}, l.s.failure(err)
+	}
+	l.suspect(replies[0].Orphaned...)
+	err = l.s.node.LocalRead(func(v meta.View) error {
+		rules, err := v.Rules()
+		l.ruleBits.Or(uint32(rules))
+		return err
+	})
+	return replies[0], cmp.Or(l.s.failure(err), replies[0].Errno.Err())
+}
+
+// createSnapshot has all mounts flush, and creates a snapshot. The schedule does without mounts that take too long.
+func (l *leadership) createSnapshot(ctx context.Context, op *meta.PutSnapshot) (s meta.Snapshot, err error) {
+	if err := l.need(ctx, meta.LevelOf(op)); err != nil {
+		return s, l.s.failure(err)
+	}
+	l.snapshots.creating.Lock()
+	defer l.snapshots.creating.Unlock()
+	defer l.leases.hold()()
+	flush, cancel := context.WithTimeout(ctx, flushMax)
 	defer cancel()
-	out, err := client.Snapshot(ctx)
+	defer context.AfterFunc(l.ctx, cancel)()
+	switch late := l.leases.flushAll(flush); {
+	case len(late) == 0:
+	case ctx.Err() != nil || l.ctx.Err() != nil:
+		return s, rpc.Unavailable("waiting for mounts to flush")
+	case op.By != "":
+		return s, status.Errorf(codes.FailedPrecondition, "no snapshot was created: %s has not flushed within %v; its log says why", l.mountsText(late), flushMax)
+	default:
+		l.s.logger.Warn("a scheduled snapshot lacks the last changes of mounts that have not flushed", "mounts", l.mountsText(late))
+	}
+	if op.By == "" {
+		l.snapshots.current.Store(true)
+	}
+	r, err := l.keep(ctx, op)
 	if err != nil {
+		l.snapshots.current.Store(false)
+		return s, err
+	}
+	return s, l.s.read(ctx, func(v meta.View) (err error) {
+		s, err = v.Snapshot(r.Token)
 		return err
-	}
-	message, err := proto.Marshal(m)
-	if err != nil {
-		return err
-	}
-	send := func(p *metapb.SnapshotPart) error {
-		if err := out.Send(p); err != nil {
-			_, cause := out.CloseAndRecv()
-			return errors.Join(err, cause)
-		}
-		return nil
-	}
-	if err := send(&metapb.SnapshotPart{To: m.GetTo(), Message: message}); err != nil {
-		return err
-	}
-	files, err := t.s.cfg.FS.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-	for _, f := range files {
-		if f.Dir {
-			continue
-		}
-		if err := sendFile(t.s.cfg.FS, filepath.Join(dir, f.Name), f.Name, send); err != nil {
+	})
+}
+
+// mountsText names sessions for people.
+func (l *leadership) mountsText(ids []dfs.SessionID) string {
+	const most = 5
+	var names []string
+	for _, id := range ids[:min(len(ids), most)] {
+		_ = l.s.node.LocalRead(func(v meta.View) error { // without it, the text has the number only
+			s, _, err := v.Session(id)
+			names = append(names, fmt.Sprintf("the mount %s on %s (session %v)", cmp.Or(s.Mountpoint, "without a path"), s.Host, id))
 			return err
-		}
+		})
 	}
-	if err := send(&metapb.SnapshotPart{Last: true}); err != nil {
-		return err
+	if len(ids) > most {
+		names = append(names, fmt.Sprintf("%d more", len(ids)-most))
 	}
-	_, err = out.CloseAndRecv()
+	return strings.Join(names, ", ")
+}
+
+// removeSnapshot hides a snapshot, and has its old rows freed.
+func (l *leadership) removeSnapshot(ctx context.Context, number uint64) error {
+	defer l.snapshots.sweep.Wake()
+	_, err := l.keep(ctx, &meta.RemoveSnapshot{Number: number})
 	return err
 }
 
-func sendFile(fs disk.FS, path, name string, send func(*metapb.SnapshotPart) error) error {
-	f, err := fs.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	off := int64(0)
-	for first := true; ; first = false {
-		data := make([]byte, snapshotPartBytes) // gRPC keeps it until it is sent
-		n, err := f.ReadAt(data, off)
-		off += int64(n)
-		if err != nil && !errors.Is(err, io.EOF) {
-			return err
-		}
-		if n == 0 && !first {
-			return nil
-		}
-		part := &metapb.SnapshotPart{Data: data[:n], Crc: dfs.CRC(data[:n])}
-		if first {
-			part.File = name
-		}
-		if err := send(part); err != nil {
-			return err
-		}
-		if n < len(data) {
-			return nil
-		}
+// sweepOld frees the old rows of removed snapshots and purged files.
+func (l *leadership) sweepOld() {
+	for more := true; more; more = l.snapshots.sweep.Wait(l.ctx, sweepEvery) {
+		l.log("cannot free what removed snapshots had", l.sweepAll())
 	}
 }
 
-// Snapshot takes a checkpoint from the leader and installs it.
-func (s *Server) Snapshot(in metapb.Raft_SnapshotServer) error {
-	from, err := s.transport.admit(in.Context())
-	if err != nil {
+// sweepAll leaves half of the log's time to programs, unless space is needed now.
+func (l *leadership) sweepAll() error {
+	unswept := 0
+	err := l.s.node.LocalRead(func(v meta.View) (err error) {
+		unswept, err = v.Unswept()
 		return err
+	})
+	for more := unswept > 0; more && err == nil; {
+		began := time.Now()
+		var r meta.Reply
+		if r, err = l.s.propose(l.ctx, &meta.Sweep{}); !l.room.hurries() {
+			wait.For(l.ctx, time.Since(began))
+		}
+		more = r.More
 	}
-	first, err := in.Recv()
-	if err != nil {
-		return endOfStream(err)
-	}
-	var message replica.Message
-	if err := s.addressed(from, first.To, first.Message, &message); err != nil {
-		return err
-	}
-	fill := func(dir string) error { return receiveFiles(s.cfg.FS, in, dir) }
-	if err := s.node.ReceiveSnapshot(in.Context(), &message, fill); err != nil {
-		return status.Errorf(codes.Aborted, "snapshot: %v", err)
-	}
-	s.transport.refresh()
-	return in.SendAndClose(&metapb.RaftDone{})
+	return err
 }
 
-// receiveFiles writes the received files into dir, and syncs them.
-func receiveFiles(fs disk.FS, in metapb.Raft_SnapshotServer, dir string) (err error) {
-	var file disk.File
-	off := int64(0) // in the file
-	finish := func() error {
-		if file == nil {
-			return nil
-		}
-		f := file
-		file = nil
-		return errors.Join(f.Sync(), f.Close())
+func snapshotToProto(s *meta.Snapshot) *adminpb.Snapshot {
+	return &adminpb.Snapshot{Number: s.Number, Name: s.Name, TimeNanos: s.Time.Time().UnixNano(), By: s.By}
+}
+
+// listSnapshots lists a page of snapshots.
+func listSnapshots(v meta.View, after uint64) (*adminpb.SnapshotsReply, error) {
+	list, err := v.Snapshots()
+	list = slices.DeleteFunc(list, func(s meta.Snapshot) bool { return s.Number <= after })
+	out := &adminpb.SnapshotsReply{More: len(list) > answerEntries}
+	for i := range min(len(list), answerEntries) {
+		out.Snapshots = append(out.Snapshots, snapshotToProto(&list[i]))
 	}
-	defer func() { err = errors.Join(err, finish()) }()
-	for files := 0; ; {
-		part, err := in.Recv()
-		if err != nil {
-			return fmt.Errorf("the snapshot ended before its last part: %w", err)
+	return out, err
+}
+
+// Snapshots lists all snapshots.
+func (s *Server) Snapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (*adminpb.SnapshotsReply, error) {
+	out := &adminpb.SnapshotsReply{}
+	err := s.readLong(ctx, func(v meta.View) error {
+		list, err := v.Snapshots()
+		var sizes map[uint64]uint64
+		if err == nil && req.Sizes {
+			sizes, err = v.OnlyIn()
 		}
-		if part.Last {
-			if err := finish(); err != nil {
-				return err
+		for i := range list {
+			if x := snapshotToProto(&list[i]); x.Number > req.After {
+				x.Frees, out.Snapshots = sizes[x.Number], append(out.Snapshots, x)
 			}
-			return fs.SyncDir(dir)
 		}
-		if dfs.CRC(part.Data) != part.Crc {
-			return fmt.Errorf("a part was damaged on the way: %w", dfs.EIO)
-		}
-		if part.File != "" {
-			// A received name must not leave the folder.
-			if files++; files > snapshotFilesMax || part.File != filepath.Base(part.File) || part.File == "." || part.File == ".." {
-				return fmt.Errorf("file name %q: %w", part.File, dfs.EINVAL)
-			}
-			if err := finish(); err != nil {
-				return err
-			}
-			if file, err = fs.OpenFile(filepath.Join(dir, part.File), os.O_CREATE|os.O_EXCL|os.O_RDWR); err != nil {
-				return err
-			}
-			off = 0
-		}
-		if file == nil {
-			return fmt.Errorf("bytes before a file's name: %w", dfs.EINVAL)
-		}
-		_, err = file.WriteAt(part.Data, off)
-		off += int64(len(part.Data))
-		rpc.Free(part.Data)
-		if err != nil {
-			return err
-		}
+		return err
+	})
+	return out, err
+}
+
+// readLong is read for work that must not hold up changes.
+func (s *Server) readLong(ctx context.Context, fn func(meta.View) error) error {
+	if err := s.read(ctx, func(meta.View) error { return nil }); err != nil {
+		return err
 	}
+	return s.failure(s.node.Frozen(fn))
+}
+
+// CreateSnapshot creates a snapshot for an admin.
+func (s *Server) CreateSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest) (*adminpb.Snapshot, error) {
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !meta.ValidSnapshotName(req.Name) || len(req.By) > dfs.NameMax {
+		return nil, status.Errorf(codes.InvalidArgument, "%.300q cannot name a snapshot: want up to %d bytes of text without \"/\" that do not begin with \"@\"", req.Name, dfs.NameMax)
+	}
+	made, err := l.createSnapshot(ctx, &meta.PutSnapshot{Name: req.Name, By: cmp.Or(req.By, "admin"), Nonce: req.Nonce})
+	switch {
+	case errors.Is(err, dfs.EEXIST):
+		return nil, status.Errorf(codes.AlreadyExists, "there is a snapshot %q already: choose another name, or remove it first", req.Name)
+	case errors.Is(err, dfs.EMLINK):
+		return nil, status.Errorf(codes.FailedPrecondition, "there are %d snapshots already: remove some", meta.SnapshotsMax)
+	}
+	return snapshotToProto(&made), err
+}
+
+// RemoveSnapshot removes a snapshot for an admin.
+func (s *Server) RemoveSnapshot(ctx context.Context, req *adminpb.RemoveSnapshotRequest) (*adminpb.RemoveSnapshotReply, error) {
+	l := s.leading.Load()
+	if l == nil {
+		return nil, s.notReady()
+	}
+	if l.rules()&dfs.RuleSnapshots == 0 {
+		return &adminpb.RemoveSnapshotReply{}, nil
+	}
+	return &adminpb.RemoveSnapshotReply{}, l.removeSnapshot(ctx, req.Number)
+}
+
+// ChangeSnapshots creates or removes a snapshot for root of a mount. Where there are certificates, only an admin removes one: a
+// program that encrypts all files must not.
+func (s *Server) ChangeSnapshots(ctx context.Context, req *metapb.ChangeSnapshotsRequest) (*metapb.ChangeSnapshotsReply, error) {
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	caller, asked := rpc.Identity(ctx), name(req.Name)
+	var session meta.Session
+	var old meta.Snapshot
+	err = s.read(ctx, func(v meta.View) (err error) {
+		if session, _, err = v.Session(dfs.SessionID(req.Session)); err == nil && req.Remove {
+			old, err = v.SnapshotNamed(asked)
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+	case dfs.Ino(req.Parent) != dfs.RootIno.In(dfs.SlotSnapshots) || session.ID == 0 || session.Restrict&dfs.ReadOnly != 0:
+		err = dfs.EROFS
+	case session.Restrict.Squash(rpc.CredFromProto(req.Cred)).UID != 0, req.Remove && caller.Role == auth.Mount && !(guard{s}).Open():
+		err = dfs.EPERM
+	case req.Remove && old.Name != asked:
+		err = dfs.ENOTDIR
+	case req.Remove:
+		err = l.removeSnapshot(ctx, old.Number)
+		audited{s}.audit(ctx, err, "snapshot %d: remove", old.Number)
+	case !meta.ValidSnapshotName(asked):
+		err = dfs.EINVAL
+	default:
+		old, err = l.createSnapshot(ctx, &meta.PutSnapshot{Name: asked, By: "root", Nonce: req.Nonce})
+		audited{s}.audit(ctx, err, "snapshot %d: create as %s", old.Number, asked)
+	}
+	errno, err := verdict(err)
+	return &metapb.ChangeSnapshotsReply{Errno: errno}, err
 }

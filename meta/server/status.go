@@ -13,13 +13,14 @@ import (
 	"dfs/proto/adminpb"
 )
 
-// snapshot is the state that a status is made from.
-type snapshot struct {
+// overview is the state that a status is made from.
+type overview struct {
 	m        *dfs.ClusterMap
 	masters  []meta.Master
 	sessions []meta.Session
 	layouts  []dfs.Layout
 	counters meta.Counters
+	quotas   []*meta.Quota
 }
 
 // Status reports how the cluster is.
@@ -28,7 +29,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	if l == nil {
 		return nil, s.notReady()
 	}
-	var snap snapshot
+	var snap overview
 	err := s.read(ctx, func(v meta.View) (err error) {
 		if snap.m, err = v.Map(); err != nil {
 			return err
@@ -40,6 +41,9 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 			return err
 		}
 		if snap.layouts, err = v.Layouts(); err != nil {
+			return err
+		}
+		if snap.quotas, err = v.Quotas(); err != nil {
 			return err
 		}
 		snap.counters, err = v.Counters()
@@ -72,7 +76,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	return out, nil
 }
 
-func (s *Server) addMasters(out *adminpb.StatusReply, snap *snapshot, peers []replica.Peer, members map[dfs.NodeID]gossip.Member) {
+func (s *Server) addMasters(out *adminpb.StatusReply, snap *overview, peers []replica.Peer, members map[dfs.NodeID]gossip.Member) {
 	for _, m := range snap.masters {
 		i := slices.IndexFunc(peers, func(p replica.Peer) bool { return p.ID == m.ID })
 		if i < 0 {
@@ -91,7 +95,7 @@ func (s *Server) addMasters(out *adminpb.StatusReply, snap *snapshot, peers []re
 	slices.SortFunc(out.Masters, func(a, b *adminpb.Master) int { return strings.Compare(a.Name, b.Name) })
 }
 
-func addServers(out *adminpb.StatusReply, snap *snapshot, members map[dfs.NodeID]gossip.Member) {
+func addServers(out *adminpb.StatusReply, snap *overview, members map[dfs.NodeID]gossip.Member) {
 	groups := map[dfs.NodeID]uint32{}
 	for _, acting := range snap.m.Acting {
 		for _, id := range acting {
@@ -117,7 +121,7 @@ func addServers(out *adminpb.StatusReply, snap *snapshot, members map[dfs.NodeID
 	slices.SortFunc(out.Servers, func(a, b *adminpb.Server) int { return strings.Compare(a.Name, b.Name) })
 }
 
-func addGroups(out *adminpb.StatusReply, snap *snapshot) {
+func addGroups(out *adminpb.StatusReply, snap *overview) {
 	byLayout := map[dfs.Layout]*adminpb.Group{}
 	for pg, acting := range snap.m.Acting {
 		l := pg.Layout()
@@ -153,7 +157,7 @@ func count[T comparable](list []T, what T) int {
 	return n
 }
 
-func (l *leadership) addSessions(out *adminpb.StatusReply, snap *snapshot) {
+func (l *leadership) addSessions(out *adminpb.StatusReply, snap *overview) {
 	for _, s := range snap.sessions {
 		x := &adminpb.Session{
 			Id: uint64(s.ID), Host: s.Host, Mountpoint: s.Mountpoint, Version: s.Version, IdleNanos: int64(l.leases.idle(s.ID)), Open: uint32(l.openCount(s.ID)),

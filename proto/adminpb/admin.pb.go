@@ -136,6 +136,58 @@ func (ControlJobRequest_Change) EnumDescriptor() ([]byte, []int) {
 	return file_admin_proto_rawDescGZIP(), []int{42, 0}
 }
 
+type Quota_Kind int32
+
+const (
+	Quota_NONE   Quota_Kind = 0
+	Quota_FOLDER Quota_Kind = 1
+	Quota_USER   Quota_Kind = 2
+	Quota_GROUP  Quota_Kind = 3
+)
+
+// Enum value maps for Quota_Kind.
+var (
+	Quota_Kind_name = map[int32]string{
+		0: "NONE",
+		1: "FOLDER",
+		2: "USER",
+		3: "GROUP",
+	}
+	Quota_Kind_value = map[string]int32{
+		"NONE":   0,
+		"FOLDER": 1,
+		"USER":   2,
+		"GROUP":  3,
+	}
+)
+
+func (x Quota_Kind) Enum() *Quota_Kind {
+	p := new(Quota_Kind)
+	*p = x
+	return p
+}
+
+func (x Quota_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Quota_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_admin_proto_enumTypes[2].Descriptor()
+}
+
+func (Quota_Kind) Type() protoreflect.EnumType {
+	return &file_admin_proto_enumTypes[2]
+}
+
+func (x Quota_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Quota_Kind.Descriptor instead.
+func (Quota_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{68, 0}
+}
+
 type LocksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // number of the last lock of the page before; 0: from the beginning
@@ -1624,6 +1676,10 @@ type Question struct {
 	// Types that are valid to be assigned to About:
 	//
 	//	*Question_Where
+	//	*Question_Snapshots
+	//	*Question_Trash
+	//	*Question_Untrash
+	//	*Question_Quotas
 	About         isQuestion_About `protobuf_oneof:"about"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1675,6 +1731,42 @@ func (x *Question) GetWhere() *WhereRequest {
 	return nil
 }
 
+func (x *Question) GetSnapshots() *SnapshotsRequest {
+	if x != nil {
+		if x, ok := x.About.(*Question_Snapshots); ok {
+			return x.Snapshots
+		}
+	}
+	return nil
+}
+
+func (x *Question) GetTrash() *TrashRequest {
+	if x != nil {
+		if x, ok := x.About.(*Question_Trash); ok {
+			return x.Trash
+		}
+	}
+	return nil
+}
+
+func (x *Question) GetUntrash() *UntrashRequest {
+	if x != nil {
+		if x, ok := x.About.(*Question_Untrash); ok {
+			return x.Untrash
+		}
+	}
+	return nil
+}
+
+func (x *Question) GetQuotas() *QuotasRequest {
+	if x != nil {
+		if x, ok := x.About.(*Question_Quotas); ok {
+			return x.Quotas
+		}
+	}
+	return nil
+}
+
 type isQuestion_About interface {
 	isQuestion_About()
 }
@@ -1683,7 +1775,31 @@ type Question_Where struct {
 	Where *WhereRequest `protobuf:"bytes,1,opt,name=where,proto3,oneof"` // WhereReply; path and ino are ignored
 }
 
+type Question_Snapshots struct {
+	Snapshots *SnapshotsRequest `protobuf:"bytes,2,opt,name=snapshots,proto3,oneof"` // SnapshotsReply, without sizes
+}
+
+type Question_Trash struct {
+	Trash *TrashRequest `protobuf:"bytes,3,opt,name=trash,proto3,oneof"` // TrashReply
+}
+
+type Question_Untrash struct {
+	Untrash *UntrashRequest `protobuf:"bytes,4,opt,name=untrash,proto3,oneof"` // UntrashReply
+}
+
+type Question_Quotas struct {
+	Quotas *QuotasRequest `protobuf:"bytes,5,opt,name=quotas,proto3,oneof"` // QuotasReply: those of the inode's folders, and of the user and the user's groups
+}
+
 func (*Question_Where) isQuestion_About() {}
+
+func (*Question_Snapshots) isQuestion_About() {}
+
+func (*Question_Trash) isQuestion_About() {}
+
+func (*Question_Untrash) isQuestion_About() {}
+
+func (*Question_Quotas) isQuestion_About() {}
 
 type AddMasterRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3282,6 +3398,1629 @@ func (*ControlJobReply) Descriptor() ([]byte, []int) {
 	return file_admin_proto_rawDescGZIP(), []int{43}
 }
 
+// Target is a path below a folder. It need not exist today.
+type Target struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"` // 0: the root
+	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`      // empty: the folder itself
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Target) Reset() {
+	*x = Target{}
+	mi := &file_admin_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Target) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Target) ProtoMessage() {}
+
+func (x *Target) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Target.ProtoReflect.Descriptor instead.
+func (*Target) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Target) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *Target) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+type Snapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	TimeNanos     int64                  `protobuf:"varint,3,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"` // since 1970
+	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`                                 // empty: the schedule
+	Frees         uint64                 `protobuf:"varint,5,opt,name=frees,proto3" json:"frees,omitempty"`                          // bytes of extents that only this snapshot has
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Snapshot) Reset() {
+	*x = Snapshot{}
+	mi := &file_admin_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Snapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Snapshot) ProtoMessage() {}
+
+func (x *Snapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
+func (*Snapshot) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *Snapshot) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Snapshot) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Snapshot) GetTimeNanos() int64 {
+	if x != nil {
+		return x.TimeNanos
+	}
+	return 0
+}
+
+func (x *Snapshot) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Snapshot) GetFrees() uint64 {
+	if x != nil {
+		return x.Frees
+	}
+	return 0
+}
+
+type SnapshotsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // number of the last snapshot of the page before
+	Sizes         bool                   `protobuf:"varint,2,opt,name=sizes,proto3" json:"sizes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotsRequest) Reset() {
+	*x = SnapshotsRequest{}
+	mi := &file_admin_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotsRequest) ProtoMessage() {}
+
+func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotsRequest.ProtoReflect.Descriptor instead.
+func (*SnapshotsRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *SnapshotsRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *SnapshotsRequest) GetSizes() bool {
+	if x != nil {
+		return x.Sizes
+	}
+	return false
+}
+
+type SnapshotsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Snapshots     []*Snapshot            `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"` // the oldest first
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotsReply) Reset() {
+	*x = SnapshotsReply{}
+	mi := &file_admin_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotsReply) ProtoMessage() {}
+
+func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotsReply.ProtoReflect.Descriptor instead.
+func (*SnapshotsReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *SnapshotsReply) GetSnapshots() []*Snapshot {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
+func (x *SnapshotsReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+type CreateSnapshotRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"` // random; a request with the same nonce returns the same snapshot
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateSnapshotRequest) Reset() {
+	*x = CreateSnapshotRequest{}
+	mi := &file_admin_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateSnapshotRequest) ProtoMessage() {}
+
+func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *CreateSnapshotRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateSnapshotRequest) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *CreateSnapshotRequest) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+type RemoveSnapshotRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveSnapshotRequest) Reset() {
+	*x = RemoveSnapshotRequest{}
+	mi := &file_admin_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveSnapshotRequest) ProtoMessage() {}
+
+func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*RemoveSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *RemoveSnapshotRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+type RemoveSnapshotReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveSnapshotReply) Reset() {
+	*x = RemoveSnapshotReply{}
+	mi := &file_admin_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveSnapshotReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveSnapshotReply) ProtoMessage() {}
+
+func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveSnapshotReply.ProtoReflect.Descriptor instead.
+func (*RemoveSnapshotReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{50}
+}
+
+type DiffRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // number of a snapshot
+	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`     // 0: the present
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiffRequest) Reset() {
+	*x = DiffRequest{}
+	mi := &file_admin_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiffRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiffRequest) ProtoMessage() {}
+
+func (x *DiffRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiffRequest.ProtoReflect.Descriptor instead.
+func (*DiffRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *DiffRequest) GetTarget() *Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *DiffRequest) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *DiffRequest) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+type DiffReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Differences   []*Difference          `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiffReply) Reset() {
+	*x = DiffReply{}
+	mi := &file_admin_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiffReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiffReply) ProtoMessage() {}
+
+func (x *DiffReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiffReply.ProtoReflect.Descriptor instead.
+func (*DiffReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *DiffReply) GetDifferences() []*Difference {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+type Difference struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // added, removed, changed
+	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"` // below the target
+	Mode          uint32                 `protobuf:"varint,3,opt,name=mode,proto3" json:"mode,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Difference) Reset() {
+	*x = Difference{}
+	mi := &file_admin_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Difference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Difference) ProtoMessage() {}
+
+func (x *Difference) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Difference.ProtoReflect.Descriptor instead.
+func (*Difference) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *Difference) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Difference) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *Difference) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+type RestoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // number of a snapshot
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreRequest) Reset() {
+	*x = RestoreRequest{}
+	mi := &file_admin_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreRequest) ProtoMessage() {}
+
+func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
+func (*RestoreRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *RestoreRequest) GetTarget() *Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *RestoreRequest) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+type RestoreReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Restored      uint64                 `protobuf:"varint,1,opt,name=restored,proto3" json:"restored,omitempty"` // names
+	Removed       uint64                 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
+	Unchanged     uint64                 `protobuf:"varint,3,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreReply) Reset() {
+	*x = RestoreReply{}
+	mi := &file_admin_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreReply) ProtoMessage() {}
+
+func (x *RestoreReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
+func (*RestoreReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *RestoreReply) GetRestored() uint64 {
+	if x != nil {
+		return x.Restored
+	}
+	return 0
+}
+
+func (x *RestoreReply) GetRemoved() uint64 {
+	if x != nil {
+		return x.Removed
+	}
+	return 0
+}
+
+func (x *RestoreReply) GetUnchanged() uint64 {
+	if x != nil {
+		return x.Unchanged
+	}
+	return 0
+}
+
+type PurgeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeRequest) Reset() {
+	*x = PurgeRequest{}
+	mi := &file_admin_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeRequest) ProtoMessage() {}
+
+func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
+func (*PurgeRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *PurgeRequest) GetTarget() *Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *PurgeRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type PurgeReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Snapshots     uint64                 `protobuf:"varint,1,opt,name=snapshots,proto3" json:"snapshots,omitempty"` // that have a file at the path
+	Trashed       uint64                 `protobuf:"varint,2,opt,name=trashed,proto3" json:"trashed,omitempty"`     // files in the trash
+	Inodes        uint64                 `protobuf:"varint,3,opt,name=inodes,proto3" json:"inodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeReply) Reset() {
+	*x = PurgeReply{}
+	mi := &file_admin_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeReply) ProtoMessage() {}
+
+func (x *PurgeReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeReply.ProtoReflect.Descriptor instead.
+func (*PurgeReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *PurgeReply) GetSnapshots() uint64 {
+	if x != nil {
+		return x.Snapshots
+	}
+	return 0
+}
+
+func (x *PurgeReply) GetTrashed() uint64 {
+	if x != nil {
+		return x.Trashed
+	}
+	return 0
+}
+
+func (x *PurgeReply) GetInodes() uint64 {
+	if x != nil {
+		return x.Inodes
+	}
+	return 0
+}
+
+type FreeSpaceRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	KeepNanos     int64                  `protobuf:"varint,1,opt,name=keep_nanos,json=keepNanos,proto3" json:"keep_nanos,omitempty"` // younger snapshots and trash stay
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FreeSpaceRequest) Reset() {
+	*x = FreeSpaceRequest{}
+	mi := &file_admin_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FreeSpaceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FreeSpaceRequest) ProtoMessage() {}
+
+func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FreeSpaceRequest.ProtoReflect.Descriptor instead.
+func (*FreeSpaceRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *FreeSpaceRequest) GetKeepNanos() int64 {
+	if x != nil {
+		return x.KeepNanos
+	}
+	return 0
+}
+
+func (x *FreeSpaceRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type FreeSpaceReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Snapshots     uint64                 `protobuf:"varint,1,opt,name=snapshots,proto3" json:"snapshots,omitempty"`
+	Trashed       uint64                 `protobuf:"varint,2,opt,name=trashed,proto3" json:"trashed,omitempty"`
+	Kept          uint64                 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"` // snapshots that users have made
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FreeSpaceReply) Reset() {
+	*x = FreeSpaceReply{}
+	mi := &file_admin_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FreeSpaceReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FreeSpaceReply) ProtoMessage() {}
+
+func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FreeSpaceReply.ProtoReflect.Descriptor instead.
+func (*FreeSpaceReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *FreeSpaceReply) GetSnapshots() uint64 {
+	if x != nil {
+		return x.Snapshots
+	}
+	return 0
+}
+
+func (x *FreeSpaceReply) GetTrashed() uint64 {
+	if x != nil {
+		return x.Trashed
+	}
+	return 0
+}
+
+func (x *FreeSpaceReply) GetKept() uint64 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
+type TrashRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	KeepSeconds   int64                  `protobuf:"varint,1,opt,name=keep_seconds,json=keepSeconds,proto3" json:"keep_seconds,omitempty"` // 0: off
+	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`                                    // also files that are younger than a minute
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashRule) Reset() {
+	*x = TrashRule{}
+	mi := &file_admin_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashRule) ProtoMessage() {}
+
+func (x *TrashRule) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashRule.ProtoReflect.Descriptor instead.
+func (*TrashRule) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *TrashRule) GetKeepSeconds() int64 {
+	if x != nil {
+		return x.KeepSeconds
+	}
+	return 0
+}
+
+func (x *TrashRule) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+type SetTrashRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Rule          *TrashRule             `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"` // missing: as the folder above
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTrashRequest) Reset() {
+	*x = SetTrashRequest{}
+	mi := &file_admin_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTrashRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTrashRequest) ProtoMessage() {}
+
+func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTrashRequest.ProtoReflect.Descriptor instead.
+func (*SetTrashRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *SetTrashRequest) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *SetTrashRequest) GetRule() *TrashRule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+type SetTrashReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTrashReply) Reset() {
+	*x = SetTrashReply{}
+	mi := &file_admin_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTrashReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTrashReply) ProtoMessage() {}
+
+func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTrashReply.ProtoReflect.Descriptor instead.
+func (*SetTrashReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{62}
+}
+
+type TrashRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cookie        uint64                 `protobuf:"varint,1,opt,name=cookie,proto3" json:"cookie,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashRequest) Reset() {
+	*x = TrashRequest{}
+	mi := &file_admin_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashRequest) ProtoMessage() {}
+
+func (x *TrashRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
+func (*TrashRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *TrashRequest) GetCookie() uint64 {
+	if x != nil {
+		return x.Cookie
+	}
+	return 0
+}
+
+type TrashReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rule          *TrashRule             `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
+	Entries       []*Trashed             `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	Cookie        uint64                 `protobuf:"varint,3,opt,name=cookie,proto3" json:"cookie,omitempty"` // of the next page; 0: there is none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashReply) Reset() {
+	*x = TrashReply{}
+	mi := &file_admin_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashReply) ProtoMessage() {}
+
+func (x *TrashReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
+func (*TrashReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *TrashReply) GetRule() *TrashRule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *TrashReply) GetEntries() []*Trashed {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *TrashReply) GetCookie() uint64 {
+	if x != nil {
+		return x.Cookie
+	}
+	return 0
+}
+
+type Trashed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // in the folder .trash
+	Mode          uint32                 `protobuf:"varint,2,opt,name=mode,proto3" json:"mode,omitempty"`
+	Size          uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	Removed       int64                  `protobuf:"varint,4,opt,name=removed,proto3" json:"removed,omitempty"` // seconds since 1970
+	Due           int64                  `protobuf:"varint,5,opt,name=due,proto3" json:"due,omitempty"`
+	Uid           uint32                 `protobuf:"varint,6,opt,name=uid,proto3" json:"uid,omitempty"` // the user that removed it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trashed) Reset() {
+	*x = Trashed{}
+	mi := &file_admin_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trashed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trashed) ProtoMessage() {}
+
+func (x *Trashed) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trashed.ProtoReflect.Descriptor instead.
+func (*Trashed) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *Trashed) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Trashed) GetMode() uint32 {
+	if x != nil {
+		return x.Mode
+	}
+	return 0
+}
+
+func (x *Trashed) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Trashed) GetRemoved() int64 {
+	if x != nil {
+		return x.Removed
+	}
+	return 0
+}
+
+func (x *Trashed) GetDue() int64 {
+	if x != nil {
+		return x.Due
+	}
+	return 0
+}
+
+func (x *Trashed) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+// UntrashRequest restores an entry of the trash, without what it contains. About a real folder, it restores the newest
+// entry of each name that is free.
+type UntrashRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cookie        uint64                 `protobuf:"varint,1,opt,name=cookie,proto3" json:"cookie,omitempty"`
+	Since         int64                  `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"` // entries that were removed earlier stay; seconds since 1970
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UntrashRequest) Reset() {
+	*x = UntrashRequest{}
+	mi := &file_admin_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UntrashRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UntrashRequest) ProtoMessage() {}
+
+func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UntrashRequest.ProtoReflect.Descriptor instead.
+func (*UntrashRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *UntrashRequest) GetCookie() uint64 {
+	if x != nil {
+		return x.Cookie
+	}
+	return 0
+}
+
+func (x *UntrashRequest) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+type UntrashReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Restored      uint64                 `protobuf:"varint,1,opt,name=restored,proto3" json:"restored,omitempty"`
+	Refused       uint64                 `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	Errno         uint32                 `protobuf:"varint,3,opt,name=errno,proto3" json:"errno,omitempty"`   // of the last refusal
+	Cookie        uint64                 `protobuf:"varint,4,opt,name=cookie,proto3" json:"cookie,omitempty"` // of the next page; 0: there is none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UntrashReply) Reset() {
+	*x = UntrashReply{}
+	mi := &file_admin_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UntrashReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UntrashReply) ProtoMessage() {}
+
+func (x *UntrashReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UntrashReply.ProtoReflect.Descriptor instead.
+func (*UntrashReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *UntrashReply) GetRestored() uint64 {
+	if x != nil {
+		return x.Restored
+	}
+	return 0
+}
+
+func (x *UntrashReply) GetRefused() uint64 {
+	if x != nil {
+		return x.Refused
+	}
+	return 0
+}
+
+func (x *UntrashReply) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
+}
+
+func (x *UntrashReply) GetCookie() uint64 {
+	if x != nil {
+		return x.Cookie
+	}
+	return 0
+}
+
+type Quota struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          Quota_Kind             `protobuf:"varint,1,opt,name=kind,proto3,enum=dfs.admin.v1.Quota_Kind" json:"kind,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`                     // inode, user or group
+	BytesMax      int64                  `protobuf:"varint,3,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"` // 0: no limit
+	FilesMax      int64                  `protobuf:"varint,4,opt,name=files_max,json=filesMax,proto3" json:"files_max,omitempty"`
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Files         int64                  `protobuf:"varint,6,opt,name=files,proto3" json:"files,omitempty"`
+	Counted       bool                   `protobuf:"varint,7,opt,name=counted,proto3" json:"counted,omitempty"` // else the leader is still counting the use, and the limit does not hold yet
+	Path          []byte                 `protobuf:"bytes,8,opt,name=path,proto3" json:"path,omitempty"`        // of a folder
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quota) Reset() {
+	*x = Quota{}
+	mi := &file_admin_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quota) ProtoMessage() {}
+
+func (x *Quota) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quota.ProtoReflect.Descriptor instead.
+func (*Quota) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *Quota) GetKind() Quota_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Quota_NONE
+}
+
+func (x *Quota) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Quota) GetBytesMax() int64 {
+	if x != nil {
+		return x.BytesMax
+	}
+	return 0
+}
+
+func (x *Quota) GetFilesMax() int64 {
+	if x != nil {
+		return x.FilesMax
+	}
+	return 0
+}
+
+func (x *Quota) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Quota) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *Quota) GetCounted() bool {
+	if x != nil {
+		return x.Counted
+	}
+	return false
+}
+
+func (x *Quota) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+type SetQuotaRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          Quota_Kind             `protobuf:"varint,1,opt,name=kind,proto3,enum=dfs.admin.v1.Quota_Kind" json:"kind,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	BytesMax      *int64                 `protobuf:"varint,3,opt,name=bytes_max,json=bytesMax,proto3,oneof" json:"bytes_max,omitempty"` // missing: as before; 0: no limit
+	FilesMax      *int64                 `protobuf:"varint,4,opt,name=files_max,json=filesMax,proto3,oneof" json:"files_max,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetQuotaRequest) Reset() {
+	*x = SetQuotaRequest{}
+	mi := &file_admin_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetQuotaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetQuotaRequest) ProtoMessage() {}
+
+func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
+func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *SetQuotaRequest) GetKind() Quota_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Quota_NONE
+}
+
+func (x *SetQuotaRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *SetQuotaRequest) GetBytesMax() int64 {
+	if x != nil && x.BytesMax != nil {
+		return *x.BytesMax
+	}
+	return 0
+}
+
+func (x *SetQuotaRequest) GetFilesMax() int64 {
+	if x != nil && x.FilesMax != nil {
+		return *x.FilesMax
+	}
+	return 0
+}
+
+type SetQuotaReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ready         bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
+	Quota         *Quota                 `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"` // missing: there is none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetQuotaReply) Reset() {
+	*x = SetQuotaReply{}
+	mi := &file_admin_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetQuotaReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetQuotaReply) ProtoMessage() {}
+
+func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetQuotaReply.ProtoReflect.Descriptor instead.
+func (*SetQuotaReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *SetQuotaReply) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+func (x *SetQuotaReply) GetQuota() *Quota {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+type QuotasRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotasRequest) Reset() {
+	*x = QuotasRequest{}
+	mi := &file_admin_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotasRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotasRequest) ProtoMessage() {}
+
+func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotasRequest.ProtoReflect.Descriptor instead.
+func (*QuotasRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{71}
+}
+
+type QuotasReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Quotas        []*Quota               `protobuf:"bytes,1,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotasReply) Reset() {
+	*x = QuotasReply{}
+	mi := &file_admin_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotasReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotasReply) ProtoMessage() {}
+
+func (x *QuotasReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotasReply.ProtoReflect.Descriptor instead.
+func (*QuotasReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *QuotasReply) GetQuotas() []*Quota {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
 var File_admin_proto protoreflect.FileDescriptor
 
 const file_admin_proto_rawDesc = "" +
@@ -3436,9 +5175,13 @@ const file_admin_proto_rawDesc = "" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x12\x14\n" +
-	"\x05state\x18\x04 \x01(\tR\x05state\"G\n" +
+	"\x05state\x18\x04 \x01(\tR\x05state\"\xac\x02\n" +
 	"\bQuestion\x122\n" +
-	"\x05where\x18\x01 \x01(\v2\x1a.dfs.admin.v1.WhereRequestH\x00R\x05whereB\a\n" +
+	"\x05where\x18\x01 \x01(\v2\x1a.dfs.admin.v1.WhereRequestH\x00R\x05where\x12>\n" +
+	"\tsnapshots\x18\x02 \x01(\v2\x1e.dfs.admin.v1.SnapshotsRequestH\x00R\tsnapshots\x122\n" +
+	"\x05trash\x18\x03 \x01(\v2\x1a.dfs.admin.v1.TrashRequestH\x00R\x05trash\x128\n" +
+	"\auntrash\x18\x04 \x01(\v2\x1c.dfs.admin.v1.UntrashRequestH\x00R\auntrash\x125\n" +
+	"\x06quotas\x18\x05 \x01(\v2\x1b.dfs.admin.v1.QuotasRequestH\x00R\x06quotasB\a\n" +
 	"\x05about\"&\n" +
 	"\x10AddMasterRequest\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\"$\n" +
@@ -3570,7 +5313,123 @@ const file_admin_proto_rawDesc = "" +
 	"\x06RESUME\x10\x02\x12\n" +
 	"\n" +
 	"\x06CANCEL\x10\x03\"\x11\n" +
-	"\x0fControlJobReply2\xad\b\n" +
+	"\x0fControlJobReply\"4\n" +
+	"\x06Target\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\"{\n" +
+	"\bSnapshot\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"time_nanos\x18\x03 \x01(\x03R\ttimeNanos\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\x12\x14\n" +
+	"\x05frees\x18\x05 \x01(\x04R\x05frees\">\n" +
+	"\x10SnapshotsRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
+	"\x05sizes\x18\x02 \x01(\bR\x05sizes\"Z\n" +
+	"\x0eSnapshotsReply\x124\n" +
+	"\tsnapshots\x18\x01 \x03(\v2\x16.dfs.admin.v1.SnapshotR\tsnapshots\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"Q\n" +
+	"\x15CreateSnapshotRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"/\n" +
+	"\x15RemoveSnapshotRequest\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\"\x15\n" +
+	"\x13RemoveSnapshotReply\"_\n" +
+	"\vDiffRequest\x12,\n" +
+	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\"G\n" +
+	"\tDiffReply\x12:\n" +
+	"\vdifferences\x18\x01 \x03(\v2\x18.dfs.admin.v1.DifferenceR\vdifferences\"H\n" +
+	"\n" +
+	"Difference\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\x12\x12\n" +
+	"\x04mode\x18\x03 \x01(\rR\x04mode\"R\n" +
+	"\x0eRestoreRequest\x12,\n" +
+	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\"b\n" +
+	"\fRestoreReply\x12\x1a\n" +
+	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
+	"\aremoved\x18\x02 \x01(\x04R\aremoved\x12\x1c\n" +
+	"\tunchanged\x18\x03 \x01(\x04R\tunchanged\"U\n" +
+	"\fPurgeRequest\x12,\n" +
+	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\\\n" +
+	"\n" +
+	"PurgeReply\x12\x1c\n" +
+	"\tsnapshots\x18\x01 \x01(\x04R\tsnapshots\x12\x18\n" +
+	"\atrashed\x18\x02 \x01(\x04R\atrashed\x12\x16\n" +
+	"\x06inodes\x18\x03 \x01(\x04R\x06inodes\"J\n" +
+	"\x10FreeSpaceRequest\x12\x1d\n" +
+	"\n" +
+	"keep_nanos\x18\x01 \x01(\x03R\tkeepNanos\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\\\n" +
+	"\x0eFreeSpaceReply\x12\x1c\n" +
+	"\tsnapshots\x18\x01 \x01(\x04R\tsnapshots\x12\x18\n" +
+	"\atrashed\x18\x02 \x01(\x04R\atrashed\x12\x12\n" +
+	"\x04kept\x18\x03 \x01(\x04R\x04kept\"@\n" +
+	"\tTrashRule\x12!\n" +
+	"\fkeep_seconds\x18\x01 \x01(\x03R\vkeepSeconds\x12\x10\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"P\n" +
+	"\x0fSetTrashRequest\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12+\n" +
+	"\x04rule\x18\x02 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\"\x0f\n" +
+	"\rSetTrashReply\"&\n" +
+	"\fTrashRequest\x12\x16\n" +
+	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\x82\x01\n" +
+	"\n" +
+	"TrashReply\x12+\n" +
+	"\x04rule\x18\x01 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\x12/\n" +
+	"\aentries\x18\x02 \x03(\v2\x15.dfs.admin.v1.TrashedR\aentries\x12\x16\n" +
+	"\x06cookie\x18\x03 \x01(\x04R\x06cookie\"\x83\x01\n" +
+	"\aTrashed\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
+	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
+	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x18\n" +
+	"\aremoved\x18\x04 \x01(\x03R\aremoved\x12\x10\n" +
+	"\x03due\x18\x05 \x01(\x03R\x03due\x12\x10\n" +
+	"\x03uid\x18\x06 \x01(\rR\x03uid\">\n" +
+	"\x0eUntrashRequest\x12\x16\n" +
+	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\x12\x14\n" +
+	"\x05since\x18\x02 \x01(\x03R\x05since\"r\n" +
+	"\fUntrashReply\x12\x1a\n" +
+	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x14\n" +
+	"\x05errno\x18\x03 \x01(\rR\x05errno\x12\x16\n" +
+	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\"\x94\x02\n" +
+	"\x05Quota\x12,\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x18.dfs.admin.v1.Quota.KindR\x04kind\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1b\n" +
+	"\tbytes_max\x18\x03 \x01(\x03R\bbytesMax\x12\x1b\n" +
+	"\tfiles_max\x18\x04 \x01(\x03R\bfilesMax\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x14\n" +
+	"\x05files\x18\x06 \x01(\x03R\x05files\x12\x18\n" +
+	"\acounted\x18\a \x01(\bR\acounted\x12\x12\n" +
+	"\x04path\x18\b \x01(\fR\x04path\"1\n" +
+	"\x04Kind\x12\b\n" +
+	"\x04NONE\x10\x00\x12\n" +
+	"\n" +
+	"\x06FOLDER\x10\x01\x12\b\n" +
+	"\x04USER\x10\x02\x12\t\n" +
+	"\x05GROUP\x10\x03\"\xb7\x01\n" +
+	"\x0fSetQuotaRequest\x12,\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x18.dfs.admin.v1.Quota.KindR\x04kind\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12 \n" +
+	"\tbytes_max\x18\x03 \x01(\x03H\x00R\bbytesMax\x88\x01\x01\x12 \n" +
+	"\tfiles_max\x18\x04 \x01(\x03H\x01R\bfilesMax\x88\x01\x01B\f\n" +
+	"\n" +
+	"_bytes_maxB\f\n" +
+	"\n" +
+	"_files_max\"P\n" +
+	"\rSetQuotaReply\x12\x14\n" +
+	"\x05ready\x18\x01 \x01(\bR\x05ready\x12)\n" +
+	"\x05quota\x18\x02 \x01(\v2\x13.dfs.admin.v1.QuotaR\x05quota\"\x0f\n" +
+	"\rQuotasRequest\":\n" +
+	"\vQuotasReply\x12+\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\x82\x0e\n" +
 	"\x05Admin\x12@\n" +
 	"\x06Status\x12\x1b.dfs.admin.v1.StatusRequest\x1a\x19.dfs.admin.v1.StatusReply\x12=\n" +
 	"\x05Where\x12\x1a.dfs.admin.v1.WhereRequest\x1a\x18.dfs.admin.v1.WhereReply\x12=\n" +
@@ -3587,7 +5446,17 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"ControlJob\x12\x1f.dfs.admin.v1.ControlJobRequest\x1a\x1d.dfs.admin.v1.ControlJobReply\x12=\n" +
 	"\x05Drill\x12\x1a.dfs.admin.v1.DrillRequest\x1a\x18.dfs.admin.v1.DrillReply\x12?\n" +
-	"\x05Check\x12\x1a.dfs.admin.v1.CheckRequest\x1a\x18.dfs.admin.v1.CheckReply0\x01B\x13Z\x11dfs/proto/adminpbb\x06proto3"
+	"\x05Check\x12\x1a.dfs.admin.v1.CheckRequest\x1a\x18.dfs.admin.v1.CheckReply0\x01\x12I\n" +
+	"\tSnapshots\x12\x1e.dfs.admin.v1.SnapshotsRequest\x1a\x1c.dfs.admin.v1.SnapshotsReply\x12M\n" +
+	"\x0eCreateSnapshot\x12#.dfs.admin.v1.CreateSnapshotRequest\x1a\x16.dfs.admin.v1.Snapshot\x12X\n" +
+	"\x0eRemoveSnapshot\x12#.dfs.admin.v1.RemoveSnapshotRequest\x1a!.dfs.admin.v1.RemoveSnapshotReply\x12<\n" +
+	"\x04Diff\x12\x19.dfs.admin.v1.DiffRequest\x1a\x17.dfs.admin.v1.DiffReply0\x01\x12E\n" +
+	"\aRestore\x12\x1c.dfs.admin.v1.RestoreRequest\x1a\x1a.dfs.admin.v1.RestoreReply0\x01\x12=\n" +
+	"\x05Purge\x12\x1a.dfs.admin.v1.PurgeRequest\x1a\x18.dfs.admin.v1.PurgeReply\x12I\n" +
+	"\tFreeSpace\x12\x1e.dfs.admin.v1.FreeSpaceRequest\x1a\x1c.dfs.admin.v1.FreeSpaceReply\x12F\n" +
+	"\bSetTrash\x12\x1d.dfs.admin.v1.SetTrashRequest\x1a\x1b.dfs.admin.v1.SetTrashReply\x12F\n" +
+	"\bSetQuota\x12\x1d.dfs.admin.v1.SetQuotaRequest\x1a\x1b.dfs.admin.v1.SetQuotaReply\x12@\n" +
+	"\x06Quotas\x12\x1b.dfs.admin.v1.QuotasRequest\x1a\x19.dfs.admin.v1.QuotasReplyB\x13Z\x11dfs/proto/adminpbb\x06proto3"
 
 var (
 	file_admin_proto_rawDescOnce sync.Once
@@ -3601,108 +5470,174 @@ func file_admin_proto_rawDescGZIP() []byte {
 	return file_admin_proto_rawDescData
 }
 
-var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_admin_proto_goTypes = []any{
 	(SetServerRequest_Change)(0),  // 0: dfs.admin.v1.SetServerRequest.Change
 	(ControlJobRequest_Change)(0), // 1: dfs.admin.v1.ControlJobRequest.Change
-	(*LocksRequest)(nil),          // 2: dfs.admin.v1.LocksRequest
-	(*LocksReply)(nil),            // 3: dfs.admin.v1.LocksReply
-	(*Lock)(nil),                  // 4: dfs.admin.v1.Lock
-	(*StatusRequest)(nil),         // 5: dfs.admin.v1.StatusRequest
-	(*StatusReply)(nil),           // 6: dfs.admin.v1.StatusReply
-	(*Backlog)(nil),               // 7: dfs.admin.v1.Backlog
-	(*Repair)(nil),                // 8: dfs.admin.v1.Repair
-	(*HealthReason)(nil),          // 9: dfs.admin.v1.HealthReason
-	(*Master)(nil),                // 10: dfs.admin.v1.Master
-	(*Server)(nil),                // 11: dfs.admin.v1.Server
-	(*Group)(nil),                 // 12: dfs.admin.v1.Group
-	(*Session)(nil),               // 13: dfs.admin.v1.Session
-	(*WhereRequest)(nil),          // 14: dfs.admin.v1.WhereRequest
-	(*WhereReply)(nil),            // 15: dfs.admin.v1.WhereReply
-	(*WhereExtent)(nil),           // 16: dfs.admin.v1.WhereExtent
-	(*WhereFragment)(nil),         // 17: dfs.admin.v1.WhereFragment
-	(*Question)(nil),              // 18: dfs.admin.v1.Question
-	(*AddMasterRequest)(nil),      // 19: dfs.admin.v1.AddMasterRequest
-	(*AddMasterReply)(nil),        // 20: dfs.admin.v1.AddMasterReply
-	(*RemoveMasterRequest)(nil),   // 21: dfs.admin.v1.RemoveMasterRequest
-	(*RemoveMasterReply)(nil),     // 22: dfs.admin.v1.RemoveMasterReply
-	(*SetServerRequest)(nil),      // 23: dfs.admin.v1.SetServerRequest
-	(*SetServerReply)(nil),        // 24: dfs.admin.v1.SetServerReply
-	(*TransferLeaderRequest)(nil), // 25: dfs.admin.v1.TransferLeaderRequest
-	(*TransferLeaderReply)(nil),   // 26: dfs.admin.v1.TransferLeaderReply
-	(*ConfigRequest)(nil),         // 27: dfs.admin.v1.ConfigRequest
-	(*ConfigReply)(nil),           // 28: dfs.admin.v1.ConfigReply
-	(*Setting)(nil),               // 29: dfs.admin.v1.Setting
-	(*SetConfigRequest)(nil),      // 30: dfs.admin.v1.SetConfigRequest
-	(*SetConfigReply)(nil),        // 31: dfs.admin.v1.SetConfigReply
-	(*BackupRequest)(nil),         // 32: dfs.admin.v1.BackupRequest
-	(*BackupPart)(nil),            // 33: dfs.admin.v1.BackupPart
-	(*CheckRequest)(nil),          // 34: dfs.admin.v1.CheckRequest
-	(*CheckReply)(nil),            // 35: dfs.admin.v1.CheckReply
-	(*Finding)(nil),               // 36: dfs.admin.v1.Finding
-	(*DrillRequest)(nil),          // 37: dfs.admin.v1.DrillRequest
-	(*DrillReply)(nil),            // 38: dfs.admin.v1.DrillReply
-	(*JobsRequest)(nil),           // 39: dfs.admin.v1.JobsRequest
-	(*JobsReply)(nil),             // 40: dfs.admin.v1.JobsReply
-	(*Job)(nil),                   // 41: dfs.admin.v1.Job
-	(*StartJobRequest)(nil),       // 42: dfs.admin.v1.StartJobRequest
-	(*StartJobReply)(nil),         // 43: dfs.admin.v1.StartJobReply
-	(*ControlJobRequest)(nil),     // 44: dfs.admin.v1.ControlJobRequest
-	(*ControlJobReply)(nil),       // 45: dfs.admin.v1.ControlJobReply
+	(Quota_Kind)(0),               // 2: dfs.admin.v1.Quota.Kind
+	(*LocksRequest)(nil),          // 3: dfs.admin.v1.LocksRequest
+	(*LocksReply)(nil),            // 4: dfs.admin.v1.LocksReply
+	(*Lock)(nil),                  // 5: dfs.admin.v1.Lock
+	(*StatusRequest)(nil),         // 6: dfs.admin.v1.StatusRequest
+	(*StatusReply)(nil),           // 7: dfs.admin.v1.StatusReply
+	(*Backlog)(nil),               // 8: dfs.admin.v1.Backlog
+	(*Repair)(nil),                // 9: dfs.admin.v1.Repair
+	(*HealthReason)(nil),          // 10: dfs.admin.v1.HealthReason
+	(*Master)(nil),                // 11: dfs.admin.v1.Master
+	(*Server)(nil),                // 12: dfs.admin.v1.Server
+	(*Group)(nil),                 // 13: dfs.admin.v1.Group
+	(*Session)(nil),               // 14: dfs.admin.v1.Session
+	(*WhereRequest)(nil),          // 15: dfs.admin.v1.WhereRequest
+	(*WhereReply)(nil),            // 16: dfs.admin.v1.WhereReply
+	(*WhereExtent)(nil),           // 17: dfs.admin.v1.WhereExtent
+	(*WhereFragment)(nil),         // 18: dfs.admin.v1.WhereFragment
+	(*Question)(nil),              // 19: dfs.admin.v1.Question
+	(*AddMasterRequest)(nil),      // 20: dfs.admin.v1.AddMasterRequest
+	(*AddMasterReply)(nil),        // 21: dfs.admin.v1.AddMasterReply
+	(*RemoveMasterRequest)(nil),   // 22: dfs.admin.v1.RemoveMasterRequest
+	(*RemoveMasterReply)(nil),     // 23: dfs.admin.v1.RemoveMasterReply
+	(*SetServerRequest)(nil),      // 24: dfs.admin.v1.SetServerRequest
+	(*SetServerReply)(nil),        // 25: dfs.admin.v1.SetServerReply
+	(*TransferLeaderRequest)(nil), // 26: dfs.admin.v1.TransferLeaderRequest
+	(*TransferLeaderReply)(nil),   // 27: dfs.admin.v1.TransferLeaderReply
+	(*ConfigRequest)(nil),         // 28: dfs.admin.v1.ConfigRequest
+	(*ConfigReply)(nil),           // 29: dfs.admin.v1.ConfigReply
+	(*Setting)(nil),               // 30: dfs.admin.v1.Setting
+	(*SetConfigRequest)(nil),      // 31: dfs.admin.v1.SetConfigRequest
+	(*SetConfigReply)(nil),        // 32: dfs.admin.v1.SetConfigReply
+	(*BackupRequest)(nil),         // 33: dfs.admin.v1.BackupRequest
+	(*BackupPart)(nil),            // 34: dfs.admin.v1.BackupPart
+	(*CheckRequest)(nil),          // 35: dfs.admin.v1.CheckRequest
+	(*CheckReply)(nil),            // 36: dfs.admin.v1.CheckReply
+	(*Finding)(nil),               // 37: dfs.admin.v1.Finding
+	(*DrillRequest)(nil),          // 38: dfs.admin.v1.DrillRequest
+	(*DrillReply)(nil),            // 39: dfs.admin.v1.DrillReply
+	(*JobsRequest)(nil),           // 40: dfs.admin.v1.JobsRequest
+	(*JobsReply)(nil),             // 41: dfs.admin.v1.JobsReply
+	(*Job)(nil),                   // 42: dfs.admin.v1.Job
+	(*StartJobRequest)(nil),       // 43: dfs.admin.v1.StartJobRequest
+	(*StartJobReply)(nil),         // 44: dfs.admin.v1.StartJobReply
+	(*ControlJobRequest)(nil),     // 45: dfs.admin.v1.ControlJobRequest
+	(*ControlJobReply)(nil),       // 46: dfs.admin.v1.ControlJobReply
+	(*Target)(nil),                // 47: dfs.admin.v1.Target
+	(*Snapshot)(nil),              // 48: dfs.admin.v1.Snapshot
+	(*SnapshotsRequest)(nil),      // 49: dfs.admin.v1.SnapshotsRequest
+	(*SnapshotsReply)(nil),        // 50: dfs.admin.v1.SnapshotsReply
+	(*CreateSnapshotRequest)(nil), // 51: dfs.admin.v1.CreateSnapshotRequest
+	(*RemoveSnapshotRequest)(nil), // 52: dfs.admin.v1.RemoveSnapshotRequest
+	(*RemoveSnapshotReply)(nil),   // 53: dfs.admin.v1.RemoveSnapshotReply
+	(*DiffRequest)(nil),           // 54: dfs.admin.v1.DiffRequest
+	(*DiffReply)(nil),             // 55: dfs.admin.v1.DiffReply
+	(*Difference)(nil),            // 56: dfs.admin.v1.Difference
+	(*RestoreRequest)(nil),        // 57: dfs.admin.v1.RestoreRequest
+	(*RestoreReply)(nil),          // 58: dfs.admin.v1.RestoreReply
+	(*PurgeRequest)(nil),          // 59: dfs.admin.v1.PurgeRequest
+	(*PurgeReply)(nil),            // 60: dfs.admin.v1.PurgeReply
+	(*FreeSpaceRequest)(nil),      // 61: dfs.admin.v1.FreeSpaceRequest
+	(*FreeSpaceReply)(nil),        // 62: dfs.admin.v1.FreeSpaceReply
+	(*TrashRule)(nil),             // 63: dfs.admin.v1.TrashRule
+	(*SetTrashRequest)(nil),       // 64: dfs.admin.v1.SetTrashRequest
+	(*SetTrashReply)(nil),         // 65: dfs.admin.v1.SetTrashReply
+	(*TrashRequest)(nil),          // 66: dfs.admin.v1.TrashRequest
+	(*TrashReply)(nil),            // 67: dfs.admin.v1.TrashReply
+	(*Trashed)(nil),               // 68: dfs.admin.v1.Trashed
+	(*UntrashRequest)(nil),        // 69: dfs.admin.v1.UntrashRequest
+	(*UntrashReply)(nil),          // 70: dfs.admin.v1.UntrashReply
+	(*Quota)(nil),                 // 71: dfs.admin.v1.Quota
+	(*SetQuotaRequest)(nil),       // 72: dfs.admin.v1.SetQuotaRequest
+	(*SetQuotaReply)(nil),         // 73: dfs.admin.v1.SetQuotaReply
+	(*QuotasRequest)(nil),         // 74: dfs.admin.v1.QuotasRequest
+	(*QuotasReply)(nil),           // 75: dfs.admin.v1.QuotasReply
 }
 var file_admin_proto_depIdxs = []int32{
-	4,  // 0: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
-	9,  // 1: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
-	10, // 2: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
-	11, // 3: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
-	12, // 4: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
-	13, // 5: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
-	8,  // 6: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
-	7,  // 7: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
-	16, // 8: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
-	17, // 9: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
-	14, // 10: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
-	0,  // 11: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
-	29, // 12: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
-	36, // 13: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
-	41, // 14: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
-	1,  // 15: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
-	5,  // 16: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	14, // 17: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	2,  // 18: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	19, // 19: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	21, // 20: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	23, // 21: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	25, // 22: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	27, // 23: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	30, // 24: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	32, // 25: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	39, // 26: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	42, // 27: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	44, // 28: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	37, // 29: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	34, // 30: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	6,  // 31: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	15, // 32: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	3,  // 33: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	20, // 34: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	22, // 35: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	24, // 36: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	26, // 37: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	28, // 38: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	31, // 39: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	33, // 40: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	40, // 41: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	43, // 42: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	45, // 43: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	38, // 44: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	35, // 45: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	31, // [31:46] is the sub-list for method output_type
-	16, // [16:31] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	5,  // 0: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
+	10, // 1: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
+	11, // 2: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
+	12, // 3: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
+	13, // 4: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
+	14, // 5: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
+	9,  // 6: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
+	8,  // 7: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
+	17, // 8: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
+	18, // 9: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
+	15, // 10: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
+	49, // 11: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
+	66, // 12: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
+	69, // 13: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
+	74, // 14: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
+	0,  // 15: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
+	30, // 16: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
+	37, // 17: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
+	42, // 18: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
+	1,  // 19: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
+	48, // 20: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
+	47, // 21: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
+	56, // 22: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
+	47, // 23: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
+	47, // 24: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
+	63, // 25: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
+	63, // 26: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
+	68, // 27: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
+	2,  // 28: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	2,  // 29: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	71, // 30: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	71, // 31: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	6,  // 32: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	15, // 33: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	3,  // 34: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	20, // 35: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	22, // 36: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	24, // 37: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	26, // 38: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	28, // 39: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	31, // 40: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	33, // 41: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	40, // 42: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	43, // 43: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	45, // 44: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	38, // 45: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	35, // 46: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	49, // 47: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	51, // 48: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	52, // 49: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	54, // 50: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	57, // 51: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	59, // 52: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	61, // 53: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	64, // 54: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	72, // 55: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	74, // 56: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	7,  // 57: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	16, // 58: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	4,  // 59: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	21, // 60: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	23, // 61: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	25, // 62: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	27, // 63: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	29, // 64: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	32, // 65: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	34, // 66: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	41, // 67: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	44, // 68: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	46, // 69: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	39, // 70: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	36, // 71: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	50, // 72: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	48, // 73: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	53, // 74: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	55, // 75: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	58, // 76: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	60, // 77: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	62, // 78: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	65, // 79: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	73, // 80: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	75, // 81: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	57, // [57:82] is the sub-list for method output_type
+	32, // [32:57] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
@@ -3712,14 +5647,19 @@ func file_admin_proto_init() {
 	}
 	file_admin_proto_msgTypes[16].OneofWrappers = []any{
 		(*Question_Where)(nil),
+		(*Question_Snapshots)(nil),
+		(*Question_Trash)(nil),
+		(*Question_Untrash)(nil),
+		(*Question_Quotas)(nil),
 	}
+	file_admin_proto_msgTypes[69].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_proto_rawDesc), len(file_admin_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   44,
+			NumEnums:      3,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -330,6 +330,17 @@ type Command struct {
 	//	*Command_VoidLeases
 	//	*Command_PutEntries
 	//	*Command_PutArea
+	//	*Command_PutSnapshot
+	//	*Command_RemoveSnapshot
+	//	*Command_Sweep
+	//	*Command_Purge
+	//	*Command_Recover
+	//	*Command_PutTrashRule
+	//	*Command_Untrash
+	//	*Command_FreeTrash
+	//	*Command_PutQuota
+	//	*Command_CountQuota
+	//	*Command_Refuse
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -695,6 +706,105 @@ func (x *Command) GetPutArea() *PutArea {
 	return nil
 }
 
+func (x *Command) GetPutSnapshot() *PutSnapshot {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutSnapshot); ok {
+			return x.PutSnapshot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveSnapshot() *RemoveSnapshot {
+	if x != nil {
+		if x, ok := x.Op.(*Command_RemoveSnapshot); ok {
+			return x.RemoveSnapshot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSweep() *Sweep {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Sweep); ok {
+			return x.Sweep
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPurge() *Purge {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Purge); ok {
+			return x.Purge
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecover() *Recover {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Recover); ok {
+			return x.Recover
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutTrashRule() *PutTrashRule {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutTrashRule); ok {
+			return x.PutTrashRule
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUntrash() *Untrash {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Untrash); ok {
+			return x.Untrash
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetFreeTrash() *FreeTrash {
+	if x != nil {
+		if x, ok := x.Op.(*Command_FreeTrash); ok {
+			return x.FreeTrash
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPutQuota() *PutQuota {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutQuota); ok {
+			return x.PutQuota
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCountQuota() *CountQuota {
+	if x != nil {
+		if x, ok := x.Op.(*Command_CountQuota); ok {
+			return x.CountQuota
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRefuse() *Refuse {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Refuse); ok {
+			return x.Refuse
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -827,6 +937,50 @@ type Command_PutArea struct {
 	PutArea *PutArea `protobuf:"bytes,45,opt,name=put_area,json=putArea,proto3,oneof"`
 }
 
+type Command_PutSnapshot struct {
+	PutSnapshot *PutSnapshot `protobuf:"bytes,46,opt,name=put_snapshot,json=putSnapshot,proto3,oneof"`
+}
+
+type Command_RemoveSnapshot struct {
+	RemoveSnapshot *RemoveSnapshot `protobuf:"bytes,47,opt,name=remove_snapshot,json=removeSnapshot,proto3,oneof"`
+}
+
+type Command_Sweep struct {
+	Sweep *Sweep `protobuf:"bytes,48,opt,name=sweep,proto3,oneof"`
+}
+
+type Command_Purge struct {
+	Purge *Purge `protobuf:"bytes,49,opt,name=purge,proto3,oneof"`
+}
+
+type Command_Recover struct {
+	Recover *Recover `protobuf:"bytes,50,opt,name=recover,proto3,oneof"`
+}
+
+type Command_PutTrashRule struct {
+	PutTrashRule *PutTrashRule `protobuf:"bytes,51,opt,name=put_trash_rule,json=putTrashRule,proto3,oneof"`
+}
+
+type Command_Untrash struct {
+	Untrash *Untrash `protobuf:"bytes,52,opt,name=untrash,proto3,oneof"`
+}
+
+type Command_FreeTrash struct {
+	FreeTrash *FreeTrash `protobuf:"bytes,53,opt,name=free_trash,json=freeTrash,proto3,oneof"`
+}
+
+type Command_PutQuota struct {
+	PutQuota *PutQuota `protobuf:"bytes,54,opt,name=put_quota,json=putQuota,proto3,oneof"`
+}
+
+type Command_CountQuota struct {
+	CountQuota *CountQuota `protobuf:"bytes,55,opt,name=count_quota,json=countQuota,proto3,oneof"`
+}
+
+type Command_Refuse struct {
+	Refuse *Refuse `protobuf:"bytes,56,opt,name=refuse,proto3,oneof"`
+}
+
 func (*Command_Create) isCommand_Op() {}
 
 func (*Command_Link) isCommand_Op() {}
@@ -890,6 +1044,28 @@ func (*Command_VoidLeases) isCommand_Op() {}
 func (*Command_PutEntries) isCommand_Op() {}
 
 func (*Command_PutArea) isCommand_Op() {}
+
+func (*Command_PutSnapshot) isCommand_Op() {}
+
+func (*Command_RemoveSnapshot) isCommand_Op() {}
+
+func (*Command_Sweep) isCommand_Op() {}
+
+func (*Command_Purge) isCommand_Op() {}
+
+func (*Command_Recover) isCommand_Op() {}
+
+func (*Command_PutTrashRule) isCommand_Op() {}
+
+func (*Command_Untrash) isCommand_Op() {}
+
+func (*Command_FreeTrash) isCommand_Op() {}
+
+func (*Command_PutQuota) isCommand_Op() {}
+
+func (*Command_CountQuota) isCommand_Op() {}
+
+func (*Command_Refuse) isCommand_Op() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3635,6 +3811,655 @@ func (x *Place) GetCookie() uint64 {
 	return 0
 }
 
+// The rest is of level 7.
+type PutSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // empty: the schedule
+	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutSnapshot) Reset() {
+	*x = PutSnapshot{}
+	mi := &file_log_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutSnapshot) ProtoMessage() {}
+
+func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutSnapshot.ProtoReflect.Descriptor instead.
+func (*PutSnapshot) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *PutSnapshot) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PutSnapshot) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *PutSnapshot) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+type RemoveSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveSnapshot) Reset() {
+	*x = RemoveSnapshot{}
+	mi := &file_log_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveSnapshot) ProtoMessage() {}
+
+func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveSnapshot.ProtoReflect.Descriptor instead.
+func (*RemoveSnapshot) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *RemoveSnapshot) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+type Sweep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Sweep) Reset() {
+	*x = Sweep{}
+	mi := &file_log_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Sweep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Sweep) ProtoMessage() {}
+
+func (x *Sweep) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
+func (*Sweep) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{47}
+}
+
+type Purge struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Purge) Reset() {
+	*x = Purge{}
+	mi := &file_log_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Purge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Purge) ProtoMessage() {}
+
+func (x *Purge) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Purge.ProtoReflect.Descriptor instead.
+func (*Purge) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *Purge) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+type Recover struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          uint64                 `protobuf:"fixed64,1,opt,name=from,proto3" json:"from,omitempty"`
+	Folder        uint64                 `protobuf:"varint,2,opt,name=folder,proto3" json:"folder,omitempty"`
+	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Into          uint64                 `protobuf:"varint,4,opt,name=into,proto3" json:"into,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Recover) Reset() {
+	*x = Recover{}
+	mi := &file_log_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Recover) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Recover) ProtoMessage() {}
+
+func (x *Recover) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Recover.ProtoReflect.Descriptor instead.
+func (*Recover) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *Recover) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *Recover) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *Recover) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Recover) GetInto() uint64 {
+	if x != nil {
+		return x.Into
+	}
+	return 0
+}
+
+type PutTrashRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	KeepSeconds   int64                  `protobuf:"varint,2,opt,name=keep_seconds,json=keepSeconds,proto3" json:"keep_seconds,omitempty"`
+	All           bool                   `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"`
+	Inherit       bool                   `protobuf:"varint,4,opt,name=inherit,proto3" json:"inherit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutTrashRule) Reset() {
+	*x = PutTrashRule{}
+	mi := &file_log_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutTrashRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutTrashRule) ProtoMessage() {}
+
+func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
+func (*PutTrashRule) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *PutTrashRule) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *PutTrashRule) GetKeepSeconds() int64 {
+	if x != nil {
+		return x.KeepSeconds
+	}
+	return 0
+}
+
+func (x *PutTrashRule) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *PutTrashRule) GetInherit() bool {
+	if x != nil {
+		return x.Inherit
+	}
+	return false
+}
+
+type Untrash struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Folder        uint64                 `protobuf:"varint,2,opt,name=folder,proto3" json:"folder,omitempty"`
+	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Untrash) Reset() {
+	*x = Untrash{}
+	mi := &file_log_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Untrash) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Untrash) ProtoMessage() {}
+
+func (x *Untrash) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
+func (*Untrash) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *Untrash) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Untrash) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *Untrash) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+type FreeTrash struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Inodes        []uint64               `protobuf:"varint,1,rep,packed,name=inodes,proto3" json:"inodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FreeTrash) Reset() {
+	*x = FreeTrash{}
+	mi := &file_log_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FreeTrash) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FreeTrash) ProtoMessage() {}
+
+func (x *FreeTrash) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
+func (*FreeTrash) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *FreeTrash) GetInodes() []uint64 {
+	if x != nil {
+		return x.Inodes
+	}
+	return nil
+}
+
+type QuotaID struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaID) Reset() {
+	*x = QuotaID{}
+	mi := &file_log_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaID) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaID) ProtoMessage() {}
+
+func (x *QuotaID) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
+func (*QuotaID) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *QuotaID) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *QuotaID) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+type PutQuota struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            *QuotaID               `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Files         int64                  `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutQuota) Reset() {
+	*x = PutQuota{}
+	mi := &file_log_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutQuota) ProtoMessage() {}
+
+func (x *PutQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
+func (*PutQuota) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *PutQuota) GetId() *QuotaID {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *PutQuota) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *PutQuota) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+type CountQuota struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            *QuotaID               `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Since         *Time                  `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	Bytes         int64                  `protobuf:"zigzag64,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Files         int64                  `protobuf:"zigzag64,4,opt,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountQuota) Reset() {
+	*x = CountQuota{}
+	mi := &file_log_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountQuota) ProtoMessage() {}
+
+func (x *CountQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
+func (*CountQuota) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *CountQuota) GetId() *QuotaID {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *CountQuota) GetSince() *Time {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *CountQuota) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *CountQuota) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+type Refuse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Refuse) Reset() {
+	*x = Refuse{}
+	mi := &file_log_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Refuse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Refuse) ProtoMessage() {}
+
+func (x *Refuse) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
+func (*Refuse) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Refuse) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
+}
+
 var File_log_proto protoreflect.FileDescriptor
 
 const file_log_proto_rawDesc = "" +
@@ -3660,7 +4485,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xac\x0e\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\x81\x13\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -3707,7 +4532,20 @@ const file_log_proto_rawDesc = "" +
 	"voidLeases\x129\n" +
 	"\vput_entries\x18, \x01(\v2\x16.dfs.log.v1.PutEntriesH\x00R\n" +
 	"putEntries\x120\n" +
-	"\bput_area\x18- \x01(\v2\x13.dfs.log.v1.PutAreaH\x00R\aputAreaB\x04\n" +
+	"\bput_area\x18- \x01(\v2\x13.dfs.log.v1.PutAreaH\x00R\aputArea\x12<\n" +
+	"\fput_snapshot\x18. \x01(\v2\x17.dfs.log.v1.PutSnapshotH\x00R\vputSnapshot\x12E\n" +
+	"\x0fremove_snapshot\x18/ \x01(\v2\x1a.dfs.log.v1.RemoveSnapshotH\x00R\x0eremoveSnapshot\x12)\n" +
+	"\x05sweep\x180 \x01(\v2\x11.dfs.log.v1.SweepH\x00R\x05sweep\x12)\n" +
+	"\x05purge\x181 \x01(\v2\x11.dfs.log.v1.PurgeH\x00R\x05purge\x12/\n" +
+	"\arecover\x182 \x01(\v2\x13.dfs.log.v1.RecoverH\x00R\arecover\x12@\n" +
+	"\x0eput_trash_rule\x183 \x01(\v2\x18.dfs.log.v1.PutTrashRuleH\x00R\fputTrashRule\x12/\n" +
+	"\auntrash\x184 \x01(\v2\x13.dfs.log.v1.UntrashH\x00R\auntrash\x126\n" +
+	"\n" +
+	"free_trash\x185 \x01(\v2\x15.dfs.log.v1.FreeTrashH\x00R\tfreeTrash\x123\n" +
+	"\tput_quota\x186 \x01(\v2\x14.dfs.log.v1.PutQuotaH\x00R\bputQuota\x129\n" +
+	"\vcount_quota\x187 \x01(\v2\x16.dfs.log.v1.CountQuotaH\x00R\n" +
+	"countQuota\x12,\n" +
+	"\x06refuse\x188 \x01(\v2\x12.dfs.log.v1.RefuseH\x00R\x06refuseB\x04\n" +
 	"\x02op\"\xca\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -3929,7 +4767,47 @@ const file_log_proto_rawDesc = "" +
 	"\x05error\x18\x13 \x01(\fR\x05error\"1\n" +
 	"\x05Place\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
-	"\x06cookie\x18\x02 \x01(\x04R\x06cookieB\x11Z\x0fdfs/proto/logpbb\x06proto3"
+	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\"G\n" +
+	"\vPutSnapshot\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"(\n" +
+	"\x0eRemoveSnapshot\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\"\a\n" +
+	"\x05Sweep\"\x19\n" +
+	"\x05Purge\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\"]\n" +
+	"\aRecover\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x06R\x04from\x12\x16\n" +
+	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\x12\x12\n" +
+	"\x04into\x18\x04 \x01(\x04R\x04into\"o\n" +
+	"\fPutTrashRule\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12!\n" +
+	"\fkeep_seconds\x18\x02 \x01(\x03R\vkeepSeconds\x12\x10\n" +
+	"\x03all\x18\x03 \x01(\bR\x03all\x12\x18\n" +
+	"\ainherit\x18\x04 \x01(\bR\ainherit\"G\n" +
+	"\aUntrash\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
+	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\"#\n" +
+	"\tFreeTrash\x12\x16\n" +
+	"\x06inodes\x18\x01 \x03(\x04R\x06inodes\"5\n" +
+	"\aQuotaID\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"[\n" +
+	"\bPutQuota\x12#\n" +
+	"\x02id\x18\x01 \x01(\v2\x13.dfs.log.v1.QuotaIDR\x02id\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x14\n" +
+	"\x05files\x18\x03 \x01(\x03R\x05files\"\x85\x01\n" +
+	"\n" +
+	"CountQuota\x12#\n" +
+	"\x02id\x18\x01 \x01(\v2\x13.dfs.log.v1.QuotaIDR\x02id\x12&\n" +
+	"\x05since\x18\x02 \x01(\v2\x10.dfs.log.v1.TimeR\x05since\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x12R\x05bytes\x12\x14\n" +
+	"\x05files\x18\x04 \x01(\x12R\x05files\"\x1e\n" +
+	"\x06Refuse\x12\x14\n" +
+	"\x05errno\x18\x01 \x01(\rR\x05errnoB\x11Z\x0fdfs/proto/logpbb\x06proto3"
 
 var (
 	file_log_proto_rawDescOnce sync.Once
@@ -3943,53 +4821,65 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_log_proto_goTypes = []any{
-	(*Batch)(nil),        // 0: dfs.log.v1.Batch
-	(*Time)(nil),         // 1: dfs.log.v1.Time
-	(*Cred)(nil),         // 2: dfs.log.v1.Cred
-	(*Extent)(nil),       // 3: dfs.log.v1.Extent
-	(*Command)(nil),      // 4: dfs.log.v1.Command
-	(*Create)(nil),       // 5: dfs.log.v1.Create
-	(*Link)(nil),         // 6: dfs.log.v1.Link
-	(*Unlink)(nil),       // 7: dfs.log.v1.Unlink
-	(*Rmdir)(nil),        // 8: dfs.log.v1.Rmdir
-	(*Rename)(nil),       // 9: dfs.log.v1.Rename
-	(*SetAttr)(nil),      // 10: dfs.log.v1.SetAttr
-	(*SetXattr)(nil),     // 11: dfs.log.v1.SetXattr
-	(*RemoveXattr)(nil),  // 12: dfs.log.v1.RemoveXattr
-	(*Commit)(nil),       // 13: dfs.log.v1.Commit
-	(*Replay)(nil),       // 14: dfs.log.v1.Replay
-	(*FileCommit)(nil),   // 15: dfs.log.v1.FileCommit
-	(*ChunkCommit)(nil),  // 16: dfs.log.v1.ChunkCommit
-	(*Lock)(nil),         // 17: dfs.log.v1.Lock
-	(*SetLock)(nil),      // 18: dfs.log.v1.SetLock
-	(*PutLocks)(nil),     // 19: dfs.log.v1.PutLocks
-	(*Fallocate)(nil),    // 20: dfs.log.v1.Fallocate
-	(*CopyRange)(nil),    // 21: dfs.log.v1.CopyRange
-	(*SetPresent)(nil),   // 22: dfs.log.v1.SetPresent
-	(*Access)(nil),       // 23: dfs.log.v1.Access
-	(*SetPolicy)(nil),    // 24: dfs.log.v1.SetPolicy
-	(*GrantIDs)(nil),     // 25: dfs.log.v1.GrantIDs
-	(*OpenSession)(nil),  // 26: dfs.log.v1.OpenSession
-	(*CloseSession)(nil), // 27: dfs.log.v1.CloseSession
-	(*Reap)(nil),         // 28: dfs.log.v1.Reap
-	(*DropChunks)(nil),   // 29: dfs.log.v1.DropChunks
-	(*Bootstrap)(nil),    // 30: dfs.log.v1.Bootstrap
-	(*Server)(nil),       // 31: dfs.log.v1.Server
-	(*Acting)(nil),       // 32: dfs.log.v1.Acting
-	(*PutMap)(nil),       // 33: dfs.log.v1.PutMap
-	(*PutMaster)(nil),    // 34: dfs.log.v1.PutMaster
-	(*RemoveMaster)(nil), // 35: dfs.log.v1.RemoveMaster
-	(*SetConfig)(nil),    // 36: dfs.log.v1.SetConfig
-	(*SetLevel)(nil),     // 37: dfs.log.v1.SetLevel
-	(*VoidLeases)(nil),   // 38: dfs.log.v1.VoidLeases
-	(*PutEntries)(nil),   // 39: dfs.log.v1.PutEntries
-	(*PutArea)(nil),      // 40: dfs.log.v1.PutArea
-	(*Entrance)(nil),     // 41: dfs.log.v1.Entrance
-	(*Entry)(nil),        // 42: dfs.log.v1.Entry
-	(*PutJob)(nil),       // 43: dfs.log.v1.PutJob
-	(*Place)(nil),        // 44: dfs.log.v1.Place
+	(*Batch)(nil),          // 0: dfs.log.v1.Batch
+	(*Time)(nil),           // 1: dfs.log.v1.Time
+	(*Cred)(nil),           // 2: dfs.log.v1.Cred
+	(*Extent)(nil),         // 3: dfs.log.v1.Extent
+	(*Command)(nil),        // 4: dfs.log.v1.Command
+	(*Create)(nil),         // 5: dfs.log.v1.Create
+	(*Link)(nil),           // 6: dfs.log.v1.Link
+	(*Unlink)(nil),         // 7: dfs.log.v1.Unlink
+	(*Rmdir)(nil),          // 8: dfs.log.v1.Rmdir
+	(*Rename)(nil),         // 9: dfs.log.v1.Rename
+	(*SetAttr)(nil),        // 10: dfs.log.v1.SetAttr
+	(*SetXattr)(nil),       // 11: dfs.log.v1.SetXattr
+	(*RemoveXattr)(nil),    // 12: dfs.log.v1.RemoveXattr
+	(*Commit)(nil),         // 13: dfs.log.v1.Commit
+	(*Replay)(nil),         // 14: dfs.log.v1.Replay
+	(*FileCommit)(nil),     // 15: dfs.log.v1.FileCommit
+	(*ChunkCommit)(nil),    // 16: dfs.log.v1.ChunkCommit
+	(*Lock)(nil),           // 17: dfs.log.v1.Lock
+	(*SetLock)(nil),        // 18: dfs.log.v1.SetLock
+	(*PutLocks)(nil),       // 19: dfs.log.v1.PutLocks
+	(*Fallocate)(nil),      // 20: dfs.log.v1.Fallocate
+	(*CopyRange)(nil),      // 21: dfs.log.v1.CopyRange
+	(*SetPresent)(nil),     // 22: dfs.log.v1.SetPresent
+	(*Access)(nil),         // 23: dfs.log.v1.Access
+	(*SetPolicy)(nil),      // 24: dfs.log.v1.SetPolicy
+	(*GrantIDs)(nil),       // 25: dfs.log.v1.GrantIDs
+	(*OpenSession)(nil),    // 26: dfs.log.v1.OpenSession
+	(*CloseSession)(nil),   // 27: dfs.log.v1.CloseSession
+	(*Reap)(nil),           // 28: dfs.log.v1.Reap
+	(*DropChunks)(nil),     // 29: dfs.log.v1.DropChunks
+	(*Bootstrap)(nil),      // 30: dfs.log.v1.Bootstrap
+	(*Server)(nil),         // 31: dfs.log.v1.Server
+	(*Acting)(nil),         // 32: dfs.log.v1.Acting
+	(*PutMap)(nil),         // 33: dfs.log.v1.PutMap
+	(*PutMaster)(nil),      // 34: dfs.log.v1.PutMaster
+	(*RemoveMaster)(nil),   // 35: dfs.log.v1.RemoveMaster
+	(*SetConfig)(nil),      // 36: dfs.log.v1.SetConfig
+	(*SetLevel)(nil),       // 37: dfs.log.v1.SetLevel
+	(*VoidLeases)(nil),     // 38: dfs.log.v1.VoidLeases
+	(*PutEntries)(nil),     // 39: dfs.log.v1.PutEntries
+	(*PutArea)(nil),        // 40: dfs.log.v1.PutArea
+	(*Entrance)(nil),       // 41: dfs.log.v1.Entrance
+	(*Entry)(nil),          // 42: dfs.log.v1.Entry
+	(*PutJob)(nil),         // 43: dfs.log.v1.PutJob
+	(*Place)(nil),          // 44: dfs.log.v1.Place
+	(*PutSnapshot)(nil),    // 45: dfs.log.v1.PutSnapshot
+	(*RemoveSnapshot)(nil), // 46: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),          // 47: dfs.log.v1.Sweep
+	(*Purge)(nil),          // 48: dfs.log.v1.Purge
+	(*Recover)(nil),        // 49: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),   // 50: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),        // 51: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),      // 52: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),        // 53: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),       // 54: dfs.log.v1.PutQuota
+	(*CountQuota)(nil),     // 55: dfs.log.v1.CountQuota
+	(*Refuse)(nil),         // 56: dfs.log.v1.Refuse
 }
 var file_log_proto_depIdxs = []int32{
 	4,  // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -4027,30 +4917,44 @@ var file_log_proto_depIdxs = []int32{
 	38, // 32: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
 	39, // 33: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
 	40, // 34: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	1,  // 35: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,  // 36: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15, // 37: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16, // 38: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13, // 39: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,  // 40: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,  // 41: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,  // 42: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,  // 43: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17, // 44: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17, // 45: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,  // 46: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31, // 47: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32, // 48: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	42, // 49: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	41, // 50: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,  // 51: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,  // 52: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	44, // 53: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	45, // 35: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	46, // 36: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	47, // 37: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	48, // 38: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	49, // 39: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	50, // 40: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	51, // 41: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	52, // 42: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	54, // 43: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	55, // 44: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	56, // 45: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	1,  // 46: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,  // 47: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15, // 48: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16, // 49: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13, // 50: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,  // 51: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,  // 52: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,  // 53: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,  // 54: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17, // 55: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17, // 56: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,  // 57: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31, // 58: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32, // 59: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	42, // 60: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	41, // 61: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,  // 62: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,  // 63: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	44, // 64: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	53, // 65: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	53, // 66: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,  // 67: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	68, // [68:68] is the sub-list for method output_type
+	68, // [68:68] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -4091,6 +4995,17 @@ func file_log_proto_init() {
 		(*Command_VoidLeases)(nil),
 		(*Command_PutEntries)(nil),
 		(*Command_PutArea)(nil),
+		(*Command_PutSnapshot)(nil),
+		(*Command_RemoveSnapshot)(nil),
+		(*Command_Sweep)(nil),
+		(*Command_Purge)(nil),
+		(*Command_Recover)(nil),
+		(*Command_PutTrashRule)(nil),
+		(*Command_Untrash)(nil),
+		(*Command_FreeTrash)(nil),
+		(*Command_PutQuota)(nil),
+		(*Command_CountQuota)(nil),
+		(*Command_Refuse)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
@@ -4099,7 +5014,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

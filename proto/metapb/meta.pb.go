@@ -32,6 +32,7 @@ const (
 	Feature_FEATURE_NONE         Feature = 0
 	Feature_FEATURE_RECALL_KINDS Feature = 1 // Recall.kind
 	Feature_FEATURE_TURNS        Feature = 2 // the queue for exclusive leases, and missed names
+	Feature_FEATURE_QUOTAS       Feature = 4 // grants, and the recalls RESUME and RETURN_GRANTS
 )
 
 // Enum value maps for Feature.
@@ -40,11 +41,13 @@ var (
 		0: "FEATURE_NONE",
 		1: "FEATURE_RECALL_KINDS",
 		2: "FEATURE_TURNS",
+		4: "FEATURE_QUOTAS",
 	}
 	Feature_value = map[string]int32{
 		"FEATURE_NONE":         0,
 		"FEATURE_RECALL_KINDS": 1,
 		"FEATURE_TURNS":        2,
+		"FEATURE_QUOTAS":       4,
 	}
 )
 
@@ -81,6 +84,8 @@ const (
 	Recall_LEASES        Recall_Kind = 0 // return these leases. With exclusive set: downgrade the lease to a shared one
 	Recall_FLUSH_ALL     Recall_Kind = 1 // send all queued changes and commit all written bytes, then answer. The leases stay
 	Recall_RETURN_UNUSED Recall_Kind = 2 // return what programs have not used lately
+	Recall_RESUME        Recall_Kind = 3 // ends the hold of a FLUSH_ALL
+	Recall_RETURN_GRANTS Recall_Kind = 4 // use these grants no more, send what has used them, report closed files, then answer
 )
 
 // Enum value maps for Recall_Kind.
@@ -89,11 +94,15 @@ var (
 		0: "LEASES",
 		1: "FLUSH_ALL",
 		2: "RETURN_UNUSED",
+		3: "RESUME",
+		4: "RETURN_GRANTS",
 	}
 	Recall_Kind_value = map[string]int32{
 		"LEASES":        0,
 		"FLUSH_ALL":     1,
 		"RETURN_UNUSED": 2,
+		"RESUME":        3,
+		"RETURN_GRANTS": 4,
 	}
 )
 
@@ -747,7 +756,11 @@ type Recall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Leases        []*Lease               `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
 	Kind          Recall_Kind            `protobuf:"varint,2,opt,name=kind,proto3,enum=dfs.meta.v1.Recall_Kind" json:"kind,omitempty"` // only sessions with FEATURE_RECALL_KINDS get other kinds than LEASES
-	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`                          // of a FLUSH_ALL, for ReturnRequest.flushed
+	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`                          // of a FLUSH_ALL or a RETURN_GRANTS, for ReturnRequest
+	Hold          bool                   `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`                              // FLUSH_ALL: a snapshot follows. Until RESUME, acknowledge no fsync before its commit
+	Rules         uint32                 `protobuf:"varint,5,opt,name=rules,proto3" json:"rules,omitempty"`                            // dfs.Rules
+	Accounts      []*Account             `protobuf:"bytes,6,rep,name=accounts,proto3" json:"accounts,omitempty"`                       // RETURN_GRANTS
+	AllAccounts   bool                   `protobuf:"varint,7,opt,name=all_accounts,json=allAccounts,proto3" json:"all_accounts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -803,18 +816,444 @@ func (x *Recall) GetNumber() uint64 {
 	return 0
 }
 
+func (x *Recall) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
+func (x *Recall) GetRules() uint32 {
+	if x != nil {
+		return x.Rules
+	}
+	return 0
+}
+
+func (x *Recall) GetAccounts() []*Account {
+	if x != nil {
+		return x.Accounts
+	}
+	return nil
+}
+
+func (x *Recall) GetAllAccounts() bool {
+	if x != nil {
+		return x.AllAccounts
+	}
+	return false
+}
+
+// Account is dfs.Account.
+type Account struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Area          uint64                 `protobuf:"varint,1,opt,name=area,proto3" json:"area,omitempty"`
+	Uid           uint32                 `protobuf:"varint,2,opt,name=uid,proto3" json:"uid,omitempty"`
+	Gid           uint32                 `protobuf:"varint,3,opt,name=gid,proto3" json:"gid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Account) Reset() {
+	*x = Account{}
+	mi := &file_meta_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Account) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Account) ProtoMessage() {}
+
+func (x *Account) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Account.ProtoReflect.Descriptor instead.
+func (*Account) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Account) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
+func (x *Account) GetUid() uint32 {
+	if x != nil {
+		return x.Uid
+	}
+	return 0
+}
+
+func (x *Account) GetGid() uint32 {
+	if x != nil {
+		return x.Gid
+	}
+	return 0
+}
+
+type GrantRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Account       *Account               `protobuf:"bytes,2,opt,name=account,proto3" json:"account,omitempty"`
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // that the session needs beside what it has
+	Files         int64                  `protobuf:"varint,4,opt,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantRequest) Reset() {
+	*x = GrantRequest{}
+	mi := &file_meta_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantRequest) ProtoMessage() {}
+
+func (x *GrantRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
+func (*GrantRequest) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *GrantRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *GrantRequest) GetAccount() *Account {
+	if x != nil {
+		return x.Account
+	}
+	return nil
+}
+
+func (x *GrantRequest) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *GrantRequest) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+type GrantReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bytes         int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"` // less than needed: that is all that is left
+	Files         int64                  `protobuf:"varint,2,opt,name=files,proto3" json:"files,omitempty"`
+	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"` // the grant is void after a RETURN_GRANTS with a higher number
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantReply) Reset() {
+	*x = GrantReply{}
+	mi := &file_meta_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantReply) ProtoMessage() {}
+
+func (x *GrantReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantReply.ProtoReflect.Descriptor instead.
+func (*GrantReply) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *GrantReply) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *GrantReply) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *GrantReply) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+type MakeRoomRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MakeRoomRequest) Reset() {
+	*x = MakeRoomRequest{}
+	mi := &file_meta_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MakeRoomRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MakeRoomRequest) ProtoMessage() {}
+
+func (x *MakeRoomRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MakeRoomRequest.ProtoReflect.Descriptor instead.
+func (*MakeRoomRequest) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{12}
+}
+
+type MakeRoomReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Coming        bool                   `protobuf:"varint,1,opt,name=coming,proto3" json:"coming,omitempty"` // room is being freed: write again in a moment
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MakeRoomReply) Reset() {
+	*x = MakeRoomReply{}
+	mi := &file_meta_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MakeRoomReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MakeRoomReply) ProtoMessage() {}
+
+func (x *MakeRoomReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MakeRoomReply.ProtoReflect.Descriptor instead.
+func (*MakeRoomReply) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *MakeRoomReply) GetComing() bool {
+	if x != nil {
+		return x.Coming
+	}
+	return false
+}
+
+type ChangeSnapshotsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Parent        uint64                 `protobuf:"varint,2,opt,name=parent,proto3" json:"parent,omitempty"` // a folder .snapshots
+	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Cred          *Cred                  `protobuf:"bytes,4,opt,name=cred,proto3" json:"cred,omitempty"`
+	Remove        bool                   `protobuf:"varint,5,opt,name=remove,proto3" json:"remove,omitempty"`
+	Nonce         uint64                 `protobuf:"varint,6,opt,name=nonce,proto3" json:"nonce,omitempty"` // random; a request with the same nonce creates no second snapshot
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeSnapshotsRequest) Reset() {
+	*x = ChangeSnapshotsRequest{}
+	mi := &file_meta_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeSnapshotsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeSnapshotsRequest) ProtoMessage() {}
+
+func (x *ChangeSnapshotsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeSnapshotsRequest.ProtoReflect.Descriptor instead.
+func (*ChangeSnapshotsRequest) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ChangeSnapshotsRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *ChangeSnapshotsRequest) GetParent() uint64 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
+func (x *ChangeSnapshotsRequest) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *ChangeSnapshotsRequest) GetCred() *Cred {
+	if x != nil {
+		return x.Cred
+	}
+	return nil
+}
+
+func (x *ChangeSnapshotsRequest) GetRemove() bool {
+	if x != nil {
+		return x.Remove
+	}
+	return false
+}
+
+func (x *ChangeSnapshotsRequest) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+type ChangeSnapshotsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeSnapshotsReply) Reset() {
+	*x = ChangeSnapshotsReply{}
+	mi := &file_meta_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeSnapshotsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeSnapshotsReply) ProtoMessage() {}
+
+func (x *ChangeSnapshotsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeSnapshotsReply.ProtoReflect.Descriptor instead.
+func (*ChangeSnapshotsReply) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ChangeSnapshotsReply) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
+}
+
 type ReturnRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	Leases        []*Returned            `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
 	Flushed       uint64                 `protobuf:"varint,3,opt,name=flushed,proto3" json:"flushed,omitempty"` // answers the FLUSH_ALL with this number, and all earlier ones
+	Settled       uint64                 `protobuf:"varint,4,opt,name=settled,proto3" json:"settled,omitempty"` // answers the RETURN_GRANTS with this number
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReturnRequest) Reset() {
 	*x = ReturnRequest{}
-	mi := &file_meta_proto_msgTypes[9]
+	mi := &file_meta_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +1265,7 @@ func (x *ReturnRequest) String() string {
 func (*ReturnRequest) ProtoMessage() {}
 
 func (x *ReturnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[9]
+	mi := &file_meta_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +1278,7 @@ func (x *ReturnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnRequest.ProtoReflect.Descriptor instead.
 func (*ReturnRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{9}
+	return file_meta_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReturnRequest) GetSession() uint64 {
@@ -863,6 +1302,13 @@ func (x *ReturnRequest) GetFlushed() uint64 {
 	return 0
 }
 
+func (x *ReturnRequest) GetSettled() uint64 {
+	if x != nil {
+		return x.Settled
+	}
+	return 0
+}
+
 type Returned struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -876,7 +1322,7 @@ type Returned struct {
 
 func (x *Returned) Reset() {
 	*x = Returned{}
-	mi := &file_meta_proto_msgTypes[10]
+	mi := &file_meta_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -888,7 +1334,7 @@ func (x *Returned) String() string {
 func (*Returned) ProtoMessage() {}
 
 func (x *Returned) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[10]
+	mi := &file_meta_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -901,7 +1347,7 @@ func (x *Returned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Returned.ProtoReflect.Descriptor instead.
 func (*Returned) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{10}
+	return file_meta_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Returned) GetIno() uint64 {
@@ -947,7 +1393,7 @@ type ReturnReply struct {
 
 func (x *ReturnReply) Reset() {
 	*x = ReturnReply{}
-	mi := &file_meta_proto_msgTypes[11]
+	mi := &file_meta_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1405,7 @@ func (x *ReturnReply) String() string {
 func (*ReturnReply) ProtoMessage() {}
 
 func (x *ReturnReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[11]
+	mi := &file_meta_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1418,7 @@ func (x *ReturnReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnReply.ProtoReflect.Descriptor instead.
 func (*ReturnReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{11}
+	return file_meta_proto_rawDescGZIP(), []int{18}
 }
 
 type AcquireRequest struct {
@@ -985,7 +1431,7 @@ type AcquireRequest struct {
 
 func (x *AcquireRequest) Reset() {
 	*x = AcquireRequest{}
-	mi := &file_meta_proto_msgTypes[12]
+	mi := &file_meta_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1443,7 @@ func (x *AcquireRequest) String() string {
 func (*AcquireRequest) ProtoMessage() {}
 
 func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[12]
+	mi := &file_meta_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1456,7 @@ func (x *AcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcquireRequest.ProtoReflect.Descriptor instead.
 func (*AcquireRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{12}
+	return file_meta_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AcquireRequest) GetSession() uint64 {
@@ -1041,7 +1487,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_meta_proto_msgTypes[13]
+	mi := &file_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1499,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[13]
+	mi := &file_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1512,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{13}
+	return file_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *OpenSessionRequest) GetHost() string {
@@ -1124,7 +1570,7 @@ type OpenSessionReply struct {
 
 func (x *OpenSessionReply) Reset() {
 	*x = OpenSessionReply{}
-	mi := &file_meta_proto_msgTypes[14]
+	mi := &file_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1136,7 +1582,7 @@ func (x *OpenSessionReply) String() string {
 func (*OpenSessionReply) ProtoMessage() {}
 
 func (x *OpenSessionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[14]
+	mi := &file_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1149,7 +1595,7 @@ func (x *OpenSessionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionReply.ProtoReflect.Descriptor instead.
 func (*OpenSessionReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{14}
+	return file_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OpenSessionReply) GetSession() uint64 {
@@ -1200,7 +1646,7 @@ type MayUseRequest struct {
 
 func (x *MayUseRequest) Reset() {
 	*x = MayUseRequest{}
-	mi := &file_meta_proto_msgTypes[15]
+	mi := &file_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1212,7 +1658,7 @@ func (x *MayUseRequest) String() string {
 func (*MayUseRequest) ProtoMessage() {}
 
 func (x *MayUseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[15]
+	mi := &file_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1225,7 +1671,7 @@ func (x *MayUseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MayUseRequest.ProtoReflect.Descriptor instead.
 func (*MayUseRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{15}
+	return file_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MayUseRequest) GetCertificate() uint64 {
@@ -1273,7 +1719,7 @@ type MayUseReply struct {
 
 func (x *MayUseReply) Reset() {
 	*x = MayUseReply{}
-	mi := &file_meta_proto_msgTypes[16]
+	mi := &file_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1731,7 @@ func (x *MayUseReply) String() string {
 func (*MayUseReply) ProtoMessage() {}
 
 func (x *MayUseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[16]
+	mi := &file_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1744,7 @@ func (x *MayUseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MayUseReply.ProtoReflect.Descriptor instead.
 func (*MayUseReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{16}
+	return file_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MayUseReply) GetWrites() bool {
@@ -1333,7 +1779,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_meta_proto_msgTypes[17]
+	mi := &file_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1791,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[17]
+	mi := &file_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1804,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{17}
+	return file_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HeartbeatRequest) GetSession() uint64 {
@@ -1444,13 +1890,14 @@ type HeartbeatReply struct {
 	KeepsNamed    bool                   `protobuf:"varint,9,opt,name=keeps_named,json=keepsNamed,proto3" json:"keeps_named,omitempty"` // this leader uses HeartbeatRequest.named and CloseSessionRequest.heir
 	LeasesMax     uint32                 `protobuf:"varint,10,opt,name=leases_max,json=leasesMax,proto3" json:"leases_max,omitempty"`   // a session gets so many leases at most; 0: 128 Ki
 	Understands   uint32                 `protobuf:"varint,11,opt,name=understands,proto3" json:"understands,omitempty"`                // features of the leader
+	Rules         uint32                 `protobuf:"varint,12,opt,name=rules,proto3" json:"rules,omitempty"`                            // dfs.Rules
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatReply) Reset() {
 	*x = HeartbeatReply{}
-	mi := &file_meta_proto_msgTypes[18]
+	mi := &file_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1909,7 @@ func (x *HeartbeatReply) String() string {
 func (*HeartbeatReply) ProtoMessage() {}
 
 func (x *HeartbeatReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[18]
+	mi := &file_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1922,7 @@ func (x *HeartbeatReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatReply.ProtoReflect.Descriptor instead.
 func (*HeartbeatReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{18}
+	return file_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HeartbeatReply) GetExpired() bool {
@@ -1555,6 +2002,13 @@ func (x *HeartbeatReply) GetUnderstands() uint32 {
 	return 0
 }
 
+func (x *HeartbeatReply) GetRules() uint32 {
+	if x != nil {
+		return x.Rules
+	}
+	return 0
+}
+
 type CloseSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1566,7 +2020,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_meta_proto_msgTypes[19]
+	mi := &file_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +2032,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[19]
+	mi := &file_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +2045,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{19}
+	return file_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -1624,7 +2078,7 @@ type CloseSessionReply struct {
 
 func (x *CloseSessionReply) Reset() {
 	*x = CloseSessionReply{}
-	mi := &file_meta_proto_msgTypes[20]
+	mi := &file_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +2090,7 @@ func (x *CloseSessionReply) String() string {
 func (*CloseSessionReply) ProtoMessage() {}
 
 func (x *CloseSessionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[20]
+	mi := &file_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +2103,7 @@ func (x *CloseSessionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionReply.ProtoReflect.Descriptor instead.
 func (*CloseSessionReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{20}
+	return file_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CloseSessionReply) GetNoHeir() bool {
@@ -1672,7 +2126,7 @@ type MutateRequest struct {
 
 func (x *MutateRequest) Reset() {
 	*x = MutateRequest{}
-	mi := &file_meta_proto_msgTypes[21]
+	mi := &file_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1684,7 +2138,7 @@ func (x *MutateRequest) String() string {
 func (*MutateRequest) ProtoMessage() {}
 
 func (x *MutateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[21]
+	mi := &file_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1697,7 +2151,7 @@ func (x *MutateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutateRequest.ProtoReflect.Descriptor instead.
 func (*MutateRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{21}
+	return file_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MutateRequest) GetSession() uint64 {
@@ -1747,7 +2201,7 @@ type MutateReply struct {
 
 func (x *MutateReply) Reset() {
 	*x = MutateReply{}
-	mi := &file_meta_proto_msgTypes[22]
+	mi := &file_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +2213,7 @@ func (x *MutateReply) String() string {
 func (*MutateReply) ProtoMessage() {}
 
 func (x *MutateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[22]
+	mi := &file_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +2226,7 @@ func (x *MutateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutateReply.ProtoReflect.Descriptor instead.
 func (*MutateReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{22}
+	return file_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MutateReply) GetReplies() []*MutationReply {
@@ -1836,7 +2290,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_meta_proto_msgTypes[23]
+	mi := &file_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +2302,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[23]
+	mi := &file_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +2315,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{23}
+	return file_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Mutation) GetSeq() uint64 {
@@ -2160,7 +2614,7 @@ type MutationReply struct {
 
 func (x *MutationReply) Reset() {
 	*x = MutationReply{}
-	mi := &file_meta_proto_msgTypes[24]
+	mi := &file_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2626,7 @@ func (x *MutationReply) String() string {
 func (*MutationReply) ProtoMessage() {}
 
 func (x *MutationReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[24]
+	mi := &file_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2639,7 @@ func (x *MutationReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutationReply.ProtoReflect.Descriptor instead.
 func (*MutationReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{24}
+	return file_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MutationReply) GetErrno() uint32 {
@@ -2270,7 +2724,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_meta_proto_msgTypes[25]
+	mi := &file_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2736,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[25]
+	mi := &file_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2749,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{25}
+	return file_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Create) GetParent() uint64 {
@@ -2379,7 +2833,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_meta_proto_msgTypes[26]
+	mi := &file_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2391,7 +2845,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[26]
+	mi := &file_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2404,7 +2858,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{26}
+	return file_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Link) GetIno() uint64 {
@@ -2438,7 +2892,7 @@ type Unlink struct {
 
 func (x *Unlink) Reset() {
 	*x = Unlink{}
-	mi := &file_meta_proto_msgTypes[27]
+	mi := &file_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +2904,7 @@ func (x *Unlink) String() string {
 func (*Unlink) ProtoMessage() {}
 
 func (x *Unlink) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[27]
+	mi := &file_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +2917,7 @@ func (x *Unlink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlink.ProtoReflect.Descriptor instead.
 func (*Unlink) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{27}
+	return file_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Unlink) GetParent() uint64 {
@@ -2490,7 +2944,7 @@ type Rmdir struct {
 
 func (x *Rmdir) Reset() {
 	*x = Rmdir{}
-	mi := &file_meta_proto_msgTypes[28]
+	mi := &file_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2502,7 +2956,7 @@ func (x *Rmdir) String() string {
 func (*Rmdir) ProtoMessage() {}
 
 func (x *Rmdir) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[28]
+	mi := &file_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2515,7 +2969,7 @@ func (x *Rmdir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rmdir.ProtoReflect.Descriptor instead.
 func (*Rmdir) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{28}
+	return file_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Rmdir) GetParent() uint64 {
@@ -2546,7 +3000,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_proto_msgTypes[29]
+	mi := &file_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2558,7 +3012,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[29]
+	mi := &file_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2571,7 +3025,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{29}
+	return file_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Rename) GetParent() uint64 {
@@ -2635,7 +3089,7 @@ type SetAttr struct {
 
 func (x *SetAttr) Reset() {
 	*x = SetAttr{}
-	mi := &file_meta_proto_msgTypes[30]
+	mi := &file_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2647,7 +3101,7 @@ func (x *SetAttr) String() string {
 func (*SetAttr) ProtoMessage() {}
 
 func (x *SetAttr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[30]
+	mi := &file_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2660,7 +3114,7 @@ func (x *SetAttr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttr.ProtoReflect.Descriptor instead.
 func (*SetAttr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{30}
+	return file_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetAttr) GetIno() uint64 {
@@ -2752,7 +3206,7 @@ type SetXattr struct {
 
 func (x *SetXattr) Reset() {
 	*x = SetXattr{}
-	mi := &file_meta_proto_msgTypes[31]
+	mi := &file_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2764,7 +3218,7 @@ func (x *SetXattr) String() string {
 func (*SetXattr) ProtoMessage() {}
 
 func (x *SetXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[31]
+	mi := &file_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2777,7 +3231,7 @@ func (x *SetXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetXattr.ProtoReflect.Descriptor instead.
 func (*SetXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{31}
+	return file_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetXattr) GetIno() uint64 {
@@ -2818,7 +3272,7 @@ type RemoveXattr struct {
 
 func (x *RemoveXattr) Reset() {
 	*x = RemoveXattr{}
-	mi := &file_meta_proto_msgTypes[32]
+	mi := &file_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2830,7 +3284,7 @@ func (x *RemoveXattr) String() string {
 func (*RemoveXattr) ProtoMessage() {}
 
 func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[32]
+	mi := &file_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2843,7 +3297,7 @@ func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveXattr.ProtoReflect.Descriptor instead.
 func (*RemoveXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{32}
+	return file_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RemoveXattr) GetIno() uint64 {
@@ -2871,7 +3325,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_meta_proto_msgTypes[33]
+	mi := &file_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2883,7 +3337,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[33]
+	mi := &file_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2896,7 +3350,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{33}
+	return file_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Commit) GetFiles() []*FileCommit {
@@ -2930,7 +3384,7 @@ type FileCommit struct {
 
 func (x *FileCommit) Reset() {
 	*x = FileCommit{}
-	mi := &file_meta_proto_msgTypes[34]
+	mi := &file_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3396,7 @@ func (x *FileCommit) String() string {
 func (*FileCommit) ProtoMessage() {}
 
 func (x *FileCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[34]
+	mi := &file_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2955,7 +3409,7 @@ func (x *FileCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileCommit.ProtoReflect.Descriptor instead.
 func (*FileCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{34}
+	return file_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FileCommit) GetIno() uint64 {
@@ -3033,7 +3487,7 @@ type ChunkCommit struct {
 
 func (x *ChunkCommit) Reset() {
 	*x = ChunkCommit{}
-	mi := &file_meta_proto_msgTypes[35]
+	mi := &file_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3045,7 +3499,7 @@ func (x *ChunkCommit) String() string {
 func (*ChunkCommit) ProtoMessage() {}
 
 func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[35]
+	mi := &file_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3058,7 +3512,7 @@ func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkCommit.ProtoReflect.Descriptor instead.
 func (*ChunkCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{35}
+	return file_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ChunkCommit) GetChunk() uint64 {
@@ -3108,7 +3562,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_meta_proto_msgTypes[36]
+	mi := &file_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3574,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[36]
+	mi := &file_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3587,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{36}
+	return file_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Lock) GetKind() uint32 {
@@ -3218,7 +3672,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_meta_proto_msgTypes[37]
+	mi := &file_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3684,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[37]
+	mi := &file_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3243,7 +3697,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{37}
+	return file_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SetLock) GetIno() uint64 {
@@ -3284,7 +3738,7 @@ type PutLocks struct {
 
 func (x *PutLocks) Reset() {
 	*x = PutLocks{}
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3296,7 +3750,7 @@ func (x *PutLocks) String() string {
 func (*PutLocks) ProtoMessage() {}
 
 func (x *PutLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3309,7 +3763,7 @@ func (x *PutLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLocks.ProtoReflect.Descriptor instead.
 func (*PutLocks) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{38}
+	return file_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PutLocks) GetIno() uint64 {
@@ -3338,7 +3792,7 @@ type Fallocate struct {
 
 func (x *Fallocate) Reset() {
 	*x = Fallocate{}
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3350,7 +3804,7 @@ func (x *Fallocate) String() string {
 func (*Fallocate) ProtoMessage() {}
 
 func (x *Fallocate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3363,7 +3817,7 @@ func (x *Fallocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fallocate.ProtoReflect.Descriptor instead.
 func (*Fallocate) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{39}
+	return file_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Fallocate) GetIno() uint64 {
@@ -3407,7 +3861,7 @@ type CopyRange struct {
 
 func (x *CopyRange) Reset() {
 	*x = CopyRange{}
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3419,7 +3873,7 @@ func (x *CopyRange) String() string {
 func (*CopyRange) ProtoMessage() {}
 
 func (x *CopyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3432,7 +3886,7 @@ func (x *CopyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRange.ProtoReflect.Descriptor instead.
 func (*CopyRange) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{40}
+	return file_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CopyRange) GetFrom() uint64 {
@@ -3481,7 +3935,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3493,7 +3947,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3506,7 +3960,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{41}
+	return file_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Access) GetInos() []uint64 {
@@ -3534,7 +3988,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3546,7 +4000,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3559,7 +4013,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{42}
+	return file_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetPolicy) GetIno() uint64 {
@@ -3593,7 +4047,7 @@ type GrantIDs struct {
 
 func (x *GrantIDs) Reset() {
 	*x = GrantIDs{}
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3605,7 +4059,7 @@ func (x *GrantIDs) String() string {
 func (*GrantIDs) ProtoMessage() {}
 
 func (x *GrantIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3618,7 +4072,7 @@ func (x *GrantIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantIDs.ProtoReflect.Descriptor instead.
 func (*GrantIDs) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{43}
+	return file_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GrantIDs) GetInodes() bool {
@@ -3640,6 +4094,7 @@ type LookupRequest struct {
 	Parent        uint64                 `protobuf:"varint,1,opt,name=parent,proto3" json:"parent,omitempty"`
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Cred          *Cred                  `protobuf:"bytes,3,opt,name=cred,proto3" json:"cred,omitempty"`
+	Hidden        bool                   `protobuf:"varint,4,opt,name=hidden,proto3" json:"hidden,omitempty"`    // the name is that of a hidden folder, and the folder has no real entry of it
 	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"` // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3647,7 +4102,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +4114,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +4127,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{44}
+	return file_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LookupRequest) GetParent() uint64 {
@@ -3696,6 +4151,13 @@ func (x *LookupRequest) GetCred() *Cred {
 	return nil
 }
 
+func (x *LookupRequest) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
+}
+
 func (x *LookupRequest) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -3716,7 +4178,7 @@ type LookupReply struct {
 
 func (x *LookupReply) Reset() {
 	*x = LookupReply{}
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +4190,7 @@ func (x *LookupReply) String() string {
 func (*LookupReply) ProtoMessage() {}
 
 func (x *LookupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +4203,7 @@ func (x *LookupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupReply.ProtoReflect.Descriptor instead.
 func (*LookupReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{45}
+	return file_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LookupReply) GetErrno() uint32 {
@@ -3791,7 +4253,7 @@ type GetAttrRequest struct {
 
 func (x *GetAttrRequest) Reset() {
 	*x = GetAttrRequest{}
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +4265,7 @@ func (x *GetAttrRequest) String() string {
 func (*GetAttrRequest) ProtoMessage() {}
 
 func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +4278,7 @@ func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrRequest.ProtoReflect.Descriptor instead.
 func (*GetAttrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{46}
+	return file_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GetAttrRequest) GetIno() uint64 {
@@ -3859,7 +4321,7 @@ type GetAttrReply struct {
 
 func (x *GetAttrReply) Reset() {
 	*x = GetAttrReply{}
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +4333,7 @@ func (x *GetAttrReply) String() string {
 func (*GetAttrReply) ProtoMessage() {}
 
 func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +4346,7 @@ func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrReply.ProtoReflect.Descriptor instead.
 func (*GetAttrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{47}
+	return file_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GetAttrReply) GetErrno() uint32 {
@@ -3926,7 +4388,7 @@ type MissedNames struct {
 
 func (x *MissedNames) Reset() {
 	*x = MissedNames{}
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4400,7 @@ func (x *MissedNames) String() string {
 func (*MissedNames) ProtoMessage() {}
 
 func (x *MissedNames) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4413,7 @@ func (x *MissedNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames.ProtoReflect.Descriptor instead.
 func (*MissedNames) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{48}
+	return file_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MissedNames) GetNames() []*MissedNames_Name {
@@ -3981,7 +4443,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +4455,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +4468,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{49}
+	return file_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *OpenRequest) GetSession() uint64 {
@@ -4057,7 +4519,7 @@ type OpenReply struct {
 
 func (x *OpenReply) Reset() {
 	*x = OpenReply{}
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4531,7 @@ func (x *OpenReply) String() string {
 func (*OpenReply) ProtoMessage() {}
 
 func (x *OpenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4544,7 @@ func (x *OpenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenReply.ProtoReflect.Descriptor instead.
 func (*OpenReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{50}
+	return file_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *OpenReply) GetErrno() uint32 {
@@ -4132,7 +4594,7 @@ type ExtentsRequest struct {
 
 func (x *ExtentsRequest) Reset() {
 	*x = ExtentsRequest{}
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4606,7 @@ func (x *ExtentsRequest) String() string {
 func (*ExtentsRequest) ProtoMessage() {}
 
 func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4619,7 @@ func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsRequest.ProtoReflect.Descriptor instead.
 func (*ExtentsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{51}
+	return file_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ExtentsRequest) GetIno() uint64 {
@@ -4201,7 +4663,7 @@ type ExtentsReply struct {
 
 func (x *ExtentsReply) Reset() {
 	*x = ExtentsReply{}
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4213,7 +4675,7 @@ func (x *ExtentsReply) String() string {
 func (*ExtentsReply) ProtoMessage() {}
 
 func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4226,7 +4688,7 @@ func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsReply.ProtoReflect.Descriptor instead.
 func (*ExtentsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{52}
+	return file_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ExtentsReply) GetErrno() uint32 {
@@ -4275,7 +4737,7 @@ type NearRequest struct {
 
 func (x *NearRequest) Reset() {
 	*x = NearRequest{}
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4287,7 +4749,7 @@ func (x *NearRequest) String() string {
 func (*NearRequest) ProtoMessage() {}
 
 func (x *NearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4300,7 +4762,7 @@ func (x *NearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearRequest.ProtoReflect.Descriptor instead.
 func (*NearRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{53}
+	return file_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NearRequest) GetSession() uint64 {
@@ -4334,7 +4796,7 @@ type NearReply struct {
 
 func (x *NearReply) Reset() {
 	*x = NearReply{}
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4346,7 +4808,7 @@ func (x *NearReply) String() string {
 func (*NearReply) ProtoMessage() {}
 
 func (x *NearReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4359,7 +4821,7 @@ func (x *NearReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearReply.ProtoReflect.Descriptor instead.
 func (*NearReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{54}
+	return file_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NearReply) GetFiles() []*NearFile {
@@ -4386,7 +4848,7 @@ type NearFile struct {
 
 func (x *NearFile) Reset() {
 	*x = NearFile{}
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4860,7 @@ func (x *NearFile) String() string {
 func (*NearFile) ProtoMessage() {}
 
 func (x *NearFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4873,7 @@ func (x *NearFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearFile.ProtoReflect.Descriptor instead.
 func (*NearFile) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{55}
+	return file_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *NearFile) GetAttr() *Attr {
@@ -4445,7 +4907,7 @@ type ReadDirRequest struct {
 
 func (x *ReadDirRequest) Reset() {
 	*x = ReadDirRequest{}
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4457,7 +4919,7 @@ func (x *ReadDirRequest) String() string {
 func (*ReadDirRequest) ProtoMessage() {}
 
 func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4470,7 +4932,7 @@ func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirRequest.ProtoReflect.Descriptor instead.
 func (*ReadDirRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{56}
+	return file_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ReadDirRequest) GetIno() uint64 {
@@ -4536,7 +4998,7 @@ type ReadDirReply struct {
 
 func (x *ReadDirReply) Reset() {
 	*x = ReadDirReply{}
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +5010,7 @@ func (x *ReadDirReply) String() string {
 func (*ReadDirReply) ProtoMessage() {}
 
 func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +5023,7 @@ func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirReply.ProtoReflect.Descriptor instead.
 func (*ReadDirReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{57}
+	return file_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ReadDirReply) GetErrno() uint32 {
@@ -4619,7 +5081,7 @@ type DirEntry struct {
 
 func (x *DirEntry) Reset() {
 	*x = DirEntry{}
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4631,7 +5093,7 @@ func (x *DirEntry) String() string {
 func (*DirEntry) ProtoMessage() {}
 
 func (x *DirEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4644,7 +5106,7 @@ func (x *DirEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirEntry.ProtoReflect.Descriptor instead.
 func (*DirEntry) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{58}
+	return file_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DirEntry) GetName() []byte {
@@ -4692,7 +5154,7 @@ type ReadlinkRequest struct {
 
 func (x *ReadlinkRequest) Reset() {
 	*x = ReadlinkRequest{}
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4704,7 +5166,7 @@ func (x *ReadlinkRequest) String() string {
 func (*ReadlinkRequest) ProtoMessage() {}
 
 func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4717,7 +5179,7 @@ func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkRequest.ProtoReflect.Descriptor instead.
 func (*ReadlinkRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{59}
+	return file_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReadlinkRequest) GetIno() uint64 {
@@ -4744,7 +5206,7 @@ type ReadlinkReply struct {
 
 func (x *ReadlinkReply) Reset() {
 	*x = ReadlinkReply{}
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4756,7 +5218,7 @@ func (x *ReadlinkReply) String() string {
 func (*ReadlinkReply) ProtoMessage() {}
 
 func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4769,7 +5231,7 @@ func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkReply.ProtoReflect.Descriptor instead.
 func (*ReadlinkReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{60}
+	return file_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReadlinkReply) GetErrno() uint32 {
@@ -4798,7 +5260,7 @@ type GetXattrRequest struct {
 
 func (x *GetXattrRequest) Reset() {
 	*x = GetXattrRequest{}
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4810,7 +5272,7 @@ func (x *GetXattrRequest) String() string {
 func (*GetXattrRequest) ProtoMessage() {}
 
 func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4823,7 +5285,7 @@ func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrRequest.ProtoReflect.Descriptor instead.
 func (*GetXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{61}
+	return file_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GetXattrRequest) GetIno() uint64 {
@@ -4864,7 +5326,7 @@ type GetXattrReply struct {
 
 func (x *GetXattrReply) Reset() {
 	*x = GetXattrReply{}
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4876,7 +5338,7 @@ func (x *GetXattrReply) String() string {
 func (*GetXattrReply) ProtoMessage() {}
 
 func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4889,7 +5351,7 @@ func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrReply.ProtoReflect.Descriptor instead.
 func (*GetXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{62}
+	return file_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GetXattrReply) GetErrno() uint32 {
@@ -4917,7 +5379,7 @@ type ListXattrRequest struct {
 
 func (x *ListXattrRequest) Reset() {
 	*x = ListXattrRequest{}
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4929,7 +5391,7 @@ func (x *ListXattrRequest) String() string {
 func (*ListXattrRequest) ProtoMessage() {}
 
 func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4942,7 +5404,7 @@ func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrRequest.ProtoReflect.Descriptor instead.
 func (*ListXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{63}
+	return file_meta_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListXattrRequest) GetIno() uint64 {
@@ -4976,7 +5438,7 @@ type ListXattrReply struct {
 
 func (x *ListXattrReply) Reset() {
 	*x = ListXattrReply{}
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5450,7 @@ func (x *ListXattrReply) String() string {
 func (*ListXattrReply) ProtoMessage() {}
 
 func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5463,7 @@ func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrReply.ProtoReflect.Descriptor instead.
 func (*ListXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{64}
+	return file_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ListXattrReply) GetErrno() uint32 {
@@ -5030,7 +5492,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5042,7 +5504,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5055,7 +5517,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{65}
+	return file_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AskRequest) GetSession() uint64 {
@@ -5096,7 +5558,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5570,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5583,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{66}
+	return file_meta_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *AskReply) GetErrno() uint32 {
@@ -5149,7 +5611,7 @@ type WaitLockRequest struct {
 
 func (x *WaitLockRequest) Reset() {
 	*x = WaitLockRequest{}
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5161,7 +5623,7 @@ func (x *WaitLockRequest) String() string {
 func (*WaitLockRequest) ProtoMessage() {}
 
 func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5174,7 +5636,7 @@ func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockRequest.ProtoReflect.Descriptor instead.
 func (*WaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *WaitLockRequest) GetSession() uint64 {
@@ -5207,7 +5669,7 @@ type WaitLockReply struct {
 
 func (x *WaitLockReply) Reset() {
 	*x = WaitLockReply{}
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5219,7 +5681,7 @@ func (x *WaitLockReply) String() string {
 func (*WaitLockReply) ProtoMessage() {}
 
 func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5232,7 +5694,7 @@ func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockReply.ProtoReflect.Descriptor instead.
 func (*WaitLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *WaitLockReply) GetErrno() uint32 {
@@ -5253,7 +5715,7 @@ type ClosingLockRequest struct {
 
 func (x *ClosingLockRequest) Reset() {
 	*x = ClosingLockRequest{}
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5727,7 @@ func (x *ClosingLockRequest) String() string {
 func (*ClosingLockRequest) ProtoMessage() {}
 
 func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5740,7 @@ func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockRequest.ProtoReflect.Descriptor instead.
 func (*ClosingLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ClosingLockRequest) GetSession() uint64 {
@@ -5310,7 +5772,7 @@ type ClosingLockReply struct {
 
 func (x *ClosingLockReply) Reset() {
 	*x = ClosingLockReply{}
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5322,7 +5784,7 @@ func (x *ClosingLockReply) String() string {
 func (*ClosingLockReply) ProtoMessage() {}
 
 func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5335,7 +5797,7 @@ func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockReply.ProtoReflect.Descriptor instead.
 func (*ClosingLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_proto_rawDescGZIP(), []int{77}
 }
 
 type GetLockRequest struct {
@@ -5349,7 +5811,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5361,7 +5823,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5374,7 +5836,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *GetLockRequest) GetSession() uint64 {
@@ -5409,7 +5871,7 @@ type GetLockReply struct {
 
 func (x *GetLockReply) Reset() {
 	*x = GetLockReply{}
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5421,7 +5883,7 @@ func (x *GetLockReply) String() string {
 func (*GetLockReply) ProtoMessage() {}
 
 func (x *GetLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5434,7 +5896,7 @@ func (x *GetLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockReply.ProtoReflect.Descriptor instead.
 func (*GetLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *GetLockReply) GetErrno() uint32 {
@@ -5467,7 +5929,7 @@ type StatFSRequest struct {
 
 func (x *StatFSRequest) Reset() {
 	*x = StatFSRequest{}
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5479,7 +5941,7 @@ func (x *StatFSRequest) String() string {
 func (*StatFSRequest) ProtoMessage() {}
 
 func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5492,7 +5954,7 @@ func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSRequest.ProtoReflect.Descriptor instead.
 func (*StatFSRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *StatFSRequest) GetIno() uint64 {
@@ -5507,13 +5969,14 @@ type StatFSReply struct {
 	TotalBytes    uint64                 `protobuf:"varint,1,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	FreeBytes     uint64                 `protobuf:"varint,2,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
 	Files         uint64                 `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`
+	FilesMax      uint64                 `protobuf:"varint,4,opt,name=files_max,json=filesMax,proto3" json:"files_max,omitempty"` // of a quota; 0: there is none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatFSReply) Reset() {
 	*x = StatFSReply{}
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5525,7 +5988,7 @@ func (x *StatFSReply) String() string {
 func (*StatFSReply) ProtoMessage() {}
 
 func (x *StatFSReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5538,7 +6001,7 @@ func (x *StatFSReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSReply.ProtoReflect.Descriptor instead.
 func (*StatFSReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *StatFSReply) GetTotalBytes() uint64 {
@@ -5562,6 +6025,13 @@ func (x *StatFSReply) GetFiles() uint64 {
 	return 0
 }
 
+func (x *StatFSReply) GetFilesMax() uint64 {
+	if x != nil {
+		return x.FilesMax
+	}
+	return 0
+}
+
 type Server struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5577,7 +6047,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5589,7 +6059,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5602,7 +6072,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Server) GetId() uint64 {
@@ -5668,7 +6138,7 @@ type ClusterMap struct {
 
 func (x *ClusterMap) Reset() {
 	*x = ClusterMap{}
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5680,7 +6150,7 @@ func (x *ClusterMap) String() string {
 func (*ClusterMap) ProtoMessage() {}
 
 func (x *ClusterMap) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5693,7 +6163,7 @@ func (x *ClusterMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMap.ProtoReflect.Descriptor instead.
 func (*ClusterMap) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ClusterMap) GetCluster() uint64 {
@@ -5748,7 +6218,7 @@ type Acting struct {
 
 func (x *Acting) Reset() {
 	*x = Acting{}
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5760,7 +6230,7 @@ func (x *Acting) String() string {
 func (*Acting) ProtoMessage() {}
 
 func (x *Acting) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5773,7 +6243,7 @@ func (x *Acting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acting.ProtoReflect.Descriptor instead.
 func (*Acting) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Acting) GetPg() uint32 {
@@ -5798,7 +6268,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5810,7 +6280,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5823,7 +6293,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_proto_rawDescGZIP(), []int{85}
 }
 
 type HelloReply struct {
@@ -5845,7 +6315,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5857,7 +6327,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5870,7 +6340,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *HelloReply) GetCluster() uint64 {
@@ -5962,7 +6432,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5974,7 +6444,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5987,7 +6457,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *JoinRequest) GetServer() *Server {
@@ -6030,7 +6500,7 @@ type JoinReply struct {
 
 func (x *JoinReply) Reset() {
 	*x = JoinReply{}
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6042,7 +6512,7 @@ func (x *JoinReply) String() string {
 func (*JoinReply) ProtoMessage() {}
 
 func (x *JoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6055,7 +6525,7 @@ func (x *JoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinReply.ProtoReflect.Descriptor instead.
 func (*JoinReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *JoinReply) GetCluster() uint64 {
@@ -6100,7 +6570,7 @@ type JoinMasterRequest struct {
 
 func (x *JoinMasterRequest) Reset() {
 	*x = JoinMasterRequest{}
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6112,7 +6582,7 @@ func (x *JoinMasterRequest) String() string {
 func (*JoinMasterRequest) ProtoMessage() {}
 
 func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6125,7 +6595,7 @@ func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterRequest.ProtoReflect.Descriptor instead.
 func (*JoinMasterRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *JoinMasterRequest) GetId() uint64 {
@@ -6180,7 +6650,7 @@ type JoinMasterReply struct {
 
 func (x *JoinMasterReply) Reset() {
 	*x = JoinMasterReply{}
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6192,7 +6662,7 @@ func (x *JoinMasterReply) String() string {
 func (*JoinMasterReply) ProtoMessage() {}
 
 func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6205,7 +6675,7 @@ func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterReply.ProtoReflect.Descriptor instead.
 func (*JoinMasterReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *JoinMasterReply) GetCluster() uint64 {
@@ -6231,7 +6701,7 @@ type WatchMapRequest struct {
 
 func (x *WatchMapRequest) Reset() {
 	*x = WatchMapRequest{}
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6713,7 @@ func (x *WatchMapRequest) String() string {
 func (*WatchMapRequest) ProtoMessage() {}
 
 func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6726,7 @@ func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMapRequest.ProtoReflect.Descriptor instead.
 func (*WatchMapRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WatchMapRequest) GetEpoch() uint64 {
@@ -6276,7 +6746,7 @@ type ReportServerRequest struct {
 
 func (x *ReportServerRequest) Reset() {
 	*x = ReportServerRequest{}
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6288,7 +6758,7 @@ func (x *ReportServerRequest) String() string {
 func (*ReportServerRequest) ProtoMessage() {}
 
 func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6301,7 +6771,7 @@ func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerRequest.ProtoReflect.Descriptor instead.
 func (*ReportServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ReportServerRequest) GetServer() uint64 {
@@ -6328,7 +6798,7 @@ type ReportServerReply struct {
 
 func (x *ReportServerReply) Reset() {
 	*x = ReportServerReply{}
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6340,7 +6810,7 @@ func (x *ReportServerReply) String() string {
 func (*ReportServerReply) ProtoMessage() {}
 
 func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6353,7 +6823,7 @@ func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerReply.ProtoReflect.Descriptor instead.
 func (*ReportServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReportServerReply) GetEpoch() uint64 {
@@ -6380,7 +6850,7 @@ type ReportChunksRequest struct {
 
 func (x *ReportChunksRequest) Reset() {
 	*x = ReportChunksRequest{}
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6392,7 +6862,7 @@ func (x *ReportChunksRequest) String() string {
 func (*ReportChunksRequest) ProtoMessage() {}
 
 func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6405,7 +6875,7 @@ func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksRequest.ProtoReflect.Descriptor instead.
 func (*ReportChunksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ReportChunksRequest) GetServer() uint64 {
@@ -6431,7 +6901,7 @@ type ReportChunksReply struct {
 
 func (x *ReportChunksReply) Reset() {
 	*x = ReportChunksReply{}
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6443,7 +6913,7 @@ func (x *ReportChunksReply) String() string {
 func (*ReportChunksReply) ProtoMessage() {}
 
 func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6456,7 +6926,7 @@ func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksReply.ProtoReflect.Descriptor instead.
 func (*ReportChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ReportChunksReply) GetFree() []uint64 {
@@ -6477,7 +6947,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6959,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6972,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Fragment) GetChunk() uint64 {
@@ -6536,7 +7006,7 @@ type ExpectRequest struct {
 
 func (x *ExpectRequest) Reset() {
 	*x = ExpectRequest{}
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6548,7 +7018,7 @@ func (x *ExpectRequest) String() string {
 func (*ExpectRequest) ProtoMessage() {}
 
 func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6561,7 +7031,7 @@ func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectRequest.ProtoReflect.Descriptor instead.
 func (*ExpectRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ExpectRequest) GetServer() uint64 {
@@ -6588,7 +7058,7 @@ type ExpectReply struct {
 
 func (x *ExpectReply) Reset() {
 	*x = ExpectReply{}
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6600,7 +7070,7 @@ func (x *ExpectReply) String() string {
 func (*ExpectReply) ProtoMessage() {}
 
 func (x *ExpectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6613,7 +7083,7 @@ func (x *ExpectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectReply.ProtoReflect.Descriptor instead.
 func (*ExpectReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ExpectReply) GetFragments() []*Fragment {
@@ -6643,7 +7113,7 @@ type RepairsRequest struct {
 
 func (x *RepairsRequest) Reset() {
 	*x = RepairsRequest{}
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6655,7 +7125,7 @@ func (x *RepairsRequest) String() string {
 func (*RepairsRequest) ProtoMessage() {}
 
 func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6668,7 +7138,7 @@ func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsRequest.ProtoReflect.Descriptor instead.
 func (*RepairsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RepairsRequest) GetServer() uint64 {
@@ -6718,7 +7188,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6730,7 +7200,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6743,7 +7213,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Scrub) GetDone() uint64 {
@@ -6777,7 +7247,7 @@ type RepairsReply struct {
 
 func (x *RepairsReply) Reset() {
 	*x = RepairsReply{}
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6789,7 +7259,7 @@ func (x *RepairsReply) String() string {
 func (*RepairsReply) ProtoMessage() {}
 
 func (x *RepairsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6802,7 +7272,7 @@ func (x *RepairsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply.ProtoReflect.Descriptor instead.
 func (*RepairsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RepairsReply) GetRepairs() []*RepairsReply_Repair {
@@ -6829,7 +7299,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6841,7 +7311,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6854,7 +7324,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RaftMessage) GetTo() uint64 {
@@ -6885,7 +7355,7 @@ type SnapshotPart struct {
 
 func (x *SnapshotPart) Reset() {
 	*x = SnapshotPart{}
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6897,7 +7367,7 @@ func (x *SnapshotPart) String() string {
 func (*SnapshotPart) ProtoMessage() {}
 
 func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6910,7 +7380,7 @@ func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPart.ProtoReflect.Descriptor instead.
 func (*SnapshotPart) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SnapshotPart) GetTo() uint64 {
@@ -6963,7 +7433,7 @@ type RaftDone struct {
 
 func (x *RaftDone) Reset() {
 	*x = RaftDone{}
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6975,7 +7445,7 @@ func (x *RaftDone) String() string {
 func (*RaftDone) ProtoMessage() {}
 
 func (x *RaftDone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6988,7 +7458,7 @@ func (x *RaftDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftDone.ProtoReflect.Descriptor instead.
 func (*RaftDone) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_proto_rawDescGZIP(), []int{104}
 }
 
 type LeaveRequest struct {
@@ -7001,7 +7471,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7483,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7496,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -7051,7 +7521,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7063,7 +7533,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7076,7 +7546,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_proto_rawDescGZIP(), []int{106}
 }
 
 type ConfirmRequest struct {
@@ -7089,7 +7559,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7101,7 +7571,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7114,7 +7584,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ConfirmRequest) GetNode() uint64 {
@@ -7140,7 +7610,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7152,7 +7622,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7165,7 +7635,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ConfirmReply) GetOwn() bool {
@@ -7185,7 +7655,7 @@ type MissedNames_Name struct {
 
 func (x *MissedNames_Name) Reset() {
 	*x = MissedNames_Name{}
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7197,7 +7667,7 @@ func (x *MissedNames_Name) String() string {
 func (*MissedNames_Name) ProtoMessage() {}
 
 func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7210,7 +7680,7 @@ func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames_Name.ProtoReflect.Descriptor instead.
 func (*MissedNames_Name) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{48, 0}
+	return file_meta_proto_rawDescGZIP(), []int{55, 0}
 }
 
 func (x *MissedNames_Name) GetName() []byte {
@@ -7237,7 +7707,7 @@ type RepairsReply_Source struct {
 
 func (x *RepairsReply_Source) Reset() {
 	*x = RepairsReply_Source{}
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7249,7 +7719,7 @@ func (x *RepairsReply_Source) String() string {
 func (*RepairsReply_Source) ProtoMessage() {}
 
 func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7262,7 +7732,7 @@ func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Source.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Source) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94, 0}
+	return file_meta_proto_rawDescGZIP(), []int{101, 0}
 }
 
 func (x *RepairsReply_Source) GetFragment() uint32 {
@@ -7290,7 +7760,7 @@ type RepairsReply_Repair struct {
 
 func (x *RepairsReply_Repair) Reset() {
 	*x = RepairsReply_Repair{}
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7302,7 +7772,7 @@ func (x *RepairsReply_Repair) String() string {
 func (*RepairsReply_Repair) ProtoMessage() {}
 
 func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7315,7 +7785,7 @@ func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Repair.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Repair) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94, 1}
+	return file_meta_proto_rawDescGZIP(), []int{101, 1}
 }
 
 func (x *RepairsReply_Repair) GetFragment() *Fragment {
@@ -7350,7 +7820,7 @@ type RepairsReply_Reclaim struct {
 
 func (x *RepairsReply_Reclaim) Reset() {
 	*x = RepairsReply_Reclaim{}
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7362,7 +7832,7 @@ func (x *RepairsReply_Reclaim) String() string {
 func (*RepairsReply_Reclaim) ProtoMessage() {}
 
 func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7375,7 +7845,7 @@ func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Reclaim.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Reclaim) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94, 2}
+	return file_meta_proto_rawDescGZIP(), []int{101, 2}
 }
 
 func (x *RepairsReply_Reclaim) GetFragment() *Fragment {
@@ -7450,20 +7920,54 @@ const file_meta_proto_rawDesc = "" +
 	"\tcontested\x18\x06 \x01(\bR\tcontested\x12\x16\n" +
 	"\x06queued\x18\a \x01(\bR\x06queued\"*\n" +
 	"\x0eRecallsRequest\x12\x18\n" +
-	"\asession\x18\x01 \x01(\x04R\asession\"\xb0\x01\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\"\xce\x02\n" +
 	"\x06Recall\x12*\n" +
 	"\x06leases\x18\x01 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12,\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x18.dfs.meta.v1.Recall.KindR\x04kind\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"4\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04hold\x18\x04 \x01(\bR\x04hold\x12\x14\n" +
+	"\x05rules\x18\x05 \x01(\rR\x05rules\x120\n" +
+	"\baccounts\x18\x06 \x03(\v2\x14.dfs.meta.v1.AccountR\baccounts\x12!\n" +
+	"\fall_accounts\x18\a \x01(\bR\vallAccounts\"S\n" +
 	"\x04Kind\x12\n" +
 	"\n" +
 	"\x06LEASES\x10\x00\x12\r\n" +
 	"\tFLUSH_ALL\x10\x01\x12\x11\n" +
-	"\rRETURN_UNUSED\x10\x02\"r\n" +
+	"\rRETURN_UNUSED\x10\x02\x12\n" +
+	"\n" +
+	"\x06RESUME\x10\x03\x12\x11\n" +
+	"\rRETURN_GRANTS\x10\x04\"A\n" +
+	"\aAccount\x12\x12\n" +
+	"\x04area\x18\x01 \x01(\x04R\x04area\x12\x10\n" +
+	"\x03uid\x18\x02 \x01(\rR\x03uid\x12\x10\n" +
+	"\x03gid\x18\x03 \x01(\rR\x03gid\"\x84\x01\n" +
+	"\fGrantRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12.\n" +
+	"\aaccount\x18\x02 \x01(\v2\x14.dfs.meta.v1.AccountR\aaccount\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x14\n" +
+	"\x05files\x18\x04 \x01(\x03R\x05files\"P\n" +
+	"\n" +
+	"GrantReply\x12\x14\n" +
+	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x14\n" +
+	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"\x11\n" +
+	"\x0fMakeRoomRequest\"'\n" +
+	"\rMakeRoomReply\x12\x16\n" +
+	"\x06coming\x18\x01 \x01(\bR\x06coming\"\xb3\x01\n" +
+	"\x16ChangeSnapshotsRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x16\n" +
+	"\x06parent\x18\x02 \x01(\x04R\x06parent\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\x12%\n" +
+	"\x04cred\x18\x04 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x16\n" +
+	"\x06remove\x18\x05 \x01(\bR\x06remove\x12\x14\n" +
+	"\x05nonce\x18\x06 \x01(\x04R\x05nonce\",\n" +
+	"\x14ChangeSnapshotsReply\x12\x14\n" +
+	"\x05errno\x18\x01 \x01(\rR\x05errno\"\x8c\x01\n" +
 	"\rReturnRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
 	"\x06leases\x18\x02 \x03(\v2\x15.dfs.meta.v1.ReturnedR\x06leases\x12\x18\n" +
-	"\aflushed\x18\x03 \x01(\x04R\aflushed\"\x81\x01\n" +
+	"\aflushed\x18\x03 \x01(\x04R\aflushed\x12\x18\n" +
+	"\asettled\x18\x04 \x01(\x04R\asettled\"\x81\x01\n" +
 	"\bReturned\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12\x16\n" +
@@ -7512,7 +8016,7 @@ const file_meta_proto_rawDesc = "" +
 	"lease_term\x18\b \x01(\x04R\tleaseTerm\x12\x14\n" +
 	"\x05named\x18\t \x03(\x04R\x05named\x12 \n" +
 	"\vunderstands\x18\n" +
-	" \x01(\rR\vunderstands\"\xef\x02\n" +
+	" \x01(\rR\vunderstands\"\x85\x03\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -7529,7 +8033,8 @@ const file_meta_proto_rawDesc = "" +
 	"\n" +
 	"leases_max\x18\n" +
 	" \x01(\rR\tleasesMax\x12 \n" +
-	"\vunderstands\x18\v \x01(\rR\vunderstands\"Y\n" +
+	"\vunderstands\x18\v \x01(\rR\vunderstands\x12\x14\n" +
+	"\x05rules\x18\f \x01(\rR\x05rules\"Y\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05clean\x18\x02 \x01(\bR\x05clean\x12\x12\n" +
@@ -7698,11 +8203,12 @@ const file_meta_proto_rawDesc = "" +
 	"keep_times\x18\x03 \x01(\bR\tkeepTimes\":\n" +
 	"\bGrantIDs\x12\x16\n" +
 	"\x06inodes\x18\x01 \x01(\bR\x06inodes\x12\x16\n" +
-	"\x06chunks\x18\x02 \x01(\bR\x06chunks\"|\n" +
+	"\x06chunks\x18\x02 \x01(\bR\x06chunks\"\x94\x01\n" +
 	"\rLookupRequest\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12%\n" +
-	"\x04cred\x18\x03 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x18\n" +
+	"\x04cred\x18\x03 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x16\n" +
+	"\x06hidden\x18\x04 \x01(\bR\x06hidden\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"\xbd\x01\n" +
 	"\vLookupReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
@@ -7830,13 +8336,14 @@ const file_meta_proto_rawDesc = "" +
 	"\x04lock\x18\x02 \x01(\v2\x11.dfs.meta.v1.LockR\x04lock\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x04R\asession\"!\n" +
 	"\rStatFSRequest\x12\x10\n" +
-	"\x03ino\x18\x01 \x01(\x04R\x03ino\"c\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\"\x80\x01\n" +
 	"\vStatFSReply\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\x02 \x01(\x04R\tfreeBytes\x12\x14\n" +
-	"\x05files\x18\x03 \x01(\x04R\x05files\"\x96\x01\n" +
+	"\x05files\x18\x03 \x01(\x04R\x05files\x12\x1b\n" +
+	"\tfiles_max\x18\x04 \x01(\x04R\bfilesMax\"\x96\x01\n" +
 	"\x06Server\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -7964,11 +8471,12 @@ const file_meta_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x14\n" +
 	"\x05proof\x18\x02 \x01(\fR\x05proof\" \n" +
 	"\fConfirmReply\x12\x10\n" +
-	"\x03own\x18\x01 \x01(\bR\x03own*H\n" +
+	"\x03own\x18\x01 \x01(\bR\x03own*\\\n" +
 	"\aFeature\x12\x10\n" +
 	"\fFEATURE_NONE\x10\x00\x12\x18\n" +
 	"\x14FEATURE_RECALL_KINDS\x10\x01\x12\x11\n" +
-	"\rFEATURE_TURNS\x10\x022\x93\v\n" +
+	"\rFEATURE_TURNS\x10\x02\x12\x12\n" +
+	"\x0eFEATURE_QUOTAS\x10\x042\xf1\f\n" +
 	"\x04Meta\x12M\n" +
 	"\vOpenSession\x12\x1f.dfs.meta.v1.OpenSessionRequest\x1a\x1d.dfs.meta.v1.OpenSessionReply\x12G\n" +
 	"\tHeartbeat\x12\x1d.dfs.meta.v1.HeartbeatRequest\x1a\x1b.dfs.meta.v1.HeartbeatReply\x12P\n" +
@@ -7990,7 +8498,10 @@ const file_meta_proto_rawDesc = "" +
 	"\bWaitLock\x12\x1c.dfs.meta.v1.WaitLockRequest\x1a\x1a.dfs.meta.v1.WaitLockReply\x12M\n" +
 	"\vClosingLock\x12\x1f.dfs.meta.v1.ClosingLockRequest\x1a\x1d.dfs.meta.v1.ClosingLockReply\x12A\n" +
 	"\aGetLock\x12\x1b.dfs.meta.v1.GetLockRequest\x1a\x19.dfs.meta.v1.GetLockReply\x125\n" +
-	"\x03Ask\x12\x17.dfs.meta.v1.AskRequest\x1a\x15.dfs.meta.v1.AskReply2\xb5\x05\n" +
+	"\x03Ask\x12\x17.dfs.meta.v1.AskRequest\x1a\x15.dfs.meta.v1.AskReply\x12;\n" +
+	"\x05Grant\x12\x19.dfs.meta.v1.GrantRequest\x1a\x17.dfs.meta.v1.GrantReply\x12D\n" +
+	"\bMakeRoom\x12\x1c.dfs.meta.v1.MakeRoomRequest\x1a\x1a.dfs.meta.v1.MakeRoomReply\x12Y\n" +
+	"\x0fChangeSnapshots\x12#.dfs.meta.v1.ChangeSnapshotsRequest\x1a!.dfs.meta.v1.ChangeSnapshotsReply2\xb5\x05\n" +
 	"\aCluster\x12;\n" +
 	"\x05Hello\x12\x19.dfs.meta.v1.HelloRequest\x1a\x17.dfs.meta.v1.HelloReply\x128\n" +
 	"\x04Join\x12\x18.dfs.meta.v1.JoinRequest\x1a\x16.dfs.meta.v1.JoinReply\x12J\n" +
@@ -8022,117 +8533,124 @@ func file_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
+var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
 var file_meta_proto_goTypes = []any{
-	(Feature)(0),                 // 0: dfs.meta.v1.Feature
-	(Recall_Kind)(0),             // 1: dfs.meta.v1.Recall.Kind
-	(*Time)(nil),                 // 2: dfs.meta.v1.Time
-	(*Attr)(nil),                 // 3: dfs.meta.v1.Attr
-	(*Cred)(nil),                 // 4: dfs.meta.v1.Cred
-	(*Extent)(nil),               // 5: dfs.meta.v1.Extent
-	(*NotLeader)(nil),            // 6: dfs.meta.v1.NotLeader
-	(*IDRange)(nil),              // 7: dfs.meta.v1.IDRange
-	(*Lease)(nil),                // 8: dfs.meta.v1.Lease
-	(*RecallsRequest)(nil),       // 9: dfs.meta.v1.RecallsRequest
-	(*Recall)(nil),               // 10: dfs.meta.v1.Recall
-	(*ReturnRequest)(nil),        // 11: dfs.meta.v1.ReturnRequest
-	(*Returned)(nil),             // 12: dfs.meta.v1.Returned
-	(*ReturnReply)(nil),          // 13: dfs.meta.v1.ReturnReply
-	(*AcquireRequest)(nil),       // 14: dfs.meta.v1.AcquireRequest
-	(*OpenSessionRequest)(nil),   // 15: dfs.meta.v1.OpenSessionRequest
-	(*OpenSessionReply)(nil),     // 16: dfs.meta.v1.OpenSessionReply
-	(*MayUseRequest)(nil),        // 17: dfs.meta.v1.MayUseRequest
-	(*MayUseReply)(nil),          // 18: dfs.meta.v1.MayUseReply
-	(*HeartbeatRequest)(nil),     // 19: dfs.meta.v1.HeartbeatRequest
-	(*HeartbeatReply)(nil),       // 20: dfs.meta.v1.HeartbeatReply
-	(*CloseSessionRequest)(nil),  // 21: dfs.meta.v1.CloseSessionRequest
-	(*CloseSessionReply)(nil),    // 22: dfs.meta.v1.CloseSessionReply
-	(*MutateRequest)(nil),        // 23: dfs.meta.v1.MutateRequest
-	(*MutateReply)(nil),          // 24: dfs.meta.v1.MutateReply
-	(*Mutation)(nil),             // 25: dfs.meta.v1.Mutation
-	(*MutationReply)(nil),        // 26: dfs.meta.v1.MutationReply
-	(*Create)(nil),               // 27: dfs.meta.v1.Create
-	(*Link)(nil),                 // 28: dfs.meta.v1.Link
-	(*Unlink)(nil),               // 29: dfs.meta.v1.Unlink
-	(*Rmdir)(nil),                // 30: dfs.meta.v1.Rmdir
-	(*Rename)(nil),               // 31: dfs.meta.v1.Rename
-	(*SetAttr)(nil),              // 32: dfs.meta.v1.SetAttr
-	(*SetXattr)(nil),             // 33: dfs.meta.v1.SetXattr
-	(*RemoveXattr)(nil),          // 34: dfs.meta.v1.RemoveXattr
-	(*Commit)(nil),               // 35: dfs.meta.v1.Commit
-	(*FileCommit)(nil),           // 36: dfs.meta.v1.FileCommit
-	(*ChunkCommit)(nil),          // 37: dfs.meta.v1.ChunkCommit
-	(*Lock)(nil),                 // 38: dfs.meta.v1.Lock
-	(*SetLock)(nil),              // 39: dfs.meta.v1.SetLock
-	(*PutLocks)(nil),             // 40: dfs.meta.v1.PutLocks
-	(*Fallocate)(nil),            // 41: dfs.meta.v1.Fallocate
-	(*CopyRange)(nil),            // 42: dfs.meta.v1.CopyRange
-	(*Access)(nil),               // 43: dfs.meta.v1.Access
-	(*SetPolicy)(nil),            // 44: dfs.meta.v1.SetPolicy
-	(*GrantIDs)(nil),             // 45: dfs.meta.v1.GrantIDs
-	(*LookupRequest)(nil),        // 46: dfs.meta.v1.LookupRequest
-	(*LookupReply)(nil),          // 47: dfs.meta.v1.LookupReply
-	(*GetAttrRequest)(nil),       // 48: dfs.meta.v1.GetAttrRequest
-	(*GetAttrReply)(nil),         // 49: dfs.meta.v1.GetAttrReply
-	(*MissedNames)(nil),          // 50: dfs.meta.v1.MissedNames
-	(*OpenRequest)(nil),          // 51: dfs.meta.v1.OpenRequest
-	(*OpenReply)(nil),            // 52: dfs.meta.v1.OpenReply
-	(*ExtentsRequest)(nil),       // 53: dfs.meta.v1.ExtentsRequest
-	(*ExtentsReply)(nil),         // 54: dfs.meta.v1.ExtentsReply
-	(*NearRequest)(nil),          // 55: dfs.meta.v1.NearRequest
-	(*NearReply)(nil),            // 56: dfs.meta.v1.NearReply
-	(*NearFile)(nil),             // 57: dfs.meta.v1.NearFile
-	(*ReadDirRequest)(nil),       // 58: dfs.meta.v1.ReadDirRequest
-	(*ReadDirReply)(nil),         // 59: dfs.meta.v1.ReadDirReply
-	(*DirEntry)(nil),             // 60: dfs.meta.v1.DirEntry
-	(*ReadlinkRequest)(nil),      // 61: dfs.meta.v1.ReadlinkRequest
-	(*ReadlinkReply)(nil),        // 62: dfs.meta.v1.ReadlinkReply
-	(*GetXattrRequest)(nil),      // 63: dfs.meta.v1.GetXattrRequest
-	(*GetXattrReply)(nil),        // 64: dfs.meta.v1.GetXattrReply
-	(*ListXattrRequest)(nil),     // 65: dfs.meta.v1.ListXattrRequest
-	(*ListXattrReply)(nil),       // 66: dfs.meta.v1.ListXattrReply
-	(*AskRequest)(nil),           // 67: dfs.meta.v1.AskRequest
-	(*AskReply)(nil),             // 68: dfs.meta.v1.AskReply
-	(*WaitLockRequest)(nil),      // 69: dfs.meta.v1.WaitLockRequest
-	(*WaitLockReply)(nil),        // 70: dfs.meta.v1.WaitLockReply
-	(*ClosingLockRequest)(nil),   // 71: dfs.meta.v1.ClosingLockRequest
-	(*ClosingLockReply)(nil),     // 72: dfs.meta.v1.ClosingLockReply
-	(*GetLockRequest)(nil),       // 73: dfs.meta.v1.GetLockRequest
-	(*GetLockReply)(nil),         // 74: dfs.meta.v1.GetLockReply
-	(*StatFSRequest)(nil),        // 75: dfs.meta.v1.StatFSRequest
-	(*StatFSReply)(nil),          // 76: dfs.meta.v1.StatFSReply
-	(*Server)(nil),               // 77: dfs.meta.v1.Server
-	(*ClusterMap)(nil),           // 78: dfs.meta.v1.ClusterMap
-	(*Acting)(nil),               // 79: dfs.meta.v1.Acting
-	(*HelloRequest)(nil),         // 80: dfs.meta.v1.HelloRequest
-	(*HelloReply)(nil),           // 81: dfs.meta.v1.HelloReply
-	(*JoinRequest)(nil),          // 82: dfs.meta.v1.JoinRequest
-	(*JoinReply)(nil),            // 83: dfs.meta.v1.JoinReply
-	(*JoinMasterRequest)(nil),    // 84: dfs.meta.v1.JoinMasterRequest
-	(*JoinMasterReply)(nil),      // 85: dfs.meta.v1.JoinMasterReply
-	(*WatchMapRequest)(nil),      // 86: dfs.meta.v1.WatchMapRequest
-	(*ReportServerRequest)(nil),  // 87: dfs.meta.v1.ReportServerRequest
-	(*ReportServerReply)(nil),    // 88: dfs.meta.v1.ReportServerReply
-	(*ReportChunksRequest)(nil),  // 89: dfs.meta.v1.ReportChunksRequest
-	(*ReportChunksReply)(nil),    // 90: dfs.meta.v1.ReportChunksReply
-	(*Fragment)(nil),             // 91: dfs.meta.v1.Fragment
-	(*ExpectRequest)(nil),        // 92: dfs.meta.v1.ExpectRequest
-	(*ExpectReply)(nil),          // 93: dfs.meta.v1.ExpectReply
-	(*RepairsRequest)(nil),       // 94: dfs.meta.v1.RepairsRequest
-	(*Scrub)(nil),                // 95: dfs.meta.v1.Scrub
-	(*RepairsReply)(nil),         // 96: dfs.meta.v1.RepairsReply
-	(*RaftMessage)(nil),          // 97: dfs.meta.v1.RaftMessage
-	(*SnapshotPart)(nil),         // 98: dfs.meta.v1.SnapshotPart
-	(*RaftDone)(nil),             // 99: dfs.meta.v1.RaftDone
-	(*LeaveRequest)(nil),         // 100: dfs.meta.v1.LeaveRequest
-	(*LeaveReply)(nil),           // 101: dfs.meta.v1.LeaveReply
-	(*ConfirmRequest)(nil),       // 102: dfs.meta.v1.ConfirmRequest
-	(*ConfirmReply)(nil),         // 103: dfs.meta.v1.ConfirmReply
-	(*MissedNames_Name)(nil),     // 104: dfs.meta.v1.MissedNames.Name
-	nil,                          // 105: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),  // 106: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),  // 107: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil), // 108: dfs.meta.v1.RepairsReply.Reclaim
+	(Feature)(0),                   // 0: dfs.meta.v1.Feature
+	(Recall_Kind)(0),               // 1: dfs.meta.v1.Recall.Kind
+	(*Time)(nil),                   // 2: dfs.meta.v1.Time
+	(*Attr)(nil),                   // 3: dfs.meta.v1.Attr
+	(*Cred)(nil),                   // 4: dfs.meta.v1.Cred
+	(*Extent)(nil),                 // 5: dfs.meta.v1.Extent
+	(*NotLeader)(nil),              // 6: dfs.meta.v1.NotLeader
+	(*IDRange)(nil),                // 7: dfs.meta.v1.IDRange
+	(*Lease)(nil),                  // 8: dfs.meta.v1.Lease
+	(*RecallsRequest)(nil),         // 9: dfs.meta.v1.RecallsRequest
+	(*Recall)(nil),                 // 10: dfs.meta.v1.Recall
+	(*Account)(nil),                // 11: dfs.meta.v1.Account
+	(*GrantRequest)(nil),           // 12: dfs.meta.v1.GrantRequest
+	(*GrantReply)(nil),             // 13: dfs.meta.v1.GrantReply
+	(*MakeRoomRequest)(nil),        // 14: dfs.meta.v1.MakeRoomRequest
+	(*MakeRoomReply)(nil),          // 15: dfs.meta.v1.MakeRoomReply
+	(*ChangeSnapshotsRequest)(nil), // 16: dfs.meta.v1.ChangeSnapshotsRequest
+	(*ChangeSnapshotsReply)(nil),   // 17: dfs.meta.v1.ChangeSnapshotsReply
+	(*ReturnRequest)(nil),          // 18: dfs.meta.v1.ReturnRequest
+	(*Returned)(nil),               // 19: dfs.meta.v1.Returned
+	(*ReturnReply)(nil),            // 20: dfs.meta.v1.ReturnReply
+	(*AcquireRequest)(nil),         // 21: dfs.meta.v1.AcquireRequest
+	(*OpenSessionRequest)(nil),     // 22: dfs.meta.v1.OpenSessionRequest
+	(*OpenSessionReply)(nil),       // 23: dfs.meta.v1.OpenSessionReply
+	(*MayUseRequest)(nil),          // 24: dfs.meta.v1.MayUseRequest
+	(*MayUseReply)(nil),            // 25: dfs.meta.v1.MayUseReply
+	(*HeartbeatRequest)(nil),       // 26: dfs.meta.v1.HeartbeatRequest
+	(*HeartbeatReply)(nil),         // 27: dfs.meta.v1.HeartbeatReply
+	(*CloseSessionRequest)(nil),    // 28: dfs.meta.v1.CloseSessionRequest
+	(*CloseSessionReply)(nil),      // 29: dfs.meta.v1.CloseSessionReply
+	(*MutateRequest)(nil),          // 30: dfs.meta.v1.MutateRequest
+	(*MutateReply)(nil),            // 31: dfs.meta.v1.MutateReply
+	(*Mutation)(nil),               // 32: dfs.meta.v1.Mutation
+	(*MutationReply)(nil),          // 33: dfs.meta.v1.MutationReply
+	(*Create)(nil),                 // 34: dfs.meta.v1.Create
+	(*Link)(nil),                   // 35: dfs.meta.v1.Link
+	(*Unlink)(nil),                 // 36: dfs.meta.v1.Unlink
+	(*Rmdir)(nil),                  // 37: dfs.meta.v1.Rmdir
+	(*Rename)(nil),                 // 38: dfs.meta.v1.Rename
+	(*SetAttr)(nil),                // 39: dfs.meta.v1.SetAttr
+	(*SetXattr)(nil),               // 40: dfs.meta.v1.SetXattr
+	(*RemoveXattr)(nil),            // 41: dfs.meta.v1.RemoveXattr
+	(*Commit)(nil),                 // 42: dfs.meta.v1.Commit
+	(*FileCommit)(nil),             // 43: dfs.meta.v1.FileCommit
+	(*ChunkCommit)(nil),            // 44: dfs.meta.v1.ChunkCommit
+	(*Lock)(nil),                   // 45: dfs.meta.v1.Lock
+	(*SetLock)(nil),                // 46: dfs.meta.v1.SetLock
+	(*PutLocks)(nil),               // 47: dfs.meta.v1.PutLocks
+	(*Fallocate)(nil),              // 48: dfs.meta.v1.Fallocate
+	(*CopyRange)(nil),              // 49: dfs.meta.v1.CopyRange
+	(*Access)(nil),                 // 50: dfs.meta.v1.Access
+	(*SetPolicy)(nil),              // 51: dfs.meta.v1.SetPolicy
+	(*GrantIDs)(nil),               // 52: dfs.meta.v1.GrantIDs
+	(*LookupRequest)(nil),          // 53: dfs.meta.v1.LookupRequest
+	(*LookupReply)(nil),            // 54: dfs.meta.v1.LookupReply
+	(*GetAttrRequest)(nil),         // 55: dfs.meta.v1.GetAttrRequest
+	(*GetAttrReply)(nil),           // 56: dfs.meta.v1.GetAttrReply
+	(*MissedNames)(nil),            // 57: dfs.meta.v1.MissedNames
+	(*OpenRequest)(nil),            // 58: dfs.meta.v1.OpenRequest
+	(*OpenReply)(nil),              // 59: dfs.meta.v1.OpenReply
+	(*ExtentsRequest)(nil),         // 60: dfs.meta.v1.ExtentsRequest
+	(*ExtentsReply)(nil),           // 61: dfs.meta.v1.ExtentsReply
+	(*NearRequest)(nil),            // 62: dfs.meta.v1.NearRequest
+	(*NearReply)(nil),              // 63: dfs.meta.v1.NearReply
+	(*NearFile)(nil),               // 64: dfs.meta.v1.NearFile
+	(*ReadDirRequest)(nil),         // 65: dfs.meta.v1.ReadDirRequest
+	(*ReadDirReply)(nil),           // 66: dfs.meta.v1.ReadDirReply
+	(*DirEntry)(nil),               // 67: dfs.meta.v1.DirEntry
+	(*ReadlinkRequest)(nil),        // 68: dfs.meta.v1.ReadlinkRequest
+	(*ReadlinkReply)(nil),          // 69: dfs.meta.v1.ReadlinkReply
+	(*GetXattrRequest)(nil),        // 70: dfs.meta.v1.GetXattrRequest
+	(*GetXattrReply)(nil),          // 71: dfs.meta.v1.GetXattrReply
+	(*ListXattrRequest)(nil),       // 72: dfs.meta.v1.ListXattrRequest
+	(*ListXattrReply)(nil),         // 73: dfs.meta.v1.ListXattrReply
+	(*AskRequest)(nil),             // 74: dfs.meta.v1.AskRequest
+	(*AskReply)(nil),               // 75: dfs.meta.v1.AskReply
+	(*WaitLockRequest)(nil),        // 76: dfs.meta.v1.WaitLockRequest
+	(*WaitLockReply)(nil),          // 77: dfs.meta.v1.WaitLockReply
+	(*ClosingLockRequest)(nil),     // 78: dfs.meta.v1.ClosingLockRequest
+	(*ClosingLockReply)(nil),       // 79: dfs.meta.v1.ClosingLockReply
+	(*GetLockRequest)(nil),         // 80: dfs.meta.v1.GetLockRequest
+	(*GetLockReply)(nil),           // 81: dfs.meta.v1.GetLockReply
+	(*StatFSRequest)(nil),          // 82: dfs.meta.v1.StatFSRequest
+	(*StatFSReply)(nil),            // 83: dfs.meta.v1.StatFSReply
+	(*Server)(nil),                 // 84: dfs.meta.v1.Server
+	(*ClusterMap)(nil),             // 85: dfs.meta.v1.ClusterMap
+	(*Acting)(nil),                 // 86: dfs.meta.v1.Acting
+	(*HelloRequest)(nil),           // 87: dfs.meta.v1.HelloRequest
+	(*HelloReply)(nil),             // 88: dfs.meta.v1.HelloReply
+	(*JoinRequest)(nil),            // 89: dfs.meta.v1.JoinRequest
+	(*JoinReply)(nil),              // 90: dfs.meta.v1.JoinReply
+	(*JoinMasterRequest)(nil),      // 91: dfs.meta.v1.JoinMasterRequest
+	(*JoinMasterReply)(nil),        // 92: dfs.meta.v1.JoinMasterReply
+	(*WatchMapRequest)(nil),        // 93: dfs.meta.v1.WatchMapRequest
+	(*ReportServerRequest)(nil),    // 94: dfs.meta.v1.ReportServerRequest
+	(*ReportServerReply)(nil),      // 95: dfs.meta.v1.ReportServerReply
+	(*ReportChunksRequest)(nil),    // 96: dfs.meta.v1.ReportChunksRequest
+	(*ReportChunksReply)(nil),      // 97: dfs.meta.v1.ReportChunksReply
+	(*Fragment)(nil),               // 98: dfs.meta.v1.Fragment
+	(*ExpectRequest)(nil),          // 99: dfs.meta.v1.ExpectRequest
+	(*ExpectReply)(nil),            // 100: dfs.meta.v1.ExpectReply
+	(*RepairsRequest)(nil),         // 101: dfs.meta.v1.RepairsRequest
+	(*Scrub)(nil),                  // 102: dfs.meta.v1.Scrub
+	(*RepairsReply)(nil),           // 103: dfs.meta.v1.RepairsReply
+	(*RaftMessage)(nil),            // 104: dfs.meta.v1.RaftMessage
+	(*SnapshotPart)(nil),           // 105: dfs.meta.v1.SnapshotPart
+	(*RaftDone)(nil),               // 106: dfs.meta.v1.RaftDone
+	(*LeaveRequest)(nil),           // 107: dfs.meta.v1.LeaveRequest
+	(*LeaveReply)(nil),             // 108: dfs.meta.v1.LeaveReply
+	(*ConfirmRequest)(nil),         // 109: dfs.meta.v1.ConfirmRequest
+	(*ConfirmReply)(nil),           // 110: dfs.meta.v1.ConfirmReply
+	(*MissedNames_Name)(nil),       // 111: dfs.meta.v1.MissedNames.Name
+	nil,                            // 112: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),    // 113: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),    // 114: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil),   // 115: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
 	2,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
@@ -8142,162 +8660,171 @@ var file_meta_proto_depIdxs = []int32{
 	3,   // 4: dfs.meta.v1.Lease.attr:type_name -> dfs.meta.v1.Attr
 	8,   // 5: dfs.meta.v1.Recall.leases:type_name -> dfs.meta.v1.Lease
 	1,   // 6: dfs.meta.v1.Recall.kind:type_name -> dfs.meta.v1.Recall.Kind
-	12,  // 7: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
-	7,   // 8: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
-	7,   // 9: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
-	8,   // 10: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
-	2,   // 11: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
-	25,  // 12: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	26,  // 13: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
-	8,   // 14: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 15: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
-	2,   // 16: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	27,  // 17: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	28,  // 18: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	29,  // 19: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	30,  // 20: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	31,  // 21: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	32,  // 22: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	33,  // 23: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	34,  // 24: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	35,  // 25: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	44,  // 26: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	45,  // 27: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	39,  // 28: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	40,  // 29: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	41,  // 30: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	42,  // 31: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	43,  // 32: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	3,   // 33: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	7,   // 34: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	7,   // 35: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	2,   // 36: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	2,   // 37: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	36,  // 38: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	37,  // 39: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	5,   // 40: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	2,   // 41: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	2,   // 42: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	5,   // 43: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	38,  // 44: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	38,  // 45: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	2,   // 46: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	4,   // 47: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 48: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 49: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	5,   // 50: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	3,   // 51: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	50,  // 52: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
-	8,   // 53: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	104, // 54: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
-	57,  // 55: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
-	4,   // 56: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 57: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 58: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	8,   // 59: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 60: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 61: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	8,   // 62: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	57,  // 63: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	8,   // 64: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 65: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 66: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	4,   // 67: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	60,  // 68: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	3,   // 69: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 70: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 71: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	4,   // 72: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 73: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 74: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	38,  // 75: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	38,  // 76: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	38,  // 77: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	77,  // 78: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	79,  // 79: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	105, // 80: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	77,  // 81: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	91,  // 82: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	95,  // 83: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	107, // 84: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	108, // 85: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	91,  // 86: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	106, // 87: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	106, // 88: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	91,  // 89: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	15,  // 90: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	19,  // 91: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	21,  // 92: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	23,  // 93: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	9,   // 94: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	11,  // 95: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	14,  // 96: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	46,  // 97: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	48,  // 98: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	51,  // 99: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	53,  // 100: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	55,  // 101: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	58,  // 102: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	61,  // 103: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	63,  // 104: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	65,  // 105: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	75,  // 106: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	69,  // 107: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	71,  // 108: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	73,  // 109: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	67,  // 110: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	80,  // 111: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	82,  // 112: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	84,  // 113: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	86,  // 114: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	87,  // 115: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	89,  // 116: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	92,  // 117: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	94,  // 118: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	17,  // 119: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	100, // 120: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	102, // 121: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	97,  // 122: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	98,  // 123: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	16,  // 124: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	20,  // 125: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	22,  // 126: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	24,  // 127: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	10,  // 128: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	13,  // 129: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	49,  // 130: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	47,  // 131: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	49,  // 132: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	52,  // 133: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	54,  // 134: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	56,  // 135: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	59,  // 136: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	62,  // 137: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	64,  // 138: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	66,  // 139: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	76,  // 140: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	70,  // 141: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	72,  // 142: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	74,  // 143: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	68,  // 144: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	81,  // 145: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	83,  // 146: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	85,  // 147: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	78,  // 148: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	88,  // 149: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	90,  // 150: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	93,  // 151: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	96,  // 152: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	18,  // 153: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	101, // 154: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	103, // 155: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	99,  // 156: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	99,  // 157: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	124, // [124:158] is the sub-list for method output_type
-	90,  // [90:124] is the sub-list for method input_type
-	90,  // [90:90] is the sub-list for extension type_name
-	90,  // [90:90] is the sub-list for extension extendee
-	0,   // [0:90] is the sub-list for field type_name
+	11,  // 7: dfs.meta.v1.Recall.accounts:type_name -> dfs.meta.v1.Account
+	11,  // 8: dfs.meta.v1.GrantRequest.account:type_name -> dfs.meta.v1.Account
+	4,   // 9: dfs.meta.v1.ChangeSnapshotsRequest.cred:type_name -> dfs.meta.v1.Cred
+	19,  // 10: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
+	7,   // 11: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
+	7,   // 12: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
+	8,   // 13: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
+	2,   // 14: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
+	32,  // 15: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
+	33,  // 16: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	8,   // 17: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 18: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
+	2,   // 19: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
+	34,  // 20: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	35,  // 21: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	36,  // 22: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	37,  // 23: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	38,  // 24: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	39,  // 25: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	40,  // 26: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	41,  // 27: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	42,  // 28: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	51,  // 29: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	52,  // 30: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	46,  // 31: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	47,  // 32: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	48,  // 33: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	49,  // 34: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	50,  // 35: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	3,   // 36: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	7,   // 37: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	7,   // 38: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	2,   // 39: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	2,   // 40: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	43,  // 41: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	44,  // 42: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	5,   // 43: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	2,   // 44: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	2,   // 45: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	5,   // 46: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	45,  // 47: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	45,  // 48: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	2,   // 49: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	4,   // 50: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 51: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 52: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	5,   // 53: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 54: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	57,  // 55: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	8,   // 56: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	111, // 57: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	64,  // 58: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	4,   // 59: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 60: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 61: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	8,   // 62: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 63: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 64: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	8,   // 65: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	64,  // 66: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	8,   // 67: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 68: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 69: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	4,   // 70: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	67,  // 71: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	3,   // 72: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 73: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 74: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	4,   // 75: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 76: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 77: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	45,  // 78: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	45,  // 79: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	45,  // 80: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	84,  // 81: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	86,  // 82: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	112, // 83: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	84,  // 84: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	98,  // 85: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	102, // 86: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	114, // 87: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	115, // 88: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	98,  // 89: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	113, // 90: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	113, // 91: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	98,  // 92: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	22,  // 93: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	26,  // 94: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	28,  // 95: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	30,  // 96: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	9,   // 97: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	18,  // 98: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	21,  // 99: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	53,  // 100: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	55,  // 101: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	58,  // 102: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	60,  // 103: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	62,  // 104: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	65,  // 105: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	68,  // 106: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	70,  // 107: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	72,  // 108: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	82,  // 109: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	76,  // 110: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	78,  // 111: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	80,  // 112: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	74,  // 113: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	12,  // 114: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	14,  // 115: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	16,  // 116: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	87,  // 117: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	89,  // 118: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	91,  // 119: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	93,  // 120: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	94,  // 121: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	96,  // 122: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	99,  // 123: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	101, // 124: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	24,  // 125: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	107, // 126: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	109, // 127: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	104, // 128: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	105, // 129: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	23,  // 130: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	27,  // 131: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	29,  // 132: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	31,  // 133: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	10,  // 134: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	20,  // 135: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	56,  // 136: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	54,  // 137: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	56,  // 138: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	59,  // 139: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	61,  // 140: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	63,  // 141: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	66,  // 142: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	69,  // 143: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	71,  // 144: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	73,  // 145: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	83,  // 146: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	77,  // 147: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	79,  // 148: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	81,  // 149: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	75,  // 150: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	13,  // 151: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	15,  // 152: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	17,  // 153: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	88,  // 154: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	90,  // 155: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	92,  // 156: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	85,  // 157: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	95,  // 158: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	97,  // 159: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	100, // 160: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	103, // 161: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	25,  // 162: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	108, // 163: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	110, // 164: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	106, // 165: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	106, // 166: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	130, // [130:167] is the sub-list for method output_type
+	93,  // [93:130] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -8305,7 +8832,7 @@ func file_meta_proto_init() {
 	if File_meta_proto != nil {
 		return
 	}
-	file_meta_proto_msgTypes[23].OneofWrappers = []any{
+	file_meta_proto_msgTypes[30].OneofWrappers = []any{
 		(*Mutation_Create)(nil),
 		(*Mutation_Link)(nil),
 		(*Mutation_Unlink)(nil),
@@ -8323,14 +8850,14 @@ func file_meta_proto_init() {
 		(*Mutation_CopyRange)(nil),
 		(*Mutation_Access)(nil),
 	}
-	file_meta_proto_msgTypes[30].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[37].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   107,
+			NumMessages:   114,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -23,27 +23,30 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Meta_OpenSession_FullMethodName  = "/dfs.meta.v1.Meta/OpenSession"
-	Meta_Heartbeat_FullMethodName    = "/dfs.meta.v1.Meta/Heartbeat"
-	Meta_CloseSession_FullMethodName = "/dfs.meta.v1.Meta/CloseSession"
-	Meta_Mutate_FullMethodName       = "/dfs.meta.v1.Meta/Mutate"
-	Meta_Recalls_FullMethodName      = "/dfs.meta.v1.Meta/Recalls"
-	Meta_Return_FullMethodName       = "/dfs.meta.v1.Meta/Return"
-	Meta_Acquire_FullMethodName      = "/dfs.meta.v1.Meta/Acquire"
-	Meta_Lookup_FullMethodName       = "/dfs.meta.v1.Meta/Lookup"
-	Meta_GetAttr_FullMethodName      = "/dfs.meta.v1.Meta/GetAttr"
-	Meta_Open_FullMethodName         = "/dfs.meta.v1.Meta/Open"
-	Meta_Extents_FullMethodName      = "/dfs.meta.v1.Meta/Extents"
-	Meta_Near_FullMethodName         = "/dfs.meta.v1.Meta/Near"
-	Meta_ReadDir_FullMethodName      = "/dfs.meta.v1.Meta/ReadDir"
-	Meta_Readlink_FullMethodName     = "/dfs.meta.v1.Meta/Readlink"
-	Meta_GetXattr_FullMethodName     = "/dfs.meta.v1.Meta/GetXattr"
-	Meta_ListXattr_FullMethodName    = "/dfs.meta.v1.Meta/ListXattr"
-	Meta_StatFS_FullMethodName       = "/dfs.meta.v1.Meta/StatFS"
-	Meta_WaitLock_FullMethodName     = "/dfs.meta.v1.Meta/WaitLock"
-	Meta_ClosingLock_FullMethodName  = "/dfs.meta.v1.Meta/ClosingLock"
-	Meta_GetLock_FullMethodName      = "/dfs.meta.v1.Meta/GetLock"
-	Meta_Ask_FullMethodName          = "/dfs.meta.v1.Meta/Ask"
+	Meta_OpenSession_FullMethodName     = "/dfs.meta.v1.Meta/OpenSession"
+	Meta_Heartbeat_FullMethodName       = "/dfs.meta.v1.Meta/Heartbeat"
+	Meta_CloseSession_FullMethodName    = "/dfs.meta.v1.Meta/CloseSession"
+	Meta_Mutate_FullMethodName          = "/dfs.meta.v1.Meta/Mutate"
+	Meta_Recalls_FullMethodName         = "/dfs.meta.v1.Meta/Recalls"
+	Meta_Return_FullMethodName          = "/dfs.meta.v1.Meta/Return"
+	Meta_Acquire_FullMethodName         = "/dfs.meta.v1.Meta/Acquire"
+	Meta_Lookup_FullMethodName          = "/dfs.meta.v1.Meta/Lookup"
+	Meta_GetAttr_FullMethodName         = "/dfs.meta.v1.Meta/GetAttr"
+	Meta_Open_FullMethodName            = "/dfs.meta.v1.Meta/Open"
+	Meta_Extents_FullMethodName         = "/dfs.meta.v1.Meta/Extents"
+	Meta_Near_FullMethodName            = "/dfs.meta.v1.Meta/Near"
+	Meta_ReadDir_FullMethodName         = "/dfs.meta.v1.Meta/ReadDir"
+	Meta_Readlink_FullMethodName        = "/dfs.meta.v1.Meta/Readlink"
+	Meta_GetXattr_FullMethodName        = "/dfs.meta.v1.Meta/GetXattr"
+	Meta_ListXattr_FullMethodName       = "/dfs.meta.v1.Meta/ListXattr"
+	Meta_StatFS_FullMethodName          = "/dfs.meta.v1.Meta/StatFS"
+	Meta_WaitLock_FullMethodName        = "/dfs.meta.v1.Meta/WaitLock"
+	Meta_ClosingLock_FullMethodName     = "/dfs.meta.v1.Meta/ClosingLock"
+	Meta_GetLock_FullMethodName         = "/dfs.meta.v1.Meta/GetLock"
+	Meta_Ask_FullMethodName             = "/dfs.meta.v1.Meta/Ask"
+	Meta_Grant_FullMethodName           = "/dfs.meta.v1.Meta/Grant"
+	Meta_MakeRoom_FullMethodName        = "/dfs.meta.v1.Meta/MakeRoom"
+	Meta_ChangeSnapshots_FullMethodName = "/dfs.meta.v1.Meta/ChangeSnapshots"
 )
 
 // MetaClient is the client API for Meta service.
@@ -92,6 +95,12 @@ type MetaClient interface {
 	GetLock(ctx context.Context, in *GetLockRequest, opts ...grpc.CallOption) (*GetLockReply, error)
 	// Ask answers a question of the dfs command about one inode. The user needs the right to read the inode.
 	Ask(ctx context.Context, in *AskRequest, opts ...grpc.CallOption) (*AskReply, error)
+	// Grant lets the session add bytes or files to an account, until the leader recalls that.
+	Grant(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantReply, error)
+	// MakeRoom reports that the chunk servers are full. The leader then frees scheduled snapshots and trash.
+	MakeRoom(ctx context.Context, in *MakeRoomRequest, opts ...grpc.CallOption) (*MakeRoomReply, error)
+	// ChangeSnapshots is mkdir and rmdir in the folder .snapshots of the root.
+	ChangeSnapshots(ctx context.Context, in *ChangeSnapshotsRequest, opts ...grpc.CallOption) (*ChangeSnapshotsReply, error)
 }
 
 type metaClient struct {
@@ -321,6 +330,36 @@ func (c *metaClient) Ask(ctx context.Context, in *AskRequest, opts ...grpc.CallO
 	return out, nil
 }
 
+func (c *metaClient) Grant(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GrantReply)
+	err := c.cc.Invoke(ctx, Meta_Grant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) MakeRoom(ctx context.Context, in *MakeRoomRequest, opts ...grpc.CallOption) (*MakeRoomReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MakeRoomReply)
+	err := c.cc.Invoke(ctx, Meta_MakeRoom_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) ChangeSnapshots(ctx context.Context, in *ChangeSnapshotsRequest, opts ...grpc.CallOption) (*ChangeSnapshotsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeSnapshotsReply)
+	err := c.cc.Invoke(ctx, Meta_ChangeSnapshots_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MetaServer is the server API for Meta service.
 // All implementations must embed UnimplementedMetaServer
 // for forward compatibility.
@@ -367,6 +406,12 @@ type MetaServer interface {
 	GetLock(context.Context, *GetLockRequest) (*GetLockReply, error)
 	// Ask answers a question of the dfs command about one inode. The user needs the right to read the inode.
 	Ask(context.Context, *AskRequest) (*AskReply, error)
+	// Grant lets the session add bytes or files to an account, until the leader recalls that.
+	Grant(context.Context, *GrantRequest) (*GrantReply, error)
+	// MakeRoom reports that the chunk servers are full. The leader then frees scheduled snapshots and trash.
+	MakeRoom(context.Context, *MakeRoomRequest) (*MakeRoomReply, error)
+	// ChangeSnapshots is mkdir and rmdir in the folder .snapshots of the root.
+	ChangeSnapshots(context.Context, *ChangeSnapshotsRequest) (*ChangeSnapshotsReply, error)
 	mustEmbedUnimplementedMetaServer()
 }
 
@@ -439,6 +484,15 @@ func (UnimplementedMetaServer) GetLock(context.Context, *GetLockRequest) (*GetLo
 }
 func (UnimplementedMetaServer) Ask(context.Context, *AskRequest) (*AskReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ask not implemented")
+}
+func (UnimplementedMetaServer) Grant(context.Context, *GrantRequest) (*GrantReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Grant not implemented")
+}
+func (UnimplementedMetaServer) MakeRoom(context.Context, *MakeRoomRequest) (*MakeRoomReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method MakeRoom not implemented")
+}
+func (UnimplementedMetaServer) ChangeSnapshots(context.Context, *ChangeSnapshotsRequest) (*ChangeSnapshotsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeSnapshots not implemented")
 }
 func (UnimplementedMetaServer) mustEmbedUnimplementedMetaServer() {}
 func (UnimplementedMetaServer) testEmbeddedByValue()              {}
@@ -832,6 +886,60 @@ func _Meta_Ask_Handler(srv interface{}, ctx context.Context, dec func(interface{
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Meta_Grant_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GrantRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).Grant(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_Grant_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).Grant(ctx, req.(*GrantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_MakeRoom_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MakeRoomRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).MakeRoom(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_MakeRoom_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).MakeRoom(ctx, req.(*MakeRoomRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_ChangeSnapshots_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeSnapshotsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).ChangeSnapshots(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_ChangeSnapshots_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).ChangeSnapshots(ctx, req.(*ChangeSnapshotsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Meta_ServiceDesc is the grpc.ServiceDesc for Meta service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -918,6 +1026,18 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Ask",
 			Handler:    _Meta_Ask_Handler,
+		},
+		{
+			MethodName: "Grant",
+			Handler:    _Meta_Grant_Handler,
+		},
+		{
+			MethodName: "MakeRoom",
+			Handler:    _Meta_MakeRoom_Handler,
+		},
+		{
+			MethodName: "ChangeSnapshots",
+			Handler:    _Meta_ChangeSnapshots_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

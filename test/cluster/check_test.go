@@ -34,6 +34,7 @@ func (c *Cluster) check(req *adminpb.CheckRequest) (findings map[uint32]*adminpb
 				findings[f.Id] = f
 			}
 			if last.Done {
+				_, _ = stream.Recv() // the next check can begin when the stream has ended
 				return nil
 			}
 		}

@@ -93,7 +93,8 @@ var starter = struct {
 // certificatesIn returns an environment in which mounts keep their certificates below a folder. Clusters of several tests
 // have the same addresses, and a certificate is for its addresses.
 func certificatesIn(dir string) []string {
-	return append(os.Environ(), enroll.FolderVariable+"="+filepath.Join(dir, "certificates"))
+	// A scheduled snapshot would keep the space that a test waits for.
+	return append(os.Environ(), "DFS_SNAPSHOT_EVERY=0", enroll.FolderVariable+"="+filepath.Join(dir, "certificates"))
 }
 
 func (p *process) signal(s syscall.Signal) {

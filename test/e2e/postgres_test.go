@@ -12,7 +12,7 @@ import (
 )
 
 // TestPostgres runs PostgreSQL with its data on a mount. It kills the leading master and a chunk server
-// meanwhile, and checks the data from another mount.
+// meanwhile, and checks the data from another mount. It also starts from a snapshot that it has taken under load.
 func TestPostgres(t *testing.T) {
 	tool(t, "pg_ctlcluster", "postgresql")
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/pg_amcheck")
@@ -86,6 +86,7 @@ func TestPostgres(t *testing.T) {
 	}()
 	part := time.Duration(seconds) * time.Second / 4
 	time.Sleep(part)
+	c.do(t, "snapshot", "create", "busy")
 	c.leader(t).kill()
 	time.Sleep(part)
 	c.chunks[1].kill()
@@ -106,6 +107,15 @@ func TestPostgres(t *testing.T) {
 	defer func() { _ = pg("pg_ctl", "-D", filepath.Join(b.dir, data), "-m", "immediate", "stop").Run() }()
 	if after := sums(); after != before {
 		t.Errorf("from the other mount: %s, was %s", after, before)
+	}
+	ctl(b.dir, "stop")
+
+	c.do(t, "snapshot", "restore", filepath.Join(b.dir, data), "--at", "busy", "--yes")
+	ctl(b.dir, "start") // as after a power cut
+	run("pg_amcheck", append(local, "--install-missing", "bench")...)
+	old := sums()
+	if f := strings.Split(strings.TrimSpace(old), "|"); len(f) != 3 || f[0] != f[1] || f[1] != f[2] || old == before {
+		t.Errorf("sums in the snapshot, which must be the same, and not those of the end: %s", old)
 	}
 	ctl(b.dir, "stop")
 }

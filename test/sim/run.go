@@ -36,6 +36,7 @@ type run struct {
 
 	model   *model
 	writers []*writer
+	keeper  *keeper // nil: the run has no snapshots, trash and quotas
 	cluster *cluster
 	over    atomic.Bool
 	skewed  atomic.Bool    // the wall clock of a master was wrong
@@ -207,10 +208,17 @@ func (r *run) do(t *testing.T) {
 		r.failf("setup: %v", err)
 		return
 	}
+	if !r.switches && r.seed%2 == 1 { // a cluster with quotas of folders wants certificates from all mounts, once it has some
+		r.keeper = r.newKeeper()
+	}
 	r.faults = r.plan(rng)
 	r.began = time.Now()
 	r.revive()
 	var wg sync.WaitGroup
+	if r.keeper != nil {
+		defer r.endKeeper()
+		wg.Go(func() { r.keeper.work(r.began.Add(r.length)) })
+	}
 	for _, f := range r.faults {
 		wg.Go(func() {
 			time.Sleep(f.at)
@@ -295,6 +303,7 @@ func (r *run) end(rng *rand.Rand) {
 	if !c.until("healthy cluster after all faults", healTimeout, pollInterval, r.heeded()) {
 		return
 	}
+	r.endKeeper()
 	if has(r.faults, "convert") {
 		if !c.until("last conversion", healTimeout, askEvery, func() error { return c.apply("/", dfs.RootIno) }) ||
 			!c.until("end of all jobs", healTimeout, askEvery, c.jobsDone) || !c.until("files kept as they should be", healTimeout, askEvery, r.keptAs) {
@@ -302,6 +311,13 @@ func (r *run) end(rng *rand.Rand) {
 		}
 	}
 	r.inspect()
+}
+
+func (r *run) endKeeper() {
+	if k := r.keeper; k != nil {
+		r.keeper = nil
+		k.end()
+	}
 }
 
 // inspect reads everything by a new client, and then checks the servers.

@@ -40,7 +40,7 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/clock internal/wait"},
+	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/clock internal/input internal/wait"},
 	{"fuse", ". client internal/mountinfo internal/wait"},
 	{"cmd/*", ". auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }

@@ -1,0 +1,262 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// This file keeps programs within quotas. The client spends a grant before write(2) or a create in memory returns, so the
+// leader never has to refuse what a program has done. See docs/quotas.md.
+
+// grants is the room in quotas that the leader has promised. leases.mu guards it.
+type grants struct {
+	of     map[dfs.Account]*grant
+	number uint64 // of the last RETURN_GRANTS
+	writes int    // that are spending a grant which is dropped
+}
+
+// grant is what is left for one account.
+type grant struct {
+	left    dfs.Use
+	writes  int // that are spending it
+	dropped bool
+}
+
+// grantsMax bounds the accounts with grants.
+const grantsMax = 16 << 10
+
+func (g *grants) drop(account dfs.Account) {
+	if h := g.of[account]; h != nil {
+		h.dropped = true
+		g.writes += h.writes
+		delete(g.of, account)
+	}
+}
+
+func (g *grants) dropAll() {
+	for account := range g.of {
+		g.drop(account)
+	}
+}
+
+// spendFile takes one inode from the grant of an account, if there are quotas.
+//
+// +checklocks:l.mu
+func (l *leases) spendFile(account dfs.Account) bool {
+	if l.fs.rules()&dfs.RuleQuotas == 0 {
+		return true
+	}
+	h := l.grants.of[account]
+	if h == nil || h.left.Files < 1 {
+		return false
+	}
+	h.left.Files--
+	return true
+}
+
+// movesUse reports whether a change gives an inode to an owner that may have a quota. The leader makes such a change.
+func (fs *FS) movesUse(set *SetAttr, attr *dfs.Attr) bool {
+	return fs.rules()&dfs.RuleOwnerQuotas != 0 && (set.UID != nil && *set.UID != attr.UID || set.GID != nil && *set.GID != attr.GID)
+}
+
+// lack says that a write needs a larger grant. The client must not wait for that under a pin, because other mounts may need
+// the lease to return their grants.
+type lack struct {
+	account dfs.Account
+	off     int64
+	holes   []span // of the write: the bytes that the file gets
+	unknown int64  // from here on holes may have too much, because the extents are not cached; negative: they are exact
+	has     int64
+}
+
+func (*lack) Error() string { return "the write needs a grant" }
+
+func lengthOf(spans []span) (n int64) {
+	for _, s := range spans {
+		n += s.to - s.from
+	}
+	return n
+}
+
+// spend takes what a write adds to the file from a grant, if there are quotas. It fails with a *lack. endSpending must follow.
+func (in *inode) spend(n int, off int64, atEnd bool) (*grant, error) {
+	l := in.fs.leases
+	if in.fs.rules()&dfs.RuleQuotas == 0 {
+		return nil, nil
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if atEnd {
+		off = in.size()
+	}
+	if off < 0 || off > dfs.FileMax-int64(n) {
+		return nil, nil // the write fails
+	}
+	holes, unknown := in.holesLocked(span{off, off + int64(n)})
+	need, account := lengthOf(holes), in.attr.Account()
+	if need == 0 {
+		return nil, nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	h := l.grants.of[account]
+	if h == nil {
+		return nil, &lack{account, off, holes, unknown, 0}
+	}
+	if h.left.Bytes < need {
+		return nil, &lack{account, off, holes, unknown, h.left.Bytes}
+	}
+	h.left.Bytes -= need
+	h.writes++
+	return h, nil
+}
+
+// endSpending says that the bytes are dirty. The grant may be nil.
+func (l *leases) endSpending(h *grant) {
+	if h == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if h.writes--; h.dropped {
+		l.grants.writes--
+		l.news.Wake()
+	}
+}
+
+// holesLocked returns the parts of a span where the file has no bytes. unknown is as in lack.
+//
+// +checklocks:in.mu
+func (in *inode) holesLocked(s span) (holes []span, unknown int64) {
+	if s.from >= in.size() {
+		return []span{s}, -1
+	}
+	var taken []span
+	unknown = -1
+	if end := min(s.to, int64(in.attr.Size)); s.from < end && in.attr.Alloc == in.attr.Size {
+		taken = append(taken, span{s.from, end})
+	} else if s.from < end {
+		for _, e := range in.extents.in(s.from, end) {
+			taken = append(taken, span{int64(e.Off), int64(e.End())})
+		}
+		if ok, at := in.extents.known(s.from, end); !ok {
+			unknown = at
+		}
+	}
+	taken = in.data.spans(taken, s)
+	slices.SortFunc(taken, func(a, b span) int { return cmp.Compare(a.from, b.from) })
+	for _, t := range append(taken, span{s.to, s.to}) {
+		if t.from > s.from {
+			holes = append(holes, span{s.from, t.from})
+		}
+		if s.from = max(s.from, t.to); s.from >= s.to {
+			break
+		}
+	}
+	return holes, unknown
+}
+
+// findRoom gets what a write lacks. It returns the part of p to try again, which is shorter if the quota has no more.
+// It fails with EDQUOT when not even the first byte fits.
+func (in *inode) findRoom(ctx context.Context, lack *lack, p []byte) ([]byte, error) {
+	need := lengthOf(lack.holes) - lack.has
+	got, err := in.fs.askGrant(ctx, lack.account, dfs.Use{Bytes: need})
+	switch {
+	case err != nil || got.all:
+		return p, err
+	case lack.unknown >= 0:
+		return p, in.load(ctx, lack.unknown)
+	}
+	end, left := lack.off, got.left.Bytes
+	for _, h := range lack.holes {
+		if end = min(h.to, h.from+left); end < h.to {
+			break
+		}
+		left, end = left-(h.to-h.from), lack.off+int64(len(p))
+	}
+	if end == lack.off {
+		return nil, dfs.EDQUOT
+	}
+	return p[:end-lack.off], nil
+}
+
+// granted is the outcome of a request for a grant.
+type granted struct {
+	all  bool // the quotas had what was asked for. The grant may be void again
+	left dfs.Use
+}
+
+// askGrant requests more of a grant.
+func (fs *FS) askGrant(ctx context.Context, account dfs.Account, need dfs.Use) (granted, error) {
+	l := fs.leases
+	l.mu.Lock()
+	round := l.round
+	l.mu.Unlock()
+	reply, err := ask(ctx, fs, metapb.MetaClient.Grant, func(session uint64) *metapb.GrantRequest {
+		return &metapb.GrantRequest{Session: session, Account: rpc.AccountToProto(account), Bytes: need.Bytes, Files: need.Files}
+	})
+	if err != nil {
+		return granted{}, err
+	}
+	got := dfs.Use{Bytes: reply.Bytes, Files: reply.Files}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	g := &l.grants
+	if l.round != round || reply.Number < g.number || reply.Number>>termShift != l.term&termMask {
+		l.mu.Unlock()
+		err := l.pauseFor(ctx, time.Millisecond)
+		l.mu.Lock()
+		return granted{all: got != dfs.Use{}}, err
+	}
+	if g.of[account] == nil {
+		if g.of == nil || len(g.of) >= grantsMax {
+			g.dropAll()
+			g.of = map[dfs.Account]*grant{}
+		}
+		g.of[account] = &grant{}
+	}
+	h := g.of[account]
+	h.left = dfs.Use{Bytes: min(h.left.Bytes+got.Bytes, grantMax), Files: min(h.left.Files+got.Files, grantMax)}
+	return granted{got.Covers(need), h.left}, nil
+}
+
+// grantMax keeps sums of grants without a limit from overflowing.
+const grantMax = 1 << 60
+
+// answerReturnGrants drops grants, and sends the leader all that has used them. It also reports closed files, so that the
+// leader can free the removed ones. It does not answer if that fails.
+func (fs *FS) answerReturnGrants(r *metapb.Recall) {
+	l := fs.leases
+	l.mu.Lock()
+	l.grants.number = max(l.grants.number, r.Number)
+	for _, a := range r.Accounts {
+		l.grants.drop(rpc.AccountFromProto(a))
+	}
+	if r.AllAccounts {
+		l.grants.dropAll()
+	}
+	for l.grants.writes > 0 && l.waitLocked(fs.ctx) == nil {
+	}
+	l.mu.Unlock()
+	err := fs.changes.flushInTime(fs.ctx)
+	if err == nil && (r.AllAccounts || len(r.Accounts) > 0) {
+		err = fs.writeBack(fs.ctx, false)
+	}
+	fs.mu.RLock()
+	closed := len(fs.released) > 0 || len(fs.releasing) > 0
+	fs.mu.RUnlock()
+	if err == nil && closed {
+		_, err = fs.beat(fs.ctx, fs.session.Load(), beat{})
+	}
+	if err == nil {
+		fs.sendReturn(&metapb.ReturnRequest{Settled: r.Number})
+	} else if fs.ctx.Err() == nil {
+		fs.cfg.Logger.Warn("cannot return this mount's part of a quota", "err", err)
+	}
+}

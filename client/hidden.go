@@ -1,0 +1,146 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"dfs"
+	"dfs/internal/input"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// This file has the hidden folders .snapshots and .trash. The client caches nothing of them.
+
+// unlessHidden returns 0 for a hidden inode.
+func unlessHidden(ino dfs.Ino) dfs.Ino {
+	if ino.IsHidden() {
+		return 0
+	}
+	return ino
+}
+
+// askHidden sends a lookup whose reply has no leases.
+func (fs *FS) askHidden(ctx context.Context, about subject, req *metapb.LookupRequest) (dfs.Attr, error) {
+	_, reply, err := askFlushed(ctx, fs, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+		req.Session = session
+		return req
+	})
+	if err != nil {
+		return dfs.Attr{}, err
+	}
+	return rpc.AttrFromProto(reply.Attr), nil
+}
+
+// lookupHiddenFolder finds the folder .snapshots or .trash of a real folder.
+func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.Ino, name string) (dfs.Attr, error) {
+	attr, err := fs.askHidden(ctx, subject{ino: folder}, &metapb.LookupRequest{Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(cred), Hidden: true})
+	if err == nil && !attr.Ino.IsHidden() { // an older master has found a real entry that is just being made
+		return dfs.Attr{}, dfs.ENOENT
+	}
+	return attr, err
+}
+
+// lookupInHidden is Lookup in a hidden folder.
+func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, error) {
+	req := &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred)}
+	about := anything
+	if !parent.InTrash() {
+		about = subject{ino: parent}
+	}
+	attr, err := fs.askHidden(ctx, about, req)
+	if text, isTime := strings.CutPrefix(name, "@"); isTime && parent.Slot() == dfs.SlotSnapshots && errors.Is(err, dfs.ENOENT) {
+		// Only this machine knows its zone.
+		if t, terr := input.Moment(text, fs.cfg.Now()); terr == nil {
+			req.Name = []byte(t.UTC().Format("@" + time.RFC3339Nano))
+			return fs.askHidden(ctx, about, req)
+		}
+	}
+	return attr, err
+}
+
+// InSnapshot returns what an absolute path named in a snapshot. when is the name of the snapshot, or a time: then the
+// newest snapshot counts that is not later. It fails with ENOENT.
+func (fs *FS) InSnapshot(ctx context.Context, when, path string) (dfs.Attr, error) {
+	cred, folder := dfs.Cred{Checked: true}, fs.Root().In(dfs.SlotSnapshots)
+	root, err := fs.Lookup(ctx, cred, folder, when)
+	if errors.Is(err, dfs.ENOENT) && !strings.HasPrefix(when, "@") {
+		root, err = fs.Lookup(ctx, cred, folder, "@"+when)
+	}
+	if errors.Is(err, dfs.ESTALE) { // the masters are of an older version
+		err = dfs.ENOENT
+	}
+	if err != nil {
+		return dfs.Attr{}, pathError("find snapshot", when, err)
+	}
+	w := walker{fs: fs, root: fs.Root().In(root.Ino.Slot())}
+	return w.walk(ctx, path, true)
+}
+
+// changeSnapshots is Mkdir and Rmdir in a hidden folder that is no trash.
+func (fs *FS) changeSnapshots(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, remove bool) error {
+	if parent.Slot() != dfs.SlotSnapshots {
+		return dfs.EROFS
+	}
+	ctx, cancel := fs.bound(ctx)
+	defer cancel()
+	req := &metapb.ChangeSnapshotsRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Remove: remove, Nonce: rand.Uint64() | 1}
+	return fs.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { // mounts may take long to flush
+		req.Session = fs.leases.session()
+		reply, err := metapb.NewMetaClient(conn).ChangeSnapshots(ctx, req)
+		if err != nil {
+			return err
+		}
+		return rpc.Errno(reply.Errno)
+	})
+}
+
+// changeTrash has the leader take an entry out of the trash. inos is the real inodes that this concerns.
+func (fs *FS) changeTrash(ctx context.Context, cred dfs.Cred, m *metapb.Mutation, inos ...dfs.Ino) error {
+	m.Cred = rpc.CredToProto(cred)
+	reply, _, err := fs.apply(ctx, m, inos...)
+	if err == nil && reply.Attr != nil {
+		attr := rpc.AttrFromProto(reply.Attr)
+		fs.noteAttr(attr)
+		fs.invalidateKernel(false, attr.Ino) // a program may still have it open
+	}
+	return err
+}
+
+// flushForTrash writes back the file at a name that is about to go, if the trash may take the file.
+func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) error {
+	if fs.rules()&dfs.RuleTrash == 0 {
+		return nil
+	}
+	in := fs.named(parent, name)
+	if in == nil {
+		return nil
+	}
+	defer in.release()
+	in.mu.Lock()
+	young := fs.leaderTime().Unix()-in.attr.Btime.Sec < dfs.TrashAge-trashSlack
+	in.mu.Unlock()
+	if young && fs.rules()&dfs.RuleTrashAll == 0 {
+		return nil
+	}
+	ctx, cancel := fs.bound(ctx)
+	defer cancel()
+	seq, err := in.submit(ctx)
+	if err == nil && seq > 0 {
+		fs.app.Push()
+		fs.changes.hurry()
+		err = in.file.Wait(ctx, seq)
+	}
+	if rpc.IsVerdict(err) {
+		return nil // a program must be able to remove files from full servers
+	}
+	return err
+}
+
+// trashSlack allows for the time until a removal reaches the leader, in seconds.
+const trashSlack = 10

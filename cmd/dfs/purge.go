@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs/internal/cli"
+	"dfs/proto/adminpb"
+)
+
+func newPurge(g *global) *cobra.Command {
+	var fromRoot, yes, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "purge PATH",
+		Short: "Remove a file from all snapshots and from the trash",
+		Long: `Removes each file that was at PATH from all snapshots and from the trash, also under its
+other names. The file of today stays: remove or correct it first. Copies are other
+files. Backups of the metadata and the disks may keep old bytes for a while.`,
+		Example: "  rm /mnt/dfs/site/passwords.txt && dfs purge /mnt/dfs/site/passwords.txt",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			target, err := g.place(cmd.Context(), args[0], fromRoot)
+			if err != nil {
+				return err
+			}
+			var reply *adminpb.PurgeReply
+			purge := func(dry bool) error {
+				return g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+					reply, err = c.Purge(ctx, &adminpb.PurgeRequest{Target: target, DryRun: dry})
+					return err
+				})
+			}
+			if err := purge(true); err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
+			}
+			if reply.Inodes == 0 {
+				return fmt.Errorf("%s: no snapshot and no trash has a file at this path", args[0])
+			}
+			what := fmt.Sprintf("%s from %s, and %s from the trash", cli.Printable(args[0]), count(int(reply.Snapshots), "snapshot"), count(int(reply.Trashed), "version"))
+			if fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s, for good.\n", what); dryRun {
+				return nil
+			}
+			if err := confirm(cmd, yes); err != nil {
+				return err
+			}
+			if err = purge(false); err == nil {
+				fmt.Fprintf(cmd.OutOrStdout(), "purged %s\n", what)
+			}
+			return err
+		},
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
+	rootFlag(cmd, &fromRoot)
+	return cmd
+}
+
+func newFreeSpace(g *global) *cobra.Command {
+	var keep time.Duration
+	var yes, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "free-space",
+		Short: "Remove the scheduled snapshots and empty the trash now",
+		Long: `Removes the scheduled snapshots and empties the trash of all folders. The chunk servers
+free the bytes within a minute. Snapshots that users have created stay.`,
+		Example: "  dfs free-space --keep 1h",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var reply *adminpb.FreeSpaceReply
+			free := func(dry bool) (string, error) {
+				err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+					reply, err = c.FreeSpace(ctx, &adminpb.FreeSpaceRequest{KeepNanos: int64(keep), DryRun: dry})
+					return err
+				})
+				return fmt.Sprintf("%s and %s in the trash", count(int(reply.GetSnapshots()), "scheduled snapshot"), count(int(reply.GetTrashed()), "name")), err
+			}
+			what, err := free(true)
+			if err != nil {
+				return err
+			}
+			if fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s, for good.\n", what); dryRun {
+				return nil
+			}
+			if err := confirm(cmd, yes || reply.Snapshots+reply.Trashed == 0); err != nil {
+				return err
+			}
+			if what, err = free(false); err != nil {
+				return err
+			}
+			if fmt.Fprintf(cmd.OutOrStdout(), "removed %s\n", what); reply.Kept > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "users have created %s: see 'dfs snapshot list --size'\n", count(int(reply.Kept), "more snapshot"))
+			}
+			return nil
+		},
+	}
+	cmd.Flags().DurationVar(&keep, "keep", 0, "leave what is younger than this")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
+	return cmd
+}

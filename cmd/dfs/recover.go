@@ -1,0 +1,208 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs"
+	"dfs/internal/cli"
+	"dfs/proto/adminpb"
+)
+
+// diffView is the schema of `dfs snapshot diff -o json`.
+type diffView struct {
+	Schema      string           `json:"schema"` // dfs.diff/v1
+	From        string           `json:"from"`
+	To          string           `json:"to,omitempty"` // missing: the present
+	Differences []differenceView `json:"differences"`
+}
+
+type differenceView struct {
+	Path  string `json:"path"`
+	Exact []byte `json:"path_bytes,omitempty"` // when it is not UTF-8
+	Kind  string `json:"kind"`                 // added, removed, changed
+	Type  string `json:"type"`
+}
+
+// differences lists what has changed below a target, by path.
+func (g *global) differences(ctx context.Context, path string, req *adminpb.DiffRequest) (list []differenceView, err error) {
+	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+		list = []differenceView{}
+		stream, err := c.Diff(ctx, req)
+		for err == nil {
+			var reply *adminpb.DiffReply
+			reply, err = stream.Recv()
+			for _, d := range reply.GetDifferences() {
+				full := filepath.Join(path, string(d.Path))
+				list = append(list, differenceView{full, cli.Bytes(full), d.Kind, typeText(d.Mode)})
+			}
+		}
+		return unlessEOF(err)
+	})
+	slices.SortFunc(list, func(a, b differenceView) int { return strings.Compare(a.Path, b.Path) })
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return list, nil
+}
+
+func unlessEOF(err error) error {
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// past finds the target of a path, and snapshots by names or times. An empty text gets nil.
+func (g *global) past(ctx context.Context, path string, fromRoot bool, whens ...string) (*adminpb.Target, []*adminpb.Snapshot, error) {
+	target, err := g.place(ctx, path, fromRoot)
+	if err != nil {
+		return nil, nil, err
+	}
+	list, err := g.snapshots(ctx, false)
+	picked := make([]*adminpb.Snapshot, len(whens))
+	for i, when := range whens {
+		if err == nil && when != "" {
+			picked[i], err = pickSnapshot(list, when)
+		}
+	}
+	return target, picked, err
+}
+
+func newSnapshotDiff(g *global) *cobra.Command {
+	var since, until string
+	var fromRoot bool
+	cmd := &cobra.Command{
+		Use:   "diff PATH --since WHEN",
+		Short: "List the names that have changed since a snapshot",
+		Example: `  dfs snapshot diff /mnt/dfs/site --since 1h
+  dfs snapshot diff /mnt/dfs --since before-upgrade --until 14:05`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if since == "" {
+				return cli.Usagef("--since is missing: name a snapshot, or a time such as 14:05 or 1h")
+			}
+			target, picked, err := g.past(cmd.Context(), args[0], fromRoot, since, until)
+			if err != nil {
+				return err
+			}
+			v := diffView{Schema: "dfs.diff/v1", From: picked[0].Name, To: picked[1].GetName()}
+			if v.Differences, err = g.differences(cmd.Context(), args[0], &adminpb.DiffRequest{Target: target, From: picked[0].Number, To: picked[1].GetNumber()}); err != nil {
+				return err
+			}
+			t := table{columns: []string{"PATH", "CHANGE", "TYPE"}}
+			for _, d := range v.Differences {
+				t.rows = append(t.rows, []string{d.Path, d.Kind, d.Type})
+			}
+			return g.emit(cmd, v, t, nil)
+		},
+	}
+	cmd.Flags().StringVar(&since, "since", "", "name of a snapshot, or a time")
+	cmd.Flags().StringVar(&until, "until", "", "a later snapshot or time (default: now)")
+	rootFlag(cmd, &fromRoot)
+	return cmd
+}
+
+func newSnapshotRestore(g *global) *cobra.Command {
+	var at string
+	var fromRoot, yes, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "restore PATH --at WHEN",
+		Short: "Make a file or a folder as it was in a snapshot",
+		Long: `Makes a file or a folder as it was in a snapshot. It copies no bytes, and leaves
+unchanged files as they are. Names that the snapshot lacks are removed. First it keeps
+the present state as a snapshot, so the same command can undo the restore.
+
+After an interruption, run the command again.`,
+		Example: `  dfs snapshot restore /mnt/dfs/site --at 14:05
+  dfs snapshot restore /mnt/dfs/site/index.html --at before-upgrade`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx, path := cmd.Context(), args[0]
+			if at == "" {
+				return cli.Usagef("--at is missing: name a snapshot, or a time such as 14:05 or 1h")
+			}
+			target, picked, err := g.past(ctx, path, fromRoot, at)
+			if err != nil {
+				return err
+			}
+			if needed, err := g.planRestore(cmd, path, target, picked[0]); err != nil || !needed || dryRun {
+				return err
+			}
+			if err := confirm(cmd, yes); err != nil {
+				return err
+			}
+			before, err := g.createSnapshot(ctx, time.Now().UTC().Format("before-restore-2006-01-02T15:04:05.000Z"))
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s\n", before.Name)
+			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[0].Number})
+		},
+	}
+	cmd.Flags().StringVar(&at, "at", "", "name of a snapshot, or a time")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would change")
+	rootFlag(cmd, &fromRoot)
+	return cmd
+}
+
+// planRestore says what a restore would change, and reports whether that is something.
+func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot) (needed bool, err error) {
+	list, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number})
+	if err != nil {
+		return false, err
+	}
+	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
+	if len(list) == 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s is as in %s\n", cli.Printable(path), name)
+		return false, nil
+	}
+	if list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
+		return false, fmt.Errorf("%s: %w in %s: see 'dfs log'", path, dfs.ENOENT, name)
+	}
+	kinds := map[string]int{}
+	for _, d := range list {
+		kinds[d.Kind]++
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "This makes %s as in %s: it brings back %s, replaces %d and removes %d.\n",
+		cli.Printable(path), name, count(kinds["removed"], "name"), kinds["changed"], kinds["added"])
+	return true, nil
+}
+
+// restoreReport is the time between two lines of progress.
+const restoreReport = 10 * time.Second
+
+func (g *global) restore(cmd *cobra.Command, path string, req *adminpb.RestoreRequest) error {
+	last, reported := &adminpb.RestoreReply{}, time.Now()
+	err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+		stream, err := c.Restore(ctx, req)
+		for err == nil {
+			var reply *adminpb.RestoreReply
+			if reply, err = stream.Recv(); err == nil {
+				last = reply
+			}
+			if time.Since(reported) > restoreReport {
+				reported = time.Now()
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s restored so far\n", count(int(last.Restored), "name"))
+			}
+		}
+		return unlessEOF(err)
+	})
+	if cmd.Context().Err() != nil {
+		err = errors.New("interrupted")
+	}
+	if err != nil {
+		return fmt.Errorf("%s is restored in part only, and the same command continues: %w", path, err)
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "restored %s: %s copied, %d removed, %d unchanged\n", cli.Printable(path), count(int(last.Restored), "name"), last.Removed, last.Unchanged)
+	return nil
+}

@@ -1,0 +1,298 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs"
+	"dfs/internal/cli"
+	"dfs/internal/input"
+	"dfs/proto/adminpb"
+)
+
+// snapshotsView is the schema of `dfs snapshot list -o json`.
+type snapshotsView struct {
+	Schema    string         `json:"schema"` // dfs.snapshots/v1
+	Snapshots []snapshotView `json:"snapshots"`
+}
+
+type snapshotView struct {
+	Name  string    `json:"name"`
+	Time  time.Time `json:"time"`
+	By    string    `json:"by"`              // "schedule", or a user
+	Frees *uint64   `json:"frees,omitempty"` // bytes; only with --size
+}
+
+func newSnapshot(g *global) *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:     "snapshot",
+		Aliases: []string{"snapshots"},
+		Short:   "Keep the whole file system as of one moment, and get files back",
+		Long: `A snapshot keeps the whole file system as of one moment, while programs go on. Each
+folder shows its old versions in the hidden folder .snapshots. A name such as
+.snapshots/@14:05 leads to the newest snapshot that is not later.`,
+	}, newSnapshotCreate(g), newSnapshotList(g), newSnapshotDiff(g), newSnapshotRestore(g), newSnapshotRemove(g), newSnapshotSchedule(g))
+}
+
+func timeOf(s *adminpb.Snapshot) time.Time { return time.Unix(0, s.TimeNanos) }
+
+// timeText is a time for people, in the zone of this machine.
+func timeText(t time.Time) string { return t.Local().Format(time.DateTime) }
+
+// createSnapshot waits until the mounts have flushed, which the leader bounds.
+func (g *global) createSnapshot(ctx context.Context, name string) (s *adminpb.Snapshot, err error) {
+	req := &adminpb.CreateSnapshotRequest{Name: name, By: userText(uint32(os.Getuid())), Nonce: rand.Uint64() | 1}
+	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+		s, err = c.CreateSnapshot(ctx, req)
+		return err
+	})
+	return s, err
+}
+
+// userText is the name of a user on this machine, or the number.
+func userText(uid uint32) string {
+	id := strconv.FormatUint(uint64(uid), 10)
+	if u, err := user.LookupId(id); err == nil {
+		return u.Username
+	}
+	return id
+}
+
+func newSnapshotCreate(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:   "create NAME",
+		Short: "Create a snapshot, which stays until an admin removes it",
+		Long: `Creates a snapshot of the whole file system. It has each change that a program has
+finished before, on any mount. The time does not depend on the number of files.`,
+		Example: "  dfs snapshot create before-upgrade",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s, err := g.createSnapshot(cmd.Context(), strings.ToValidUTF8(strings.TrimSpace(args[0]), "\x00"))
+			if err == nil {
+				fmt.Fprintf(cmd.OutOrStdout(), "created snapshot %s\n", cli.Printable(s.Name))
+			}
+			return err
+		},
+	}
+}
+
+// snapshots lists all snapshots, the oldest first.
+func (g *global) snapshots(ctx context.Context, sizes bool) (list []*adminpb.Snapshot, err error) {
+	call := g.admin
+	if sizes {
+		call = g.adminStream
+	}
+	err = call(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+		reply, err := c.Snapshots(ctx, &adminpb.SnapshotsRequest{Sizes: sizes})
+		list = reply.GetSnapshots()
+		return err
+	})
+	return list, err
+}
+
+// snapshotsByMount is snapshots for a user that may read a folder.
+func (g *global) snapshotsByMount(ctx context.Context, folder string) (list []*adminpb.Snapshot, err error) {
+	for req := (&adminpb.SnapshotsRequest{}); ; req.After = list[len(list)-1].Number {
+		reply := &adminpb.SnapshotsReply{}
+		err := g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Snapshots{Snapshots: req}}, reply)
+		if list = append(list, reply.Snapshots...); err != nil || !reply.More {
+			return list, byMount(folder, err)
+		}
+	}
+}
+
+// pickSnapshot finds a snapshot by its name, or the newest one that is not later than a time.
+func pickSnapshot(list []*adminpb.Snapshot, when string) (*adminpb.Snapshot, error) {
+	if i := slices.IndexFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == when }); i >= 0 {
+		return list[i], nil
+	}
+	t, err := input.Moment(strings.TrimPrefix(strings.TrimSpace(when), "@"), time.Now())
+	if err != nil {
+		return nil, cli.Usagef("%s is no snapshot of 'dfs snapshot list', and no time: %w", when, err)
+	}
+	for _, s := range slices.Backward(list) {
+		if !timeOf(s).After(t) {
+			return s, nil
+		}
+	}
+	if len(list) == 0 {
+		return nil, fmt.Errorf("there is no snapshot: see 'dfs snapshot schedule' and 'dfs snapshot create'")
+	}
+	return nil, fmt.Errorf("no snapshot is as old as %s: the oldest is %s of %s", timeText(t), list[0].Name, timeText(timeOf(list[0])))
+}
+
+func newSnapshotList(g *global) *cobra.Command {
+	var sizes bool
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the snapshots, the oldest first",
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			list, err := g.snapshots(cmd.Context(), sizes)
+			if _, notHere := mountOf("."); notAllowed(err) && !sizes && notHere == nil {
+				list, err = g.snapshotsByMount(cmd.Context(), ".")
+			}
+			if err != nil {
+				return err
+			}
+			v, t := snapshotsView{Schema: "dfs.snapshots/v1", Snapshots: []snapshotView{}}, table{columns: []string{"NAME", "TIME", "BY"}}
+			for _, s := range list {
+				x := snapshotView{Name: s.Name, Time: timeOf(s).UTC(), By: cmp.Or(s.By, "schedule")}
+				row := []string{x.Name, timeText(x.Time), x.By}
+				if sizes {
+					x.Frees, row = &s.Frees, append(row, bytesText(s.Frees))
+				}
+				v.Snapshots, t.rows = append(v.Snapshots, x), append(t.rows, row)
+			}
+			if sizes {
+				t.columns = append(t.columns, "REMOVING FREES")
+			}
+			return g.emit(cmd, v, t, nil)
+		},
+	}
+	cmd.Flags().BoolVar(&sizes, "size", false, "add the most bytes that removing each frees; the leader reads all old extents for that")
+	return cmd
+}
+
+func newSnapshotRemove(g *global) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "remove NAME...",
+		Short: "Remove snapshots",
+		Args:  cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, names []string) error {
+			list, err := g.snapshots(cmd.Context(), false)
+			if err != nil {
+				return err
+			}
+			for _, name := range names {
+				if !slices.ContainsFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == name }) {
+					return fmt.Errorf("no snapshot is named %s: see 'dfs snapshot list'", name)
+				}
+			}
+			list = slices.DeleteFunc(list, func(s *adminpb.Snapshot) bool { return !slices.Contains(names, s.Name) })
+			fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s. Old versions that no other snapshot has are lost for good.\n", count(len(list), "snapshot"))
+			err = confirm(cmd, yes)
+			for i := 0; err == nil && i < len(list); i++ {
+				err = g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+					_, err := c.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: list[i].Number})
+					return err
+				})
+				if err == nil {
+					fmt.Fprintf(cmd.OutOrStdout(), "removed snapshot %s\n", cli.Printable(list[i].Name))
+				}
+			}
+			return err
+		},
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	return cmd
+}
+
+// scheduleView is the schema of `dfs snapshot schedule -o json`. The values are those of the settings snapshot-*.
+type scheduleView struct {
+	Schema     string `json:"schema"` // dfs.schedule/v1
+	Every      string `json:"every"`  // 0s: never
+	KeepAll    string `json:"keep_all"`
+	KeepHourly string `json:"keep_hourly"`
+	KeepDaily  string `json:"keep_daily"`
+}
+
+func newSnapshotSchedule(g *global) *cobra.Command {
+	keep := map[string]*string{"keep-all": new(string), "keep-hourly": new(string), "keep-daily": new(string)}
+	cmd := &cobra.Command{
+		Use:   "schedule [EVERY | on | off]",
+		Short: "Show or change how often the leader creates a snapshot",
+		Long: `The leader creates snapshots by this schedule, and removes them as they age. It skips
+one when nothing has changed. When space is short, the oldest go at any age.`,
+		Example: `  dfs snapshot schedule on
+  dfs snapshot schedule 1h --keep-daily 90d`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			set := map[string]string{}
+			for name, value := range keep {
+				if cmd.Flags().Changed(name) {
+					set["snapshot-"+name] = *value
+				}
+			}
+			if len(args) > 0 {
+				set["snapshot-every"] = args[0]
+				if on, err := input.Bool(args[0]); err == nil && on {
+					set["snapshot-every"] = dfs.DefaultSnapshotEvery.String()
+				} else if err == nil {
+					set["snapshot-every"] = "0s"
+				}
+			}
+			if err := g.setAll(cmd.Context(), set); err != nil {
+				return err
+			}
+			return g.showSchedule(cmd)
+		},
+	}
+	for name, value := range keep {
+		cmd.Flags().StringVar(value, name, "", dfs.FindSetting("snapshot-"+name).Text)
+	}
+	return cmd
+}
+
+// setAll changes settings, if all values are valid.
+func (g *global) setAll(ctx context.Context, set map[string]string) error {
+	for name, value := range set {
+		if _, err := dfs.FindSetting(name).Parse(value); err != nil {
+			return cli.Usagef("%w", err)
+		}
+	}
+	return g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+		for name, value := range set {
+			if _, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: value}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (g *global) showSchedule(cmd *cobra.Command) error {
+	config, err := g.fetchConfig(cmd.Context(), "")
+	if err != nil {
+		return err
+	}
+	values := map[string]string{}
+	for _, s := range config.Settings {
+		values[strings.TrimPrefix(s.Name, "snapshot-")] = s.Value
+	}
+	span := func(name string) time.Duration {
+		d, _ := input.Duration(values[name]) // older masters have no schedule
+		return d
+	}
+	v := scheduleView{"dfs.schedule/v1", values["every"], values["keep-all"], values["keep-hourly"], values["keep-daily"]}
+	return g.emit(cmd, v, table{}, func(w io.Writer) {
+		if span("every") == 0 {
+			fmt.Fprintln(w, "the schedule is off: 'dfs snapshot schedule on' starts it")
+			return
+		}
+		fmt.Fprintf(w, "a snapshot every %s; all stay for %s, one of each hour for %s, one of each day for %s\n",
+			spanText(span("every")), spanText(span("keep-all")), spanText(span("keep-hourly")), spanText(span("keep-daily")))
+	})
+}
+
+// spanText is a duration in its largest whole unit.
+func spanText(d time.Duration) string {
+	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
+		if d%unit == 0 {
+			return count(int(d/unit), []string{"day", "hour", "minute", "second"}[i])
+		}
+	}
+	return d.String()
+}

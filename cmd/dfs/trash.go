@@ -1,0 +1,323 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs"
+	"dfs/internal/cli"
+	"dfs/internal/input"
+	"dfs/proto/adminpb"
+)
+
+// trashView is the schema of `dfs trash list -o json`.
+type trashView struct {
+	Schema  string        `json:"schema"`       // dfs.trash/v1
+	Keep    int64         `json:"keep_seconds"` // of the rule that counts in the folder; 0: off
+	All     bool          `json:"all"`
+	Entries []trashedView `json:"entries"`
+}
+
+type trashedView struct {
+	Path    string    `json:"path"`
+	Exact   []byte    `json:"path_bytes,omitempty"` // when it is not UTF-8
+	Type    string    `json:"type"`
+	Size    uint64    `json:"size"`
+	Removed time.Time `json:"removed"`
+	Due     time.Time `json:"due"`
+	UID     uint32    `json:"uid"` // of the user that removed it
+}
+
+func newTrash(g *global) *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "trash",
+		Short: "Keep removed files for a while, and get them back",
+		Long: `With a trash, each folder shows its removed files in the hidden folder .trash. An admin
+sets the trash. Any user lists, restores and empties it on a mount, with the same rights
+as in the folder itself.`,
+	}, newTrashSet(g), newTrashList(g), newTrashRestore(g), newTrashEmpty(g))
+}
+
+func newTrashSet(g *global) *cobra.Command {
+	var all, fromRoot bool
+	cmd := &cobra.Command{
+		Use:   "set FOLDER TIME|off|inherit",
+		Short: "Set how long removed files stay below a folder",
+		Example: `  dfs trash set /mnt/dfs/site 7d
+  dfs trash set /mnt/dfs/site/cache off`,
+		Args: cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req, text := &adminpb.SetTrashRequest{}, "has the trash of the folder above"
+			switch word := strings.ToLower(strings.TrimSpace(args[1])); word {
+			case "inherit":
+			case "off", "none", "no", "0":
+				req.Rule, text = &adminpb.TrashRule{}, "has no trash"
+			default:
+				keep, err := input.Duration(word)
+				if err != nil || keep < time.Second {
+					return cli.Usagef("%s: want a time such as 7d or 12h, or off, or inherit", args[1])
+				}
+				req.Rule, text = &adminpb.TrashRule{KeepSeconds: int64(keep / time.Second), All: all}, "keeps removed files for "+spanText(keep.Truncate(time.Second))
+			}
+			var err error
+			if req.Ino, err = g.realFolder(cmd.Context(), args[0], fromRoot); err != nil {
+				return err
+			}
+			err = g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+				_, err := c.SetTrash(ctx, req)
+				return err
+			})
+			if err == nil {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", cli.Printable(args[0]), text)
+			}
+			return err
+		},
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "also keep files that are younger than a minute, such as those of compilers")
+	rootFlag(cmd, &fromRoot)
+	return cmd
+}
+
+// eachFolder calls fn for a folder and those below it that the user may read. It lists each after fn.
+func eachFolder(ctx context.Context, top string, fn func(folder string) error) error {
+	return filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() {
+			err = fn(path)
+		}
+		if path != top && (errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotMounted)) {
+			return fs.SkipDir
+		}
+		return cmp.Or(err, ctx.Err())
+	})
+}
+
+// existingFolder returns a folder on a mount without symlinks.
+func (g *global) existingFolder(ctx context.Context, args []string) (string, error) {
+	path := append(args, ".")[0]
+	folder, rest, err := g.deepest(ctx, filepath.Join(path, "x"))
+	if err == nil && rest == "" {
+		folder, err = filepath.EvalSymlinks(path)
+	} else if err == nil && rest != "x" {
+		err = cli.Usagef("%s: want a folder that exists", path)
+	}
+	return folder, err
+}
+
+// listTrash adds the entries of a folder's trash. shown is the folder that has them. With deep it goes on in removed folders.
+func (g *global) listTrash(ctx context.Context, v *trashView, folder, shown string, deep bool) (rule *adminpb.TrashRule, err error) {
+	for req := (&adminpb.TrashRequest{}); ; {
+		reply := &adminpb.TrashReply{}
+		if err := g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
+			return nil, byMount(folder, err)
+		}
+		for _, e := range reply.Entries {
+			path := filepath.Join(shown, string(e.Name))
+			v.Entries = append(v.Entries, trashedView{path, cli.Bytes(path), typeText(e.Mode), e.Size, time.Unix(e.Removed, 0).UTC(), time.Unix(e.Due, 0).UTC(), e.Uid})
+			if deep && e.Mode&dfs.TypeMask == dfs.TypeDir {
+				if _, err := g.listTrash(ctx, v, path, path, true); err != nil && !errors.Is(err, fs.ErrPermission) {
+					return nil, err
+				}
+			}
+		}
+		if req.Cookie = reply.Cookie; req.Cookie == 0 {
+			return reply.Rule, nil
+		}
+	}
+}
+
+// fetchTrash lists the trash of a folder. With deep it has the whole tree.
+func (g *global) fetchTrash(ctx context.Context, top string, deep bool) (*trashView, error) {
+	v := &trashView{Schema: "dfs.trash/v1", Entries: []trashedView{}}
+	err := eachFolder(ctx, top, func(folder string) error {
+		rule, err := g.listTrash(ctx, v, folder, filepath.Join(folder, dfs.TrashName), deep)
+		if folder == top {
+			v.Keep, v.All = rule.GetKeepSeconds(), rule.GetAll()
+		}
+		if err == nil && !deep {
+			return fs.SkipAll
+		}
+		return err
+	})
+	slices.SortFunc(v.Entries, func(a, b trashedView) int { return strings.Compare(a.Path, b.Path) })
+	return v, err
+}
+
+func newTrashList(g *global) *cobra.Command {
+	var deep bool
+	cmd := &cobra.Command{
+		Use:   "list [FOLDER]",
+		Short: "List the removed files of a folder",
+		Args:  cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			folder, err := g.existingFolder(cmd.Context(), args)
+			if err != nil {
+				return err
+			}
+			v, err := g.fetchTrash(cmd.Context(), folder, deep)
+			if err != nil {
+				return err
+			}
+			t := table{columns: []string{"PATH", "TYPE", "SIZE", "REMOVED", "BY", "STAYS UNTIL"}}
+			for _, e := range v.Entries {
+				t.rows = append(t.rows, []string{e.Path, e.Type, bytesText(e.Size), timeText(e.Removed), userText(e.UID), timeText(e.Due)})
+			}
+			return g.emit(cmd, v, t, func(w io.Writer) {
+				switch {
+				case len(t.rows) > 0:
+					t.print(w, true)
+				case v.Keep > 0:
+					fmt.Fprintf(w, "the trash is empty; it keeps removed files for %s\n", spanText(time.Duration(v.Keep)*time.Second))
+				default:
+					fmt.Fprintln(w, "this folder has no trash: an admin can set one with 'dfs trash set'")
+				}
+			})
+		},
+	}
+	cmd.Flags().BoolVarP(&deep, "recursive", "r", false, "also of all folders below")
+	return cmd
+}
+
+func newTrashEmpty(g *global) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "empty [FOLDER]",
+		Short: "Free the removed files of a folder and of all below it",
+		Args:  cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			folder, err := g.existingFolder(cmd.Context(), args)
+			if err != nil {
+				return err
+			}
+			v, err := g.fetchTrash(cmd.Context(), folder, true)
+			if err == nil && len(v.Entries) > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "This frees %s below %s. Only snapshots can bring them back.\n", count(len(v.Entries), "removed name"), cli.Printable(folder))
+				err = confirm(cmd, yes)
+			}
+			if err != nil {
+				return err
+			}
+			freed := 0
+			for _, e := range slices.Backward(v.Entries) { // older versions and what folders contain go first
+				if rerr := cmp.Or(cmd.Context().Err(), removeTrashed(e.Path)); rerr == nil {
+					freed++
+				} else if err = rerr; cmd.Context().Err() != nil {
+					break
+				}
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "freed %s\n", count(freed, "name"))
+			return err
+		},
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	return cmd
+}
+
+// removeTrashed frees an entry. It removes nothing from a real folder that has the name .trash.
+func removeTrashed(path string) error {
+	if err := inTrash(path); err != nil {
+		return err
+	}
+	return os.Remove(path)
+}
+
+// inTrash fails unless a path is in the trash.
+func inTrash(path string) error {
+	ino, err := flushed(path)
+	if err == nil && !ino.InTrash() {
+		err = fmt.Errorf("%s: a real folder %s hides the trash: rename it first", path, dfs.TrashName)
+	}
+	return err
+}
+
+func newTrashRestore(g *global) *cobra.Command {
+	var since string
+	cmd := &cobra.Command{
+		Use:   "restore PATH",
+		Short: "Put a removed file or folder back",
+		Long: `Puts a removed file or folder back, with its owner, mode and inode number. PATH is the
+name that it had. Below a folder, the newest entry of each free name comes back. So for
+a folder that exists, the command brings back what is missing in it.`,
+		Example: `  dfs trash restore /mnt/dfs/site/notes.txt
+  dfs trash restore /mnt/dfs/site --since 10m`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			u := &untrashing{g: g}
+			if since != "" {
+				t, err := input.Moment(since, time.Now())
+				if err != nil {
+					return cli.Usagef("--since=%s: %w", since, err)
+				}
+				u.since = t.Truncate(time.Minute).Unix()
+			}
+			err := u.path(cmd.Context(), args[0])
+			if err == nil || u.sum.Restored > 0 {
+				fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", count(int(u.sum.Restored), "name"))
+			}
+			if err == nil && u.sum.Refused > 0 {
+				err = fmt.Errorf("%s stayed in the trash: %w", count(int(u.sum.Refused), "name"), dfs.Errno(u.sum.Errno))
+			}
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&since, "since", "", "below a folder, leave what was removed before this time")
+	return cmd
+}
+
+// untrashing restores from the trash, through a mount.
+type untrashing struct {
+	g     *global
+	since int64
+	sum   adminpb.UntrashReply
+}
+
+// path restores the missing folders above a path, the path, and what is missing below it.
+func (u *untrashing) path(ctx context.Context, path string) error {
+	folder, rest, err := u.g.deepest(ctx, path)
+	if err != nil {
+		return err
+	}
+	if ino, err := flushed(folder); err != nil || ino.IsHidden() {
+		return cmp.Or(err, cli.Usagef("%s: name the path that it had, or take it out with mv", path))
+	}
+	for name := range strings.FieldsFuncSeq(rest, func(c rune) bool { return c == '/' }) {
+		entry := filepath.Join(folder, dfs.TrashName, name)
+		folder = filepath.Join(folder, name)
+		if _, err := os.Lstat(folder); err == nil {
+			return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", folder, filepath.Dir(entry))
+		}
+		if err := inTrash(entry); errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%s is not in the trash: see 'dfs trash list' and 'dfs log'", folder)
+		} else if err != nil {
+			return err
+		}
+		if err := u.at(ctx, entry); err != nil || u.sum.Refused > 0 {
+			return err
+		}
+	}
+	return eachFolder(ctx, folder, func(folder string) error { return u.at(ctx, folder) })
+}
+
+// at restores an entry of the trash, or the entries of a real folder.
+func (u *untrashing) at(ctx context.Context, path string) error {
+	for req := (&adminpb.UntrashRequest{Since: u.since}); ; {
+		reply := &adminpb.UntrashReply{}
+		if err := u.g.ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}}, reply); err != nil {
+			return byMount(path, err)
+		}
+		u.sum.Restored, u.sum.Refused, u.sum.Errno = u.sum.Restored+reply.Restored, u.sum.Refused+reply.Refused, cmp.Or(reply.Errno, u.sum.Errno)
+		if req.Cookie = reply.Cookie; req.Cookie == 0 {
+			return nil
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package meta
+
+import (
+	"maps"
+
+	"dfs"
+)
+
+// Grows reports whether the leader has to find room in quotas for a command. Mounts do that for commits, and for what they
+// change in memory.
+func Grows(op Op) bool {
+	switch op := op.(type) {
+	case *Create, *CopyRange, *Recover, *Untrash:
+		return true
+	case *SetAttr:
+		return op.UID != nil || op.GID != nil
+	case *Rename:
+		return op.Parent.InTrash()
+	}
+	return false
+}
+
+// Growth returns what commands would add to quotas, if the state carried them out now.
+func (v View) Growth(commands []Command) (map[QuotaID]dfs.Use, error) {
+	g := growth{}
+	for i := range commands {
+		from, to, err := v.charges(&commands[i])
+		if err == nil {
+			err = g.move(v, from, to)
+		}
+		if err != nil && !isVerdict(err) { // else the state refuses the command
+			return nil, err
+		}
+	}
+	for id, u := range g {
+		g[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
+	}
+	maps.DeleteFunc(g, func(_ QuotaID, u dfs.Use) bool { return u == dfs.Use{} })
+	return g, nil
+}
+
+// charges returns what the inode of a command counts for, before and after.
+func (v View) charges(c *Command) (from, to charge, err error) {
+	cred := c.Cred
+	if t, err := v.tally(c.Session); err != nil {
+		return from, to, err
+	} else if t != nil {
+		cred = t.restrict.Squash(cred)
+	}
+	switch op := c.Op.(type) {
+	case *Create:
+		to, err = v.chargeOfCreate(op, &cred)
+	case *Recover:
+		return v.chargesOfRecover(op)
+	case *Untrash:
+		to, err = v.chargeOfUntrash(op.Ino, op.Folder)
+	case *Rename:
+		if !op.Parent.InTrash() {
+			break
+		}
+		t, err := v.trashedAs(op.Parent.Real(), op.Name)
+		if err == nil {
+			to, err = v.chargeOfUntrash(t.Ino, op.NewParent)
+		}
+		return from, to, err
+	case *SetAttr:
+		in, err := v.stale(op.Ino)
+		if err != nil {
+			return from, to, err
+		}
+		from = in.charge()
+		op.setOwner(in, &cred)
+		to = in.charge()
+	case *CopyRange:
+		return v.chargesOfCopy(op)
+	}
+	return from, to, err
+}
+
+func (v View) chargeOfCreate(op *Create, cred *dfs.Cred) (charge, error) {
+	parent, err := v.stale(op.Parent)
+	if err != nil {
+		return charge{}, err
+	}
+	if b, err := v.bucket(op.Parent, op.Name); err != nil || b.find(op.Name) >= 0 {
+		return charge{}, err
+	}
+	in := &inode{Attr: dfs.Attr{UID: cred.UID, GID: cred.GID, Area: parent.Area}}
+	inheritGroup(in, parent, cred)
+	return in.charge(), nil
+}
+
+func (v View) chargesOfRecover(op *Recover) (from, to charge, err error) {
+	_, old, err := op.source(v)
+	if err != nil {
+		return from, to, err
+	}
+	place, err := v.stale(max(op.Folder, op.Into))
+	if err != nil {
+		return from, to, err
+	}
+	if old.Area = place.Area; op.Into != 0 {
+		from = place.charge()
+	}
+	return from, old.charge(), nil
+}
+
+// chargeOfUntrash is for an inode that comes back into a folder.
+func (v View) chargeOfUntrash(ino, folder dfs.Ino) (charge, error) {
+	in, err := v.stale(ino)
+	if err != nil {
+		return charge{}, err
+	}
+	parent, err := v.stale(folder)
+	if err != nil {
+		return charge{}, err
+	}
+	if in.trashed = 0; in.Area != in.Ino {
+		in.Area = parent.Area
+	}
+	return in.charge(), nil
+}
+
+func (v View) chargesOfCopy(op *CopyRange) (from, to charge, err error) {
+	c, err := op.plan(v, v.stale)
+	if err != nil {
+		return from, to, err
+	}
+	replaced, err := v.clipped(c.to, op.ToOff, op.ToOff+c.bytes)
+	from = c.to.charge()
+	for _, e := range c.extents {
+		c.to.Alloc += uint64(e.Len)
+	}
+	for _, e := range replaced {
+		c.to.Alloc -= uint64(e.Len)
+	}
+	return from, c.to.charge(), err
+}

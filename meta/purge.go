@@ -1,0 +1,201 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"dfs"
+)
+
+// Purge removes a file from all snapshots and from the trash at once. Sweep then frees its old bytes. The file of today
+// stays, and later snapshots have it.
+type Purge struct{ Ino dfs.Ino }
+
+func (o *Purge) apply(tx *tx) (Reply, error) {
+	if err := tx.needOwn(); err != nil {
+		return Reply{}, err
+	}
+	in, err := tx.inode(o.Ino)
+	if err != nil {
+		return Reply{}, err
+	}
+	versions, k := []*inode{in}, key1(kindInode, uint64(o.Ino))
+	err = eachOld(tx.t, k, after(kindInode, uint64(o.Ino)), func(_ []byte, _, _ uint64, row []byte) (bool, error) {
+		old, err := decodeInode(o.Ino, row)
+		versions = append(versions, old)
+		return true, err
+	})
+	if err != nil {
+		return Reply{}, err
+	}
+	versions = slices.DeleteFunc(versions, func(in *inode) bool { return in == nil })
+	if slices.ContainsFunc(versions, (*inode).IsDir) {
+		return Reply{}, dfs.EISDIR
+	}
+	for from := k; from != nil; {
+		if from, err = tx.purgeRows(k, from, tx.memo.lastSnapshot); err != nil {
+			return Reply{}, err
+		}
+	}
+	for _, v := range versions {
+		prefixes := v.prefixes()
+		for _, p := range prefixes[1:] {
+			err = cmp.Or(err, tx.t.Set(append(key0(kindPurge), p[:]...), (&purging{tx.memo.lastSnapshot, p[:]}).encode(nil)))
+		}
+	}
+	if err == nil && in != nil && in.trashed != 0 {
+		err = tx.freeTrashed(in)
+	}
+	return Reply{}, err
+}
+
+// purging is the row of extents or xattrs that are being removed from snapshots.
+type purging struct {
+	upTo uint64 // later snapshots keep them
+	from []byte // the key at which that continues
+}
+
+func (p *purging) encode(b []byte) []byte { return append(encodeNumber(b, p.upTo), p.from...) }
+
+func decodePurging(b []byte) (*purging, error) {
+	d := decode("purge", b)
+	p := &purging{upTo: d.uvarint(), from: d.rest()}
+	return p, d.done()
+}
+
+// sweepPurged continues a purge, and reports whether there was one.
+func (tx *tx) sweepPurged() (swept bool, err error) {
+	k, b, err := tx.t.Last(key0(kindPurge), key0(kindPurge+1))
+	if err != nil || k == nil {
+		return false, err
+	}
+	k = bytes.Clone(k)
+	p, err := decodePurging(b)
+	if err == nil {
+		p.from, err = tx.purgeRows(k[1:], p.from, p.upTo)
+	}
+	if err != nil || p.from == nil {
+		return true, cmp.Or(err, tx.t.Delete(k))
+	}
+	return true, tx.t.Set(k, p.encode(nil))
+}
+
+// purgeRows takes some rows whose keys begin with prefix out of the snapshots up to a number. It returns the key at which
+// it continues; nil: it is done.
+func (tx *tx) purgeRows(prefix, from []byte, upTo uint64) (next []byte, err error) {
+	type version struct {
+		keyed
+		last uint64 // math.MaxUint64: the present row
+	}
+	var found []version
+	hi, seen := after(prefix[0], number(prefix, 0)), 0
+	note := func(k []byte, born, last uint64, row []byte) (bool, error) {
+		if seen++; seen > sweepMax && !bytes.Equal(k, from) {
+			next = bytes.Clone(k)
+			hi = next
+			return false, nil
+		}
+		if born < upTo {
+			found = append(found, version{keyed{bytes.Clone(k), bytes.Clone(row)}, last})
+		}
+		return true, nil
+	}
+	err = eachOld(tx.t, from, hi, note)
+	seen = 0
+	err = cmp.Or(err, tx.t.Scan(from, hi, func(k, row []byte) (bool, error) {
+		born, _ := cutBorn(row)
+		return note(k, born, math.MaxUint64, row)
+	}))
+	for _, v := range found {
+		_, plain := cutBorn(v.row)
+		switch {
+		case err != nil:
+		case v.last == math.MaxUint64:
+			err = tx.plain().Set(v.k, withBorn(nil, upTo, plain))
+		case tx.memo.upTo(v.last) > upTo:
+			err = cmp.Or(tx.dropOld(v.k, v.last), tx.putOld(v.k, v.last, withBorn(nil, upTo, plain)))
+		default:
+			err = tx.dropOld(v.k, v.last)
+		}
+	}
+	return next, err
+}
+
+// plain returns the table without the keeper.
+func (tx *tx) plain() Table {
+	if tx.keeper != nil {
+		return tx.keeper.Table
+	}
+	return tx.t
+}
+
+// purged reports whether a snapshot lacks the inode of one of its names. The next read reports a broken store.
+func (v View) purged(ino dfs.Ino) bool {
+	row, err := v.r.Get(key1(kindInode, uint64(ino)))
+	return err == nil && row == nil
+}
+
+// Copies is where old versions of a path are.
+type Copies struct {
+	Inodes    []dfs.Ino
+	Snapshots int // that have a file at the path
+	Trashed   int // files in the trash
+}
+
+// CopiesOf finds the files that were at a path below a folder. A snapshot counts with that folder, and with the folder
+// that had its path then. It fails with EISDIR if there were only folders.
+func (v View) CopiesOf(folder dfs.Ino, path string) (c Copies, err error) {
+	snapshots, err := v.Snapshots()
+	if err != nil {
+		return c, err
+	}
+	inodes, folders := map[dfs.Ino]bool{}, false
+	for _, s := range snapshots {
+		a, err := v.Then(s.Number, folder, path)
+		switch {
+		case !isVerdict(err) && err != nil:
+			return c, err
+		case err != nil:
+		case a.IsDir():
+			folders = true
+		default:
+			inodes[a.Ino] = true
+			c.Snapshots++
+		}
+	}
+	trashed, err := v.trashedAt(folder, strings.Split(path, "/"))
+	for _, t := range trashed {
+		if folders = folders || t.Mode == dfs.TypeDir; t.Mode != dfs.TypeDir {
+			inodes[t.Ino] = true
+			c.Trashed++
+		}
+	}
+	if c.Inodes = slices.Sorted(maps.Keys(inodes)); err == nil && folders && len(inodes) == 0 {
+		err = dfs.EISDIR
+	}
+	return c, err
+}
+
+// trashedAt lists the entries of the trash that were at a path below a folder.
+func (v View) trashedAt(folder dfs.Ino, names []string) (found []Trashed, err error) {
+	err = v.eachTrashedAs(folder, names[0], func(t Trashed) bool { found = append(found, t); return true })
+	if err != nil || len(names) == 1 {
+		return found, err
+	}
+	if a, err := v.Lookup(dfs.Cred{}, folder, names[0]); err == nil {
+		found = append(found, Trashed{Ino: a.Ino})
+	}
+	var below []Trashed
+	for _, t := range found {
+		list, err := v.trashedAt(t.Ino, names[1:])
+		if err != nil {
+			return nil, err
+		}
+		below = append(below, list...)
+	}
+	return below, nil
+}

@@ -1,0 +1,139 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+
+	"dfs"
+)
+
+// Recover copies an inode of a snapshot, with its xattrs and extents and without its bytes or entries. The copy gets a
+// name that is free. With Into, it is an inode that exists: a folder, or a file for which Reply.More said that extents are missing.
+type Recover struct {
+	From   dfs.Ino // hidden
+	Folder dfs.Ino
+	Name   string
+	Into   dfs.Ino
+}
+
+// source reads the old inode, with the permissions of its time.
+func (o *Recover) source(v View) (View, *inode, error) {
+	if !o.From.InSnapshot() || o.From.Real() == 0 {
+		return v, nil, dfs.EINVAL
+	}
+	old, _, err := v.behind(o.From)
+	if err != nil {
+		return v, nil, err
+	}
+	old.today = nil
+	from, err := old.stale(o.From.Real())
+	return old, from, err
+}
+
+func (o *Recover) apply(tx *tx) (Reply, error) {
+	if err := tx.needOwn(); err != nil {
+		return Reply{}, err
+	}
+	old, from, err := o.source(tx.v)
+	if err != nil {
+		return Reply{}, err
+	}
+	in, err := o.target(tx, from)
+	if err != nil {
+		return Reply{}, err
+	}
+	if err := tx.copyXattrs(old, from, in); err != nil {
+		return Reply{}, err
+	}
+	in.Mode, in.UID, in.GID = from.Mode, from.UID, from.GID
+	extents, more, err := old.extents(from, in.Size, extentsEach)
+	for _, e := range extents {
+		err = cmp.Or(err, tx.write(in, e))
+	}
+	if !more && !in.IsDir() {
+		in.Size = from.Size
+	}
+	if !more {
+		in.Atime, in.Mtime = from.Atime, from.Mtime
+	}
+	tx.change(in)
+	rep := tx.attr(in)
+	rep.More = more
+	return rep, err
+}
+
+// target reads or makes the inode that becomes the copy.
+func (o *Recover) target(tx *tx, from *inode) (*inode, error) {
+	if o.Into != 0 {
+		in, err := tx.stale(o.Into)
+		if err == nil && (in.Type() != from.Type() || !in.IsDir() && !in.IsFile()) {
+			err = dfs.EINVAL
+		}
+		return in, err
+	}
+	parent, b, err := tx.freeName(o.Folder, o.Name, from.IsDir())
+	if err != nil {
+		return nil, err
+	}
+	ino, err := tx.nextIno()
+	if err != nil {
+		return nil, err
+	}
+	in := tx.newInode(ino, from.Mode)
+	in.Rdev, in.Layout, in.Area, in.target = from.Rdev, from.Layout, parent.Area, from.target
+	tx.created(in)
+	return in, tx.giveName(in, parent, b, o.Name)
+}
+
+// freeName finds the place for a new name in a folder.
+func (tx *tx) freeName(folder dfs.Ino, name string, isDir bool) (*inode, *bucket, error) {
+	if err := checkName(name); err != nil {
+		return nil, nil, err
+	}
+	parent, err := tx.dir(folder)
+	if err != nil {
+		return nil, nil, err
+	}
+	b, i, err := tx.search(parent, name)
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case i >= 0 || isDot(name):
+		return nil, nil, dfs.EEXIST
+	case isDir && parent.Nlink >= dfs.LinkMax:
+		return nil, nil, dfs.EMLINK
+	}
+	return parent, b, tx.mayAdd(parent, b)
+}
+
+// giveName gives an inode its only name, at the place that freeName has found.
+func (tx *tx) giveName(in, parent *inode, b *bucket, name string) error {
+	if in.Nlink = 1; in.IsDir() {
+		in.Nlink, in.parent = 2, parent.Ino
+	}
+	tx.changeDir(parent, 1, isDir(in))
+	return tx.addName(b, name, in)
+}
+
+// copyXattrs replaces the xattrs of an inode by those of an old one.
+func (tx *tx) copyXattrs(old View, from, to *inode) error {
+	if to.XattrBytes > 0 {
+		if err := tx.deleteRows(key1(kindXattr, uint64(to.Ino)), after(kindXattr, uint64(to.Ino))); err != nil {
+			return err
+		}
+	}
+	to.XattrBytes, to.Flags = from.XattrBytes, from.Flags
+	if from.XattrBytes == 0 {
+		return nil
+	}
+	var rows []keyed
+	err := old.r.Scan(key1(kindXattr, uint64(from.Ino)), after(kindXattr, uint64(from.Ino)), func(k, b []byte) (bool, error) {
+		_, plain := cutBorn(b)
+		rows = append(rows, keyed{xattrKey(to.Ino, string(k[9:])), bytes.Clone(plain)})
+		return true, nil
+	})
+	for _, r := range rows {
+		err = cmp.Or(err, tx.t.Set(r.k, r.row))
+	}
+	return err
+}

@@ -1,0 +1,108 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+// This file compares and purges old versions of paths.
+
+const differencesMax = 256 // of one message
+
+// Diff lists what has changed below a path.
+func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) error {
+	ctx := out.Context()
+	l, err := s.serving(ctx)
+	if err != nil {
+		return err
+	}
+	if req.To == 0 {
+		brief, cancel := context.WithTimeout(ctx, rulesWait)
+		defer cancel()
+		l.leases.flushAll(brief)
+	}
+	reply := &adminpb.DiffReply{}
+	err = s.readLong(ctx, func(v meta.View) error {
+		from, old, fromErr := viewOfTarget(v, req.From, req.Target)
+		to, now, toErr := viewOfTarget(v, req.To, req.Target)
+		if err := cmp.Or(fromErr, toErr); err != nil || old == nil && now == nil {
+			return orErrno(err, dfs.ENOENT)
+		}
+		return meta.Diff(from, to, meta.Difference{Old: old, New: now}, func(d meta.Difference) error {
+			if reply.Differences = append(reply.Differences, differenceToProto(d)); len(reply.Differences) < differencesMax {
+				return nil
+			}
+			full := reply
+			reply = &adminpb.DiffReply{}
+			return out.Send(full)
+		})
+	})
+	if err != nil {
+		return refusedFor(err)
+	}
+	return out.Send(reply)
+}
+
+// viewOfTarget returns the view of a snapshot, or with 0 of today, and what it has at a target; nil: nothing.
+func viewOfTarget(v meta.View, snapshot uint64, t *adminpb.Target) (meta.View, *dfs.Attr, error) {
+	folder, below := placeOf(t)
+	attr, err := v.Walk(folder, below)
+	if snapshot != 0 {
+		if _, err := v.Snapshot(snapshot); err != nil {
+			return v, nil, err
+		}
+		attr, err = v.Then(snapshot, folder, below)
+		v = v.At(snapshot)
+	}
+	if err != nil {
+		_, failure := verdict(err)
+		return v, nil, failure
+	}
+	return v, &attr, nil
+}
+
+func differenceToProto(d meta.Difference) *adminpb.Difference {
+	switch {
+	case d.Old == nil:
+		return &adminpb.Difference{Kind: "added", Path: []byte(d.Path), Mode: d.New.Mode}
+	case d.New == nil:
+		return &adminpb.Difference{Kind: "removed", Path: []byte(d.Path), Mode: d.Old.Mode}
+	}
+	return &adminpb.Difference{Kind: "changed", Path: []byte(d.Path), Mode: d.New.Mode}
+}
+
+// Purge removes the files that were at a path from all snapshots and the trash.
+func (s *Server) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	brief, cancel := context.WithTimeout(ctx, rulesWait)
+	defer cancel()
+	l.leases.flushAll(brief) // a mount may just have removed the file
+	var copies meta.Copies
+	err = s.readLong(ctx, func(v meta.View) (err error) {
+		folder, below := placeOf(req.Target)
+		copies, err = v.CopiesOf(folder, below)
+		return err
+	})
+	if errors.Is(err, dfs.EISDIR) {
+		return nil, status.Error(codes.InvalidArgument, "this is a folder: name each file")
+	}
+	for i := 0; err == nil && !req.DryRun && i < len(copies.Inodes); i++ {
+		_, err = l.keep(ctx, &meta.Purge{Ino: copies.Inodes[i]})
+	}
+	if err == nil && !req.DryRun {
+		l.snapshots.current.Store(false)
+		err = s.failure(l.hurry())
+	}
+	return &adminpb.PurgeReply{Snapshots: uint64(copies.Snapshots), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, refusedFor(err)
+}

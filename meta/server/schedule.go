@@ -1,0 +1,112 @@
+package server
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+)
+
+// Times of the schedule.
+const (
+	scheduleLook = time.Second      // between looks at the clock
+	thinEvery    = 20 * time.Second // between removals, unless snapshots come more often
+)
+
+// schedule says which snapshots the leader creates and keeps.
+type schedule struct{ every, all, hourly, daily time.Duration }
+
+func scheduleOf(m *dfs.ClusterMap) schedule {
+	get := func(name string) time.Duration {
+		s := dfs.FindSetting(name)
+		otherwise, _ := s.Parse(s.Default) // a test parses all defaults
+		return time.Duration(m.Setting(name, otherwise))
+	}
+	s := schedule{get("snapshot-every"), get("snapshot-keep-all"), get("snapshot-keep-hourly"), get("snapshot-keep-daily")}
+	if s.every > 0 {
+		s.every = max(s.every, time.Second)
+	}
+	return s
+}
+
+// name names the snapshot of a time.
+func (s schedule) name(now time.Time) string {
+	if s.every%time.Minute != 0 {
+		return now.UTC().Format("@2006-01-02T15:04:05Z")
+	}
+	return now.UTC().Format("@2006-01-02T15:04Z")
+}
+
+// expired returns the oldest of the scheduled snapshots that may go; 0 when all stay. The newest of each hour or day stands
+// for it. A snapshot ages from the time of the next one, because it shows the files as they were until then. So after
+// idle months the first change does not take the last good state away.
+func (s schedule) expired(list []meta.Snapshot, now time.Time) uint64 {
+	for i := 0; i+1 < len(list); i++ {
+		this, next := list[i].Time.Time(), list[i+1].Time.Time()
+		last := func(span time.Duration) bool { // the snapshot at the full hour ends that hour
+			return !this.Add(-time.Minute).Truncate(span).Equal(next.Add(-time.Minute).Truncate(span))
+		}
+		if age := now.Sub(next); age > s.all && (age > s.hourly || !last(time.Hour)) && (age > s.daily || !last(24*time.Hour)) {
+			return list[i].Number
+		}
+	}
+	return 0
+}
+
+// scheduled lists the snapshots that the schedule has created, the oldest first.
+func (l *leadership) scheduled() (list []meta.Snapshot, err error) {
+	err = l.s.node.LocalRead(func(v meta.View) (err error) {
+		list, err = v.Snapshots()
+		return err
+	})
+	return slices.DeleteFunc(list, func(s meta.Snapshot) bool { return !s.Scheduled() }), err
+}
+
+// followSchedule creates a snapshot whenever the clock has passed a multiple of snapshot-every, and removes old ones.
+func (l *leadership) followSchedule() {
+	looked, thinned := l.s.cfg.Now(), time.Now()
+	for wait.For(l.ctx, scheduleLook) {
+		s, now := scheduleOf(l.s.mapNow()), l.s.cfg.Now()
+		if s.every > 0 && !now.Truncate(s.every).Equal(looked.Truncate(s.every)) {
+			l.log("cannot create a scheduled snapshot", l.createScheduled(s.name(now)))
+		}
+		looked = now
+		if l.rules()&dfs.RuleSnapshots != 0 && (time.Since(thinned) >= thinEvery || s.every > 0 && time.Since(thinned) >= s.every/2) {
+			thinned = time.Now()
+			l.log("cannot remove an old snapshot", l.thin(s, now))
+		}
+	}
+}
+
+func (l *leadership) createScheduled(name string) error {
+	if l.snapshots.current.Load() {
+		return nil
+	}
+	if l.spaceIsShort() {
+		l.room.noteYield()
+		return nil
+	}
+	if err := l.leases.ready(l.ctx); err != nil {
+		return err
+	}
+	_, err := l.createSnapshot(l.ctx, &meta.PutSnapshot{Name: name})
+	if errors.Is(err, dfs.EEXIST) { // of the last leader, or the clock was set back
+		return nil
+	}
+	return err
+}
+
+// thin removes one snapshot that the schedule does not keep. A repair goes first.
+func (l *leadership) thin(s schedule, now time.Time) error {
+	if l.snapshots.restoring.Load() > 0 || l.chunks.repairState().bytes > 0 {
+		return nil
+	}
+	list, err := l.scheduled()
+	if number := s.expired(list, now); err == nil && number != 0 {
+		err = l.removeSnapshot(l.ctx, number)
+	}
+	return err
+}

@@ -1,0 +1,182 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+// Times and bounds of the trash.
+const (
+	trashEvery = 5 * time.Second // between looks for entries that are due
+	trashPage  = 256             // entries in one command
+	rulesWait  = 2 * time.Second // for mounts to hear of a new rule; a heartbeat brings it too
+)
+
+// nextTrash lists a page of the entries that are due next, as long as wanted holds.
+func (l *leadership) nextTrash(wanted func(meta.Trashed) bool) (page []dfs.Ino, err error) {
+	err = l.s.node.LocalRead(func(v meta.View) error {
+		page = nil
+		return v.EachTrashed(func(t meta.Trashed) bool {
+			if !wanted(t) {
+				return false
+			}
+			page = append(page, t.Ino)
+			return len(page) < trashPage
+		})
+	})
+	return page, err
+}
+
+// freeTrash makes entries of the trash orphans, which stay as long as a program has them open.
+func (l *leadership) freeTrash(ctx context.Context, inodes []dfs.Ino) error {
+	if len(inodes) == 0 {
+		return nil
+	}
+	_, err := l.keep(ctx, &meta.FreeTrash{Inodes: inodes})
+	return err
+}
+
+// emptyTrash frees the entries of a view that were removed at an old time, and counts them.
+func (l *leadership) emptyTrash(ctx context.Context, v meta.View, old func(dfs.Time) bool, dryRun bool) (n uint64, err error) {
+	var page []dfs.Ino
+	var folders []meta.Trashed
+	free := func(ino dfs.Ino) {
+		if page = append(page, ino); len(page) == trashPage {
+			err, page = cmp.Or(err, l.freeTrash(ctx, page)), nil
+		}
+	}
+	readErr := v.EachTrashed(func(t meta.Trashed) bool {
+		if !old(t.Time) {
+			return true
+		}
+		if n++; !dryRun && t.Mode == dfs.TypeDir {
+			folders = append(folders, t)
+		} else if !dryRun {
+			free(t.Ino)
+		}
+		return err == nil
+	})
+	// A folder can go when it is empty, and a program has removed it after those in it.
+	slices.SortFunc(folders, func(a, b meta.Trashed) int { return a.Time.Compare(b.Time) })
+	for _, t := range folders {
+		free(t.Ino)
+	}
+	return n, cmp.Or(readErr, err, l.freeTrash(ctx, page))
+}
+
+// expireTrash frees the entries that are due.
+func (l *leadership) expireTrash() {
+	for wait.For(l.ctx, trashEvery) {
+		for more := l.rules()&dfs.RuleTrash != 0; more; {
+			now := l.s.now().Sec
+			page, err := l.nextTrash(func(t meta.Trashed) bool { return t.Due < now })
+			if err == nil {
+				err = l.freeTrash(l.ctx, page)
+			}
+			l.log("cannot free old trash", err)
+			more = err == nil && len(page) == trashPage
+		}
+	}
+}
+
+// SetTrash sets the rule of a folder.
+func (s *Server) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*adminpb.SetTrashReply, error) {
+	l, err := s.servingInode(ctx, 0, dfs.Ino(req.Ino))
+	if err != nil {
+		return nil, err
+	}
+	_, err = l.keep(ctx, &meta.PutTrashRule{
+		Ino: dfs.Ino(req.Ino), Rule: meta.TrashRule{Keep: req.Rule.GetKeepSeconds(), All: req.Rule.GetAll()}, Inherit: req.Rule == nil,
+	})
+	if errno, failure := verdict(err); errno != 0 {
+		return nil, status.Errorf(codes.InvalidArgument, "%v: want a folder, and a time of up to 100 years", err)
+	} else if failure != nil {
+		return nil, failure
+	}
+	brief, cancel := context.WithTimeout(ctx, rulesWait)
+	defer cancel()
+	l.leases.flushAll(brief)
+	return &adminpb.SetTrashReply{}, nil
+}
+
+// listTrash lists a page of a folder's trash.
+func listTrash(v meta.View, folder dfs.Ino, cookie uint64) (*adminpb.TrashReply, error) {
+	rule, err := v.TrashRuleOf(folder)
+	if err != nil {
+		return nil, err
+	}
+	list, err := v.Trash(folder, cookie, answerEntries)
+	out := &adminpb.TrashReply{Rule: &adminpb.TrashRule{KeepSeconds: rule.Keep, All: rule.All}}
+	for _, e := range list {
+		if attr, err := v.GetAttr(e.Ino); err == nil { // else it is outside the caller's area
+			out.Entries = append(out.Entries, &adminpb.Trashed{Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID})
+		}
+	}
+	if len(list) == answerEntries {
+		out.Cookie = list[len(list)-1].Cookie
+	}
+	return out, err
+}
+
+// untrash restores an entry of the trash, or a page of the entries of a real folder, with the rights of a user.
+func (l *leadership) untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cred, ino dfs.Ino, req *adminpb.UntrashRequest) (*adminpb.UntrashReply, error) {
+	out := &adminpb.UntrashReply{}
+	var ops []meta.Op
+	err := l.s.read(ctx, func(v meta.View) error {
+		if s, is, err := v.Session(session); err != nil || !is || s.Restrict&dfs.ReadOnly != 0 {
+			return orErrno(err, dfs.EROFS)
+		}
+		list, err := untrashable(v, ino, req, out)
+		ops = nil
+		for _, t := range list {
+			ops = append(ops, &meta.Untrash{Ino: t.Ino, Folder: t.Folder, Name: t.Name})
+		}
+		return err
+	})
+	if err != nil || len(ops) == 0 {
+		return out, err
+	}
+	replies, err := l.change(ctx, cred, ops)
+	for _, r := range replies {
+		if r.Errno == dfs.OK {
+			out.Restored++
+		} else {
+			out.Refused, out.Errno = out.Refused+1, uint32(r.Errno)
+		}
+	}
+	return out, err
+}
+
+// untrashable finds the entries that a request means, and sets the cookie of the reply.
+func untrashable(v meta.View, ino dfs.Ino, req *adminpb.UntrashRequest, out *adminpb.UntrashReply) (list []meta.Trashed, err error) {
+	if _, err := v.GetAttr(ino); err != nil {
+		return nil, err
+	}
+	if ino.IsHidden() {
+		t, err := v.Trashed(ino.Real())
+		if err == nil {
+			_, err = v.GetAttr(t.Folder)
+		}
+		return []meta.Trashed{t}, err
+	}
+	page, err := v.Trash(ino, req.Cookie, trashPage)
+	for _, e := range page {
+		if _, taken := v.Lookup(dfs.Cred{Checked: true}, ino, e.Name); taken != nil && e.Shown == e.Name && e.Time.Sec >= req.Since {
+			list = append(list, e.Trashed)
+		}
+	}
+	if len(page) == trashPage {
+		out.Cookie = page[len(page)-1].Cookie
+	}
+	return list, err
+}

@@ -1,0 +1,333 @@
+package meta
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+
+	"dfs"
+)
+
+// This file puts inodes into the trash and takes them out. An inode in the trash has no name and is no orphan.
+// See docs/trash.md.
+
+// TrashRule says what happens to the files that are removed below a folder. The nearest rule above a file counts.
+type TrashRule struct {
+	Keep int64 // seconds; 0: they are freed
+	All  bool  // also those that are younger than dfs.TrashAge
+}
+
+// Bounds of the trash, in seconds.
+const (
+	TrashKeepMax = 100 * 365 * 24 * 60 * 60
+	folderGrace  = 60 * 60 // a folder stays so much longer, as long as its own trash has entries
+)
+
+func (r TrashRule) encode(b []byte) []byte {
+	if b = encodeNumber(b, uint64(r.Keep)); r.All {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+func decodeTrashRule(b []byte) (TrashRule, error) {
+	d := decode("trash rule", b)
+	r := TrashRule{Keep: int64(d.uvarint()), All: d.byte() == 1}
+	return r, d.done()
+}
+
+// PutTrashRule sets the rule of a folder. With Inherit, the folder has none of its own.
+type PutTrashRule struct {
+	Ino     dfs.Ino
+	Rule    TrashRule
+	Inherit bool
+}
+
+func (o *PutTrashRule) apply(tx *tx) (Reply, error) {
+	if err := tx.needOwn(); err != nil {
+		return Reply{}, err
+	}
+	switch _, err := tx.dir(o.Ino); {
+	case err != nil:
+		return Reply{}, err
+	case o.Rule.Keep < 0 || o.Rule.Keep > TrashKeepMax:
+		return Reply{}, dfs.EINVAL
+	case o.Inherit:
+		return Reply{}, tx.dropTrashRule(o.Ino)
+	}
+	rules := dfs.RuleTrash
+	if o.Rule.All {
+		rules |= dfs.RuleTrashAll
+	}
+	tx.memo.trashRules[o.Ino] = o.Rule
+	return Reply{}, cmp.Or(tx.use(rules), tx.t.Set(key1(kindTrashRule, uint64(o.Ino)), o.Rule.encode(nil)))
+}
+
+func (tx *tx) dropTrashRule(folder dfs.Ino) error {
+	if _, has := tx.memo.trashRules[folder]; !has {
+		return nil
+	}
+	delete(tx.memo.trashRules, folder)
+	return tx.t.Delete(key1(kindTrashRule, uint64(folder)))
+}
+
+// nearestRule walks up from a folder until own finds a rule.
+func (v View) nearestRule(folder dfs.Ino, own func(dfs.Ino) (TrashRule, bool, error)) (TrashRule, error) {
+	v.within = 0
+	for range depthMax {
+		if rule, has, err := own(folder); has || err != nil || folder == dfs.RootIno {
+			return rule, err
+		}
+		in, err := v.inode(folder)
+		if err != nil || in == nil {
+			return TrashRule{}, err
+		}
+		folder = in.parent
+	}
+	return TrashRule{}, nil
+}
+
+// TrashRuleOf returns the rule that counts in a folder.
+func (v View) TrashRuleOf(folder dfs.Ino) (TrashRule, error) {
+	return v.nearestRule(folder, func(ino dfs.Ino) (TrashRule, bool, error) {
+		b, err := v.r.Get(key1(kindTrashRule, uint64(ino)))
+		if err != nil || b == nil {
+			return TrashRule{}, false, err
+		}
+		rule, err := decodeTrashRule(b)
+		return rule, true, err
+	})
+}
+
+// trash puts an inode that has lost its last name into the trash of that folder, if a rule wants that. A folder with
+// entries in its own trash goes there in any case, so that they can be found.
+func (tx *tx) trash(in, dir *inode, name string) (trashed bool, err error) {
+	if tx.memo.rules&dfs.RuleTrash == 0 {
+		return false, nil
+	}
+	nearest, needed := dir.Ino, false
+	if in.IsDir() {
+		if needed, err = tx.v.hasTrash(in.Ino); err != nil {
+			return false, err
+		}
+		nearest = in.Ino
+	}
+	rule, err := tx.v.nearestRule(nearest, func(ino dfs.Ino) (TrashRule, bool, error) {
+		rule, has := tx.memo.trashRules[ino]
+		return rule, has, nil
+	})
+	now := tx.c.Time
+	if young := now.Sec-in.Btime.Sec < dfs.TrashAge && !rule.All; err != nil || !needed && (young || rule.Keep == 0) {
+		return false, err
+	}
+	in.trashed = dir.Ino
+	tx.orphans = append(tx.orphans, in.Ino) // the session may have it open
+	return true, tx.putTrashed(&Trashed{Folder: dir.Ino, Ino: in.Ino, Name: name, Mode: in.Type(), UID: tx.c.Cred.UID, Time: now, Due: max(now.Sec+rule.Keep, 0)})
+}
+
+// Trashed is an entry of the trash.
+type Trashed struct {
+	Folder, Ino dfs.Ino
+	Name        string
+	Mode        uint32   // type bits
+	UID         uint32   // the user that removed it
+	Time        dfs.Time // of the removal
+	Due         int64    // when the leader may free it, in seconds since 1970
+}
+
+func (t *Trashed) encode(b []byte) []byte {
+	b = binary.AppendUvarint(appendString(encodeNumber(b, uint64(t.Mode)), t.Name), uint64(t.UID))
+	return binary.AppendVarint(appendTime(b, t.Time), t.Due)
+}
+
+func decodeTrashed(folder, ino dfs.Ino, b []byte) (Trashed, error) {
+	d := decode("trash", b)
+	t := Trashed{Folder: folder, Ino: ino, Mode: d.uvarint32(), Name: d.string(dfs.NameMax), UID: d.uvarint32(), Time: d.time(), Due: d.varint()}
+	return t, d.done()
+}
+
+// trashKeys returns the keys of an entry, and of its two markers.
+func (v View) trashKeys(t *Trashed) (entry, name, due []byte) {
+	name = binary.BigEndian.AppendUint64(key2(kindTrashName, uint64(t.Folder), v.hash(t.Name)), uint64(t.Time.Sec)*1e9+uint64(t.Time.Nsec))
+	name = binary.BigEndian.AppendUint64(name, uint64(t.Ino))
+	return key2(kindTrash, uint64(t.Folder), uint64(t.Ino)), name, key2(kindTrashDue, uint64(t.Due), uint64(t.Ino))
+}
+
+func (tx *tx) putTrashed(t *Trashed) error {
+	entry, name, due := tx.v.trashKeys(t)
+	return errors.Join(tx.t.Set(entry, t.encode(nil)), tx.t.Set(name, markerRow), tx.t.Set(due, markerRow))
+}
+
+// takeTrashed removes the rows of an inode's entry, and returns it.
+func (tx *tx) takeTrashed(in *inode) (Trashed, error) {
+	t, err := tx.v.trashed(in.trashed, in.Ino)
+	if err != nil {
+		return t, err
+	}
+	entry, name, due := tx.v.trashKeys(&t)
+	return t, errors.Join(tx.t.Delete(entry), tx.t.Delete(name), tx.t.Delete(due))
+}
+
+// freeTrashed makes an inode of the trash an orphan.
+func (tx *tx) freeTrashed(in *inode) error {
+	if _, err := tx.takeTrashed(in); err != nil {
+		return err
+	}
+	in.trashed, in.dirty = 0, true
+	return tx.orphan(in.Ino)
+}
+
+// FreeTrash frees entries of the trash, due or not. It skips inodes that are not there. A folder whose own trash has
+// entries gets a later time.
+type FreeTrash struct{ Inodes []dfs.Ino }
+
+func (o *FreeTrash) apply(tx *tx) (Reply, error) {
+	if err := tx.needOwn(); err != nil {
+		return Reply{}, err
+	}
+	for _, ino := range o.Inodes {
+		in, err := tx.inode(ino)
+		if err == nil && in != nil && in.trashed != 0 {
+			err = tx.freeOrPostpone(in)
+		}
+		if err != nil {
+			return Reply{}, err
+		}
+	}
+	return Reply{}, nil
+}
+
+func (tx *tx) freeOrPostpone(in *inode) error {
+	needed, err := tx.v.hasTrash(in.Ino)
+	if err != nil {
+		return err
+	}
+	if !needed {
+		return tx.freeTrashed(in)
+	}
+	t, err := tx.takeTrashed(in)
+	t.Due = max(t.Due, tx.c.Time.Sec) + folderGrace
+	return cmp.Or(err, tx.putTrashed(&t))
+}
+
+// trashVictim finds a name in the trash of a folder that the caller may remove.
+func (tx *tx) trashVictim(folder dfs.Ino, name string) (*inode, error) {
+	dir, err := tx.dir(folder)
+	if err == nil {
+		err = tx.v.may(dir, &tx.c.Cred, mayExec)
+	}
+	if err != nil {
+		return nil, err
+	}
+	t, err := tx.v.trashedAs(folder, name)
+	if err != nil {
+		return nil, err
+	}
+	in, err := tx.stale(t.Ino)
+	if err != nil {
+		return nil, err
+	}
+	return in, tx.v.mayRemove(&tx.c.Cred, dir, in)
+}
+
+// removeTrashed is Unlink and Rmdir in a folder .trash.
+func (tx *tx) removeTrashed(folder dfs.Ino, name string, isDir bool) error {
+	in, err := tx.trashVictim(folder, name)
+	switch {
+	case err != nil:
+		return err
+	case in.IsDir() && !isDir:
+		return dfs.EISDIR
+	case !in.IsDir() && isDir:
+		return dfs.ENOTDIR
+	}
+	if needed, err := tx.v.hasTrash(in.Ino); err != nil || needed {
+		return orVerdict(err, dfs.ENOTEMPTY)
+	}
+	return tx.freeTrashed(in)
+}
+
+// renameTrashed is Rename from a folder .trash. A folder would come without what it contained, so mv(1) has to copy it.
+func (tx *tx) renameTrashed(o *Rename) (Reply, error) {
+	if o.Flags&^dfs.RenameNoReplace != 0 {
+		return Reply{}, dfs.EINVAL
+	}
+	in, err := tx.trashVictim(o.Parent.Real(), o.Name)
+	if err != nil || in.IsDir() {
+		return Reply{}, orVerdict(err, dfs.EXDEV)
+	}
+	old, err := tx.victim(o.NewParent, o.NewName)
+	switch {
+	case errors.Is(err, dfs.ENOENT):
+		err = nil
+	case err != nil:
+	case o.Flags != 0:
+		err = dfs.EEXIST
+	case old.in.IsDir():
+		err = dfs.EISDIR
+	case old.dir.Area != in.Area:
+		err = dfs.EXDEV
+	default:
+		err = tx.remove(old, 0)
+	}
+	if err != nil {
+		return Reply{}, err
+	}
+	return tx.untrash(in, o.NewParent, o.NewName, false)
+}
+
+// Untrash gives an inode of the trash its name again, with the rights of the command. A folder comes back empty, and
+// keeps its own trash.
+type Untrash struct {
+	Ino    dfs.Ino
+	Folder dfs.Ino // as in its entry
+	Name   string
+}
+
+func (o *Untrash) apply(tx *tx) (Reply, error) {
+	if err := tx.needOwn(); err != nil {
+		return Reply{}, err
+	}
+	in, err := tx.stale(o.Ino)
+	if err != nil {
+		return Reply{}, err
+	}
+	t, err := tx.v.trashed(o.Folder, in.Ino)
+	if err == nil && t.Name != o.Name {
+		err = dfs.ENOENT
+	}
+	if err == nil {
+		_, err = tx.trashVictim(t.Folder, t.longName())
+	}
+	if err != nil {
+		return Reply{}, err
+	}
+	return tx.untrash(in, t.Folder, t.Name, true)
+}
+
+// untrash gives an inode of the trash a free name. home says that it was in this folder, which may have become an area since.
+func (tx *tx) untrash(in *inode, folder dfs.Ino, name string, home bool) (Reply, error) {
+	parent, b, err := tx.freeName(folder, name, in.IsDir())
+	if err != nil {
+		return Reply{}, err
+	}
+	switch own, err := tx.v.outer(in); {
+	case err != nil:
+		return Reply{}, err
+	case own == parent.Area:
+	case !home || in.Area == in.Ino:
+		return Reply{}, dfs.EXDEV
+	default:
+		in.Area = parent.Area
+	}
+	if _, err := tx.takeTrashed(in); err != nil {
+		return Reply{}, err
+	}
+	in.trashed = 0
+	tx.keeper.noteNamed(in)
+	tx.change(in)
+	if err := tx.giveName(in, parent, b, name); err != nil {
+		return Reply{}, err
+	}
+	return tx.attr(in), nil
+}
