@@ -22,13 +22,16 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"dfs"
 )
 
 var writeReleased = flag.Bool("released.write", false, "write the surface and the manifest of a new release, which has none yet")
 
 // TestReleasedDataAndCommands starts the cluster that each release has left, by the command lines
-// of that release. It compares all names and bytes, and wants each command, flag, JSON field and
-// metric of the release to be there. Package released describes the files.
+// of that release. It compares all names and bytes, also those of snapshots and trash, and the quotas.
+// It wants each command, flag, JSON field and metric of the release to be there.
+// Package released describes the files.
 func TestReleasedDataAndCommands(t *testing.T) {
 	archives, err := filepath.Glob(filepath.Join(repository(), "test", "released", "testdata", "*", "data.tar.gz"))
 	must(t, err)
@@ -40,7 +43,7 @@ func TestReleasedDataAndCommands(t *testing.T) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			c, admins := openReleased(t, archive)
 			m := c.mount(t, "suid", "dev")
-			sameLines(t, filepath.Join(release, "manifest"), manifest(t, m.dir), true)
+			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), trashLines(t, c, m.dir), quotaLines(t, c)), true)
 			line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "check"})
 			command(t, "/", line[0], line[1:]...)
 			if _, err := os.Stat(filepath.Join(release, "surface")); errors.Is(err, fs.ErrNotExist) {
@@ -177,6 +180,89 @@ func manifest(t *testing.T, root string) (lines []string) {
 			name, st.Mode, st.Uid, st.Gid, st.Nlink, size, st.Mtim.Sec, st.Mtim.Nsec, what, attributes, first[st.Ino]))
 		return nil
 	}))
+	return lines
+}
+
+// hiddenManifest is the manifest of a hidden folder. Each line begins with the folder's path from the root.
+func hiddenManifest(t *testing.T, root, folder string) []string {
+	t.Helper()
+	lines := manifest(t, filepath.Join(root, folder))
+	for i, line := range lines {
+		lines[i] = fmt.Sprintf("in %q: %s", folder, line)
+	}
+	return lines
+}
+
+// snapshotLines has a line for each snapshot, and for each name in it.
+func snapshotLines(t *testing.T, c *cluster, root string) (lines []string) {
+	t.Helper()
+	var list struct {
+		Snapshots []struct{ Name, Time, By string }
+	}
+	must(t, json.Unmarshal([]byte(c.do(t, "snapshot", "list", "-o", "json")), &list))
+	for _, s := range list.Snapshots {
+		lines = append(lines, fmt.Sprintf("snapshot %q time=%s by=%q", s.Name, s.Time, s.By))
+		lines = append(lines, hiddenManifest(t, root, filepath.Join(dfs.SnapshotsName, s.Name))...)
+	}
+	return lines
+}
+
+// trashLines has a line for each entry of the trash. If there are any, it adds each folder's rule and what its
+// hidden folder shows.
+func trashLines(t *testing.T, c *cluster, root string) (lines []string) {
+	t.Helper()
+	type trash struct {
+		Keep    int64 `json:"keep_seconds"`
+		All     bool
+		Entries []struct {
+			Path, Removed, Due string
+			UID                uint32
+		}
+	}
+	list := func(args ...string) (v trash) {
+		must(t, json.Unmarshal([]byte(c.do(t, append([]string{"trash", "list", "-o", "json"}, args...)...)), &v))
+		return v
+	}
+	for _, e := range list("-r", root).Entries {
+		lines = append(lines, fmt.Sprintf("trashed %q removed=%s due=%s by=%d", strings.TrimPrefix(e.Path, root+"/"), e.Removed, e.Due, e.UID))
+	}
+	if len(lines) == 0 {
+		return nil
+	}
+	must(t, fs.WalkDir(os.DirFS(root), ".", func(folder string, e fs.DirEntry, err error) error {
+		if err != nil || !e.IsDir() {
+			return err
+		}
+		v := list(filepath.Join(root, folder))
+		lines = append(lines, fmt.Sprintf("trash of %q keep=%d all=%t", folder, v.Keep, v.All))
+		if len(v.Entries) > 0 {
+			lines = append(lines, hiddenManifest(t, root, filepath.Join(folder, dfs.TrashName))...)
+		}
+		return nil
+	}))
+	return lines
+}
+
+// quotaLines has a line for each quota. It leaves out the names of users and groups, which differ between machines.
+func quotaLines(t *testing.T, c *cluster) (lines []string) {
+	t.Helper()
+	var list struct {
+		Quotas []struct {
+			Kind, Name       string
+			ID, Bytes, Files int64
+			BytesMax         int64 `json:"bytes_limit"`
+			FilesMax         int64 `json:"files_limit"`
+			Counted          bool
+		}
+	}
+	must(t, json.Unmarshal([]byte(c.do(t, "quota", "list", "-o", "json")), &list))
+	for _, q := range list.Quotas {
+		whose := fmt.Sprint(q.ID)
+		if q.Kind == "folder" {
+			whose = fmt.Sprintf("%q", q.Name)
+		}
+		lines = append(lines, fmt.Sprintf("quota of %s %s bytes=%d/%d files=%d/%d counted=%t", q.Kind, whose, q.Bytes, q.BytesMax, q.Files, q.FilesMax, q.Counted))
+	}
 	return lines
 }
 

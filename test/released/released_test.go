@@ -5,9 +5,14 @@
 //   - NAME.api.gz is what a Go package exported, as `apidiff -w` writes it;
 //   - surface has a line for each command, flag, JSON field and metric;
 //   - data.tar.gz is the folder of a cluster after a kill -9 of all its processes, with fsyncs that
-//     the masters had not heard of, and manifest is what a mount of it shows.
+//     the masters had not heard of, and manifest is what a mount of it shows. The manifest also has
+//     the snapshots, the trash and the quotas.
 //
-// The last three are for TestReleasedDataAndCommands in test/e2e, because it needs root and a mount.
+// Nothing in a data set may expire. So its snapshots have names, its schedule is off, and its trash
+// keeps files for 100 years.
+//
+// surface, data.tar.gz and manifest are for TestReleasedDataAndCommands in test/e2e, because
+// it needs root and a mount.
 package released
 
 import (
