@@ -55,11 +55,13 @@ latency() {
   make_work
   current=delayed
   mkdir "$work/delayed"
+  choose_schedule delayed
   delayed_up "$work/delayed"
-  local trip
+  local trip snapshot
+  snapshot=$(snapshot_command delayed nsenter --net="/run/netns/${hosts[0]}" -- "$repository/bin/dfs" --masters 10.78.0.1,10.78.0.2,10.78.0.3)
   trip=$(on_host 7 ping -c 51 -i 0.02 10.78.0.1 | sed -n 's/.*time=\([0-9.]*\).*/\1/p' | median)
   [[ ${run_options[*]} == *--only* ]] || run_options+=(--only "fdatasync-4k,small-fsync-1,one-folder-create,hand-over,other-tar,other-chmod,other-rm")
-  bench run "$work"/delayed/mnt-{7,8} --json "$work/latency.json" "${run_options[@]}" >/dev/null
+  bench run "$work"/delayed/mnt-{7,8} --json "$work/latency.json" --before "$snapshot" "${run_options[@]}" >/dev/null
   printf 'A round trip takes %s ms.\n\n| workload | round trips | for each |\n| --- | ---: | --- |\n' "$trip"
   jq -r --argjson trip "$trip" '.results[] | "| \(.name) | \(.seconds * 100000 / .work / $trip | round / 100) | \(.unit) |"' "$work/latency.json"
 }

@@ -18,7 +18,8 @@ measure_shared() {
     done
     printf -- '-- %s mounts\n' "$count" >&2
     # A peer that loses lines has no figure. Only a failure of dfs fails the run.
-    bench run "${at[@]:0:count}" --json "$out/$1-$2-$count.json" "${run_options[@]}" >/dev/null || [[ $1 != dfs ]] || failed=1
+    bench run "${at[@]:0:count}" --json "$out/$1-$2-$count.json" --before "$(snapshot_command "$1")" "${run_options[@]}" >/dev/null ||
+      [[ $1 != dfs && $1 != plain ]] || failed=1
   done
   umount_others
 }
@@ -34,7 +35,7 @@ table_shared() {
 shared() {
   local system
   for system in "${systems[@]}"; do
-    [[ $system != local && $system != loopback ]] || bad "$system has one mount only; shared measures dfs, gluster, moosefs, insecure and single"
+    [[ $system != local && $system != loopback ]] || bad "$system has one mount only; shared measures dfs, gluster, moosefs, insecure, single and plain"
   done
   compare
 }

@@ -83,6 +83,21 @@ func TestRunReportsWhatIsSelectedAndLeavesNothing(t *testing.T) {
 	}
 }
 
+func TestCommandRunsBeforeEachWorkload(t *testing.T) {
+	folder, calls := t.TempDir(), filepath.Join(t.TempDir(), "calls")
+	t.Setenv("CALLS", calls)
+	selected := map[string]bool{"own-folder-create": true, "one-folder-create": true}
+	// The command succeeds only once, so the second workload must have no figure.
+	o := options{quick: true, others: []string{folder}, before: `mkdir "$CALLS"`, progress: t.Output()}
+	r, err := run(t.Context(), folder, selected, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(r.Results) != 2 || r.Results[0].Error != "" || !strings.HasPrefix(r.Results[1].Error, "--before: ") {
+		t.Errorf("results %+v", r.Results)
+	}
+}
+
 func TestUnknownWorkloadIsRefused(t *testing.T) {
 	if _, err := selection([]string{"nonsense"}, false); err == nil {
 		t.Error("no error")

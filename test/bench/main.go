@@ -58,6 +58,7 @@ func newRun() *cobra.Command {
 	f.BoolVar(&o.quick, "quick", false, "small sizes: a look, not a measurement")
 	f.StringSliceVar(&only, "only", nil, "workloads or groups to run (see bench list)")
 	f.StringVar(&o.remount, "remount", "", "shell command that mounts FOLDER anew, run where a workload wants cold caches")
+	f.StringVar(&o.before, "before", "", "shell command to run before each workload, such as one that takes a snapshot; its time does not count")
 	return cmd
 }
 
@@ -130,6 +131,7 @@ func newList() *cobra.Command {
 type options struct {
 	quick    bool
 	remount  string
+	before   string
 	others   []string // the folder on other mounts
 	progress interface{ Write([]byte) (int, error) }
 }

@@ -125,7 +125,10 @@ func (b *bench) runGroup(ctx context.Context, g group, last int, selected map[st
 		fmt.Fprintf(b.progress, "%-20s ", s.name)
 		var work float64
 		var took time.Duration
-		if err = b.quiesce(ctx, s.cold); err == nil {
+		if err = shell(ctx, "--before", b.before); err == nil {
+			err = b.quiesce(ctx, s.cold)
+		}
+		if err == nil {
 			took, err = timed(func() error {
 				var err error
 				work, err = s.doing(ctx, b, shared)
@@ -146,6 +149,17 @@ func (b *bench) runGroup(ctx context.Context, g group, last int, selected map[st
 	return os.RemoveAll(b.dir)
 }
 
+// shell runs the command of a flag, if there is one.
+func shell(ctx context.Context, flag, command string) error {
+	if command == "" {
+		return nil
+	}
+	if out, err := exec.CommandContext(ctx, "sh", "-c", command).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", flag, err, strings.TrimSpace(string(out)))
+	}
+	return nil
+}
+
 // quiesce waits until earlier work is written back. With cold it also empties the kernel's caches and, by a new mount,
 // those of the file system's client.
 func (b *bench) quiesce(ctx context.Context, cold bool) error {
@@ -153,11 +167,8 @@ func (b *bench) quiesce(ctx context.Context, cold bool) error {
 	if !cold {
 		return nil
 	}
-	if b.remount != "" {
-		cmd := exec.CommandContext(ctx, "sh", "-c", b.remount)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("remount: %w: %s", err, strings.TrimSpace(string(out)))
-		}
+	if err := shell(ctx, "--remount", b.remount); err != nil {
+		return err
 	}
 	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0o200); err != nil {
 		if errors.Is(err, os.ErrPermission) {
