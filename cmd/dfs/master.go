@@ -166,7 +166,7 @@ func confirm(cmd *cobra.Command, yes bool) error {
 	fmt.Fprint(cmd.ErrOrStderr(), "Continue? [y/N] ")
 	answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	if a := strings.ToLower(strings.TrimSpace(answer)); a != "y" && a != "yes" {
-		return cli.Refusedf("not confirmed")
+		return cli.Refusedf("not confirmed: answer y, or use --yes")
 	}
 	return nil
 }

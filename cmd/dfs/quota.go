@@ -105,7 +105,8 @@ func newQuotaSet(g *global) *cobra.Command {
 		Long: `Sets a quota, or changes its limits. A limit below the present use stops growth, and
 removes nothing. For a new quota the leader first counts the files that exist.
 
-A name cannot move or lead into a folder with a quota, or out of it. mv copies then.`,
+A name cannot move or lead into a folder with a quota, or out of it. mv copies then.
+This border stays when the quota is removed.`,
 		Example: `  dfs quota set /mnt/dfs/site 100G --files 1M
   dfs quota set --user alice 20G`,
 		Args: cobra.MaximumNArgs(2),

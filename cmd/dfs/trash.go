@@ -69,6 +69,9 @@ func newTrashSet(g *global) *cobra.Command {
 					return cli.Usagef("%s: want a time such as 7d or 12h, or off, or inherit", args[1])
 				}
 				req.Rule, text = &adminpb.TrashRule{KeepSeconds: int64(keep / time.Second), All: all}, "keeps removed files for "+spanText(keep.Truncate(time.Second))
+				if !all {
+					text += ", if they are at least a minute old (--all keeps younger ones too)"
+				}
 			}
 			var err error
 			if req.Ino, err = g.realFolder(cmd.Context(), args[0], fromRoot); err != nil {

@@ -47,6 +47,8 @@ type node struct {
 	names     int      // number of names in all folders
 	locked    bool
 	unheard   error // of a file: why the kernel has lost written bytes; the next Sync returns it
+
+	holes map[int64]struct{} // of a file: the blocks that Punch has freed. A power cut takes their room again.
 }
 
 // fileOp is a write, or a truncation if data is nil.
@@ -232,7 +234,7 @@ func (m *Mem) Kill() *Mem {
 			return c
 		}
 		c = &node{
-			dir: n.dir, data: slices.Clone(n.data), durable: slices.Clone(n.durable), pending: slices.Clone(n.pending),
+			dir: n.dir, data: slices.Clone(n.data), durable: slices.Clone(n.durable), pending: slices.Clone(n.pending), holes: maps.Clone(n.holes),
 			allocated: n.allocated, names: n.names, unheard: n.unheard,
 		}
 		copies[n] = c
@@ -385,13 +387,37 @@ func (m *Mem) change(op dirOp) {
 }
 
 // room returns how many bytes of the disk a file takes.
-func (n *node) room() uint64 { return uint64(max(int64(len(n.data)), n.allocated)) }
+func (n *node) room() uint64 { return uint64(n.reach() - int64(len(n.holes))*memBlock) }
+
+// reach returns the end of what a file has written or allocated.
+func (n *node) reach() int64 { return max(int64(len(n.data)), n.allocated) }
+
+// memBlock is the unit in which a hole frees room.
+const memBlock = 4096
+
+// setHoles makes the blocks from first to before end holes, or with hole false takes their room again.
+//
+// +checklocks:m.mu
+func (m *Mem) setHoles(n *node, first, end int64, hole bool) {
+	before := n.room()
+	if hole && n.holes == nil {
+		n.holes = map[int64]struct{}{}
+	}
+	for b := first; b < end && (hole || len(n.holes) > 0); b++ {
+		if delete(n.holes, b); hole {
+			n.holes[b] = struct{}{}
+		}
+	}
+	if n.names > 0 {
+		m.used += n.room() - before
+	}
+}
 
 // grow reserves room for a file of size bytes, allocated or written.
 //
 // +checklocks:m.mu
 func (m *Mem) grow(n *node, size int64) error {
-	more := uint64(max(size-int64(n.room()), 0))
+	more := uint64(max(size-n.reach(), 0))
 	if more > 0 && m.used+more > m.capacity {
 		return syscall.ENOSPC
 	}
@@ -440,6 +466,7 @@ func (m *Mem) OpenFile(name string, flag int) (File, error) {
 
 // +checklocks:m.mu
 func (m *Mem) truncate(n *node, size int64) {
+	m.setHoles(n, size/memBlock, int64(len(n.data))/memBlock, false)
 	before := n.room()
 	op := fileOp{off: size}
 	n.data = apply(n.data, op)
@@ -718,6 +745,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	if err := f.fs.grow(f.node, off+int64(len(p))); err != nil {
 		return 0, fail("write", f.name, err)
 	}
+	f.fs.setHoles(f.node, off/memBlock, (off+int64(len(p))-1)/memBlock+1, false)
 	op := fileOp{off: off, data: slices.Clone(p)}
 	f.node.data = apply(f.node.data, op)
 	f.node.pending = append(f.node.pending, op)
@@ -757,7 +785,7 @@ func (f *memFile) Truncate(size int64) error {
 	if size < 0 {
 		return fail("truncate", f.name, syscall.EINVAL)
 	}
-	if size > int64(f.node.room()) && f.fs.used+uint64(size)-f.node.room() > f.fs.capacity {
+	if size > f.node.reach() && f.fs.used+uint64(size-f.node.reach()) > f.fs.capacity {
 		return fail("truncate", f.name, syscall.ENOSPC)
 	}
 	f.fs.truncate(f.node, size)
@@ -789,6 +817,7 @@ func (f *memFile) Punch(off, n int64) error {
 		return fail("punch", f.name, syscall.EINVAL)
 	}
 	if n = min(n, int64(len(f.node.data))-off); n > 0 {
+		f.fs.setHoles(f.node, (off+memBlock-1)/memBlock, (off+n)/memBlock, true)
 		op := fileOp{off: off, data: make([]byte, n)}
 		f.node.data = apply(f.node.data, op)
 		f.node.pending = append(f.node.pending, op)

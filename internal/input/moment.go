@@ -13,7 +13,7 @@ var errMoment = errors.New("want a time such as 14:05, 2026-12-20 14:05, 2026-12
 // A time that occurs twice when the clocks change is the earlier one.
 func Moment(text string, now time.Time) (time.Time, error) {
 	text = strings.ToUpper(strings.TrimSpace(text))
-	if ago, err := Duration(strings.TrimSuffix(strings.TrimPrefix(text, "-"), "AGO")); err == nil && ago > 0 {
+	if ago, err := Duration(strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(text), "-"), "ago")); err == nil && ago > 0 {
 		return now.Add(-ago), nil
 	}
 	switch rest, yesterday := strings.CutPrefix(text, "YESTERDAY"); {

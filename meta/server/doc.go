@@ -22,4 +22,7 @@
 //	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, transport.mu
 //	leadership.checks > checking.mu, mapWatch.mu, transport.mu
 //	conversion.mu > jobs.mu
+//	leadership.reaper > leadership.mu
+//	snapshots.creating > leaseTable.mu, leadership.levelMu, leadership.mu, mapWatch.mu, transport.mu
+//	quotas.taking > leaseTable.mu, transport.mu
 package server

@@ -106,7 +106,7 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 		return room.Bytes > q.Max.Bytes/part && room.Files > q.Max.Files/part
 	})
 	if len(near) > 0 {
-		d.say("QUOTA_NEAR", note, "run 'dfs quota list'", "%d of the quotas have a tenth or less left", len(near))
+		d.say("QUOTA_NEAR", note, "run 'dfs quota list'", "quotas with a tenth or less left: %d", len(near))
 	}
 	if l := d.s.leading.Load(); l != nil && l.room.yieldedWithin(yieldShown) {
 		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short: scheduled snapshots and trash go early, and the schedule pauses")

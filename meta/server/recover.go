@@ -43,6 +43,7 @@ type recovery struct {
 type namePair struct {
 	name     string
 	old, now dfs.Attr
+	same     bool // meta.Unchanged
 }
 
 // Restore makes a path as it was in a snapshot.
@@ -120,11 +121,15 @@ func orAbsent(err error) error {
 	return err
 }
 
-// find looks names up in a folder of today.
+// find looks names up in a folder of today, and compares them with the old ones.
 func (r *recovery) find(folder dfs.Ino, page []namePair) error {
 	return r.l.s.read(r.ctx, func(v meta.View) (err error) {
 		for i := range page {
-			if page[i].now, err = v.Lookup(unchecked, folder, page[i].name); err != nil && !errors.Is(err, dfs.ENOENT) {
+			p := &page[i]
+			if p.now, err = v.Lookup(unchecked, folder, p.name); err != nil && !errors.Is(err, dfs.ENOENT) {
+				return err
+			}
+			if p.same, err = meta.Unchanged(v.At(r.snapshot.Number), v, &p.old, &p.now); err != nil {
 				return err
 			}
 		}
@@ -209,7 +214,7 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 	var missing []*namePair
 	for i := range page {
 		p := &page[i]
-		if p.old.IsDir() && p.now.IsDir() || p.old.Ino != 0 && meta.Unchanged(&p.old, &p.now) {
+		if p.old.IsDir() && p.now.IsDir() || p.same {
 			if r.progress.Unchanged++; !p.old.IsDir() && p.old.Nlink > 1 {
 				r.links[p.old.Ino] = p.now.Ino
 			}

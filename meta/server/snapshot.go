@@ -31,10 +31,11 @@ const (
 
 // snapshots is what the leader knows of snapshots beside the state.
 type snapshots struct {
-	creating  turn.Mutex   // held while mounts flush for a snapshot
 	current   atomic.Bool  // nothing has changed since the last scheduled one
 	restoring atomic.Int32 // restores under way: the schedule removes no snapshot meanwhile
 	sweep     wait.Kick    // there may be old rows to free
+
+	creating turn.Mutex // held while mounts flush for a snapshot
 }
 
 // keep proposes a command of snapshots, trash or quotas, and raises the level for it. A refusal is a dfs.Errno.

@@ -213,6 +213,18 @@ func TestRestoreContinuesUnderTheNextLeader(t *testing.T) {
 		a.lists(a.find(top, "7"), "0", "1", "2")
 		is(a, "the unchanged file", a.find(a.find(top, "0"), "2"), untouched)
 		is(a, "the second name", a.find(a.find(top, "2"), "link"), a.find(a.find(top, "1"), "0"))
+
+		// A second restore leaves the copies. It replaces other bytes, although they have the old size and time.
+		folder := a.find(top, "7")
+		copied := a.find(folder, "0")
+		old, err := a.fs.Stat(t.Context(), path(7, 1))
+		c.ok(err)
+		a.writeFile(path(7, 1), content(999, 1000))
+		_, err = a.fs.SetAttr(t.Context(), root, old.Ino, client.SetAttr{Mtime: &old.Mtime})
+		c.ok(err)
+		c.ok(c.restore("/top", number))
+		is(a, "the copy after a second restore", a.find(folder, "0"), copied)
+		a.reads(path(7, 1), content(71, 1000))
 		c.sound()
 	})
 }
@@ -270,36 +282,34 @@ func TestScheduleAndTrashCauseNoENOSPC(t *testing.T) {
 // A program that encrypts all files has the rights of root on a mount.
 func TestMountCannotRemoveASnapshot(t *testing.T) {
 	t.Parallel()
-	virtualtime.Test(t, func(t *testing.T) {
-		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true, Security: metaserver.SecurityRequired})
-		admin := user{t, "admin", c.Client()}
-		admin.mkdir(dfs.RootIno, "alice")
-		admin.writeFile("/secret", []byte("outside"))
-		mount := func(keys *auth.Keys) user {
-			cfg := c.clientConfig(healthyTimeout)
-			cfg.Keys = auth.NewRing(keys)
-			fs, err := client.Dial(t.Context(), cfg)
-			c.ok(err)
-			t.Cleanup(func() { c.ok(fs.Close()) })
-			return user{t, "mount", fs}
-		}
-		keys, err := c.join(auth.Mount, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}}))
+	c := Start(t, Options{ChunkServers: 3, Security: metaserver.SecurityRequired})
+	admin := user{t, "admin", c.Client()}
+	admin.mkdir(dfs.RootIno, "alice")
+	admin.writeFile("/secret", []byte("outside"))
+	mount := func(keys *auth.Keys) user {
+		cfg := c.clientConfig(healthyTimeout)
+		cfg.Keys = auth.NewRing(keys)
+		fs, err := client.Dial(t.Context(), cfg)
 		c.ok(err)
-		u, snapshots := mount(keys), dfs.RootIno.In(dfs.SlotSnapshots)
-		keys, _ = c.limitedTo("/alice")
-		alice := mount(keys)
-		alice.writeFile("/f", []byte("inside"))
-		u.mkdir(snapshots, "s")
-		u.want("rmdir", u.fs.Rmdir(t.Context(), root, snapshots, "s"), dfs.EPERM)
-		_, err = u.fs.Mkdir(t.Context(), dfs.Cred{UID: 1000, Checked: true}, snapshots, "t", 0o755)
-		u.want("mkdir by a user", err, dfs.EPERM)
+		t.Cleanup(func() { c.ok(fs.Close()) })
+		return user{t, "mount", fs}
+	}
+	keys, err := c.join(auth.Mount, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}}))
+	c.ok(err)
+	u, snapshots := mount(keys), dfs.RootIno.In(dfs.SlotSnapshots)
+	keys, _ = c.limitedTo("/alice")
+	alice := mount(keys)
+	alice.writeFile("/f", []byte("inside"))
+	u.mkdir(snapshots, "s")
+	u.want("rmdir", u.fs.Rmdir(t.Context(), root, snapshots, "s"), dfs.EPERM)
+	_, err = u.fs.Mkdir(t.Context(), dfs.Cred{UID: 1000, Checked: true}, snapshots, "t", 0o755)
+	u.want("mkdir by a user", err, dfs.EPERM)
 
-		admin.writeFile("/alice/f", []byte("newer"))
-		old, err := u.fs.Stat(t.Context(), "/.snapshots/s/secret")
-		c.ok(err)
-		alice.reads("/.snapshots/s/f", []byte("inside"))
-		if _, err := alice.fs.GetAttr(t.Context(), old.Ino); err == nil {
-			t.Error("the mount of one folder sees an old file outside of it")
-		}
-	})
+	admin.writeFile("/alice/f", []byte("newer"))
+	old, err := u.fs.Stat(t.Context(), "/.snapshots/s/secret")
+	c.ok(err)
+	alice.reads("/.snapshots/s/f", []byte("inside"))
+	if _, err := alice.fs.GetAttr(t.Context(), old.Ino); err == nil {
+		t.Error("the mount of one folder sees an old file outside of it")
+	}
 }
