@@ -70,7 +70,7 @@ func (l *leadership) raiseOnce(ctx context.Context, most uint32) error {
 	for _, p := range peers {
 		level = min(level, s.transport.levelOf(p.ID))
 	}
-	if level <= s.node.Level() {
+	if level <= s.node.Level() || level > meta.BaseLevel && level < most { // a refused use must not end the way back
 		return nil
 	}
 	if err := s.carry(ctx, &meta.SetLevel{Level: level, Program: s.cfg.Version}); err != nil {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -86,6 +87,40 @@ func TestLevelRisesWhenAllMastersKnowIt(t *testing.T) {
 		on(t, network)(&cfg)
 		if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), `written by dfs "v2"`) {
 			t.Errorf("an old program on newer state: %v", err)
+		}
+	})
+}
+
+// Snapshots wait for the last older master. An upgrade alone leaves the level, so that an admin can go back.
+func TestLevelOfSnapshotsRisesWithTheirFirstUse(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const older, newer = 6, 7
+		network := rpc.NewMemNetwork()
+		first := startMaster(t, on(t, network))
+		leads(t, first)
+		second := startMaster(t, func(c *Config) {
+			c.Name, c.Bootstrap, c.Join, c.Level = "master-2", false, []string{first.Addr()}, older
+		}, on(t, network))
+		voters(t, first, 2)
+		create := func() (err error) {
+			for _, s := range []*Server{first, second} {
+				if s.Leading() {
+					_, err = s.CreateSnapshot(t.Context(), &adminpb.CreateSnapshotRequest{Name: "s", Nonce: 1})
+					return err
+				}
+			}
+			return errors.New("no master leads")
+		}
+		if err := create(); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "level 7") {
+			t.Errorf("a snapshot beside an older master: %v", err)
+		}
+		second = replace(t, network, second, newer)
+		if time.Sleep(time.Minute); first.node.Level() != meta.BaseLevel {
+			t.Errorf("the upgrade has raised the level to %d", first.node.Level())
+		}
+		eventually(t, "a snapshot", create)
+		if time.Sleep(time.Second); first.node.Level() != newer || second.node.Level() != newer {
+			t.Errorf("levels %d and %d after a snapshot", first.node.Level(), second.node.Level())
 		}
 	})
 }

@@ -135,6 +135,9 @@ func (s *Server) FreeSpace(ctx context.Context, req *adminpb.FreeSpaceRequest) (
 	if err != nil {
 		return nil, err
 	}
+	brief, cancel := context.WithTimeout(ctx, rulesWait)
+	defer cancel()
+	l.leases.flushAll(brief) // a mount may just have removed files
 	out, before := &adminpb.FreeSpaceReply{}, dfs.TimeOf(s.cfg.Now().Add(-time.Duration(req.KeepNanos)))
 	old := func(t dfs.Time) bool { return req.KeepNanos <= 0 || t.Compare(before) < 0 }
 	var snapshots []meta.Snapshot

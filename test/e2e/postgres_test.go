@@ -55,7 +55,8 @@ func TestPostgres(t *testing.T) {
 		text, _ := os.ReadFile(log.Name())
 		out.Write(text)
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", name, err, out.String())
+			server, _ := os.ReadFile(filepath.Join(sockets, "log"))
+			t.Fatalf("%s: %v\n%s\nthe server's log: %s", name, err, out.String(), lastText(server, 2000))
 		}
 		return out.String()
 	}
@@ -111,6 +112,8 @@ func TestPostgres(t *testing.T) {
 	ctl(b.dir, "stop")
 
 	c.do(t, "snapshot", "restore", filepath.Join(b.dir, data), "--at", "busy", "--yes")
+	// The first server may still be a zombie, which PostgreSQL takes for a server that runs.
+	must(t, os.Remove(filepath.Join(b.dir, data, "postmaster.pid")))
 	ctl(b.dir, "start") // as after a power cut
 	run("pg_amcheck", append(local, "--install-missing", "bench")...)
 	old := sums()
