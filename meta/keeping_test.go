@@ -341,6 +341,20 @@ func TestUnusedFeaturesCostNoRowAndNoRead(t *testing.T) {
 	}
 }
 
+func TestNamedSnapshotsLeaveRoomForTheSchedule(t *testing.T) {
+	b := newBench(t)
+	for n := range uint64(SnapshotsMax) { // by commands this would read all earlier rows for each
+		s := Snapshot{Number: n + 1, Name: fmt.Sprint(n), By: "root"}
+		if err := b.table.Set(key1(kindSnapshot, uint64(s.Slot())), s.encode(nil)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if r := b.apply(Command{Op: &PutSnapshot{Name: "more", By: "root"}}); r.Errno != dfs.EMLINK {
+		t.Errorf("one named snapshot too many: %v", r.Errno)
+	}
+	b.own(&PutSnapshot{Name: "@scheduled"})
+}
+
 func TestSnapshotWritesTwoRows(t *testing.T) {
 	for _, files := range []int{10, 4000} {
 		b := newBench(t)

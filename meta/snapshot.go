@@ -26,8 +26,9 @@ type Snapshot struct {
 	swept   []byte // the key of the index at which that continues; nil: at the beginning
 }
 
-// SnapshotsMax is how many snapshots there can be. Each needs a slot.
-const SnapshotsMax = 10_000
+// SnapshotsMax is how many named snapshots there can be, and how many scheduled ones. Each needs a slot. The kinds count
+// apart, so that a mount cannot stop the schedule with snapshots of its own.
+const SnapshotsMax = 5_000
 
 // Scheduled reports whether the schedule has created the snapshot.
 func (s *Snapshot) Scheduled() bool { return s.By == "" }
@@ -152,10 +153,10 @@ func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
 		}
 		return Reply{Token: list[i].Number}, nil
 	}
-	if len(list) >= SnapshotsMax {
+	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce}
+	if alike := slices.DeleteFunc(list, func(x Snapshot) bool { return x.Scheduled() != s.Scheduled() }); len(alike) >= SnapshotsMax {
 		return Reply{}, dfs.EMLINK
 	}
-	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce}
 	for skip := range uint64(dfs.SlotEnd) {
 		s.Number = tx.memo.lastSnapshot + 1 + skip
 		there, err := tx.v.inSlot(s.Slot())

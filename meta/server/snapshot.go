@@ -196,7 +196,7 @@ func (s *Server) CreateSnapshot(ctx context.Context, req *adminpb.CreateSnapshot
 	case errors.Is(err, dfs.EEXIST):
 		return nil, status.Errorf(codes.AlreadyExists, "there is a snapshot %q already: choose another name, or remove it first", req.Name)
 	case errors.Is(err, dfs.EMLINK):
-		return nil, status.Errorf(codes.FailedPrecondition, "there are %d snapshots already: remove some", meta.SnapshotsMax)
+		return nil, status.Errorf(codes.FailedPrecondition, "there are %d named snapshots already: remove some", meta.SnapshotsMax)
 	}
 	return snapshotToProto(&made), err
 }
