@@ -72,7 +72,6 @@ type lack struct {
 	off     int64
 	holes   []span // of the write: the bytes that the file gets
 	unknown int64  // from here on holes may have too much, because the extents are not cached; negative: they are exact
-	has     int64
 }
 
 func (*lack) Error() string { return "the write needs a grant" }
@@ -106,11 +105,8 @@ func (in *inode) spend(n int, off int64, atEnd bool) (*grant, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := l.grants.of[account]
-	if h == nil {
-		return nil, &lack{account, off, holes, unknown, 0}
-	}
-	if h.left.Bytes < need {
-		return nil, &lack{account, off, holes, unknown, h.left.Bytes}
+	if h == nil || h.left.Bytes < need {
+		return nil, &lack{account, off, holes, unknown}
 	}
 	h.left.Bytes -= need
 	h.writes++
@@ -165,8 +161,8 @@ func (in *inode) holesLocked(s span) (holes []span, unknown int64) {
 // findRoom gets what a write lacks. It returns the part of p to try again, which is shorter if the quota has no more.
 // It fails with EDQUOT when not even the first byte fits.
 func (in *inode) findRoom(ctx context.Context, lack *lack, p []byte) ([]byte, error) {
-	need := lengthOf(lack.holes) - lack.has
-	got, err := in.fs.askGrant(ctx, lack.account, dfs.Use{Bytes: need})
+	// It asks for the whole write, because the leader may recall the present grant to make room.
+	got, err := in.fs.askGrant(ctx, lack.account, dfs.Use{Bytes: lengthOf(lack.holes)})
 	switch {
 	case err != nil || got.all:
 		return p, err

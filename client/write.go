@@ -49,10 +49,16 @@ func (f *File) writePart(ctx context.Context, p []byte, off int64, goesOn func()
 		in.fs.leases.disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}
 	n, kill, err := f.writeLeased(ctx, u, p, off, goesOn, atEnd)
+	finding := ctx
+	if err != nil { // one time limit for all requests, because each grant may be recalled before its use
+		var cancel context.CancelFunc
+		finding, cancel = in.fs.bound(ctx)
+		defer cancel()
+	}
 	for lack := (*lack)(nil); n == 0 && (errors.Is(err, errLeaseGone) || errors.As(err, &lack)); lack = nil {
 		if in.fs.leases.uncover(u); lack != nil {
 			whole := len(p)
-			if p, err = in.findRoom(ctx, lack, p); err != nil {
+			if p, err = in.findRoom(finding, lack, p); err != nil {
 				break
 			}
 			if len(p) < whole {

@@ -138,6 +138,23 @@ func TestFullQuota(t *testing.T) {
 	})
 }
 
+// The mount has a part of the room already, and the rest of the write alone would fit too.
+func TestWriteLargerThanTheQuotaEndsAtTheLimit(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		const most = 300_000
+		u := user{t, "writer", c.Client()}
+		folder := u.mkdir(dfs.RootIno, "q")
+		c.setQuota(adminpb.Quota_FOLDER, uint64(folder), dfs.Use{Bytes: most})
+		f := u.file(folder, "f")
+		u.write(f, []byte{1}, 0)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if n, err := f.Write(ctx, make([]byte, most), 1); n != most-1 {
+			t.Errorf("%d bytes written, want %d: %v", n, most-1, err)
+		}
+	})
+}
+
 func TestChownMovesTheUse(t *testing.T) {
 	slowly(t, func(t *testing.T, c *Cluster) {
 		ctx := t.Context()
