@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -129,6 +130,42 @@ func TestTreeComesBackFromASnapshot(t *testing.T) {
 		t.Errorf("the removed snapshot: %v", err)
 	}
 	c.do(t, "check")
+}
+
+// The snapshots come while a program moves money between rows. SQLite recovers a copy as after a power cut.
+func TestSQLiteIsWholeInASnapshot(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	a, b := c.mount(t), c.mount(t)
+	sqlite := tool(t, "sqlite3", "sqlite3")
+	for _, mode := range []string{"delete", "wal"} {
+		top := filepath.Join(a.dir, mode)
+		mkdir(t, top)
+		command(t, top, sqlite, "db", "pragma journal_mode="+mode+"; create table t(money, note); create table moves(x)")
+		writer := exec.Command(sqlite, filepath.Join(top, "db"))
+		input, err := writer.StdinPipe()
+		must(t, err)
+		output, err := writer.StdoutPipe()
+		must(t, err)
+		must(t, writer.Start())
+		const move = "begin; insert into t values (1, randomblob(5000)), (-1, randomblob(5000)); insert into moves values (1); commit;\n"
+		const rounds = 4
+		for i := range rounds {
+			// The snapshot has at least the moves before the answer. The rest of them are under way.
+			_, err := fmt.Fprint(input, move, "select 1;\n", strings.Repeat(move, 100))
+			must(t, err)
+			_, err = io.ReadFull(output, make([]byte, len("1\n")))
+			must(t, err)
+			c.do(t, "snapshot", "create", fmt.Sprint(mode, i))
+		}
+		must(t, errors.Join(input.Close(), writer.Wait()))
+		for i := range rounds {
+			name := fmt.Sprint(mode, i)
+			command(t, b.dir, "cp", "-r", filepath.Join(mode, ".snapshots", name), name)
+			check := fmt.Sprintf("pragma integrity_check; select sum(money), count(*) = 2 * (select count(*) from moves), count(*) > %d from t", 2*101*i)
+			contains(t, command(t, filepath.Join(b.dir, name), sqlite, "db", check), "ok\n0|1|1")
+		}
+	}
 }
 
 func TestUserGetsATreeBackFromTheTrash(t *testing.T) {
