@@ -79,7 +79,7 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 			}
 		}
 
-		covered := map[string]bool{}
+		covered := map[string]bool{"Diff": true} // it only reads
 		var a adminpb.AdminClient
 		call := func(method, want string, fn func(ctx context.Context) error) {
 			t.Helper()
@@ -112,6 +112,26 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 		})
 		call("ControlJob", "job "+job.Id+": cancel", func(ctx context.Context) error {
 			return errorOf(a.ControlJob(ctx, &adminpb.ControlJobRequest{Id: job.Id, Change: adminpb.ControlJobRequest_CANCEL}))
+		})
+		var snapshot *adminpb.Snapshot
+		call("CreateSnapshot", "create as s", func(ctx context.Context) (err error) {
+			snapshot, err = a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: "s", Nonce: 1})
+			return err
+		})
+		target := &adminpb.Target{Path: []byte("/file")}
+		call("Restore", `restore "/file"`, func(ctx context.Context) error {
+			return toEnd(a.Restore(ctx, &adminpb.RestoreRequest{Target: target, From: snapshot.Number}))
+		})
+		call("Purge", `purged "/file"`, func(ctx context.Context) error { return errorOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: target})) })
+		call("RemoveSnapshot", fmt.Sprintf("snapshot %d: remove", snapshot.Number), func(ctx context.Context) error {
+			return errorOf(a.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: snapshot.Number}))
+		})
+		call("FreeSpace", "freed 0 scheduled snapshots", func(ctx context.Context) error { return errorOf(a.FreeSpace(ctx, &adminpb.FreeSpaceRequest{})) })
+		call("SetTrash", "trash of inode 1: 60 s", func(ctx context.Context) error {
+			return errorOf(a.SetTrash(ctx, &adminpb.SetTrashRequest{Ino: uint64(dfs.RootIno), Rule: &adminpb.TrashRule{KeepSeconds: 60}}))
+		})
+		call("SetQuota", "quota of user 7: 0 bytes, 9 files", func(ctx context.Context) error {
+			return errorOf(a.SetQuota(ctx, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_USER, Number: 7, FilesMax: new(int64(9))}))
 		})
 		call("Drill", "drill of 1s without chunk-1", func(ctx context.Context) error {
 			return errorOf(a.Drill(ctx, &adminpb.DrillRequest{Server: "chunk-1", Nanos: int64(time.Second)}))
