@@ -335,8 +335,9 @@ func (s *Server) MayUse(_ context.Context, req *metapb.MayUseRequest) (*metapb.M
 }
 
 // knowsAreas refuses a mount of an older version where there are areas: it would move files from one to another in memory.
-func (s *Server) knowsAreas(ctx context.Context) error {
-	if rpc.Identity(ctx).Role != auth.Stranger || len(s.security.ring.All()) == 0 {
+// A mount knows areas if it has a certificate or understands quotas.
+func (s *Server) knowsAreas(ctx context.Context, understands uint32) error {
+	if understands&uint32(metapb.Feature_FEATURE_QUOTAS) != 0 || rpc.Identity(ctx).Role != auth.Stranger || len(s.security.ring.All()) == 0 {
 		return nil
 	}
 	has := false
@@ -345,7 +346,7 @@ func (s *Server) knowsAreas(ctx context.Context) error {
 		return err
 	})
 	if err == nil && has {
-		err = status.Error(codes.FailedPrecondition, "this cluster has folders that certificates are limited to, and wants a certificate for each mount: update dfs-mount")
+		err = status.Error(codes.FailedPrecondition, "this cluster has folders with quotas or certificates of their own, which this version of the client does not know: update dfs-mount")
 	}
 	return err
 }

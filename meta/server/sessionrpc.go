@@ -27,7 +27,7 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 	if l.sessionsOf(host) >= hostSessionsMax {
 		return nil, status.Errorf(codes.ResourceExhausted, "this machine has %d sessions already", hostSessionsMax)
 	}
-	if err := s.knowsAreas(ctx); err != nil {
+	if err := s.knowsAreas(ctx, req.Understands); err != nil {
 		return nil, err
 	}
 	if l.rules()&dfs.RuleQuotas != 0 && req.Understands&uint32(metapb.Feature_FEATURE_QUOTAS) == 0 {

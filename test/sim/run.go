@@ -208,7 +208,7 @@ func (r *run) do(t *testing.T) {
 		r.failf("setup: %v", err)
 		return
 	}
-	if !r.switches && r.seed%2 == 1 { // a cluster with quotas of folders wants certificates from all mounts, once it has some
+	if !r.switches && r.seed%2 == 1 {
 		r.keeper = r.newKeeper()
 	}
 	r.faults = r.plan(rng)
