@@ -49,7 +49,7 @@ func (tx *tx) shed(in *inode) error {
 	if err != nil {
 		return err
 	}
-	ghost := &inode{Attr: in.Attr, body: dfs.Ino(in.bodyOf()), lastIn: in.lastIn}
+	ghost := &inode{Attr: in.Attr, body: dfs.Ino(in.bodyOf()), lastIn: in.lastIn, expired: in.expired || in.trashed != 0}
 	if ghost.Ino, ghost.Nlink = ino, 0; in.Nlink > 0 {
 		ghost.lastIn = tx.memo.newest()
 	}

@@ -135,7 +135,7 @@ type charge struct {
 }
 
 func (in *inode) charge() charge {
-	if in.trashed != 0 {
+	if in.trashed != 0 || in.expired {
 		return charge{}
 	}
 	return charge{in.Account(), dfs.Use{Bytes: int64(in.Alloc), Files: 1}}

@@ -24,6 +24,7 @@ type inode struct {
 
 	lastIn  uint64  // of an inode without a name: no later snapshot contains it
 	trashed dfs.Ino // the folder whose trash has it; 0: none
+	expired bool    // the trash has given it up. It counts for no quota, because other files may have its room by now
 
 	dirty   bool
 	inPlace bool   // the change is nothing that a snapshot has to keep
@@ -50,6 +51,7 @@ const (
 	inodeArea
 	inodeLastIn
 	inodeTrashed
+	inodeExpired
 	inodeEnd
 )
 
@@ -73,6 +75,7 @@ func (in *inode) encode(b []byte) []byte {
 	set(inodeArea, in.Area != 0)
 	set(inodeLastIn, in.lastIn != 0)
 	set(inodeTrashed, in.trashed != 0)
+	set(inodeExpired, in.expired)
 
 	b = append(b, rowVersion)
 	for _, v := range [...]uint64{has, uint64(in.Mode), uint64(in.Nlink), uint64(in.UID), uint64(in.GID),
@@ -180,6 +183,7 @@ func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 	if has&inodeTrashed != 0 {
 		in.trashed = dfs.Ino(d.uvarint())
 	}
+	in.expired = has&inodeExpired != 0
 	return in, d.done()
 }
 

@@ -173,7 +173,7 @@ func (tx *tx) freeTrashed(in *inode) error {
 	if _, err := tx.takeTrashed(in); err != nil {
 		return err
 	}
-	in.trashed, in.dirty = 0, true
+	in.trashed, in.expired, in.dirty = 0, true, true
 	return tx.orphan(in.Ino)
 }
 

@@ -74,6 +74,24 @@ func TestDueFileStaysWhileItIsOpen(t *testing.T) {
 	})
 }
 
+// The file is open, so the leader cannot free it when its time in the trash is over.
+func TestFileThatLeavesTheTrashCountsForNoQuota(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		a, _ := c.away(t, "A")
+		most := dfs.Use{Bytes: 5000}
+		c.setTrash(dfs.RootIno, 2*time.Second)
+		c.setQuota(adminpb.Quota_FOLDER, uint64(dfs.RootIno), most)
+		a.writeFile("/old", content(1, 5000))
+		defer a.open(a.find(dfs.RootIno, "old"), 0).Release()
+		a.unlink(dfs.RootIno, "old")
+		a.writeFile("/new", content(2, 5000))
+		time.Sleep(15 * time.Second)
+		a.lists(a.find(dfs.RootIno, dfs.TrashName))
+		is(a, "the use", c.setQuota(adminpb.Quota_FOLDER, uint64(dfs.RootIno), most).Bytes, 5000)
+		c.sound()
+	})
+}
+
 func TestPurgeLeavesNoOldVersion(t *testing.T) {
 	slowly(t, func(t *testing.T, c *Cluster) {
 		a, _ := c.away(t, "A")
