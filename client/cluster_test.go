@@ -66,7 +66,7 @@ func newCluster(t testing.TB, o clusterOptions) *cluster {
 		o.layout = dfs.DefaultLayout
 	}
 	c := &cluster{t: t, net: rpc.NewMemNetwork()}
-	c.master = &master{c: c, table: &memTable{rows: map[string][]byte{}}, changed: make(chan struct{}), sessions: map[uint64]bool{}}
+	c.master = &master{c: c, table: &memTable{rows: map[string][]byte{}}, changed: make(chan struct{}), sessions: map[uint64]bool{}, committed: map[[2]uint64]bool{}}
 	for i := range o.servers {
 		c.chunks = append(c.chunks, newChunkServer(c, i))
 	}
@@ -115,12 +115,13 @@ type master struct {
 	server *grpc.Server
 	done   chan struct{}
 
-	mu       sync.Mutex
-	table    *memTable
-	sessions map[uint64]bool // alive
-	changed  chan struct{}   // closed when the map changes
-	clock    int64
-	layout   dfs.Layout
+	mu        sync.Mutex
+	table     *memTable
+	sessions  map[uint64]bool    // alive
+	committed map[[2]uint64]bool // session and sequence number of each Commit that was applied
+	changed   chan struct{}      // closed when the map changes
+	clock     int64
+	layout    dfs.Layout
 
 	commits    atomic.Int64
 	loseReply  atomic.Int32           // so many replies to Mutate are lost after the change
@@ -328,7 +329,10 @@ func (m *master) Mutate(_ context.Context, req *metapb.MutateRequest) (*metapb.M
 		commit, isCommit := op.(*meta.Commit)
 		if isCommit {
 			m.commits.Add(1)
-			if m.staleNext.Load() > 0 {
+			// A retry gets the first reply again, as from a real leader. Else the client would commit the same bytes twice.
+			if id := [2]uint64{req.Session, mu.Seq}; m.staleNext.Load() == 0 || m.committed[id] {
+				m.committed[id] = true
+			} else {
 				m.staleNext.Add(-1)
 				out.Replies = append(out.Replies, &metapb.MutationReply{StaleMap: true})
 				continue
