@@ -202,10 +202,12 @@ func (s *Server) Stop() {
 	for l := range s.lines {
 		l.conn.Close()
 	}
-	for conn := range s.peers {
-		conn.Close() // gRPC would wait for those that say nothing
-	}
+	peers := maps.Clone(s.peers)
 	s.mu.Unlock()
+	for conn, v := range peers {
+		conn.Close() // gRPC would wait for those that say nothing
+		v.leave()    // gRPC does not wait for its keepalive, which may be closing the connection right now
+	}
 	s.Server.Stop()
 	s.wg.Wait()
 }
