@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -121,7 +122,7 @@ type Store struct {
 	db       *pebble.DB
 	position Position
 
-	gone gone // written under mu by the goroutine with the only batch, which reads it without
+	recent recent // written under mu by the goroutine with the only batch, which reads it without
 
 	frozenMu sync.Mutex
 	frozen   map[*frozen]struct{} // open readers; new ones need mu too
@@ -269,7 +270,7 @@ func (s *Store) raiseFlushed(index uint64) {
 func (s *Store) View(fn func(meta.Reader) error) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	r := reader{src: s.db, changes: changes{gone: &s.gone}}
+	r := reader{src: s.db, recent: &s.recent}
 	defer r.close()
 	return fn(&r)
 }
@@ -312,7 +313,7 @@ func (s *Store) thaw() error {
 // Commit makes a batch visible, with p as the position of the rows. It closes the batch.
 func (s *Store) Commit(b *Batch, p Position) error {
 	b.reader.close()
-	if err := b.batch.Set(positionKey, p.encode(), nil); err != nil {
+	if err := errors.Join(b.pass(0, math.MaxUint8), b.batch.Set(positionKey, p.encode(), nil)); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -320,7 +321,7 @@ func (s *Store) Commit(b *Batch, p Position) error {
 	if err := b.batch.Commit(pebble.NoSync); err != nil {
 		return fmt.Errorf("commit to %s: %w", s.dir, err)
 	}
-	b.changes.commit()
+	b.remember()
 	s.position = p
 	return b.batch.Close()
 }
@@ -389,7 +390,7 @@ func (s *Store) Install() (Position, error) {
 	if err != nil {
 		return Position{}, fmt.Errorf("install a snapshot in %s: %w", s.dir, err)
 	}
-	s.gone = gone{}
+	s.recent = recent{}
 	if s.db, err = s.open(); err != nil {
 		return Position{}, err
 	}

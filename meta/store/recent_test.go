@@ -3,13 +3,14 @@ package store
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"dfs/internal/disk"
 	"dfs/meta"
 )
 
-// Batches of random changes are compared with a map. The keys in gone must neither hide a row nor show a deleted one.
+// Batches of random changes are compared with a map. Remembered and waiting rows must neither hide a row nor show an old one.
 func TestDeletedRowsStayDeletedAndComeBack(t *testing.T) {
 	s, err := Open(disk.OS(), t.TempDir(), nil)
 	if err != nil {
@@ -18,10 +19,11 @@ func TestDeletedRowsStayDeletedAndComeBack(t *testing.T) {
 	defer s.Close()
 	r := rand.New(rand.NewPCG(1, 2))
 	rows := map[string]string{}
+	keyOf := func(n int) string { return fmt.Sprintf("%c%d", 'a'+n%4, n) }
 	check := func(who string, table meta.Reader, want map[string]string) {
 		t.Helper()
 		for k := range 20 {
-			key := fmt.Sprint("k", k)
+			key := keyOf(k)
 			got, err := table.Get([]byte(key))
 			if err != nil {
 				t.Fatal(err)
@@ -33,26 +35,32 @@ func TestDeletedRowsStayDeletedAndComeBack(t *testing.T) {
 		}
 	}
 	for i := range uint64(2000) {
+		if r.IntN(50) == 0 { // as if other rows had filled a generation
+			s.recent.old, s.recent.young = s.recent.young, nil
+		}
 		b := s.Batch()
 		next := map[string]string{}
 		for k, v := range rows {
 			next[k] = v
 		}
 		for range r.IntN(6) {
-			key := fmt.Sprint("k", r.IntN(20))
+			key := keyOf(r.IntN(20))
 			if r.IntN(2) == 0 {
 				err = b.Delete([]byte(key))
 				delete(next, key)
 			} else {
-				next[key] = fmt.Sprint(i)
+				next[key] = fmt.Sprint(i, strings.Repeat(" ", r.IntN(2)*recentRowBytes))
 				err = b.Set([]byte(key), []byte(next[key]))
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
+			if lo, hi := keyOf(r.IntN(20)), keyOf(r.IntN(20)); lo < hi {
+				sameRange(t, b, next, lo, hi)
+			}
 		}
 		check("batch", b, next)
-		if r.IntN(4) == 0 { // discarded, so gone must remember nothing of it
+		if r.IntN(4) == 0 { // discarded, so the store must remember nothing of it
 			if err := b.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -68,16 +76,34 @@ func TestDeletedRowsStayDeletedAndComeBack(t *testing.T) {
 	}
 }
 
-func TestGoneForgetsTheOldest(t *testing.T) {
-	var g gone
-	for i := range 5 * goneMax {
-		g.add(fmt.Sprint(i))
+func TestRecentForgetsTheOldest(t *testing.T) {
+	var r recent
+	for i := range 5 * recentMax {
+		r.put(fmt.Sprint(i), nil)
 	}
-	if n := len(g.young) + len(g.old); n > 2*goneMax {
-		t.Errorf("%d keys are held, at most %d should be", n, 2*goneMax)
+	if n := len(r.young) + len(r.old); n > 2*recentMax {
+		t.Errorf("%d keys are held, at most %d should be", n, 2*recentMax)
 	}
-	if last := fmt.Sprint(5*goneMax - 1); !g.has([]byte(last)) {
+	if _, known := r.get(fmt.Append(nil, 5*recentMax-1)); !known {
 		t.Errorf("the key deleted last is forgotten")
+	}
+}
+
+// A folder's row is written by each command of a batch.
+func TestPebbleGetsARowOnceInABatch(t *testing.T) {
+	s := mustOpen(t, t.TempDir())
+	defer mustClose(t, s)
+	b := s.Batch()
+	defer b.Close()
+	for i := range 100 {
+		if err := b.Set([]byte("folder"), fmt.Append(nil, i)); err != nil {
+			t.Fatal(err)
+		}
+		sameRange(t, b, nil, "x", "y")
+	}
+	sameRange(t, b, map[string]string{"folder": "99"}, "a", "z")
+	if n := b.batch.Count(); n != 1 {
+		t.Errorf("Pebble got %d writes, want 1", n)
 	}
 }
 

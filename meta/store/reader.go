@@ -18,10 +18,10 @@ type source interface {
 
 // reader is a meta.Reader over Pebble. It is for one goroutine.
 type reader struct {
-	src  source
-	held io.Closer // keeps the last value that Get returned
-	key  []byte    // reused for the prefixed key
-	changes
+	src    source
+	held   io.Closer // keeps the last value that Get returned
+	key    []byte    // reused for the prefixed key
+	recent *recent   // may be nil
 }
 
 var _ meta.Reader = (*reader)(nil)
@@ -37,10 +37,15 @@ func (r *reader) close() {
 
 // Get implements meta.Reader.
 func (r *reader) Get(key []byte) ([]byte, error) {
-	r.close()
-	if r.absent(key) {
-		return nil, nil
+	if value, known := r.recent.get(key); known {
+		return value, nil
 	}
+	return r.stored(key)
+}
+
+// stored is Get from Pebble.
+func (r *reader) stored(key []byte) ([]byte, error) {
+	r.close()
 	r.key = prefixed(r.key, key)
 	v, closer, err := r.src.Get(r.key)
 	if errors.Is(err, pebble.ErrNotFound) {
@@ -91,44 +96,4 @@ func (r *reader) Last(lo, hi []byte) (k, v []byte, err error) {
 // iter returns an iterator over [lo, hi). It copies the bounds, because fn of Scan may read.
 func (r *reader) iter(lo, hi []byte) (*pebble.Iterator, error) {
 	return r.src.NewIter(&pebble.IterOptions{LowerBound: prefixed(nil, lo), UpperBound: prefixed(nil, hi)})
-}
-
-// Batch is changes that become visible together. It reads its own writes. It is for one goroutine, and ends with
-// Store.Commit or Close.
-type Batch struct {
-	reader
-	batch *pebble.Batch
-}
-
-var _ meta.Table = (*Batch)(nil)
-
-// Batch begins a batch over the present rows. Nothing else may commit before it does, so there is only one applier.
-func (s *Store) Batch() *Batch {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	b := s.db.NewIndexedBatch()
-	return &Batch{reader: reader{src: b, changes: changes{gone: &s.gone}}, batch: b}
-}
-
-// Set implements meta.Table.
-func (b *Batch) Set(k, v []byte) error {
-	b.changes.set(k)
-	b.key = prefixed(b.key, k)
-	return b.batch.Set(b.key, v, nil)
-}
-
-// Delete implements meta.Table.
-func (b *Batch) Delete(k []byte) error {
-	b.changes.delete(k)
-	b.key = prefixed(b.key, k)
-	return b.batch.Delete(b.key, nil)
-}
-
-// Bytes returns the size of the batch.
-func (b *Batch) Bytes() int { return b.batch.Len() }
-
-// Close discards the batch.
-func (b *Batch) Close() error {
-	b.reader.close()
-	return b.batch.Close()
 }
