@@ -144,7 +144,7 @@ After an interruption, run the command again.`,
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s\n", before.Name)
+			fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s until you remove it\n", before.Name)
 			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[0].Number})
 		},
 	}

@@ -278,12 +278,16 @@ func (g *global) showSchedule(cmd *cobra.Command) error {
 	}
 	v := scheduleView{"dfs.schedule/v1", values["every"], values["keep-all"], values["keep-hourly"], values["keep-daily"]}
 	return g.emit(cmd, v, table{}, func(w io.Writer) {
-		if span("every") == 0 {
-			fmt.Fprintln(w, "the schedule is off: 'dfs snapshot schedule on' starts it")
+		stay := fmt.Sprintf("all stay for %s, one of each hour for %s, one of each day for %s",
+			spanText(span("keep-all")), spanText(span("keep-hourly")), spanText(span("keep-daily")))
+		if span("every") != 0 {
+			fmt.Fprintf(w, "a snapshot every %s; %s\n", strings.TrimPrefix(spanText(span("every")), "1 "), stay)
 			return
 		}
-		fmt.Fprintf(w, "a snapshot every %s; all stay for %s, one of each hour for %s, one of each day for %s\n",
-			spanText(span("every")), spanText(span("keep-all")), spanText(span("keep-hourly")), spanText(span("keep-daily")))
+		fmt.Fprintln(w, "the schedule is off: 'dfs snapshot schedule on' starts it")
+		if v.KeepAll != "" {
+			fmt.Fprintf(w, "its earlier snapshots still expire: %s\n", stay)
+		}
 	})
 }
 
