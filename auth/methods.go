@@ -42,6 +42,7 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Meta/Grant":           {Mount, Admin},
 	"/dfs.meta.v1.Meta/MakeRoom":        {Mount, Admin},
 	"/dfs.meta.v1.Meta/ChangeSnapshots": {Mount, Admin},
+	"/dfs.meta.v1.Meta/ReportActivity":  {Mount, Admin},
 
 	"/dfs.meta.v1.Cluster/Hello":        {Mount, Chunk, Viewer, Admin},
 	"/dfs.meta.v1.Cluster/WatchMap":     {Mount, Chunk, Viewer, Admin},
@@ -65,6 +66,7 @@ var methods = map[string][]Role{
 	"/dfs.chunk.v1.Chunk/Intents":   {},
 	"/dfs.chunk.v1.Chunk/Stat":      {Viewer, Admin},
 	"/dfs.chunk.v1.Chunk/List":      {Viewer, Admin},
+	"/dfs.chunk.v1.Chunk/Disks":     {},
 	"/dfs.chunk.v1.Chunk/Verify":    {},
 	"/dfs.chunk.v1.Chunk/Leave":     {},
 	"/dfs.chunk.v1.Chunk/PutBackup": {},
@@ -96,6 +98,10 @@ var methods = map[string][]Role{
 	"/dfs.admin.v1.Admin/FreeSpace":      {Admin},
 	"/dfs.admin.v1.Admin/SetTrash":       {Admin},
 	"/dfs.admin.v1.Admin/SetQuota":       {Admin},
+	"/dfs.admin.v1.Admin/RestartTurn":    {Chunk, Admin},
+	"/dfs.admin.v1.Admin/Disks":          {Viewer, Admin},
+	"/dfs.admin.v1.Admin/PageLink":       {Viewer, Admin},
+	"/dfs.admin.v1.Admin/Watch":          {Admin},
 }
 
 // MayCall reports whether a program with this role may call a method. A method without a row is for masters.

@@ -333,7 +333,7 @@ func (s *Store) Usage() (total, free uint64) {
 func (s *Store) Reserved() (bytes uint64) {
 	for _, v := range s.volumes {
 		if !v.failed.Load() && !v.broken.Load() {
-			bytes += v.unused.Load() + min(uint64(max(v.free.Load(), 0)), v.reserve)
+			bytes += v.reserved()
 		}
 	}
 	return bytes

@@ -172,6 +172,11 @@ func (v *volume) suspectAfter(err error) {
 // spare returns how many bytes can be appended.
 func (v *volume) spare() int64 { return v.free.Load() - int64(v.reserve) }
 
+// reserved returns the bytes that are neither used nor available.
+func (v *volume) reserved() uint64 {
+	return v.unused.Load() + min(uint64(max(v.free.Load(), 0)), v.reserve)
+}
+
 // works reports whether the disk can take new chunks.
 func (v *volume) works() bool { return v.reads() && !v.frozen.Load() && !v.broken.Load() }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/activity"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -114,6 +115,7 @@ func (l *changeQueue) flush(ctx context.Context) error {
 	if l.done >= target {
 		return nil
 	}
+	defer l.fs.activity.Wait(ctx, activity.Leader).End()
 	l.urgent = max(l.urgent, target)
 	l.due.Wake()
 	for l.done < target {

@@ -10,6 +10,7 @@ import (
 	"dfs"
 	appender "dfs/client/append"
 	"dfs/client/cache"
+	"dfs/internal/activity"
 	"dfs/internal/wait"
 	"dfs/rpc"
 )
@@ -30,6 +31,8 @@ type FS struct {
 	recalled  streams[bool] // by whether the leader wanted shared leases
 	returned  returned
 	room      roomAsks
+	activity  activity.Recorder
+	watched   wait.Kick // wakes reportLoop
 	packed    streams[dfs.ChunkID]
 	ctx       context.Context // ends at Close
 	cancel    context.CancelFunc
@@ -84,7 +87,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 		cache:  cache.New(cfg.CacheBytes, rpc.Free),
 		memory: newBudget(cfg.DirtyBytes), health: newHealth(),
 		ahead:    make(chan struct{}, aheadMax),
-		flushing: wait.NewKick(), beating: wait.NewKick(), mapSecures: wait.NewKick(),
+		flushing: wait.NewKick(), beating: wait.NewKick(), mapSecures: wait.NewKick(), watched: wait.NewKick(),
 		inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{}, released: map[dfs.Ino]bool{}, unnamed: map[dfs.Ino]struct{}{},
 	}
 	fs.atimes.wake, fs.atimes.times = wait.NewKick(), map[dfs.Ino]dfs.Time{}
@@ -118,6 +121,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.wg.Go(fs.evictLoop)
 	fs.wg.Go(fs.flushLoop)
 	fs.wg.Go(fs.atimeLoop)
+	fs.wg.Go(fs.reportLoop)
 	return fs, nil
 }
 

@@ -112,7 +112,7 @@ type heartbeat struct {
 
 // beat sends one heartbeat. When it fails, the next one lists the closed files again.
 func (fs *FS) beat(ctx context.Context, s *session, b beat) (*metapb.HeartbeatReply, error) {
-	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Understands: features}}
+	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Understands: features, Work: fs.activity.Total()}}
 	if err := fs.listOpen(ctx, h); err != nil {
 		return nil, err
 	}
@@ -218,6 +218,9 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	fs.full.Store(reply.Full)
 	fs.ruleBits.Or(reply.Rules)
 	fs.keepsNamed.Store(reply.KeepsNamed)
+	if fs.activity.Want(int(reply.RowsWanted), int(reply.OperationsWanted)) {
+		fs.watched.Wake()
+	}
 	l.granted.Store(int64(reply.LeasesMax))
 	l.takesTurns.Store(reply.Understands&uint32(metapb.Feature_FEATURE_TURNS) != 0)
 	fs.setSkew(h.sent, h.boot, reply.Time)

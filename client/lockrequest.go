@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -36,6 +37,7 @@ func (c *lockChange) unlocks() bool { return c.closed || c.lock.Type == dfs.Unlo
 // another lock is in the way. If ctx or Config.OpTimeout ends first, no lock is set, but locks still go
 // as soon as that is possible.
 func (fs *FS) setLock(ctx context.Context, c lockChange) (token uint64, err error) {
+	defer fs.activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	l := fs.leases

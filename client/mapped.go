@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/activity"
 )
 
 // stored is bytes that a program has stored in a mapping under a shared lease. The kernel sends
@@ -208,7 +209,9 @@ func (in *inode) store(ctx context.Context, s stored) error {
 			return err
 		}
 		fs.flushAll()
+		waiting := fs.activity.Wait(ctx, activity.Chunks)
 		fs.memory.wait(ctx, memoryPause)
+		waiting.End()
 	}
 	s.data, s.base = slices.Clone(s.data), slices.Clone(s.base)
 	fs.use(in.ino)

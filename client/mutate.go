@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -54,6 +55,7 @@ func (s *session) acked() uint64 {
 
 // mutate sends one change under a session. It takes effect once at most.
 func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*metapb.MutateReply, error) {
+	defer fs.activity.Wait(ctx, activity.Leader).End()
 	seq, err := s.begin(ctx)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -229,6 +230,7 @@ func (in *inode) loadLocked(at requestTime, attr dfs.Attr, off int64, list []*me
 
 // fetch fills the parts, several at once.
 func (fs *FS) fetch(ctx context.Context, parts []part) error {
+	defer fs.activity.Wait(ctx, activity.Chunks).End()
 	switch len(parts) {
 	case 0:
 		return nil

@@ -101,6 +101,7 @@ type recall struct {
 //  3. the client forgets the lease and what it has cached, and makes the kernel forget it;
 //  4. the leader learns that the lease is returned.
 func (fs *FS) answerRecall(lease *metapb.Lease) {
+	defer fs.activity.Recalled(dfs.Ino(lease.Ino), time.Now())
 	r := &recall{fs: fs, ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued}
 	fs.leases.finishTurn(r)
 	if !r.begin() {

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -132,6 +133,7 @@ func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 	if l.valid() || l.noLeases.Load() {
 		return nil
 	}
+	defer fs.activity.Wait(ctx, activity.Leader).End()
 	in := fs.find(ino)
 	if in == nil {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -52,6 +53,7 @@ type method[Request, Reply any] func(m metapb.MetaClient, ctx context.Context, r
 // ask sends a request that changes nothing to the leader, and returns the reply with its errno.
 // request makes the request anew for each try, since another session may have begun meanwhile.
 func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, Reply], request func(session uint64) Request) (reply Reply, err error) {
+	defer fs.activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	fs.asked.Add(1)

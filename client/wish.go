@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/activity"
 )
 
 // This file decides when the client asks for a turn on a folder.
@@ -73,6 +74,7 @@ func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
 		l.mu.Unlock()
 		return false
 	}
+	defer fs.activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
 	// The last turn must be over, and one request serves all programs.

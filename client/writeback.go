@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/internal/activity"
 	"dfs/rpc"
 )
 
@@ -27,7 +28,9 @@ func (in *inode) sync(ctx context.Context) (early bool, err error) {
 	in.fs.app.Push()
 	if in.fs.leases.isSoleWriter(in) {
 		bounded, cancel := in.fs.bound(ctx)
+		waiting := in.fs.activity.Wait(ctx, activity.Chunks)
 		durable, err := in.file.WaitDurable(bounded, seq)
+		waiting.End()
 		cancel()
 		// The lease counts after the bytes are durable: a session that gets the lease later waits
 		// for the commit.

@@ -35,6 +35,7 @@ func fillAttr(out *gofuse.Attr, a *dfs.Attr) {
 // client.FS.TellName.
 func (fs *fileSystem) fillMade(out *gofuse.EntryOut, folder dfs.Ino, name string, a *dfs.Attr, lease uint64) {
 	fs.fillEntry(out, name, a)
+	fs.client.Activity().Named(a.Ino, folder, name)
 	fs.keepName(out, folder, name, a.Ino, lease, 0, false)
 }
 

@@ -12,6 +12,7 @@ import (
 func (fs *fileSystem) Link(cancel <-chan struct{}, input *gofuse.LinkIn, name string, out *gofuse.EntryOut) (status gofuse.Status) {
 	r := fs.begin(opLink, cancel, &input.InHeader)
 	defer r.end(&status)
+	r.facts.Name = name
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
 	attr, err := fs.client.Link(r, fs.cred(&input.InHeader), fs.ino(input.Oldnodeid), fs.ino(input.NodeId), name)
 	if _, again := uniqueOf(input.Unique); again && errors.Is(err, dfs.EEXIST) {

@@ -12,6 +12,7 @@ import (
 func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, name string, out *gofuse.EntryOut) (status gofuse.Status) {
 	r := fs.begin(opLookup, cancel, header)
 	defer r.end(&status)
+	r.facts.Name = name
 	if name == "." || name == ".." {
 		return fs.lookupHandle(r, header, name, out)
 	}
@@ -28,6 +29,7 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 		return r.status(err)
 	}
 	again := fs.fillEntry(out, name, &attr)
+	fs.client.Activity().Named(attr.Ino, folder, name)
 	fs.keepName(out, folder, name, attr.Ino, lease, header.Pid, again)
 	return gofuse.OK
 }

@@ -9,6 +9,7 @@ import (
 func (fs *fileSystem) Mkdir(cancel <-chan struct{}, input *gofuse.MkdirIn, name string, out *gofuse.EntryOut) (status gofuse.Status) {
 	r := fs.begin(opMkdir, cancel, &input.InHeader)
 	defer r.end(&status)
+	r.facts.Name = name
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
 	attr, err := fs.client.Mkdir(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode)
 	if a, ok := fs.made(r, &input.InHeader, name, unix.S_IFDIR, err); ok {

@@ -35,6 +35,7 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, name string, out *gofuse.CreateOut) (status gofuse.Status) {
 	r := fs.begin(opCreate, cancel, &input.InHeader)
 	defer r.end(&status)
+	r.facts.Name = name
 	fs.dropResent(&input.InHeader)
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
 	f, attr, err := fs.client.Create(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode, input.Flags|fs.openFlags)

@@ -17,5 +17,6 @@ func (fs *fileSystem) Read(cancel <-chan struct{}, input *gofuse.ReadIn, buf []b
 	if err != nil {
 		return nil, r.status(err)
 	}
+	r.facts.Read = n
 	return gofuse.ReadResultData(buf[:n]), gofuse.OK
 }

@@ -10,6 +10,7 @@ import (
 func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, name, newName string) (status gofuse.Status) {
 	r := fs.begin(opRename, cancel, &input.InHeader)
 	defer r.end(&status)
+	r.facts.Name = name
 	if input.Flags&^(dfs.RenameNoReplace|dfs.RenameExchange|dfs.RenameWhiteout) != 0 {
 		return gofuse.EINVAL
 	}

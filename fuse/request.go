@@ -17,6 +17,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/activity"
 )
 
 // How long a request continues after a signal.
@@ -45,6 +46,7 @@ type request struct {
 	changes     bool            // something may be unwritten after it
 	folder      dfs.Ino         // whose names it changes; 0: none
 	pid         uint32          // the calling thread; 0 when it is in another pid namespace
+	facts       activity.Operation
 	watch       sync.Once
 	interrupted atomic.Bool
 }
@@ -62,7 +64,8 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	if changesNames[op] {
 		r.folder = fs.ino(h.NodeId)
 	}
-	r.Context, r.stop = context.WithCancel(fs.base)
+	r.facts = activity.Operation{Kind: r.op.name, Ino: fs.ino(h.NodeId), UID: h.Uid, PID: h.Pid, Began: r.start}
+	r.Context, r.stop = context.WithCancel(fs.client.Activity().Begin(fs.base, &r.facts))
 	return r
 }
 
@@ -75,7 +78,9 @@ func (r *request) end(status *gofuse.Status) {
 		r.fs.guard()
 	}
 	r.stop()
-	r.op.observe(time.Since(r.start), *status)
+	r.facts.Took, r.facts.Errno = time.Since(r.start), dfs.Errno(*status)
+	r.op.observe(r.facts.Took, *status)
+	r.fs.client.Activity().End(&r.facts)
 	r.fs.gate.RUnlock()
 }
 

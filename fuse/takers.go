@@ -116,7 +116,7 @@ func (t *takers) wait(ctx context.Context, folder dfs.Ino) {
 		return
 	}
 	for thread, reply := range t.of(folder) {
-		before, _ := activityOf(thread) // if the thread has ended, movedOn finds that out
+		before, _ := threadStateOf(thread) // if the thread has ended, movedOn finds that out
 		for pause := takingPoll; t.isTaking(thread, reply) && !movedOn(thread, time.Since(reply.at), before); pause = min(2*pause, takingPollMax) {
 			select {
 			case <-time.After(pause):
@@ -131,9 +131,9 @@ func (t *takers) wait(ctx context.Context, folder dfs.Ino) {
 const takingRun = time.Millisecond
 
 // movedOn reports whether a thread does something else than wait for a reply or take it over. since
-// is the time since the reply, and before is the thread's activity at first sight.
-func movedOn(thread uint32, since time.Duration, before activity) bool {
-	now, err := activityOf(thread)
+// is the time since the reply, and before is the thread's state at first sight.
+func movedOn(thread uint32, since time.Duration, before threadState) bool {
+	now, err := threadStateOf(thread)
 	switch {
 	case err != nil:
 		return errors.Is(err, os.ErrNotExist)

@@ -6,6 +6,7 @@ import gofuse "github.com/hanwen/go-fuse/v2/fuse"
 func (fs *fileSystem) Unlink(cancel <-chan struct{}, header *gofuse.InHeader, name string) (status gofuse.Status) {
 	r := fs.begin(opUnlink, cancel, header)
 	defer r.end(&status)
+	r.facts.Name = name
 	err := fs.client.Unlink(r, fs.cred(header), fs.ino(header.NodeId), name)
 	if gone(header, err) {
 		err = nil

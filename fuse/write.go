@@ -35,6 +35,7 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 		n, err = h.WritePart(r, data, int64(input.Offset), h.goesOn(input))
 	}
 	if n > 0 {
+		r.facts.Written = n
 		fs.markDirty(h)
 		return uint32(n), gofuse.OK // a short write: the next write reports the error
 	}
@@ -135,17 +136,17 @@ func writeCall(thread uint32) (call string, bytes uint64, err error) {
 	return string(text), bytes, nil
 }
 
-// activity is what every user may see of a thread.
-type activity struct {
+// threadState is what every user may see of a thread.
+type threadState struct {
 	state byte          // R runs or is ready, S sleeps, D waits for a disk
 	cpu   time.Duration // time on a processor
 	runs  uint64        // how often it has begun to run; 0: the kernel does not count
 }
 
-func activityOf(thread uint32) (a activity, err error) {
+func threadStateOf(thread uint32) (a threadState, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", thread))
 	if err != nil {
-		return activity{}, err
+		return threadState{}, err
 	}
 	if i := bytes.LastIndexByte(stat, ')'); i >= 0 && i+2 < len(stat) { // the name before may have any character
 		a.state = stat[i+2]
@@ -168,10 +169,10 @@ const (
 // sleeps. But it also sleeps if it has sent the part, and this process has not read it yet. So
 // mayGoOn counts checks instead of time: on a busy machine both take longer.
 func mayGoOn(thread uint32) func() bool {
-	before, hidden := activityOf(thread)
+	before, hidden := threadStateOf(thread)
 	looks := 0
 	return func() bool {
-		now, err := activityOf(thread)
+		now, err := threadStateOf(thread)
 		switch {
 		case hidden == nil && errors.Is(err, os.ErrNotExist):
 			return false // it has ended

@@ -156,3 +156,15 @@ func (s *Server) Ping(ctx context.Context, req *chunkpb.PingRequest) (*chunkpb.P
 	trouble := uint32(f.Trouble)
 	return &chunkpb.PingReply{Server: uint64(s.store.Node()), TotalBytes: f.Total, FreeBytes: f.Free, Version: s.cfg.Version, Files: s.secretFor(ctx), Trouble: &trouble}, nil
 }
+
+// Disks lists the data folders.
+func (s *Server) Disks(_ context.Context, req *chunkpb.DisksRequest) (*chunkpb.DisksReply, error) {
+	if err := s.check(req.Cluster); err != nil {
+		return nil, err
+	}
+	out := &chunkpb.DisksReply{}
+	for _, d := range s.store.Disks() {
+		out.Disks = append(out.Disks, &chunkpb.DisksReply_Disk{Dir: []byte(d.Dir), State: d.State, TotalBytes: d.Total, FreeBytes: d.Free})
+	}
+	return out, nil
+}

@@ -118,7 +118,7 @@ func newCommand() *cobra.Command {
 		}
 		return strings.TrimSuffix(strings.ReplaceAll(list, ", ", ","), ","), nil
 	})
-	return cmd
+	return cli.Documented(cmd)
 }
 
 // run serves until ctx ends or the server finds that it must not run.
@@ -128,6 +128,7 @@ func run(ctx context.Context, cfg server.Config) error {
 	if err != nil {
 		return err
 	}
+	cli.NotifyReady(cfg.Logger)
 	select {
 	case <-ctx.Done():
 	case <-s.Done():

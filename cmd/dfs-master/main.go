@@ -5,7 +5,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 	"dfs/auth"
 	"dfs/client"
 	"dfs/internal/cli"
+	"dfs/internal/health"
 	"dfs/internal/input"
 	"dfs/meta/server"
 	"dfs/rpc"
@@ -40,7 +43,7 @@ const example = `  dfs-master --name master-1 --dir /var/lib/dfs/master --listen
 func newCommand() *cobra.Command {
 	var cfg server.Config
 	var join []string
-	var peers, reserve, logLevel string
+	var peers, reserve, logLevel, onHealth string
 	var secure, insecure bool
 	cmd := &cobra.Command{
 		Use:     "dfs-master",
@@ -84,7 +87,14 @@ func newCommand() *cobra.Command {
 			if cfg.Reserve, err = cli.ParseSize(reserve); err != nil {
 				return cli.Usagef("--reserve=%s: %w", reserve, err)
 			}
-			return run(cmd, cfg, logLevel)
+			if !cmd.Flags().Changed("page-listen") {
+				cfg.PageListen = pageBeside(cfg.Listen)
+			}
+			hook, err := health.ParseHook(onHealth)
+			if err != nil {
+				return cli.Usagef("--on-health: %w", err)
+			}
+			return run(cmd, cfg, logLevel, hook)
 		},
 	}
 	host, _ := os.Hostname() // without a host name, --name has no default
@@ -97,6 +107,8 @@ func newCommand() *cobra.Command {
 	f.StringVar(&cfg.GossipAdvertise, "gossip-advertise", "", "address by which daemons reach its gossip (default: from --gossip-listen)")
 	f.StringVar(&cfg.AdminListen, "admin-listen", "127.0.0.1:0", "address of /metrics, /healthz and /debug/pprof; empty: none")
 	f.BoolVar(&cfg.AdminOpen, "admin-open", false, "let everybody who reaches --admin-listen read all pages there")
+	f.StringVar(&cfg.PageListen, "page-listen", fmt.Sprintf(":%d", masterPort+2), "address of the page for browsers, see 'dfs page'; empty: none. With --listen the default has its host")
+	f.StringVar(&cfg.PageCertificate, "page-certificate", "", "file with a certificate for the page and its key, as PEM (default: the master makes one)")
 	f.BoolVar(&cfg.Bootstrap, "bootstrap", false, "make a new cluster: once, on the first master")
 	f.BoolVar(&secure, "secure", false, "with --bootstrap: let in no program without a certificate")
 	f.BoolVar(&insecure, "insecure", false, "with --bootstrap: make a cluster without certificates and encryption")
@@ -110,9 +122,20 @@ func newCommand() *cobra.Command {
 	f.StringVar(&reserve, "reserve", "", "free space to keep on the disk, such as 2GiB; below it a master with room takes the lead (default: a twentieth, at most 1GiB)")
 	f.StringVar(&cfg.Zone, "zone", "", "zone of the machine: room, rack or data centre")
 	f.StringVar(&cfg.Host, "host", host, "name of the machine")
+	f.StringVar(&onHealth, "on-health", "", "web hook (https://...) or path of a program that the master calls when the health of the cluster changes")
 	f.StringVar(&logLevel, "log-level", "info", "debug, info, warn or error")
-	cli.ReadsAddress(f, "listen", "advertise", "gossip-listen", "gossip-advertise", "admin-listen")
-	return cmd
+	cli.ReadsAddress(f, "listen", "advertise", "gossip-listen", "gossip-advertise", "admin-listen", "page-listen")
+	return cli.Documented(cmd)
+}
+
+// pageBeside returns the default address of the page. Beside another port than the usual one it takes any free port,
+// because a fixed one may be another daemon's.
+func pageBeside(listen string) string {
+	host, port, _ := net.SplitHostPort(listen) // the master refuses a wrong address
+	if port == strconv.Itoa(masterPort) {
+		return net.JoinHostPort(host, strconv.Itoa(masterPort+2))
+	}
+	return net.JoinHostPort(host, "0")
 }
 
 // mastersMax is more masters than any cluster is made for.
@@ -154,7 +177,7 @@ const sessionTTLMin = time.Second
 // moverCache is the cache of the client that converts files, in bytes. It is small, because that client reads nothing twice.
 const moverCache = 8 << 20
 
-func run(cmd *cobra.Command, cfg server.Config, logLevel string) error {
+func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Hook) error {
 	switch {
 	case cfg.Dir == "":
 		return cli.Usagef("--dir is missing: want a folder for the data")
@@ -181,6 +204,10 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string) error {
 		return err
 	}
 	logger.Info("serving", "name", cfg.Name, "address", s.Addr())
+	cli.NotifyReady(logger)
+	if hook != nil {
+		defer hook.Follow(cmd.Context(), s.Health, logger)()
+	}
 	if cfg.Bootstrap && cfg.Security != server.SecurityNone {
 		go printToken(cmd, s, logger) // ends with the server
 	}

@@ -78,7 +78,7 @@ const example = `  dfs-mount 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400 /mnt/dfs
   dfs-mount -o path=/home,ro,op-timeout=10s 10.0.0.1:7400 /mnt/home
   umount /mnt/dfs                  # or: fusermount3 -u /mnt/dfs
 
-  # As a mount helper, once: ln -s "$(command -v dfs-mount)" /sbin/mount.fuse.dfs
+  # As a mount helper; without the package, once: ln -s "$(command -v dfs-mount)" /sbin/mount.fuse.dfs
   mount -t fuse.dfs 10.0.0.1:7400,10.0.0.2:7400 /mnt/dfs -o op-timeout=30s
 
   # /etc/fstab
@@ -96,18 +96,12 @@ func newCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Args: func(_ *cobra.Command, args []string) error {
-			if opts.completion != "" {
-				return nil
-			}
 			if len(args) < 1 || len(args) > 2 {
 				return cli.Usagef("want MASTERS and MOUNTPOINT, got %d arguments; see dfs-mount --help", len(args))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if opts.completion != "" {
-				return completion(cmd, opts.completion)
-			}
 			if err := opts.complete(cmd.Flags(), words, args); err != nil {
 				return err
 			}
@@ -144,19 +138,5 @@ func newCommand() *cobra.Command {
 	opts.register(cmd.Flags())
 	cmd.Flags().StringArrayVarP(&words, "options", "o", nil, "mount options, separated by commas")
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cli.Usagef("%w", err) })
-	return cmd
-}
-
-// completion prints a shell's completion script. It is a flag, not a command as
-// elsewhere, since a mountpoint may have any name.
-func completion(cmd *cobra.Command, shell string) error {
-	switch shell {
-	case "bash":
-		return cmd.GenBashCompletionV2(cmd.OutOrStdout(), true)
-	case "zsh":
-		return cmd.GenZshCompletion(cmd.OutOrStdout())
-	case "fish":
-		return cmd.GenFishCompletion(cmd.OutOrStdout(), true)
-	}
-	return cli.Usagef("--completion=%s: want bash, zsh or fish", shell)
+	return cli.Documented(cmd)
 }

@@ -42,7 +42,6 @@ type options struct {
 	pidFile     string
 	adminListen string
 	adminOpen   bool
-	completion  string   // print this shell's completion script instead
 	kernel      []string // dev, suid, noexec ...
 	atime       client.AtimePolicy
 	noDirAtime  bool
@@ -79,7 +78,6 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.StringVar(&o.adminListen, "admin-listen", o.adminListen, "address of /metrics, /healthz and /debug/pprof; empty: none")
 	f.BoolVar(&o.adminOpen, "admin-open", o.adminOpen, "let everybody who reaches --admin-listen read all pages there")
 	f.BoolVar(&o.debug, "debug", o.debug, "log each request from the kernel")
-	f.StringVar(&o.completion, "completion", "", "print the completion script of bash, zsh or fish")
 	f.BoolVar(&o.fake, "fake", false, "check everything on the command line, do not mount")
 	f.BoolVar(&o.sloppy, "sloppy", false, "ignore unknown mount options")
 	cli.ReadsAddress(f, "admin-listen")
@@ -186,7 +184,7 @@ func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 
 // notOption names the flags that are neither options of -o nor variables.
 func notOption(flag string) bool {
-	return flag == "options" || flag == "help" || flag == "version" || flag == "completion"
+	return flag == "options" || flag == "help" || flag == "version" || flag == "completion" || flag == "man"
 }
 
 // minDirty is room for some records in flight; less would deadlock a writer.

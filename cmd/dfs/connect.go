@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,7 @@ const masterPort = 7400
 type global struct {
 	masters string
 	token   *auth.Token // that stood before the masters; nil: none
+	keys    *auth.Ring  // of a daemon that the command speaks for; nil: it is an admin
 	output  string
 	timeout time.Duration
 	mount   *usedMount // that has given an inode number to this command; nil: none
@@ -62,12 +64,12 @@ func (g *global) check() error {
 	return nil
 }
 
-// addresses lists the masters: those given, or those of a mount (see defaultMasters). It refuses given masters of
+// addresses lists the masters: those given, those of a mount (see defaultMasters), or those of this machine. It refuses given masters of
 // another cluster than the mount that this command has an inode number from.
 func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 	list := g.masters
 	if list == "" {
-		list = g.defaultMasters(path)
+		list = cmp.Or(g.defaultMasters(path), setupMasters())
 	}
 	token, list, err := auth.CutToken(list)
 	if err != nil {
@@ -96,6 +98,9 @@ func (g *global) pool(ctx context.Context, addrs []string) (*rpc.Pool, error) {
 }
 
 func (g *global) ring(ctx context.Context, addrs []string) (*auth.Ring, error) {
+	if g.keys != nil {
+		return g.keys, nil
+	}
 	host, _ := os.Hostname() // for people
 	p := enroll.Program{Enroll: rpc.Enroll{Masters: addrs, Token: g.token, Role: auth.Admin, Host: host}}
 	return p.RingSoon(ctx)

@@ -173,7 +173,7 @@ func (d *dev) startServers(ctx context.Context) error {
 	for i, addr := range addrs {
 		name := fmt.Sprintf("master-%d", i+1)
 		cfg := metaserver.Config{
-			Name: name, Dir: filepath.Join(d.o.dir, name), Listen: addr, GossipListen: "127.0.0.1:0",
+			Name: name, Dir: filepath.Join(d.o.dir, name), Listen: addr, GossipListen: "127.0.0.1:0", PageListen: "127.0.0.1:0",
 			Expected: len(addrs), Version: cli.Version(), Logger: d.logger.With("node", name),
 			Security: metaserver.SecurityRequired, ReadFile: os.ReadFile,
 		}

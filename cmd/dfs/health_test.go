@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"testing"
+
+	"dfs/internal/health"
 )
 
 // TestEveryHealthCodeIsExplained compares the codes that the masters give with
@@ -14,12 +16,12 @@ func TestEveryHealthCodeIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var given, known []string
+	given, known := []string{health.NoLeader}, []string{}
 	for _, m := range regexp.MustCompile(`say\("([A-Z_]+)"`).FindAllStringSubmatch(string(source), -1) {
 		given = append(given, m[1])
 	}
-	for _, c := range healthCodes {
-		known = append(known, c.code)
+	for _, c := range health.Codes {
+		known = append(known, c.Name)
 	}
 	slices.Sort(given)
 	slices.Sort(known)

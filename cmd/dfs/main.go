@@ -16,7 +16,7 @@ func main() { os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:])) 
 const long = `dfs shows and changes a dfs cluster.
 
 Commands find the masters by --masters or DFS_MASTERS, or by a path on a mount, or by
-the working folder if that is on a mount.
+the working folder if that is on a mount, or by what 'dfs setup' has noted.
 They print a table. -o json and -o yaml print the same facts for programs, with a
 "schema" that keeps its meaning within a version.
 
@@ -46,9 +46,16 @@ func newCommand() *cobra.Command {
 	g.register(root.PersistentFlags())
 	cli.Group(root,
 		newDev(g),
+		newSetup(g),
 		newStatus(g),
 		newHealth(g),
+		newPage(g),
+		newTop(g),
+		newTrace(g),
+		newDoctor(g),
+		newDebug(g),
 		newServers(g),
+		newDisks(g),
 		newWhere(g),
 		newCheck(g),
 		newDrill(g),

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dfs/internal/cli"
+	"dfs/internal/text"
 )
 
 // table is output for people. Only -o wide shows the columns after narrow, and -o name prints the first column.
@@ -95,18 +96,8 @@ func (t table) print(out io.Writer, wide bool) {
 	_ = w.Flush() // out is a terminal or a pipe: its loss shows as SIGPIPE
 }
 
-// bytesText is a size for people, in binary units.
-func bytesText(n uint64) string {
-	const units = "KMGTPE"
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, u := float64(n)/1024, 0
-	for v >= 1023.95 && u < len(units)-1 {
-		v, u = v/1024, u+1
-	}
-	return fmt.Sprintf("%.1f %ciB", v, units[u])
-}
+// bytesText is a size for people.
+func bytesText(n uint64) string { return text.Bytes(n) }
 
 // count is "1 thing" or "2 things".
 func count(n int, thing string) string {

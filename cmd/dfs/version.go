@@ -4,7 +4,6 @@ import (
 	"runtime"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/cobra/doc"
 
 	"dfs/internal/cli"
 )
@@ -36,8 +35,7 @@ func newMan() *cobra.Command {
 		Example: "  dfs man /usr/local/share/man/man1",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cmd.Root().DisableAutoGenTag = true
-			return doc.GenManTree(cmd.Root(), &doc.GenManHeader{Title: "DFS", Section: "1", Source: "dfs " + cli.Version()}, args[0])
+			return cli.WriteManual(cmd.Root(), "1", args[0])
 		},
 	}
 }

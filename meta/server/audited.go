@@ -150,3 +150,9 @@ func (a audited) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*a
 func targetText(t *adminpb.Target) string {
 	return fmt.Sprintf("%.200q below inode %d", t.GetPath(), cmp.Or(t.GetFolder(), uint64(dfs.RootIno)))
 }
+
+// Watch is noted first, because it shows what users do, and ends only when the caller is gone.
+func (a audited) Watch(req *adminpb.WatchRequest, out adminpb.Admin_WatchServer) error {
+	a.audit(out.Context(), nil, "watches what programs do")
+	return a.Server.Watch(req, out)
+}

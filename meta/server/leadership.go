@@ -14,6 +14,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
 
@@ -42,12 +43,15 @@ type leadership struct {
 	snapshots snapshots
 	room      yielding
 	quotas    quotas
+	restarts  restarts
+	watchers  watchers
 
 	mu       sync.Mutex
 	open     map[dfs.SessionID]*openFiles
 	reaping  map[dfs.Ino]struct{} // orphans that are being freed: no session can open them any more
 	suspects []dfs.Ino            // may be orphans that no session has open
 	scan     bool                 // there may be more of them: look at all orphans
+	work     adminpb.Work         // of all sessions, in this term
 
 	ruleBits atomic.Uint32 // dfs.Rules of the state
 

@@ -60,7 +60,7 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 	})
 	gauge("map_epoch", "Epoch of the cluster map that this master has.", func() float64 { return float64(s.mapNow().Epoch) })
 	gauge("raft_queue", "Batches of Raft messages that wait to be sent.", func() float64 { return float64(s.transport.queued()) })
-	r.MustRegister(keepingMetrics{s})
+	r.MustRegister(keepingMetrics{s}, statusMetrics{s})
 	return m
 }
 

@@ -29,6 +29,7 @@ type openFiles struct {
 	caller    auth.Identity // whose certificate that heartbeat had
 	authority string        // that has signed that certificate
 	owner     uint64        // id of the certificate that it belongs to, as the replicated state says; 0: none
+	work      *metapb.Work  // as of its last heartbeat; nil: none has come yet
 }
 
 // register makes the record of a session's open files, if there is none. complete says that the session has none yet.

@@ -146,9 +146,9 @@ func listQuotas(v meta.View, list []*meta.Quota) (*adminpb.QuotasReply, error) {
 }
 
 // Quotas lists all quotas.
-func (s *Server) Quotas(ctx context.Context, _ *adminpb.QuotasRequest) (out *adminpb.QuotasReply, err error) {
+func (s *Server) Quotas(ctx context.Context, req *adminpb.QuotasRequest) (out *adminpb.QuotasReply, err error) {
 	l, err := s.serving(ctx)
-	if err == nil && l.rules()&dfs.RuleQuotas != 0 {
+	if err == nil && l.rules()&dfs.RuleQuotas != 0 && !req.GetCommitted() {
 		brief, cancel := context.WithTimeout(ctx, rulesWait)
 		defer cancel()
 		l.leases.flushAll(brief)

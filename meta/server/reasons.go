@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/health"
 	"dfs/meta"
 	"dfs/placement"
 	"dfs/proto/adminpb"
@@ -13,9 +14,9 @@ import (
 
 // Severity and health of a cluster.
 const (
-	note     = "note" // it does not make the cluster less healthy
-	warning  = "warning"
-	critical = "critical"
+	note     = health.Note
+	warning  = health.Warning
+	critical = health.Critical
 
 	healthOK       = "ok"
 	healthDegraded = "degraded"
@@ -76,16 +77,16 @@ func (d *diagnosis) say(code, severity, next, format string, args ...any) {
 
 // healthOf is as bad as the worst reason.
 func healthOf(reasons []*adminpb.HealthReason) string {
-	health := healthOK
+	state := healthOK
 	for _, r := range reasons {
 		switch r.Severity {
 		case critical:
 			return healthCritical
 		case warning:
-			health = healthDegraded
+			state = healthDegraded
 		}
 	}
-	return health
+	return state
 }
 
 // security says what is left to do with 'dfs auth'.

@@ -21,6 +21,7 @@ import (
 	"dfs/internal/clock"
 	"dfs/internal/daemon"
 	"dfs/internal/disk"
+	"dfs/internal/page"
 	"dfs/meta"
 	"dfs/meta/replica"
 	"dfs/proto/adminpb"
@@ -52,6 +53,8 @@ type Config struct {
 	GossipTransport gossip.Transport
 	AdminListen     string // host:port of /metrics, /healthz and pprof; empty: none
 	AdminOpen       bool   // these need no certificate
+	PageListen      string // host:port of the page for browsers; empty: none
+	PageCertificate string // a file with the certificate of the page and its key; empty: the master makes one
 
 	Bootstrap  bool          // make a new cluster; fails in the folder of a master that has joined one
 	Join       []string      // masters to join while the folder is empty
@@ -116,6 +119,7 @@ type Server struct {
 	listener  net.Listener
 	socket    *gossip.Socket // nil: no gossip over the network
 	admin     *admin.Server
+	page      *page.Server
 	metrics   *metrics
 	maps      mapWatch
 	space     space
@@ -225,6 +229,7 @@ func (s *Server) start() (err error) {
 	if err := s.startAdmin(); err != nil {
 		return err
 	}
+	s.startPage()
 	s.grpc = rpc.NewServer(s.clusterID, metapb.Cluster_JoinMaster_FullMethodName,
 		metapb.Raft_Messages_FullMethodName, metapb.Raft_Snapshot_FullMethodName,
 		authpb.Auth_Describe_FullMethodName, authpb.Auth_Join_FullMethodName, authpb.Auth_Renew_FullMethodName)
@@ -321,6 +326,9 @@ func (s *Server) release(crash bool) (err error) {
 		s.cancel()
 		if s.admin != nil {
 			err = s.admin.Close()
+		}
+		if s.page != nil {
+			err = errors.Join(err, s.page.Close())
 		}
 		if s.grpc != nil {
 			s.grpc.Stop()

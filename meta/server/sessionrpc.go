@@ -112,6 +112,8 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	if err := l.noteCaller(ctx, id); err != nil {
 		return nil, err
 	}
+	l.noteWork(id, req.Work)
+	out.RowsWanted, out.OperationsWanted = l.watchers.wanted(id, l.sessionCount)
 	complete, err := l.reported(id, req)
 	out.WantOpen = !complete
 	return out, err

@@ -59,7 +59,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	out := &adminpb.StatusReply{
 		Cluster: uint64(snap.m.Cluster), Leader: s.cfg.Name, Term: l.term, Commit: commit, Epoch: uint64(snap.m.Epoch), Version: s.cfg.Version,
 		Inodes: snap.counters.Inodes, Chunks: snap.counters.Chunks, Orphans: snap.counters.Orphans, Quorum: true,
-		Level: s.node.Level(),
+		Level: s.node.Level(), TimeNanos: s.cfg.Now().UnixNano(),
 	}
 	members := map[dfs.NodeID]gossip.Member{}
 	if g := s.gossipNode(); g != nil {
@@ -71,6 +71,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	addServers(out, &snap, members)
 	addGroups(out, &snap)
 	l.addSessions(out, &snap)
+	l.addWork(out)
 	l.addRepair(out)
 	s.addReasons(out, &snap)
 	return out, nil

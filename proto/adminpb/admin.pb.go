@@ -81,7 +81,7 @@ func (x SetServerRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetServerRequest_Change.Descriptor instead.
 func (SetServerRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{21, 0}
+	return file_admin_proto_rawDescGZIP(), []int{31, 0}
 }
 
 type ControlJobRequest_Change int32
@@ -133,7 +133,7 @@ func (x ControlJobRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlJobRequest_Change.Descriptor instead.
 func (ControlJobRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{42, 0}
+	return file_admin_proto_rawDescGZIP(), []int{52, 0}
 }
 
 type Quota_Kind int32
@@ -185,7 +185,553 @@ func (x Quota_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Quota_Kind.Descriptor instead.
 func (Quota_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{68, 0}
+	return file_admin_proto_rawDescGZIP(), []int{78, 0}
+}
+
+type DisksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DisksRequest) Reset() {
+	*x = DisksRequest{}
+	mi := &file_admin_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DisksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DisksRequest) ProtoMessage() {}
+
+func (x *DisksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DisksRequest.ProtoReflect.Descriptor instead.
+func (*DisksRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{0}
+}
+
+type DisksReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Disks         []*Disk                `protobuf:"bytes,1,rep,name=disks,proto3" json:"disks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DisksReply) Reset() {
+	*x = DisksReply{}
+	mi := &file_admin_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DisksReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DisksReply) ProtoMessage() {}
+
+func (x *DisksReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DisksReply.ProtoReflect.Descriptor instead.
+func (*DisksReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DisksReply) GetDisks() []*Disk {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+type Disk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Server        string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
+	Dir           []byte                 `protobuf:"bytes,2,opt,name=dir,proto3" json:"dir,omitempty"`     // empty: the server has not answered
+	State         string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"` // ok, full, read-only, hung, unreadable, unknown
+	TotalBytes    uint64                 `protobuf:"varint,4,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	FreeBytes     uint64                 `protobuf:"varint,5,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // above the reserve
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Disk) Reset() {
+	*x = Disk{}
+	mi := &file_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Disk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Disk) ProtoMessage() {}
+
+func (x *Disk) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Disk.ProtoReflect.Descriptor instead.
+func (*Disk) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Disk) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *Disk) GetDir() []byte {
+	if x != nil {
+		return x.Dir
+	}
+	return nil
+}
+
+func (x *Disk) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Disk) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *Disk) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+// Work counts what clients have done for programs.
+type Work struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operations    uint64                 `protobuf:"varint,1,opt,name=operations,proto3" json:"operations,omitempty"`
+	Nanos         uint64                 `protobuf:"varint,2,opt,name=nanos,proto3" json:"nanos,omitempty"` // of all operations
+	Read          uint64                 `protobuf:"varint,3,opt,name=read,proto3" json:"read,omitempty"`   // bytes
+	Written       uint64                 `protobuf:"varint,4,opt,name=written,proto3" json:"written,omitempty"`
+	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"` // of leases, for other clients
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Work) Reset() {
+	*x = Work{}
+	mi := &file_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Work) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Work) ProtoMessage() {}
+
+func (x *Work) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Work.ProtoReflect.Descriptor instead.
+func (*Work) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Work) GetOperations() uint64 {
+	if x != nil {
+		return x.Operations
+	}
+	return 0
+}
+
+func (x *Work) GetNanos() uint64 {
+	if x != nil {
+		return x.Nanos
+	}
+	return 0
+}
+
+func (x *Work) GetRead() uint64 {
+	if x != nil {
+		return x.Read
+	}
+	return 0
+}
+
+func (x *Work) GetWritten() uint64 {
+	if x != nil {
+		return x.Written
+	}
+	return 0
+}
+
+func (x *Work) GetRecalls() uint64 {
+	if x != nil {
+		return x.Recalls
+	}
+	return 0
+}
+
+type WatchRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operations    bool                   `protobuf:"varint,1,opt,name=operations,proto3" json:"operations,omitempty"`    // each operation, in place of rows
+	Sessions      []uint64               `protobuf:"varint,2,rep,packed,name=sessions,proto3" json:"sessions,omitempty"` // none: all
+	Target        *Target                `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`             // only what is at or below it; none: all
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchRequest) Reset() {
+	*x = WatchRequest{}
+	mi := &file_admin_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchRequest) ProtoMessage() {}
+
+func (x *WatchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
+func (*WatchRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WatchRequest) GetOperations() bool {
+	if x != nil {
+		return x.Operations
+	}
+	return false
+}
+
+func (x *WatchRequest) GetSessions() []uint64 {
+	if x != nil {
+		return x.Sessions
+	}
+	return nil
+}
+
+func (x *WatchRequest) GetTarget() *Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+// WatchReply is one report of one client. The first reply is empty.
+type WatchReply struct {
+	state         protoimpl.MessageState  `protogen:"open.v1"`
+	Session       *Session                `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"` // id, host and mountpoint
+	Rows          []*WatchReply_Row       `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
+	Operations    []*WatchReply_Operation `protobuf:"bytes,3,rep,name=operations,proto3" json:"operations,omitempty"`
+	LeftOut       uint64                  `protobuf:"varint,4,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // operations that the client or the leader had no room for
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchReply) Reset() {
+	*x = WatchReply{}
+	mi := &file_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchReply) ProtoMessage() {}
+
+func (x *WatchReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
+func (*WatchReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *WatchReply) GetSession() *Session {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *WatchReply) GetRows() []*WatchReply_Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *WatchReply) GetOperations() []*WatchReply_Operation {
+	if x != nil {
+		return x.Operations
+	}
+	return nil
+}
+
+func (x *WatchReply) GetLeftOut() uint64 {
+	if x != nil {
+		return x.LeftOut
+	}
+	return 0
+}
+
+type PageLinkRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PageLinkRequest) Reset() {
+	*x = PageLinkRequest{}
+	mi := &file_admin_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PageLinkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PageLinkRequest) ProtoMessage() {}
+
+func (x *PageLinkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PageLinkRequest.ProtoReflect.Descriptor instead.
+func (*PageLinkRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{6}
+}
+
+type PageLinkReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Link          string                 `protobuf:"bytes,1,opt,name=link,proto3" json:"link,omitempty"`
+	Fingerprint   string                 `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"` // SHA-256 of the page's certificate
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PageLinkReply) Reset() {
+	*x = PageLinkReply{}
+	mi := &file_admin_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PageLinkReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PageLinkReply) ProtoMessage() {}
+
+func (x *PageLinkReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PageLinkReply.ProtoReflect.Descriptor instead.
+func (*PageLinkReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PageLinkReply) GetLink() string {
+	if x != nil {
+		return x.Link
+	}
+	return ""
+}
+
+func (x *PageLinkReply) GetFingerprint() string {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return ""
+}
+
+type RestartTurnRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`  // of the daemon
+	Done          bool                   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"` // it runs again: the turn ends when the cluster has recovered
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestartTurnRequest) Reset() {
+	*x = RestartTurnRequest{}
+	mi := &file_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestartTurnRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestartTurnRequest) ProtoMessage() {}
+
+func (x *RestartTurnRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestartTurnRequest.ProtoReflect.Descriptor instead.
+func (*RestartTurnRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RestartTurnRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestartTurnRequest) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+type RestartTurnReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Wait          string                 `protobuf:"bytes,1,opt,name=wait,proto3" json:"wait,omitempty"` // why the caller has to wait; empty: it goes on
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestartTurnReply) Reset() {
+	*x = RestartTurnReply{}
+	mi := &file_admin_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestartTurnReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestartTurnReply) ProtoMessage() {}
+
+func (x *RestartTurnReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestartTurnReply.ProtoReflect.Descriptor instead.
+func (*RestartTurnReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RestartTurnReply) GetWait() string {
+	if x != nil {
+		return x.Wait
+	}
+	return ""
 }
 
 type LocksRequest struct {
@@ -197,7 +743,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_admin_proto_msgTypes[0]
+	mi := &file_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -209,7 +755,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[0]
+	mi := &file_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -222,7 +768,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{0}
+	return file_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LocksRequest) GetAfter() uint64 {
@@ -242,7 +788,7 @@ type LocksReply struct {
 
 func (x *LocksReply) Reset() {
 	*x = LocksReply{}
-	mi := &file_admin_proto_msgTypes[1]
+	mi := &file_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +800,7 @@ func (x *LocksReply) String() string {
 func (*LocksReply) ProtoMessage() {}
 
 func (x *LocksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[1]
+	mi := &file_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +813,7 @@ func (x *LocksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksReply.ProtoReflect.Descriptor instead.
 func (*LocksReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{1}
+	return file_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LocksReply) GetLocks() []*Lock {
@@ -304,7 +850,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_admin_proto_msgTypes[2]
+	mi := &file_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +862,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[2]
+	mi := &file_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +875,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{2}
+	return file_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Lock) GetIno() uint64 {
@@ -424,7 +970,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_admin_proto_msgTypes[3]
+	mi := &file_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +982,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[3]
+	mi := &file_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +995,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{3}
+	return file_admin_proto_rawDescGZIP(), []int{13}
 }
 
 type StatusReply struct {
@@ -476,13 +1022,15 @@ type StatusReply struct {
 	Repair        *Repair                `protobuf:"bytes,20,opt,name=repair,proto3" json:"repair,omitempty"`
 	Level         uint32                 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"` // format level of the metadata
 	Backlog       *Backlog               `protobuf:"bytes,22,opt,name=backlog,proto3" json:"backlog,omitempty"`
+	Work          *Work                  `protobuf:"bytes,23,opt,name=work,proto3" json:"work,omitempty"`                             // of all clients, in this term
+	TimeNanos     int64                  `protobuf:"varint,24,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"` // the leader's clock, since 1970
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_admin_proto_msgTypes[4]
+	mi := &file_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +1042,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[4]
+	mi := &file_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +1055,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{4}
+	return file_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StatusReply) GetCluster() uint64 {
@@ -664,6 +1212,20 @@ func (x *StatusReply) GetBacklog() *Backlog {
 	return nil
 }
 
+func (x *StatusReply) GetWork() *Work {
+	if x != nil {
+		return x.Work
+	}
+	return nil
+}
+
+func (x *StatusReply) GetTimeNanos() int64 {
+	if x != nil {
+		return x.TimeNanos
+	}
+	return 0
+}
+
 // Backlog is the data that the cluster will free. Removed files that a program has open are orphans.
 type Backlog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -676,7 +1238,7 @@ type Backlog struct {
 
 func (x *Backlog) Reset() {
 	*x = Backlog{}
-	mi := &file_admin_proto_msgTypes[5]
+	mi := &file_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +1250,7 @@ func (x *Backlog) String() string {
 func (*Backlog) ProtoMessage() {}
 
 func (x *Backlog) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[5]
+	mi := &file_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +1263,7 @@ func (x *Backlog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backlog.ProtoReflect.Descriptor instead.
 func (*Backlog) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{5}
+	return file_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Backlog) GetChunks() uint64 {
@@ -741,7 +1303,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_admin_proto_msgTypes[6]
+	mi := &file_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -753,7 +1315,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[6]
+	mi := &file_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -766,7 +1328,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{6}
+	return file_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Repair) GetChunks() uint64 {
@@ -830,7 +1392,7 @@ type HealthReason struct {
 
 func (x *HealthReason) Reset() {
 	*x = HealthReason{}
-	mi := &file_admin_proto_msgTypes[7]
+	mi := &file_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +1404,7 @@ func (x *HealthReason) String() string {
 func (*HealthReason) ProtoMessage() {}
 
 func (x *HealthReason) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[7]
+	mi := &file_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +1417,7 @@ func (x *HealthReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReason.ProtoReflect.Descriptor instead.
 func (*HealthReason) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{7}
+	return file_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HealthReason) GetCode() string {
@@ -902,7 +1464,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_admin_proto_msgTypes[8]
+	mi := &file_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +1476,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[8]
+	mi := &file_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1489,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{8}
+	return file_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Master) GetId() uint64 {
@@ -1013,7 +1575,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_admin_proto_msgTypes[9]
+	mi := &file_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1025,7 +1587,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[9]
+	mi := &file_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1038,7 +1600,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{9}
+	return file_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Server) GetId() uint64 {
@@ -1188,7 +1750,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_admin_proto_msgTypes[10]
+	mi := &file_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1762,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[10]
+	mi := &file_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1775,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{10}
+	return file_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Group) GetLayout() uint32 {
@@ -1266,13 +1828,14 @@ type Session struct {
 	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	IdleNanos     int64                  `protobuf:"varint,5,opt,name=idle_nanos,json=idleNanos,proto3" json:"idle_nanos,omitempty"`
 	Open          uint32                 `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`
+	Work          *Work                  `protobuf:"bytes,7,opt,name=work,proto3" json:"work,omitempty"` // since the start of its process
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_admin_proto_msgTypes[11]
+	mi := &file_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1847,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[11]
+	mi := &file_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1860,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{11}
+	return file_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Session) GetId() uint64 {
@@ -1342,6 +1905,13 @@ func (x *Session) GetOpen() uint32 {
 	return 0
 }
 
+func (x *Session) GetWork() *Work {
+	if x != nil {
+		return x.Work
+	}
+	return nil
+}
+
 type WhereRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // from the root of the file system
@@ -1354,7 +1924,7 @@ type WhereRequest struct {
 
 func (x *WhereRequest) Reset() {
 	*x = WhereRequest{}
-	mi := &file_admin_proto_msgTypes[12]
+	mi := &file_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1366,7 +1936,7 @@ func (x *WhereRequest) String() string {
 func (*WhereRequest) ProtoMessage() {}
 
 func (x *WhereRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[12]
+	mi := &file_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1379,7 +1949,7 @@ func (x *WhereRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereRequest.ProtoReflect.Descriptor instead.
 func (*WhereRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{12}
+	return file_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WhereRequest) GetPath() string {
@@ -1426,7 +1996,7 @@ type WhereReply struct {
 
 func (x *WhereReply) Reset() {
 	*x = WhereReply{}
-	mi := &file_admin_proto_msgTypes[13]
+	mi := &file_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +2008,7 @@ func (x *WhereReply) String() string {
 func (*WhereReply) ProtoMessage() {}
 
 func (x *WhereReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[13]
+	mi := &file_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +2021,7 @@ func (x *WhereReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereReply.ProtoReflect.Descriptor instead.
 func (*WhereReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{13}
+	return file_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WhereReply) GetErrno() uint32 {
@@ -1525,7 +2095,7 @@ type WhereExtent struct {
 
 func (x *WhereExtent) Reset() {
 	*x = WhereExtent{}
-	mi := &file_admin_proto_msgTypes[14]
+	mi := &file_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +2107,7 @@ func (x *WhereExtent) String() string {
 func (*WhereExtent) ProtoMessage() {}
 
 func (x *WhereExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[14]
+	mi := &file_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +2120,7 @@ func (x *WhereExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereExtent.ProtoReflect.Descriptor instead.
 func (*WhereExtent) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{14}
+	return file_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WhereExtent) GetOff() uint64 {
@@ -1614,7 +2184,7 @@ type WhereFragment struct {
 
 func (x *WhereFragment) Reset() {
 	*x = WhereFragment{}
-	mi := &file_admin_proto_msgTypes[15]
+	mi := &file_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +2196,7 @@ func (x *WhereFragment) String() string {
 func (*WhereFragment) ProtoMessage() {}
 
 func (x *WhereFragment) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[15]
+	mi := &file_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +2209,7 @@ func (x *WhereFragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereFragment.ProtoReflect.Descriptor instead.
 func (*WhereFragment) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{15}
+	return file_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WhereFragment) GetServer() uint64 {
@@ -1687,7 +2257,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_admin_proto_msgTypes[16]
+	mi := &file_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +2269,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[16]
+	mi := &file_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +2282,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{16}
+	return file_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Question) GetAbout() isQuestion_About {
@@ -1810,7 +2380,7 @@ type AddMasterRequest struct {
 
 func (x *AddMasterRequest) Reset() {
 	*x = AddMasterRequest{}
-	mi := &file_admin_proto_msgTypes[17]
+	mi := &file_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +2392,7 @@ func (x *AddMasterRequest) String() string {
 func (*AddMasterRequest) ProtoMessage() {}
 
 func (x *AddMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[17]
+	mi := &file_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +2405,7 @@ func (x *AddMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMasterRequest.ProtoReflect.Descriptor instead.
 func (*AddMasterRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{17}
+	return file_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AddMasterRequest) GetAddr() string {
@@ -1854,7 +2424,7 @@ type AddMasterReply struct {
 
 func (x *AddMasterReply) Reset() {
 	*x = AddMasterReply{}
-	mi := &file_admin_proto_msgTypes[18]
+	mi := &file_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +2436,7 @@ func (x *AddMasterReply) String() string {
 func (*AddMasterReply) ProtoMessage() {}
 
 func (x *AddMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[18]
+	mi := &file_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +2449,7 @@ func (x *AddMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMasterReply.ProtoReflect.Descriptor instead.
 func (*AddMasterReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{18}
+	return file_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AddMasterReply) GetName() string {
@@ -1899,7 +2469,7 @@ type RemoveMasterRequest struct {
 
 func (x *RemoveMasterRequest) Reset() {
 	*x = RemoveMasterRequest{}
-	mi := &file_admin_proto_msgTypes[19]
+	mi := &file_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1911,7 +2481,7 @@ func (x *RemoveMasterRequest) String() string {
 func (*RemoveMasterRequest) ProtoMessage() {}
 
 func (x *RemoveMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[19]
+	mi := &file_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1924,7 +2494,7 @@ func (x *RemoveMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMasterRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMasterRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{19}
+	return file_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RemoveMasterRequest) GetName() string {
@@ -1949,7 +2519,7 @@ type RemoveMasterReply struct {
 
 func (x *RemoveMasterReply) Reset() {
 	*x = RemoveMasterReply{}
-	mi := &file_admin_proto_msgTypes[20]
+	mi := &file_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1961,7 +2531,7 @@ func (x *RemoveMasterReply) String() string {
 func (*RemoveMasterReply) ProtoMessage() {}
 
 func (x *RemoveMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[20]
+	mi := &file_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1974,7 +2544,7 @@ func (x *RemoveMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMasterReply.ProtoReflect.Descriptor instead.
 func (*RemoveMasterReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{20}
+	return file_admin_proto_rawDescGZIP(), []int{30}
 }
 
 type SetServerRequest struct {
@@ -1991,7 +2561,7 @@ type SetServerRequest struct {
 
 func (x *SetServerRequest) Reset() {
 	*x = SetServerRequest{}
-	mi := &file_admin_proto_msgTypes[21]
+	mi := &file_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2003,7 +2573,7 @@ func (x *SetServerRequest) String() string {
 func (*SetServerRequest) ProtoMessage() {}
 
 func (x *SetServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[21]
+	mi := &file_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2016,7 +2586,7 @@ func (x *SetServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServerRequest.ProtoReflect.Descriptor instead.
 func (*SetServerRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{21}
+	return file_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetServerRequest) GetName() string {
@@ -2069,7 +2639,7 @@ type SetServerReply struct {
 
 func (x *SetServerReply) Reset() {
 	*x = SetServerReply{}
-	mi := &file_admin_proto_msgTypes[22]
+	mi := &file_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2081,7 +2651,7 @@ func (x *SetServerReply) String() string {
 func (*SetServerReply) ProtoMessage() {}
 
 func (x *SetServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[22]
+	mi := &file_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2094,7 +2664,7 @@ func (x *SetServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServerReply.ProtoReflect.Descriptor instead.
 func (*SetServerReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{22}
+	return file_admin_proto_rawDescGZIP(), []int{32}
 }
 
 type TransferLeaderRequest struct {
@@ -2106,7 +2676,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_admin_proto_msgTypes[23]
+	mi := &file_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2118,7 +2688,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[23]
+	mi := &file_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2131,7 +2701,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{23}
+	return file_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TransferLeaderRequest) GetName() string {
@@ -2150,7 +2720,7 @@ type TransferLeaderReply struct {
 
 func (x *TransferLeaderReply) Reset() {
 	*x = TransferLeaderReply{}
-	mi := &file_admin_proto_msgTypes[24]
+	mi := &file_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2732,7 @@ func (x *TransferLeaderReply) String() string {
 func (*TransferLeaderReply) ProtoMessage() {}
 
 func (x *TransferLeaderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[24]
+	mi := &file_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2745,7 @@ func (x *TransferLeaderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderReply.ProtoReflect.Descriptor instead.
 func (*TransferLeaderReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{24}
+	return file_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TransferLeaderReply) GetLeader() string {
@@ -2193,7 +2763,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_admin_proto_msgTypes[25]
+	mi := &file_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2205,7 +2775,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[25]
+	mi := &file_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2218,7 +2788,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{25}
+	return file_admin_proto_rawDescGZIP(), []int{35}
 }
 
 type ConfigReply struct {
@@ -2230,7 +2800,7 @@ type ConfigReply struct {
 
 func (x *ConfigReply) Reset() {
 	*x = ConfigReply{}
-	mi := &file_admin_proto_msgTypes[26]
+	mi := &file_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2242,7 +2812,7 @@ func (x *ConfigReply) String() string {
 func (*ConfigReply) ProtoMessage() {}
 
 func (x *ConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[26]
+	mi := &file_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2255,7 +2825,7 @@ func (x *ConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigReply.ProtoReflect.Descriptor instead.
 func (*ConfigReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{26}
+	return file_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ConfigReply) GetSettings() []*Setting {
@@ -2279,7 +2849,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_admin_proto_msgTypes[27]
+	mi := &file_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2861,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[27]
+	mi := &file_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2874,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{27}
+	return file_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Setting) GetName() string {
@@ -2359,7 +2929,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_admin_proto_msgTypes[28]
+	mi := &file_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2941,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[28]
+	mi := &file_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2954,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{28}
+	return file_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetConfigRequest) GetName() string {
@@ -2409,7 +2979,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_admin_proto_msgTypes[29]
+	mi := &file_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2991,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[29]
+	mi := &file_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +3004,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{29}
+	return file_admin_proto_rawDescGZIP(), []int{39}
 }
 
 type BackupRequest struct {
@@ -2445,7 +3015,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_admin_proto_msgTypes[30]
+	mi := &file_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2457,7 +3027,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[30]
+	mi := &file_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2470,7 +3040,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{30}
+	return file_admin_proto_rawDescGZIP(), []int{40}
 }
 
 type BackupPart struct {
@@ -2482,7 +3052,7 @@ type BackupPart struct {
 
 func (x *BackupPart) Reset() {
 	*x = BackupPart{}
-	mi := &file_admin_proto_msgTypes[31]
+	mi := &file_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +3064,7 @@ func (x *BackupPart) String() string {
 func (*BackupPart) ProtoMessage() {}
 
 func (x *BackupPart) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[31]
+	mi := &file_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +3077,7 @@ func (x *BackupPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPart.ProtoReflect.Descriptor instead.
 func (*BackupPart) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{31}
+	return file_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BackupPart) GetData() []byte {
@@ -2532,7 +3102,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_admin_proto_msgTypes[32]
+	mi := &file_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2544,7 +3114,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[32]
+	mi := &file_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2557,7 +3127,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{32}
+	return file_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CheckRequest) GetPath() string {
@@ -2628,7 +3198,7 @@ type CheckReply struct {
 
 func (x *CheckReply) Reset() {
 	*x = CheckReply{}
-	mi := &file_admin_proto_msgTypes[33]
+	mi := &file_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2640,7 +3210,7 @@ func (x *CheckReply) String() string {
 func (*CheckReply) ProtoMessage() {}
 
 func (x *CheckReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[33]
+	mi := &file_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2653,7 +3223,7 @@ func (x *CheckReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReply.ProtoReflect.Descriptor instead.
 func (*CheckReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{33}
+	return file_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CheckReply) GetChunks() uint64 {
@@ -2750,7 +3320,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_admin_proto_msgTypes[34]
+	mi := &file_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2762,7 +3332,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[34]
+	mi := &file_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2775,7 +3345,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{34}
+	return file_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Finding) GetId() uint32 {
@@ -2854,7 +3424,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_admin_proto_msgTypes[35]
+	mi := &file_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +3436,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[35]
+	mi := &file_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +3449,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{35}
+	return file_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DrillRequest) GetServer() string {
@@ -2926,7 +3496,7 @@ type DrillReply struct {
 
 func (x *DrillReply) Reset() {
 	*x = DrillReply{}
-	mi := &file_admin_proto_msgTypes[36]
+	mi := &file_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2938,7 +3508,7 @@ func (x *DrillReply) String() string {
 func (*DrillReply) ProtoMessage() {}
 
 func (x *DrillReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[36]
+	mi := &file_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2951,7 +3521,7 @@ func (x *DrillReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillReply.ProtoReflect.Descriptor instead.
 func (*DrillReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{36}
+	return file_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DrillReply) GetGone() []string {
@@ -2969,7 +3539,7 @@ type JobsRequest struct {
 
 func (x *JobsRequest) Reset() {
 	*x = JobsRequest{}
-	mi := &file_admin_proto_msgTypes[37]
+	mi := &file_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2981,7 +3551,7 @@ func (x *JobsRequest) String() string {
 func (*JobsRequest) ProtoMessage() {}
 
 func (x *JobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[37]
+	mi := &file_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2994,7 +3564,7 @@ func (x *JobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsRequest.ProtoReflect.Descriptor instead.
 func (*JobsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{37}
+	return file_admin_proto_rawDescGZIP(), []int{47}
 }
 
 type JobsReply struct {
@@ -3006,7 +3576,7 @@ type JobsReply struct {
 
 func (x *JobsReply) Reset() {
 	*x = JobsReply{}
-	mi := &file_admin_proto_msgTypes[38]
+	mi := &file_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3018,7 +3588,7 @@ func (x *JobsReply) String() string {
 func (*JobsReply) ProtoMessage() {}
 
 func (x *JobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[38]
+	mi := &file_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3031,7 +3601,7 @@ func (x *JobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsReply.ProtoReflect.Descriptor instead.
 func (*JobsReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{38}
+	return file_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *JobsReply) GetJobs() []*Job {
@@ -3065,7 +3635,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_admin_proto_msgTypes[39]
+	mi := &file_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3077,7 +3647,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[39]
+	mi := &file_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +3660,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{39}
+	return file_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Job) GetKind() string {
@@ -3210,7 +3780,7 @@ type StartJobRequest struct {
 
 func (x *StartJobRequest) Reset() {
 	*x = StartJobRequest{}
-	mi := &file_admin_proto_msgTypes[40]
+	mi := &file_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3792,7 @@ func (x *StartJobRequest) String() string {
 func (*StartJobRequest) ProtoMessage() {}
 
 func (x *StartJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[40]
+	mi := &file_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3805,7 @@ func (x *StartJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJobRequest.ProtoReflect.Descriptor instead.
 func (*StartJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{40}
+	return file_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StartJobRequest) GetKind() string {
@@ -3275,7 +3845,7 @@ type StartJobReply struct {
 
 func (x *StartJobReply) Reset() {
 	*x = StartJobReply{}
-	mi := &file_admin_proto_msgTypes[41]
+	mi := &file_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3857,7 @@ func (x *StartJobReply) String() string {
 func (*StartJobReply) ProtoMessage() {}
 
 func (x *StartJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[41]
+	mi := &file_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3870,7 @@ func (x *StartJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJobReply.ProtoReflect.Descriptor instead.
 func (*StartJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{41}
+	return file_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StartJobReply) GetId() string {
@@ -3320,7 +3890,7 @@ type ControlJobRequest struct {
 
 func (x *ControlJobRequest) Reset() {
 	*x = ControlJobRequest{}
-	mi := &file_admin_proto_msgTypes[42]
+	mi := &file_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3902,7 @@ func (x *ControlJobRequest) String() string {
 func (*ControlJobRequest) ProtoMessage() {}
 
 func (x *ControlJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[42]
+	mi := &file_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3915,7 @@ func (x *ControlJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlJobRequest.ProtoReflect.Descriptor instead.
 func (*ControlJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{42}
+	return file_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ControlJobRequest) GetId() string {
@@ -3370,7 +3940,7 @@ type ControlJobReply struct {
 
 func (x *ControlJobReply) Reset() {
 	*x = ControlJobReply{}
-	mi := &file_admin_proto_msgTypes[43]
+	mi := &file_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3382,7 +3952,7 @@ func (x *ControlJobReply) String() string {
 func (*ControlJobReply) ProtoMessage() {}
 
 func (x *ControlJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[43]
+	mi := &file_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3395,7 +3965,7 @@ func (x *ControlJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlJobReply.ProtoReflect.Descriptor instead.
 func (*ControlJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{43}
+	return file_admin_proto_rawDescGZIP(), []int{53}
 }
 
 // Target is a path below a folder. It need not exist today.
@@ -3409,7 +3979,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_admin_proto_msgTypes[44]
+	mi := &file_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3421,7 +3991,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[44]
+	mi := &file_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3434,7 +4004,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{44}
+	return file_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Target) GetFolder() uint64 {
@@ -3464,7 +4034,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_admin_proto_msgTypes[45]
+	mi := &file_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3476,7 +4046,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[45]
+	mi := &file_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3489,7 +4059,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{45}
+	return file_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Snapshot) GetNumber() uint64 {
@@ -3537,7 +4107,7 @@ type SnapshotsRequest struct {
 
 func (x *SnapshotsRequest) Reset() {
 	*x = SnapshotsRequest{}
-	mi := &file_admin_proto_msgTypes[46]
+	mi := &file_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3549,7 +4119,7 @@ func (x *SnapshotsRequest) String() string {
 func (*SnapshotsRequest) ProtoMessage() {}
 
 func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[46]
+	mi := &file_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3562,7 +4132,7 @@ func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{46}
+	return file_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SnapshotsRequest) GetAfter() uint64 {
@@ -3589,7 +4159,7 @@ type SnapshotsReply struct {
 
 func (x *SnapshotsReply) Reset() {
 	*x = SnapshotsReply{}
-	mi := &file_admin_proto_msgTypes[47]
+	mi := &file_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +4171,7 @@ func (x *SnapshotsReply) String() string {
 func (*SnapshotsReply) ProtoMessage() {}
 
 func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[47]
+	mi := &file_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +4184,7 @@ func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotsReply.ProtoReflect.Descriptor instead.
 func (*SnapshotsReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{47}
+	return file_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotsReply) GetSnapshots() []*Snapshot {
@@ -3642,7 +4212,7 @@ type CreateSnapshotRequest struct {
 
 func (x *CreateSnapshotRequest) Reset() {
 	*x = CreateSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[48]
+	mi := &file_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3654,7 +4224,7 @@ func (x *CreateSnapshotRequest) String() string {
 func (*CreateSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[48]
+	mi := &file_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3667,7 +4237,7 @@ func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{48}
+	return file_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CreateSnapshotRequest) GetName() string {
@@ -3700,7 +4270,7 @@ type RemoveSnapshotRequest struct {
 
 func (x *RemoveSnapshotRequest) Reset() {
 	*x = RemoveSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[49]
+	mi := &file_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3712,7 +4282,7 @@ func (x *RemoveSnapshotRequest) String() string {
 func (*RemoveSnapshotRequest) ProtoMessage() {}
 
 func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[49]
+	mi := &file_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3725,7 +4295,7 @@ func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{49}
+	return file_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RemoveSnapshotRequest) GetNumber() uint64 {
@@ -3743,7 +4313,7 @@ type RemoveSnapshotReply struct {
 
 func (x *RemoveSnapshotReply) Reset() {
 	*x = RemoveSnapshotReply{}
-	mi := &file_admin_proto_msgTypes[50]
+	mi := &file_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3755,7 +4325,7 @@ func (x *RemoveSnapshotReply) String() string {
 func (*RemoveSnapshotReply) ProtoMessage() {}
 
 func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[50]
+	mi := &file_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3768,7 +4338,7 @@ func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotReply.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{50}
+	return file_admin_proto_rawDescGZIP(), []int{60}
 }
 
 type DiffRequest struct {
@@ -3782,7 +4352,7 @@ type DiffRequest struct {
 
 func (x *DiffRequest) Reset() {
 	*x = DiffRequest{}
-	mi := &file_admin_proto_msgTypes[51]
+	mi := &file_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3794,7 +4364,7 @@ func (x *DiffRequest) String() string {
 func (*DiffRequest) ProtoMessage() {}
 
 func (x *DiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[51]
+	mi := &file_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3807,7 +4377,7 @@ func (x *DiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRequest.ProtoReflect.Descriptor instead.
 func (*DiffRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{51}
+	return file_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DiffRequest) GetTarget() *Target {
@@ -3840,7 +4410,7 @@ type DiffReply struct {
 
 func (x *DiffReply) Reset() {
 	*x = DiffReply{}
-	mi := &file_admin_proto_msgTypes[52]
+	mi := &file_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3852,7 +4422,7 @@ func (x *DiffReply) String() string {
 func (*DiffReply) ProtoMessage() {}
 
 func (x *DiffReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[52]
+	mi := &file_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3865,7 +4435,7 @@ func (x *DiffReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffReply.ProtoReflect.Descriptor instead.
 func (*DiffReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{52}
+	return file_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DiffReply) GetDifferences() []*Difference {
@@ -3886,7 +4456,7 @@ type Difference struct {
 
 func (x *Difference) Reset() {
 	*x = Difference{}
-	mi := &file_admin_proto_msgTypes[53]
+	mi := &file_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3898,7 +4468,7 @@ func (x *Difference) String() string {
 func (*Difference) ProtoMessage() {}
 
 func (x *Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[53]
+	mi := &file_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3911,7 +4481,7 @@ func (x *Difference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Difference.ProtoReflect.Descriptor instead.
 func (*Difference) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{53}
+	return file_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Difference) GetKind() string {
@@ -3945,7 +4515,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_admin_proto_msgTypes[54]
+	mi := &file_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3957,7 +4527,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[54]
+	mi := &file_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3970,7 +4540,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{54}
+	return file_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RestoreRequest) GetTarget() *Target {
@@ -3998,7 +4568,7 @@ type RestoreReply struct {
 
 func (x *RestoreReply) Reset() {
 	*x = RestoreReply{}
-	mi := &file_admin_proto_msgTypes[55]
+	mi := &file_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4010,7 +4580,7 @@ func (x *RestoreReply) String() string {
 func (*RestoreReply) ProtoMessage() {}
 
 func (x *RestoreReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[55]
+	mi := &file_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4023,7 +4593,7 @@ func (x *RestoreReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
 func (*RestoreReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{55}
+	return file_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RestoreReply) GetRestored() uint64 {
@@ -4057,7 +4627,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_admin_proto_msgTypes[56]
+	mi := &file_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4639,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[56]
+	mi := &file_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4652,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{56}
+	return file_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PurgeRequest) GetTarget() *Target {
@@ -4110,7 +4680,7 @@ type PurgeReply struct {
 
 func (x *PurgeReply) Reset() {
 	*x = PurgeReply{}
-	mi := &file_admin_proto_msgTypes[57]
+	mi := &file_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4122,7 +4692,7 @@ func (x *PurgeReply) String() string {
 func (*PurgeReply) ProtoMessage() {}
 
 func (x *PurgeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[57]
+	mi := &file_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4135,7 +4705,7 @@ func (x *PurgeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeReply.ProtoReflect.Descriptor instead.
 func (*PurgeReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{57}
+	return file_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PurgeReply) GetSnapshots() uint64 {
@@ -4169,7 +4739,7 @@ type FreeSpaceRequest struct {
 
 func (x *FreeSpaceRequest) Reset() {
 	*x = FreeSpaceRequest{}
-	mi := &file_admin_proto_msgTypes[58]
+	mi := &file_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4181,7 +4751,7 @@ func (x *FreeSpaceRequest) String() string {
 func (*FreeSpaceRequest) ProtoMessage() {}
 
 func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[58]
+	mi := &file_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4194,7 +4764,7 @@ func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceRequest.ProtoReflect.Descriptor instead.
 func (*FreeSpaceRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{58}
+	return file_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FreeSpaceRequest) GetKeepNanos() int64 {
@@ -4222,7 +4792,7 @@ type FreeSpaceReply struct {
 
 func (x *FreeSpaceReply) Reset() {
 	*x = FreeSpaceReply{}
-	mi := &file_admin_proto_msgTypes[59]
+	mi := &file_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4234,7 +4804,7 @@ func (x *FreeSpaceReply) String() string {
 func (*FreeSpaceReply) ProtoMessage() {}
 
 func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[59]
+	mi := &file_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4247,7 +4817,7 @@ func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceReply.ProtoReflect.Descriptor instead.
 func (*FreeSpaceReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{59}
+	return file_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FreeSpaceReply) GetSnapshots() uint64 {
@@ -4281,7 +4851,7 @@ type TrashRule struct {
 
 func (x *TrashRule) Reset() {
 	*x = TrashRule{}
-	mi := &file_admin_proto_msgTypes[60]
+	mi := &file_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4863,7 @@ func (x *TrashRule) String() string {
 func (*TrashRule) ProtoMessage() {}
 
 func (x *TrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[60]
+	mi := &file_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4876,7 @@ func (x *TrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRule.ProtoReflect.Descriptor instead.
 func (*TrashRule) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{60}
+	return file_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TrashRule) GetKeepSeconds() int64 {
@@ -4333,7 +4903,7 @@ type SetTrashRequest struct {
 
 func (x *SetTrashRequest) Reset() {
 	*x = SetTrashRequest{}
-	mi := &file_admin_proto_msgTypes[61]
+	mi := &file_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4345,7 +4915,7 @@ func (x *SetTrashRequest) String() string {
 func (*SetTrashRequest) ProtoMessage() {}
 
 func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[61]
+	mi := &file_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4358,7 +4928,7 @@ func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashRequest.ProtoReflect.Descriptor instead.
 func (*SetTrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{61}
+	return file_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SetTrashRequest) GetIno() uint64 {
@@ -4383,7 +4953,7 @@ type SetTrashReply struct {
 
 func (x *SetTrashReply) Reset() {
 	*x = SetTrashReply{}
-	mi := &file_admin_proto_msgTypes[62]
+	mi := &file_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4395,7 +4965,7 @@ func (x *SetTrashReply) String() string {
 func (*SetTrashReply) ProtoMessage() {}
 
 func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[62]
+	mi := &file_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4408,7 +4978,7 @@ func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashReply.ProtoReflect.Descriptor instead.
 func (*SetTrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{62}
+	return file_admin_proto_rawDescGZIP(), []int{72}
 }
 
 type TrashRequest struct {
@@ -4420,7 +4990,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_admin_proto_msgTypes[63]
+	mi := &file_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +5002,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[63]
+	mi := &file_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +5015,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{63}
+	return file_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TrashRequest) GetCookie() uint64 {
@@ -4466,7 +5036,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_admin_proto_msgTypes[64]
+	mi := &file_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4478,7 +5048,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[64]
+	mi := &file_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4491,7 +5061,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{64}
+	return file_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TrashReply) GetRule() *TrashRule {
@@ -4529,7 +5099,7 @@ type Trashed struct {
 
 func (x *Trashed) Reset() {
 	*x = Trashed{}
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4541,7 +5111,7 @@ func (x *Trashed) String() string {
 func (*Trashed) ProtoMessage() {}
 
 func (x *Trashed) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4554,7 +5124,7 @@ func (x *Trashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trashed.ProtoReflect.Descriptor instead.
 func (*Trashed) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Trashed) GetName() []byte {
@@ -4611,7 +5181,7 @@ type UntrashRequest struct {
 
 func (x *UntrashRequest) Reset() {
 	*x = UntrashRequest{}
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4623,7 +5193,7 @@ func (x *UntrashRequest) String() string {
 func (*UntrashRequest) ProtoMessage() {}
 
 func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4636,7 +5206,7 @@ func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashRequest.ProtoReflect.Descriptor instead.
 func (*UntrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *UntrashRequest) GetCookie() uint64 {
@@ -4665,7 +5235,7 @@ type UntrashReply struct {
 
 func (x *UntrashReply) Reset() {
 	*x = UntrashReply{}
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4677,7 +5247,7 @@ func (x *UntrashReply) String() string {
 func (*UntrashReply) ProtoMessage() {}
 
 func (x *UntrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4690,7 +5260,7 @@ func (x *UntrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashReply.ProtoReflect.Descriptor instead.
 func (*UntrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *UntrashReply) GetRestored() uint64 {
@@ -4737,7 +5307,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4749,7 +5319,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4762,7 +5332,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Quota) GetKind() Quota_Kind {
@@ -4833,7 +5403,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4845,7 +5415,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4858,7 +5428,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SetQuotaRequest) GetKind() Quota_Kind {
@@ -4899,7 +5469,7 @@ type SetQuotaReply struct {
 
 func (x *SetQuotaReply) Reset() {
 	*x = SetQuotaReply{}
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +5481,7 @@ func (x *SetQuotaReply) String() string {
 func (*SetQuotaReply) ProtoMessage() {}
 
 func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +5494,7 @@ func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaReply.ProtoReflect.Descriptor instead.
 func (*SetQuotaReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SetQuotaReply) GetReady() bool {
@@ -4943,13 +5513,14 @@ func (x *SetQuotaReply) GetQuota() *Quota {
 
 type QuotasRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Committed     bool                   `protobuf:"varint,1,opt,name=committed,proto3" json:"committed,omitempty"` // leave out what mounts have not sent yet, so that none has to flush
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QuotasRequest) Reset() {
 	*x = QuotasRequest{}
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4961,7 +5532,7 @@ func (x *QuotasRequest) String() string {
 func (*QuotasRequest) ProtoMessage() {}
 
 func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4974,7 +5545,14 @@ func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasRequest.ProtoReflect.Descriptor instead.
 func (*QuotasRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *QuotasRequest) GetCommitted() bool {
+	if x != nil {
+		return x.Committed
+	}
+	return false
 }
 
 type QuotasReply struct {
@@ -4986,7 +5564,7 @@ type QuotasReply struct {
 
 func (x *QuotasReply) Reset() {
 	*x = QuotasReply{}
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4998,7 +5576,7 @@ func (x *QuotasReply) String() string {
 func (*QuotasReply) ProtoMessage() {}
 
 func (x *QuotasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5011,7 +5589,7 @@ func (x *QuotasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasReply.ProtoReflect.Descriptor instead.
 func (*QuotasReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *QuotasReply) GetQuotas() []*Quota {
@@ -5021,11 +5599,259 @@ func (x *QuotasReply) GetQuotas() []*Quota {
 	return nil
 }
 
+type WatchReply_Row struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          []byte                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`     // empty: several files
+	Folder        []byte                 `protobuf:"bytes,2,opt,name=folder,proto3" json:"folder,omitempty"` // empty: not known, or several
+	Uid           *uint32                `protobuf:"varint,3,opt,name=uid,proto3,oneof" json:"uid,omitempty"`
+	Work          *Work                  `protobuf:"bytes,4,opt,name=work,proto3" json:"work,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchReply_Row) Reset() {
+	*x = WatchReply_Row{}
+	mi := &file_admin_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchReply_Row) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchReply_Row) ProtoMessage() {}
+
+func (x *WatchReply_Row) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchReply_Row.ProtoReflect.Descriptor instead.
+func (*WatchReply_Row) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{5, 0}
+}
+
+func (x *WatchReply_Row) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *WatchReply_Row) GetFolder() []byte {
+	if x != nil {
+		return x.Folder
+	}
+	return nil
+}
+
+func (x *WatchReply_Row) GetUid() uint32 {
+	if x != nil && x.Uid != nil {
+		return *x.Uid
+	}
+	return 0
+}
+
+func (x *WatchReply_Row) GetWork() *Work {
+	if x != nil {
+		return x.Work
+	}
+	return nil
+}
+
+type WatchReply_Operation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	Uid           *uint32                `protobuf:"varint,3,opt,name=uid,proto3,oneof" json:"uid,omitempty"`
+	Pid           uint32                 `protobuf:"varint,4,opt,name=pid,proto3" json:"pid,omitempty"`
+	BeganNanos    int64                  `protobuf:"varint,5,opt,name=began_nanos,json=beganNanos,proto3" json:"began_nanos,omitempty"` // since 1970
+	Nanos         int64                  `protobuf:"varint,6,opt,name=nanos,proto3" json:"nanos,omitempty"`
+	LeaderNanos   int64                  `protobuf:"varint,7,opt,name=leader_nanos,json=leaderNanos,proto3" json:"leader_nanos,omitempty"` // of these: waits for the leader
+	ChunkNanos    int64                  `protobuf:"varint,8,opt,name=chunk_nanos,json=chunkNanos,proto3" json:"chunk_nanos,omitempty"`    // and for chunk servers
+	Bytes         uint64                 `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Errno         uint32                 `protobuf:"varint,10,opt,name=errno,proto3" json:"errno,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchReply_Operation) Reset() {
+	*x = WatchReply_Operation{}
+	mi := &file_admin_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchReply_Operation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchReply_Operation) ProtoMessage() {}
+
+func (x *WatchReply_Operation) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchReply_Operation.ProtoReflect.Descriptor instead.
+func (*WatchReply_Operation) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{5, 1}
+}
+
+func (x *WatchReply_Operation) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *WatchReply_Operation) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *WatchReply_Operation) GetUid() uint32 {
+	if x != nil && x.Uid != nil {
+		return *x.Uid
+	}
+	return 0
+}
+
+func (x *WatchReply_Operation) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
+func (x *WatchReply_Operation) GetBeganNanos() int64 {
+	if x != nil {
+		return x.BeganNanos
+	}
+	return 0
+}
+
+func (x *WatchReply_Operation) GetNanos() int64 {
+	if x != nil {
+		return x.Nanos
+	}
+	return 0
+}
+
+func (x *WatchReply_Operation) GetLeaderNanos() int64 {
+	if x != nil {
+		return x.LeaderNanos
+	}
+	return 0
+}
+
+func (x *WatchReply_Operation) GetChunkNanos() int64 {
+	if x != nil {
+		return x.ChunkNanos
+	}
+	return 0
+}
+
+func (x *WatchReply_Operation) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *WatchReply_Operation) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
+}
+
 var File_admin_proto protoreflect.FileDescriptor
 
 const file_admin_proto_rawDesc = "" +
 	"\n" +
-	"\vadmin.proto\x12\fdfs.admin.v1\"$\n" +
+	"\vadmin.proto\x12\fdfs.admin.v1\"\x0e\n" +
+	"\fDisksRequest\"6\n" +
+	"\n" +
+	"DisksReply\x12(\n" +
+	"\x05disks\x18\x01 \x03(\v2\x12.dfs.admin.v1.DiskR\x05disks\"\x86\x01\n" +
+	"\x04Disk\x12\x16\n" +
+	"\x06server\x18\x01 \x01(\tR\x06server\x12\x10\n" +
+	"\x03dir\x18\x02 \x01(\fR\x03dir\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\tR\x05state\x12\x1f\n" +
+	"\vtotal_bytes\x18\x04 \x01(\x04R\n" +
+	"totalBytes\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x05 \x01(\x04R\tfreeBytes\"\x84\x01\n" +
+	"\x04Work\x12\x1e\n" +
+	"\n" +
+	"operations\x18\x01 \x01(\x04R\n" +
+	"operations\x12\x14\n" +
+	"\x05nanos\x18\x02 \x01(\x04R\x05nanos\x12\x12\n" +
+	"\x04read\x18\x03 \x01(\x04R\x04read\x12\x18\n" +
+	"\awritten\x18\x04 \x01(\x04R\awritten\x12\x18\n" +
+	"\arecalls\x18\x05 \x01(\x04R\arecalls\"x\n" +
+	"\fWatchRequest\x12\x1e\n" +
+	"\n" +
+	"operations\x18\x01 \x01(\bR\n" +
+	"operations\x12\x1a\n" +
+	"\bsessions\x18\x02 \x03(\x04R\bsessions\x12,\n" +
+	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\"\xd6\x04\n" +
+	"\n" +
+	"WatchReply\x12/\n" +
+	"\asession\x18\x01 \x01(\v2\x15.dfs.admin.v1.SessionR\asession\x120\n" +
+	"\x04rows\x18\x02 \x03(\v2\x1c.dfs.admin.v1.WatchReply.RowR\x04rows\x12B\n" +
+	"\n" +
+	"operations\x18\x03 \x03(\v2\".dfs.admin.v1.WatchReply.OperationR\n" +
+	"operations\x12\x19\n" +
+	"\bleft_out\x18\x04 \x01(\x04R\aleftOut\x1ax\n" +
+	"\x03Row\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\fR\x04path\x12\x16\n" +
+	"\x06folder\x18\x02 \x01(\fR\x06folder\x12\x15\n" +
+	"\x03uid\x18\x03 \x01(\rH\x00R\x03uid\x88\x01\x01\x12&\n" +
+	"\x04work\x18\x04 \x01(\v2\x12.dfs.admin.v1.WorkR\x04workB\x06\n" +
+	"\x04_uid\x1a\x8b\x02\n" +
+	"\tOperation\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\x12\x15\n" +
+	"\x03uid\x18\x03 \x01(\rH\x00R\x03uid\x88\x01\x01\x12\x10\n" +
+	"\x03pid\x18\x04 \x01(\rR\x03pid\x12\x1f\n" +
+	"\vbegan_nanos\x18\x05 \x01(\x03R\n" +
+	"beganNanos\x12\x14\n" +
+	"\x05nanos\x18\x06 \x01(\x03R\x05nanos\x12!\n" +
+	"\fleader_nanos\x18\a \x01(\x03R\vleaderNanos\x12\x1f\n" +
+	"\vchunk_nanos\x18\b \x01(\x03R\n" +
+	"chunkNanos\x12\x14\n" +
+	"\x05bytes\x18\t \x01(\x04R\x05bytes\x12\x14\n" +
+	"\x05errno\x18\n" +
+	" \x01(\rR\x05errnoB\x06\n" +
+	"\x04_uid\"\x11\n" +
+	"\x0fPageLinkRequest\"E\n" +
+	"\rPageLinkReply\x12\x12\n" +
+	"\x04link\x18\x01 \x01(\tR\x04link\x12 \n" +
+	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\"<\n" +
+	"\x12RestartTurnRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\bR\x04done\"&\n" +
+	"\x10RestartTurnReply\x12\x12\n" +
+	"\x04wait\x18\x01 \x01(\tR\x04wait\"$\n" +
 	"\fLocksRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\"J\n" +
 	"\n" +
@@ -5049,7 +5875,7 @@ const file_admin_proto_rawDesc = "" +
 	"mountpoint\x12\x1d\n" +
 	"\n" +
 	"name_bytes\x18\f \x01(\fR\tnameBytes\"\x0f\n" +
-	"\rStatusRequest\"\xdf\x05\n" +
+	"\rStatusRequest\"\xa6\x06\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -5076,7 +5902,10 @@ const file_admin_proto_rawDesc = "" +
 	"\x06quorum\x18\x13 \x01(\bR\x06quorum\x12,\n" +
 	"\x06repair\x18\x14 \x01(\v2\x14.dfs.admin.v1.RepairR\x06repair\x12\x14\n" +
 	"\x05level\x18\x15 \x01(\rR\x05level\x12/\n" +
-	"\abacklog\x18\x16 \x01(\v2\x15.dfs.admin.v1.BacklogR\abacklog\"V\n" +
+	"\abacklog\x18\x16 \x01(\v2\x15.dfs.admin.v1.BacklogR\abacklog\x12&\n" +
+	"\x04work\x18\x17 \x01(\v2\x12.dfs.admin.v1.WorkR\x04work\x12\x1d\n" +
+	"\n" +
+	"time_nanos\x18\x18 \x01(\x03R\ttimeNanos\"V\n" +
 	"\aBacklog\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\x04R\x06chunks\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1d\n" +
@@ -5137,7 +5966,7 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"unwritable\x18\x05 \x01(\rR\n" +
 	"unwritable\x12\x1c\n" +
-	"\tmisplaced\x18\x06 \x01(\rR\tmisplaced\"\x9a\x01\n" +
+	"\tmisplaced\x18\x06 \x01(\rR\tmisplaced\"\xc2\x01\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1e\n" +
@@ -5147,7 +5976,8 @@ const file_admin_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x1d\n" +
 	"\n" +
 	"idle_nanos\x18\x05 \x01(\x03R\tidleNanos\x12\x12\n" +
-	"\x04open\x18\x06 \x01(\rR\x04open\"\\\n" +
+	"\x04open\x18\x06 \x01(\rR\x04open\x12&\n" +
+	"\x04work\x18\a \x01(\v2\x12.dfs.admin.v1.WorkR\x04work\"\\\n" +
 	"\fWhereRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x10\n" +
@@ -5426,10 +6256,11 @@ const file_admin_proto_rawDesc = "" +
 	"_files_max\"P\n" +
 	"\rSetQuotaReply\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12)\n" +
-	"\x05quota\x18\x02 \x01(\v2\x13.dfs.admin.v1.QuotaR\x05quota\"\x0f\n" +
-	"\rQuotasRequest\":\n" +
+	"\x05quota\x18\x02 \x01(\v2\x13.dfs.admin.v1.QuotaR\x05quota\"-\n" +
+	"\rQuotasRequest\x12\x1c\n" +
+	"\tcommitted\x18\x01 \x01(\bR\tcommitted\":\n" +
 	"\vQuotasReply\x12+\n" +
-	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\x82\x0e\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\x9b\x10\n" +
 	"\x05Admin\x12@\n" +
 	"\x06Status\x12\x1b.dfs.admin.v1.StatusRequest\x1a\x19.dfs.admin.v1.StatusReply\x12=\n" +
 	"\x05Where\x12\x1a.dfs.admin.v1.WhereRequest\x1a\x18.dfs.admin.v1.WhereReply\x12=\n" +
@@ -5456,7 +6287,11 @@ const file_admin_proto_rawDesc = "" +
 	"\tFreeSpace\x12\x1e.dfs.admin.v1.FreeSpaceRequest\x1a\x1c.dfs.admin.v1.FreeSpaceReply\x12F\n" +
 	"\bSetTrash\x12\x1d.dfs.admin.v1.SetTrashRequest\x1a\x1b.dfs.admin.v1.SetTrashReply\x12F\n" +
 	"\bSetQuota\x12\x1d.dfs.admin.v1.SetQuotaRequest\x1a\x1b.dfs.admin.v1.SetQuotaReply\x12@\n" +
-	"\x06Quotas\x12\x1b.dfs.admin.v1.QuotasRequest\x1a\x19.dfs.admin.v1.QuotasReplyB\x13Z\x11dfs/proto/adminpbb\x06proto3"
+	"\x06Quotas\x12\x1b.dfs.admin.v1.QuotasRequest\x1a\x19.dfs.admin.v1.QuotasReply\x12O\n" +
+	"\vRestartTurn\x12 .dfs.admin.v1.RestartTurnRequest\x1a\x1e.dfs.admin.v1.RestartTurnReply\x12=\n" +
+	"\x05Disks\x12\x1a.dfs.admin.v1.DisksRequest\x1a\x18.dfs.admin.v1.DisksReply\x12?\n" +
+	"\x05Watch\x12\x1a.dfs.admin.v1.WatchRequest\x1a\x18.dfs.admin.v1.WatchReply0\x01\x12F\n" +
+	"\bPageLink\x12\x1d.dfs.admin.v1.PageLinkRequest\x1a\x1b.dfs.admin.v1.PageLinkReplyB\x13Z\x11dfs/proto/adminpbb\x06proto3"
 
 var (
 	file_admin_proto_rawDescOnce sync.Once
@@ -5471,173 +6306,201 @@ func file_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_admin_proto_goTypes = []any{
 	(SetServerRequest_Change)(0),  // 0: dfs.admin.v1.SetServerRequest.Change
 	(ControlJobRequest_Change)(0), // 1: dfs.admin.v1.ControlJobRequest.Change
 	(Quota_Kind)(0),               // 2: dfs.admin.v1.Quota.Kind
-	(*LocksRequest)(nil),          // 3: dfs.admin.v1.LocksRequest
-	(*LocksReply)(nil),            // 4: dfs.admin.v1.LocksReply
-	(*Lock)(nil),                  // 5: dfs.admin.v1.Lock
-	(*StatusRequest)(nil),         // 6: dfs.admin.v1.StatusRequest
-	(*StatusReply)(nil),           // 7: dfs.admin.v1.StatusReply
-	(*Backlog)(nil),               // 8: dfs.admin.v1.Backlog
-	(*Repair)(nil),                // 9: dfs.admin.v1.Repair
-	(*HealthReason)(nil),          // 10: dfs.admin.v1.HealthReason
-	(*Master)(nil),                // 11: dfs.admin.v1.Master
-	(*Server)(nil),                // 12: dfs.admin.v1.Server
-	(*Group)(nil),                 // 13: dfs.admin.v1.Group
-	(*Session)(nil),               // 14: dfs.admin.v1.Session
-	(*WhereRequest)(nil),          // 15: dfs.admin.v1.WhereRequest
-	(*WhereReply)(nil),            // 16: dfs.admin.v1.WhereReply
-	(*WhereExtent)(nil),           // 17: dfs.admin.v1.WhereExtent
-	(*WhereFragment)(nil),         // 18: dfs.admin.v1.WhereFragment
-	(*Question)(nil),              // 19: dfs.admin.v1.Question
-	(*AddMasterRequest)(nil),      // 20: dfs.admin.v1.AddMasterRequest
-	(*AddMasterReply)(nil),        // 21: dfs.admin.v1.AddMasterReply
-	(*RemoveMasterRequest)(nil),   // 22: dfs.admin.v1.RemoveMasterRequest
-	(*RemoveMasterReply)(nil),     // 23: dfs.admin.v1.RemoveMasterReply
-	(*SetServerRequest)(nil),      // 24: dfs.admin.v1.SetServerRequest
-	(*SetServerReply)(nil),        // 25: dfs.admin.v1.SetServerReply
-	(*TransferLeaderRequest)(nil), // 26: dfs.admin.v1.TransferLeaderRequest
-	(*TransferLeaderReply)(nil),   // 27: dfs.admin.v1.TransferLeaderReply
-	(*ConfigRequest)(nil),         // 28: dfs.admin.v1.ConfigRequest
-	(*ConfigReply)(nil),           // 29: dfs.admin.v1.ConfigReply
-	(*Setting)(nil),               // 30: dfs.admin.v1.Setting
-	(*SetConfigRequest)(nil),      // 31: dfs.admin.v1.SetConfigRequest
-	(*SetConfigReply)(nil),        // 32: dfs.admin.v1.SetConfigReply
-	(*BackupRequest)(nil),         // 33: dfs.admin.v1.BackupRequest
-	(*BackupPart)(nil),            // 34: dfs.admin.v1.BackupPart
-	(*CheckRequest)(nil),          // 35: dfs.admin.v1.CheckRequest
-	(*CheckReply)(nil),            // 36: dfs.admin.v1.CheckReply
-	(*Finding)(nil),               // 37: dfs.admin.v1.Finding
-	(*DrillRequest)(nil),          // 38: dfs.admin.v1.DrillRequest
-	(*DrillReply)(nil),            // 39: dfs.admin.v1.DrillReply
-	(*JobsRequest)(nil),           // 40: dfs.admin.v1.JobsRequest
-	(*JobsReply)(nil),             // 41: dfs.admin.v1.JobsReply
-	(*Job)(nil),                   // 42: dfs.admin.v1.Job
-	(*StartJobRequest)(nil),       // 43: dfs.admin.v1.StartJobRequest
-	(*StartJobReply)(nil),         // 44: dfs.admin.v1.StartJobReply
-	(*ControlJobRequest)(nil),     // 45: dfs.admin.v1.ControlJobRequest
-	(*ControlJobReply)(nil),       // 46: dfs.admin.v1.ControlJobReply
-	(*Target)(nil),                // 47: dfs.admin.v1.Target
-	(*Snapshot)(nil),              // 48: dfs.admin.v1.Snapshot
-	(*SnapshotsRequest)(nil),      // 49: dfs.admin.v1.SnapshotsRequest
-	(*SnapshotsReply)(nil),        // 50: dfs.admin.v1.SnapshotsReply
-	(*CreateSnapshotRequest)(nil), // 51: dfs.admin.v1.CreateSnapshotRequest
-	(*RemoveSnapshotRequest)(nil), // 52: dfs.admin.v1.RemoveSnapshotRequest
-	(*RemoveSnapshotReply)(nil),   // 53: dfs.admin.v1.RemoveSnapshotReply
-	(*DiffRequest)(nil),           // 54: dfs.admin.v1.DiffRequest
-	(*DiffReply)(nil),             // 55: dfs.admin.v1.DiffReply
-	(*Difference)(nil),            // 56: dfs.admin.v1.Difference
-	(*RestoreRequest)(nil),        // 57: dfs.admin.v1.RestoreRequest
-	(*RestoreReply)(nil),          // 58: dfs.admin.v1.RestoreReply
-	(*PurgeRequest)(nil),          // 59: dfs.admin.v1.PurgeRequest
-	(*PurgeReply)(nil),            // 60: dfs.admin.v1.PurgeReply
-	(*FreeSpaceRequest)(nil),      // 61: dfs.admin.v1.FreeSpaceRequest
-	(*FreeSpaceReply)(nil),        // 62: dfs.admin.v1.FreeSpaceReply
-	(*TrashRule)(nil),             // 63: dfs.admin.v1.TrashRule
-	(*SetTrashRequest)(nil),       // 64: dfs.admin.v1.SetTrashRequest
-	(*SetTrashReply)(nil),         // 65: dfs.admin.v1.SetTrashReply
-	(*TrashRequest)(nil),          // 66: dfs.admin.v1.TrashRequest
-	(*TrashReply)(nil),            // 67: dfs.admin.v1.TrashReply
-	(*Trashed)(nil),               // 68: dfs.admin.v1.Trashed
-	(*UntrashRequest)(nil),        // 69: dfs.admin.v1.UntrashRequest
-	(*UntrashReply)(nil),          // 70: dfs.admin.v1.UntrashReply
-	(*Quota)(nil),                 // 71: dfs.admin.v1.Quota
-	(*SetQuotaRequest)(nil),       // 72: dfs.admin.v1.SetQuotaRequest
-	(*SetQuotaReply)(nil),         // 73: dfs.admin.v1.SetQuotaReply
-	(*QuotasRequest)(nil),         // 74: dfs.admin.v1.QuotasRequest
-	(*QuotasReply)(nil),           // 75: dfs.admin.v1.QuotasReply
+	(*DisksRequest)(nil),          // 3: dfs.admin.v1.DisksRequest
+	(*DisksReply)(nil),            // 4: dfs.admin.v1.DisksReply
+	(*Disk)(nil),                  // 5: dfs.admin.v1.Disk
+	(*Work)(nil),                  // 6: dfs.admin.v1.Work
+	(*WatchRequest)(nil),          // 7: dfs.admin.v1.WatchRequest
+	(*WatchReply)(nil),            // 8: dfs.admin.v1.WatchReply
+	(*PageLinkRequest)(nil),       // 9: dfs.admin.v1.PageLinkRequest
+	(*PageLinkReply)(nil),         // 10: dfs.admin.v1.PageLinkReply
+	(*RestartTurnRequest)(nil),    // 11: dfs.admin.v1.RestartTurnRequest
+	(*RestartTurnReply)(nil),      // 12: dfs.admin.v1.RestartTurnReply
+	(*LocksRequest)(nil),          // 13: dfs.admin.v1.LocksRequest
+	(*LocksReply)(nil),            // 14: dfs.admin.v1.LocksReply
+	(*Lock)(nil),                  // 15: dfs.admin.v1.Lock
+	(*StatusRequest)(nil),         // 16: dfs.admin.v1.StatusRequest
+	(*StatusReply)(nil),           // 17: dfs.admin.v1.StatusReply
+	(*Backlog)(nil),               // 18: dfs.admin.v1.Backlog
+	(*Repair)(nil),                // 19: dfs.admin.v1.Repair
+	(*HealthReason)(nil),          // 20: dfs.admin.v1.HealthReason
+	(*Master)(nil),                // 21: dfs.admin.v1.Master
+	(*Server)(nil),                // 22: dfs.admin.v1.Server
+	(*Group)(nil),                 // 23: dfs.admin.v1.Group
+	(*Session)(nil),               // 24: dfs.admin.v1.Session
+	(*WhereRequest)(nil),          // 25: dfs.admin.v1.WhereRequest
+	(*WhereReply)(nil),            // 26: dfs.admin.v1.WhereReply
+	(*WhereExtent)(nil),           // 27: dfs.admin.v1.WhereExtent
+	(*WhereFragment)(nil),         // 28: dfs.admin.v1.WhereFragment
+	(*Question)(nil),              // 29: dfs.admin.v1.Question
+	(*AddMasterRequest)(nil),      // 30: dfs.admin.v1.AddMasterRequest
+	(*AddMasterReply)(nil),        // 31: dfs.admin.v1.AddMasterReply
+	(*RemoveMasterRequest)(nil),   // 32: dfs.admin.v1.RemoveMasterRequest
+	(*RemoveMasterReply)(nil),     // 33: dfs.admin.v1.RemoveMasterReply
+	(*SetServerRequest)(nil),      // 34: dfs.admin.v1.SetServerRequest
+	(*SetServerReply)(nil),        // 35: dfs.admin.v1.SetServerReply
+	(*TransferLeaderRequest)(nil), // 36: dfs.admin.v1.TransferLeaderRequest
+	(*TransferLeaderReply)(nil),   // 37: dfs.admin.v1.TransferLeaderReply
+	(*ConfigRequest)(nil),         // 38: dfs.admin.v1.ConfigRequest
+	(*ConfigReply)(nil),           // 39: dfs.admin.v1.ConfigReply
+	(*Setting)(nil),               // 40: dfs.admin.v1.Setting
+	(*SetConfigRequest)(nil),      // 41: dfs.admin.v1.SetConfigRequest
+	(*SetConfigReply)(nil),        // 42: dfs.admin.v1.SetConfigReply
+	(*BackupRequest)(nil),         // 43: dfs.admin.v1.BackupRequest
+	(*BackupPart)(nil),            // 44: dfs.admin.v1.BackupPart
+	(*CheckRequest)(nil),          // 45: dfs.admin.v1.CheckRequest
+	(*CheckReply)(nil),            // 46: dfs.admin.v1.CheckReply
+	(*Finding)(nil),               // 47: dfs.admin.v1.Finding
+	(*DrillRequest)(nil),          // 48: dfs.admin.v1.DrillRequest
+	(*DrillReply)(nil),            // 49: dfs.admin.v1.DrillReply
+	(*JobsRequest)(nil),           // 50: dfs.admin.v1.JobsRequest
+	(*JobsReply)(nil),             // 51: dfs.admin.v1.JobsReply
+	(*Job)(nil),                   // 52: dfs.admin.v1.Job
+	(*StartJobRequest)(nil),       // 53: dfs.admin.v1.StartJobRequest
+	(*StartJobReply)(nil),         // 54: dfs.admin.v1.StartJobReply
+	(*ControlJobRequest)(nil),     // 55: dfs.admin.v1.ControlJobRequest
+	(*ControlJobReply)(nil),       // 56: dfs.admin.v1.ControlJobReply
+	(*Target)(nil),                // 57: dfs.admin.v1.Target
+	(*Snapshot)(nil),              // 58: dfs.admin.v1.Snapshot
+	(*SnapshotsRequest)(nil),      // 59: dfs.admin.v1.SnapshotsRequest
+	(*SnapshotsReply)(nil),        // 60: dfs.admin.v1.SnapshotsReply
+	(*CreateSnapshotRequest)(nil), // 61: dfs.admin.v1.CreateSnapshotRequest
+	(*RemoveSnapshotRequest)(nil), // 62: dfs.admin.v1.RemoveSnapshotRequest
+	(*RemoveSnapshotReply)(nil),   // 63: dfs.admin.v1.RemoveSnapshotReply
+	(*DiffRequest)(nil),           // 64: dfs.admin.v1.DiffRequest
+	(*DiffReply)(nil),             // 65: dfs.admin.v1.DiffReply
+	(*Difference)(nil),            // 66: dfs.admin.v1.Difference
+	(*RestoreRequest)(nil),        // 67: dfs.admin.v1.RestoreRequest
+	(*RestoreReply)(nil),          // 68: dfs.admin.v1.RestoreReply
+	(*PurgeRequest)(nil),          // 69: dfs.admin.v1.PurgeRequest
+	(*PurgeReply)(nil),            // 70: dfs.admin.v1.PurgeReply
+	(*FreeSpaceRequest)(nil),      // 71: dfs.admin.v1.FreeSpaceRequest
+	(*FreeSpaceReply)(nil),        // 72: dfs.admin.v1.FreeSpaceReply
+	(*TrashRule)(nil),             // 73: dfs.admin.v1.TrashRule
+	(*SetTrashRequest)(nil),       // 74: dfs.admin.v1.SetTrashRequest
+	(*SetTrashReply)(nil),         // 75: dfs.admin.v1.SetTrashReply
+	(*TrashRequest)(nil),          // 76: dfs.admin.v1.TrashRequest
+	(*TrashReply)(nil),            // 77: dfs.admin.v1.TrashReply
+	(*Trashed)(nil),               // 78: dfs.admin.v1.Trashed
+	(*UntrashRequest)(nil),        // 79: dfs.admin.v1.UntrashRequest
+	(*UntrashReply)(nil),          // 80: dfs.admin.v1.UntrashReply
+	(*Quota)(nil),                 // 81: dfs.admin.v1.Quota
+	(*SetQuotaRequest)(nil),       // 82: dfs.admin.v1.SetQuotaRequest
+	(*SetQuotaReply)(nil),         // 83: dfs.admin.v1.SetQuotaReply
+	(*QuotasRequest)(nil),         // 84: dfs.admin.v1.QuotasRequest
+	(*QuotasReply)(nil),           // 85: dfs.admin.v1.QuotasReply
+	(*WatchReply_Row)(nil),        // 86: dfs.admin.v1.WatchReply.Row
+	(*WatchReply_Operation)(nil),  // 87: dfs.admin.v1.WatchReply.Operation
 }
 var file_admin_proto_depIdxs = []int32{
-	5,  // 0: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
-	10, // 1: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
-	11, // 2: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
-	12, // 3: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
-	13, // 4: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
-	14, // 5: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
-	9,  // 6: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
-	8,  // 7: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
-	17, // 8: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
-	18, // 9: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
-	15, // 10: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
-	49, // 11: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
-	66, // 12: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
-	69, // 13: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
-	74, // 14: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
-	0,  // 15: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
-	30, // 16: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
-	37, // 17: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
-	42, // 18: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
-	1,  // 19: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
-	48, // 20: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
-	47, // 21: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
-	56, // 22: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
-	47, // 23: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
-	47, // 24: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
-	63, // 25: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
-	63, // 26: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
-	68, // 27: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
-	2,  // 28: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
-	2,  // 29: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
-	71, // 30: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
-	71, // 31: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
-	6,  // 32: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	15, // 33: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	3,  // 34: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	20, // 35: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	22, // 36: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	24, // 37: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	26, // 38: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	28, // 39: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	31, // 40: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	33, // 41: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	40, // 42: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	43, // 43: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	45, // 44: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	38, // 45: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	35, // 46: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	49, // 47: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
-	51, // 48: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
-	52, // 49: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
-	54, // 50: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
-	57, // 51: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
-	59, // 52: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
-	61, // 53: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
-	64, // 54: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
-	72, // 55: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
-	74, // 56: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
-	7,  // 57: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	16, // 58: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	4,  // 59: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	21, // 60: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	23, // 61: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	25, // 62: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	27, // 63: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	29, // 64: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	32, // 65: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	34, // 66: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	41, // 67: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	44, // 68: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	46, // 69: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	39, // 70: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	36, // 71: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	50, // 72: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
-	48, // 73: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
-	53, // 74: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
-	55, // 75: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
-	58, // 76: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
-	60, // 77: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
-	62, // 78: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
-	65, // 79: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
-	73, // 80: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
-	75, // 81: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
-	57, // [57:82] is the sub-list for method output_type
-	32, // [32:57] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	5,  // 0: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
+	57, // 1: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
+	24, // 2: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
+	86, // 3: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
+	87, // 4: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
+	15, // 5: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
+	20, // 6: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
+	21, // 7: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
+	22, // 8: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
+	23, // 9: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
+	24, // 10: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
+	19, // 11: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
+	18, // 12: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
+	6,  // 13: dfs.admin.v1.StatusReply.work:type_name -> dfs.admin.v1.Work
+	6,  // 14: dfs.admin.v1.Session.work:type_name -> dfs.admin.v1.Work
+	27, // 15: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
+	28, // 16: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
+	25, // 17: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
+	59, // 18: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
+	76, // 19: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
+	79, // 20: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
+	84, // 21: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
+	0,  // 22: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
+	40, // 23: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
+	47, // 24: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
+	52, // 25: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
+	1,  // 26: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
+	58, // 27: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
+	57, // 28: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
+	66, // 29: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
+	57, // 30: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
+	57, // 31: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
+	73, // 32: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
+	73, // 33: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
+	78, // 34: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
+	2,  // 35: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	2,  // 36: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	81, // 37: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	81, // 38: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	6,  // 39: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
+	16, // 40: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	25, // 41: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	13, // 42: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	30, // 43: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	32, // 44: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	34, // 45: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	36, // 46: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	38, // 47: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	41, // 48: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	43, // 49: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	50, // 50: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	53, // 51: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	55, // 52: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	48, // 53: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	45, // 54: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	59, // 55: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	61, // 56: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	62, // 57: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	64, // 58: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	67, // 59: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	69, // 60: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	71, // 61: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	74, // 62: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	82, // 63: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	84, // 64: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	11, // 65: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
+	3,  // 66: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
+	7,  // 67: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
+	9,  // 68: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
+	17, // 69: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	26, // 70: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	14, // 71: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	31, // 72: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	33, // 73: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	35, // 74: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	37, // 75: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	39, // 76: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	42, // 77: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	44, // 78: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	51, // 79: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	54, // 80: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	56, // 81: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	49, // 82: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	46, // 83: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	60, // 84: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	58, // 85: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	63, // 86: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	65, // 87: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	68, // 88: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	70, // 89: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	72, // 90: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	75, // 91: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	83, // 92: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	85, // 93: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	12, // 94: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
+	4,  // 95: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
+	8,  // 96: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
+	10, // 97: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
+	69, // [69:98] is the sub-list for method output_type
+	40, // [40:69] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
@@ -5645,21 +6508,23 @@ func file_admin_proto_init() {
 	if File_admin_proto != nil {
 		return
 	}
-	file_admin_proto_msgTypes[16].OneofWrappers = []any{
+	file_admin_proto_msgTypes[26].OneofWrappers = []any{
 		(*Question_Where)(nil),
 		(*Question_Snapshots)(nil),
 		(*Question_Trash)(nil),
 		(*Question_Untrash)(nil),
 		(*Question_Quotas)(nil),
 	}
-	file_admin_proto_msgTypes[69].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[79].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[83].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[84].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_proto_rawDesc), len(file_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   73,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -46,6 +46,10 @@ const (
 	Admin_SetTrash_FullMethodName       = "/dfs.admin.v1.Admin/SetTrash"
 	Admin_SetQuota_FullMethodName       = "/dfs.admin.v1.Admin/SetQuota"
 	Admin_Quotas_FullMethodName         = "/dfs.admin.v1.Admin/Quotas"
+	Admin_RestartTurn_FullMethodName    = "/dfs.admin.v1.Admin/RestartTurn"
+	Admin_Disks_FullMethodName          = "/dfs.admin.v1.Admin/Disks"
+	Admin_Watch_FullMethodName          = "/dfs.admin.v1.Admin/Watch"
+	Admin_PageLink_FullMethodName       = "/dfs.admin.v1.Admin/PageLink"
 )
 
 // AdminClient is the client API for Admin service.
@@ -92,6 +96,14 @@ type AdminClient interface {
 	// SetQuota sets limits. The caller repeats it until the reply says ready.
 	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaReply, error)
 	Quotas(ctx context.Context, in *QuotasRequest, opts ...grpc.CallOption) (*QuotasReply, error)
+	// RestartTurn lets the daemons of a cluster restart one at a time. The caller repeats it until the reply has no reason to wait.
+	RestartTurn(ctx context.Context, in *RestartTurnRequest, opts ...grpc.CallOption) (*RestartTurnReply, error)
+	// Disks lists the data folders of the chunk servers that answer.
+	Disks(ctx context.Context, in *DisksRequest, opts ...grpc.CallOption) (*DisksReply, error)
+	// Watch sends what programs do on the mounts, until the caller ends it.
+	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchReply], error)
+	// PageLink makes a link that logs a browser in to the page of this master, once. It needs no leader.
+	PageLink(ctx context.Context, in *PageLinkRequest, opts ...grpc.CallOption) (*PageLinkReply, error)
 }
 
 type adminClient struct {
@@ -388,6 +400,55 @@ func (c *adminClient) Quotas(ctx context.Context, in *QuotasRequest, opts ...grp
 	return out, nil
 }
 
+func (c *adminClient) RestartTurn(ctx context.Context, in *RestartTurnRequest, opts ...grpc.CallOption) (*RestartTurnReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestartTurnReply)
+	err := c.cc.Invoke(ctx, Admin_RestartTurn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Disks(ctx context.Context, in *DisksRequest, opts ...grpc.CallOption) (*DisksReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DisksReply)
+	err := c.cc.Invoke(ctx, Admin_Disks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchReply], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[4], Admin_Watch_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchRequest, WatchReply]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_WatchClient = grpc.ServerStreamingClient[WatchReply]
+
+func (c *adminClient) PageLink(ctx context.Context, in *PageLinkRequest, opts ...grpc.CallOption) (*PageLinkReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PageLinkReply)
+	err := c.cc.Invoke(ctx, Admin_PageLink_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -432,6 +493,14 @@ type AdminServer interface {
 	// SetQuota sets limits. The caller repeats it until the reply says ready.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaReply, error)
 	Quotas(context.Context, *QuotasRequest) (*QuotasReply, error)
+	// RestartTurn lets the daemons of a cluster restart one at a time. The caller repeats it until the reply has no reason to wait.
+	RestartTurn(context.Context, *RestartTurnRequest) (*RestartTurnReply, error)
+	// Disks lists the data folders of the chunk servers that answer.
+	Disks(context.Context, *DisksRequest) (*DisksReply, error)
+	// Watch sends what programs do on the mounts, until the caller ends it.
+	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchReply]) error
+	// PageLink makes a link that logs a browser in to the page of this master, once. It needs no leader.
+	PageLink(context.Context, *PageLinkRequest) (*PageLinkReply, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -516,6 +585,18 @@ func (UnimplementedAdminServer) SetQuota(context.Context, *SetQuotaRequest) (*Se
 }
 func (UnimplementedAdminServer) Quotas(context.Context, *QuotasRequest) (*QuotasReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Quotas not implemented")
+}
+func (UnimplementedAdminServer) RestartTurn(context.Context, *RestartTurnRequest) (*RestartTurnReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RestartTurn not implemented")
+}
+func (UnimplementedAdminServer) Disks(context.Context, *DisksRequest) (*DisksReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Disks not implemented")
+}
+func (UnimplementedAdminServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchReply]) error {
+	return status.Error(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedAdminServer) PageLink(context.Context, *PageLinkRequest) (*PageLinkReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method PageLink not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -960,6 +1041,71 @@ func _Admin_Quotas_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_RestartTurn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestartTurnRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RestartTurn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RestartTurn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RestartTurn(ctx, req.(*RestartTurnRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Disks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DisksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Disks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Disks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Disks(ctx, req.(*DisksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Watch_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).Watch(m, &grpc.GenericServerStream[WatchRequest, WatchReply]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_WatchServer = grpc.ServerStreamingServer[WatchReply]
+
+func _Admin_PageLink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PageLinkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).PageLink(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_PageLink_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).PageLink(ctx, req.(*PageLinkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1051,6 +1197,18 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Quotas",
 			Handler:    _Admin_Quotas_Handler,
 		},
+		{
+			MethodName: "RestartTurn",
+			Handler:    _Admin_RestartTurn_Handler,
+		},
+		{
+			MethodName: "Disks",
+			Handler:    _Admin_Disks_Handler,
+		},
+		{
+			MethodName: "PageLink",
+			Handler:    _Admin_PageLink_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -1071,6 +1229,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Restore",
 			Handler:       _Admin_Restore_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Watch",
+			Handler:       _Admin_Watch_Handler,
 			ServerStreams: true,
 		},
 	},

@@ -1272,6 +1272,94 @@ func (x *PingReply) GetTrouble() uint32 {
 	return 0
 }
 
+type DisksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DisksRequest) Reset() {
+	*x = DisksRequest{}
+	mi := &file_chunk_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DisksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DisksRequest) ProtoMessage() {}
+
+func (x *DisksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DisksRequest.ProtoReflect.Descriptor instead.
+func (*DisksRequest) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *DisksRequest) GetCluster() uint64 {
+	if x != nil {
+		return x.Cluster
+	}
+	return 0
+}
+
+type DisksReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Disks         []*DisksReply_Disk     `protobuf:"bytes,1,rep,name=disks,proto3" json:"disks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DisksReply) Reset() {
+	*x = DisksReply{}
+	mi := &file_chunk_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DisksReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DisksReply) ProtoMessage() {}
+
+func (x *DisksReply) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DisksReply.ProtoReflect.Descriptor instead.
+func (*DisksReply) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *DisksReply) GetDisks() []*DisksReply_Disk {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
 type VerifyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -1284,7 +1372,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_chunk_proto_msgTypes[18]
+	mi := &file_chunk_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1384,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[18]
+	mi := &file_chunk_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1397,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{18}
+	return file_chunk_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *VerifyRequest) GetCluster() uint64 {
@@ -1351,7 +1439,7 @@ type VerifyFragment struct {
 
 func (x *VerifyFragment) Reset() {
 	*x = VerifyFragment{}
-	mi := &file_chunk_proto_msgTypes[19]
+	mi := &file_chunk_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1451,7 @@ func (x *VerifyFragment) String() string {
 func (*VerifyFragment) ProtoMessage() {}
 
 func (x *VerifyFragment) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[19]
+	mi := &file_chunk_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1464,7 @@ func (x *VerifyFragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFragment.ProtoReflect.Descriptor instead.
 func (*VerifyFragment) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{19}
+	return file_chunk_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VerifyFragment) GetChunk() uint64 {
@@ -1411,7 +1499,7 @@ type VerifyReply struct {
 
 func (x *VerifyReply) Reset() {
 	*x = VerifyReply{}
-	mi := &file_chunk_proto_msgTypes[20]
+	mi := &file_chunk_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1511,7 @@ func (x *VerifyReply) String() string {
 func (*VerifyReply) ProtoMessage() {}
 
 func (x *VerifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[20]
+	mi := &file_chunk_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1524,7 @@ func (x *VerifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyReply.ProtoReflect.Descriptor instead.
 func (*VerifyReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{20}
+	return file_chunk_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *VerifyReply) GetChunk() uint64 {
@@ -1474,7 +1562,7 @@ type BackupInfo struct {
 
 func (x *BackupInfo) Reset() {
 	*x = BackupInfo{}
-	mi := &file_chunk_proto_msgTypes[21]
+	mi := &file_chunk_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +1574,7 @@ func (x *BackupInfo) String() string {
 func (*BackupInfo) ProtoMessage() {}
 
 func (x *BackupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[21]
+	mi := &file_chunk_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +1587,7 @@ func (x *BackupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupInfo.ProtoReflect.Descriptor instead.
 func (*BackupInfo) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{21}
+	return file_chunk_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BackupInfo) GetCluster() uint64 {
@@ -1557,7 +1645,7 @@ type PutBackupPart struct {
 
 func (x *PutBackupPart) Reset() {
 	*x = PutBackupPart{}
-	mi := &file_chunk_proto_msgTypes[22]
+	mi := &file_chunk_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1569,7 +1657,7 @@ func (x *PutBackupPart) String() string {
 func (*PutBackupPart) ProtoMessage() {}
 
 func (x *PutBackupPart) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[22]
+	mi := &file_chunk_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1582,7 +1670,7 @@ func (x *PutBackupPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackupPart.ProtoReflect.Descriptor instead.
 func (*PutBackupPart) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{22}
+	return file_chunk_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutBackupPart) GetInfo() *BackupInfo {
@@ -1628,7 +1716,7 @@ type PutBackupReply struct {
 
 func (x *PutBackupReply) Reset() {
 	*x = PutBackupReply{}
-	mi := &file_chunk_proto_msgTypes[23]
+	mi := &file_chunk_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1728,7 @@ func (x *PutBackupReply) String() string {
 func (*PutBackupReply) ProtoMessage() {}
 
 func (x *PutBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[23]
+	mi := &file_chunk_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1741,7 @@ func (x *PutBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackupReply.ProtoReflect.Descriptor instead.
 func (*PutBackupReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{23}
+	return file_chunk_proto_rawDescGZIP(), []int{25}
 }
 
 type BackupsRequest struct {
@@ -1664,7 +1752,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_chunk_proto_msgTypes[24]
+	mi := &file_chunk_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1764,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[24]
+	mi := &file_chunk_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1777,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{24}
+	return file_chunk_proto_rawDescGZIP(), []int{26}
 }
 
 type BackupsReply struct {
@@ -1701,7 +1789,7 @@ type BackupsReply struct {
 
 func (x *BackupsReply) Reset() {
 	*x = BackupsReply{}
-	mi := &file_chunk_proto_msgTypes[25]
+	mi := &file_chunk_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1801,7 @@ func (x *BackupsReply) String() string {
 func (*BackupsReply) ProtoMessage() {}
 
 func (x *BackupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[25]
+	mi := &file_chunk_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1814,7 @@ func (x *BackupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsReply.ProtoReflect.Descriptor instead.
 func (*BackupsReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{25}
+	return file_chunk_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BackupsReply) GetBackups() []*BackupInfo {
@@ -1745,7 +1833,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_chunk_proto_msgTypes[26]
+	mi := &file_chunk_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1757,7 +1845,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[26]
+	mi := &file_chunk_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1770,7 +1858,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{26}
+	return file_chunk_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -1789,7 +1877,7 @@ type BackupData struct {
 
 func (x *BackupData) Reset() {
 	*x = BackupData{}
-	mi := &file_chunk_proto_msgTypes[27]
+	mi := &file_chunk_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +1889,7 @@ func (x *BackupData) String() string {
 func (*BackupData) ProtoMessage() {}
 
 func (x *BackupData) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[27]
+	mi := &file_chunk_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +1902,7 @@ func (x *BackupData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupData.ProtoReflect.Descriptor instead.
 func (*BackupData) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{27}
+	return file_chunk_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BackupData) GetData() []byte {
@@ -1834,7 +1922,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_chunk_proto_msgTypes[28]
+	mi := &file_chunk_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1846,7 +1934,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[28]
+	mi := &file_chunk_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1859,7 +1947,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{28}
+	return file_chunk_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -1884,7 +1972,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_chunk_proto_msgTypes[29]
+	mi := &file_chunk_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +1984,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[29]
+	mi := &file_chunk_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +1997,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{29}
+	return file_chunk_proto_rawDescGZIP(), []int{31}
 }
 
 type IntentsReply_Record struct {
@@ -1924,7 +2012,7 @@ type IntentsReply_Record struct {
 
 func (x *IntentsReply_Record) Reset() {
 	*x = IntentsReply_Record{}
-	mi := &file_chunk_proto_msgTypes[30]
+	mi := &file_chunk_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1936,7 +2024,7 @@ func (x *IntentsReply_Record) String() string {
 func (*IntentsReply_Record) ProtoMessage() {}
 
 func (x *IntentsReply_Record) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[30]
+	mi := &file_chunk_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1978,6 +2066,74 @@ func (x *IntentsReply_Record) GetIntents() []byte {
 		return x.Intents
 	}
 	return nil
+}
+
+type DisksReply_Disk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Dir           []byte                 `protobuf:"bytes,1,opt,name=dir,proto3" json:"dir,omitempty"`
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // ok, full, read-only, hung, unreadable
+	TotalBytes    uint64                 `protobuf:"varint,3,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	FreeBytes     uint64                 `protobuf:"varint,4,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // above the reserve
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DisksReply_Disk) Reset() {
+	*x = DisksReply_Disk{}
+	mi := &file_chunk_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DisksReply_Disk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DisksReply_Disk) ProtoMessage() {}
+
+func (x *DisksReply_Disk) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DisksReply_Disk.ProtoReflect.Descriptor instead.
+func (*DisksReply_Disk) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{19, 0}
+}
+
+func (x *DisksReply_Disk) GetDir() []byte {
+	if x != nil {
+		return x.Dir
+	}
+	return nil
+}
+
+func (x *DisksReply_Disk) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *DisksReply_Disk) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *DisksReply_Disk) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
 }
 
 var File_chunk_proto protoreflect.FileDescriptor
@@ -2090,7 +2246,19 @@ const file_chunk_proto_rawDesc = "" +
 	"\x05files\x18\x05 \x01(\fR\x05files\x12\x1d\n" +
 	"\atrouble\x18\x06 \x01(\rH\x00R\atrouble\x88\x01\x01B\n" +
 	"\n" +
-	"\b_trouble\"\x93\x01\n" +
+	"\b_trouble\"(\n" +
+	"\fDisksRequest\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\x06R\acluster\"\xb1\x01\n" +
+	"\n" +
+	"DisksReply\x123\n" +
+	"\x05disks\x18\x01 \x03(\v2\x1d.dfs.chunk.v1.DisksReply.DiskR\x05disks\x1an\n" +
+	"\x04Disk\x12\x10\n" +
+	"\x03dir\x18\x01 \x01(\fR\x03dir\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1f\n" +
+	"\vtotal_bytes\x18\x03 \x01(\x04R\n" +
+	"totalBytes\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x04 \x01(\x04R\tfreeBytes\"\x93\x01\n" +
 	"\rVerifyRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12:\n" +
 	"\tfragments\x18\x02 \x03(\v2\x1c.dfs.chunk.v1.VerifyFragmentR\tfragments\x12\x14\n" +
@@ -2131,7 +2299,7 @@ const file_chunk_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x14\n" +
 	"\x05nanos\x18\x02 \x01(\x03R\x05nanos\"\f\n" +
 	"\n" +
-	"LeaveReply2\xdc\x06\n" +
+	"LeaveReply2\x9b\a\n" +
 	"\x05Chunk\x12D\n" +
 	"\x06Append\x12\x1b.dfs.chunk.v1.AppendRequest\x1a\x19.dfs.chunk.v1.AppendReply(\x010\x01\x12:\n" +
 	"\x04Read\x12\x19.dfs.chunk.v1.ReadRequest\x1a\x17.dfs.chunk.v1.ReadReply\x12:\n" +
@@ -2140,7 +2308,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\x04Stat\x12\x19.dfs.chunk.v1.StatRequest\x1a\x17.dfs.chunk.v1.StatReply\x12<\n" +
 	"\x04List\x12\x19.dfs.chunk.v1.ListRequest\x1a\x17.dfs.chunk.v1.ListReply0\x01\x12?\n" +
 	"\x05Fetch\x12\x1a.dfs.chunk.v1.FetchRequest\x1a\x18.dfs.chunk.v1.FetchReply0\x01\x12:\n" +
-	"\x04Ping\x12\x19.dfs.chunk.v1.PingRequest\x1a\x17.dfs.chunk.v1.PingReply\x12B\n" +
+	"\x04Ping\x12\x19.dfs.chunk.v1.PingRequest\x1a\x17.dfs.chunk.v1.PingReply\x12=\n" +
+	"\x05Disks\x12\x1a.dfs.chunk.v1.DisksRequest\x1a\x18.dfs.chunk.v1.DisksReply\x12B\n" +
 	"\x06Verify\x12\x1b.dfs.chunk.v1.VerifyRequest\x1a\x19.dfs.chunk.v1.VerifyReply0\x01\x12=\n" +
 	"\x05Leave\x12\x1a.dfs.chunk.v1.LeaveRequest\x1a\x18.dfs.chunk.v1.LeaveReply\x12H\n" +
 	"\tPutBackup\x12\x1b.dfs.chunk.v1.PutBackupPart\x1a\x1c.dfs.chunk.v1.PutBackupReply(\x01\x12C\n" +
@@ -2159,7 +2328,7 @@ func file_chunk_proto_rawDescGZIP() []byte {
 	return file_chunk_proto_rawDescData
 }
 
-var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_chunk_proto_goTypes = []any{
 	(*Hop)(nil),                 // 0: dfs.chunk.v1.Hop
 	(*AppendRequest)(nil),       // 1: dfs.chunk.v1.AppendRequest
@@ -2179,59 +2348,65 @@ var file_chunk_proto_goTypes = []any{
 	(*FetchReply)(nil),          // 15: dfs.chunk.v1.FetchReply
 	(*PingRequest)(nil),         // 16: dfs.chunk.v1.PingRequest
 	(*PingReply)(nil),           // 17: dfs.chunk.v1.PingReply
-	(*VerifyRequest)(nil),       // 18: dfs.chunk.v1.VerifyRequest
-	(*VerifyFragment)(nil),      // 19: dfs.chunk.v1.VerifyFragment
-	(*VerifyReply)(nil),         // 20: dfs.chunk.v1.VerifyReply
-	(*BackupInfo)(nil),          // 21: dfs.chunk.v1.BackupInfo
-	(*PutBackupPart)(nil),       // 22: dfs.chunk.v1.PutBackupPart
-	(*PutBackupReply)(nil),      // 23: dfs.chunk.v1.PutBackupReply
-	(*BackupsRequest)(nil),      // 24: dfs.chunk.v1.BackupsRequest
-	(*BackupsReply)(nil),        // 25: dfs.chunk.v1.BackupsReply
-	(*GetBackupRequest)(nil),    // 26: dfs.chunk.v1.GetBackupRequest
-	(*BackupData)(nil),          // 27: dfs.chunk.v1.BackupData
-	(*LeaveRequest)(nil),        // 28: dfs.chunk.v1.LeaveRequest
-	(*LeaveReply)(nil),          // 29: dfs.chunk.v1.LeaveReply
-	(*IntentsReply_Record)(nil), // 30: dfs.chunk.v1.IntentsReply.Record
+	(*DisksRequest)(nil),        // 18: dfs.chunk.v1.DisksRequest
+	(*DisksReply)(nil),          // 19: dfs.chunk.v1.DisksReply
+	(*VerifyRequest)(nil),       // 20: dfs.chunk.v1.VerifyRequest
+	(*VerifyFragment)(nil),      // 21: dfs.chunk.v1.VerifyFragment
+	(*VerifyReply)(nil),         // 22: dfs.chunk.v1.VerifyReply
+	(*BackupInfo)(nil),          // 23: dfs.chunk.v1.BackupInfo
+	(*PutBackupPart)(nil),       // 24: dfs.chunk.v1.PutBackupPart
+	(*PutBackupReply)(nil),      // 25: dfs.chunk.v1.PutBackupReply
+	(*BackupsRequest)(nil),      // 26: dfs.chunk.v1.BackupsRequest
+	(*BackupsReply)(nil),        // 27: dfs.chunk.v1.BackupsReply
+	(*GetBackupRequest)(nil),    // 28: dfs.chunk.v1.GetBackupRequest
+	(*BackupData)(nil),          // 29: dfs.chunk.v1.BackupData
+	(*LeaveRequest)(nil),        // 30: dfs.chunk.v1.LeaveRequest
+	(*LeaveReply)(nil),          // 31: dfs.chunk.v1.LeaveReply
+	(*IntentsReply_Record)(nil), // 32: dfs.chunk.v1.IntentsReply.Record
+	(*DisksReply_Disk)(nil),     // 33: dfs.chunk.v1.DisksReply.Disk
 }
 var file_chunk_proto_depIdxs = []int32{
 	0,  // 0: dfs.chunk.v1.AppendRequest.forward:type_name -> dfs.chunk.v1.Hop
-	30, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
+	32, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
 	11, // 2: dfs.chunk.v1.StatReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
 	11, // 3: dfs.chunk.v1.ListReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
-	19, // 4: dfs.chunk.v1.VerifyRequest.fragments:type_name -> dfs.chunk.v1.VerifyFragment
-	21, // 5: dfs.chunk.v1.PutBackupPart.info:type_name -> dfs.chunk.v1.BackupInfo
-	21, // 6: dfs.chunk.v1.BackupsReply.backups:type_name -> dfs.chunk.v1.BackupInfo
-	1,  // 7: dfs.chunk.v1.Chunk.Append:input_type -> dfs.chunk.v1.AppendRequest
-	3,  // 8: dfs.chunk.v1.Chunk.Read:input_type -> dfs.chunk.v1.ReadRequest
-	5,  // 9: dfs.chunk.v1.Chunk.Seal:input_type -> dfs.chunk.v1.SealRequest
-	7,  // 10: dfs.chunk.v1.Chunk.Intents:input_type -> dfs.chunk.v1.IntentsRequest
-	9,  // 11: dfs.chunk.v1.Chunk.Stat:input_type -> dfs.chunk.v1.StatRequest
-	12, // 12: dfs.chunk.v1.Chunk.List:input_type -> dfs.chunk.v1.ListRequest
-	14, // 13: dfs.chunk.v1.Chunk.Fetch:input_type -> dfs.chunk.v1.FetchRequest
-	16, // 14: dfs.chunk.v1.Chunk.Ping:input_type -> dfs.chunk.v1.PingRequest
-	18, // 15: dfs.chunk.v1.Chunk.Verify:input_type -> dfs.chunk.v1.VerifyRequest
-	28, // 16: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
-	22, // 17: dfs.chunk.v1.Chunk.PutBackup:input_type -> dfs.chunk.v1.PutBackupPart
-	24, // 18: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
-	26, // 19: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
-	2,  // 20: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
-	4,  // 21: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
-	6,  // 22: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
-	8,  // 23: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
-	10, // 24: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
-	13, // 25: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
-	15, // 26: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
-	17, // 27: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
-	20, // 28: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
-	29, // 29: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
-	23, // 30: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
-	25, // 31: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
-	27, // 32: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
-	20, // [20:33] is the sub-list for method output_type
-	7,  // [7:20] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	33, // 4: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
+	21, // 5: dfs.chunk.v1.VerifyRequest.fragments:type_name -> dfs.chunk.v1.VerifyFragment
+	23, // 6: dfs.chunk.v1.PutBackupPart.info:type_name -> dfs.chunk.v1.BackupInfo
+	23, // 7: dfs.chunk.v1.BackupsReply.backups:type_name -> dfs.chunk.v1.BackupInfo
+	1,  // 8: dfs.chunk.v1.Chunk.Append:input_type -> dfs.chunk.v1.AppendRequest
+	3,  // 9: dfs.chunk.v1.Chunk.Read:input_type -> dfs.chunk.v1.ReadRequest
+	5,  // 10: dfs.chunk.v1.Chunk.Seal:input_type -> dfs.chunk.v1.SealRequest
+	7,  // 11: dfs.chunk.v1.Chunk.Intents:input_type -> dfs.chunk.v1.IntentsRequest
+	9,  // 12: dfs.chunk.v1.Chunk.Stat:input_type -> dfs.chunk.v1.StatRequest
+	12, // 13: dfs.chunk.v1.Chunk.List:input_type -> dfs.chunk.v1.ListRequest
+	14, // 14: dfs.chunk.v1.Chunk.Fetch:input_type -> dfs.chunk.v1.FetchRequest
+	16, // 15: dfs.chunk.v1.Chunk.Ping:input_type -> dfs.chunk.v1.PingRequest
+	18, // 16: dfs.chunk.v1.Chunk.Disks:input_type -> dfs.chunk.v1.DisksRequest
+	20, // 17: dfs.chunk.v1.Chunk.Verify:input_type -> dfs.chunk.v1.VerifyRequest
+	30, // 18: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
+	24, // 19: dfs.chunk.v1.Chunk.PutBackup:input_type -> dfs.chunk.v1.PutBackupPart
+	26, // 20: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
+	28, // 21: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
+	2,  // 22: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
+	4,  // 23: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
+	6,  // 24: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
+	8,  // 25: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
+	10, // 26: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
+	13, // 27: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
+	15, // 28: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
+	17, // 29: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
+	19, // 30: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
+	22, // 31: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
+	31, // 32: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
+	25, // 33: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
+	27, // 34: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
+	29, // 35: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
+	22, // [22:36] is the sub-list for method output_type
+	8,  // [8:22] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_chunk_proto_init() }
@@ -2246,7 +2421,7 @@ func file_chunk_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_chunk_proto_rawDesc), len(file_chunk_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,7 @@ const (
 	Chunk_List_FullMethodName      = "/dfs.chunk.v1.Chunk/List"
 	Chunk_Fetch_FullMethodName     = "/dfs.chunk.v1.Chunk/Fetch"
 	Chunk_Ping_FullMethodName      = "/dfs.chunk.v1.Chunk/Ping"
+	Chunk_Disks_FullMethodName     = "/dfs.chunk.v1.Chunk/Disks"
 	Chunk_Verify_FullMethodName    = "/dfs.chunk.v1.Chunk/Verify"
 	Chunk_Leave_FullMethodName     = "/dfs.chunk.v1.Chunk/Leave"
 	Chunk_PutBackup_FullMethodName = "/dfs.chunk.v1.Chunk/PutBackup"
@@ -59,6 +60,8 @@ type ChunkClient interface {
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchReply], error)
 	// Ping replies when the server and its disks work.
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingReply, error)
+	// Disks lists the data folders. It answers also when none works.
+	Disks(ctx context.Context, in *DisksRequest, opts ...grpc.CallOption) (*DisksReply, error)
 	// Verify reads fragments that the server should have, and sends one reply for each.
 	Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyReply], error)
 	// Leave makes the server refuse all other requests for a while: a drill.
@@ -180,6 +183,16 @@ func (c *chunkClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.Ca
 	return out, nil
 }
 
+func (c *chunkClient) Disks(ctx context.Context, in *DisksRequest, opts ...grpc.CallOption) (*DisksReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DisksReply)
+	err := c.cc.Invoke(ctx, Chunk_Disks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *chunkClient) Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Chunk_ServiceDesc.Streams[3], Chunk_Verify_FullMethodName, cOpts...)
@@ -273,6 +286,8 @@ type ChunkServer interface {
 	Fetch(*FetchRequest, grpc.ServerStreamingServer[FetchReply]) error
 	// Ping replies when the server and its disks work.
 	Ping(context.Context, *PingRequest) (*PingReply, error)
+	// Disks lists the data folders. It answers also when none works.
+	Disks(context.Context, *DisksRequest) (*DisksReply, error)
 	// Verify reads fragments that the server should have, and sends one reply for each.
 	Verify(*VerifyRequest, grpc.ServerStreamingServer[VerifyReply]) error
 	// Leave makes the server refuse all other requests for a while: a drill.
@@ -316,6 +331,9 @@ func (UnimplementedChunkServer) Fetch(*FetchRequest, grpc.ServerStreamingServer[
 }
 func (UnimplementedChunkServer) Ping(context.Context, *PingRequest) (*PingReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ping not implemented")
+}
+func (UnimplementedChunkServer) Disks(context.Context, *DisksRequest) (*DisksReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Disks not implemented")
 }
 func (UnimplementedChunkServer) Verify(*VerifyRequest, grpc.ServerStreamingServer[VerifyReply]) error {
 	return status.Error(codes.Unimplemented, "method Verify not implemented")
@@ -472,6 +490,24 @@ func _Chunk_Ping_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Chunk_Disks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DisksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChunkServer).Disks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Chunk_Disks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChunkServer).Disks(ctx, req.(*DisksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Chunk_Verify_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(VerifyRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -563,6 +599,10 @@ var Chunk_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Ping",
 			Handler:    _Chunk_Ping_Handler,
+		},
+		{
+			MethodName: "Disks",
+			Handler:    _Chunk_Disks_Handler,
 		},
 		{
 			MethodName: "Leave",

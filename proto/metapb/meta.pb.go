@@ -1773,6 +1773,7 @@ type HeartbeatRequest struct {
 	LeaseTerm     uint64                 `protobuf:"varint,8,opt,name=lease_term,json=leaseTerm,proto3" json:"lease_term,omitempty"`          // term of the leader that granted the leases in keep
 	Named         []uint64               `protobuf:"varint,9,rep,packed,name=named,proto3" json:"named,omitempty"`                            // folders of which the client's kernel caches names: the session keeps shared leases on them
 	Understands   uint32                 `protobuf:"varint,10,opt,name=understands,proto3" json:"understands,omitempty"`                      // as in OpenSessionRequest, for a new leader
+	Work          *Work                  `protobuf:"bytes,11,opt,name=work,proto3" json:"work,omitempty"`                                     // since the start of the client's process
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1877,22 +1878,31 @@ func (x *HeartbeatRequest) GetUnderstands() uint32 {
 	return 0
 }
 
+func (x *HeartbeatRequest) GetWork() *Work {
+	if x != nil {
+		return x.Work
+	}
+	return nil
+}
+
 type HeartbeatReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Expired       bool                   `protobuf:"varint,1,opt,name=expired,proto3" json:"expired,omitempty"` // the session has ended: open a new one
-	LeaderTerm    uint64                 `protobuf:"varint,2,opt,name=leader_term,json=leaderTerm,proto3" json:"leader_term,omitempty"`
-	WantOpen      bool                   `protobuf:"varint,3,opt,name=want_open,json=wantOpen,proto3" json:"want_open,omitempty"` // the leader is new: send all open inodes at once
-	MapEpoch      uint64                 `protobuf:"varint,4,opt,name=map_epoch,json=mapEpoch,proto3" json:"map_epoch,omitempty"`
-	LeaseNanos    int64                  `protobuf:"varint,5,opt,name=lease_nanos,json=leaseNanos,proto3" json:"lease_nanos,omitempty"` // leases are valid for so long after the request was sent; 0: this master grants none; negative: this session gets none now
-	Leases        []*Lease               `protobuf:"bytes,6,rep,name=leases,proto3" json:"leases,omitempty"`                            // of the inodes in keep and named
-	Time          *Time                  `protobuf:"bytes,7,opt,name=time,proto3" json:"time,omitempty"`                                // the leader's clock
-	Full          bool                   `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`                               // the masters' disks are full: they refuse changes that need more room
-	KeepsNamed    bool                   `protobuf:"varint,9,opt,name=keeps_named,json=keepsNamed,proto3" json:"keeps_named,omitempty"` // this leader uses HeartbeatRequest.named and CloseSessionRequest.heir
-	LeasesMax     uint32                 `protobuf:"varint,10,opt,name=leases_max,json=leasesMax,proto3" json:"leases_max,omitempty"`   // a session gets so many leases at most; 0: 128 Ki
-	Understands   uint32                 `protobuf:"varint,11,opt,name=understands,proto3" json:"understands,omitempty"`                // features of the leader
-	Rules         uint32                 `protobuf:"varint,12,opt,name=rules,proto3" json:"rules,omitempty"`                            // dfs.Rules
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Expired          bool                   `protobuf:"varint,1,opt,name=expired,proto3" json:"expired,omitempty"` // the session has ended: open a new one
+	LeaderTerm       uint64                 `protobuf:"varint,2,opt,name=leader_term,json=leaderTerm,proto3" json:"leader_term,omitempty"`
+	WantOpen         bool                   `protobuf:"varint,3,opt,name=want_open,json=wantOpen,proto3" json:"want_open,omitempty"` // the leader is new: send all open inodes at once
+	MapEpoch         uint64                 `protobuf:"varint,4,opt,name=map_epoch,json=mapEpoch,proto3" json:"map_epoch,omitempty"`
+	LeaseNanos       int64                  `protobuf:"varint,5,opt,name=lease_nanos,json=leaseNanos,proto3" json:"lease_nanos,omitempty"`                    // leases are valid for so long after the request was sent; 0: this master grants none; negative: this session gets none now
+	Leases           []*Lease               `protobuf:"bytes,6,rep,name=leases,proto3" json:"leases,omitempty"`                                               // of the inodes in keep and named
+	Time             *Time                  `protobuf:"bytes,7,opt,name=time,proto3" json:"time,omitempty"`                                                   // the leader's clock
+	Full             bool                   `protobuf:"varint,8,opt,name=full,proto3" json:"full,omitempty"`                                                  // the masters' disks are full: they refuse changes that need more room
+	KeepsNamed       bool                   `protobuf:"varint,9,opt,name=keeps_named,json=keepsNamed,proto3" json:"keeps_named,omitempty"`                    // this leader uses HeartbeatRequest.named and CloseSessionRequest.heir
+	LeasesMax        uint32                 `protobuf:"varint,10,opt,name=leases_max,json=leasesMax,proto3" json:"leases_max,omitempty"`                      // a session gets so many leases at most; 0: 128 Ki
+	Understands      uint32                 `protobuf:"varint,11,opt,name=understands,proto3" json:"understands,omitempty"`                                   // features of the leader
+	Rules            uint32                 `protobuf:"varint,12,opt,name=rules,proto3" json:"rules,omitempty"`                                               // dfs.Rules
+	RowsWanted       uint32                 `protobuf:"varint,13,opt,name=rows_wanted,json=rowsWanted,proto3" json:"rows_wanted,omitempty"`                   // an admin watches: report so many rows a second at most; 0: none
+	OperationsWanted uint32                 `protobuf:"varint,14,opt,name=operations_wanted,json=operationsWanted,proto3" json:"operations_wanted,omitempty"` // likewise
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HeartbeatReply) Reset() {
@@ -2009,6 +2019,262 @@ func (x *HeartbeatReply) GetRules() uint32 {
 	return 0
 }
 
+func (x *HeartbeatReply) GetRowsWanted() uint32 {
+	if x != nil {
+		return x.RowsWanted
+	}
+	return 0
+}
+
+func (x *HeartbeatReply) GetOperationsWanted() uint32 {
+	if x != nil {
+		return x.OperationsWanted
+	}
+	return 0
+}
+
+// Work counts what a client has done for programs.
+type Work struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operations    uint64                 `protobuf:"varint,1,opt,name=operations,proto3" json:"operations,omitempty"`
+	Nanos         uint64                 `protobuf:"varint,2,opt,name=nanos,proto3" json:"nanos,omitempty"` // of all operations
+	Read          uint64                 `protobuf:"varint,3,opt,name=read,proto3" json:"read,omitempty"`   // bytes
+	Written       uint64                 `protobuf:"varint,4,opt,name=written,proto3" json:"written,omitempty"`
+	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"` // of leases, for other clients
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Work) Reset() {
+	*x = Work{}
+	mi := &file_meta_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Work) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Work) ProtoMessage() {}
+
+func (x *Work) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Work.ProtoReflect.Descriptor instead.
+func (*Work) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Work) GetOperations() uint64 {
+	if x != nil {
+		return x.Operations
+	}
+	return 0
+}
+
+func (x *Work) GetNanos() uint64 {
+	if x != nil {
+		return x.Nanos
+	}
+	return 0
+}
+
+func (x *Work) GetRead() uint64 {
+	if x != nil {
+		return x.Read
+	}
+	return 0
+}
+
+func (x *Work) GetWritten() uint64 {
+	if x != nil {
+		return x.Written
+	}
+	return 0
+}
+
+func (x *Work) GetRecalls() uint64 {
+	if x != nil {
+		return x.Recalls
+	}
+	return 0
+}
+
+// Place is an inode, or a name in a folder, or both.
+type Place struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`       // 0: none, or several
+	Folder        uint64                 `protobuf:"varint,2,opt,name=folder,proto3" json:"folder,omitempty"` // 0: not known
+	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Place) Reset() {
+	*x = Place{}
+	mi := &file_meta_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Place) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Place) ProtoMessage() {}
+
+func (x *Place) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Place.ProtoReflect.Descriptor instead.
+func (*Place) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Place) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Place) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *Place) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+type Activity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Rows          []*Activity_Row        `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"` // they add up to all work since the last report
+	Operations    []*Activity_Operation  `protobuf:"bytes,3,rep,name=operations,proto3" json:"operations,omitempty"`
+	LeftOut       uint64                 `protobuf:"varint,4,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // operations
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Activity) Reset() {
+	*x = Activity{}
+	mi := &file_meta_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Activity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Activity) ProtoMessage() {}
+
+func (x *Activity) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Activity.ProtoReflect.Descriptor instead.
+func (*Activity) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *Activity) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *Activity) GetRows() []*Activity_Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *Activity) GetOperations() []*Activity_Operation {
+	if x != nil {
+		return x.Operations
+	}
+	return nil
+}
+
+func (x *Activity) GetLeftOut() uint64 {
+	if x != nil {
+		return x.LeftOut
+	}
+	return 0
+}
+
+type ReportActivityReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportActivityReply) Reset() {
+	*x = ReportActivityReply{}
+	mi := &file_meta_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportActivityReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportActivityReply) ProtoMessage() {}
+
+func (x *ReportActivityReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportActivityReply.ProtoReflect.Descriptor instead.
+func (*ReportActivityReply) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{29}
+}
+
 type CloseSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -2020,7 +2286,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_meta_proto_msgTypes[26]
+	mi := &file_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2298,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[26]
+	mi := &file_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2311,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{26}
+	return file_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -2078,7 +2344,7 @@ type CloseSessionReply struct {
 
 func (x *CloseSessionReply) Reset() {
 	*x = CloseSessionReply{}
-	mi := &file_meta_proto_msgTypes[27]
+	mi := &file_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2356,7 @@ func (x *CloseSessionReply) String() string {
 func (*CloseSessionReply) ProtoMessage() {}
 
 func (x *CloseSessionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[27]
+	mi := &file_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2369,7 @@ func (x *CloseSessionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionReply.ProtoReflect.Descriptor instead.
 func (*CloseSessionReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{27}
+	return file_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CloseSessionReply) GetNoHeir() bool {
@@ -2126,7 +2392,7 @@ type MutateRequest struct {
 
 func (x *MutateRequest) Reset() {
 	*x = MutateRequest{}
-	mi := &file_meta_proto_msgTypes[28]
+	mi := &file_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2138,7 +2404,7 @@ func (x *MutateRequest) String() string {
 func (*MutateRequest) ProtoMessage() {}
 
 func (x *MutateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[28]
+	mi := &file_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2417,7 @@ func (x *MutateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutateRequest.ProtoReflect.Descriptor instead.
 func (*MutateRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{28}
+	return file_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *MutateRequest) GetSession() uint64 {
@@ -2201,7 +2467,7 @@ type MutateReply struct {
 
 func (x *MutateReply) Reset() {
 	*x = MutateReply{}
-	mi := &file_meta_proto_msgTypes[29]
+	mi := &file_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2479,7 @@ func (x *MutateReply) String() string {
 func (*MutateReply) ProtoMessage() {}
 
 func (x *MutateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[29]
+	mi := &file_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2492,7 @@ func (x *MutateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutateReply.ProtoReflect.Descriptor instead.
 func (*MutateReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{29}
+	return file_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MutateReply) GetReplies() []*MutationReply {
@@ -2290,7 +2556,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_meta_proto_msgTypes[30]
+	mi := &file_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2302,7 +2568,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[30]
+	mi := &file_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2315,7 +2581,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{30}
+	return file_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Mutation) GetSeq() uint64 {
@@ -2614,7 +2880,7 @@ type MutationReply struct {
 
 func (x *MutationReply) Reset() {
 	*x = MutationReply{}
-	mi := &file_meta_proto_msgTypes[31]
+	mi := &file_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2626,7 +2892,7 @@ func (x *MutationReply) String() string {
 func (*MutationReply) ProtoMessage() {}
 
 func (x *MutationReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[31]
+	mi := &file_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2639,7 +2905,7 @@ func (x *MutationReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutationReply.ProtoReflect.Descriptor instead.
 func (*MutationReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{31}
+	return file_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MutationReply) GetErrno() uint32 {
@@ -2724,7 +2990,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_meta_proto_msgTypes[32]
+	mi := &file_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +3002,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[32]
+	mi := &file_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +3015,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{32}
+	return file_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Create) GetParent() uint64 {
@@ -2833,7 +3099,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_meta_proto_msgTypes[33]
+	mi := &file_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +3111,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[33]
+	mi := &file_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +3124,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{33}
+	return file_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Link) GetIno() uint64 {
@@ -2892,7 +3158,7 @@ type Unlink struct {
 
 func (x *Unlink) Reset() {
 	*x = Unlink{}
-	mi := &file_meta_proto_msgTypes[34]
+	mi := &file_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2904,7 +3170,7 @@ func (x *Unlink) String() string {
 func (*Unlink) ProtoMessage() {}
 
 func (x *Unlink) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[34]
+	mi := &file_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2917,7 +3183,7 @@ func (x *Unlink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlink.ProtoReflect.Descriptor instead.
 func (*Unlink) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{34}
+	return file_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Unlink) GetParent() uint64 {
@@ -2944,7 +3210,7 @@ type Rmdir struct {
 
 func (x *Rmdir) Reset() {
 	*x = Rmdir{}
-	mi := &file_meta_proto_msgTypes[35]
+	mi := &file_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2956,7 +3222,7 @@ func (x *Rmdir) String() string {
 func (*Rmdir) ProtoMessage() {}
 
 func (x *Rmdir) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[35]
+	mi := &file_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2969,7 +3235,7 @@ func (x *Rmdir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rmdir.ProtoReflect.Descriptor instead.
 func (*Rmdir) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{35}
+	return file_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Rmdir) GetParent() uint64 {
@@ -3000,7 +3266,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_proto_msgTypes[36]
+	mi := &file_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3012,7 +3278,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[36]
+	mi := &file_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3025,7 +3291,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{36}
+	return file_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Rename) GetParent() uint64 {
@@ -3089,7 +3355,7 @@ type SetAttr struct {
 
 func (x *SetAttr) Reset() {
 	*x = SetAttr{}
-	mi := &file_meta_proto_msgTypes[37]
+	mi := &file_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3101,7 +3367,7 @@ func (x *SetAttr) String() string {
 func (*SetAttr) ProtoMessage() {}
 
 func (x *SetAttr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[37]
+	mi := &file_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3114,7 +3380,7 @@ func (x *SetAttr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttr.ProtoReflect.Descriptor instead.
 func (*SetAttr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{37}
+	return file_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetAttr) GetIno() uint64 {
@@ -3206,7 +3472,7 @@ type SetXattr struct {
 
 func (x *SetXattr) Reset() {
 	*x = SetXattr{}
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3484,7 @@ func (x *SetXattr) String() string {
 func (*SetXattr) ProtoMessage() {}
 
 func (x *SetXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3497,7 @@ func (x *SetXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetXattr.ProtoReflect.Descriptor instead.
 func (*SetXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{38}
+	return file_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetXattr) GetIno() uint64 {
@@ -3272,7 +3538,7 @@ type RemoveXattr struct {
 
 func (x *RemoveXattr) Reset() {
 	*x = RemoveXattr{}
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3550,7 @@ func (x *RemoveXattr) String() string {
 func (*RemoveXattr) ProtoMessage() {}
 
 func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3563,7 @@ func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveXattr.ProtoReflect.Descriptor instead.
 func (*RemoveXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{39}
+	return file_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RemoveXattr) GetIno() uint64 {
@@ -3325,7 +3591,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3337,7 +3603,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3350,7 +3616,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{40}
+	return file_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Commit) GetFiles() []*FileCommit {
@@ -3384,7 +3650,7 @@ type FileCommit struct {
 
 func (x *FileCommit) Reset() {
 	*x = FileCommit{}
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3396,7 +3662,7 @@ func (x *FileCommit) String() string {
 func (*FileCommit) ProtoMessage() {}
 
 func (x *FileCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3409,7 +3675,7 @@ func (x *FileCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileCommit.ProtoReflect.Descriptor instead.
 func (*FileCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{41}
+	return file_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *FileCommit) GetIno() uint64 {
@@ -3487,7 +3753,7 @@ type ChunkCommit struct {
 
 func (x *ChunkCommit) Reset() {
 	*x = ChunkCommit{}
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3765,7 @@ func (x *ChunkCommit) String() string {
 func (*ChunkCommit) ProtoMessage() {}
 
 func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3778,7 @@ func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkCommit.ProtoReflect.Descriptor instead.
 func (*ChunkCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{42}
+	return file_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ChunkCommit) GetChunk() uint64 {
@@ -3562,7 +3828,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3574,7 +3840,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3587,7 +3853,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{43}
+	return file_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Lock) GetKind() uint32 {
@@ -3672,7 +3938,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3950,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3963,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{44}
+	return file_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetLock) GetIno() uint64 {
@@ -3738,7 +4004,7 @@ type PutLocks struct {
 
 func (x *PutLocks) Reset() {
 	*x = PutLocks{}
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +4016,7 @@ func (x *PutLocks) String() string {
 func (*PutLocks) ProtoMessage() {}
 
 func (x *PutLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +4029,7 @@ func (x *PutLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLocks.ProtoReflect.Descriptor instead.
 func (*PutLocks) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{45}
+	return file_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PutLocks) GetIno() uint64 {
@@ -3792,7 +4058,7 @@ type Fallocate struct {
 
 func (x *Fallocate) Reset() {
 	*x = Fallocate{}
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3804,7 +4070,7 @@ func (x *Fallocate) String() string {
 func (*Fallocate) ProtoMessage() {}
 
 func (x *Fallocate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3817,7 +4083,7 @@ func (x *Fallocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fallocate.ProtoReflect.Descriptor instead.
 func (*Fallocate) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{46}
+	return file_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Fallocate) GetIno() uint64 {
@@ -3861,7 +4127,7 @@ type CopyRange struct {
 
 func (x *CopyRange) Reset() {
 	*x = CopyRange{}
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3873,7 +4139,7 @@ func (x *CopyRange) String() string {
 func (*CopyRange) ProtoMessage() {}
 
 func (x *CopyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3886,7 +4152,7 @@ func (x *CopyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRange.ProtoReflect.Descriptor instead.
 func (*CopyRange) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{47}
+	return file_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CopyRange) GetFrom() uint64 {
@@ -3935,7 +4201,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +4213,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +4226,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{48}
+	return file_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Access) GetInos() []uint64 {
@@ -3988,7 +4254,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4000,7 +4266,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4013,7 +4279,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{49}
+	return file_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SetPolicy) GetIno() uint64 {
@@ -4047,7 +4313,7 @@ type GrantIDs struct {
 
 func (x *GrantIDs) Reset() {
 	*x = GrantIDs{}
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4059,7 +4325,7 @@ func (x *GrantIDs) String() string {
 func (*GrantIDs) ProtoMessage() {}
 
 func (x *GrantIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4072,7 +4338,7 @@ func (x *GrantIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantIDs.ProtoReflect.Descriptor instead.
 func (*GrantIDs) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{50}
+	return file_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GrantIDs) GetInodes() bool {
@@ -4102,7 +4368,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4114,7 +4380,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4127,7 +4393,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{51}
+	return file_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LookupRequest) GetParent() uint64 {
@@ -4178,7 +4444,7 @@ type LookupReply struct {
 
 func (x *LookupReply) Reset() {
 	*x = LookupReply{}
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4190,7 +4456,7 @@ func (x *LookupReply) String() string {
 func (*LookupReply) ProtoMessage() {}
 
 func (x *LookupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4203,7 +4469,7 @@ func (x *LookupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupReply.ProtoReflect.Descriptor instead.
 func (*LookupReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{52}
+	return file_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LookupReply) GetErrno() uint32 {
@@ -4253,7 +4519,7 @@ type GetAttrRequest struct {
 
 func (x *GetAttrRequest) Reset() {
 	*x = GetAttrRequest{}
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4265,7 +4531,7 @@ func (x *GetAttrRequest) String() string {
 func (*GetAttrRequest) ProtoMessage() {}
 
 func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4278,7 +4544,7 @@ func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrRequest.ProtoReflect.Descriptor instead.
 func (*GetAttrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{53}
+	return file_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *GetAttrRequest) GetIno() uint64 {
@@ -4321,7 +4587,7 @@ type GetAttrReply struct {
 
 func (x *GetAttrReply) Reset() {
 	*x = GetAttrReply{}
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4333,7 +4599,7 @@ func (x *GetAttrReply) String() string {
 func (*GetAttrReply) ProtoMessage() {}
 
 func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4346,7 +4612,7 @@ func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrReply.ProtoReflect.Descriptor instead.
 func (*GetAttrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{54}
+	return file_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetAttrReply) GetErrno() uint32 {
@@ -4388,7 +4654,7 @@ type MissedNames struct {
 
 func (x *MissedNames) Reset() {
 	*x = MissedNames{}
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4666,7 @@ func (x *MissedNames) String() string {
 func (*MissedNames) ProtoMessage() {}
 
 func (x *MissedNames) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4679,7 @@ func (x *MissedNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames.ProtoReflect.Descriptor instead.
 func (*MissedNames) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{55}
+	return file_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MissedNames) GetNames() []*MissedNames_Name {
@@ -4443,7 +4709,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4455,7 +4721,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4468,7 +4734,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{56}
+	return file_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *OpenRequest) GetSession() uint64 {
@@ -4519,7 +4785,7 @@ type OpenReply struct {
 
 func (x *OpenReply) Reset() {
 	*x = OpenReply{}
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4531,7 +4797,7 @@ func (x *OpenReply) String() string {
 func (*OpenReply) ProtoMessage() {}
 
 func (x *OpenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4544,7 +4810,7 @@ func (x *OpenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenReply.ProtoReflect.Descriptor instead.
 func (*OpenReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{57}
+	return file_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *OpenReply) GetErrno() uint32 {
@@ -4594,7 +4860,7 @@ type ExtentsRequest struct {
 
 func (x *ExtentsRequest) Reset() {
 	*x = ExtentsRequest{}
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4872,7 @@ func (x *ExtentsRequest) String() string {
 func (*ExtentsRequest) ProtoMessage() {}
 
 func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4885,7 @@ func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsRequest.ProtoReflect.Descriptor instead.
 func (*ExtentsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{58}
+	return file_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ExtentsRequest) GetIno() uint64 {
@@ -4663,7 +4929,7 @@ type ExtentsReply struct {
 
 func (x *ExtentsReply) Reset() {
 	*x = ExtentsReply{}
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4941,7 @@ func (x *ExtentsReply) String() string {
 func (*ExtentsReply) ProtoMessage() {}
 
 func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4954,7 @@ func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsReply.ProtoReflect.Descriptor instead.
 func (*ExtentsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{59}
+	return file_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ExtentsReply) GetErrno() uint32 {
@@ -4737,7 +5003,7 @@ type NearRequest struct {
 
 func (x *NearRequest) Reset() {
 	*x = NearRequest{}
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4749,7 +5015,7 @@ func (x *NearRequest) String() string {
 func (*NearRequest) ProtoMessage() {}
 
 func (x *NearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4762,7 +5028,7 @@ func (x *NearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearRequest.ProtoReflect.Descriptor instead.
 func (*NearRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{60}
+	return file_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *NearRequest) GetSession() uint64 {
@@ -4796,7 +5062,7 @@ type NearReply struct {
 
 func (x *NearReply) Reset() {
 	*x = NearReply{}
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4808,7 +5074,7 @@ func (x *NearReply) String() string {
 func (*NearReply) ProtoMessage() {}
 
 func (x *NearReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4821,7 +5087,7 @@ func (x *NearReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearReply.ProtoReflect.Descriptor instead.
 func (*NearReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{61}
+	return file_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *NearReply) GetFiles() []*NearFile {
@@ -4848,7 +5114,7 @@ type NearFile struct {
 
 func (x *NearFile) Reset() {
 	*x = NearFile{}
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4860,7 +5126,7 @@ func (x *NearFile) String() string {
 func (*NearFile) ProtoMessage() {}
 
 func (x *NearFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4873,7 +5139,7 @@ func (x *NearFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearFile.ProtoReflect.Descriptor instead.
 func (*NearFile) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{62}
+	return file_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *NearFile) GetAttr() *Attr {
@@ -4907,7 +5173,7 @@ type ReadDirRequest struct {
 
 func (x *ReadDirRequest) Reset() {
 	*x = ReadDirRequest{}
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4919,7 +5185,7 @@ func (x *ReadDirRequest) String() string {
 func (*ReadDirRequest) ProtoMessage() {}
 
 func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4932,7 +5198,7 @@ func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirRequest.ProtoReflect.Descriptor instead.
 func (*ReadDirRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{63}
+	return file_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReadDirRequest) GetIno() uint64 {
@@ -4998,7 +5264,7 @@ type ReadDirReply struct {
 
 func (x *ReadDirReply) Reset() {
 	*x = ReadDirReply{}
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5010,7 +5276,7 @@ func (x *ReadDirReply) String() string {
 func (*ReadDirReply) ProtoMessage() {}
 
 func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5023,7 +5289,7 @@ func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirReply.ProtoReflect.Descriptor instead.
 func (*ReadDirReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{64}
+	return file_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReadDirReply) GetErrno() uint32 {
@@ -5081,7 +5347,7 @@ type DirEntry struct {
 
 func (x *DirEntry) Reset() {
 	*x = DirEntry{}
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5093,7 +5359,7 @@ func (x *DirEntry) String() string {
 func (*DirEntry) ProtoMessage() {}
 
 func (x *DirEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5106,7 +5372,7 @@ func (x *DirEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirEntry.ProtoReflect.Descriptor instead.
 func (*DirEntry) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{65}
+	return file_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DirEntry) GetName() []byte {
@@ -5154,7 +5420,7 @@ type ReadlinkRequest struct {
 
 func (x *ReadlinkRequest) Reset() {
 	*x = ReadlinkRequest{}
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5166,7 +5432,7 @@ func (x *ReadlinkRequest) String() string {
 func (*ReadlinkRequest) ProtoMessage() {}
 
 func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5179,7 +5445,7 @@ func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkRequest.ProtoReflect.Descriptor instead.
 func (*ReadlinkRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{66}
+	return file_meta_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReadlinkRequest) GetIno() uint64 {
@@ -5206,7 +5472,7 @@ type ReadlinkReply struct {
 
 func (x *ReadlinkReply) Reset() {
 	*x = ReadlinkReply{}
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5218,7 +5484,7 @@ func (x *ReadlinkReply) String() string {
 func (*ReadlinkReply) ProtoMessage() {}
 
 func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5231,7 +5497,7 @@ func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkReply.ProtoReflect.Descriptor instead.
 func (*ReadlinkReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadlinkReply) GetErrno() uint32 {
@@ -5260,7 +5526,7 @@ type GetXattrRequest struct {
 
 func (x *GetXattrRequest) Reset() {
 	*x = GetXattrRequest{}
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5272,7 +5538,7 @@ func (x *GetXattrRequest) String() string {
 func (*GetXattrRequest) ProtoMessage() {}
 
 func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5285,7 +5551,7 @@ func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrRequest.ProtoReflect.Descriptor instead.
 func (*GetXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GetXattrRequest) GetIno() uint64 {
@@ -5326,7 +5592,7 @@ type GetXattrReply struct {
 
 func (x *GetXattrReply) Reset() {
 	*x = GetXattrReply{}
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5338,7 +5604,7 @@ func (x *GetXattrReply) String() string {
 func (*GetXattrReply) ProtoMessage() {}
 
 func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5351,7 +5617,7 @@ func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrReply.ProtoReflect.Descriptor instead.
 func (*GetXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetXattrReply) GetErrno() uint32 {
@@ -5379,7 +5645,7 @@ type ListXattrRequest struct {
 
 func (x *ListXattrRequest) Reset() {
 	*x = ListXattrRequest{}
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5391,7 +5657,7 @@ func (x *ListXattrRequest) String() string {
 func (*ListXattrRequest) ProtoMessage() {}
 
 func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5404,7 +5670,7 @@ func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrRequest.ProtoReflect.Descriptor instead.
 func (*ListXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListXattrRequest) GetIno() uint64 {
@@ -5438,7 +5704,7 @@ type ListXattrReply struct {
 
 func (x *ListXattrReply) Reset() {
 	*x = ListXattrReply{}
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5450,7 +5716,7 @@ func (x *ListXattrReply) String() string {
 func (*ListXattrReply) ProtoMessage() {}
 
 func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5463,7 +5729,7 @@ func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrReply.ProtoReflect.Descriptor instead.
 func (*ListXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListXattrReply) GetErrno() uint32 {
@@ -5492,7 +5758,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5504,7 +5770,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5517,7 +5783,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *AskRequest) GetSession() uint64 {
@@ -5558,7 +5824,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5570,7 +5836,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5583,7 +5849,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *AskReply) GetErrno() uint32 {
@@ -5611,7 +5877,7 @@ type WaitLockRequest struct {
 
 func (x *WaitLockRequest) Reset() {
 	*x = WaitLockRequest{}
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5623,7 +5889,7 @@ func (x *WaitLockRequest) String() string {
 func (*WaitLockRequest) ProtoMessage() {}
 
 func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5636,7 +5902,7 @@ func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockRequest.ProtoReflect.Descriptor instead.
 func (*WaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *WaitLockRequest) GetSession() uint64 {
@@ -5669,7 +5935,7 @@ type WaitLockReply struct {
 
 func (x *WaitLockReply) Reset() {
 	*x = WaitLockReply{}
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5681,7 +5947,7 @@ func (x *WaitLockReply) String() string {
 func (*WaitLockReply) ProtoMessage() {}
 
 func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5694,7 +5960,7 @@ func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockReply.ProtoReflect.Descriptor instead.
 func (*WaitLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *WaitLockReply) GetErrno() uint32 {
@@ -5715,7 +5981,7 @@ type ClosingLockRequest struct {
 
 func (x *ClosingLockRequest) Reset() {
 	*x = ClosingLockRequest{}
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +5993,7 @@ func (x *ClosingLockRequest) String() string {
 func (*ClosingLockRequest) ProtoMessage() {}
 
 func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +6006,7 @@ func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockRequest.ProtoReflect.Descriptor instead.
 func (*ClosingLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ClosingLockRequest) GetSession() uint64 {
@@ -5772,7 +6038,7 @@ type ClosingLockReply struct {
 
 func (x *ClosingLockReply) Reset() {
 	*x = ClosingLockReply{}
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5784,7 +6050,7 @@ func (x *ClosingLockReply) String() string {
 func (*ClosingLockReply) ProtoMessage() {}
 
 func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5797,7 +6063,7 @@ func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockReply.ProtoReflect.Descriptor instead.
 func (*ClosingLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_proto_rawDescGZIP(), []int{81}
 }
 
 type GetLockRequest struct {
@@ -5811,7 +6077,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5823,7 +6089,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5836,7 +6102,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *GetLockRequest) GetSession() uint64 {
@@ -5871,7 +6137,7 @@ type GetLockReply struct {
 
 func (x *GetLockReply) Reset() {
 	*x = GetLockReply{}
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +6149,7 @@ func (x *GetLockReply) String() string {
 func (*GetLockReply) ProtoMessage() {}
 
 func (x *GetLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +6162,7 @@ func (x *GetLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockReply.ProtoReflect.Descriptor instead.
 func (*GetLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetLockReply) GetErrno() uint32 {
@@ -5929,7 +6195,7 @@ type StatFSRequest struct {
 
 func (x *StatFSRequest) Reset() {
 	*x = StatFSRequest{}
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5941,7 +6207,7 @@ func (x *StatFSRequest) String() string {
 func (*StatFSRequest) ProtoMessage() {}
 
 func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5954,7 +6220,7 @@ func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSRequest.ProtoReflect.Descriptor instead.
 func (*StatFSRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *StatFSRequest) GetIno() uint64 {
@@ -5976,7 +6242,7 @@ type StatFSReply struct {
 
 func (x *StatFSReply) Reset() {
 	*x = StatFSReply{}
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5988,7 +6254,7 @@ func (x *StatFSReply) String() string {
 func (*StatFSReply) ProtoMessage() {}
 
 func (x *StatFSReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6001,7 +6267,7 @@ func (x *StatFSReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSReply.ProtoReflect.Descriptor instead.
 func (*StatFSReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *StatFSReply) GetTotalBytes() uint64 {
@@ -6047,7 +6313,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6059,7 +6325,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6072,7 +6338,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Server) GetId() uint64 {
@@ -6138,7 +6404,7 @@ type ClusterMap struct {
 
 func (x *ClusterMap) Reset() {
 	*x = ClusterMap{}
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6150,7 +6416,7 @@ func (x *ClusterMap) String() string {
 func (*ClusterMap) ProtoMessage() {}
 
 func (x *ClusterMap) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6163,7 +6429,7 @@ func (x *ClusterMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMap.ProtoReflect.Descriptor instead.
 func (*ClusterMap) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ClusterMap) GetCluster() uint64 {
@@ -6218,7 +6484,7 @@ type Acting struct {
 
 func (x *Acting) Reset() {
 	*x = Acting{}
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6230,7 +6496,7 @@ func (x *Acting) String() string {
 func (*Acting) ProtoMessage() {}
 
 func (x *Acting) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6243,7 +6509,7 @@ func (x *Acting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acting.ProtoReflect.Descriptor instead.
 func (*Acting) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Acting) GetPg() uint32 {
@@ -6268,7 +6534,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6280,7 +6546,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6293,7 +6559,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_proto_rawDescGZIP(), []int{89}
 }
 
 type HelloReply struct {
@@ -6315,7 +6581,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6327,7 +6593,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6340,7 +6606,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *HelloReply) GetCluster() uint64 {
@@ -6432,7 +6698,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6444,7 +6710,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6457,7 +6723,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *JoinRequest) GetServer() *Server {
@@ -6500,7 +6766,7 @@ type JoinReply struct {
 
 func (x *JoinReply) Reset() {
 	*x = JoinReply{}
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6512,7 +6778,7 @@ func (x *JoinReply) String() string {
 func (*JoinReply) ProtoMessage() {}
 
 func (x *JoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6525,7 +6791,7 @@ func (x *JoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinReply.ProtoReflect.Descriptor instead.
 func (*JoinReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *JoinReply) GetCluster() uint64 {
@@ -6570,7 +6836,7 @@ type JoinMasterRequest struct {
 
 func (x *JoinMasterRequest) Reset() {
 	*x = JoinMasterRequest{}
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6582,7 +6848,7 @@ func (x *JoinMasterRequest) String() string {
 func (*JoinMasterRequest) ProtoMessage() {}
 
 func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6595,7 +6861,7 @@ func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterRequest.ProtoReflect.Descriptor instead.
 func (*JoinMasterRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *JoinMasterRequest) GetId() uint64 {
@@ -6650,7 +6916,7 @@ type JoinMasterReply struct {
 
 func (x *JoinMasterReply) Reset() {
 	*x = JoinMasterReply{}
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6662,7 +6928,7 @@ func (x *JoinMasterReply) String() string {
 func (*JoinMasterReply) ProtoMessage() {}
 
 func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6675,7 +6941,7 @@ func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterReply.ProtoReflect.Descriptor instead.
 func (*JoinMasterReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *JoinMasterReply) GetCluster() uint64 {
@@ -6701,7 +6967,7 @@ type WatchMapRequest struct {
 
 func (x *WatchMapRequest) Reset() {
 	*x = WatchMapRequest{}
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6713,7 +6979,7 @@ func (x *WatchMapRequest) String() string {
 func (*WatchMapRequest) ProtoMessage() {}
 
 func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6726,7 +6992,7 @@ func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMapRequest.ProtoReflect.Descriptor instead.
 func (*WatchMapRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *WatchMapRequest) GetEpoch() uint64 {
@@ -6746,7 +7012,7 @@ type ReportServerRequest struct {
 
 func (x *ReportServerRequest) Reset() {
 	*x = ReportServerRequest{}
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6758,7 +7024,7 @@ func (x *ReportServerRequest) String() string {
 func (*ReportServerRequest) ProtoMessage() {}
 
 func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6771,7 +7037,7 @@ func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerRequest.ProtoReflect.Descriptor instead.
 func (*ReportServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ReportServerRequest) GetServer() uint64 {
@@ -6798,7 +7064,7 @@ type ReportServerReply struct {
 
 func (x *ReportServerReply) Reset() {
 	*x = ReportServerReply{}
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6810,7 +7076,7 @@ func (x *ReportServerReply) String() string {
 func (*ReportServerReply) ProtoMessage() {}
 
 func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6823,7 +7089,7 @@ func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerReply.ProtoReflect.Descriptor instead.
 func (*ReportServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReportServerReply) GetEpoch() uint64 {
@@ -6850,7 +7116,7 @@ type ReportChunksRequest struct {
 
 func (x *ReportChunksRequest) Reset() {
 	*x = ReportChunksRequest{}
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6862,7 +7128,7 @@ func (x *ReportChunksRequest) String() string {
 func (*ReportChunksRequest) ProtoMessage() {}
 
 func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6875,7 +7141,7 @@ func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksRequest.ProtoReflect.Descriptor instead.
 func (*ReportChunksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReportChunksRequest) GetServer() uint64 {
@@ -6901,7 +7167,7 @@ type ReportChunksReply struct {
 
 func (x *ReportChunksReply) Reset() {
 	*x = ReportChunksReply{}
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6913,7 +7179,7 @@ func (x *ReportChunksReply) String() string {
 func (*ReportChunksReply) ProtoMessage() {}
 
 func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6926,7 +7192,7 @@ func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksReply.ProtoReflect.Descriptor instead.
 func (*ReportChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ReportChunksReply) GetFree() []uint64 {
@@ -6947,7 +7213,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6959,7 +7225,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6972,7 +7238,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Fragment) GetChunk() uint64 {
@@ -7006,7 +7272,7 @@ type ExpectRequest struct {
 
 func (x *ExpectRequest) Reset() {
 	*x = ExpectRequest{}
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7018,7 +7284,7 @@ func (x *ExpectRequest) String() string {
 func (*ExpectRequest) ProtoMessage() {}
 
 func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7031,7 +7297,7 @@ func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectRequest.ProtoReflect.Descriptor instead.
 func (*ExpectRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ExpectRequest) GetServer() uint64 {
@@ -7058,7 +7324,7 @@ type ExpectReply struct {
 
 func (x *ExpectReply) Reset() {
 	*x = ExpectReply{}
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7070,7 +7336,7 @@ func (x *ExpectReply) String() string {
 func (*ExpectReply) ProtoMessage() {}
 
 func (x *ExpectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7083,7 +7349,7 @@ func (x *ExpectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectReply.ProtoReflect.Descriptor instead.
 func (*ExpectReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ExpectReply) GetFragments() []*Fragment {
@@ -7113,7 +7379,7 @@ type RepairsRequest struct {
 
 func (x *RepairsRequest) Reset() {
 	*x = RepairsRequest{}
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7125,7 +7391,7 @@ func (x *RepairsRequest) String() string {
 func (*RepairsRequest) ProtoMessage() {}
 
 func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7138,7 +7404,7 @@ func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsRequest.ProtoReflect.Descriptor instead.
 func (*RepairsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RepairsRequest) GetServer() uint64 {
@@ -7188,7 +7454,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7200,7 +7466,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7213,7 +7479,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Scrub) GetDone() uint64 {
@@ -7247,7 +7513,7 @@ type RepairsReply struct {
 
 func (x *RepairsReply) Reset() {
 	*x = RepairsReply{}
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7259,7 +7525,7 @@ func (x *RepairsReply) String() string {
 func (*RepairsReply) ProtoMessage() {}
 
 func (x *RepairsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7272,7 +7538,7 @@ func (x *RepairsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply.ProtoReflect.Descriptor instead.
 func (*RepairsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RepairsReply) GetRepairs() []*RepairsReply_Repair {
@@ -7299,7 +7565,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7311,7 +7577,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7324,7 +7590,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RaftMessage) GetTo() uint64 {
@@ -7355,7 +7621,7 @@ type SnapshotPart struct {
 
 func (x *SnapshotPart) Reset() {
 	*x = SnapshotPart{}
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7367,7 +7633,7 @@ func (x *SnapshotPart) String() string {
 func (*SnapshotPart) ProtoMessage() {}
 
 func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7380,7 +7646,7 @@ func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPart.ProtoReflect.Descriptor instead.
 func (*SnapshotPart) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SnapshotPart) GetTo() uint64 {
@@ -7433,7 +7699,7 @@ type RaftDone struct {
 
 func (x *RaftDone) Reset() {
 	*x = RaftDone{}
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7445,7 +7711,7 @@ func (x *RaftDone) String() string {
 func (*RaftDone) ProtoMessage() {}
 
 func (x *RaftDone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7458,7 +7724,7 @@ func (x *RaftDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftDone.ProtoReflect.Descriptor instead.
 func (*RaftDone) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_proto_rawDescGZIP(), []int{108}
 }
 
 type LeaveRequest struct {
@@ -7471,7 +7737,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7483,7 +7749,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7496,7 +7762,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -7521,7 +7787,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7533,7 +7799,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7546,7 +7812,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_proto_rawDescGZIP(), []int{110}
 }
 
 type ConfirmRequest struct {
@@ -7559,7 +7825,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7571,7 +7837,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7584,7 +7850,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ConfirmRequest) GetNode() uint64 {
@@ -7610,7 +7876,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7622,7 +7888,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7635,7 +7901,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ConfirmReply) GetOwn() bool {
@@ -7643,6 +7909,182 @@ func (x *ConfirmReply) GetOwn() bool {
 		return x.Own
 	}
 	return false
+}
+
+type Activity_Row struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Place         *Place                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
+	Uid           *uint32                `protobuf:"varint,2,opt,name=uid,proto3,oneof" json:"uid,omitempty"` // recalls have none
+	Work          *Work                  `protobuf:"bytes,3,opt,name=work,proto3" json:"work,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Activity_Row) Reset() {
+	*x = Activity_Row{}
+	mi := &file_meta_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Activity_Row) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Activity_Row) ProtoMessage() {}
+
+func (x *Activity_Row) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Activity_Row.ProtoReflect.Descriptor instead.
+func (*Activity_Row) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{28, 0}
+}
+
+func (x *Activity_Row) GetPlace() *Place {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
+func (x *Activity_Row) GetUid() uint32 {
+	if x != nil && x.Uid != nil {
+		return *x.Uid
+	}
+	return 0
+}
+
+func (x *Activity_Row) GetWork() *Work {
+	if x != nil {
+		return x.Work
+	}
+	return nil
+}
+
+type Activity_Operation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of a system call, or "recall"
+	Place         *Place                 `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
+	Uid           *uint32                `protobuf:"varint,3,opt,name=uid,proto3,oneof" json:"uid,omitempty"`
+	Pid           uint32                 `protobuf:"varint,4,opt,name=pid,proto3" json:"pid,omitempty"`
+	BeganNanos    int64                  `protobuf:"varint,5,opt,name=began_nanos,json=beganNanos,proto3" json:"began_nanos,omitempty"` // since 1970, by the leader's clock
+	Nanos         int64                  `protobuf:"varint,6,opt,name=nanos,proto3" json:"nanos,omitempty"`
+	LeaderNanos   int64                  `protobuf:"varint,7,opt,name=leader_nanos,json=leaderNanos,proto3" json:"leader_nanos,omitempty"` // of these: waits for the leader
+	ChunkNanos    int64                  `protobuf:"varint,8,opt,name=chunk_nanos,json=chunkNanos,proto3" json:"chunk_nanos,omitempty"`    // and for chunk servers
+	Bytes         uint64                 `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Errno         uint32                 `protobuf:"varint,10,opt,name=errno,proto3" json:"errno,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Activity_Operation) Reset() {
+	*x = Activity_Operation{}
+	mi := &file_meta_proto_msgTypes[114]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Activity_Operation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Activity_Operation) ProtoMessage() {}
+
+func (x *Activity_Operation) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[114]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Activity_Operation.ProtoReflect.Descriptor instead.
+func (*Activity_Operation) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{28, 1}
+}
+
+func (x *Activity_Operation) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Activity_Operation) GetPlace() *Place {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
+func (x *Activity_Operation) GetUid() uint32 {
+	if x != nil && x.Uid != nil {
+		return *x.Uid
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetBeganNanos() int64 {
+	if x != nil {
+		return x.BeganNanos
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetNanos() int64 {
+	if x != nil {
+		return x.Nanos
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetLeaderNanos() int64 {
+	if x != nil {
+		return x.LeaderNanos
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetChunkNanos() int64 {
+	if x != nil {
+		return x.ChunkNanos
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
 }
 
 type MissedNames_Name struct {
@@ -7655,7 +8097,7 @@ type MissedNames_Name struct {
 
 func (x *MissedNames_Name) Reset() {
 	*x = MissedNames_Name{}
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7667,7 +8109,7 @@ func (x *MissedNames_Name) String() string {
 func (*MissedNames_Name) ProtoMessage() {}
 
 func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7680,7 +8122,7 @@ func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames_Name.ProtoReflect.Descriptor instead.
 func (*MissedNames_Name) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{55, 0}
+	return file_meta_proto_rawDescGZIP(), []int{59, 0}
 }
 
 func (x *MissedNames_Name) GetName() []byte {
@@ -7707,7 +8149,7 @@ type RepairsReply_Source struct {
 
 func (x *RepairsReply_Source) Reset() {
 	*x = RepairsReply_Source{}
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7719,7 +8161,7 @@ func (x *RepairsReply_Source) String() string {
 func (*RepairsReply_Source) ProtoMessage() {}
 
 func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7732,7 +8174,7 @@ func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Source.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Source) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101, 0}
+	return file_meta_proto_rawDescGZIP(), []int{105, 0}
 }
 
 func (x *RepairsReply_Source) GetFragment() uint32 {
@@ -7760,7 +8202,7 @@ type RepairsReply_Repair struct {
 
 func (x *RepairsReply_Repair) Reset() {
 	*x = RepairsReply_Repair{}
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7772,7 +8214,7 @@ func (x *RepairsReply_Repair) String() string {
 func (*RepairsReply_Repair) ProtoMessage() {}
 
 func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7785,7 +8227,7 @@ func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Repair.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Repair) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101, 1}
+	return file_meta_proto_rawDescGZIP(), []int{105, 1}
 }
 
 func (x *RepairsReply_Repair) GetFragment() *Fragment {
@@ -7820,7 +8262,7 @@ type RepairsReply_Reclaim struct {
 
 func (x *RepairsReply_Reclaim) Reset() {
 	*x = RepairsReply_Reclaim{}
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7832,7 +8274,7 @@ func (x *RepairsReply_Reclaim) String() string {
 func (*RepairsReply_Reclaim) ProtoMessage() {}
 
 func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7845,7 +8287,7 @@ func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Reclaim.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Reclaim) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101, 2}
+	return file_meta_proto_rawDescGZIP(), []int{105, 2}
 }
 
 func (x *RepairsReply_Reclaim) GetFragment() *Fragment {
@@ -8002,7 +8444,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x02at\x18\x05 \x01(\x04R\x02at\"?\n" +
 	"\vMayUseReply\x12\x16\n" +
 	"\x06writes\x18\x01 \x01(\bR\x06writes\x12\x18\n" +
-	"\arecords\x18\x02 \x03(\rR\arecords\"\xb2\x02\n" +
+	"\arecords\x18\x02 \x03(\rR\arecords\"\xd9\x02\n" +
 	"\x10HeartbeatRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -8016,7 +8458,8 @@ const file_meta_proto_rawDesc = "" +
 	"lease_term\x18\b \x01(\x04R\tleaseTerm\x12\x14\n" +
 	"\x05named\x18\t \x03(\x04R\x05named\x12 \n" +
 	"\vunderstands\x18\n" +
-	" \x01(\rR\vunderstands\"\x85\x03\n" +
+	" \x01(\rR\vunderstands\x12%\n" +
+	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\"\xd3\x03\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -8034,7 +8477,50 @@ const file_meta_proto_rawDesc = "" +
 	"leases_max\x18\n" +
 	" \x01(\rR\tleasesMax\x12 \n" +
 	"\vunderstands\x18\v \x01(\rR\vunderstands\x12\x14\n" +
-	"\x05rules\x18\f \x01(\rR\x05rules\"Y\n" +
+	"\x05rules\x18\f \x01(\rR\x05rules\x12\x1f\n" +
+	"\vrows_wanted\x18\r \x01(\rR\n" +
+	"rowsWanted\x12+\n" +
+	"\x11operations_wanted\x18\x0e \x01(\rR\x10operationsWanted\"\x84\x01\n" +
+	"\x04Work\x12\x1e\n" +
+	"\n" +
+	"operations\x18\x01 \x01(\x04R\n" +
+	"operations\x12\x14\n" +
+	"\x05nanos\x18\x02 \x01(\x04R\x05nanos\x12\x12\n" +
+	"\x04read\x18\x03 \x01(\x04R\x04read\x12\x18\n" +
+	"\awritten\x18\x04 \x01(\x04R\awritten\x12\x18\n" +
+	"\arecalls\x18\x05 \x01(\x04R\arecalls\"E\n" +
+	"\x05Place\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
+	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\"\xca\x04\n" +
+	"\bActivity\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
+	"\x04rows\x18\x02 \x03(\v2\x19.dfs.meta.v1.Activity.RowR\x04rows\x12?\n" +
+	"\n" +
+	"operations\x18\x03 \x03(\v2\x1f.dfs.meta.v1.Activity.OperationR\n" +
+	"operations\x12\x19\n" +
+	"\bleft_out\x18\x04 \x01(\x04R\aleftOut\x1au\n" +
+	"\x03Row\x12(\n" +
+	"\x05place\x18\x01 \x01(\v2\x12.dfs.meta.v1.PlaceR\x05place\x12\x15\n" +
+	"\x03uid\x18\x02 \x01(\rH\x00R\x03uid\x88\x01\x01\x12%\n" +
+	"\x04work\x18\x03 \x01(\v2\x11.dfs.meta.v1.WorkR\x04workB\x06\n" +
+	"\x04_uid\x1a\xa1\x02\n" +
+	"\tOperation\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
+	"\x05place\x18\x02 \x01(\v2\x12.dfs.meta.v1.PlaceR\x05place\x12\x15\n" +
+	"\x03uid\x18\x03 \x01(\rH\x00R\x03uid\x88\x01\x01\x12\x10\n" +
+	"\x03pid\x18\x04 \x01(\rR\x03pid\x12\x1f\n" +
+	"\vbegan_nanos\x18\x05 \x01(\x03R\n" +
+	"beganNanos\x12\x14\n" +
+	"\x05nanos\x18\x06 \x01(\x03R\x05nanos\x12!\n" +
+	"\fleader_nanos\x18\a \x01(\x03R\vleaderNanos\x12\x1f\n" +
+	"\vchunk_nanos\x18\b \x01(\x03R\n" +
+	"chunkNanos\x12\x14\n" +
+	"\x05bytes\x18\t \x01(\x04R\x05bytes\x12\x14\n" +
+	"\x05errno\x18\n" +
+	" \x01(\rR\x05errnoB\x06\n" +
+	"\x04_uid\"\x15\n" +
+	"\x13ReportActivityReply\"Y\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05clean\x18\x02 \x01(\bR\x05clean\x12\x12\n" +
@@ -8476,7 +8962,7 @@ const file_meta_proto_rawDesc = "" +
 	"\fFEATURE_NONE\x10\x00\x12\x18\n" +
 	"\x14FEATURE_RECALL_KINDS\x10\x01\x12\x11\n" +
 	"\rFEATURE_TURNS\x10\x02\x12\x12\n" +
-	"\x0eFEATURE_QUOTAS\x10\x042\xf1\f\n" +
+	"\x0eFEATURE_QUOTAS\x10\x042\xbc\r\n" +
 	"\x04Meta\x12M\n" +
 	"\vOpenSession\x12\x1f.dfs.meta.v1.OpenSessionRequest\x1a\x1d.dfs.meta.v1.OpenSessionReply\x12G\n" +
 	"\tHeartbeat\x12\x1d.dfs.meta.v1.HeartbeatRequest\x1a\x1b.dfs.meta.v1.HeartbeatReply\x12P\n" +
@@ -8501,7 +8987,8 @@ const file_meta_proto_rawDesc = "" +
 	"\x03Ask\x12\x17.dfs.meta.v1.AskRequest\x1a\x15.dfs.meta.v1.AskReply\x12;\n" +
 	"\x05Grant\x12\x19.dfs.meta.v1.GrantRequest\x1a\x17.dfs.meta.v1.GrantReply\x12D\n" +
 	"\bMakeRoom\x12\x1c.dfs.meta.v1.MakeRoomRequest\x1a\x1a.dfs.meta.v1.MakeRoomReply\x12Y\n" +
-	"\x0fChangeSnapshots\x12#.dfs.meta.v1.ChangeSnapshotsRequest\x1a!.dfs.meta.v1.ChangeSnapshotsReply2\xb5\x05\n" +
+	"\x0fChangeSnapshots\x12#.dfs.meta.v1.ChangeSnapshotsRequest\x1a!.dfs.meta.v1.ChangeSnapshotsReply\x12I\n" +
+	"\x0eReportActivity\x12\x15.dfs.meta.v1.Activity\x1a .dfs.meta.v1.ReportActivityReply2\xb5\x05\n" +
 	"\aCluster\x12;\n" +
 	"\x05Hello\x12\x19.dfs.meta.v1.HelloRequest\x1a\x17.dfs.meta.v1.HelloReply\x128\n" +
 	"\x04Join\x12\x18.dfs.meta.v1.JoinRequest\x1a\x16.dfs.meta.v1.JoinReply\x12J\n" +
@@ -8533,7 +9020,7 @@ func file_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
+var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
 var file_meta_proto_goTypes = []any{
 	(Feature)(0),                   // 0: dfs.meta.v1.Feature
 	(Recall_Kind)(0),               // 1: dfs.meta.v1.Recall.Kind
@@ -8563,94 +9050,100 @@ var file_meta_proto_goTypes = []any{
 	(*MayUseReply)(nil),            // 25: dfs.meta.v1.MayUseReply
 	(*HeartbeatRequest)(nil),       // 26: dfs.meta.v1.HeartbeatRequest
 	(*HeartbeatReply)(nil),         // 27: dfs.meta.v1.HeartbeatReply
-	(*CloseSessionRequest)(nil),    // 28: dfs.meta.v1.CloseSessionRequest
-	(*CloseSessionReply)(nil),      // 29: dfs.meta.v1.CloseSessionReply
-	(*MutateRequest)(nil),          // 30: dfs.meta.v1.MutateRequest
-	(*MutateReply)(nil),            // 31: dfs.meta.v1.MutateReply
-	(*Mutation)(nil),               // 32: dfs.meta.v1.Mutation
-	(*MutationReply)(nil),          // 33: dfs.meta.v1.MutationReply
-	(*Create)(nil),                 // 34: dfs.meta.v1.Create
-	(*Link)(nil),                   // 35: dfs.meta.v1.Link
-	(*Unlink)(nil),                 // 36: dfs.meta.v1.Unlink
-	(*Rmdir)(nil),                  // 37: dfs.meta.v1.Rmdir
-	(*Rename)(nil),                 // 38: dfs.meta.v1.Rename
-	(*SetAttr)(nil),                // 39: dfs.meta.v1.SetAttr
-	(*SetXattr)(nil),               // 40: dfs.meta.v1.SetXattr
-	(*RemoveXattr)(nil),            // 41: dfs.meta.v1.RemoveXattr
-	(*Commit)(nil),                 // 42: dfs.meta.v1.Commit
-	(*FileCommit)(nil),             // 43: dfs.meta.v1.FileCommit
-	(*ChunkCommit)(nil),            // 44: dfs.meta.v1.ChunkCommit
-	(*Lock)(nil),                   // 45: dfs.meta.v1.Lock
-	(*SetLock)(nil),                // 46: dfs.meta.v1.SetLock
-	(*PutLocks)(nil),               // 47: dfs.meta.v1.PutLocks
-	(*Fallocate)(nil),              // 48: dfs.meta.v1.Fallocate
-	(*CopyRange)(nil),              // 49: dfs.meta.v1.CopyRange
-	(*Access)(nil),                 // 50: dfs.meta.v1.Access
-	(*SetPolicy)(nil),              // 51: dfs.meta.v1.SetPolicy
-	(*GrantIDs)(nil),               // 52: dfs.meta.v1.GrantIDs
-	(*LookupRequest)(nil),          // 53: dfs.meta.v1.LookupRequest
-	(*LookupReply)(nil),            // 54: dfs.meta.v1.LookupReply
-	(*GetAttrRequest)(nil),         // 55: dfs.meta.v1.GetAttrRequest
-	(*GetAttrReply)(nil),           // 56: dfs.meta.v1.GetAttrReply
-	(*MissedNames)(nil),            // 57: dfs.meta.v1.MissedNames
-	(*OpenRequest)(nil),            // 58: dfs.meta.v1.OpenRequest
-	(*OpenReply)(nil),              // 59: dfs.meta.v1.OpenReply
-	(*ExtentsRequest)(nil),         // 60: dfs.meta.v1.ExtentsRequest
-	(*ExtentsReply)(nil),           // 61: dfs.meta.v1.ExtentsReply
-	(*NearRequest)(nil),            // 62: dfs.meta.v1.NearRequest
-	(*NearReply)(nil),              // 63: dfs.meta.v1.NearReply
-	(*NearFile)(nil),               // 64: dfs.meta.v1.NearFile
-	(*ReadDirRequest)(nil),         // 65: dfs.meta.v1.ReadDirRequest
-	(*ReadDirReply)(nil),           // 66: dfs.meta.v1.ReadDirReply
-	(*DirEntry)(nil),               // 67: dfs.meta.v1.DirEntry
-	(*ReadlinkRequest)(nil),        // 68: dfs.meta.v1.ReadlinkRequest
-	(*ReadlinkReply)(nil),          // 69: dfs.meta.v1.ReadlinkReply
-	(*GetXattrRequest)(nil),        // 70: dfs.meta.v1.GetXattrRequest
-	(*GetXattrReply)(nil),          // 71: dfs.meta.v1.GetXattrReply
-	(*ListXattrRequest)(nil),       // 72: dfs.meta.v1.ListXattrRequest
-	(*ListXattrReply)(nil),         // 73: dfs.meta.v1.ListXattrReply
-	(*AskRequest)(nil),             // 74: dfs.meta.v1.AskRequest
-	(*AskReply)(nil),               // 75: dfs.meta.v1.AskReply
-	(*WaitLockRequest)(nil),        // 76: dfs.meta.v1.WaitLockRequest
-	(*WaitLockReply)(nil),          // 77: dfs.meta.v1.WaitLockReply
-	(*ClosingLockRequest)(nil),     // 78: dfs.meta.v1.ClosingLockRequest
-	(*ClosingLockReply)(nil),       // 79: dfs.meta.v1.ClosingLockReply
-	(*GetLockRequest)(nil),         // 80: dfs.meta.v1.GetLockRequest
-	(*GetLockReply)(nil),           // 81: dfs.meta.v1.GetLockReply
-	(*StatFSRequest)(nil),          // 82: dfs.meta.v1.StatFSRequest
-	(*StatFSReply)(nil),            // 83: dfs.meta.v1.StatFSReply
-	(*Server)(nil),                 // 84: dfs.meta.v1.Server
-	(*ClusterMap)(nil),             // 85: dfs.meta.v1.ClusterMap
-	(*Acting)(nil),                 // 86: dfs.meta.v1.Acting
-	(*HelloRequest)(nil),           // 87: dfs.meta.v1.HelloRequest
-	(*HelloReply)(nil),             // 88: dfs.meta.v1.HelloReply
-	(*JoinRequest)(nil),            // 89: dfs.meta.v1.JoinRequest
-	(*JoinReply)(nil),              // 90: dfs.meta.v1.JoinReply
-	(*JoinMasterRequest)(nil),      // 91: dfs.meta.v1.JoinMasterRequest
-	(*JoinMasterReply)(nil),        // 92: dfs.meta.v1.JoinMasterReply
-	(*WatchMapRequest)(nil),        // 93: dfs.meta.v1.WatchMapRequest
-	(*ReportServerRequest)(nil),    // 94: dfs.meta.v1.ReportServerRequest
-	(*ReportServerReply)(nil),      // 95: dfs.meta.v1.ReportServerReply
-	(*ReportChunksRequest)(nil),    // 96: dfs.meta.v1.ReportChunksRequest
-	(*ReportChunksReply)(nil),      // 97: dfs.meta.v1.ReportChunksReply
-	(*Fragment)(nil),               // 98: dfs.meta.v1.Fragment
-	(*ExpectRequest)(nil),          // 99: dfs.meta.v1.ExpectRequest
-	(*ExpectReply)(nil),            // 100: dfs.meta.v1.ExpectReply
-	(*RepairsRequest)(nil),         // 101: dfs.meta.v1.RepairsRequest
-	(*Scrub)(nil),                  // 102: dfs.meta.v1.Scrub
-	(*RepairsReply)(nil),           // 103: dfs.meta.v1.RepairsReply
-	(*RaftMessage)(nil),            // 104: dfs.meta.v1.RaftMessage
-	(*SnapshotPart)(nil),           // 105: dfs.meta.v1.SnapshotPart
-	(*RaftDone)(nil),               // 106: dfs.meta.v1.RaftDone
-	(*LeaveRequest)(nil),           // 107: dfs.meta.v1.LeaveRequest
-	(*LeaveReply)(nil),             // 108: dfs.meta.v1.LeaveReply
-	(*ConfirmRequest)(nil),         // 109: dfs.meta.v1.ConfirmRequest
-	(*ConfirmReply)(nil),           // 110: dfs.meta.v1.ConfirmReply
-	(*MissedNames_Name)(nil),       // 111: dfs.meta.v1.MissedNames.Name
-	nil,                            // 112: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),    // 113: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),    // 114: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil),   // 115: dfs.meta.v1.RepairsReply.Reclaim
+	(*Work)(nil),                   // 28: dfs.meta.v1.Work
+	(*Place)(nil),                  // 29: dfs.meta.v1.Place
+	(*Activity)(nil),               // 30: dfs.meta.v1.Activity
+	(*ReportActivityReply)(nil),    // 31: dfs.meta.v1.ReportActivityReply
+	(*CloseSessionRequest)(nil),    // 32: dfs.meta.v1.CloseSessionRequest
+	(*CloseSessionReply)(nil),      // 33: dfs.meta.v1.CloseSessionReply
+	(*MutateRequest)(nil),          // 34: dfs.meta.v1.MutateRequest
+	(*MutateReply)(nil),            // 35: dfs.meta.v1.MutateReply
+	(*Mutation)(nil),               // 36: dfs.meta.v1.Mutation
+	(*MutationReply)(nil),          // 37: dfs.meta.v1.MutationReply
+	(*Create)(nil),                 // 38: dfs.meta.v1.Create
+	(*Link)(nil),                   // 39: dfs.meta.v1.Link
+	(*Unlink)(nil),                 // 40: dfs.meta.v1.Unlink
+	(*Rmdir)(nil),                  // 41: dfs.meta.v1.Rmdir
+	(*Rename)(nil),                 // 42: dfs.meta.v1.Rename
+	(*SetAttr)(nil),                // 43: dfs.meta.v1.SetAttr
+	(*SetXattr)(nil),               // 44: dfs.meta.v1.SetXattr
+	(*RemoveXattr)(nil),            // 45: dfs.meta.v1.RemoveXattr
+	(*Commit)(nil),                 // 46: dfs.meta.v1.Commit
+	(*FileCommit)(nil),             // 47: dfs.meta.v1.FileCommit
+	(*ChunkCommit)(nil),            // 48: dfs.meta.v1.ChunkCommit
+	(*Lock)(nil),                   // 49: dfs.meta.v1.Lock
+	(*SetLock)(nil),                // 50: dfs.meta.v1.SetLock
+	(*PutLocks)(nil),               // 51: dfs.meta.v1.PutLocks
+	(*Fallocate)(nil),              // 52: dfs.meta.v1.Fallocate
+	(*CopyRange)(nil),              // 53: dfs.meta.v1.CopyRange
+	(*Access)(nil),                 // 54: dfs.meta.v1.Access
+	(*SetPolicy)(nil),              // 55: dfs.meta.v1.SetPolicy
+	(*GrantIDs)(nil),               // 56: dfs.meta.v1.GrantIDs
+	(*LookupRequest)(nil),          // 57: dfs.meta.v1.LookupRequest
+	(*LookupReply)(nil),            // 58: dfs.meta.v1.LookupReply
+	(*GetAttrRequest)(nil),         // 59: dfs.meta.v1.GetAttrRequest
+	(*GetAttrReply)(nil),           // 60: dfs.meta.v1.GetAttrReply
+	(*MissedNames)(nil),            // 61: dfs.meta.v1.MissedNames
+	(*OpenRequest)(nil),            // 62: dfs.meta.v1.OpenRequest
+	(*OpenReply)(nil),              // 63: dfs.meta.v1.OpenReply
+	(*ExtentsRequest)(nil),         // 64: dfs.meta.v1.ExtentsRequest
+	(*ExtentsReply)(nil),           // 65: dfs.meta.v1.ExtentsReply
+	(*NearRequest)(nil),            // 66: dfs.meta.v1.NearRequest
+	(*NearReply)(nil),              // 67: dfs.meta.v1.NearReply
+	(*NearFile)(nil),               // 68: dfs.meta.v1.NearFile
+	(*ReadDirRequest)(nil),         // 69: dfs.meta.v1.ReadDirRequest
+	(*ReadDirReply)(nil),           // 70: dfs.meta.v1.ReadDirReply
+	(*DirEntry)(nil),               // 71: dfs.meta.v1.DirEntry
+	(*ReadlinkRequest)(nil),        // 72: dfs.meta.v1.ReadlinkRequest
+	(*ReadlinkReply)(nil),          // 73: dfs.meta.v1.ReadlinkReply
+	(*GetXattrRequest)(nil),        // 74: dfs.meta.v1.GetXattrRequest
+	(*GetXattrReply)(nil),          // 75: dfs.meta.v1.GetXattrReply
+	(*ListXattrRequest)(nil),       // 76: dfs.meta.v1.ListXattrRequest
+	(*ListXattrReply)(nil),         // 77: dfs.meta.v1.ListXattrReply
+	(*AskRequest)(nil),             // 78: dfs.meta.v1.AskRequest
+	(*AskReply)(nil),               // 79: dfs.meta.v1.AskReply
+	(*WaitLockRequest)(nil),        // 80: dfs.meta.v1.WaitLockRequest
+	(*WaitLockReply)(nil),          // 81: dfs.meta.v1.WaitLockReply
+	(*ClosingLockRequest)(nil),     // 82: dfs.meta.v1.ClosingLockRequest
+	(*ClosingLockReply)(nil),       // 83: dfs.meta.v1.ClosingLockReply
+	(*GetLockRequest)(nil),         // 84: dfs.meta.v1.GetLockRequest
+	(*GetLockReply)(nil),           // 85: dfs.meta.v1.GetLockReply
+	(*StatFSRequest)(nil),          // 86: dfs.meta.v1.StatFSRequest
+	(*StatFSReply)(nil),            // 87: dfs.meta.v1.StatFSReply
+	(*Server)(nil),                 // 88: dfs.meta.v1.Server
+	(*ClusterMap)(nil),             // 89: dfs.meta.v1.ClusterMap
+	(*Acting)(nil),                 // 90: dfs.meta.v1.Acting
+	(*HelloRequest)(nil),           // 91: dfs.meta.v1.HelloRequest
+	(*HelloReply)(nil),             // 92: dfs.meta.v1.HelloReply
+	(*JoinRequest)(nil),            // 93: dfs.meta.v1.JoinRequest
+	(*JoinReply)(nil),              // 94: dfs.meta.v1.JoinReply
+	(*JoinMasterRequest)(nil),      // 95: dfs.meta.v1.JoinMasterRequest
+	(*JoinMasterReply)(nil),        // 96: dfs.meta.v1.JoinMasterReply
+	(*WatchMapRequest)(nil),        // 97: dfs.meta.v1.WatchMapRequest
+	(*ReportServerRequest)(nil),    // 98: dfs.meta.v1.ReportServerRequest
+	(*ReportServerReply)(nil),      // 99: dfs.meta.v1.ReportServerReply
+	(*ReportChunksRequest)(nil),    // 100: dfs.meta.v1.ReportChunksRequest
+	(*ReportChunksReply)(nil),      // 101: dfs.meta.v1.ReportChunksReply
+	(*Fragment)(nil),               // 102: dfs.meta.v1.Fragment
+	(*ExpectRequest)(nil),          // 103: dfs.meta.v1.ExpectRequest
+	(*ExpectReply)(nil),            // 104: dfs.meta.v1.ExpectReply
+	(*RepairsRequest)(nil),         // 105: dfs.meta.v1.RepairsRequest
+	(*Scrub)(nil),                  // 106: dfs.meta.v1.Scrub
+	(*RepairsReply)(nil),           // 107: dfs.meta.v1.RepairsReply
+	(*RaftMessage)(nil),            // 108: dfs.meta.v1.RaftMessage
+	(*SnapshotPart)(nil),           // 109: dfs.meta.v1.SnapshotPart
+	(*RaftDone)(nil),               // 110: dfs.meta.v1.RaftDone
+	(*LeaveRequest)(nil),           // 111: dfs.meta.v1.LeaveRequest
+	(*LeaveReply)(nil),             // 112: dfs.meta.v1.LeaveReply
+	(*ConfirmRequest)(nil),         // 113: dfs.meta.v1.ConfirmRequest
+	(*ConfirmReply)(nil),           // 114: dfs.meta.v1.ConfirmReply
+	(*Activity_Row)(nil),           // 115: dfs.meta.v1.Activity.Row
+	(*Activity_Operation)(nil),     // 116: dfs.meta.v1.Activity.Operation
+	(*MissedNames_Name)(nil),       // 117: dfs.meta.v1.MissedNames.Name
+	nil,                            // 118: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),    // 119: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),    // 120: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil),   // 121: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
 	2,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
@@ -8666,165 +9159,173 @@ var file_meta_proto_depIdxs = []int32{
 	19,  // 10: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
 	7,   // 11: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
 	7,   // 12: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
-	8,   // 13: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
-	2,   // 14: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
-	32,  // 15: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	33,  // 16: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
-	8,   // 17: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 18: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
-	2,   // 19: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	34,  // 20: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	35,  // 21: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	36,  // 22: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	37,  // 23: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	38,  // 24: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	39,  // 25: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	40,  // 26: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	41,  // 27: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	42,  // 28: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	51,  // 29: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	52,  // 30: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	46,  // 31: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	47,  // 32: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	48,  // 33: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	49,  // 34: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	50,  // 35: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	3,   // 36: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	7,   // 37: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	7,   // 38: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	2,   // 39: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	2,   // 40: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	43,  // 41: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	44,  // 42: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	5,   // 43: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	2,   // 44: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	2,   // 45: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	5,   // 46: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	45,  // 47: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	45,  // 48: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	2,   // 49: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	4,   // 50: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 51: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 52: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	5,   // 53: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	3,   // 54: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	57,  // 55: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
-	8,   // 56: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	111, // 57: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
-	64,  // 58: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
-	4,   // 59: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 60: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 61: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	8,   // 62: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 63: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 64: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	8,   // 65: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	64,  // 66: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	8,   // 67: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 68: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 69: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	4,   // 70: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	67,  // 71: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	3,   // 72: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 73: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 74: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	4,   // 75: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 76: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 77: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	45,  // 78: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	45,  // 79: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	45,  // 80: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	84,  // 81: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	86,  // 82: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	112, // 83: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	84,  // 84: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	98,  // 85: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	102, // 86: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	114, // 87: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	115, // 88: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	98,  // 89: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	113, // 90: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	113, // 91: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	98,  // 92: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	22,  // 93: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	26,  // 94: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	28,  // 95: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	30,  // 96: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	9,   // 97: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	18,  // 98: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	21,  // 99: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	53,  // 100: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	55,  // 101: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	58,  // 102: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	60,  // 103: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	62,  // 104: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	65,  // 105: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	68,  // 106: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	70,  // 107: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	72,  // 108: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	82,  // 109: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	76,  // 110: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	78,  // 111: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	80,  // 112: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	74,  // 113: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	12,  // 114: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	14,  // 115: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	16,  // 116: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	87,  // 117: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	89,  // 118: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	91,  // 119: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	93,  // 120: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	94,  // 121: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	96,  // 122: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	99,  // 123: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	101, // 124: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	24,  // 125: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	107, // 126: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	109, // 127: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	104, // 128: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	105, // 129: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	23,  // 130: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	27,  // 131: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	29,  // 132: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	31,  // 133: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	10,  // 134: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	20,  // 135: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	56,  // 136: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	54,  // 137: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	56,  // 138: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	59,  // 139: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	61,  // 140: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	63,  // 141: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	66,  // 142: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	69,  // 143: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	71,  // 144: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	73,  // 145: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	83,  // 146: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	77,  // 147: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	79,  // 148: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	81,  // 149: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	75,  // 150: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	13,  // 151: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	15,  // 152: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	17,  // 153: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	88,  // 154: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	90,  // 155: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	92,  // 156: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	85,  // 157: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	95,  // 158: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	97,  // 159: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	100, // 160: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	103, // 161: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	25,  // 162: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	108, // 163: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	110, // 164: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	106, // 165: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	106, // 166: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	130, // [130:167] is the sub-list for method output_type
-	93,  // [93:130] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	28,  // 13: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
+	8,   // 14: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
+	2,   // 15: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
+	115, // 16: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
+	116, // 17: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
+	36,  // 18: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
+	37,  // 19: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	8,   // 20: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 21: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
+	2,   // 22: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
+	38,  // 23: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	39,  // 24: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	40,  // 25: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	41,  // 26: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	42,  // 27: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	43,  // 28: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	44,  // 29: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	45,  // 30: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	46,  // 31: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	55,  // 32: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	56,  // 33: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	50,  // 34: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	51,  // 35: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	52,  // 36: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	53,  // 37: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	54,  // 38: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	3,   // 39: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	7,   // 40: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	7,   // 41: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	2,   // 42: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	2,   // 43: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	47,  // 44: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	48,  // 45: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	5,   // 46: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	2,   // 47: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	2,   // 48: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	5,   // 49: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	49,  // 50: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	49,  // 51: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	2,   // 52: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	4,   // 53: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 54: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 55: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	5,   // 56: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 57: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	61,  // 58: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	8,   // 59: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	117, // 60: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	68,  // 61: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	4,   // 62: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 63: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 64: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	8,   // 65: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 66: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 67: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	8,   // 68: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	68,  // 69: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	8,   // 70: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 71: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 72: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	4,   // 73: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	71,  // 74: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	3,   // 75: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 76: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 77: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	4,   // 78: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 79: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 80: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	49,  // 81: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	49,  // 82: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	49,  // 83: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	88,  // 84: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	90,  // 85: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	118, // 86: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	88,  // 87: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	102, // 88: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	106, // 89: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	120, // 90: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	121, // 91: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	29,  // 92: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	28,  // 93: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	29,  // 94: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	102, // 95: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	119, // 96: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	119, // 97: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	102, // 98: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	22,  // 99: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	26,  // 100: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	32,  // 101: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	34,  // 102: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	9,   // 103: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	18,  // 104: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	21,  // 105: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	57,  // 106: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	59,  // 107: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	62,  // 108: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	64,  // 109: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	66,  // 110: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	69,  // 111: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	72,  // 112: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	74,  // 113: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	76,  // 114: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	86,  // 115: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	80,  // 116: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	82,  // 117: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	84,  // 118: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	78,  // 119: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	12,  // 120: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	14,  // 121: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	16,  // 122: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	30,  // 123: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	91,  // 124: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	93,  // 125: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	95,  // 126: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	97,  // 127: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	98,  // 128: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	100, // 129: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	103, // 130: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	105, // 131: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	24,  // 132: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	111, // 133: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	113, // 134: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	108, // 135: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	109, // 136: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	23,  // 137: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	27,  // 138: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	33,  // 139: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	35,  // 140: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	10,  // 141: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	20,  // 142: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	60,  // 143: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	58,  // 144: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	60,  // 145: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	63,  // 146: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	65,  // 147: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	67,  // 148: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	70,  // 149: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	73,  // 150: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	75,  // 151: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	77,  // 152: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	87,  // 153: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	81,  // 154: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	83,  // 155: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	85,  // 156: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	79,  // 157: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	13,  // 158: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	15,  // 159: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	17,  // 160: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	31,  // 161: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	92,  // 162: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	94,  // 163: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	96,  // 164: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	89,  // 165: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	99,  // 166: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	101, // 167: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	104, // 168: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	107, // 169: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	25,  // 170: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	112, // 171: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	114, // 172: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	110, // 173: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	110, // 174: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	137, // [137:175] is the sub-list for method output_type
+	99,  // [99:137] is the sub-list for method input_type
+	99,  // [99:99] is the sub-list for extension type_name
+	99,  // [99:99] is the sub-list for extension extendee
+	0,   // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -8832,7 +9333,7 @@ func file_meta_proto_init() {
 	if File_meta_proto != nil {
 		return
 	}
-	file_meta_proto_msgTypes[30].OneofWrappers = []any{
+	file_meta_proto_msgTypes[34].OneofWrappers = []any{
 		(*Mutation_Create)(nil),
 		(*Mutation_Link)(nil),
 		(*Mutation_Unlink)(nil),
@@ -8850,14 +9351,16 @@ func file_meta_proto_init() {
 		(*Mutation_CopyRange)(nil),
 		(*Mutation_Access)(nil),
 	}
-	file_meta_proto_msgTypes[37].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[41].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[113].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[114].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   114,
+			NumMessages:   120,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

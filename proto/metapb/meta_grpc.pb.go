@@ -47,6 +47,7 @@ const (
 	Meta_Grant_FullMethodName           = "/dfs.meta.v1.Meta/Grant"
 	Meta_MakeRoom_FullMethodName        = "/dfs.meta.v1.Meta/MakeRoom"
 	Meta_ChangeSnapshots_FullMethodName = "/dfs.meta.v1.Meta/ChangeSnapshots"
+	Meta_ReportActivity_FullMethodName  = "/dfs.meta.v1.Meta/ReportActivity"
 )
 
 // MetaClient is the client API for Meta service.
@@ -101,6 +102,8 @@ type MetaClient interface {
 	MakeRoom(ctx context.Context, in *MakeRoomRequest, opts ...grpc.CallOption) (*MakeRoomReply, error)
 	// ChangeSnapshots is mkdir and rmdir in the folder .snapshots of the root.
 	ChangeSnapshots(ctx context.Context, in *ChangeSnapshotsRequest, opts ...grpc.CallOption) (*ChangeSnapshotsReply, error)
+	// ReportActivity says what programs do on a mount. A client calls it only while heartbeats ask for it.
+	ReportActivity(ctx context.Context, in *Activity, opts ...grpc.CallOption) (*ReportActivityReply, error)
 }
 
 type metaClient struct {
@@ -360,6 +363,16 @@ func (c *metaClient) ChangeSnapshots(ctx context.Context, in *ChangeSnapshotsReq
 	return out, nil
 }
 
+func (c *metaClient) ReportActivity(ctx context.Context, in *Activity, opts ...grpc.CallOption) (*ReportActivityReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportActivityReply)
+	err := c.cc.Invoke(ctx, Meta_ReportActivity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MetaServer is the server API for Meta service.
 // All implementations must embed UnimplementedMetaServer
 // for forward compatibility.
@@ -412,6 +425,8 @@ type MetaServer interface {
 	MakeRoom(context.Context, *MakeRoomRequest) (*MakeRoomReply, error)
 	// ChangeSnapshots is mkdir and rmdir in the folder .snapshots of the root.
 	ChangeSnapshots(context.Context, *ChangeSnapshotsRequest) (*ChangeSnapshotsReply, error)
+	// ReportActivity says what programs do on a mount. A client calls it only while heartbeats ask for it.
+	ReportActivity(context.Context, *Activity) (*ReportActivityReply, error)
 	mustEmbedUnimplementedMetaServer()
 }
 
@@ -493,6 +508,9 @@ func (UnimplementedMetaServer) MakeRoom(context.Context, *MakeRoomRequest) (*Mak
 }
 func (UnimplementedMetaServer) ChangeSnapshots(context.Context, *ChangeSnapshotsRequest) (*ChangeSnapshotsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeSnapshots not implemented")
+}
+func (UnimplementedMetaServer) ReportActivity(context.Context, *Activity) (*ReportActivityReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportActivity not implemented")
 }
 func (UnimplementedMetaServer) mustEmbedUnimplementedMetaServer() {}
 func (UnimplementedMetaServer) testEmbeddedByValue()              {}
@@ -940,6 +958,24 @@ func _Meta_ChangeSnapshots_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Meta_ReportActivity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Activity)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).ReportActivity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_ReportActivity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).ReportActivity(ctx, req.(*Activity))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Meta_ServiceDesc is the grpc.ServiceDesc for Meta service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1038,6 +1074,10 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeSnapshots",
 			Handler:    _Meta_ChangeSnapshots_Handler,
+		},
+		{
+			MethodName: "ReportActivity",
+			Handler:    _Meta_ReportActivity_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

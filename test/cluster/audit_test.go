@@ -79,7 +79,7 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 			}
 		}
 
-		covered := map[string]bool{"Diff": true} // it only reads
+		covered := map[string]bool{"Diff": true, "RestartTurn": true} // they change nothing
 		var a adminpb.AdminClient
 		call := func(method, want string, fn func(ctx context.Context) error) {
 			t.Helper()
@@ -105,6 +105,15 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 		})
 		call("Backup", "backup of the metadata", func(ctx context.Context) error { return toEnd(a.Backup(ctx, &adminpb.BackupRequest{})) })
 		call("Check", "check with repair", func(ctx context.Context) error { return toEnd(a.Check(ctx, &adminpb.CheckRequest{Repair: true})) })
+		call("Watch", "watches what programs do", func(ctx context.Context) error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			stream, err := a.Watch(ctx, &adminpb.WatchRequest{})
+			if err != nil {
+				return err
+			}
+			return errorOf(stream.Recv())
+		})
 		var job *adminpb.StartJobReply
 		call("StartJob", "convert /file", func(ctx context.Context) (err error) {
 			job, err = a.StartJob(ctx, &adminpb.StartJobRequest{Kind: "convert", Path: "/file", Ino: uint64(file.Ino), Layout: uint32(two)})

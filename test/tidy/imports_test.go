@@ -19,8 +19,12 @@ var table = []row{
 	{"internal/address internal/cli", "internal/input"},
 	{"internal/enroll", "auth rpc"},
 	{"internal/admin", "auth"},
+	{"internal/health", "internal/wait"},
+	{"internal/machine", "internal/disk internal/health internal/wait"},
+	{"internal/activity", ". proto/metapb"},
+	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
 	{"internal/*", ""},
-	{"proto/*", ""},
+	{"proto/* scripts/package.d/image", ""},
 	{"placement client/cache chunk/code chunk/record", "."},
 	{"gossip", ". internal/address internal/wait"},
 	{"auth", "."},
@@ -33,37 +37,39 @@ var table = []row{
 	{"meta/backup", ". meta"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
-	{"meta/server", ". auth proto/authpb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/turn internal/wait"},
+	{"meta/server", ". auth proto/authpb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/turn internal/wait"},
 	{"chunk", ". chunk/record internal/disk internal/invariant internal/turn"},
 	{"chunk/scrub", ". chunk"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
 	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/clock internal/input internal/wait"},
-	{"fuse", ". client internal/mountinfo internal/wait"},
+	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/wait"},
+	{"fuse", ". client internal/activity internal/mountinfo internal/wait"},
 	{"cmd/*", ". auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 
 // importers has, for each dependency, the only packages that may import it.
 var importers = map[string]string{
-	"github.com/hashicorp/memberlist":   "gossip",
-	"github.com/klauspost/reedsolomon":  "chunk/code",
-	"github.com/cockroachdb/pebble":     "meta/store",
-	"go.etcd.io/raft":                   "meta/replica",
-	"github.com/hanwen/go-fuse":         "fuse",
-	"google.golang.org/grpc":            "rpc meta/server chunk/server client client/append cmd/dfs proto/*",
-	"github.com/prometheus":             "internal/admin rpc meta/server chunk/server client fuse cmd/*",
-	"github.com/spf13":                  "internal/cli cmd/*",
-	"google.golang.org/protobuf":        "rpc meta/replica meta/server chunk/server client cmd/* proto/*",
-	"google.golang.org/genproto":        "rpc",
-	"go.yaml.in/yaml":                   "cmd/dfs",
-	"golang.org/x/sync":                 "rpc meta/server chunk/server chunk client client/append",
-	"golang.org/x/sys":                  "internal/clock internal/disk rpc client fuse cmd/*",
-	"pgregory.net/rapid":                "", // tests only
-	"github.com/anishathalye/porcupine": "", // tests only
-	"github.com/rogpeppe/go-internal":   "",
-	"github.com/cockroachdb/datadriven": "",
+	"github.com/hashicorp/memberlist":        "gossip",
+	"github.com/klauspost/reedsolomon":       "chunk/code",
+	"github.com/cockroachdb/pebble":          "meta/store",
+	"go.etcd.io/raft":                        "meta/replica",
+	"github.com/google/go-containerregistry": "scripts/package.d/image",
+	"github.com/hanwen/go-fuse":              "fuse",
+	"google.golang.org/grpc":                 "rpc meta/server chunk/server client client/append cmd/dfs proto/*",
+	"github.com/prometheus":                  "internal/admin rpc meta/server chunk/server client fuse cmd/*",
+	"github.com/spf13":                       "internal/cli cmd/*",
+	"google.golang.org/protobuf":             "rpc meta/replica meta/server chunk/server client cmd/* proto/*",
+	"google.golang.org/genproto":             "rpc",
+	"go.yaml.in/yaml":                        "cmd/dfs",
+	"golang.org/x/sync":                      "rpc meta/server chunk/server chunk client client/append",
+	"golang.org/x/net":                       "internal/page",
+	"golang.org/x/sys":                       "internal/clock internal/disk internal/machine rpc client fuse cmd/*",
+	"pgregory.net/rapid":                     "", // tests only
+	"github.com/anishathalye/porcupine":      "", // tests only
+	"github.com/rogpeppe/go-internal":        "",
+	"github.com/cockroachdb/datadriven":      "",
 }
 
 // has reports whether a list of names contains the package, by name or by NAME/*.

@@ -1,0 +1,73 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"dfs"
+	"dfs/internal/activity"
+	"dfs/internal/wait"
+	"dfs/proto/metapb"
+)
+
+// reportEvery is the time between two reports, while an admin watches.
+const reportEvery = time.Second
+
+// Activity returns what counts the requests of a mount, for dfs top and dfs trace. It is for package fuse.
+func (fs *FS) Activity() *activity.Recorder { return &fs.activity }
+
+// reportLoop reports to the leader what programs do, while an admin watches.
+func (fs *FS) reportLoop() {
+	for {
+		select {
+		case <-fs.watched:
+		case <-fs.ctx.Done():
+			return
+		}
+		reporter := activity.Reporter{Recorder: &fs.activity, Find: fs.leases.findPlaces}
+		for watched := true; watched && wait.For(fs.ctx, reportEvery); {
+			watched = fs.activity.Watched()
+			if report := reporter.Next(fs.leaderTime().Sub(time.Now())); report != nil && watched {
+				fs.report(report)
+			}
+		}
+	}
+}
+
+func (fs *FS) report(report *metapb.Activity) {
+	ctx, cancel := context.WithTimeout(fs.ctx, 2*reportEvery)
+	defer cancel()
+	report.Session = uint64(fs.session.Load().id)
+	if err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := metapb.NewMetaClient(conn).ReportActivity(ctx, report)
+		return err
+	}); err != nil {
+		fs.cfg.Logger.Debug("a report for dfs top is lost", "err", err)
+	}
+}
+
+// findPlaces looks for inodes among the cached names. It unlocks now and then, so that programs go on.
+func (l *leases) findPlaces(places map[dfs.Ino]activity.Place) {
+	const step = 1024
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	looked := 0
+	pause := func() {
+		if looked++; looked%step == 0 {
+			l.mu.Unlock()
+			time.Sleep(50 * time.Microsecond)
+			l.mu.Lock()
+		}
+	}
+	for folder, n := range l.inodes {
+		for name, ino := range n.names {
+			if _, wanted := places[ino]; wanted {
+				places[ino] = activity.Place{Folder: folder, Name: name}
+			}
+			pause()
+		}
+		pause()
+	}
+}

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs/internal/cli"
+	"dfs/internal/health"
+	"dfs/internal/machine"
+	"dfs/internal/text"
+	"dfs/proto/adminpb"
+)
+
+// doctorView is the schema of `dfs doctor -o json`.
+type doctorView struct {
+	Schema   string            `json:"schema"` // dfs.doctor/v1
+	Findings []machine.Finding `json:"findings"`
+}
+
+// What the doctor takes for too much.
+const (
+	skewMost      = time.Second
+	roundTripMost = 10 * time.Millisecond
+)
+
+func newDoctor(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:   "doctor",
+		Short: "Check this machine and its cluster, and say what to do",
+		Long: `Checks the kernel, FUSE, the clock, the services with their limits and disks, the network
+to each server, the versions, the certificates and the health. It changes nothing.
+
+Exit codes: 0 nothing to mend, 3 a warning or worse.`,
+		Example: "  dfs doctor",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			v := g.examine(cmd.Context())
+			t := table{columns: []string{"CHECK"}}
+			for _, f := range v.Findings {
+				t.rows = append(t.rows, []string{f.Check})
+			}
+			if err := cmp.Or(context.Cause(cmd.Context()), g.emit(cmd, v, t, v.print)); err != nil {
+				return err
+			}
+			if slices.ContainsFunc(v.Findings, func(f machine.Finding) bool { return f.Result == health.Warning || f.Result == health.Critical }) {
+				return &cli.ExitCode{Code: cli.ExitUnhealthy}
+			}
+			return nil
+		},
+	}
+}
+
+func (v doctorView) print(w io.Writer) {
+	for _, f := range v.Findings {
+		fmt.Fprintf(w, "%-8s  %-12s  %s\n", f.Result, f.Check, cli.Printable(f.Text))
+		if f.Next != "" {
+			fmt.Fprintf(w, "%24snext: %s\n", "", cli.Printable(f.Next))
+		}
+	}
+}
+
+func (g *global) examine(ctx context.Context) doctorView {
+	found := machine.Examine(ctx)
+	if err := g.examineCluster(ctx, &found); cli.Code(err) == cli.ExitUsage {
+		found.Add("cluster", health.Note, "give --masters", "not checked: %v", err)
+	} else if err != nil {
+		found.Add("cluster", health.Critical, "start the masters, check the network to them, and run this command as an admin", "%v", err)
+	}
+	return doctorView{"dfs.doctor/v1", found}
+}
+
+func (g *global) examineCluster(ctx context.Context, found *machine.Findings) error {
+	var st *adminpb.StatusReply
+	var asked, answered time.Time
+	if err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+		asked = time.Now()
+		st, err = c.Status(ctx, &adminpb.StatusRequest{})
+		answered = time.Now()
+		return err
+	}); err != nil {
+		return err
+	}
+	examineSkew(found, st.TimeNanos, asked, answered)
+	examineNetwork(ctx, found, st)
+	examineVersions(found, st)
+	if a, err := g.fetchAuth(ctx); err == nil && a.Security == "none" {
+		found.Add("certificates", health.Warning, "run 'dfs auth enable', then 'dfs auth require'", "the cluster has none: each program that reaches it can read and change everything")
+	} else if err == nil && len(a.Daemons)+len(a.Clear) > 0 {
+		found.Add("certificates", health.Warning, "run 'dfs auth status'", "%s and %s have none", count(len(a.Daemons), "daemon"), count(len(a.Clear), "mount"))
+	} else if err == nil {
+		found.Add("certificates", machine.Fine, "", "all programs have one; they are %s", a.Security)
+	} else {
+		found.Add("certificates", health.Note, "", "not checked: %v", err)
+	}
+	disks, _ := g.fetchDisks(ctx) // an older leader has only the reasons below
+	for _, d := range disks.Disks {
+		if d.State != "ok" && d.State != "unknown" {
+			found.Add("disks", health.Warning, "read the kernel's log there; free space, or replace the disk", "%s of chunk server %s is %s", d.Folder, d.Server, d.State)
+		}
+	}
+	for _, r := range st.Reasons {
+		found.Add("health", r.Severity, r.Next, "%s: %s", r.Code, r.Message)
+	}
+	if len(st.Reasons) == 0 {
+		found.Add("health", machine.Fine, "", "%s and %s work", count(len(st.Masters), "master"), count(len(st.Servers), "chunk server"))
+	}
+	return nil
+}
+
+// examineSkew takes the leader's clock for right if it was read at any moment of the call.
+func examineSkew(found *machine.Findings, leaderNanos int64, asked, answered time.Time) {
+	leader := time.Unix(0, leaderNanos)
+	switch skew := max(leader.Sub(answered), asked.Sub(leader)); {
+	case leaderNanos == 0: // an older one
+	case skew > skewMost:
+		found.Add("clock", health.Warning, "let NTP set the clocks of all machines", "it differs from the leader's by %v: make and other programs misjudge the times of files", skew.Round(time.Second))
+	default:
+		found.Add("clock", machine.Fine, "", "it agrees with the leader's")
+	}
+}
+
+// examineNetwork connects to each daemon that the leader takes for alive, as a mount here would.
+func examineNetwork(ctx context.Context, found *machine.Findings, st *adminpb.StatusReply) {
+	var addrs []string
+	for _, m := range st.Masters {
+		if m.Alive {
+			addrs = append(addrs, m.Addr)
+		}
+	}
+	for _, s := range st.Servers {
+		if s.Alive {
+			addrs = append(addrs, s.Addr)
+		}
+	}
+	trips, errs := make([]time.Duration, len(addrs)), make([]error, len(addrs))
+	var wg sync.WaitGroup
+	for i, addr := range addrs {
+		wg.Go(func() { trips[i], errs[i] = roundTrip(ctx, addr) })
+	}
+	wg.Wait()
+	before := len(*found)
+	for i, addr := range addrs {
+		if errs[i] != nil {
+			found.Add("network", health.Critical, "open the port in the firewalls, or give that daemon another --advertise", "this machine does not reach %s: %v", addr, errs[i])
+		} else if trips[i] > roundTripMost {
+			found.Add("network", health.Note, "", "a round trip to %s takes %s, and each fsync at least as long", addr, text.Duration(trips[i]))
+		}
+	}
+	if len(*found) == before && len(addrs) > 0 {
+		found.Add("network", machine.Fine, "", "this machine reaches %s, each within %s", count(len(addrs), "daemon"), text.Duration(slices.Max(trips)))
+	}
+}
+
+// roundTrip returns the shortest time of some connections.
+func roundTrip(ctx context.Context, addr string) (best time.Duration, err error) {
+	dialer := net.Dialer{Timeout: 3 * time.Second}
+	for range 3 {
+		began := time.Now()
+		conn, err := dialer.DialContext(ctx, "tcp", addr)
+		if err != nil {
+			return 0, err
+		}
+		if took := time.Since(began); best == 0 || took < best {
+			best = took
+		}
+		conn.Close()
+	}
+	return best, nil
+}
+
+func examineVersions(found *machine.Findings, st *adminpb.StatusReply) {
+	programs := map[string][]string{cli.Version(): {"this command"}}
+	for _, m := range st.Masters {
+		programs[m.Version] = append(programs[m.Version], m.Name)
+	}
+	for _, s := range st.Servers {
+		programs[s.Version] = append(programs[s.Version], s.Name)
+	}
+	for _, s := range st.Sessions {
+		programs[s.Version] = append(programs[s.Version], clientText(s))
+	}
+	delete(programs, "") // of a daemon that is down
+	if len(programs) == 1 {
+		found.Add("versions", machine.Fine, "", "all programs run %s", cli.Version())
+		return
+	}
+	var parts []string
+	for _, version := range slices.Sorted(maps.Keys(programs)) {
+		names := programs[version]
+		if most := 3; len(names) > most {
+			names = append(names[:most], fmt.Sprintf("%d more", len(names)-most))
+		}
+		parts = append(parts, version+" on "+strings.Join(names, ", "))
+	}
+	found.Add("versions", health.Note, "finish the upgrade", "%s", strings.Join(parts, "; "))
+}

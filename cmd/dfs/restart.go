@@ -1,0 +1,107 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs/auth"
+	"dfs/internal/cli"
+	"dfs/internal/machine"
+	"dfs/internal/wait"
+	"dfs/proto/adminpb"
+)
+
+// restartWait is how long a restart waits for its turn, and for the cluster afterwards.
+const restartWait = 10 * time.Minute
+
+func newSetupRestart(g *global) *cobra.Command {
+	var patience time.Duration
+	cmd := &cobra.Command{
+		Use:   "restart",
+		Short: "Restart the daemons of this machine, when the cluster can do without them",
+		Long: `Restarts each daemon that runs here, when no other daemon of the cluster is down or
+restarts. Then it waits until the cluster has recovered. So all machines can run it at
+the same time. An upgrade of the package runs it.`,
+		Example: "  dfs setup restart --wait 1h",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			err := needServices()
+			for _, service := range []machine.Service{machine.Chunk, machine.Master} {
+				if err == nil && service.Runs(cmd.Context()) {
+					err = g.restart(cmd.Context(), service, cmd.OutOrStdout(), patience)
+				}
+			}
+			return err
+		},
+	}
+	cmd.Flags().DurationVar(&patience, "wait", restartWait, "how long to wait before each restart, and after it")
+	return cmd
+}
+
+// restart restarts a daemon in its turn.
+func (g *global) restart(ctx context.Context, service machine.Service, out io.Writer, patience time.Duration) error {
+	settings, err := machine.ReadVariables(service.Settings)
+	if err != nil {
+		return err
+	}
+	daemon := *g
+	if daemon.masters == "" {
+		daemon.masters = settings["DFS_MASTERS"]
+	}
+	for _, dir := range settings.Folders() { // on most machines root is no admin
+		if b, err := os.ReadFile(filepath.Join(dir, "certificate.pem")); err == nil && service == machine.Chunk {
+			if daemon.keys, err = auth.DecodeRing(b); err != nil {
+				return fmt.Errorf("certificate in %s: %w", dir, err)
+			}
+		}
+	}
+	host, _ := os.Hostname() // for people
+	req := &adminpb.RestartTurnRequest{Name: service.Unit + " on " + host}
+	if err := daemon.awaitTurn(ctx, req, out, patience); err != nil {
+		return fmt.Errorf("%s was not restarted: %w; 'systemctl restart %[1]s' does not wait", service.Unit, err)
+	}
+	if _, err := machine.Systemctl(ctx, "restart", service.Unit); err != nil {
+		return err
+	}
+	req.Done = true
+	if err := daemon.awaitTurn(ctx, req, out, patience); err != nil {
+		return fmt.Errorf("%s was restarted, and the cluster has not recovered: %w", service.Unit, err)
+	}
+	fmt.Fprintf(out, "%s has restarted\n", service.Unit)
+	return nil
+}
+
+// awaitTurn asks the leader until it has no reason to wait.
+func (g *global) awaitTurn(ctx context.Context, req *adminpb.RestartTurnRequest, out io.Writer, patience time.Duration) error {
+	const every, sayEvery = time.Second, 10 * time.Second
+	began := time.Now()
+	for said := began; wait.For(ctx, every); {
+		var why string
+		err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+			r, err := c.RestartTurn(ctx, req)
+			why = r.GetWait()
+			return err
+		})
+		switch {
+		case cli.Code(err) == cli.ExitTimeout:
+			why, _, _ = strings.Cut(err.Error(), ":")
+		case err != nil || why == "":
+			return err
+		}
+		if time.Since(began) >= patience {
+			return &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("after %v: %s", patience, why)}
+		}
+		if time.Since(said) >= sayEvery {
+			said = time.Now()
+			fmt.Fprintf(out, "%s waits: %s\n", req.Name, cli.Printable(why))
+		}
+	}
+	return context.Cause(ctx)
+}

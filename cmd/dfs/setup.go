@@ -1,0 +1,289 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs/auth"
+	"dfs/internal/cli"
+	"dfs/internal/enroll"
+	"dfs/internal/input"
+	"dfs/internal/machine"
+	"dfs/proto/authpb"
+	"dfs/rpc"
+)
+
+// masterDir is the folder of a master of the package.
+const masterDir = "/var/lib/dfs/master"
+
+// setup is what a machine becomes.
+type setup struct {
+	g       *global
+	out     io.Writer
+	founds  bool // it makes the cluster
+	master  bool
+	disks   []string
+	mount   string
+	zone    string
+	host    string
+	masters []string
+	own     string      // its address among the masters
+	token   *auth.Token // nil: the cluster has no certificates, or root is its admin here
+}
+
+func newSetup(g *global) *cobra.Command {
+	s := &setup{g: g}
+	found := &cobra.Command{
+		Use:   "new MASTERS",
+		Short: "Make a new cluster, on its first machine",
+		Long: `MASTERS are the addresses of the machines that will be masters: one, three or five, this
+one among them. The cluster requires certificates. The command prints what the other
+machines run.`,
+		Example: "  dfs setup new 10.0.0.1,10.0.0.2,10.0.0.3 --disk /srv/dfs --mount /mnt/dfs",
+		Args:    cobra.MinimumNArgs(1),
+		RunE:    func(cmd *cobra.Command, args []string) error { s.founds = true; return s.run(cmd, args) },
+	}
+	join := &cobra.Command{
+		Use:   "join TOKEN@MASTERS",
+		Short: "Add this machine to a cluster",
+		Long: `A machine whose address is among MASTERS becomes a master. 'dfs auth token' prints another
+token. DFS_MASTERS can stand for the argument, which hides the token from other users.`,
+		Example: `  dfs setup join dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3 --disk /srv/disk1 --disk /srv/disk2
+  dfs setup join dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3 --mount /mnt/dfs`,
+		Args: cobra.ArbitraryArgs,
+		RunE: s.run,
+	}
+	join.Flags().BoolVar(&s.master, "master", false, "run a master here, although MASTERS does not name this machine")
+	for _, cmd := range []*cobra.Command{found, join} {
+		f := cmd.Flags()
+		f.StringArrayVar(&s.disks, "disk", nil, "run a chunk server with this folder; give one for each disk")
+		f.StringVar(&s.mount, "mount", "", "mount the file system on this folder, now and at each boot")
+		f.StringVar(&s.zone, "zone", "", "zone of the machine: room, rack or data centre")
+	}
+	return cli.Group(&cobra.Command{
+		Use:   "setup",
+		Short: "Make this machine a part of a cluster",
+		Long: `Writes the settings of this machine to /etc/dfs and /etc/fstab, and starts its services.
+It needs root, systemd and the packages. Run it again to go on after an error, or to add
+a disk or a mount.`,
+	}, found, join, newSetupRestart(g))
+}
+
+func (s *setup) run(cmd *cobra.Command, args []string) error {
+	ctx := cmd.Context()
+	s.out = cmd.OutOrStdout()
+	if len(args) > 0 {
+		s.g.masters = strings.Join(args, ",")
+	}
+	if err := s.check(ctx); err != nil {
+		return err
+	}
+	if s.master {
+		if err := s.startMaster(ctx); err != nil {
+			return err
+		}
+	}
+	if s.founds {
+		if err := s.makeToken(ctx); err != nil {
+			return err
+		}
+	}
+	if len(s.disks) > 0 {
+		if err := s.startChunk(ctx); err != nil {
+			return err
+		}
+	}
+	if s.mount != "" {
+		if err := s.startMount(ctx); err != nil {
+			return err
+		}
+	}
+	if err := machine.Replace(filepath.Join(enroll.Dirs()[0], machine.MastersFile), s.list(nil)+"\n", 0o644); err != nil || !s.founds {
+		return err
+	}
+	fmt.Fprintf(s.out, "\nOn each other machine, within 24 hours, with its own disks:\n\n  dfs setup join %s --disk /srv/dfs --mount /mnt/dfs\n\n", s.list(s.token))
+	fmt.Fprintln(s.out, "Programs can write when three chunk servers have joined. 'dfs status' shows how far the cluster is.")
+	return nil
+}
+
+// list returns the masters, behind a token if there is one.
+func (s *setup) list(token *auth.Token) string {
+	list := strings.ReplaceAll(strings.Join(s.masters, ",")+",", fmt.Sprintf(":%d,", masterPort), ",")
+	if list = strings.TrimSuffix(list, ","); token != nil {
+		return token.String() + "@" + list
+	}
+	return list
+}
+
+// check finds mistakes before anything changes.
+func (s *setup) check(ctx context.Context) (err error) {
+	if s.masters, err = s.g.addresses(ctx, ""); err != nil {
+		return err
+	}
+	if s.own, err = machine.OwnAddress(ctx, s.masters); err != nil {
+		return cli.Usagef("masters: %w", err)
+	}
+	s.token, s.master = s.g.token, s.master || s.own != ""
+	switch {
+	case s.founds && s.token != nil:
+		return cli.Usagef("a token is for a cluster that exists: run 'dfs setup join'")
+	case s.founds && s.own == "":
+		return cli.Usagef("none of %s is an address of this machine: run 'dfs setup new' on one of the masters", s.list(nil))
+	case s.founds && len(s.masters)%2 == 0:
+		return cli.Usagef("%d masters stand no more faults than %d: name one, three or five", len(s.masters), len(s.masters)-1)
+	case !s.master && len(s.disks) == 0 && s.mount == "":
+		return cli.Usagef("this machine is none of the masters: give it --disk, --mount or --master")
+	}
+	if err := needServices(); err != nil {
+		return err
+	}
+	if (s.master || len(s.disks) > 0) && !machine.Master.Installed(ctx) {
+		return errors.New("systemd knows no service dfs-master: install the package dfs-server")
+	}
+	for i, dir := range s.disks {
+		if s.disks[i], err = filepath.Abs(dir); err == nil {
+			err = machine.CheckDisk(s.disks[i])
+		}
+		if err != nil {
+			return cli.Usagef("--disk=%s: %w", dir, err)
+		}
+	}
+	if s.host, err = os.Hostname(); err != nil || !s.founds || exists(filepath.Join(masterDir, "identity")) {
+		return err
+	}
+	for _, addr := range s.masters {
+		if conn, err := net.DialTimeout("tcp", addr, time.Second); err == nil {
+			conn.Close()
+			return cli.Refusedf("a master runs at %s already: run 'dfs auth token' there, and 'dfs setup join' here", addr)
+		}
+	}
+	return nil
+}
+
+func needServices() error {
+	switch {
+	case os.Geteuid() != 0:
+		return errors.New("this command changes the services of the machine: run it as root")
+	case !machine.HasSystemd():
+		return errors.New("systemd does not run here: start the daemons as dfs-master(8) and dfs-chunk(8) say")
+	}
+	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// start configures a service and starts it. One that runs restarts in its turn, if its settings have changed.
+func (s *setup) start(ctx context.Context, service machine.Service, set, defaults, first machine.Variables) error {
+	if s.zone != "" {
+		set["DFS_ZONE"] = s.zone
+	}
+	changed, err := service.Configure(set, defaults)
+	switch {
+	case err != nil:
+	case !service.Runs(ctx):
+		err = service.Start(ctx, first)
+	case changed:
+		err = s.g.restart(ctx, service, s.out, restartWait)
+	}
+	if err == nil {
+		fmt.Fprintf(s.out, "%s runs; its settings are in %s\n", service.Unit, service.Settings)
+	}
+	return err
+}
+
+func (s *setup) startMaster(ctx context.Context) error {
+	defaults := machine.Variables{"DFS_NAME": "master-" + s.host, "DFS_DIR": masterDir}
+	if _, port, err := net.SplitHostPort(s.own); err == nil {
+		defaults["DFS_LISTEN"], defaults["DFS_ADVERTISE"], defaults["DFS_EXPECTED"] = ":"+port, s.own, strconv.Itoa(len(s.masters))
+	}
+	first := machine.Variables{"DFS_BOOTSTRAP": "true", "DFS_SECURE": "true"}
+	if !s.founds {
+		others := *s
+		others.masters = slices.DeleteFunc(slices.Clone(s.masters), func(a string) bool { return a == s.own && len(s.masters) > 1 })
+		first = machine.Variables{"DFS_JOIN": others.list(s.token)}
+	}
+	return s.start(ctx, machine.Master, machine.Variables{}, defaults, first)
+}
+
+func (s *setup) makeToken(ctx context.Context) error {
+	req := &authpb.NewTokenRequest{Seconds: 24 * 60 * 60, Name: []byte("dfs setup"), Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}}
+	return s.g.security(ctx, func(ctx context.Context, c authpb.AuthClient) error {
+		r, err := c.NewToken(ctx, req)
+		if err == nil {
+			s.token, _, err = auth.CutToken(r.Token + "@")
+		}
+		return err
+	})
+}
+
+func (s *setup) startChunk(ctx context.Context) error {
+	had, err := machine.ReadVariables(machine.Chunk.Settings)
+	if err != nil {
+		return err
+	}
+	dirs := had.Folders()
+	for _, dir := range s.disks {
+		if err := machine.PrepareDisk(dir); err != nil {
+			return err
+		}
+		if !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return s.start(ctx, machine.Chunk, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": s.list(nil)},
+		machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": s.list(s.token)})
+}
+
+func (s *setup) startMount(ctx context.Context) (err error) {
+	point, err := filepath.Abs(s.mount)
+	if err == nil {
+		err = os.MkdirAll(point, 0o755)
+	}
+	if err == nil {
+		point, err = filepath.EvalSymlinks(point) // systemd wants the real path
+	}
+	if err != nil {
+		return fmt.Errorf("--mount: %w", err)
+	}
+	// The mount gets its certificate now, so that /etc/fstab needs no token.
+	bounded, cancel := context.WithTimeout(ctx, s.g.timeout)
+	defer cancel()
+	p := enroll.Program{Enroll: rpc.Enroll{Masters: s.masters, Token: s.token, Role: auth.Mount, Host: s.host}, Mountpoint: point}
+	if _, err := p.Ring(bounded); err != nil {
+		return err
+	}
+	if err := machine.AddMount("/etc/fstab", s.list(nil), point); err != nil {
+		return err
+	}
+	if _, err = machine.Systemctl(ctx, "daemon-reload"); err == nil {
+		_, err = machine.Systemctl(ctx, "start", point)
+	}
+	if err == nil {
+		fmt.Fprintf(s.out, "%s is mounted, and stands in /etc/fstab\n", cli.Printable(point))
+	}
+	return err
+}
+
+// setupMasters returns the masters that 'dfs setup' has noted on this machine.
+func setupMasters() string {
+	for _, dir := range enroll.Dirs() {
+		if b, err := os.ReadFile(filepath.Join(dir, machine.MastersFile)); err == nil {
+			return strings.Join(input.Fields(string(b)), ",")
+		}
+	}
+	return ""
+}

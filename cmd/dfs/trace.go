@@ -1,0 +1,128 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"dfs/internal/cli"
+	"dfs/internal/text"
+	"dfs/proto/adminpb"
+)
+
+// operationView is the schema of one line of `dfs trace -o json`.
+type operationView struct {
+	Schema    string    `json:"schema"` // dfs.trace/v1
+	Time      time.Time `json:"time"`
+	Client    string    `json:"client"`
+	User      string    `json:"user"` // "-" for a recall
+	PID       uint32    `json:"pid"`  // of the thread
+	Operation string    `json:"operation"`
+	Path      string    `json:"path"`
+	Exact     []byte    `json:"path_bytes,omitempty"` // when it is not UTF-8
+	Bytes     uint64    `json:"bytes"`
+	Result    string    `json:"result"` // ok, or an errno such as ENOENT
+	Seconds   float64   `json:"seconds"`
+	InClient  float64   `json:"client_seconds"`
+	AtLeader  float64   `json:"leader_seconds"`
+	AtChunks  float64   `json:"chunk_server_seconds"`
+}
+
+// traceLine has fixed widths, because the lines come one by one.
+const traceLine = "%-12s  %-13s %8s %8s %8s %8s  %-9s %9s  %-20s %-16s %s\n"
+
+func newTrace(g *global) *cobra.Command {
+	var s subject
+	var slower time.Duration
+	cmd := &cobra.Command{
+		Use:   "trace PATH | CLIENT",
+		Short: "Show each operation, and where its time went",
+		Long: `Prints each operation of a client, or below a path on all mounts, up to a second after its
+end. CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list'.
+
+TOOK is the time from the kernel's request to the answer. CLIENT, LEADER and CHUNKS are its
+parts: in the mount's process, waiting for the leader, and waiting for chunk servers and their
+disks. A "recall" is a lease that the client has returned for another one.
+
+-o json prints a line for each operation.`,
+		Example: `  dfs trace /mnt/dfs/site
+  dfs trace web-1 --slower 100ms`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if g.output == "yaml" || g.output == "name" {
+				return cli.Usagef("--output=%s: want table or json", g.output)
+			}
+			req, err := s.request(cmd.Context(), g, args)
+			if err != nil {
+				return err
+			}
+			req.Operations = true
+			out, users, headed := cmd.OutOrStdout(), userNames{}, g.output == "json"
+			return s.watch(cmd.Context(), g, req, func(r *adminpb.WatchReply) error {
+				if !headed {
+					headed = true
+					fmt.Fprintf(out, traceLine, "TIME", "OPERATION", "TOOK", "CLIENT", "LEADER", "CHUNKS", "RESULT", "BYTES", "ON", "BY", "PATH")
+				}
+				for _, op := range r.Operations {
+					if time.Duration(op.Nanos) < slower {
+						continue
+					}
+					if err := operationOf(r.Session, op, users).print(out, g.output == "json"); err != nil {
+						return err
+					}
+				}
+				if r.LeftOut > 0 {
+					fmt.Fprintf(cmd.ErrOrStderr(), "%d operations are left out, because too many came at once\n", r.LeftOut)
+				}
+				return nil
+			})
+		},
+	}
+	s.register(cmd)
+	cmd.Flags().DurationVar(&slower, "slower", 0, "only operations that take at least this long")
+	return cmd
+}
+
+func operationOf(s *adminpb.Session, op *adminpb.WatchReply_Operation, users userNames) operationView {
+	seconds := func(nanos int64) float64 { return time.Duration(max(nanos, 0)).Seconds() }
+	v := operationView{
+		Schema: "dfs.trace/v1", Time: time.Unix(0, op.BeganNanos), Client: clientText(s), User: users.of(op.Uid), PID: op.Pid,
+		Operation: op.Name, Path: string(op.Path), Exact: cli.Bytes(string(op.Path)), Bytes: op.Bytes, Result: "ok",
+		Seconds: seconds(op.Nanos), InClient: seconds(op.Nanos - op.LeaderNanos - op.ChunkNanos), AtLeader: seconds(op.LeaderNanos), AtChunks: seconds(op.ChunkNanos),
+	}
+	if op.Errno != 0 {
+		v.Result = unix.ErrnoName(syscall.Errno(op.Errno))
+	}
+	return v
+}
+
+func (v operationView) print(out io.Writer, asJSON bool) error {
+	if asJSON {
+		line, err := json.Marshal(v)
+		if err == nil {
+			_, err = cli.Raw(out).Write(append(cli.JSON(line), '\n'))
+		}
+		return err
+	}
+	span := func(seconds float64) string {
+		if seconds == 0 {
+			return "-"
+		}
+		return text.Duration(time.Duration(seconds * 1e9))
+	}
+	bytes, by := "-", v.User
+	if v.Bytes > 0 {
+		bytes = bytesText(v.Bytes)
+	}
+	if v.PID != 0 {
+		by += fmt.Sprint("/", v.PID)
+	}
+	_, err := fmt.Fprintf(out, traceLine, v.Time.Format("15:04:05.000"), cli.Printable(v.Operation), span(v.Seconds), span(v.InClient), span(v.AtLeader), span(v.AtChunks),
+		v.Result, bytes, cli.Printable(v.Client), cli.Printable(by), cli.Printable(v.Path))
+	return err
+}

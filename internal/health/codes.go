@@ -1,0 +1,160 @@
+// Package health has the health codes of a cluster, and what is made from them: alert rules for Prometheus, and calls of
+// a hook. The masters, the dfs command and the packages all use this one list.
+package health
+
+import (
+	"slices"
+	"time"
+)
+
+// Severities of reasons.
+const (
+	Note     = "note" // the cluster still counts as healthy
+	Warning  = "warning"
+	Critical = "critical"
+)
+
+// Code is one kind of reason why a cluster is not healthy. The leader sends it with the current details.
+type Code struct {
+	Name          string
+	Severity      string        // the usual one
+	AlertAfter    time.Duration // a restart or a routine job is over earlier
+	StopsRestarts bool          // the restart of another daemon could stop programs meanwhile
+	Meaning       string
+	Next          string
+}
+
+// NoLeader is the one code that no leader sends.
+const NoLeader = "NO_LEADER"
+
+// Codes lists all codes. A test compares it with those that the leader sends.
+var Codes = []Code{
+	{
+		Name: "MASTER_DOWN", Severity: Warning, AlertAfter: 3 * time.Minute, StopsRestarts: true,
+		Meaning: "A master does not answer. The other masters are a majority, so nothing is lost and the cluster works. It may stop working if another master fails.",
+		Next:    "start dfs-master there again with its own folder; if its disk is lost, run 'dfs master remove NAME' and start a master with an empty folder",
+	},
+	{
+		Name: NoLeader, Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
+		Meaning: "No master leads, because fewer than a majority of the masters reach each other. Programs wait, and fail after op-timeout. Nothing that was acknowledged is lost.",
+		Next:    "start the masters that are down, and check the network between them",
+	},
+	{
+		Name: "MASTER_FULL", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "The disk of a master has less free space than its reserve. A leader hands over to a master that has room. If too few masters have room, programs cannot create or write files; reads and deletes work.",
+		Next:    "free space on that disk, or delete files of the cluster",
+	},
+	{
+		Name: "MASTER_FEW", Severity: Warning, AlertAfter: 15 * time.Minute,
+		Meaning: "The cluster has fewer masters than expected, so fewer of them may fail.",
+		Next:    "start the missing masters with --join",
+	},
+	{
+		Name: "NO_CHUNK_SERVERS", Severity: Critical, AlertAfter: time.Minute,
+		Meaning: "No chunk server has joined. Names and folders work, but programs cannot write data.",
+		Next:    "start dfs-chunk with --masters on at least as many machines as the policy has copies",
+	},
+	{
+		Name: "CHUNKS_UNREADABLE", Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
+		Meaning: "Some data has no copy on a server that is up (with erasure coding: too few fragments). Programs cannot read it until a server is back.",
+		Next:    "start the servers that are down; dfs status names them",
+	},
+	{
+		Name: "REPAIRING", Severity: Warning, AlertAfter: time.Hour, StopsRestarts: true,
+		Meaning: "Some data has fewer copies than its policy wants. The servers restore them, the most endangered data first.",
+		Next:    "nothing; if data waits for a server that is down, start that server, or wait until other servers take over (repair-after)",
+	},
+	{
+		Name: "SERVER_DOWN", Severity: Warning, AlertAfter: 3 * time.Minute, StopsRestarts: true,
+		Meaning: "A chunk server does not answer. Programs use the other copies of its data.",
+		Next:    "start dfs-chunk there again with its own folders",
+	},
+	{
+		Name: "SERVER_MAINTENANCE", Severity: Warning, AlertAfter: 6 * time.Hour, StopsRestarts: true,
+		Meaning: "A chunk server is down on purpose. No other server takes over its data before the announced time is over.",
+		Next:    "start dfs-chunk there again in time; 'dfs servers maintenance NAME --end' ends the maintenance",
+	},
+	{
+		Name: "SERVER_DRAINED", Severity: Warning, AlertAfter: time.Hour,
+		Meaning: "A chunk server was drained, and is safe to remove.",
+		Next:    "run 'dfs servers remove NAME', or 'dfs servers resume NAME' to keep it",
+	},
+	{
+		Name: "SERVER_DRAINING", Severity: Warning, AlertAfter: 24 * time.Hour,
+		Meaning: "A chunk server is being drained: its data moves to the other servers.",
+		Next:    "wait; 'dfs servers resume NAME' cancels the drain",
+	},
+	{
+		Name: "SERVER_SLOW", Severity: Warning, AlertAfter: 15 * time.Minute,
+		Meaning: "The disks of a chunk server are much slower than those of other servers. Programs use the other servers where they can, and this one restores later what it missed.",
+		Next:    "check its disks, and what else uses them",
+	},
+	{
+		Name: "DISK_HUNG", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "A disk of a chunk server does not answer. The server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.",
+		Next:    "read the kernel's log there; replace the disk, or start dfs-chunk without its folder",
+	},
+	{
+		Name: "DISK_UNREADABLE", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "A disk of a chunk server fails. Its data is restored from other servers: at once if the server started without this disk, else after 10 minutes (repair-after).",
+		Next:    "read the log of dfs-chunk there; replace the disk and start dfs-chunk again",
+	},
+	{
+		Name: "SERVER_FULL", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "A chunk server has no free space above its reserve. It takes no new data; reads and deletes work.",
+		Next:    "delete files, or add servers or disks",
+	},
+	{
+		Name: "WAITING_FOR_CLIENTS", Severity: Warning, AlertAfter: 3 * time.Minute, StopsRestarts: true,
+		Meaning: "A new leader waits for the mounts of the last one. It answers programs when all mounts have reported their changes, or their leases have expired.",
+		Next:    "nothing: this takes a few seconds",
+	},
+	{
+		Name: "OPEN_TO_ALL", Severity: Note, AlertAfter: time.Hour,
+		Meaning: "The cluster gives certificates to its programs, and lets in programs that have none. Any program that reaches its ports can read and change everything.",
+		Next:    "run 'dfs auth status' to see which programs have none, then 'dfs auth require'",
+	},
+	{
+		Name: "OLD_AUTHORITY", Severity: Note, AlertAfter: 24 * time.Hour,
+		Meaning: "'dfs auth enable --new-ca' has made a new authority. Certificates of the old one still count, also those that a thief may have made.",
+		Next:    "run 'dfs auth status' to see which programs have no new certificate yet, then 'dfs auth require'",
+	},
+	{
+		Name: "PG_DEGRADED", Severity: Warning, AlertAfter: 3 * time.Minute, StopsRestarts: true,
+		Meaning: "Some placement groups have fewer servers than their policy wants. New data gets fewer copies.",
+		Next:    "start the servers that are down",
+	},
+	{
+		Name: "PG_UNWRITABLE", Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
+		Meaning: "Some placement groups have too few servers for writes. Programs that write there wait.",
+		Next:    "start the servers that are down",
+	},
+	{
+		Name: "POLICY_UNSATISFIED", Severity: Warning, AlertAfter: 15 * time.Minute,
+		Meaning: "A policy in use needs more chunk servers than the cluster has.",
+		Next:    "add chunk servers",
+	},
+	{
+		Name: "QUOTA_NEAR", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "Some quota has a tenth or less left. At its limit, programs get \"Disk quota exceeded\".",
+		Next:    "run 'dfs quota list'; remove files, or raise the limit with 'dfs quota set'",
+	},
+	{
+		Name: "HISTORY_SHORTENED", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "A chunk server has less than a sixteenth of its space free, or the masters' disks are full. The leader has freed scheduled snapshots and trash early, and creates no snapshots meanwhile. Lost files may not come back.",
+		Next:    "delete files, remove snapshots that users have made, or add servers or disks",
+	},
+	{
+		Name: "BACKUP_OLD", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "The masters copy the metadata to chunk servers every hour (backup-every). No copy has succeeded for three times as long. If the disks of all masters were lost now, the changes since then would be lost too.",
+		Next:    "read the reason in dfs status; 'dfs meta backup FILE' makes a copy by hand",
+	},
+}
+
+// Find returns a code by its name; nil when there is none.
+func Find(name string) *Code {
+	if i := slices.IndexFunc(Codes, func(c Code) bool { return c.Name == name }); i >= 0 {
+		return &Codes[i]
+	}
+	return nil
+}

@@ -1,0 +1,160 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dfs/internal/health"
+)
+
+// Fine is the result of a check that finds nothing.
+const Fine = "ok"
+
+// Finding is the result of one check.
+type Finding struct {
+	Check  string `json:"check"`
+	Result string `json:"result"` // ok, note, warning, critical
+	Text   string `json:"text"`
+	Next   string `json:"next"`
+}
+
+// Findings is the results of all checks.
+type Findings []Finding
+
+// Add adds a finding. next is what the admin can do.
+func (f *Findings) Add(check, result, next, format string, args ...any) {
+	*f = append(*f, Finding{check, result, fmt.Sprintf(format, args...), next})
+}
+
+// Examine checks this machine.
+func Examine(ctx context.Context) (found Findings) {
+	var system unix.Utsname
+	if unix.Uname(&system) == nil {
+		found.kernel(unix.ByteSliceToString(system.Release[:]))
+	}
+	found.fuse()
+	if state, err := unix.Adjtimex(&unix.Timex{}); err == nil && state == unix.TIME_ERROR {
+		found.Add("clock", health.Note, "install chrony or systemd-timesyncd", "no program keeps the clock of this machine right")
+	}
+	for _, s := range []Service{Master, Chunk} {
+		if settings, err := ReadVariables(s.Settings); err != nil {
+			found.Add("services", health.Note, "run this command as root", "%s is not checked: %v", s.Unit, err)
+		} else if len(settings) > 0 && HasSystemd() {
+			found.service(ctx, s)
+			found.folders(ctx, s, settings.Folders())
+		}
+	}
+	return found
+}
+
+func (f *Findings) kernel(release string) {
+	var major, minor int
+	_, _ = fmt.Sscanf(release, "%d.%d", &major, &minor) // an unknown form counts as old
+	switch before := func(a, b int) bool { return slices.Compare([]int{major, minor}, []int{a, b}) < 0 }; {
+	case before(5, 14):
+		f.Add("kernel", health.Warning, "mount on Linux 5.14 or later", "Linux %s runs servers, and is too old for a mount", release)
+	case before(6, 2):
+		f.Add("kernel", health.Note, "use Linux 6.9 or later where you can", "Linux %s caches no names of a mount, and open files fail when the mount's process is replaced", release)
+	case before(6, 9):
+		f.Add("kernel", health.Note, "use Linux 6.9 or later where you can", "on Linux %s open files fail when the mount's process is replaced", release)
+	default:
+		f.Add("kernel", Fine, "", "Linux %s has all that dfs uses", release)
+	}
+}
+
+func (f *Findings) fuse() {
+	_, noHelper := exec.LookPath("fusermount3")
+	if err := unix.Access("/dev/fuse", unix.R_OK|unix.W_OK); err != nil {
+		f.Add("fuse", health.Note, "run 'modprobe fuse'; give a container --device /dev/fuse", "no mount works here: /dev/fuse: %v", err)
+	} else if noHelper != nil {
+		f.Add("fuse", health.Note, "install fuse3", "only root can mount here, because fusermount3 is missing")
+	} else {
+		f.Add("fuse", Fine, "", "this machine can mount")
+	}
+}
+
+// filesLeast is the limit of open files that a daemon needs for some thousand clients.
+const filesLeast = 65536
+
+func (f *Findings) service(ctx context.Context, s Service) {
+	log := "read 'journalctl -u " + s.Unit + "'"
+	if !s.Runs(ctx) {
+		f.Add("services", health.Critical, log+", then run 'systemctl start "+s.Unit+"'", "%s is set up here, and does not run", s.Unit)
+		return
+	}
+	if _, err := s.Get(ctx, "/healthz"); err != nil {
+		f.Add("services", health.Warning, log, "%s says: %v", s.Unit, err)
+	} else if s.property(ctx, "UnitFileState") == "disabled" {
+		f.Add("services", health.Warning, "run 'systemctl enable "+s.Unit+"'", "%s does not start at the next boot", s.Unit)
+	} else {
+		f.Add("services", Fine, "", "%s runs, and starts at each boot", s.Unit)
+	}
+	process := "/proc/" + s.property(ctx, "MainPID")
+	if program, _ := os.Readlink(process + "/exe"); strings.HasSuffix(program, " (deleted)") {
+		f.Add("services", health.Note, "run 'dfs setup restart'", "%s still runs the version from before an upgrade", s.Unit)
+	}
+	limits, _ := read(process + "/limits") // the process may just have ended
+	_, rest, _ := strings.Cut(limits, "Max open files")
+	if fields := strings.Fields(rest); len(fields) > 0 {
+		if files, err := strconv.Atoi(fields[0]); err == nil && files < filesLeast {
+			f.Add("limits", health.Warning, "raise LimitNOFILE with 'systemctl edit "+s.Unit+"'", "%s may open %d files; many clients need %d", s.Unit, files, filesLeast)
+		} else {
+			f.Add("limits", Fine, "", "%s may open %s files", s.Unit, fields[0])
+		}
+	}
+}
+
+// diskTimeout is how long a disk may take to tell its size.
+const diskTimeout = 3 * time.Second
+
+// folders checks the data folders of a daemon.
+func (f *Findings) folders(ctx context.Context, s Service, dirs []string) {
+	type look struct {
+		fs   unix.Statfs_t
+		file unix.Stat_t
+		err  error
+	}
+	seen := map[uint64]string{}
+	for _, dir := range dirs {
+		looked := make(chan look, 1)
+		go func() { // it ends with the process if the disk hangs
+			var l look
+			if l.err = unix.Statfs(dir, &l.fs); l.err == nil {
+				l.err = unix.Stat(dir, &l.file)
+			}
+			looked <- l
+		}()
+		var l look
+		select {
+		case l = <-looked:
+		case <-time.After(diskTimeout):
+			l.err = fmt.Errorf("no answer within %v", diskTimeout)
+		case <-ctx.Done():
+			return
+		}
+		room := l.fs.Blocks - l.fs.Bfree + l.fs.Bavail // as df counts
+		switch other := seen[l.file.Dev]; {
+		case l.err != nil:
+			f.Add("disks", health.Critical, "mount the disk, or replace it", "%s of %s: %v", dir, s.Unit, l.err)
+		case l.fs.Flags&unix.ST_RDONLY != 0:
+			f.Add("disks", health.Critical, "read the kernel's log: a file system turns read-only after errors of its disk", "%s is read-only", dir)
+		case l.fs.Type == unix.TMPFS_MAGIC:
+			f.Add("disks", health.Warning, "give "+s.Unit+" a folder on a disk", "%s is in memory, so a boot loses it", dir)
+		case other != "":
+			f.Add("disks", health.Warning, "mount a disk of its own for each folder", "%s and %s are on one disk, whose space counts twice", other, dir)
+		case l.fs.Bavail < room/10:
+			f.Add("disks", health.Warning, "free space, or add a disk", "%s has less than a tenth free", dir)
+		default:
+			f.Add("disks", Fine, "", "%s has %d %% free", dir, 100*l.fs.Bavail/max(room, 1))
+		}
+		seen[l.file.Dev] = dir
+	}
+}

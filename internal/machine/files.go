@@ -1,0 +1,154 @@
+// Package machine makes a machine a part of a cluster: it writes the files that the systemd units of the packages read,
+// and starts those units. It keeps each line that an admin has written.
+package machine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"dfs/internal/disk"
+)
+
+// MastersFile is the name of the file, beside the certificates, that tells the dfs command where the masters are.
+const MastersFile = "masters"
+
+// Variables is what a file of systemd's EnvironmentFile sets.
+type Variables map[string]string
+
+var (
+	quote   = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`")
+	unquote = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\$`, "$", "\\`", "`")
+)
+
+// variableOf returns what a line sets; no name for a comment.
+func variableOf(line string) (name, value string) {
+	name, value, ok := strings.Cut(strings.TrimSpace(line), "=")
+	if !ok || strings.ContainsAny(name, "#;") {
+		return "", ""
+	}
+	value = strings.TrimSpace(value)
+	switch last := len(value) - 1; {
+	case last > 0 && value[0] == '"' && value[last] == '"':
+		value = unquote.Replace(value[1:last])
+	case last > 0 && value[0] == '\'' && value[last] == '\'':
+		value = value[1:last]
+	}
+	return strings.TrimSpace(name), value
+}
+
+// ReadVariables reads a file. A missing one sets nothing.
+func ReadVariables(path string) (Variables, error) {
+	text, err := read(path)
+	v := Variables{}
+	for line := range strings.Lines(text) {
+		if name, value := variableOf(line); name != "" {
+			v[name] = value
+		}
+	}
+	return v, err
+}
+
+// Folders lists the data folders of a daemon.
+func (v Variables) Folders() (dirs []string) {
+	for dir := range strings.SplitSeq(v["DFS_DIR"], ",") {
+		if dir = strings.TrimSpace(dir); dir != "" {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
+
+// Write sets the variables in a file, and leaves its other lines. A new file begins with head, and only root can read it.
+func (v Variables) Write(path, head string) (changed bool, err error) {
+	old, err := read(path)
+	if err != nil {
+		return false, err
+	}
+	text, missing := "", maps.Clone(v)
+	if old == "" {
+		text = head
+	}
+	lineOf := func(name string) string { return fmt.Sprintf("%s=\"%s\"\n", name, quote.Replace(v[name])) }
+	for line := range strings.Lines(old) {
+		name, value := variableOf(line)
+		if want, set := v[name]; set && want != value {
+			line = lineOf(name)
+		}
+		delete(missing, name)
+		text += strings.TrimSuffix(line, "\n") + "\n"
+	}
+	for _, name := range slices.Sorted(maps.Keys(missing)) {
+		text += lineOf(name)
+	}
+	if text == old {
+		return false, nil
+	}
+	return true, Replace(path, text, 0o600)
+}
+
+// mountOptions let the boot go on without the cluster, and let the mount wait for it.
+const mountOptions = "_netdev,nofail,x-systemd.mount-timeout=infinity"
+
+var fstabField = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
+
+// AddMount adds a line to a table such as /etc/fstab, unless the table has a mount of dfs there.
+func AddMount(table, masters, mountpoint string) error {
+	text, err := read(table)
+	if err != nil {
+		return err
+	}
+	point := fstabField.Replace(mountpoint)
+	for line := range strings.Lines(text) {
+		switch f := strings.Fields(line); {
+		case len(f) < 3 || f[0][0] == '#' || filepath.Clean(f[1]) != point:
+		case f[2] == "fuse.dfs":
+			return nil
+		default:
+			return fmt.Errorf("%s mounts another file system on %s: choose another folder", table, mountpoint)
+		}
+	}
+	if text != "" && !strings.HasSuffix(text, "\n") {
+		text += "\n"
+	}
+	return Replace(table, fmt.Sprintf("%s%s  %s  fuse.dfs  %s  0  0\n", text, masters, point, mountOptions), 0o644)
+}
+
+func read(path string) (string, error) {
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return string(b), err
+}
+
+// Replace writes a file so that a crash leaves the old one or the new one. Only a new file gets mode.
+func Replace(path, text string, mode fs.FileMode) error {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	if info, err := os.Stat(path); err == nil {
+		mode = info.Mode().Perm()
+	}
+	dir := filepath.Dir(path)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(dir, ".new-*")
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return disk.OS().SyncDir(dir)
+}

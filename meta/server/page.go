@@ -1,0 +1,67 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"path/filepath"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs/auth"
+	"dfs/internal/page"
+	"dfs/proto/adminpb"
+	"dfs/rpc"
+)
+
+// pageFile has the certificate of the page, and its key.
+const pageFile = "page.pem"
+
+// startPage serves the page for browsers. A master does its work without one.
+func (s *Server) startPage() {
+	if s.cfg.PageListen == "" {
+		return
+	}
+	host, _, _ := net.SplitHostPort(s.Addr()) // the master has made this address
+	var err error
+	if s.page, err = page.Start(page.Config{
+		Listen: s.cfg.PageListen, Master: s.cfg.Name, Hosts: []string{host, s.cfg.Host}, Logger: s.logger, Now: s.cfg.Now,
+		FS: s.cfg.FS, OwnFile: filepath.Join(s.cfg.Dir, pageFile), GivenFile: s.cfg.PageCertificate,
+		Leader: s.leaderForPage, Leaderless: s.leaderless,
+	}); err != nil {
+		s.logger.Warn("this master serves no page: see --page-listen and --page-certificate", "err", err)
+		return
+	}
+	s.logger.Info("page", "address", s.page.Addr())
+}
+
+// leaderForPage connects to the leader, also when that is this master.
+func (s *Server) leaderForPage() (adminpb.AdminClient, error) {
+	st := s.node.Status()
+	addr := s.transport.addrOf(st.Leader)
+	if st.Leading {
+		addr = s.Addr()
+	}
+	if addr == "" {
+		return nil, errors.New("no master leads")
+	}
+	conn, err := s.pool.ConnToMaster(addr)
+	return adminpb.NewAdminClient(conn), err
+}
+
+// PageLink makes a link for a login. The login lasts only while the caller would be let in.
+func (s *Server) PageLink(ctx context.Context, _ *adminpb.PageLinkRequest) (*adminpb.PageLinkReply, error) {
+	if s.page == nil {
+		return nil, status.Errorf(codes.FailedPrecondition, "master %s serves no page: see --page-listen, and its log", s.cfg.Name)
+	}
+	caller, g := rpc.Identity(ctx), guard{s}
+	_, authority := rpc.Signer(ctx)
+	link, fingerprint, err := s.page.Link(func() bool {
+		if caller.Role != auth.Viewer && caller.Role != auth.Admin && caller.Role != auth.Master {
+			return g.Open()
+		}
+		return !g.Revoked(caller) && s.security.ring.Trusts(authority)
+	})
+	return &adminpb.PageLinkReply{Link: link, Fingerprint: fingerprint}, err
+}

@@ -1,0 +1,59 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"dfs/internal/health"
+	"dfs/proto/adminpb"
+)
+
+// restartNoticed is the time in which the health shows a daemon that has got its turn and does not come back. A daemon takes
+// 10 s at most to end.
+const restartNoticed = 30 * time.Second
+
+// restarts has the daemon whose turn it is. A turn is not replicated, so a new leader gives none while one of the last
+// leader may be unnoticed.
+type restarts struct {
+	mu     sync.Mutex
+	daemon string // empty: none
+	since  time.Time
+}
+
+// RestartTurn lets daemons restart one at a time, while the cluster can do without one.
+func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnRequest) (*adminpb.RestartTurnReply, error) {
+	l := s.leading.Load()
+	if l == nil {
+		return nil, s.notReady()
+	}
+	st, err := s.Status(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range st.Reasons {
+		if health.Find(r.Code).StopsRestarts {
+			return &adminpb.RestartTurnReply{Wait: r.Code + ": " + r.Message}, nil
+		}
+	}
+	return &adminpb.RestartTurnReply{Wait: l.restarts.ask(req, l.began)}, nil
+}
+
+// ask begins or ends a turn in a cluster that misses nothing. It returns why the caller has to wait.
+func (r *restarts) ask(req *adminpb.RestartTurnRequest, leaderBegan time.Time) (wait string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case req.Done && r.daemon == req.Name:
+		r.daemon = ""
+	case req.Done:
+	case time.Since(leaderBegan) < restartNoticed:
+		return "the leader is new"
+	case r.daemon != "" && r.daemon != req.Name && time.Since(r.since) < restartNoticed:
+		return fmt.Sprintf("%s restarts now", r.daemon)
+	default:
+		r.daemon, r.since = fmt.Sprintf("%.255s", req.Name), time.Now()
+	}
+	return ""
+}

@@ -1,0 +1,187 @@
+package server
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+)
+
+// Bounds of the paths that one watch remembers. A renamed folder shows its old path until then.
+const (
+	pathsMax = 64 << 10
+	pathsFor = time.Minute
+)
+
+// watchReplyBytes bounds a reply, whose paths can be much longer than the names of its report.
+const watchReplyBytes = 1 << 20
+
+// Watch sends the reports of clients to an admin, with paths in place of inode numbers.
+func (s *Server) Watch(req *adminpb.WatchRequest, out adminpb.Admin_WatchServer) error {
+	ctx := out.Context()
+	l, err := s.serving(ctx)
+	if err != nil {
+		return err
+	}
+	n := namer{below: "/"}
+	if err := s.readLong(ctx, func(v meta.View) error {
+		folder, below := placeOf(req.Target)
+		top, err := v.Path(folder)
+		if err == nil && top == "" {
+			err = dfs.ENOENT
+		}
+		n.below = path.Join(top, below)
+		return err
+	}); err != nil {
+		return refusedFor(err)
+	}
+	w, err := l.watchers.add(req)
+	if err != nil {
+		return err
+	}
+	defer l.watchers.remove(w)
+	for reply := (&adminpb.WatchReply{}); ; {
+		if err := out.Send(reply); err != nil {
+			return err
+		}
+		select {
+		case report := <-w.reports:
+			w.bytes.Add(-int64(proto.Size(report)))
+			if err := s.node.Frozen(func(v meta.View) (err error) { reply, err = n.reply(v, report, req.Operations); return err }); err != nil {
+				return s.failure(err)
+			}
+			reply.LeftOut += w.leftOut.Swap(0)
+		case <-l.ctx.Done():
+			return s.notReady()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// namer finds the paths for one watch.
+type namer struct {
+	below   string
+	folders map[dfs.Ino]string // "": it is no folder, or has no name
+	since   time.Time
+}
+
+// learn finds the paths of the folders among some places.
+func (n *namer) learn(v meta.View, places []*metapb.Place) error {
+	if len(n.folders) > pathsMax || time.Since(n.since) > pathsFor {
+		n.folders, n.since = map[dfs.Ino]string{0: ""}, time.Now()
+	}
+	var folders []dfs.Ino
+	seen := map[dfs.Ino]bool{}
+	for _, p := range places {
+		for _, ino := range []dfs.Ino{dfs.Ino(p.GetIno()), dfs.Ino(p.GetFolder())} {
+			if _, known := n.folders[ino]; known || seen[ino] {
+				continue
+			}
+			seen[ino] = true
+			attr, err := v.GetAttr(ino)
+			switch _, failure := verdict(err); {
+			case failure != nil:
+				return failure
+			case err != nil: // its client may still have to send it
+			case attr.IsDir() && !ino.IsHidden():
+				folders = append(folders, ino)
+			default:
+				n.folders[ino] = ""
+			}
+		}
+	}
+	paths, err := v.FolderPaths(folders)
+	maps.Copy(n.folders, paths)
+	return err
+}
+
+// pathOf returns the path of a place, and the folder that it counts for. What has no path is named by its inode.
+func (n *namer) pathOf(p *metapb.Place) (whole, folder string) {
+	if own := n.folders[dfs.Ino(p.GetIno())]; own != "" {
+		return own, own
+	}
+	if p.GetFolder() != 0 {
+		folder = cmp.Or(n.folders[dfs.Ino(p.Folder)], fmt.Sprint("inode ", p.Folder))
+	}
+	switch name := p.GetName(); {
+	case folder != "" && len(name) > 0:
+		return strings.TrimSuffix(folder, "/") + "/" + string(name[:min(len(name), dfs.NameMax)]), folder
+	case p.GetIno() != 0:
+		return fmt.Sprint("inode ", p.Ino), folder
+	}
+	return "", folder
+}
+
+func (n *namer) wants(path string) bool {
+	return n.below == "/" || strings.HasPrefix(path+"/", n.below+"/")
+}
+
+func (n *namer) reply(v meta.View, report *metapb.Activity, operations bool) (*adminpb.WatchReply, error) {
+	session, _, err := v.Session(dfs.SessionID(report.Session))
+	if err != nil {
+		return nil, err
+	}
+	out := &adminpb.WatchReply{Session: &adminpb.Session{Id: report.Session, Host: session.Host, Mountpoint: session.Mountpoint}}
+	if operations {
+		return out, n.addOperations(v, report, out)
+	}
+	return out, n.addRows(v, report, out)
+}
+
+func (n *namer) addRows(v meta.View, report *metapb.Activity, out *adminpb.WatchReply) error {
+	var places []*metapb.Place
+	for _, row := range report.Rows {
+		places = append(places, row.Place)
+	}
+	err := n.learn(v, places)
+	for _, row := range report.Rows {
+		if whole, folder := n.pathOf(row.Place); n.wants(cmp.Or(whole, folder)) {
+			out.Rows = append(out.Rows, &adminpb.WatchReply_Row{Path: tail(whole), Folder: tail(folder), Uid: row.Uid, Work: workForAdmin(row.Work)})
+		}
+	}
+	return err
+}
+
+func (n *namer) addOperations(v meta.View, report *metapb.Activity, out *adminpb.WatchReply) error {
+	var places []*metapb.Place
+	for _, op := range report.Operations {
+		places = append(places, op.Place)
+	}
+	err := n.learn(v, places)
+	out.LeftOut = report.LeftOut
+	bytes := 0
+	for _, op := range report.Operations {
+		whole, _ := n.pathOf(op.Place)
+		if !n.wants(whole) {
+			continue
+		}
+		if bytes += len(whole) + len(op.Name); bytes > watchReplyBytes {
+			out.LeftOut++
+			continue
+		}
+		out.Operations = append(out.Operations, &adminpb.WatchReply_Operation{
+			Name: op.Name, Path: tail(whole), Uid: op.Uid, Pid: op.Pid, BeganNanos: op.BeganNanos, Nanos: op.Nanos,
+			LeaderNanos: op.LeaderNanos, ChunkNanos: op.ChunkNanos, Bytes: op.Bytes, Errno: op.Errno,
+		})
+	}
+	return err
+}
+
+// tail returns the end of a path, so that the rows of a report fit into a reply.
+func tail(path string) []byte {
+	const most = watchReplyBytes / sessionRows / 2
+	if len(path) > most {
+		path = "..." + path[len(path)-most:]
+	}
+	return []byte(path)
+}
