@@ -1,0 +1,14 @@
+name: dfs-server
+description: |
+  distributed POSIX file system: masters and chunk servers
+  Masters keep names and attributes, and chunk servers keep bytes. The package
+  starts nothing: "dfs setup" makes the machine a part of a cluster.
+overrides:
+  deb:
+    depends: ["dfs (= ${VERSION})", passwd]
+  rpm:
+    depends: ["dfs = ${VERSION}", shadow-utils]
+scripts:
+  postinstall: hooks/server-postinstall
+  preremove: hooks/server-preremove
+  postremove: hooks/server-postremove
