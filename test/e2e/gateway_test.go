@@ -49,7 +49,7 @@ func (g *gateway) ask(args ...string) (string, error) {
 	return string(out), err
 }
 
-// TestSambaServesAMount offers a mount by SMB. All mounts see what a client of Samba writes, and that client
+// TestSambaServesAMount offers a mount by SMB, as docs/manual/share.md says. All mounts see what a client of Samba writes, and that client
 // reads what another mount changes.
 func TestSambaServesAMount(t *testing.T) {
 	t.Parallel() // it mostly waits
@@ -69,7 +69,7 @@ func TestSambaServesAMount(t *testing.T) {
 		}
 		fmt.Fprintf(&text, "%s = %s\n", option, filepath.Join(local, name))
 	}
-	fmt.Fprintf(&text, "[dfs]\npath = %s\nguest ok = yes\nread only = no\n", here)
+	fmt.Fprintf(&text, "[dfs]\npath = %s\nguest ok = yes\nread only = no\nvfs objects = catia fruit streams_xattr\n", here)
 	must(t, os.WriteFile(conf, []byte(text.String()), 0o644))
 	g := startGateway(t, "smbd", tool(t, "smbd", "samba"), "--foreground", "--no-process-group", "--debug-stdout", "--configfile="+conf)
 	tool(t, "smbclient", "smbclient")
@@ -85,6 +85,17 @@ func TestSambaServesAMount(t *testing.T) {
 	sameFile(t, filepath.Join(there, "folder", "moved"), want)
 	if _, err := os.Lstat(filepath.Join(there, "gone")); !os.IsNotExist(err) {
 		t.Errorf("a file that the client has removed: %v", err)
+	}
+	// Word saves by two renames, and Finder keeps its tags in a named stream.
+	tags := random(3000, 2)
+	must(t, os.WriteFile(filepath.Join(local, "tags"), tags, 0o644))
+	_, err = smb("put tags a.docx; put tags ~$a.docx; put source new.tmp; rename a.docx old.tmp; rename new.tmp a.docx; rm old.tmp; rm ~$a.docx; " +
+		"put tags a.docx:com.apple.metadata; rename a.docx b.docx; get b.docx:com.apple.metadata tags-back")
+	must(t, err)
+	sameFile(t, filepath.Join(there, "b.docx"), want)
+	sameFile(t, filepath.Join(local, "tags-back"), tags)
+	if names, err := filepath.Glob(there + "/*"); err != nil || len(names) != 2 {
+		t.Errorf("after a save there are %q, %v", names, err)
 	}
 	for round := range 5 {
 		want = random(300_000+round, uint64(round))
