@@ -91,7 +91,7 @@ func (b Board) Grafana() any {
 	}
 	return object{
 		"uid": b.ID, "title": b.Title, "tags": []string{"dfs"}, "schemaVersion": 39, "refresh": "30s", "graphTooltip": 1,
-		"time": object{"from": "now-1h", "to": "now"}, "panels": panels,
+		"time": object{"from": "now-1h", "to": "now"}, "annotations": object{"list": []object{}}, "panels": panels,
 		"templating": object{"list": []object{
 			{"name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus"},
 			{
