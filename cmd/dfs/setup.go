@@ -220,7 +220,7 @@ func (s *setup) startMaster(ctx context.Context) error {
 }
 
 func (s *setup) makeToken(ctx context.Context) error {
-	req := &authpb.NewTokenRequest{Seconds: 24 * 60 * 60, Name: []byte("dfs setup"), Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}}
+	req := &authpb.NewTokenRequest{Seconds: 24 * 60 * 60, Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}}
 	return s.g.security(ctx, func(ctx context.Context, c authpb.AuthClient) error {
 		r, err := c.NewToken(ctx, req)
 		if err == nil {

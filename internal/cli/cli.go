@@ -165,8 +165,14 @@ func ParseLevel(text string) (l slog.Level, err error) {
 	return l, err
 }
 
-// Version returns the version of this build: that of the module, or the commit.
+// packaged is the version of a package. scripts/package has the linker set it.
+var packaged string
+
+// Version returns the version of this build: that of the package or the module, or the commit.
 func Version() string {
+	if packaged != "" {
+		return packaged
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "devel"

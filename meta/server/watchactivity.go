@@ -22,6 +22,12 @@ const (
 	pathsFor = time.Minute
 )
 
+// Bounds of the search for files that their clients have no name for. It reads all names.
+const (
+	searchInodesMax = 10 << 20 // of the file system
+	searchPause     = 10       // times as long as the last search took
+)
+
 // watchReplyBytes bounds a reply, whose paths can be much longer than the names of its report.
 const watchReplyBytes = 1 << 20
 
@@ -72,13 +78,15 @@ func (s *Server) Watch(req *adminpb.WatchRequest, out adminpb.Admin_WatchServer)
 type namer struct {
 	below   string
 	folders map[dfs.Ino]string // "": it is no folder, or has no name
+	files   map[dfs.Ino]string // that were searched for
 	since   time.Time
+	paused  time.Time // no search before
 }
 
 // learn finds the paths of the folders among some places.
 func (n *namer) learn(v meta.View, places []*metapb.Place) error {
-	if len(n.folders) > pathsMax || time.Since(n.since) > pathsFor {
-		n.folders, n.since = map[dfs.Ino]string{0: ""}, time.Now()
+	if len(n.folders)+len(n.files) > pathsMax || time.Since(n.since) > pathsFor {
+		n.folders, n.files, n.since = map[dfs.Ino]string{0: ""}, map[dfs.Ino]string{}, time.Now()
 	}
 	var folders []dfs.Ino
 	seen := map[dfs.Ino]bool{}
@@ -101,7 +109,34 @@ func (n *namer) learn(v meta.View, places []*metapb.Place) error {
 		}
 	}
 	paths, err := v.FolderPaths(folders)
+	if err != nil {
+		return err
+	}
 	maps.Copy(n.folders, paths)
+	return n.search(v, places)
+}
+
+// search finds the paths of files that a client has opened long ago, for instance under another leader.
+func (n *namer) search(v meta.View, places []*metapb.Place) error {
+	began, wanted := time.Now(), map[dfs.Ino]bool{}
+	for _, p := range places {
+		ino := dfs.Ino(p.GetIno())
+		asFolder, exists := n.folders[ino]
+		if _, searched := n.files[ino]; ino != 0 && p.Folder == 0 && exists && asFolder == "" && !searched {
+			wanted[ino] = true
+		}
+	}
+	if len(wanted) == 0 || began.Before(n.paused) {
+		return nil
+	}
+	if c, err := v.Counters(); err != nil || c.Inodes > searchInodesMax {
+		return err
+	}
+	paths, err := v.Paths(wanted)
+	for ino := range wanted {
+		n.files[ino] = paths[ino]
+	}
+	n.paused = time.Now().Add(searchPause * time.Since(began))
 	return err
 }
 
@@ -109,6 +144,9 @@ func (n *namer) learn(v meta.View, places []*metapb.Place) error {
 func (n *namer) pathOf(p *metapb.Place) (whole, folder string) {
 	if own := n.folders[dfs.Ino(p.GetIno())]; own != "" {
 		return own, own
+	}
+	if found := n.files[dfs.Ino(p.GetIno())]; found != "" && p.Folder == 0 {
+		return found, path.Dir(found)
 	}
 	if p.GetFolder() != 0 {
 		folder = cmp.Or(n.folders[dfs.Ino(p.Folder)], fmt.Sprint("inode ", p.Folder))

@@ -54,7 +54,7 @@ func TestTopAndTraceFindTheBusyFile(t *testing.T) {
 		return f.Sync()
 	})
 	repeat(t, func() error { return os.Chmod(writer.dir+"/calm", 0o644) })
-	repeat(t, func() error { _, err := os.ReadFile(reader.dir + hot); return err })
+	stopReader := repeat(t, func() error { _, err := os.ReadFile(reader.dir + hot); return err })
 
 	wantTop := func(name string, args ...string) {
 		t.Helper()
@@ -85,11 +85,14 @@ func TestTopAndTraceFindTheBusyFile(t *testing.T) {
 	out, err := trace.StdoutPipe()
 	must(t, err)
 	must(t, trace.Start())
-	defer func() {
+	stopTrace := sync.OnceFunc(func() {
 		_ = trace.Process.Signal(os.Interrupt)
 		_, _ = io.Copy(io.Discard, out)
-		must(t, trace.Wait())
-	}()
+		if err := trace.Wait(); err != nil {
+			t.Errorf("dfs trace after Ctrl-C: %v", err)
+		}
+	})
+	defer stopTrace()
 	lines := json.NewDecoder(out)
 	await := func(since time.Time) {
 		for want := map[string]bool{"fsync": true, "recall": true, "leader": true}; len(want) > 0; {
@@ -115,6 +118,14 @@ func TestTopAndTraceFindTheBusyFile(t *testing.T) {
 	await(time.Time{})
 	c.leader(t).kill()
 	await(time.Now())
+
+	// The mount has no name for this file, because another one has moved it.
+	stopReader()
+	must(t, os.Rename(reader.dir+hot, reader.dir+"/site/moved"))
+	repeat(t, func() error { _, err := os.ReadFile(reader.dir + "/site/moved"); return err })
+	stopTrace()
+	time.Sleep(3 * time.Second) // the mount forgets the names of the last watch
+	wantTop("/site/moved", "--by", "file")
 }
 
 // browser logs in by the link that dfs page prints, and returns what loads the page.
