@@ -82,7 +82,7 @@ func (f *Findings) fuse() {
 }
 
 // filesLeast is the limit of open files that a daemon needs for some thousand clients.
-const filesLeast = 65536
+const filesLeast = 16384
 
 func (f *Findings) service(ctx context.Context, s Service) {
 	log := "read 'journalctl -u " + s.Unit + "'"
