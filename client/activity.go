@@ -29,7 +29,7 @@ func (fs *FS) reportLoop() {
 		reporter := activity.Reporter{Recorder: &fs.activity, Find: fs.leases.findPlaces}
 		for watched := true; watched && wait.For(fs.ctx, reportEvery); {
 			watched = fs.activity.Watched()
-			if report := reporter.Next(fs.leaderTime().Sub(time.Now())); report != nil && watched {
+			if report := reporter.Next(time.Until(fs.leaderTime())); report != nil && watched {
 				fs.report(report)
 			}
 		}

@@ -70,11 +70,11 @@ func TestWaitsCountOnceAndRemovedFilesKeepTheirNames(t *testing.T) {
 			op := &Operation{Kind: "fsync", Ino: 7}
 			ctx := r.Begin(t.Context(), op)
 			outer, inner := r.Wait(ctx, Chunks), r.Wait(ctx, Leader)
-			time.Sleep(3)
+			time.Sleep(3 * time.Nanosecond)
 			inner.End()
 			outer.End()
 			later := r.Wait(ctx, Leader)
-			time.Sleep(5)
+			time.Sleep(5 * time.Nanosecond)
 			later.End()
 			r.End(op)
 			if got := p.Next(0).Operations[0]; got.ChunkNanos != 3 || got.LeaderNanos != 5 || string(got.Place.Name) != "gone" {
