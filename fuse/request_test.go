@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 func testFS(t *testing.T) *fileSystem {
-	fs := newFileSystem(t.Context(), Config{Logger: slog.New(slog.DiscardHandler)}, dfs.Attr{})
+	fs := newFileSystem(t.Context(), Config{FS: &client.FS{}, Logger: slog.New(slog.DiscardHandler)}, dfs.Attr{})
 	t.Cleanup(fs.close)
 	return fs
 }
