@@ -24,7 +24,9 @@ func script(t *testing.T, name string, args ...string) (string, int) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(repository(), "scripts", name), args...)
 	cmd.Dir = t.TempDir()
-	cmd.WaitDelay = 5 * time.Second // a daemon that keeps this pipe open is a bug, which must fail the test
+	// A daemon that keeps this pipe open is a bug, which must fail the test. The child of another test has it too until
+	// its exec is over, which can wait for a mount.
+	cmd.WaitDelay = time.Minute
 	out, err := cmd.CombinedOutput()
 	if err != nil && cmd.ProcessState == nil {
 		t.Fatalf("scripts/%s: %v", name, err)
