@@ -41,7 +41,6 @@ type request struct {
 	stop        context.CancelFunc
 	fs          *fileSystem
 	op          *opMetrics
-	start       time.Time
 	interrupt   <-chan struct{} // closed by go-fuse on FUSE_INTERRUPT
 	changes     bool            // something may be unwritten after it
 	folder      dfs.Ino         // whose names it changes; 0: none
@@ -60,11 +59,11 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	if op != opRead && op != opWrite { // the thread may have sent these earlier, without waiting
 		fs.takers.remove(h.Pid)
 	}
-	r := &request{fs: fs, op: &fs.metrics[op], start: time.Now(), interrupt: cancel, changes: changes[op], pid: h.Pid}
+	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid}
 	if changesNames[op] {
 		r.folder = fs.ino(h.NodeId)
 	}
-	r.facts = activity.Operation{Kind: r.op.name, Ino: fs.ino(h.NodeId), UID: h.Uid, PID: h.Pid, Began: r.start}
+	r.facts = activity.Operation{Kind: r.op.name, Ino: fs.ino(h.NodeId), UID: h.Uid, PID: h.Pid, Began: time.Now()}
 	r.Context, r.stop = context.WithCancel(fs.client.Activity().Begin(fs.base, &r.facts))
 	return r
 }
@@ -78,7 +77,7 @@ func (r *request) end(status *gofuse.Status) {
 		r.fs.guard()
 	}
 	r.stop()
-	r.facts.Took, r.facts.Errno = time.Since(r.start), dfs.Errno(*status)
+	r.facts.Took, r.facts.Errno = time.Since(r.facts.Began), dfs.Errno(*status)
 	r.op.observe(r.facts.Took, *status)
 	r.fs.client.Activity().End(&r.facts)
 	r.fs.gate.RUnlock()

@@ -25,7 +25,10 @@ import (
 
 func main() { os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:])) }
 
-const masterPort = 7400
+const (
+	masterPort = 7400
+	pagePort   = 7402
+)
 
 const long = `Runs a metadata master. A cluster has one, three or five. A majority of them must be up.
 
@@ -107,7 +110,7 @@ func newCommand() *cobra.Command {
 	f.StringVar(&cfg.GossipAdvertise, "gossip-advertise", "", "address by which daemons reach its gossip (default: from --gossip-listen)")
 	f.StringVar(&cfg.AdminListen, "admin-listen", "127.0.0.1:0", "address of /metrics, /healthz and /debug/pprof; empty: none")
 	f.BoolVar(&cfg.AdminOpen, "admin-open", false, "let everybody who reaches --admin-listen read all pages there")
-	f.StringVar(&cfg.PageListen, "page-listen", fmt.Sprintf(":%d", masterPort+2), "address of the page for browsers, see 'dfs page'; empty: none. With --listen the default has its host")
+	f.StringVar(&cfg.PageListen, "page-listen", fmt.Sprintf(":%d", pagePort), "address of the page for browsers, see 'dfs page'; empty: none. With --listen the default has its host")
 	f.StringVar(&cfg.PageCertificate, "page-certificate", "", "file with a certificate for the page and its key, as PEM (default: the master makes one)")
 	f.BoolVar(&cfg.Bootstrap, "bootstrap", false, "make a new cluster: once, on the first master")
 	f.BoolVar(&secure, "secure", false, "with --bootstrap: let in no program without a certificate")
@@ -133,7 +136,7 @@ func newCommand() *cobra.Command {
 func pageBeside(listen string) string {
 	host, port, _ := net.SplitHostPort(listen) // the master refuses a wrong address
 	if port == strconv.Itoa(masterPort) {
-		return net.JoinHostPort(host, strconv.Itoa(masterPort+2))
+		return net.JoinHostPort(host, strconv.Itoa(pagePort))
 	}
 	return net.JoinHostPort(host, "0")
 }

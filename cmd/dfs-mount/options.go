@@ -184,7 +184,7 @@ func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 
 // notOption names the flags that are neither options of -o nor variables.
 func notOption(flag string) bool {
-	return flag == "options" || flag == "help" || flag == "version" || flag == "completion" || flag == "man"
+	return flag == "options" || cli.DescribesProgram(flag)
 }
 
 // minDirty is room for some records in flight; less would deadlock a writer.

@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/cli"
+	"dfs/internal/text"
 	"dfs/meta"
 	"dfs/placement"
 	"dfs/proto/adminpb"
@@ -150,7 +151,7 @@ files could not be converted.`,
 func (g *global) emitApply(cmd *cobra.Command, v *applyView) error {
 	return g.emit(cmd, v, table{
 		columns: []string{"PATH", "JOB", "STATE", "FILES", "CHANGED", "MOVED", "LEFT", "SKIPPED"},
-		rows:    [][]string{{v.Path, v.Job, v.State, fmt.Sprint(v.Files), fmt.Sprint(v.Changed), bytesText(v.Bytes), bytesText(v.Left), fmt.Sprint(v.Skipped)}},
+		rows:    [][]string{{v.Path, v.Job, v.State, fmt.Sprint(v.Files), fmt.Sprint(v.Changed), text.Bytes(v.Bytes), text.Bytes(v.Left), fmt.Sprint(v.Skipped)}},
 	}, nil)
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"dfs/auth"
 	"dfs/internal/cli"
+	"dfs/internal/disk"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
@@ -126,18 +127,10 @@ func writeCertificate(dir string, keys *auth.Keys) (v certificateFiles, err erro
 
 // writeFor writes a file that belongs to the owner of its folder. A program that reads meanwhile gets the old one.
 func writeFor(name string, data []byte, mode os.FileMode, dir os.FileInfo) error {
-	f, err := os.CreateTemp(filepath.Dir(name), ".new-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(data)
-	if owner, ok := dir.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 && err == nil {
-		err = f.Chown(int(owner.Uid), int(owner.Gid))
-	}
-	err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close())
-	if err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), name)
+	return disk.Replace(name, data, func(f *os.File) (err error) {
+		if owner, ok := dir.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 {
+			err = f.Chown(int(owner.Uid), int(owner.Gid))
+		}
+		return errors.Join(err, f.Chmod(mode))
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/internal/cli"
+	"dfs/internal/text"
 	"dfs/proto/adminpb"
 )
 
@@ -222,7 +223,7 @@ func (v *checkView) progress() string {
 }
 
 func (v *checkView) looked() string {
-	return fmt.Sprintf("%s, %s, %s read, %s", count(int(v.Chunks), "chunk"), count(int(v.Fragments), "fragment"), bytesText(v.Bytes), count(len(v.Findings), "finding"))
+	return fmt.Sprintf("%s, %s, %s read, %s", count(int(v.Chunks), "chunk"), count(int(v.Fragments), "fragment"), text.Bytes(v.Bytes), count(len(v.Findings), "finding"))
 }
 
 // broken prints the findings of an interrupted check, and how to resume it.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +68,10 @@ func (g *global) check() error {
 func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 	list := g.masters
 	if list == "" {
-		list = cmp.Or(g.defaultMasters(path), setupMasters())
+		list = g.defaultMasters(path)
+	}
+	if list == "" {
+		list = setupMasters()
 	}
 	token, list, err := auth.CutToken(list)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs/internal/cli"
+	"dfs/internal/text"
 	"dfs/proto/adminpb"
 )
 
@@ -38,7 +39,7 @@ answer, or runs an older version.`,
 			}
 			t := table{columns: []string{"SERVER", "FOLDER", "STATE", "SIZE", "FREE"}}
 			for _, d := range v.Disks {
-				t.rows = append(t.rows, []string{d.Server, d.Folder, d.State, bytesText(d.Total), bytesText(d.Free)})
+				t.rows = append(t.rows, []string{d.Server, d.Folder, d.State, text.Bytes(d.Total), text.Bytes(d.Free)})
 			}
 			return g.emit(cmd, v, t, nil)
 		},

@@ -12,11 +12,11 @@ import (
 
 // healthView is the schema of `dfs health explain -o json`.
 type healthView struct {
-	Schema  string       `json:"schema"` // dfs.health/v1
-	Code    string       `json:"code"`
-	Meaning string       `json:"meaning"`
-	Next    string       `json:"next"`
-	Here    []reasonView `json:"here"` // the current reasons in this cluster
+	Schema  string          `json:"schema"` // dfs.health/v1
+	Code    string          `json:"code"`
+	Meaning string          `json:"meaning"`
+	Next    string          `json:"next"`
+	Here    []health.Reason `json:"here"` // the current reasons in this cluster
 }
 
 func newHealth(g *global) *cobra.Command {
@@ -63,7 +63,7 @@ func explainCode(code string) (healthView, error) {
 		}
 		return healthView{}, cli.Usagef("no health code %s: there are %s", code, strings.Join(known, ", "))
 	}
-	return healthView{Schema: "dfs.health/v1", Code: c.Name, Meaning: c.Meaning, Next: c.Next, Here: []reasonView{}}, nil
+	return healthView{Schema: "dfs.health/v1", Code: c.Name, Meaning: c.Meaning, Next: c.Next, Here: []health.Reason{}}, nil
 }
 
 func (v healthView) table() table {

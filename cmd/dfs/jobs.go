@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs/internal/cli"
+	"dfs/internal/text"
 	"dfs/proto/adminpb"
 )
 
@@ -116,7 +117,7 @@ func jobViewOf(j *adminpb.Job) (x jobView, left, end string) {
 	}
 	left, end = fmt.Sprintf("%d %s", j.Left, j.Unit), "-"
 	if j.Unit == "bytes" {
-		left = bytesText(j.Left)
+		left = text.Bytes(j.Left)
 	}
 	if j.PerSecond > 0 {
 		x.Time = float64(j.Left) / float64(j.PerSecond)

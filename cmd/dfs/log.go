@@ -15,6 +15,7 @@ import (
 
 	"dfs"
 	"dfs/internal/cli"
+	"dfs/internal/text"
 )
 
 // versionsView is the schema of `dfs log -o json`.
@@ -51,7 +52,7 @@ Any user can run this for a folder that the user may read.`,
 			for _, v := range list {
 				row := []string{v.Path, "missing", "-"}
 				if v.Modified != nil {
-					row[1], row[2] = timeText(*v.Modified), bytesText(uint64(v.Size))
+					row[1], row[2] = timeText(*v.Modified), text.Bytes(uint64(v.Size))
 				}
 				t.rows = append(t.rows, row)
 			}

@@ -12,7 +12,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dfs/internal/cli"
-	"dfs/internal/text"
 )
 
 // table is output for people. Only -o wide shows the columns after narrow, and -o name prints the first column.
@@ -95,9 +94,6 @@ func (t table) print(out io.Writer, wide bool) {
 	}
 	_ = w.Flush() // out is a terminal or a pipe: its loss shows as SIGPIPE
 }
-
-// bytesText is a size for people.
-func bytesText(n uint64) string { return text.Bytes(n) }
 
 // count is "1 thing" or "2 things".
 func count(n int, thing string) string {

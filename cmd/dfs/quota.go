@@ -14,6 +14,7 @@ import (
 
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/internal/text"
 	"dfs/internal/wait"
 	"dfs/proto/adminpb"
 )
@@ -214,12 +215,12 @@ func (g *global) showQuotas(cmd *cobra.Command, list []*adminpb.Quota, none stri
 	v, t := quotasView{Schema: "dfs.quotas/v1", Quotas: []quotaView{}}, table{columns: []string{"NAME", "KIND", "BYTES", "FILES"}}
 	for _, q := range list {
 		x := quotaView{strings.ToLower(q.Kind.String()), q.Number, quotaName(q), cli.Bytes(string(q.Path)), q.Bytes, q.BytesMax, q.Files, q.FilesMax, q.Counted}
-		bytes, files := bytesText(uint64(max(x.Bytes, 0))), strconv.FormatInt(x.Files, 10)
+		bytes, files := text.Bytes(uint64(max(x.Bytes, 0))), strconv.FormatInt(x.Files, 10)
 		if !x.Counted {
 			bytes, files = "counting", "counting"
 		}
 		if x.BytesMax > 0 {
-			bytes += " of " + bytesText(uint64(x.BytesMax))
+			bytes += " of " + text.Bytes(uint64(x.BytesMax))
 		}
 		if x.FilesMax > 0 {
 			files += " of " + strconv.FormatInt(x.FilesMax, 10)

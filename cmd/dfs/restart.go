@@ -55,11 +55,9 @@ func (g *global) restart(ctx context.Context, service machine.Service, out io.Wr
 	if daemon.masters == "" {
 		daemon.masters = settings["DFS_MASTERS"]
 	}
-	for _, dir := range settings.Folders() { // on most machines root is no admin
-		if b, err := os.ReadFile(filepath.Join(dir, "certificate.pem")); err == nil && service == machine.Chunk {
-			if daemon.keys, err = auth.DecodeRing(b); err != nil {
-				return fmt.Errorf("certificate in %s: %w", dir, err)
-			}
+	if service == machine.Chunk { // on most machines root is no admin
+		if daemon.keys, err = chunkKeys(settings.Folders()); err != nil {
+			return err
 		}
 	}
 	host, _ := os.Hostname() // for people
@@ -76,6 +74,18 @@ func (g *global) restart(ctx context.Context, service machine.Service, out io.Wr
 	}
 	fmt.Fprintf(out, "%s has restarted\n", service.Unit)
 	return nil
+}
+
+// chunkKeys reads the certificate of a chunk server from the folders that work; nil: it has none.
+func chunkKeys(dirs []string) (keys *auth.Ring, err error) {
+	for _, dir := range dirs {
+		if b, err := os.ReadFile(filepath.Join(dir, "certificate.pem")); err == nil {
+			if keys, err = auth.DecodeRing(b); err != nil {
+				return nil, fmt.Errorf("certificate in %s: %w", dir, err)
+			}
+		}
+	}
+	return keys, nil
 }
 
 // awaitTurn asks the leader until it has no reason to wait.

@@ -109,17 +109,17 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 			return err
 		}
 	}
-	if err := machine.Replace(filepath.Join(enroll.Dirs()[0], machine.MastersFile), s.list(nil)+"\n", 0o644); err != nil || !s.founds {
+	if err := machine.Replace(filepath.Join(enroll.Dirs()[0], machine.MastersFile), mastersText(nil, s.masters)+"\n", 0o644); err != nil || !s.founds {
 		return err
 	}
-	fmt.Fprintf(s.out, "\nOn each other machine, within 24 hours, with its own disks:\n\n  dfs setup join %s --disk /srv/dfs --mount /mnt/dfs\n\n", s.list(s.token))
+	fmt.Fprintf(s.out, "\nOn each other machine, within 24 hours, with its own disks:\n\n  dfs setup join %s --disk /srv/dfs --mount /mnt/dfs\n\n", mastersText(s.token, s.masters))
 	fmt.Fprintln(s.out, "Programs can write when three chunk servers have joined. 'dfs status' shows how far the cluster is.")
 	return nil
 }
 
-// list returns the masters, behind a token if there is one.
-func (s *setup) list(token *auth.Token) string {
-	list := strings.ReplaceAll(strings.Join(s.masters, ",")+",", fmt.Sprintf(":%d,", masterPort), ",")
+// mastersText lists masters as people type them, behind a token if there is one.
+func mastersText(token *auth.Token, masters []string) string {
+	list := strings.ReplaceAll(strings.Join(masters, ",")+",", fmt.Sprintf(":%d,", masterPort), ",")
 	if list = strings.TrimSuffix(list, ","); token != nil {
 		return token.String() + "@" + list
 	}
@@ -139,7 +139,7 @@ func (s *setup) check(ctx context.Context) (err error) {
 	case s.founds && s.token != nil:
 		return cli.Usagef("a token is for a cluster that exists: run 'dfs setup join'")
 	case s.founds && s.own == "":
-		return cli.Usagef("none of %s is an address of this machine: run 'dfs setup new' on one of the masters", s.list(nil))
+		return cli.Usagef("none of %s is an address of this machine: run 'dfs setup new' on one of the masters", mastersText(nil, s.masters))
 	case s.founds && len(s.masters)%2 == 0:
 		return cli.Usagef("%d masters stand no more faults than %d: name one, three or five", len(s.masters), len(s.masters)-1)
 	case !s.master && len(s.disks) == 0 && s.mount == "":
@@ -212,9 +212,8 @@ func (s *setup) startMaster(ctx context.Context) error {
 	}
 	first := machine.Variables{"DFS_BOOTSTRAP": "true", "DFS_SECURE": "true"}
 	if !s.founds {
-		others := *s
-		others.masters = slices.DeleteFunc(slices.Clone(s.masters), func(a string) bool { return a == s.own && len(s.masters) > 1 })
-		first = machine.Variables{"DFS_JOIN": others.list(s.token)}
+		others := slices.DeleteFunc(slices.Clone(s.masters), func(a string) bool { return a == s.own && len(s.masters) > 1 })
+		first = machine.Variables{"DFS_JOIN": mastersText(s.token, others)}
 	}
 	return s.start(ctx, machine.Master, machine.Variables{}, defaults, first)
 }
@@ -223,9 +222,11 @@ func (s *setup) makeToken(ctx context.Context) error {
 	req := &authpb.NewTokenRequest{Seconds: 24 * 60 * 60, Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}}
 	return s.g.security(ctx, func(ctx context.Context, c authpb.AuthClient) error {
 		r, err := c.NewToken(ctx, req)
-		if err == nil {
-			s.token, _, err = auth.CutToken(r.Token + "@")
+		if err != nil {
+			return err
 		}
+		token, err := auth.ParseToken(r.Token)
+		s.token = &token
 		return err
 	})
 }
@@ -244,8 +245,8 @@ func (s *setup) startChunk(ctx context.Context) error {
 			dirs = append(dirs, dir)
 		}
 	}
-	return s.start(ctx, machine.Chunk, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": s.list(nil)},
-		machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": s.list(s.token)})
+	return s.start(ctx, machine.Chunk, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": mastersText(nil, s.masters)},
+		machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": mastersText(s.token, s.masters)})
 }
 
 func (s *setup) startMount(ctx context.Context) (err error) {
@@ -266,7 +267,7 @@ func (s *setup) startMount(ctx context.Context) (err error) {
 	if _, err := p.Ring(bounded); err != nil {
 		return err
 	}
-	if err := machine.AddMount("/etc/fstab", s.list(nil), point); err != nil {
+	if err := machine.AddMount("/etc/fstab", mastersText(nil, s.masters), point); err != nil {
 		return err
 	}
 	if _, err = machine.Systemctl(ctx, "daemon-reload"); err == nil {

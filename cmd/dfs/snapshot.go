@@ -18,6 +18,7 @@ import (
 	"dfs"
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/internal/text"
 	"dfs/proto/adminpb"
 )
 
@@ -151,7 +152,7 @@ func newSnapshotList(g *global) *cobra.Command {
 				x := snapshotView{Name: s.Name, Time: timeOf(s).UTC(), By: cmp.Or(s.By, "schedule")}
 				row := []string{x.Name, timeText(x.Time), x.By}
 				if sizes {
-					x.Frees, row = &s.Frees, append(row, bytesText(s.Frees))
+					x.Frees, row = &s.Frees, append(row, text.Bytes(s.Frees))
 				}
 				v.Snapshots, t.rows = append(v.Snapshots, x), append(t.rows, row)
 			}

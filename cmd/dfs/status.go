@@ -11,33 +11,35 @@ import (
 
 	"dfs"
 	"dfs/internal/cli"
+	"dfs/internal/health"
+	"dfs/internal/text"
 	"dfs/proto/adminpb"
 )
 
 // statusView is the schema of `dfs status -o json`. Within a version of the
 // schema names are only added.
 type statusView struct {
-	Schema   string        `json:"schema"` // dfs.status/v1
-	Cluster  string        `json:"cluster"`
-	Health   string        `json:"health"` // ok, degraded, critical
-	Reasons  []reasonView  `json:"reasons"`
-	Leader   string        `json:"leader"`
-	Term     uint64        `json:"term"`
-	Commit   uint64        `json:"commit"`
-	Quorum   bool          `json:"quorum"`
-	Epoch    uint64        `json:"epoch"`
-	Version  string        `json:"version"`
-	Level    uint32        `json:"level"` // format level of the metadata
-	Capacity capacityView  `json:"capacity"`
-	Inodes   uint64        `json:"inodes"`
-	Orphans  uint64        `json:"orphans"`
-	Chunks   uint64        `json:"chunks"`
-	Masters  []masterView  `json:"masters"`
-	Servers  []serverView  `json:"servers"`
-	Groups   []groupView   `json:"placement_groups"`
-	Repair   repairView    `json:"repair"`
-	Backlog  backlogView   `json:"backlog"`
-	Sessions []sessionView `json:"sessions"`
+	Schema   string          `json:"schema"` // dfs.status/v1
+	Cluster  string          `json:"cluster"`
+	Health   string          `json:"health"` // ok, degraded, critical
+	Reasons  []health.Reason `json:"reasons"`
+	Leader   string          `json:"leader"`
+	Term     uint64          `json:"term"`
+	Commit   uint64          `json:"commit"`
+	Quorum   bool            `json:"quorum"`
+	Epoch    uint64          `json:"epoch"`
+	Version  string          `json:"version"`
+	Level    uint32          `json:"level"` // format level of the metadata
+	Capacity capacityView    `json:"capacity"`
+	Inodes   uint64          `json:"inodes"`
+	Orphans  uint64          `json:"orphans"`
+	Chunks   uint64          `json:"chunks"`
+	Masters  []masterView    `json:"masters"`
+	Servers  []serverView    `json:"servers"`
+	Groups   []groupView     `json:"placement_groups"`
+	Repair   repairView      `json:"repair"`
+	Backlog  backlogView     `json:"backlog"`
+	Sessions []sessionView   `json:"sessions"`
 }
 
 // backlogView is the data that the cluster will free, in raw bytes.
@@ -46,13 +48,6 @@ type backlogView struct {
 	Chunks    uint64 `json:"dead_chunks"`
 	Bytes     uint64 `json:"dead_chunk_bytes"`
 	DeadBytes uint64 `json:"dead_bytes"` // in chunks that are largely dead, including the gaps between small files
-}
-
-type reasonView struct {
-	Code     string `json:"code"`
-	Severity string `json:"severity"`
-	Message  string `json:"message"`
-	Next     string `json:"next"`
 }
 
 // capacityView is raw bytes over all servers.
@@ -196,10 +191,10 @@ func viewOf(r *adminpb.StatusReply) statusView {
 		Leader: r.Leader, Term: r.Term, Commit: r.Commit, Quorum: r.Quorum, Epoch: r.Epoch, Version: r.Version, Level: r.Level,
 		Capacity: capacityView{Total: r.TotalBytes, Used: r.UsedBytes, Free: r.FreeBytes},
 		Inodes:   r.Inodes, Orphans: r.Orphans, Chunks: r.Chunks,
-		Reasons: []reasonView{}, Masters: []masterView{}, Servers: []serverView{}, Groups: []groupView{}, Sessions: []sessionView{},
+		Reasons: []health.Reason{}, Masters: []masterView{}, Servers: []serverView{}, Groups: []groupView{}, Sessions: []sessionView{},
 	}
 	for _, x := range r.Reasons {
-		v.Reasons = append(v.Reasons, reasonView{Code: x.Code, Severity: x.Severity, Message: x.Message, Next: x.Next})
+		v.Reasons = append(v.Reasons, health.Reason{Code: x.Code, Severity: x.Severity, Message: x.Message, Next: x.Next})
 	}
 	for _, x := range r.Masters {
 		v.Masters = append(v.Masters, masterView{Name: x.Name, ID: dfs.NodeID(x.Id).String(), Addr: x.Addr, Role: x.Role, Alive: x.Alive, Applied: x.Applied, Version: x.Version})
@@ -256,10 +251,10 @@ func (v *statusView) print(w io.Writer, wide bool) {
 		used = 100 * float64(v.Capacity.Used) / float64(v.Capacity.Total)
 	}
 	fmt.Fprintf(w, "leader    %s, term %d, map epoch %d\n", cli.Printable(v.Leader), v.Term, v.Epoch)
-	fmt.Fprintf(w, "capacity  %s used of %s raw (%.1f%%), %s free\n", bytesText(v.Capacity.Used), bytesText(v.Capacity.Total), used, bytesText(v.Capacity.Free))
+	fmt.Fprintf(w, "capacity  %s used of %s raw (%.1f%%), %s free\n", text.Bytes(v.Capacity.Used), text.Bytes(v.Capacity.Total), used, text.Bytes(v.Capacity.Free))
 	fmt.Fprintf(w, "objects   %s, %s, %s, %s\n", count(int(v.Inodes), "inode"), count(int(v.Chunks), "chunk"), count(int(v.Orphans), "orphan"), count(len(v.Sessions), "session"))
 	if b := v.Backlog; b != (backlogView{}) {
-		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of dead parts\n", count(int(b.Files), "removed file"), count(int(b.Chunks), "dead chunk"), bytesText(b.Bytes), bytesText(b.DeadBytes))
+		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of dead parts\n", count(int(b.Files), "removed file"), count(int(b.Chunks), "dead chunk"), text.Bytes(b.Bytes), text.Bytes(b.DeadBytes))
 	}
 	for _, g := range v.Groups {
 		fmt.Fprintf(w, "groups    %s: %s\n", g.Policy, g.text())
@@ -309,7 +304,7 @@ func (s *serverView) weightText() string {
 func serverTable(servers []serverView) table {
 	t := table{columns: []string{"SERVER", "STATE", "ALIVE", "ADDRESS", "USED", "FREE", "GROUPS", "HOST", "ZONE", "WEIGHT", "ID", "VERSION"}, narrow: 7}
 	for _, s := range servers {
-		t.rows = append(t.rows, []string{s.Name, s.State, aliveText(s.Alive), s.Addr, bytesText(s.Used), bytesText(s.Free), fmt.Sprint(s.Groups),
+		t.rows = append(t.rows, []string{s.Name, s.State, aliveText(s.Alive), s.Addr, text.Bytes(s.Used), text.Bytes(s.Free), fmt.Sprint(s.Groups),
 			s.Host, s.Zone, s.weightText(), s.ID, s.Version})
 	}
 	return t

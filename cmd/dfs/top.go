@@ -86,7 +86,7 @@ With --for, one table has the whole time. Otherwise a new one comes every 2 s.`,
 			if err != nil {
 				return err
 			}
-			return t.run(cmd, g, s, req)
+			return t.run(cmd, g, s.span, req)
 		},
 	}
 	s.register(cmd)
@@ -96,20 +96,18 @@ With --for, one table has the whole time. Otherwise a new one comes every 2 s.`,
 	return cmd
 }
 
-func (t *top) run(cmd *cobra.Command, g *global, s subject, req *adminpb.WatchRequest) error {
+func (t *top) run(cmd *cobra.Command, g *global, span time.Duration, req *adminpb.WatchRequest) error {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
 	var screens sync.WaitGroup
 	var shown error
-	span := s.span
-	s.span = 0 // the screens end the watch
 	begin := sync.OnceFunc(func() {
 		screens.Go(func() {
 			defer cancel()
 			shown = t.show(ctx, cmd, g, span)
 		})
 	})
-	err := s.watch(ctx, g, req, func(r *adminpb.WatchReply) error {
+	err := g.watchActivity(ctx, req, func(r *adminpb.WatchReply) error {
 		begin()
 		t.add(r)
 		return nil
@@ -218,7 +216,7 @@ func (v topView) table() table {
 		}
 		t.rows = append(t.rows, []string{
 			r.Name, text.Number(100*r.Busy/v.Seconds) + " %", text.Number(each(r.Operations)), latency,
-			bytesText(uint64(each(r.Read))), bytesText(uint64(each(r.Written))), text.Number(each(r.Recalls)),
+			text.Bytes(uint64(each(r.Read))), text.Bytes(uint64(each(r.Written))), text.Number(each(r.Recalls)),
 		})
 	}
 	return t

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"sync"
 	"syscall"
 	"time"
 
@@ -62,12 +64,19 @@ disks. A "recall" is a lease that the client has returned for another one.
 				return err
 			}
 			req.Operations = true
-			out, users, headed := cmd.OutOrStdout(), userNames{}, g.output == "json"
-			return s.watch(cmd.Context(), g, req, func(r *adminpb.WatchReply) error {
-				if !headed {
-					headed = true
+			ctx, cancel := context.WithCancel(cmd.Context())
+			defer cancel()
+			out, users := cmd.OutOrStdout(), userNames{}
+			begin := sync.OnceFunc(func() {
+				if s.span > 0 {
+					time.AfterFunc(s.span, cancel)
+				}
+				if g.output != "json" {
 					fmt.Fprintf(out, traceLine, "TIME", "OPERATION", "TOOK", "CLIENT", "LEADER", "CHUNKS", "RESULT", "BYTES", "ON", "BY", "PATH")
 				}
+			})
+			return g.watchActivity(ctx, req, func(r *adminpb.WatchReply) error {
+				begin()
 				for _, op := range r.Operations {
 					if time.Duration(op.Nanos) < slower {
 						continue
@@ -117,7 +126,7 @@ func (v operationView) print(out io.Writer, asJSON bool) error {
 	}
 	bytes, by := "-", v.User
 	if v.Bytes > 0 {
-		bytes = bytesText(v.Bytes)
+		bytes = text.Bytes(v.Bytes)
 	}
 	if v.PID != 0 {
 		by += fmt.Sprint("/", v.PID)

@@ -18,6 +18,7 @@ import (
 	"dfs"
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/internal/text"
 	"dfs/proto/adminpb"
 )
 
@@ -173,7 +174,7 @@ func newTrashList(g *global) *cobra.Command {
 			}
 			t := table{columns: []string{"PATH", "TYPE", "SIZE", "REMOVED", "BY", "STAYS UNTIL"}}
 			for _, e := range v.Entries {
-				t.rows = append(t.rows, []string{e.Path, e.Type, bytesText(e.Size), timeText(e.Removed), userText(e.UID), timeText(e.Due)})
+				t.rows = append(t.rows, []string{e.Path, e.Type, text.Bytes(e.Size), timeText(e.Removed), userText(e.UID), timeText(e.Due)})
 			}
 			return g.emit(cmd, v, t, func(w io.Writer) {
 				switch {

@@ -63,28 +63,19 @@ func (s *subject) request(ctx context.Context, g *global, args []string) (req *a
 	return req, err
 }
 
-// watch calls fn for each report, also over a change of the leader. It ends without an error at Ctrl-C.
-func (s *subject) watch(ctx context.Context, g *global, req *adminpb.WatchRequest, fn func(*adminpb.WatchReply) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var timer *time.Timer
+// watchActivity calls fn for each report, also over a change of the leader. It ends with ctx, without an error.
+func (g *global) watchActivity(ctx context.Context, req *adminpb.WatchRequest, fn func(*adminpb.WatchReply) error) error {
 	var failed error
 	err := g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		stream, err := c.Watch(ctx, req)
 		for err == nil && failed == nil {
 			var reply *adminpb.WatchReply
 			if reply, err = stream.Recv(); err == nil {
-				if timer == nil && s.span > 0 {
-					timer = time.AfterFunc(s.span, func() { cancel(nil) })
-				}
 				failed = fn(reply)
 			}
 		}
 		return err
 	})
-	if timer != nil {
-		timer.Stop()
-	}
 	switch {
 	case ctx.Err() != nil:
 		return nil

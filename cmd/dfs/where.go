@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/internal/text"
 	"dfs/proto/adminpb"
 )
 
@@ -189,7 +190,7 @@ func (v *whereView) table() table {
 }
 
 func (v *whereView) print(w io.Writer, wide bool) {
-	fmt.Fprintf(w, "%s: %s, inode %d, %s, policy %s, map epoch %d\n", cli.Printable(v.Path), v.Type, v.Ino, bytesText(v.Size), v.Policy, v.Epoch)
+	fmt.Fprintf(w, "%s: %s, inode %d, %s, policy %s, map epoch %d\n", cli.Printable(v.Path), v.Type, v.Ino, text.Bytes(v.Size), v.Policy, v.Epoch)
 	if len(v.Extents) > 0 {
 		v.table().print(w, wide)
 	}

@@ -104,12 +104,17 @@ func EnvName(flag string) string {
 	return "DFS_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
+// DescribesProgram reports whether a flag makes a program describe itself and end. No variable sets such a flag.
+func DescribesProgram(flag string) bool {
+	return flag == "help" || flag == "version" || flag == "completion" || flag == "man"
+}
+
 // BindEnv sets each flag from its environment variable, unless the command line has set it.
 func BindEnv(flags *pflag.FlagSet) error {
 	var failed error
 	flags.VisitAll(func(f *pflag.Flag) {
 		value, ok := os.LookupEnv(EnvName(f.Name))
-		if failed != nil || !ok || value == "" || f.Changed || f.Hidden || f.Name == "help" || f.Name == "version" || f.Name == "completion" || f.Name == "man" {
+		if failed != nil || !ok || value == "" || f.Changed || f.Hidden || DescribesProgram(f.Name) {
 			return
 		}
 		if err := flags.Set(f.Name, value); err != nil {

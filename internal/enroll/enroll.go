@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"dfs/auth"
+	"dfs/internal/disk"
 	"dfs/rpc"
 )
 
@@ -224,22 +225,9 @@ func (p *Program) keep(k *auth.Keys) {
 	}
 	b = append([]byte(head), b...)
 	for _, dir := range p.Dirs {
-		if os.MkdirAll(dir, 0o755) != nil {
-			continue
-		}
-		f, err := os.CreateTemp(dir, "new-*")
-		if err != nil {
-			continue
-		}
-		_, err = f.Write(b)
-		err = errors.Join(err, f.Sync(), f.Close())
-		if err == nil {
-			err = os.Rename(f.Name(), filepath.Join(dir, name+".pem"))
-		}
-		if err == nil {
+		if os.MkdirAll(dir, 0o755) == nil && disk.Replace(filepath.Join(dir, name+".pem"), b, nil) == nil {
 			return
 		}
-		os.Remove(f.Name())
 	}
 }
 

@@ -17,7 +17,7 @@ var table = []row{
 	{"internal/input", ""},
 	{".", "internal/input"},
 	{"internal/address internal/cli", "internal/input"},
-	{"internal/enroll", "auth rpc"},
+	{"internal/enroll", "auth rpc internal/disk"},
 	{"internal/admin", "auth"},
 	{"internal/health", "internal/wait"},
 	{"internal/machine", "internal/disk internal/health internal/wait"},
