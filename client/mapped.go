@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/internal/activity"
 )
 
 // stored is bytes that a program has stored in a mapping under a shared lease. The kernel sends
@@ -208,10 +207,7 @@ func (in *inode) store(ctx context.Context, s stored) error {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
-		fs.flushAll()
-		waiting := fs.activity.Wait(ctx, activity.Chunks)
-		fs.memory.wait(ctx, memoryPause)
-		waiting.End()
+		fs.awaitMemory(ctx)
 	}
 	s.data, s.base = slices.Clone(s.data), slices.Clone(s.base)
 	fs.use(in.ino)

@@ -181,8 +181,7 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		if err := bounded.Err(); err != nil {
 			return n, kill, fmt.Errorf("no memory for the write, because older writes are not on the chunk servers yet: %w", err)
 		}
-		in.fs.flushAll()
-		in.fs.memory.wait(bounded, memoryPause)
+		in.fs.awaitMemory(bounded)
 	}
 }
 

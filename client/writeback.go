@@ -90,6 +90,13 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 	return err
 }
 
+// awaitMemory has all dirty bytes written back, and waits a moment for the memory that this frees.
+func (fs *FS) awaitMemory(ctx context.Context) {
+	defer fs.activity.Wait(ctx, activity.Chunks).End()
+	fs.flushAll()
+	fs.memory.wait(ctx, memoryPause)
+}
+
 // alloc returns a buffer for dirty bytes, or nil if Config.DirtyBytes are in use.
 func (fs *FS) alloc(n int) *appender.Buffer {
 	if !fs.memory.take(n) {
