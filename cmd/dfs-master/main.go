@@ -110,7 +110,7 @@ func newCommand() *cobra.Command {
 	f.StringVar(&cfg.GossipAdvertise, "gossip-advertise", "", "address by which daemons reach its gossip (default: from --gossip-listen)")
 	f.StringVar(&cfg.AdminListen, "admin-listen", "127.0.0.1:0", "address of /metrics, /healthz and /debug/pprof; empty: none")
 	f.BoolVar(&cfg.AdminOpen, "admin-open", false, "let everybody who reaches --admin-listen read all pages there")
-	f.StringVar(&cfg.PageListen, "page-listen", fmt.Sprintf(":%d", pagePort), "address of the page for browsers, see 'dfs page'; empty: none. With --listen the default has its host")
+	f.StringVar(&cfg.PageListen, "page-listen", fmt.Sprintf(":%d", pagePort), "address of the page for browsers, see 'dfs page'; empty: none. The default has the host of --listen, and any free port unless that has 7400")
 	f.StringVar(&cfg.PageCertificate, "page-certificate", "", "file with a certificate for the page and its key, as PEM (default: the master makes one)")
 	f.BoolVar(&cfg.Bootstrap, "bootstrap", false, "make a new cluster: once, on the first master")
 	f.BoolVar(&secure, "secure", false, "with --bootstrap: let in no program without a certificate")

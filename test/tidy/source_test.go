@@ -60,7 +60,7 @@ var files = sync.OnceValues(func() ([]string, error) {
 			return err
 		}
 		if d.IsDir() {
-			if name == "bin" || strings.HasPrefix(name, ".") && name != "." && name != ".ci" {
+			if name == "bin" || name == "dist" || strings.HasPrefix(name, ".") && name != "." && name != ".ci" {
 				return filepath.SkipDir
 			}
 			return nil
