@@ -1,13 +1,11 @@
 package rpc
 
 import (
-	"bufio"
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -31,76 +29,29 @@ type sealed struct {
 	mu    sync.Mutex // one writer at a time, up to the flush
 }
 
-// joined is the connection below TLS.
-type joined struct {
-	net.Conn
-	in *bufio.Reader
-
-	mu   sync.Mutex
-	hold bool   // Write collects in out
-	out  []byte // not yet written
-}
-
-// Buffers below TLS.
-const (
-	sealedReadBytes  = 64 << 10
-	sealedWriteBytes = 256 << 10 // then it is written, also within a message
-)
-
-// join returns the connection below TLS, which reads from in.
-func join(conn net.Conn, in io.Reader) *joined {
-	return &joined{Conn: conn, in: bufio.NewReaderSize(in, sealedReadBytes)}
-}
-
-func (j *joined) Read(p []byte) (int, error) { return j.in.Read(p) }
-
-func (j *joined) Write(p []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if !j.hold && len(j.out) == 0 {
-		return j.Conn.Write(p)
-	}
-	j.out = append(j.out, p...)
-	if j.hold && len(j.out) < sealedWriteBytes {
-		return len(p), nil
-	}
-	return len(p), j.flushLocked()
-}
-
-// +checklocks:j.mu
-func (j *joined) flushLocked() error {
-	_, err := j.Conn.Write(j.out)
-	j.out = j.out[:0]
-	return err
-}
-
-// collect begins or ends a message.
-func (j *joined) collect(hold bool) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.hold = hold
-	if hold || len(j.out) == 0 {
-		return nil
-	}
-	return j.flushLocked()
-}
-
 // Close ends the connection at once. TLS would say goodbye first, and wait for a write that hangs. Messages have a length, so
 // the other end notices one that is cut off.
 func (s *sealed) Close() error { return s.under.Conn.Close() }
 
 func (s *sealed) Write(p []byte) (int, error) {
+	if len(p) <= recordBytesMax {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.Conn.Write(p)
+	}
 	n, err := s.writeAll(net.Buffers{p})
 	return int(n), err
 }
 
 // writeAll writes several buffers by as few system calls as possible.
 func (s *sealed) writeAll(bufs net.Buffers) (n int64, err error) {
+	size := 0
+	for _, b := range bufs {
+		size += len(b) + (len(b)/recordBytesMax+1)*recordOverhead
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.under.collect(true); err != nil {
-		return 0, err
-	}
+	s.under.begin(size)
 	for _, b := range bufs {
 		m, e := s.Conn.Write(b)
 		n += int64(m)
@@ -108,7 +59,7 @@ func (s *sealed) writeAll(bufs net.Buffers) (n int64, err error) {
 			break
 		}
 	}
-	return n, errors.Join(err, s.under.collect(false))
+	return n, errors.Join(err, s.under.end())
 }
 
 // writeAll writes several buffers to a connection.
@@ -127,7 +78,7 @@ func sealClient(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, 
 	defer cancel()
 	setUserTimeout(conn)
 	cfg.DynamicRecordSizingDisabled = true
-	j := join(conn, conn)
+	j := &joined{Conn: conn, from: conn}
 	s := &sealed{Conn: tls.Client(j, cfg), under: j}
 	if err := s.HandshakeContext(ctx); err != nil {
 		conn.Close()
@@ -140,7 +91,7 @@ func sealClient(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, 
 func sealServer(conn net.Conn, head []byte, cfg *tls.Config, t turns) (*sealed, error) {
 	cfg.DynamicRecordSizingDisabled = true
 	in := &patient{Conn: &begun{Conn: conn, head: head}, turns: t}
-	j := join(conn, in)
+	j := &joined{Conn: conn, from: in}
 	s := &sealed{Conn: tls.Server(j, cfg), under: j}
 	return s, in.handshake(s.Conn)
 }
