@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"dfs"
 	"dfs/chunk/record"
@@ -292,6 +293,11 @@ func (c *fragment) write(file disk.File, h record.Header, data []byte) error {
 	defer pages.Put(block)
 	clear(*block)
 	h.Encode(*block)
+	if began := time.Now(); h.RecordLen == dfs.RecordBytes && len(data)%dfs.PageBytes == 0 && c.volume.direct.pay(began) {
+		err := file.WriteDirect(int64(h.Offset), *block, data) // the head of a large record is one page
+		c.volume.direct.note(began, time.Now())
+		return err
+	}
 	if _, err := file.WriteAt(*block, int64(h.Offset)); err != nil {
 		return err
 	}

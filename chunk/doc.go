@@ -13,6 +13,7 @@
 // Lock order:
 //
 //	fragment.writeMu > fragment.mu
+//	fragment.writeMu > directWrites.mu
 //	fragment.writeMu > Store.mu > files.mu
 //
 // fragment.writeMu is held during writes to the file, because they must come in order.

@@ -80,7 +80,7 @@ func (s *Store) writePart(v *volume, part string, l Lost, next func() (record.He
 	if _, err := file.WriteAt(block, 0); err != nil {
 		return err
 	}
-	c := &fragment{id: l.Chunk}
+	c := &fragment{id: l.Chunk, volume: v}
 	synced := uint32(0)
 	for off := uint32(dfs.FirstRecord); ; {
 		h, data, err := next()

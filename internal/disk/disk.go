@@ -62,6 +62,9 @@ type FS interface {
 type File interface {
 	io.ReaderAt
 	io.WriterAt
+	// WriteDirect writes parts one behind the other, from off on. It passes by the kernel's cache if it can: the
+	// file system must support that, and all places and sizes must be multiples of 4 KiB. It needs Sync too.
+	WriteDirect(off int64, parts ...[]byte) error
 	// Sync is fdatasync(2). When it returns nil, the disk has all that was written before the call, and
 	// the size of the file. After an error it is unknown what the disk has. The kernel forgets that the
 	// pages were dirty, so a later Sync can succeed without having saved them. After an error the caller
@@ -81,6 +84,17 @@ type File interface {
 	// Size returns the size in bytes.
 	Size() (int64, error)
 	Close() error
+}
+
+// writeParts is WriteDirect by WriteAt.
+func writeParts(f io.WriterAt, off int64, parts [][]byte) error {
+	for _, p := range parts {
+		if _, err := f.WriteAt(p, off); err != nil {
+			return err
+		}
+		off += int64(len(p))
+	}
+	return nil
 }
 
 // Entry is one name in a folder.

@@ -752,6 +752,9 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
+// WriteDirect implements File.
+func (f *memFile) WriteDirect(off int64, parts ...[]byte) error { return writeParts(f, off, parts) }
+
 // Sync implements File. If a rule makes it fail, it saves only some of the written bytes. The caller has to
 // write the rest again.
 func (f *memFile) Sync() error {

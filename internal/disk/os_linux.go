@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"slices"
+	"strconv"
 	"syscall"
 	"unsafe"
 
@@ -11,6 +12,34 @@ import (
 )
 
 func (f *osFile) Sync() error { return f.control("fdatasync", unix.Fdatasync) }
+
+// WriteDirect opens the file a second time, because O_DIRECT would hold for the readers of this descriptor too.
+func (f *osFile) WriteDirect(off int64, parts ...[]byte) error {
+	left := 0
+	for _, p := range parts {
+		left += len(p)
+	}
+	err := f.control("write", func(fd int) error {
+		if flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0); err != nil || flags&unix.O_ACCMODE == unix.O_RDONLY {
+			return err
+		}
+		direct, err := unix.Open("/proc/self/fd/"+strconv.Itoa(fd), unix.O_WRONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+		if err != nil {
+			return nil
+		}
+		defer unix.Close(direct)
+		n, err := unix.Pwritev(direct, parts, off)
+		if err == syscall.EINVAL { // the disk wants another alignment
+			return nil
+		}
+		left -= max(n, 0)
+		return err
+	})
+	if err != nil || left == 0 {
+		return err
+	}
+	return writeParts(f, off, parts)
+}
 
 func (f *osFile) Allocate(off, n int64) error {
 	err := f.control("fallocate", func(fd int) error {

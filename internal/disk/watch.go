@@ -220,6 +220,11 @@ func (f *watchedFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.File.WriteAt(p, off)
 }
 
+func (f *watchedFile) WriteDirect(off int64, parts ...[]byte) error {
+	defer f.w.end(f.w.begin(OpWrite, f.name))
+	return f.File.WriteDirect(off, parts...)
+}
+
 func (f *watchedFile) Sync() error {
 	defer f.w.end(f.w.begin(OpSync, f.name))
 	return f.File.Sync()

@@ -24,6 +24,7 @@ func Run(t *testing.T, open func(t *testing.T) (fs disk.FS, root string)) {
 		test func(t *testing.T, d dir)
 	}{
 		{"ReadSeesWrite", testReadWrite},
+		{"ReadSeesDirectWrite", testDirect},
 		{"HolesAreZeros", testHoles},
 		{"TruncateThenGrowIsZeros", testTruncate},
 		{"AllocateKeepsSize", testAllocate},
@@ -127,6 +128,28 @@ func testReadWrite(t *testing.T, d dir) {
 		t.Fatalf("second reader has %q", got)
 	}
 	if _, err := g.WriteAt([]byte("x"), 0); err == nil {
+		t.Fatal("wrote to a file that was opened for reading")
+	}
+}
+
+func testDirect(t *testing.T, d dir) {
+	const page = 4096
+	text := strings.Repeat("o", 3*page)
+	f := d.create(t, "a", text)
+	for _, c := range []struct{ off, first, second int }{{page, page, 16 * page}, {5, 3, page}, {0, page, 100}} {
+		content(t, f) // the kernel has the old pages
+		first, second := strings.Repeat("x", c.first), strings.Repeat("y", c.second)
+		check(t, f.WriteDirect(int64(c.off), []byte(first), []byte(second)))
+		text = text[:c.off] + first + second + text[min(c.off+c.first+c.second, len(text)):]
+		if content(t, f) != text {
+			t.Fatalf("other bytes after the write %+v", c)
+		}
+	}
+	check(t, f.Sync())
+	g, err := d.Open(d.path("a"))
+	check(t, err)
+	defer g.Close()
+	if err := g.WriteDirect(0, make([]byte, page)); err == nil || content(t, g) != text {
 		t.Fatal("wrote to a file that was opened for reading")
 	}
 }
