@@ -14,12 +14,13 @@ import (
 const (
 	turnMax   = 40 * time.Millisecond  // from the grant, if another client waits for a turn
 	turnBrief = 5 * time.Millisecond   // the same if the other client needs the inode for one call only
+	turnWaits = 200 * time.Millisecond // so much time for requests does not count for turnMax: the servers may be far away
 	turnIdle  = time.Millisecond       // without a use, if programs seem to be done
 	turnPause = 5 * time.Millisecond   // else: a busy machine makes programs pause
 	turnBusy  = 8                      // writes after which programs do not seem to be done with a file
 	turnLate  = 10 * time.Millisecond  // a recall waits so long for the grant that it has overtaken
 	turnFiles = 4                      // so few files of a turn go with the folder,
-	turnFlush = 100 * time.Millisecond // if they are written back in this time
+	turnFlush = 400 * time.Millisecond // if they are written back in this time
 )
 
 // turn is the first moments of an exclusive lease that other clients want too. To pass a lease on costs as much as
@@ -29,15 +30,26 @@ type turn struct {
 	began   time.Time
 	used    time.Time // the last change, or the last use of a file that came with the folder
 	uses    int
-	waiting int       // requests under way for the program that has the turn
-	changed bool      // a name has changed
-	placed  bool      // the last change has put one of a few files into place
-	files   []dfs.Ino // that were renamed or linked into the folder; one more than turnFiles at most
+	waiting int           // requests under way for the program that has the turn
+	asked   time.Time     // since then
+	waited  time.Duration // for earlier requests
+	changed bool          // a name has changed
+	placed  bool          // the last change has put one of a few files into place
+	files   []dfs.Ino     // that were renamed or linked into the folder; one more than turnFiles at most
 }
 
 func newTurn() *turn {
 	now := time.Now()
 	return &turn{began: now, used: now}
+}
+
+// age returns how much of turnMax is used up.
+func (t *turn) age() time.Duration {
+	waited := t.waited
+	if t.waiting > 0 {
+		waited += time.Since(t.asked)
+	}
+	return time.Since(t.began) - min(waited, turnWaits)
 }
 
 // use keeps the turn going. The turn may be nil.
@@ -65,6 +77,9 @@ func (n *cachedInode) turnLeft(most time.Duration) time.Duration {
 		return 0
 	}
 	left := most - time.Since(t.began)
+	if most == turnMax {
+		left = most - t.age()
+	}
 	if n.pins > 0 || n.busy > 0 || t.waiting > 0 {
 		return min(left, turnIdle)
 	}
@@ -132,15 +147,19 @@ func (l *leases) holdTurn(ino dfs.Ino) (done func()) {
 	if n != nil && n.cameWith != 0 {
 		n = l.inodes[n.cameWith]
 	}
-	if n == nil || n.leaf || n.turn == nil || time.Since(n.turn.began) > turnMax {
+	if n == nil || n.leaf || n.turn == nil || n.turn.age() > turnMax {
 		return func() {}
 	}
 	t := n.turn
-	t.waiting++
+	if t.waiting++; t.waiting == 1 {
+		t.asked = time.Now()
+	}
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		t.waiting--
+		if t.waiting--; t.waiting == 0 {
+			t.waited += time.Since(t.asked)
+		}
 		t.use()
 	}
 }

@@ -26,7 +26,13 @@ func slowly(t *testing.T, f func(t *testing.T, c *Cluster)) {
 // away makes a user with a slow connection to the servers, who can crash.
 func (c *Cluster) away(t *testing.T, name string) (user, *Wire) {
 	t.Helper()
-	w := &Wire{name: name, lag: timesLag}
+	return c.awayBy(t, timesLag, name)
+}
+
+// awayBy is away with another round trip.
+func (c *Cluster) awayBy(t *testing.T, lag time.Duration, name string) (user, *Wire) {
+	t.Helper()
+	w := &Wire{name: name, lag: lag}
 	fs, err := c.dial(w, 10*time.Second)
 	if err != nil {
 		t.Fatal(err)

@@ -48,10 +48,17 @@ func (u user) save(dir dfs.Ino, name string, data []byte, synced bool) {
 }
 
 func TestFileIsHandedOverInFewRoundTrips(t *testing.T) {
+	for lag, most := range map[time.Duration]float64{timesLag: 7, 50 * time.Millisecond: 9} {
+		t.Run(lag.String(), func(t *testing.T) { handOver(t, lag, most) })
+	}
+}
+
+func handOver(t *testing.T, lag time.Duration, most float64) {
+	t.Helper()
 	slowly(t, func(t *testing.T, c *Cluster) {
 		const files = 200
-		a, _ := c.away(t, "A")
-		b, _ := c.away(t, "B")
+		a, _ := c.awayBy(t, lag, "A")
+		b, _ := c.awayBy(t, lag, "B")
 		dir := a.mkdir(dfs.RootIno, "dir")
 		a.save(dir, "0", content(0, 3000), true)
 		began := time.Now()
@@ -71,7 +78,7 @@ func TestFileIsHandedOverInFewRoundTrips(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if each := trips(t, began, files); each > 7 {
+		if each := float64(time.Since(began)) / float64(lag) / files; each > most {
 			t.Errorf("%.1f round trips for each file", each)
 		}
 	})
