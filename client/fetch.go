@@ -90,9 +90,9 @@ func (fs *FS) fetchPart(ctx context.Context, pt part) error {
 		if to-from < smallestRead && !fs.direct.some.Load() { // up to the end of the record at most
 			to = min(from+smallestRead, int(e.RecordLen))
 		}
-		lo, hi := from, to
+		lo, hi := from, max(to, pt.upTo)
 		if pt.packed {
-			lo, hi = fs.packedWindow(e.Extent, to)
+			lo, hi = fs.packedWindow(e.Extent, hi)
 			pt.packed = false // once
 		}
 		flight, mine := fs.cache.BeginAround(keyOf(e.Extent), from, to, lo, hi)

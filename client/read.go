@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -101,6 +102,7 @@ type part struct {
 	extent dfs.FileExtent
 	dst    []byte
 	packed bool // of a small file
+	upTo   int  // the end of later parts in the same record, which are worth fetching with this one; 0: none
 }
 
 // readOnce fills p: stores in mappings over dirty bytes, over submitted ones, over extents, over
@@ -175,7 +177,7 @@ func (in *inode) planLocked(p []byte, off int64) (n int, parts []part, missing s
 				lo := int(int64(e.Off) - off)
 				clear(p[at:lo])
 				at = lo + int(e.Len)
-				parts = append(parts, part{dfs.FileExtent{Ino: in.ino, Extent: e}, p[lo:at], in.attr.Size <= packedBytes})
+				parts = append(parts, part{extent: dfs.FileExtent{Ino: in.ino, Extent: e}, dst: p[lo:at], packed: in.attr.Size <= packedBytes})
 			}
 		}
 		clear(p[at:g.to])
@@ -245,16 +247,16 @@ func (fs *FS) fetch(ctx context.Context, parts []part) error {
 	slots := make(chan struct{}, fetchMax)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for _, pt := range parts {
-		// Most small ones are cached, or in the same page as the one before.
-		pt = fs.fromCache(pt)
-		if len(pt.dst) == 0 {
-			continue
-		}
+	// Most small ones are cached, or in the same page as the one before.
+	for i := range parts {
+		parts[i] = fs.fromCache(parts[i])
+	}
+	parts = slices.DeleteFunc(parts, func(pt part) bool { return len(pt.dst) == 0 })
+	for run := range runs(parts, func(pt part) dfs.Extent { return pt.extent.Extent }) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if err := fs.fetchPart(ctx, pt); err != nil {
+			if err := fs.fetchRun(ctx, run); err != nil {
 				mu.Lock()
 				if first == nil {
 					first = err

@@ -68,7 +68,9 @@ func (f *File) readAhead(off int64, n int) {
 		fs.aside(func(ctx context.Context) { _ = in.load(ctx, from) }) // for the next call
 		return
 	}
-	for _, e := range list {
+	for run := range runs(list, func(e dfs.Extent) dfs.Extent { return e }) {
+		e, last := run[0], run[len(run)-1]
+		e.Len = last.Start + last.Len - e.Start
 		if !fs.aside(func(ctx context.Context) { fs.prefetch(ctx, dfs.FileExtent{Ino: in.ino, Extent: e}) }) {
 			return
 		}

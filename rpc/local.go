@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"dfs"
 )
 
 // Between programs on one machine, encryption would cost a good part of the processor. There a daemon also listens on
@@ -64,6 +66,7 @@ func dialLocal(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, err
 		conn.Close()
 		return nil, fmt.Errorf("%w: the socket belongs to user %d", errNotLocal, owner)
 	}
+	widen(conn)
 	conn, err = meetLocal(ctx, conn, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNotLocal, err)
@@ -105,4 +108,12 @@ func (s *Server) greetLocal(conn net.Conn) (callerInfo, error) {
 	}
 	_, err := conn.Write([]byte{goAhead})
 	return s.callerOf(c), err
+}
+
+// widen lets a Unix socket take a whole record, so that its ends do not wake each other five times for it. Unlike
+// TCP, the kernel does not do that by itself.
+func widen(conn net.Conn) {
+	if c, ok := conn.(*net.UnixConn); ok {
+		_ = c.SetWriteBuffer(dfs.RecordBytes) // the kernel doubles it, up to its own limit
+	}
 }

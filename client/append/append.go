@@ -432,11 +432,14 @@ func (a *Appender) finish(f *File, pieces []*Piece, notify func()) {
 //
 // +checklocks:a.mu
 func (a *Appender) readyLocked(f *File) {
-	if !f.listed && len(f.pieces) > 0 && f.pieces[0].state == ready {
+	if len(f.pieces) == 0 || f.pieces[0].state != ready {
+		return
+	}
+	if !f.listed {
 		f.listed = true
 		a.ready = append(a.ready, f)
-		a.dueLocked(f)
 	}
+	a.dueLocked(f)
 }
 
 // Full reports whether the servers of a layout had no room a moment ago.

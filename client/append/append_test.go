@@ -3,10 +3,13 @@ package append
 import (
 	"log/slog"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
 	"dfs"
+	"dfs/internal/virtualtime"
+	"dfs/internal/wait"
 )
 
 func drawPieces(rt *rapid.T) []*Piece {
@@ -133,4 +136,39 @@ func TestPiecesFailOnce(t *testing.T) {
 	if o.failed != 2 || freed != 2 {
 		t.Errorf("of 2 pieces %d failed, and %d were freed", o.failed, freed)
 	}
+}
+
+func TestCommitOfAStreamWaitsForItsLastPiece(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		a := &Appender{commit: wait.NewKick()}
+		f := a.NewFile(1, nil)
+		due := func(states ...pieceState) bool {
+			a.mu.Lock()
+			f.pieces = nil
+			for _, s := range states {
+				f.pieces = append(f.pieces, &Piece{file: f, state: s})
+			}
+			a.readyLocked(f)
+			a.mu.Unlock()
+			select {
+			case <-a.commit:
+				return true
+			default:
+				return false
+			}
+		}
+		if due(ready, sent) {
+			t.Error("a Commit begins while the next piece is on its way")
+		}
+		start := time.Now()
+		if <-a.commit; time.Since(start) != lazyDelay {
+			t.Errorf("a piece that stays away delays the Commit for %v", time.Since(start))
+		}
+		if !due(ready, ready) {
+			t.Error("no Commit begins after the last piece")
+		}
+		if f.hasten(1); !due(ready, sent) {
+			t.Error("no Commit begins for a caller that waits")
+		}
+	})
 }

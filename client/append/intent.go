@@ -115,12 +115,16 @@ func (f *File) hasten(n int) {
 	}
 }
 
-// dueLocked starts a Commit of a file's ready pieces: at once, or after lazyDelay if they are
-// durable without.
+// dueLocked starts a Commit of a file's ready pieces. It waits for lazyDelay if they are durable without, or if
+// more pieces of a stream are on their way: each Commit costs each master a sync.
 //
 // +checklocks:a.mu
 func (a *Appender) dueLocked(f *File) {
-	if f.hurry > 0 || !f.tracked || !a.durableLocked(f, f.pieces[0].seq) {
+	mayWait := f.pieces[len(f.pieces)-1].state != ready
+	if f.tracked {
+		mayWait = a.durableLocked(f, f.pieces[0].seq)
+	}
+	if f.hurry > 0 || !mayWait {
 		a.commit.Wake()
 		return
 	}

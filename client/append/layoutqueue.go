@@ -198,13 +198,16 @@ func (a *Appender) nextLocked(l *layoutQueue) *record {
 }
 
 // gather returns how many pieces from the head of the queue go in one record, and the length of its
-// payload.
+// payload. A record of several files stays small, because its space is free only when all of them are gone.
 func gather(queue []*Piece) (n, length int) {
-	length = len(queue[0].Data)
+	first := queue[0]
+	length = len(first.Data)
+	oneFile := length < bigPiece
 	for n = 1; n < len(queue); n++ {
 		p := queue[n]
 		start := place(length, queue[n-1], p)
-		if p.Area != queue[0].Area || length >= bigPiece || len(p.Data) >= bigPiece || start+len(p.Data) > dfs.RecordBytes {
+		oneFile = oneFile && p.file == first.file
+		if p.Area != first.Area || length >= bigPiece && !oneFile || len(p.Data) >= bigPiece || start+len(p.Data) > dfs.RecordBytes {
 			break
 		}
 		length = start + len(p.Data)

@@ -74,8 +74,11 @@ func (a *Appender) link(id dfs.NodeID, addr string) *link {
 	return l
 }
 
+// sendInline is the size of a fragment up to which a socket takes it without a wait.
+const sendInline = 64 << 10
+
 // send queues one append. One goroutine queues all appends of a chunk, in order. If the link is
-// idle, send gives the append to gRPC itself, which saves a switch of goroutines. Else it returns
+// idle, send gives a small append to gRPC itself, which saves a switch of goroutines. Else it returns
 // at once.
 func (l *link) send(o *outgoing) {
 	l.mu.Lock()
@@ -103,7 +106,7 @@ func (l *link) send(o *outgoing) {
 		l.a.timed.Wake()
 	}
 	switch {
-	case drain && idle:
+	case drain && idle && len(o.fragment.Data) <= sendInline:
 		if l.drain(1) {
 			l.a.wg.Go(func() { l.drain(0) })
 		}
