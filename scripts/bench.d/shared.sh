@@ -35,7 +35,7 @@ table_shared() {
 shared() {
   local system
   for system in "${systems[@]}"; do
-    [[ $system != local && $system != loopback ]] || bad "$system has one mount only; shared measures dfs, gluster, moosefs, insecure, single and plain"
+    [[ $system != local && $system != loopback ]] || bad "$system has one mount only; shared measures dfs, gluster, moosefs, insecure, single, plain and older"
   done
   compare
 }

@@ -43,6 +43,38 @@ func TestTableShowsHowManyTimesAsFastTheFirstIs(t *testing.T) {
 	}
 }
 
+func TestPairsCancelWhatTheRoundsHaveInCommon(t *testing.T) {
+	var systems []system
+	for i, machine := range []float64{1, 5, 2, 9} {
+		noise := []float64{1.1, 1 / 1.1}[i%2]
+		for _, s := range []struct {
+			name          string
+			create, clone float64
+		}{{"dfs", 2, 1}, {"peer", 1, 2 * noise}} {
+			systems = addRound(systems, s.name, &report{Results: []result{
+				{Name: "create-1", Value: s.create * machine, Better: "more"},
+				{Name: "git-clone", Value: s.clone / machine, Better: "less"},
+			}})
+		}
+	}
+	var out strings.Builder
+	if err := printPairs(&out, systems); err != nil {
+		t.Fatal(err)
+	}
+	want := `| workload | dfs : peer |
+| --- | ---: |
+| create-1 | 2.00 (2.00 to 2.00) |
+| git-clone | 2.00 (1.68 to 2.38) |
+| all | 2.00 (1.83 to 2.18) |
+`
+	if out.String() != want {
+		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
+	}
+	if err := printPairs(&out, addRound(systems, "broken", &allFailed)); err == nil {
+		t.Error("a system without results has a ratio")
+	}
+}
+
 var allFailed = report{Results: []result{{Name: "create-1", Unit: "file", Error: "EIO"}}}
 
 func TestRunReportsWhatIsSelectedAndLeavesNothing(t *testing.T) {

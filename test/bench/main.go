@@ -63,6 +63,7 @@ func newRun() *cobra.Command {
 }
 
 func newTable() *cobra.Command {
+	var pairs bool
 	cmd := &cobra.Command{
 		Use:   "table NAME=FILE ...",
 		Short: "Medians of runs, as Markdown, and the first NAME's ratio to each other",
@@ -83,9 +84,13 @@ rounds.`,
 				}
 				systems = addRound(systems, name, r)
 			}
+			if pairs {
+				return printPairs(cmd.OutOrStdout(), systems)
+			}
 			return printTable(cmd.OutOrStdout(), systems)
 		},
 	}
+	cmd.Flags().BoolVar(&pairs, "pairs", false, "compare round by round, and print each ratio with its confidence interval")
 	return cmd
 }
 
@@ -110,12 +115,17 @@ each fsync that came alone.`,
 }
 
 func newList() *cobra.Command {
-	return &cobra.Command{
+	var oneMount bool
+	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the groups and their workloads",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			for _, g := range groups() {
+			list := groups()
+			if oneMount {
+				list = oneMountGroups()
+			}
+			for _, g := range list {
 				var names []string
 				for _, s := range g.steps {
 					names = append(names, s.name)
@@ -125,6 +135,8 @@ func newList() *cobra.Command {
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&oneMount, "one-mount", false, "leave out the groups that need several mounts")
+	return cmd
 }
 
 // options of one run.

@@ -45,8 +45,10 @@ type bench struct {
 
 func (b *bench) path(name string) string { return filepath.Join(b.dir, name) }
 
-func groups() []group {
-	return slices.Concat(streamGroups(), fileGroups(), treeGroups(), sqliteGroups(), sharedGroups())
+func groups() []group { return append(oneMountGroups(), sharedGroups()...) }
+
+func oneMountGroups() []group {
+	return slices.Concat(streamGroups(), fileGroups(), treeGroups(), sqliteGroups())
 }
 
 // selection checks --only: names of groups and of workloads.

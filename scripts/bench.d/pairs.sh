@@ -1,0 +1,50 @@
+# scripts/bench pairs: systems that differ little take turns, so that a slow minute of the machine hits all alike.
+# Sourced, not run.
+# shellcheck shell=bash
+
+# The system "older" is the commit of --older, with its own scripts/cluster.
+older_cluster() { "$1/source/scripts/cluster" "$2" --dir "$1/c" "${@:3}" >&2; }
+older_up() {
+  mkdir -p "$1/mnt" "$1/source"
+  git -C "$repository" archive "$older" | tar -x -C "$1/source"
+  older_cluster "$1" up
+  older_mount "$1" "$1/mnt"
+}
+older_mount() { older_cluster "$1" mount "$2"; }
+older_remount() { older_cluster "$1" umount "$1/mnt" && older_mount "$1" "$1/mnt"; }
+older_down() { older_cluster "$1" down; }
+
+# The systems that are up at the same time, for finish.
+running=()
+
+pairs() {
+  local system round part n parts results=()
+  ((${#systems[@]} > 1)) || bad "pairs wants two systems or more, such as --systems dfs,insecure"
+  ((rounds > 1)) || bad "pairs wants two rounds or more"
+  for system in "${systems[@]}"; do
+    [[ $system != gluster && $system != moosefs ]] || bad "pairs measures no peers: use compare for $system"
+  done
+  prepare
+  read -ra parts <<<"${only//,/ }"
+  ((${#parts[@]})) || mapfile -t parts < <(bench list --one-mount | cut -d ' ' -f 1)
+  for system in "${systems[@]}"; do
+    printf '== %s\n' "$(describe "$system")" >&2
+    mkdir -p "$work/$system"
+    running+=("$system")
+    choose_schedule "$system"
+    "${system}_up" "$work/$system"
+  done
+  for ((round = 1; round <= rounds; round++)); do
+    printf '== round %s\n' "$round" >&2
+    for part in "${parts[@]}"; do
+      for ((n = 0; n < ${#systems[@]}; n++)); do # each round begins with another system
+        system=${systems[(n + round - 1) % ${#systems[@]}]}
+        bench run "$work/$system/mnt" --json "$out/$system-$round-$part.json" --only "$part" "${size_options[@]}" \
+          --remount "$(remount_command "$system" "$work/$system")" --before "$(snapshot_command "$system")" \
+          >"$work/log" 2>&1 || die "$(title "$system"): $(tail -n 3 "$work/log")"
+      done
+      for system in "${systems[@]}"; do results+=("$(title "$system")=$out/$system-$round-$part.json"); done
+    done
+  done
+  bench table --pairs "${results[@]}" | tee "$out/table.md"
+}
