@@ -32,7 +32,7 @@ delayed_up() {
   start_on 1 dfs-master --name master-1 --dir "$1/1" --expected 3 --bootstrap
   for n in 2 3; do start_on "$n" dfs-master --name "master-$n" --dir "$1/$n" --join 10.78.0.1; done
   for n in 4 5 6; do start_on "$n" dfs-chunk --name "chunk-$n" --dir "$1/$n" --masters "$masters"; done
-  wait_for 120 "a healthy cluster" on_host 1 "$repository/bin/dfs" --masters "$masters" health
+  wait_for 120 "a healthy cluster" on_host 1 "$repository/bin/dfs" --masters "$masters" status
   for n in 7 8; do
     mkdir "$1/mnt-$n"
     start_on "$n" dfs-mount -f "$masters" "$1/mnt-$n"
