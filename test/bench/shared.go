@@ -30,16 +30,16 @@ const (
 
 func sharedGroups() []group {
 	return []group{
-		{name: "one-file", steps: []step{
+		{name: "one-file", start: prepare(touch("file")), steps: []step{
 			{name: "one-file-write", unit: "MB", doing: onAll(writeRecords), check: onAll(readRecords)},
 		}},
-		{name: "other-records", start: prepare(onAll(writeRecords)), steps: []step{{name: "one-file-read", unit: "MB", doing: onAll(readRecords)}}},
+		{name: "other-records", start: prepare(touch("file"), onAll(writeRecords)), steps: []step{{name: "one-file-read", unit: "MB", doing: onAll(readRecords)}}},
 		{name: "own-file", steps: []step{{name: "own-file-write", unit: "MB", doing: onAll(writeOwn), check: onAll(readOwn)}}},
 		{name: "own-folder", steps: []step{{name: "own-folder-create", unit: "file", doing: onAll(makeFiles(true)), check: onAll(readFiles(true))}}},
 		{name: "other-files", start: prepare(onAll(makeFiles(true))), steps: []step{{name: "other-read", unit: "file", doing: onAll(readFiles(true))}}},
 		{name: "one-folder", steps: []step{{name: "one-folder-create", unit: "file", doing: onAll(makeFiles(false)), check: onAll(readFiles(false))}}},
 		{name: "messages", steps: []step{{name: "hand-over", unit: "file", doing: onAll(handOver)}}},
-		{name: "log", steps: []step{{name: "append", unit: "line", doing: onAll(appendLines), check: onAll(readLines)}}},
+		{name: "log", start: prepare(touch("log")), steps: []step{{name: "append", unit: "line", doing: onAll(appendLines), check: onAll(readLines)}}},
 		{name: "listed-folder", steps: []step{{name: "listed-create", unit: "file", doing: makeWhileListed}}},
 		largeFolder(),
 		{name: "many-files", extra: true, start: makeMany, steps: []step{{name: "random-stat", unit: "file", doing: statAtRandom}}},
@@ -93,8 +93,15 @@ func onAll(run program) action {
 	}
 }
 
-func prepare(do action) func(context.Context, *bench) (any, error) {
-	return func(ctx context.Context, b *bench) (any, error) { return do(ctx, b, nil) }
+func prepare(actions ...action) func(context.Context, *bench) (any, error) {
+	return func(ctx context.Context, b *bench) (any, error) {
+		return nil, repeat(ctx, len(actions), func(i int) error { _, err := actions[i](ctx, b, nil); return err })
+	}
+}
+
+// touch makes an empty file. MooseFS answers EEXIST to O_CREAT if several mounts make one at once.
+func touch(name string) action {
+	return func(_ context.Context, b *bench, _ any) (float64, error) { return 0, create(b.path(name)) }
 }
 
 // repeat calls fn until it fails, n times at most.
