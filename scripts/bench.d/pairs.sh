@@ -14,12 +14,14 @@ older_mount() { older_cluster "$1" mount "$2"; }
 older_remount() { older_cluster "$1" umount "$1/mnt" && older_mount "$1" "$1/mnt"; }
 older_down() { older_cluster "$1" down; }
 
-# pause_command SYSTEM is snapshot_command, and a pause. Right after other work the kernel keeps a program and the mount
-# on one core, which can double a figure. A snapshot is a pause too, so all systems get one.
-pause_command() {
-  local snapshot
-  snapshot=$(snapshot_command "$1")
-  printf '%s && sleep 0.2' "${snapshot:-true}"
+# before_command SYSTEM is snapshot_command. A cluster without snapshots runs another command of dfs in its place, because
+# any program before a workload changes on which cores the kernel runs that workload. This can halve a figure.
+before_command() {
+  if has_snapshots "$1"; then
+    snapshot_command "$1"
+  elif [[ -s $work/$1/c/masters ]]; then
+    printf '%q --masters %q status' "$repository/bin/dfs" "$(cat "$work/$1/c/masters")"
+  fi
 }
 
 # The systems that are up at the same time, for finish.
@@ -48,7 +50,7 @@ pairs() {
       for ((n = 0; n < ${#systems[@]}; n++)); do # each round begins with another system
         system=${systems[(n + round - 1) % ${#systems[@]}]}
         bench run "$work/$system/mnt" --json "$out/$system-$round-$part.json" --only "$part" "${size_options[@]}" \
-          --remount "$(remount_command "$system" "$work/$system")" --before "$(pause_command "$system")" \
+          --remount "$(remount_command "$system" "$work/$system")" --before "$(before_command "$system")" \
           >"$work/log" 2>&1 || die "$(title "$system"): $(tail -n 3 "$work/log")"
       done
       for system in "${systems[@]}"; do results+=("$(title "$system")=$out/$system-$round-$part.json"); done
