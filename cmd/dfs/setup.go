@@ -114,6 +114,9 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 	}
 	fmt.Fprintf(s.out, "\nOn each other machine, within 24 hours, with its own disks:\n\n  dfs setup join %s --disk /srv/dfs --mount /mnt/dfs\n\n", mastersText(s.token, s.masters))
 	fmt.Fprintln(s.out, "Programs can write when three chunk servers have joined. 'dfs status' shows how far the cluster is.")
+	if len(s.masters) == 1 {
+		fmt.Fprintln(s.out, "To try dfs on this machine alone, run 'dfs policy set --root / copies=1'. One lost disk then loses data.")
+	}
 	return nil
 }
 

@@ -48,7 +48,7 @@ type diagnosis struct {
 func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	d := &diagnosis{out, s}
 	if len(out.Servers) > 0 {
-		d.groups()
+		d.groups(snap.unused)
 	}
 	d.repair()
 	if len(out.Servers) == 0 {
@@ -115,8 +115,11 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 }
 
 // groups looks for placement groups with too few servers.
-func (d *diagnosis) groups() {
+func (d *diagnosis) groups(unused dfs.Layout) {
 	for _, g := range d.Groups {
+		if dfs.Layout(g.Layout) == unused {
+			continue
+		}
 		if g.Unwritable > 0 {
 			d.say("PG_UNWRITABLE", critical, "bring the servers that are down back", "%d of %d placement groups of %s have too few servers for writes", g.Unwritable, g.Total, dfs.Layout(g.Layout))
 		}
@@ -228,8 +231,11 @@ func (d *diagnosis) masters() {
 // policies looks for policies in use that the servers cannot satisfy.
 func (d *diagnosis) policies(snap *overview) {
 	for _, l := range snap.layouts {
-		if err := placement.Holds(snap.m.Servers, l); err != nil {
-			d.say("POLICY_UNSATISFIED", warning, "add chunk servers", "%s: %v", l, err)
+		if l == snap.unused {
+			d.say("POLICY_UNSATISFIED", note, "nothing, unless writes wait in an older folder: then add chunk servers, or give it another policy",
+				"the cluster has too few chunk servers for %s, which the root had at first", l)
+		} else if err := placement.Holds(snap.m.Servers, l); err != nil {
+			d.say("POLICY_UNSATISFIED", warning, "add chunk servers", "%v", err)
 		}
 	}
 }

@@ -19,6 +19,7 @@ type overview struct {
 	masters  []meta.Master
 	sessions []meta.Session
 	layouts  []dfs.Layout
+	unused   dfs.Layout // see unusedDefault; 0: none
 	counters meta.Counters
 	quotas   []*meta.Quota
 }
@@ -41,6 +42,9 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 			return err
 		}
 		if snap.layouts, err = v.Layouts(); err != nil {
+			return err
+		}
+		if snap.unused, err = unusedDefault(v, snap.m); err != nil {
 			return err
 		}
 		if snap.quotas, err = v.Quotas(); err != nil {
@@ -75,6 +79,23 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	l.addRepair(out)
 	s.addReasons(out, &snap)
 	return out, nil
+}
+
+// unusedDefault returns the default layout if the cluster is too small for it, and works without it: the root has another
+// one, and no data has this one. Else a cluster of one or two chunk servers would never be healthy.
+func unusedDefault(v meta.View, m *dfs.ClusterMap) (dfs.Layout, error) {
+	if placement.Holds(m.Servers, dfs.DefaultLayout) == nil {
+		return 0, nil
+	}
+	root, err := v.GetAttr(dfs.RootIno)
+	if err != nil || root.Layout == dfs.DefaultLayout {
+		return 0, err
+	}
+	next, err := v.Chunks(dfs.MakeChunkID(dfs.DefaultLayout, 0)-1, 1)
+	if err != nil || len(next) > 0 && next[0].ID.Layout() == dfs.DefaultLayout {
+		return 0, err
+	}
+	return dfs.DefaultLayout, nil
 }
 
 func (s *Server) addMasters(out *adminpb.StatusReply, snap *overview, peers []replica.Peer, members map[dfs.NodeID]gossip.Member) {
