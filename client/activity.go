@@ -18,6 +18,25 @@ const reportEvery = time.Second
 // Activity returns what counts the requests of a mount, for dfs top and dfs trace. It is for package fuse.
 func (fs *FS) Activity() *activity.Recorder { return &fs.activity }
 
+// chunkWait is a wait until the chunk servers have the pieces of a file.
+type chunkWait struct {
+	activity.Waiting
+	in   *inode
+	ctx  context.Context
+	disk time.Duration // of the file before the wait
+}
+
+// waitForChunks begins such a wait of the operation in ctx.
+func (in *inode) waitForChunks(ctx context.Context) chunkWait {
+	return chunkWait{in.fs.activity.Wait(ctx, activity.Chunks), in, ctx, in.file.DiskTime()}
+}
+
+// End ends the wait.
+func (w chunkWait) End() {
+	w.in.fs.activity.Disk(w.ctx, w.in.file.DiskTime()-w.disk)
+	w.Waiting.End()
+}
+
 // reportLoop reports to the leader what programs do, while an admin watches.
 func (fs *FS) reportLoop() {
 	for {

@@ -79,7 +79,9 @@ func (d *direct) read(ctx context.Context, src source, e dfs.Extent, from, to in
 	done := make(chan result, 1)
 	go func() { // it ends when the disk answers, and the caller does not wait for that
 		buf := rpc.Alloc(p.BufBytes())
+		began := time.Now()
 		pages, err := record.Read(f.file, &d.heads, p, buf)
+		d.fs.activity.Disk(ctx, time.Since(began))
 		if err == nil && int(pages.Off)+len(pages.Data) < to {
 			err = fmt.Errorf("record at %d ends at %d: %w", e.Record, int(pages.Off)+len(pages.Data), dfs.EIO)
 		}

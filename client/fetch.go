@@ -285,6 +285,7 @@ func (fs *FS) readFragment(ctx context.Context, src source, e dfs.FileExtent, fr
 		return 0, nil, fmt.Errorf("server %s: %s: %w", src.server, reply.Error, err)
 	}
 	now := time.Now()
+	fs.activity.Disk(ctx, time.Duration(reply.DiskNanos))
 	fs.health.answered(src.server, to-from, now.Sub(start), now)
 	off, data := int(reply.Off), reply.Data
 	if off > from || off%dfs.PageBytes != 0 || off+len(data) < to {

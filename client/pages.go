@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/activity"
 )
 
 // The kernel keeps bytes of files in pages, and shows them to programs that have mapped a file
@@ -44,13 +45,15 @@ func (l *leases) enterDirect(in *inode, u *pageUse) {
 // beginWrite is called when a write has got its lease. While it waited, the kernel may have dropped
 // the pages that the program wrote to, and read old bytes again. Those are dropped, and reads wait
 // until endWrite, which must follow with the result.
-func (l *leases) beginWrite(in *inode, u *pageUse, n *cachedInode) (readsWait bool) {
+func (l *leases) beginWrite(ctx context.Context, in *inode, u *pageUse, n *cachedInode) (readsWait bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if readsWait = in.pages.reading(u); readsWait {
 		in.pages.writes++
 		l.mu.Unlock()
+		waiting := l.fs.activity.Wait(ctx, activity.Kernel)
 		l.fs.dropPages(in, u.span, coverMax)
+		waiting.End()
 		l.mu.Lock()
 	}
 	u.cover(n, l.round, pageCovered)

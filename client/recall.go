@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/activity"
 	"dfs/proto/metapb"
 )
 
@@ -82,6 +83,7 @@ const partPoll = 200 * time.Microsecond
 // recall is a recalled lease that the client is returning.
 type recall struct {
 	fs        *FS
+	ctx       context.Context // that of fs, with the operation for dfs trace
 	ino       dfs.Ino
 	serial    uint64
 	downgrade bool // the client keeps the lease as a shared one
@@ -101,8 +103,9 @@ type recall struct {
 //  3. the client forgets the lease and what it has cached, and makes the kernel forget it;
 //  4. the leader learns that the lease is returned.
 func (fs *FS) answerRecall(lease *metapb.Lease) {
-	defer fs.activity.Recalled(dfs.Ino(lease.Ino), time.Now())
-	r := &recall{fs: fs, ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued}
+	op := &activity.Operation{Ino: dfs.Ino(lease.Ino), Began: time.Now()}
+	defer fs.activity.Recalled(op)
+	r := &recall{fs: fs, ctx: fs.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued}
 	fs.leases.finishTurn(r)
 	if !r.begin() {
 		r.answerUnknown()
@@ -147,9 +150,8 @@ func (r *recall) begin() bool {
 // new one after another client has changed the inode.
 func (r *recall) answerUnknown() {
 	r.downgrade = false
-	r.fs.flushRecalled(r.ino)
-	r.fs.expireNames(r.ino)
-	r.fs.invalidateKernel(true, r.ino)
+	r.fs.flushRecalled(r.ctx, r.ino)
+	r.invalidateKernel(true)
 	r.sendReturn()
 }
 
@@ -182,6 +184,7 @@ func (r *recall) dropPages() {
 	if r.in == nil || r.fs.invalidator.Load() == nil || !r.in.mapped(r.downgrade) {
 		return
 	}
+	defer r.fs.activity.Wait(r.ctx, activity.Kernel).End()
 	if !r.fs.dropPages(r.in, everything, dropMax) && r.fs.ctx.Err() == nil {
 		r.fs.cfg.Logger.Warn("returning a lease although the kernel has not dropped the pages: programs that have mapped the file may see old bytes", "inode", uint64(r.ino))
 	}
@@ -202,10 +205,10 @@ func (r *recall) flush() bool {
 	if locks {
 		fs.sendLocksOf(r.ino)
 	}
-	if queued && fs.changes.flush(fs.ctx) != nil {
+	if queued && fs.changes.flush(r.ctx) != nil {
 		return false
 	}
-	if fs.flushRecalled(r.ino) {
+	if fs.flushRecalled(r.ctx, r.ino) {
 		r.downgrade = false // the attributes that are cached count the lost bytes
 	}
 	return true
@@ -252,27 +255,33 @@ func (r *recall) invalidate() {
 	r.fs.leases.mu.Lock()
 	leaf := r.lease.leaf
 	r.fs.leases.mu.Unlock()
-	if !leaf {
+	r.invalidateKernel(!leaf)
+}
+
+func (r *recall) invalidateKernel(folder bool) {
+	defer r.fs.activity.Wait(r.ctx, activity.Kernel).End()
+	if folder {
 		r.fs.expireNames(r.ino)
 	}
-	r.fs.invalidateKernel(!leaf, r.ino)
+	r.fs.invalidateKernel(folder, r.ino)
 }
 
 // sendReturn returns the lease to the leader.
 func (r *recall) sendReturn() {
+	defer r.fs.activity.Wait(r.ctx, activity.Leader).End()
 	r.fs.returnLeases(append(r.with, &metapb.Returned{Ino: uint64(r.ino), Serial: r.serial, Shared: r.downgrade, KeepsNames: r.keepsNames})...)
 }
 
 // flushRecalled writes back a file whose lease is recalled. If the servers have no room, the write
 // is lost. The lease goes all the same, and later these bytes would overwrite those of another
 // client.
-func (fs *FS) flushRecalled(ino dfs.Ino) (lost bool) {
+func (fs *FS) flushRecalled(ctx context.Context, ino dfs.Ino) (lost bool) {
 	in := fs.find(ino)
 	if in == nil {
 		return false
 	}
 	defer in.release()
-	err := in.flush(fs.ctx)
+	err := in.flush(ctx)
 	if err == nil || fs.ctx.Err() != nil {
 		return false
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/internal/activity"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
@@ -38,7 +37,7 @@ func (fs *FS) awaitRoom(ctx context.Context) bool {
 
 // waitCommitted waits until the pieces up to seq are committed or have failed, also while the leader makes room for them.
 func (in *inode) waitCommitted(ctx context.Context, seq uint64) error {
-	defer in.fs.activity.Wait(ctx, activity.Chunks).End()
+	defer in.waitForChunks(ctx).End()
 	for full := false; ; full = true {
 		err := in.file.Wait(ctx, seq)
 		if full && errors.Is(err, context.DeadlineExceeded) {

@@ -194,7 +194,7 @@ func (r *recall) passFiles() (back []*metapb.Returned) {
 	if len(files) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(fs.ctx, turnFlush)
+	ctx, cancel := context.WithTimeout(r.ctx, turnFlush)
 	defer cancel()
 	for _, ino := range files {
 		if in := fs.find(ino); in != nil {

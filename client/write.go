@@ -98,7 +98,7 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 	if err != nil && !errors.Is(err, errNoLeases) {
 		return 0, false, err
 	}
-	readsWait := held != nil && in.fs.leases.beginWrite(in, u, held)
+	readsWait := held != nil && in.fs.leases.beginWrite(ctx, in, u, held)
 	var spent *grant
 	if err = in.applyStores(ctx); err == nil {
 		spent, err = in.spend(len(p), off, atEnd)

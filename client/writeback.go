@@ -28,7 +28,7 @@ func (in *inode) sync(ctx context.Context) (early bool, err error) {
 	in.fs.app.Push()
 	if in.fs.leases.isSoleWriter(in) {
 		bounded, cancel := in.fs.bound(ctx)
-		waiting := in.fs.activity.Wait(ctx, activity.Chunks)
+		waiting := in.waitForChunks(ctx)
 		durable, err := in.file.WaitDurable(bounded, seq)
 		waiting.End()
 		cancel()

@@ -238,7 +238,7 @@ func split(m proto.Message) (head proto.Message, field protowire.Number, data []
 		if len(m.Data) < zeroCopyMin {
 			return m, 0, nil
 		}
-		head = &chunkpb.ReadReply{Errno: m.Errno, Error: m.Error, Off: m.Off, Crcs: m.Crcs}
+		head = &chunkpb.ReadReply{Errno: m.Errno, Error: m.Error, Off: m.Off, Crcs: m.Crcs, DiskNanos: m.DiskNanos}
 		return keepUnknown(head, m), readDataField, m.Data
 	case *metapb.SnapshotPart:
 		if len(m.Data) < zeroCopyMin {

@@ -142,6 +142,7 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 		st.reply(&chunkpb.AppendReply{Id: req.Id, Errno: errno, Error: text})
 		return
 	}
+	began := time.Now()
 	if next == nil {
 		submit := s.store.Submit
 		if len(req.Data) <= carryMax && rpc.Idle(ctx) {
@@ -149,7 +150,7 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 		}
 		submit(r, func(end uint32, err error) {
 			errno, text := verdict(err)
-			st.reply(&chunkpb.AppendReply{Id: req.Id, Errno: errno, Error: text, End: end})
+			st.reply(&chunkpb.AppendReply{Id: req.Id, Errno: errno, Error: text, End: end, DiskNanos: int64(time.Since(began))})
 		})
 		free()
 		return
@@ -172,7 +173,7 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 	})
 	s.store.Submit(r, func(end uint32, err error) {
 		both.set(func(r *chunkpb.AppendReply) {
-			r.End = end
+			r.End, r.DiskNanos = end, int64(time.Since(began))
 			if err != nil { // an error of this server comes first
 				r.Failed = 0
 				r.Errno, r.Error = verdict(err)

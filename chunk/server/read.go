@@ -50,6 +50,7 @@ func (s *Server) Read(ctx context.Context, req *chunkpb.ReadRequest) (*chunkpb.R
 		rpc.Free(buf)
 		release()
 	}
+	began := time.Now()
 	got, err := s.store.Read(p, buf)
 	if err != nil {
 		free()
@@ -62,7 +63,7 @@ func (s *Server) Read(ctx context.Context, req *chunkpb.ReadRequest) (*chunkpb.R
 	if !rpc.FreeAfterReply(ctx, free) {
 		release() // the garbage collector frees buf
 	}
-	return &chunkpb.ReadReply{Off: got.Off, Crcs: got.CRCs, Data: got.Data}, nil
+	return &chunkpb.ReadReply{Off: got.Off, Crcs: got.CRCs, Data: got.Data, DiskNanos: int64(time.Since(began))}, nil
 }
 
 // Seal ends a chunk, for the client that writes it or for a master.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/activity"
 	"dfs/internal/wait"
 	"dfs/rpc"
 )
@@ -158,6 +159,8 @@ type File struct {
 	a     *Appender
 	ino   dfs.Ino
 	owner Owner
+
+	disk activity.Busy // the disks of chunk servers, with records of the file
 
 	pieces  []*Piece  // +checklocks:a.mu — not yet committed
 	next    uint64    // +checklocks:a.mu — sequence of the next piece, from 1
@@ -333,6 +336,9 @@ func (f *File) Submit(pieces ...*Piece) uint64 {
 	}
 	return f.next - 1
 }
+
+// DiskTime returns how long the disks of chunk servers have worked on records of the file so far.
+func (f *File) DiskTime() time.Duration { return f.disk.Total() }
 
 // Last returns the sequence of the last piece, 0 if there was none.
 func (f *File) Last() uint64 {

@@ -82,6 +82,7 @@ type record struct {
 	waiting int           // servers that have not answered; Appender.mu
 	got     uint32        // positions that have answered; Appender.mu
 	enough  time.Duration // time until MinWrite servers had answered; 0: they have not; Appender.mu
+	disk    time.Duration // that the slowest disk took; Appender.mu
 	acked   bool          // all servers have answered; Appender.mu
 	dead    bool          // its chunk is broken; Appender.mu
 

@@ -260,6 +260,7 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 		}
 	}
 	now := time.Now()
+	r.disk = max(r.disk, time.Duration(reply.DiskNanos))
 	r.waiting--
 	r.got |= 1 << o.position
 	a.judgeLocked(r, server, now)
@@ -279,6 +280,7 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 		moved = true
 		for _, p := range done.pieces {
 			p.state = ready
+			p.file.disk.Add(now, done.disk)
 			c.uncommitted++
 			a.readyLocked(p.file)
 			if p.file.tracked {

@@ -32,11 +32,13 @@ type operationView struct {
 	Seconds   float64   `json:"seconds"`
 	InClient  float64   `json:"client_seconds"`
 	AtLeader  float64   `json:"leader_seconds"`
-	AtChunks  float64   `json:"chunk_server_seconds"`
+	AtChunks  float64   `json:"chunk_server_seconds"` // without their disks
+	OnDisks   float64   `json:"disk_seconds"`
+	InKernel  float64   `json:"kernel_seconds"`
 }
 
 // traceLine has fixed widths, because the lines come one by one.
-const traceLine = "%-12s  %-13s %8s %8s %8s %8s  %-9s %9s  %-20s %-16s %s\n"
+const traceLine = "%-12s  %-13s %8s %8s %8s %8s %8s %8s  %-9s %9s  %-20s %-16s %s\n"
 
 func newTrace(g *global) *cobra.Command {
 	var s subject
@@ -47,9 +49,15 @@ func newTrace(g *global) *cobra.Command {
 		Long: `Prints each operation of a client, or below a path on all mounts, up to a second after its
 end. CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list'.
 
-TOOK is the time from the kernel's request to the answer. CLIENT, LEADER and CHUNKS are its
-parts: in the mount's process, waiting for the leader, and waiting for chunk servers and their
-disks. A "recall" is a lease that the client has returned for another one.
+TOOK is the time from the kernel's request to the answer. Its parts are:
+
+  KERNEL  the mount waits until the kernel has dropped pages or names
+  CLIENT  the mount's process works, or waits for its own programs
+  LEADER  it waits for the leader, or through the leader for other mounts
+  CHUNKS  it waits for chunk servers, and for the network to them
+  DISK    it waits for the disks of chunk servers
+
+A "recall" is a lease that the client has returned for another one.
 
 -o json prints a line for each operation.`,
 		Example: `  dfs trace /mnt/dfs/site
@@ -72,7 +80,7 @@ disks. A "recall" is a lease that the client has returned for another one.
 					time.AfterFunc(s.span, cancel)
 				}
 				if g.output != "json" {
-					fmt.Fprintf(out, traceLine, "TIME", "OPERATION", "TOOK", "CLIENT", "LEADER", "CHUNKS", "RESULT", "BYTES", "ON", "BY", "PATH")
+					fmt.Fprintf(out, traceLine, "TIME", "OPERATION", "TOOK", "KERNEL", "CLIENT", "LEADER", "CHUNKS", "DISK", "RESULT", "BYTES", "ON", "BY", "PATH")
 				}
 			})
 			return g.watchActivity(ctx, req, func(r *adminpb.WatchReply) error {
@@ -102,7 +110,8 @@ func operationOf(s *adminpb.Session, op *adminpb.WatchReply_Operation, users use
 	v := operationView{
 		Schema: "dfs.trace/v1", Time: time.Unix(0, op.BeganNanos), Client: clientText(s), User: users.of(op.Uid), PID: op.Pid,
 		Operation: op.Name, Path: string(op.Path), Exact: cli.Bytes(string(op.Path)), Bytes: op.Bytes, Result: "ok",
-		Seconds: seconds(op.Nanos), InClient: seconds(op.Nanos - op.LeaderNanos - op.ChunkNanos), AtLeader: seconds(op.LeaderNanos), AtChunks: seconds(op.ChunkNanos),
+		Seconds: seconds(op.Nanos), InClient: seconds(op.Nanos - op.KernelNanos - op.LeaderNanos - op.ChunkNanos), AtLeader: seconds(op.LeaderNanos),
+		AtChunks: seconds(op.ChunkNanos - op.DiskNanos), OnDisks: seconds(op.DiskNanos), InKernel: seconds(op.KernelNanos),
 	}
 	if op.Errno != 0 {
 		v.Result = unix.ErrnoName(syscall.Errno(op.Errno))
@@ -131,7 +140,8 @@ func (v operationView) print(out io.Writer, asJSON bool) error {
 	if v.PID != 0 {
 		by += fmt.Sprint("/", v.PID)
 	}
-	_, err := fmt.Fprintf(out, traceLine, v.Time.Format("15:04:05.000"), cli.Printable(v.Operation), span(v.Seconds), span(v.InClient), span(v.AtLeader), span(v.AtChunks),
+	_, err := fmt.Fprintf(out, traceLine, v.Time.Format("15:04:05.000"), cli.Printable(v.Operation), span(v.Seconds),
+		span(v.InKernel), span(v.InClient), span(v.AtLeader), span(v.AtChunks), span(v.OnDisks),
 		v.Result, bytes, cli.Printable(v.Client), cli.Printable(by), cli.Printable(v.Path))
 	return err
 }

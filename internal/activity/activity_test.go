@@ -83,3 +83,13 @@ func TestWaitsCountOnceAndRemovedFilesKeepTheirNames(t *testing.T) {
 		}
 	})
 }
+
+func TestDisksThatWorkAtOnceCountOnce(t *testing.T) {
+	var b Busy
+	for _, span := range [][2]int64{{10, 20}, {15, 20}, {12, 25}, {40, 41}} {
+		b.Add(time.Unix(0, span[1]), time.Duration(span[1]-span[0]))
+	}
+	if b.Total() != 16 {
+		t.Errorf("the total is %v", b.Total())
+	}
+}

@@ -28,7 +28,8 @@ type Operation struct {
 	Errno         dfs.Errno
 
 	waiting atomic.Bool
-	waited  [2]atomic.Int64 // by Party
+	waited  [parties]atomic.Int64
+	disk    Busy // within the waits for chunk servers
 }
 
 // recall is the kind of an Operation that no program has asked for.
@@ -101,11 +102,12 @@ func (r *Recorder) End(op *Operation) {
 	}
 }
 
-// Recalled counts a lease that the client has returned for another one.
-func (r *Recorder) Recalled(ino dfs.Ino, began time.Time) {
+// Recalled counts a lease that the client has returned for another one. The caller has set Ino and Began.
+func (r *Recorder) Recalled(op *Operation) {
 	r.recalls.Add(1)
 	if r.Watched() {
-		r.record(&Operation{Kind: recall, Ino: ino, Began: began, Took: time.Since(began)}, -1, &metapb.Work{Recalls: 1})
+		op.Kind, op.Took = recall, time.Since(op.Began)
+		r.record(op, -1, &metapb.Work{Recalls: 1})
 	}
 }
 
@@ -144,7 +146,8 @@ func (r *Recorder) record(op *Operation, uid int64, w *metapb.Work) {
 		}
 		r.traced = append(r.traced, &metapb.Activity_Operation{
 			Name: op.Kind, Place: place, Uid: userOf(uid), Pid: op.PID, BeganNanos: op.Began.UnixNano(), Nanos: int64(op.Took),
-			LeaderNanos: op.waited[Leader].Load(), ChunkNanos: op.waited[Chunks].Load(), Bytes: uint64(op.Read + op.Written), Errno: uint32(op.Errno),
+			LeaderNanos: op.waited[Leader].Load(), ChunkNanos: op.waited[Chunks].Load(), KernelNanos: op.waited[Kernel].Load(),
+			DiskNanos: min(int64(op.disk.Total()), op.waited[Chunks].Load()), Bytes: uint64(op.Read + op.Written), Errno: uint32(op.Errno),
 		})
 	}
 }
@@ -174,40 +177,4 @@ func count(rows map[key]*metapb.Work, k key, w *metapb.Work, most int) {
 	sum.Read += w.Read
 	sum.Written += w.Written
 	sum.Recalls += w.Recalls
-}
-
-// Party is what an operation waits for.
-type Party int
-
-// The parties.
-const (
-	Leader Party = iota
-	Chunks
-)
-
-// Waiting is a wait under way.
-type Waiting struct {
-	op    *Operation // nil: the wait does not count
-	party Party
-	began time.Time
-}
-
-// Wait begins a wait of the operation in ctx. Of waits that overlap, the first one counts.
-func (r *Recorder) Wait(ctx context.Context, party Party) Waiting {
-	if r.tracedMax.Load() == 0 {
-		return Waiting{}
-	}
-	op, _ := ctx.Value(operationKey{}).(*Operation)
-	if op == nil || op.waiting.Swap(true) {
-		return Waiting{}
-	}
-	return Waiting{op, party, time.Now()}
-}
-
-// End ends a wait.
-func (w Waiting) End() {
-	if w.op != nil {
-		w.op.waited[w.party].Add(int64(time.Since(w.began)))
-		w.op.waiting.Store(false)
-	}
 }

@@ -209,7 +209,8 @@ func (n *namer) addOperations(v meta.View, report *metapb.Activity, out *adminpb
 		}
 		out.Operations = append(out.Operations, &adminpb.WatchReply_Operation{
 			Name: op.Name, Path: tail(whole), Uid: op.Uid, Pid: op.Pid, BeganNanos: op.BeganNanos, Nanos: op.Nanos,
-			LeaderNanos: op.LeaderNanos, ChunkNanos: op.ChunkNanos, Bytes: op.Bytes, Errno: op.Errno,
+			LeaderNanos: op.LeaderNanos, ChunkNanos: op.ChunkNanos, KernelNanos: op.KernelNanos, DiskNanos: op.DiskNanos,
+			Bytes: op.Bytes, Errno: op.Errno,
 		})
 	}
 	return err

@@ -5679,6 +5679,8 @@ type WatchReply_Operation struct {
 	ChunkNanos    int64                  `protobuf:"varint,8,opt,name=chunk_nanos,json=chunkNanos,proto3" json:"chunk_nanos,omitempty"`    // and for chunk servers
 	Bytes         uint64                 `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Errno         uint32                 `protobuf:"varint,10,opt,name=errno,proto3" json:"errno,omitempty"`
+	KernelNanos   int64                  `protobuf:"varint,11,opt,name=kernel_nanos,json=kernelNanos,proto3" json:"kernel_nanos,omitempty"` // of nanos: waits until the kernel has dropped what it caches
+	DiskNanos     int64                  `protobuf:"varint,12,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"`       // of chunk_nanos: the disks of the chunk servers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5783,6 +5785,20 @@ func (x *WatchReply_Operation) GetErrno() uint32 {
 	return 0
 }
 
+func (x *WatchReply_Operation) GetKernelNanos() int64 {
+	if x != nil {
+		return x.KernelNanos
+	}
+	return 0
+}
+
+func (x *WatchReply_Operation) GetDiskNanos() int64 {
+	if x != nil {
+		return x.DiskNanos
+	}
+	return 0
+}
+
 var File_admin_proto protoreflect.FileDescriptor
 
 const file_admin_proto_rawDesc = "" +
@@ -5813,7 +5829,7 @@ const file_admin_proto_rawDesc = "" +
 	"operations\x18\x01 \x01(\bR\n" +
 	"operations\x12\x1a\n" +
 	"\bsessions\x18\x02 \x03(\x04R\bsessions\x12,\n" +
-	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\"\xd6\x04\n" +
+	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\"\x98\x05\n" +
 	"\n" +
 	"WatchReply\x12/\n" +
 	"\asession\x18\x01 \x01(\v2\x15.dfs.admin.v1.SessionR\asession\x120\n" +
@@ -5827,7 +5843,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x06folder\x18\x02 \x01(\fR\x06folder\x12\x15\n" +
 	"\x03uid\x18\x03 \x01(\rH\x00R\x03uid\x88\x01\x01\x12&\n" +
 	"\x04work\x18\x04 \x01(\v2\x12.dfs.admin.v1.WorkR\x04workB\x06\n" +
-	"\x04_uid\x1a\x8b\x02\n" +
+	"\x04_uid\x1a\xcd\x02\n" +
 	"\tOperation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x15\n" +
@@ -5841,7 +5857,10 @@ const file_admin_proto_rawDesc = "" +
 	"chunkNanos\x12\x14\n" +
 	"\x05bytes\x18\t \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05errno\x18\n" +
-	" \x01(\rR\x05errnoB\x06\n" +
+	" \x01(\rR\x05errno\x12!\n" +
+	"\fkernel_nanos\x18\v \x01(\x03R\vkernelNanos\x12\x1d\n" +
+	"\n" +
+	"disk_nanos\x18\f \x01(\x03R\tdiskNanosB\x06\n" +
 	"\x04_uid\"\x11\n" +
 	"\x0fPageLinkRequest\"E\n" +
 	"\rPageLinkReply\x12\x12\n" +

@@ -219,10 +219,11 @@ func (x *AppendRequest) GetData() []byte {
 type AppendReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Errno         uint32                 `protobuf:"varint,2,opt,name=errno,proto3" json:"errno,omitempty"`    // ESTALE: the chunk is sealed, or of another session; EINVAL: offset is not the end of the chunk; ENOSPC; EIO
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`     // for people
-	End           uint32                 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`        // length of the fragment file, bytes
-	Failed        uint64                 `protobuf:"fixed64,5,opt,name=failed,proto3" json:"failed,omitempty"` // chain: the server that failed; 0: this one
+	Errno         uint32                 `protobuf:"varint,2,opt,name=errno,proto3" json:"errno,omitempty"`                          // ESTALE: the chunk is sealed, or of another session; EINVAL: offset is not the end of the chunk; ENOSPC; EIO
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`                           // for people
+	End           uint32                 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`                              // length of the fragment file, bytes
+	Failed        uint64                 `protobuf:"fixed64,5,opt,name=failed,proto3" json:"failed,omitempty"`                       // chain: the server that failed; 0: this one
+	DiskNanos     int64                  `protobuf:"varint,6,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"` // how long this server's disk took, for dfs trace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -288,6 +289,13 @@ func (x *AppendReply) GetEnd() uint32 {
 func (x *AppendReply) GetFailed() uint64 {
 	if x != nil {
 		return x.Failed
+	}
+	return 0
+}
+
+func (x *AppendReply) GetDiskNanos() int64 {
+	if x != nil {
+		return x.DiskNanos
 	}
 	return 0
 }
@@ -396,9 +404,10 @@ type ReadReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"` // ENOENT: the server has no such chunk or record; EIO: checksum or disk error
 	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	Off           uint32                 `protobuf:"varint,3,opt,name=off,proto3" json:"off,omitempty"`           // of data in the fragment's payload: a multiple of the page size
-	Crcs          []uint32               `protobuf:"fixed32,4,rep,packed,name=crcs,proto3" json:"crcs,omitempty"` // of each page of data
-	Data          []byte                 `protobuf:"bytes,15,opt,name=data,proto3" json:"data,omitempty"`         // whole pages; only the payload's last may be short
+	Off           uint32                 `protobuf:"varint,3,opt,name=off,proto3" json:"off,omitempty"`                              // of data in the fragment's payload: a multiple of the page size
+	Crcs          []uint32               `protobuf:"fixed32,4,rep,packed,name=crcs,proto3" json:"crcs,omitempty"`                    // of each page of data
+	DiskNanos     int64                  `protobuf:"varint,5,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"` // as in AppendReply
+	Data          []byte                 `protobuf:"bytes,15,opt,name=data,proto3" json:"data,omitempty"`                            // whole pages; only the payload's last may be short
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,6 +468,13 @@ func (x *ReadReply) GetCrcs() []uint32 {
 		return x.Crcs
 	}
 	return nil
+}
+
+func (x *ReadReply) GetDiskNanos() int64 {
+	if x != nil {
+		return x.DiskNanos
+	}
+	return 0
 }
 
 func (x *ReadReply) GetData() []byte {
@@ -2159,13 +2175,15 @@ const file_chunk_proto_rawDesc = "" +
 	" \x03(\v2\x11.dfs.chunk.v1.HopR\aforward\x12\x18\n" +
 	"\aintents\x18\v \x01(\fR\aintents\x12\x10\n" +
 	"\x03key\x18\x0e \x01(\x06R\x03key\x12\x12\n" +
-	"\x04data\x18\x0f \x01(\fR\x04data\"s\n" +
+	"\x04data\x18\x0f \x01(\fR\x04data\"\x92\x01\n" +
 	"\vAppendReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05errno\x18\x02 \x01(\rR\x05errno\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x16\n" +
-	"\x06failed\x18\x05 \x01(\x06R\x06failed\"\xb7\x01\n" +
+	"\x06failed\x18\x05 \x01(\x06R\x06failed\x12\x1d\n" +
+	"\n" +
+	"disk_nanos\x18\x06 \x01(\x03R\tdiskNanos\"\xb7\x01\n" +
 	"\vReadRequest\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x1a\n" +
 	"\bfragment\x18\x02 \x01(\rR\bfragment\x12\x16\n" +
@@ -2174,12 +2192,14 @@ const file_chunk_proto_rawDesc = "" +
 	"\x03len\x18\x05 \x01(\rR\x03len\x12\x18\n" +
 	"\acluster\x18\x06 \x01(\x06R\acluster\x12\x10\n" +
 	"\x03ino\x18\a \x01(\x04R\x03ino\x12\x0e\n" +
-	"\x02at\x18\b \x01(\x04R\x02at\"q\n" +
+	"\x02at\x18\b \x01(\x04R\x02at\"\x90\x01\n" +
 	"\tReadReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x10\n" +
 	"\x03off\x18\x03 \x01(\rR\x03off\x12\x12\n" +
-	"\x04crcs\x18\x04 \x03(\aR\x04crcs\x12\x12\n" +
+	"\x04crcs\x18\x04 \x03(\aR\x04crcs\x12\x1d\n" +
+	"\n" +
+	"disk_nanos\x18\x05 \x01(\x03R\tdiskNanos\x12\x12\n" +
 	"\x04data\x18\x0f \x01(\fR\x04data\"O\n" +
 	"\vSealRequest\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x18\n" +

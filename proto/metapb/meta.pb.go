@@ -7983,6 +7983,8 @@ type Activity_Operation struct {
 	ChunkNanos    int64                  `protobuf:"varint,8,opt,name=chunk_nanos,json=chunkNanos,proto3" json:"chunk_nanos,omitempty"`    // and for chunk servers
 	Bytes         uint64                 `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Errno         uint32                 `protobuf:"varint,10,opt,name=errno,proto3" json:"errno,omitempty"`
+	KernelNanos   int64                  `protobuf:"varint,11,opt,name=kernel_nanos,json=kernelNanos,proto3" json:"kernel_nanos,omitempty"` // of nanos: waits until the kernel has dropped what it caches
+	DiskNanos     int64                  `protobuf:"varint,12,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"`       // of chunk_nanos: the disks of the chunk servers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8083,6 +8085,20 @@ func (x *Activity_Operation) GetBytes() uint64 {
 func (x *Activity_Operation) GetErrno() uint32 {
 	if x != nil {
 		return x.Errno
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetKernelNanos() int64 {
+	if x != nil {
+		return x.KernelNanos
+	}
+	return 0
+}
+
+func (x *Activity_Operation) GetDiskNanos() int64 {
+	if x != nil {
+		return x.DiskNanos
 	}
 	return 0
 }
@@ -8492,7 +8508,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x05Place\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\fR\x04name\"\xca\x04\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\"\x8c\x05\n" +
 	"\bActivity\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
 	"\x04rows\x18\x02 \x03(\v2\x19.dfs.meta.v1.Activity.RowR\x04rows\x12?\n" +
@@ -8504,7 +8520,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x05place\x18\x01 \x01(\v2\x12.dfs.meta.v1.PlaceR\x05place\x12\x15\n" +
 	"\x03uid\x18\x02 \x01(\rH\x00R\x03uid\x88\x01\x01\x12%\n" +
 	"\x04work\x18\x03 \x01(\v2\x11.dfs.meta.v1.WorkR\x04workB\x06\n" +
-	"\x04_uid\x1a\xa1\x02\n" +
+	"\x04_uid\x1a\xe3\x02\n" +
 	"\tOperation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x05place\x18\x02 \x01(\v2\x12.dfs.meta.v1.PlaceR\x05place\x12\x15\n" +
@@ -8518,7 +8534,10 @@ const file_meta_proto_rawDesc = "" +
 	"chunkNanos\x12\x14\n" +
 	"\x05bytes\x18\t \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05errno\x18\n" +
-	" \x01(\rR\x05errnoB\x06\n" +
+	" \x01(\rR\x05errno\x12!\n" +
+	"\fkernel_nanos\x18\v \x01(\x03R\vkernelNanos\x12\x1d\n" +
+	"\n" +
+	"disk_nanos\x18\f \x01(\x03R\tdiskNanosB\x06\n" +
 	"\x04_uid\"\x15\n" +
 	"\x13ReportActivityReply\"Y\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +

@@ -102,13 +102,15 @@ func TestTopAndTraceFindTheBusyFile(t *testing.T) {
 				Seconds                 float64
 				Leader                  float64 `json:"leader_seconds"`
 				Chunks                  float64 `json:"chunk_server_seconds"`
+				Disk                    float64 `json:"disk_seconds"`
+				Kernel                  float64 `json:"kernel_seconds"`
 			}
 			if err := lines.Decode(&op); err != nil || !strings.HasPrefix(op.Path, "/site") {
 				t.Fatalf("the trace lacks %v, and has %+v, %v", want, op, err)
 			}
 			switch {
 			case op.Time.Before(since) || op.Path != hot:
-			case op.Operation == "fsync" && op.Chunks > op.Seconds/2, op.Operation == "recall":
+			case op.Operation == "fsync" && op.Disk > 0 && op.Chunks+op.Disk > op.Seconds/2, op.Operation == "recall" && op.Kernel > 0:
 				delete(want, op.Operation)
 			case strings.HasSuffix(op.Client, reader.dir) && op.Leader > op.Seconds/2:
 				delete(want, "leader")
@@ -158,6 +160,21 @@ func (c *cluster) browser(t *testing.T, master string) (load func() string) {
 	}
 }
 
+// pageShows waits until the page has all parts.
+func pageShows(t *testing.T, load func() string, parts ...string) {
+	t.Helper()
+	must(t, eventually(time.Minute, "the page", func() error {
+		text := load()
+		for _, part := range parts {
+			if !strings.Contains(text, part) || strings.Contains(text, "<script>") {
+				time.Sleep(time.Second)
+				return fmt.Errorf("want %q in\n%s", part, text)
+			}
+		}
+		return nil
+	}))
+}
+
 // The page of a master that does not lead shows the cluster, its faults, and at last that no master leads.
 func TestPageShowsTheClusterAndItsFaults(t *testing.T) {
 	t.Parallel()
@@ -170,23 +187,10 @@ func TestPageShowsTheClusterAndItsFaults(t *testing.T) {
 	stop := repeat(t, func() error { return writeSynced(m.dir+"/busy", make([]byte, 64<<10)) })
 	must(t, writeSynced(dir+"/large", make([]byte, 1000<<10)))
 	load := c.browser(t, c.addrs[2])
-	shows := func(parts ...string) {
-		t.Helper()
-		must(t, eventually(time.Minute, "the page", func() error {
-			text := load()
-			for _, part := range parts {
-				if !strings.Contains(text, part) || strings.Contains(text, "<script>") {
-					time.Sleep(time.Second)
-					return fmt.Errorf("want %q in\n%s", part, text)
-				}
-			}
-			return nil
-		}))
-	}
-	shows("<title>ok", "/&lt;script&gt;", "1000.0 KiB of 1.0 MiB", "QUOTA_NEAR", ">first<", filepath.Join(c.dir, "chunk-2"), m.dir, `class="line-1" d="M`)
+	pageShows(t, load, "<title>ok", "/&lt;script&gt;", "1000.0 KiB of 1.0 MiB", "QUOTA_NEAR", ">first<", filepath.Join(c.dir, "chunk-2"), m.dir, `class="line-1" d="M`)
 	c.says(t, 0, "ok", "disks", "list")
 	c.chunks[1].kill()
-	shows("<title>degraded", "chunk server chunk-2 at", "Next: start dfs-chunk there again")
+	pageShows(t, load, "<title>degraded", "chunk server chunk-2 at", "Next: start dfs-chunk there again")
 	c.says(t, 3, "SERVER_DOWN", "doctor")
 	if *full {
 		c.inChromium(t)
@@ -196,7 +200,7 @@ func TestPageShowsTheClusterAndItsFaults(t *testing.T) {
 	c.masters[0].kill()
 	c.masters[1].kill()
 	load = c.browser(t, c.addrs[2])
-	shows("<title>critical", "NO_LEADER", "Last hour")
+	pageShows(t, load, "<title>critical", "NO_LEADER", "Last hour")
 }
 
 // inChromium loads the page on a desk and on a phone. With -keep, the screenshots stay in the cluster's folder.

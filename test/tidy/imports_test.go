@@ -29,7 +29,7 @@ var table = []row{
 	{"gossip", ". internal/address internal/wait"},
 	{"auth", "."},
 	{"rpc", ". auth proto/* internal/input internal/wait"},
-	{"client/append", ". placement chunk/code rpc proto/chunkpb internal/wait"},
+	{"client/append", ". placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
 	{"meta", ". placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
 	{"meta/replica", ". meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},

@@ -1,0 +1,72 @@
+package activity
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// Party is what an operation waits for.
+type Party int
+
+// The parties.
+const (
+	Leader Party = iota
+	Chunks
+	Kernel // it drops pages, names or attributes
+	parties
+)
+
+// Waiting is a wait under way.
+type Waiting struct {
+	op    *Operation // nil: the wait does not count
+	party Party
+	began time.Time
+}
+
+// traces returns the operation in ctx; nil if there is none, or if no admin traces.
+func (r *Recorder) traces(ctx context.Context) *Operation {
+	if r.tracedMax.Load() == 0 {
+		return nil
+	}
+	op, _ := ctx.Value(operationKey{}).(*Operation)
+	return op
+}
+
+// Wait begins a wait of the operation in ctx. Of waits that overlap, the first one counts.
+func (r *Recorder) Wait(ctx context.Context, party Party) Waiting {
+	op := r.traces(ctx)
+	if op == nil || op.waiting.Swap(true) {
+		return Waiting{}
+	}
+	return Waiting{op, party, time.Now()}
+}
+
+// End ends a wait.
+func (w Waiting) End() {
+	if w.op != nil {
+		w.op.waited[w.party].Add(int64(time.Since(w.began)))
+		w.op.waiting.Store(false)
+	}
+}
+
+// Disk notes that the disk of a chunk server has worked for the operation in ctx, up to now.
+func (r *Recorder) Disk(ctx context.Context, took time.Duration) {
+	if op := r.traces(ctx); op != nil {
+		op.disk.Add(time.Now(), took)
+	}
+}
+
+// Busy adds up spans of time. Where they overlap, as the work of several disks does, the time counts once.
+type Busy struct {
+	until, total atomic.Int64 // nanoseconds
+}
+
+// Add counts a span by its end. Spans come in the order of their ends.
+func (b *Busy) Add(end time.Time, took time.Duration) {
+	now := end.UnixNano()
+	b.total.Add(max(0, min(int64(took), now-b.until.Swap(now))))
+}
+
+// Total returns the sum so far.
+func (b *Busy) Total() time.Duration { return time.Duration(b.total.Load()) }
