@@ -164,8 +164,9 @@ type options struct {
 	hosts           *hosts // each daemon and mount is on one of its own; nil: all on this one
 	masterArgs      []string
 	chunkArgs       []string
-	masterDir       func(i int) string // where master i keeps its data; nil: in the cluster's folder
-	chunkDir        func(i int) string // where chunk server i keeps its data; nil: in the cluster's folder
+	masterDir       func(i int) string   // where master i keeps its data; nil: in the cluster's folder
+	chunkDir        func(i int) string   // where chunk server i keeps its data; nil: in the cluster's folder
+	start           func(*cluster) error // starts the daemons; nil: all, and the cluster becomes healthy
 }
 
 // newCluster starts a cluster that ends with the test, and waits until it is
@@ -230,10 +231,18 @@ func startCluster(dir string, o options) (*cluster, error) {
 		}
 		c.chunks = append(c.chunks, c.process(fmt.Sprintf("chunk-%d", i+1), chunkArgs(c, i, addr, data, o.chunkArgs)...))
 	}
-	if err := c.startAll(); err != nil {
-		return c, err
+	if o.start != nil {
+		return c, o.start(c)
 	}
-	return c, c.waitHealthy(healthyTimeout)
+	return c, c.startHealthy()
+}
+
+// startHealthy starts all daemons, and waits until the cluster is healthy.
+func (c *cluster) startHealthy() error {
+	if err := c.startAll(); err != nil {
+		return err
+	}
+	return c.waitHealthy(healthyTimeout)
 }
 
 // place finds the addresses of the masters, then of the chunk servers. The port above each

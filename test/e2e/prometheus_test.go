@@ -17,22 +17,33 @@ import (
 )
 
 // prometheus is a real one, with the rules of dfs. Its alerts fire at once.
-type prometheus struct{ addr string }
+type prometheus struct {
+	addr  string
+	mount string // the option that makes it watch a mount
+}
 
-// watchWithPrometheus restarts the daemons with an address for their metrics, and makes a mount that has one too.
-func (c *cluster) watchWithPrometheus(t *testing.T) (prometheus, *mount) {
-	ports, err := freePorts(len(c.all()) + 2)
-	must(t, err)
+// newWatchedCluster is newCluster with a Prometheus that watches all daemons.
+func newWatchedCluster(t *testing.T, o options) (*cluster, prometheus) {
+	t.Helper()
 	var addrs []string
-	for _, port := range ports {
-		addrs = append(addrs, fmt.Sprint("127.0.0.1:", port))
+	start := o.start
+	if start == nil {
+		start = (*cluster).startHealthy
 	}
-	for i, p := range c.all() {
-		must(t, p.stop())
-		p.args = append(p.args, "--admin-listen", addrs[i+2])
+	o.start = func(c *cluster) error {
+		ports, err := freePorts(len(c.all()) + 2)
+		if err != nil {
+			return err
+		}
+		for _, port := range ports {
+			addrs = append(addrs, fmt.Sprint("127.0.0.1:", port))
+		}
+		for i, p := range c.all() {
+			p.args = append(p.args, "--admin-listen", addrs[i+2])
+		}
+		return start(c)
 	}
-	must(t, c.startAll())
-	must(t, c.waitHealthy(healthyTimeout))
+	c := newCluster(t, o)
 	rules, _ := c.admin(t, "health", "rules")
 	must(t, os.WriteFile(c.dir+"/rules.yml", regexp.MustCompile(`for: \d+s`).ReplaceAll([]byte(rules), []byte("for: 0s")), 0o644))
 	must(t, os.WriteFile(c.dir+"/prometheus.yml", fmt.Appendf(nil, `{global: {scrape_interval: 1s, evaluation_interval: 1s}, rule_files: [rules.yml],
@@ -42,7 +53,7 @@ func (c *cluster) watchWithPrometheus(t *testing.T) (prometheus, *mount) {
 	}}
 	must(t, p.start())
 	t.Cleanup(p.kill)
-	return prometheus{addrs[0]}, c.mount(t, "admin-listen="+addrs[1])
+	return c, prometheus{addrs[0], "admin-listen=" + addrs[1]}
 }
 
 // query returns one label of each series that has a number.
@@ -94,17 +105,9 @@ func (p prometheus) fires(t *testing.T, codes ...string) {
 	p.await(t, `ALERTS{alertstate="firing", severity!="", code!=""}`, "alertname", codes...)
 }
 
-func TestPrometheusFiresAlertsAndFillsTheBoards(t *testing.T) {
-	t.Parallel()
-	hook := filepath.Join(t.TempDir(), "hook")
-	must(t, os.WriteFile(hook, []byte("#!/bin/sh\ncat >>\"$0.log\"\n"), 0o755))
-	c := newCluster(t, options{masterArgs: []string{"--on-health", hook}})
-	p, m := c.watchWithPrometheus(t)
-	must(t, os.Mkdir(m.dir+"/full", 0o755))
-	c.says(t, 0, "", "quota", "set", m.dir+"/full", "1M")
-	must(t, writeSynced(m.dir+"/full/file", make([]byte, 1<<20)))
-	stop := repeat(t, func() error { return writeSynced(m.dir+"/busy", make([]byte, 4096)) })
-	p.fires(t, "QUOTA_NEAR", "OPEN_TO_ALL")
+// fillsTheBoards waits until each query of each board returns data.
+func (p prometheus) fillsTheBoards(t *testing.T) {
+	t.Helper()
 	variables := strings.NewReplacer("$job", ".*", "$__rate_interval", "15s")
 	for _, board := range health.Boards {
 		for _, panel := range board.Panels {
@@ -113,6 +116,21 @@ func TestPrometheusFiresAlertsAndFillsTheBoards(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The alerts that this test leaves out are in alerts_test.go.
+func TestPrometheusFiresAlertsAndFillsTheBoards(t *testing.T) {
+	t.Parallel()
+	hook := filepath.Join(t.TempDir(), "hook")
+	must(t, os.WriteFile(hook, []byte("#!/bin/sh\ncat >>\"$0.log\"\n"), 0o755))
+	c, p := newWatchedCluster(t, options{masterArgs: []string{"--on-health", hook}})
+	m := c.mount(t, p.mount)
+	must(t, os.Mkdir(m.dir+"/full", 0o755))
+	c.says(t, 0, "", "quota", "set", m.dir+"/full", "1M")
+	must(t, writeSynced(m.dir+"/full/file", make([]byte, 1<<20)))
+	stop := repeat(t, func() error { return writeSynced(m.dir+"/busy", make([]byte, 4096)) })
+	p.fires(t, "QUOTA_NEAR", "OPEN_TO_ALL")
+	p.fillsTheBoards(t)
 	p.await(t, `absent(ALERTS{severity=~"warning|critical", alertname!~"DfsSpaceLow|DfsServerSlow"})`, "")
 
 	c.chunks[0].kill()
@@ -124,7 +142,7 @@ func TestPrometheusFiresAlertsAndFillsTheBoards(t *testing.T) {
 	c.chunks[2].kill()
 	p.fires(t, "PG_UNWRITABLE", "CHUNKS_UNREADABLE")
 	c.masters[1].kill()
-	p.fires(t, health.NoLeader)
+	p.fires(t, "NO_LEADER")
 	must(t, eventually(time.Minute, "the call of the hook", func() error {
 		if calls, _ := os.ReadFile(hook + ".log"); !strings.Contains(string(calls), `"master":"master-3","health":"critical","reasons":[{"code":"NO_LEADER"`) {
 			return fmt.Errorf("the hook got %s", calls)
@@ -134,5 +152,5 @@ func TestPrometheusFiresAlertsAndFillsTheBoards(t *testing.T) {
 	c.masters[2].kill()
 	p.await(t, "absent(dfs_master_leading)", "")
 	time.Sleep(2 * time.Second) // Prometheus evaluates the rules again
-	p.fires(t, health.NoLeader)
+	p.fires(t, "NO_LEADER")
 }

@@ -55,6 +55,9 @@ func (d *Disk) Cut(rng *rand.Rand) error {
 	return d.mount()
 }
 
+// Fail makes operations fail or take long, until heal or the next Cut.
+func (d *Disk) Fail(r disk.Rule) (heal func()) { return d.mem.Fail(r) }
+
 // Lie makes every later fsync succeed without syncing anything.
 func (d *Disk) Lie() { d.lies.Store(true) }
 

@@ -1,0 +1,214 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/internal/disk"
+	"dfs/internal/health"
+	"dfs/test/lostfs"
+)
+
+// Each test here makes faults, and waits until a real Prometheus fires their alerts.
+
+// TestEachAlertHasItsFault fails for a new alert that no test fires.
+func TestEachAlertHasItsFault(t *testing.T) {
+	var text []byte
+	for _, name := range []string{"alerts_test.go", "prometheus_test.go"} {
+		b, err := os.ReadFile(filepath.Join(repository(), "test/e2e", name))
+		must(t, err)
+		text = append(text, b...)
+	}
+	for _, rule := range health.Rules().Groups[0].Rules {
+		want := rule.Alert
+		for _, code := range health.Codes {
+			if health.AlertName(code.Name) == rule.Alert {
+				want = code.Name
+			}
+		}
+		if !strings.Contains(string(text), `"`+want+`"`) {
+			t.Errorf("no test makes the fault of %s", want)
+		}
+	}
+}
+
+// allowed repeats a command that the leader refuses until it knows that all data has its copies.
+func (c *cluster) allowed(t *testing.T, args ...string) {
+	t.Helper()
+	must(t, eventually(healthyTimeout, "dfs "+strings.Join(args, " "), func() error {
+		if out, code := c.admin(t, args...); code != 0 {
+			return fmt.Errorf("exit code %d: %s", code, out)
+		}
+		return nil
+	}))
+}
+
+func TestAlertsOfAClusterThatIsHalfSetUp(t *testing.T) {
+	t.Parallel()
+	c, p := newWatchedCluster(t, options{masters: 1, chunks: 1, masterArgs: []string{"--expected", "3"},
+		start: func(c *cluster) error { return c.masters[0].start() }})
+	p.fires(t, "MASTER_FEW", "NO_CHUNK_SERVERS")
+	must(t, c.chunks[0].start())
+	p.fires(t, "POLICY_UNSATISFIED")
+	c.allowed(t, "policy", "set", "--root", "/", "copies=1")
+	p.await(t, `absent(ALERTS{code=~"PG_.*|POLICY_.*", severity!="note"})`, "") // one server is enough for that
+	c.allowed(t, "auth", "require")
+	c.allowed(t, "auth", "enable", "--new-ca")
+	p.fires(t, "OLD_AUTHORITY")
+	c.says(t, 0, "", "config", "set", "backup-every=1s")
+	c.chunks[0].kill()
+	p.fires(t, "BACKUP_OLD")
+}
+
+func TestAlertsOfAnAdminsWork(t *testing.T) {
+	if !*full {
+		return
+	}
+	t.Parallel()
+	c, p := newWatchedCluster(t, options{chunks: 4})
+	m := c.mount(t, p.mount)
+	c.allowed(t, "servers", "maintenance", "chunk-4", "--for", "1h")
+	must(t, c.chunks[3].stop())
+	p.fires(t, "SERVER_MAINTENANCE")
+	must(t, c.chunks[3].start())
+	must(t, c.waitHealthy(healthyTimeout))
+
+	must(t, writeSynced(m.dir+"/large", random(200<<20, 1))) // several chunks, so that the server has one
+	c.says(t, 0, "", "config", "set", "repair-rate=64KiB")
+	c.allowed(t, "servers", "drain", "chunk-4")
+	p.fires(t, "SERVER_DRAINING")
+	c.says(t, 0, "", "config", "set", "repair-rate=")
+	p.fires(t, "SERVER_DRAINED")
+
+	// The next leader waits for a mount that stands still.
+	_, err := os.Stat(m.dir + "/large")
+	must(t, err)
+	leader := c.leader(t)
+	worker := m.worker()
+	must(t, syscall.Kill(worker, syscall.SIGSTOP))
+	defer func() { must(t, syscall.Kill(worker, syscall.SIGCONT)) }()
+	leader.kill()
+	p.fires(t, "WAITING_FOR_CLIENTS")
+}
+
+func TestAlertsOfFullDisks(t *testing.T) {
+	if !*full {
+		return
+	}
+	t.Parallel()
+	masterDirs := []string{t.TempDir(), t.TempDir(), smallDisk(t, "master-3", 256<<20)}
+	chunkDirs := []string{t.TempDir(), t.TempDir(), smallDisk(t, "chunk-3", 256<<20)}
+	c, p := newWatchedCluster(t, options{chunkArgs: smallReserve(),
+		masterDir: func(i int) string { return masterDirs[i] }, chunkDir: func(i int) string { return chunkDirs[i] }})
+	m := c.mount(t, p.mount)
+	c.says(t, 0, "", "trash", "set", m.dir, "7d", "--all")
+	must(t, writeSynced(m.dir+"/removed", []byte("history")))
+	must(t, os.Remove(m.dir+"/removed"))
+	fillUpTo(t, chunkDirs[2], 40<<20)
+	p.await(t, `ALERTS{alertstate="firing", alertname="DfsSpaceLow"}`, "server", "chunk-3")
+	fillUpTo(t, chunkDirs[2], 8<<20)
+	p.fires(t, "SERVER_FULL", "HISTORY_SHORTENED")
+	fillUpTo(t, masterDirs[2], 4<<20)
+	p.fires(t, "MASTER_FULL")
+}
+
+// fillUpTo takes room on the disk of a data folder, as another program would, until so many bytes are free.
+func fillUpTo(t *testing.T, dir string, free int64) {
+	t.Helper()
+	var st syscall.Statfs_t
+	must(t, syscall.Statfs(dir, &st))
+	f, err := os.CreateTemp(filepath.Dir(dir), "filler")
+	must(t, err)
+	must(t, errors.Join(syscall.Fallocate(int(f.Fd()), 0, 0, int64(st.Bavail)*st.Bsize-free), f.Close()))
+}
+
+func TestAlertsOfFailingDisks(t *testing.T) {
+	if !*full {
+		return
+	}
+	t.Parallel()
+	dir := t.TempDir()
+	bad, err := lostfs.Mount(dir)
+	must(t, err)
+	t.Cleanup(func() { must(t, bad.Unmount()) })
+	dirs := []string{dir + "/data", t.TempDir(), t.TempDir()}
+	c, p := newWatchedCluster(t, options{chunkArgs: smallReserve(), chunkDir: func(i int) string { return dirs[i] }})
+	m := c.mount(t, p.mount)
+
+	must(t, writeSynced(m.dir+"/damaged", random(dfs.PageBytes, 1)))
+	p.await(t, `count(dfs_chunk_bad_reads_total == 0) == 3`, "")
+	for _, data := range dirs { // a mount may read any copy
+		fragments, err := filepath.Glob(data + "/chunks/*/*")
+		must(t, err)
+		for _, name := range fragments {
+			f, err := os.OpenFile(name, os.O_WRONLY, 0)
+			must(t, err)
+			_, err = f.WriteAt([]byte("other bytes"), dfs.FirstRecord+dfs.PageBytes)
+			must(t, errors.Join(err, f.Close()))
+		}
+	}
+	if _, err := os.ReadFile(c.mount(t).dir + "/damaged"); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("a read of damaged bytes: %v", err)
+	}
+	p.await(t, `ALERTS{alertstate="firing", alertname="DfsBadReads"}`, "")
+
+	heal := bad.Fail(disk.Rule{Op: disk.OpSync, Path: "*", Delay: 150 * time.Millisecond})
+	stop := repeat(t, func() error { return writeSynced(m.dir+"/busy", make([]byte, dfs.PageBytes)) })
+	p.fires(t, "SERVER_SLOW")
+	stop()
+	heal()
+
+	answers := make(chan struct{})
+	answer := sync.OnceFunc(func() { close(answers) })
+	defer answer()
+	heal = bad.Fail(disk.Rule{Path: "*", Do: func() { <-answers }})
+	p.fires(t, "DISK_HUNG")
+	c.says(t, 0, "hung", "disks", "list")
+	heal()
+	answer()
+
+	defer bad.Fail(disk.Rule{Path: "*", Err: syscall.EIO})()
+	p.fires(t, "DISK_UNREADABLE")
+}
+
+// The page, dfs top, the boards and the alerts show a drill while it runs, and its end.
+func TestDrillShowsEverywhere(t *testing.T) {
+	if !*full {
+		return
+	}
+	t.Parallel()
+	c, p := newWatchedCluster(t, options{})
+	m := c.mount(t, p.mount)
+	must(t, os.Mkdir(m.dir+"/limited", 0o755))
+	c.says(t, 0, "", "quota", "set", m.dir+"/limited", "1G")
+	repeat(t, func() error { return writeSynced(m.dir+"/limited/busy", make([]byte, dfs.PageBytes)) })
+	load := c.browser(t, c.addrs[2])
+	p.fillsTheBoards(t)
+	for _, drill := range []struct{ kind, name, code string }{{"server", "chunk-2", "SERVER_DOWN"}, {"master", "master-1", "MASTER_DOWN"}} {
+		c.allowed(t, "drill", drill.kind, drill.name, "--dry-run")
+		var wg sync.WaitGroup
+		t.Cleanup(wg.Wait)
+		wg.Go(func() {
+			if out, code := c.admin(t, "drill", drill.kind, drill.name, "--for", "40s", "--yes"); code != 0 {
+				t.Errorf("the drill has exit code %d: %s", code, out)
+			}
+		})
+		p.fires(t, drill.code)
+		pageShows(t, load, "<title>degraded", drill.code, drill.name+" at")
+		p.await(t, "dfs_health == 1", "")
+		p.fillsTheBoards(t)
+		c.says(t, 0, "/limited/busy", "top", "--by", "file", "--for", "3s")
+		p.fires(t, drill.code) // the drill has lasted so far
+		wg.Wait()
+		pageShows(t, load, "<title>ok")
+		p.await(t, fmt.Sprintf("absent(ALERTS{code=%q})", drill.code), "")
+	}
+}
