@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154 # dir, kernel and memory are those of scripts/guest
+# shellcheck shell=bash disable=SC2154,SC2016 # lines of shell are for the guest; dir, kernel and memory are those of scripts/guest
 # A guest that is a whole Debian with systemd, on a disk of its own: it is switched off and on, and paused.
 
 disk_size=8G
@@ -17,28 +17,38 @@ unit() { # NAME DESCRIPTION: the rest of the unit comes from standard input
   { printf '[Unit]\nDescription=%s\n' "$2" && cat; } >"$root/etc/systemd/system/$1"
 }
 
-# debian_disk makes DIR/disk: that Debian, with the programs of this working tree as services, and a mount in /etc/fstab.
+# debian_disk FILL makes DIR/disk: that Debian, and what the command FILL puts into $root.
 debian_disk() {
-  local root=$dir/root n
+  local root=$dir/root
   debian_image
   rm -rf "$root" "$dir/disk"
   mkdir -p "$root"
   tar -xf "$dir/debian-$kernel.tar" -C "$root" --numeric-owner
-  (cd "$repository" && CGO_ENABLED=0 go build -ldflags '-s -w' -o "$root/usr/local/bin/" ./cmd/...)
-  ln -s /usr/local/bin/dfs-mount "$root/usr/sbin/mount.fuse.dfs"
-  mkdir -p "$root/mnt/dfs" "$root/var/lib/dfs"
   cp "$root"/boot/vmlinuz-* "$dir/vmlinuz"
   cp "$root"/boot/initrd.img-* "$dir/initrd"
   rm -rf "$root"/boot/* "$root"/var/cache/apt "$root"/usr/share/{doc,man,locale}
   echo guest >"$root/etc/hostname"
   printf '127.0.0.1 localhost guest\n' >"$root/etc/hosts"
-  printf '/dev/vda / ext4 defaults 0 1\n127.0.0.1 /mnt/dfs fuse.dfs _netdev,noauto,op-timeout=120s 0 0\n' >"$root/etc/fstab"
+  printf '/dev/vda / ext4 defaults 0 1\n' >"$root/etc/fstab"
   build_shell "$root/usr/local/bin/shell"
   unit shell.service "Commands from outside" <<'UNIT'
 [Service]
 ExecStart=/usr/local/bin/shell
 UNIT
   ln -s /etc/systemd/system/shell.service "$root/etc/systemd/system/multi-user.target.wants/"
+  "$@"
+  truncate -s "$disk_size" "$dir/disk"
+  mkfs.ext4 -q -d "$root" "$dir/disk"
+  rm -rf "$root"
+}
+
+# with_programs adds the programs of this working tree as services, and a mount in /etc/fstab.
+with_programs() {
+  local n
+  (cd "$repository" && CGO_ENABLED=0 go build -ldflags '-s -w' -o "$root/usr/local/bin/" ./cmd/...)
+  ln -s /usr/local/bin/dfs-mount "$root/usr/sbin/mount.fuse.dfs"
+  mkdir -p "$root/mnt/dfs" "$root/var/lib/dfs"
+  printf '127.0.0.1 /mnt/dfs fuse.dfs _netdev,noauto,op-timeout=120s 0 0\n' >>"$root/etc/fstab"
   # Network file systems are unmounted before what is needed for them ends.
   unit dfs-master.service "dfs master" <<'UNIT'
 After=network.target
@@ -56,9 +66,13 @@ Wants=remote-fs-pre.target
 ExecStart=/usr/local/bin/dfs-chunk --name chunk-$n --dir /var/lib/dfs/chunk-$n --listen 127.0.0.1:750$n --gossip-listen 127.0.0.1:760$n --admin-listen 127.0.0.1:0 --host chunk-$n --masters 127.0.0.1
 UNIT
   done
-  truncate -s "$disk_size" "$dir/disk"
-  mkfs.ext4 -q -d "$root" "$dir/disk"
-  rm -rf "$root"
+}
+
+# with_packages OLD NEW adds the packages of two folders.
+with_packages() {
+  mkdir -p "$root"/opt/{old,new}
+  cp "$1"/*_amd64.deb "$root/opt/old"
+  cp "$2"/*_amd64.deb "$root/opt/new"
 }
 
 # start_debian boots it. Its clock is the clock of this machine, which must be quiet: an emulated processor is slow.
@@ -72,7 +86,7 @@ start_debian() {
 shutdown_test() {
   # An emulated machine is slow: all servers answer after some tries.
   local serve='systemctl start dfs-master dfs-chunk-1 dfs-chunk-2 dfs-chunk-3; for try in 1 2 3 4 5 6 7 8 9 10 11 12; do dfs --masters 127.0.0.1 --timeout 20s status >/var/tmp/status 2>&1 && break; sleep 3; done; cat /var/tmp/status; mount /mnt/dfs'
-  debian_disk
+  debian_disk with_programs
   start_debian
   run "$serve && findmnt -n /mnt/dfs"
   run 'cp -r /usr/lib/systemd /mnt/dfs/ && cd /usr/lib/systemd && find . -type f -exec sha256sum {} + | sort >/var/tmp/sums && sync -f /var/tmp/sums; wc -l </var/tmp/sums'
@@ -82,6 +96,34 @@ shutdown_test() {
   start_debian
   run "$serve"
   run 'cmp /var/tmp/last /mnt/dfs/last && cd /mnt/dfs/systemd && sha256sum --quiet -c /var/tmp/sums && echo "all files are there after a shutdown by systemd"'
+}
+
+# await LINE repeats a line of shell in the guest until it succeeds, for five minutes.
+await() { run "end=\$((\$(date +%s) + 300)); until { $1; } >/var/tmp/said 2>&1; do [ \$(date +%s) -lt \$end ] || { cat /var/tmp/said; exit 1; }; sleep 3; done"; }
+
+# boot_again switches the machine off just after a write, and on again. The services and the mount come back by themselves.
+boot_again() {
+  run 'head -c 5000000 /dev/urandom >/var/tmp/last; sync -f /var/tmp; cp /var/tmp/last /mnt/dfs/last; systemctl poweroff --no-block'
+  while live; do sleep 0.2; done
+  start_debian
+  await 'dfs status && mountpoint /mnt/dfs'
+  run 'cmp /var/tmp/last /mnt/dfs/last && diff -r /etc/systemd /mnt/dfs/systemd --no-dereference && echo "all files are there after a boot"'
+}
+
+# packages_test OLD NEW does with the packages what an admin does on one machine.
+packages_test() {
+  debian_disk with_packages "$@"
+  start_debian
+  run 'uname -r && dpkg -i /opt/old/*.deb >/dev/null && dfs setup new 127.0.0.1 --disk /srv/dfs --mount /mnt/dfs --timeout 2m >/dev/null'
+  await 'dfs policy set --root / copies=1 && dfs status'
+  run 'cp -r /etc/systemd /mnt/dfs/'
+  boot_again
+  # A daemon that has not restarted runs a program that is deleted.
+  run 'dpkg -i /opt/new/*.deb && for unit in dfs-master dfs-chunk; do test /proc/$(systemctl show --value -p MainPID $unit)/exe -ef /usr/bin/$unit || exit; done'
+  run 'cmp /var/tmp/last /mnt/dfs/last && dfs --version'
+  boot_again
+  run 'umount /mnt/dfs && dpkg --purge dfs-server dfs >/dev/null && ! systemctl is-active --quiet dfs-master dfs-chunk && test ! -e /etc/dfs -a ! -e /usr/bin/dfs'
+  run 'test -s /var/lib/dfs/master/identity -a -d /srv/dfs/chunks && echo "the packages are gone, and the data is there"'
 }
 
 # outside runs a cluster on this machine, which the guest reaches at the address that qemu has for its host.
@@ -115,7 +157,7 @@ pause_test() {
   rm -rf "$dir/out"
   mkdir -p "$dir/out"
   (cd "$repository" && CGO_ENABLED=0 go build -o bin/ ./cmd/...)
-  debian_disk
+  debian_disk with_programs
   trap 'down; outside_down' EXIT
   outside_up
   start_debian
