@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"sync/atomic"
+	"time"
 
 	"dfs"
 	"dfs/internal/disk"
@@ -26,6 +27,7 @@ type volume struct {
 	id      identity // the cluster changes once, under Store.mu
 	reserve uint64   // bytes that appends leave free
 	lock    io.Closer
+	opened  time.Time
 	total   atomic.Uint64
 	unused  atomic.Uint64 // bytes that the file system keeps back
 	free    atomic.Int64  // bytes at the last look, minus those appended since
@@ -58,7 +60,7 @@ func openVolume(fs *disk.Watch, dir string) (v *volume, ok bool, err error) {
 		}
 		return nil, false, err
 	}
-	v = &volume{fs: fs, dir: dir, lock: lock}
+	v = &volume{fs: fs, dir: dir, lock: lock, opened: time.Now()}
 	b, err := disk.ReadFile(fs, path.Join(dir, identityName), identityBytesMax)
 	switch {
 	case err == nil:

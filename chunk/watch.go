@@ -16,6 +16,7 @@ const (
 	syncsMin   = 4                     // syncs that Condition needs to know how long one takes
 	probeAbove = 20 * time.Millisecond // an idle disk is probed if its syncs took longer
 	probeAfter = 10 * time.Second      // since the last sync
+	probeIdle  = time.Minute           // any disk is probed after so long without a sync
 	probeName  = "probe"               // the file that the probe writes
 
 	judgeEvery = 10 * time.Second // GiveUp ignores the time before if more has passed between two calls
@@ -113,14 +114,18 @@ func (s *Store) thaw(v *volume) {
 	}
 }
 
-// probe syncs a file on a disk that was slow and is idle now, to find out when it is fast again.
+// probe syncs a file on an idle disk. So the server finds out when a slow one is fast again, and when one fails
+// that gets no new chunks.
 func (v *volume) probe(now time.Time) {
 	median, _ := v.fs.SyncTime(now)
 	last, took := v.fs.LastSync()
-	if max(median, took) < probeAbove || now.Sub(last) < probeAfter {
+	wasSlow := max(median, took) >= probeAbove && now.Sub(last) >= probeAfter
+	if !wasSlow && min(now.Sub(last), now.Sub(v.opened)) < probeIdle || v.broken.Load() {
 		return
 	}
-	_ = v.try() // only its time counts: the next append reports an error
+	if err := v.try(); err != nil {
+		v.suspectAfter(err)
+	}
 }
 
 // idle returns how long a volume has not worked.

@@ -105,6 +105,27 @@ func TestSlowDiskIsProbedUntilItIsWell(t *testing.T) {
 	})
 }
 
+func TestIdleDiskThatFailsIsFound(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		m := disk.NewMem()
+		s := open(t, m, chunk.Config{})
+		time.Sleep(time.Hour)
+		if c := s.Condition(); len(c.Unreadable) > 0 {
+			t.Errorf("a disk that is well: %+v", c)
+		}
+		heal := m.Fail(disk.Rule{Op: disk.OpWrite, Path: "*", Err: syscall.EIO})
+		time.Sleep(70 * time.Second)
+		if c := s.Condition(); len(c.Unreadable) != 1 {
+			t.Errorf("a disk that takes no writes: %+v", c)
+		}
+		heal()
+		time.Sleep(5 * time.Second)
+		if c := s.Condition(); len(c.Unreadable) > 0 {
+			t.Errorf("a disk that is well again: %+v", c)
+		}
+	})
+}
+
 // Open leaves out a folder whose disk fails, if it has another one.
 func TestStoreOpensWithoutAFolderThatCannotBeRead(t *testing.T) {
 	for _, rule := range []string{"any b err=EIO", "any b/* err=EIO", "readdir b/chunks/7f err=EIO", "usage b err=EIO"} {

@@ -44,18 +44,18 @@ type diagnosis struct {
 	s *Server
 }
 
-// addReasons says why the cluster is not healthy, the worst first.
+// addReasons says why the cluster is not healthy, the worst first. Of equally bad reasons, causes come before their effects.
 func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	d := &diagnosis{out, s}
-	if len(out.Servers) > 0 {
-		d.groups(snap.unused)
-	}
-	d.repair()
 	if len(out.Servers) == 0 {
 		d.say("NO_CHUNK_SERVERS", critical, "start dfs-chunk --masters "+s.Addr(), "no chunk server has joined: data cannot be written")
 	}
 	d.servers()
 	d.disks()
+	if len(out.Servers) > 0 {
+		d.groups(snap.unused)
+	}
+	d.repair()
 	d.leader()
 	d.masters()
 	if len(out.Servers) > 0 {
