@@ -63,6 +63,8 @@ func fill(rng *rand.Rand, m protoreflect.Message, dataLen int) {
 
 func scalar(rng *rand.Rand, f protoreflect.FieldDescriptor, n int) protoreflect.Value {
 	switch f.Kind() {
+	case protoreflect.Int64Kind:
+		return protoreflect.ValueOfInt64(rng.Int64())
 	case protoreflect.BoolKind:
 		return protoreflect.ValueOfBool(true)
 	case protoreflect.Uint32Kind, protoreflect.Fixed32Kind:
