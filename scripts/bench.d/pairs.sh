@@ -14,16 +14,6 @@ older_mount() { older_cluster "$1" mount "$2"; }
 older_remount() { older_cluster "$1" umount "$1/mnt" && older_mount "$1" "$1/mnt"; }
 older_down() { older_cluster "$1" down; }
 
-# before_command SYSTEM is snapshot_command. A cluster without snapshots runs another command of dfs in its place, because
-# any program before a workload changes on which cores the kernel runs that workload. This can halve a figure.
-before_command() {
-  if has_snapshots "$1"; then
-    snapshot_command "$1"
-  elif [[ -s $work/$1/c/masters ]]; then
-    printf '%q --masters %q status' "$repository/bin/dfs" "$(cat "$work/$1/c/masters")"
-  fi
-}
-
 # The systems that are up at the same time, for finish.
 running=()
 

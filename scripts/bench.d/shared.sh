@@ -18,7 +18,7 @@ measure_shared() {
     done
     printf -- '-- %s mounts\n' "$count" >&2
     # A peer that loses lines has no figure. Only a failure of dfs fails the run.
-    bench run "${at[@]:0:count}" --json "$out/$1-$2-$count.json" --before "$(snapshot_command "$1")" "${run_options[@]}" >/dev/null ||
+    bench run "${at[@]:0:count}" --json "$out/$1-$2-$count.json" --before "$(before_command "$1")" "${run_options[@]}" >/dev/null ||
       [[ $1 != dfs && $1 != plain ]] || failed=1
   done
   umount_others
