@@ -14,9 +14,9 @@ import (
 )
 
 // trips returns the round trips that each of n things has taken since a time.
-func trips(t *testing.T, began time.Time, n int) float64 {
+func trips(t *testing.T, began time.Time, lag time.Duration, n int) float64 {
 	t.Helper()
-	each := float64(time.Since(began)) / float64(timesLag) / float64(n)
+	each := float64(time.Since(began)) / float64(lag) / float64(n)
 	t.Logf("%.2f round trips for each", each)
 	return each
 }
@@ -78,7 +78,7 @@ func handOver(t *testing.T, lag time.Duration, most float64) {
 			})
 		}
 		wg.Wait()
-		if each := float64(time.Since(began)) / float64(lag) / files; each > most {
+		if each := trips(t, began, lag, files); each > most {
 			t.Errorf("%.1f round trips for each file", each)
 		}
 	})
@@ -170,7 +170,7 @@ func TestNewFilesAreSyncedInTwoRoundTripsAndOutliveTheirClient(t *testing.T) {
 		for i := range files {
 			a.save(dir, fmt.Sprint(i), content(uint64(i), 3000), true)
 		}
-		if each := trips(t, began, files); each > 2.9 {
+		if each := trips(t, began, timesLag, files); each > 2.9 {
 			t.Errorf("%.1f round trips for each file", each)
 		}
 		// The last one replaces the first, and the leader gets the rename but no commit.

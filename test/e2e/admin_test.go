@@ -46,6 +46,17 @@ func (c *cluster) says(t *testing.T, code int, text string, args ...string) {
 	}
 }
 
+// allowed repeats a command that the leader refuses until it knows that all data has its copies.
+func (c *cluster) allowed(t *testing.T, args ...string) {
+	t.Helper()
+	must(t, eventually(healthyTimeout, "dfs "+strings.Join(args, " "), func() error {
+		if out, code := c.admin(t, args...); code != 0 {
+			return fmt.Errorf("exit code %d: %s", code, out)
+		}
+		return nil
+	}))
+}
+
 // asJSON runs the tool with -o json, and requires a schema.
 func (c *cluster) asJSON(t *testing.T, schema string, into any, args ...string) {
 	t.Helper()
@@ -269,12 +280,7 @@ func adminPolicy(t *testing.T, c *cluster, m *mount) {
 }
 
 func adminDrill(t *testing.T, c *cluster) {
-	must(t, eventually(healthyTimeout, "a drill that is allowed", func() error {
-		if out, code := c.admin(t, "drill", "server", "chunk-1", "--for", "3s", "--dry-run"); code != 0 {
-			return fmt.Errorf("exit code %d: %s", code, out)
-		}
-		return nil
-	}))
+	c.allowed(t, "drill", "server", "chunk-1", "--for", "3s", "--dry-run")
 	var v struct {
 		Gone          []string
 		Writes, Reads struct{ Done, Failed int }

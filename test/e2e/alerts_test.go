@@ -40,17 +40,6 @@ func TestEachAlertHasItsFault(t *testing.T) {
 	}
 }
 
-// allowed repeats a command that the leader refuses until it knows that all data has its copies.
-func (c *cluster) allowed(t *testing.T, args ...string) {
-	t.Helper()
-	must(t, eventually(healthyTimeout, "dfs "+strings.Join(args, " "), func() error {
-		if out, code := c.admin(t, args...); code != 0 {
-			return fmt.Errorf("exit code %d: %s", code, out)
-		}
-		return nil
-	}))
-}
-
 func TestAlertsOfAClusterThatIsHalfSetUp(t *testing.T) {
 	t.Parallel()
 	c, p := newWatchedCluster(t, options{masters: 1, chunks: 1, masterArgs: []string{"--expected", "3"},
