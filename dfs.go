@@ -255,6 +255,10 @@ type Attr struct {
 	Change uint64 // grows with each change of the inode or its bytes (NFSv4 change attribute)
 	Flags  uint32 // FlagTmpfile and the like; those of chattr(1) may get numbers here too
 
+	// Written is the version of a regular file's committed bytes: Change as of the last change of bytes or size. Moves and
+	// repairs leave it. Below format level 8 it is Change, so changes of attributes raise it too. Other inodes have 0.
+	Written uint64
+
 	XattrBytes uint32 // names of its extended attributes, each with a final NUL, as listxattr(2) counts
 
 	// Area is the nearest folder, from the inode itself up, that certificates can be limited to; 0: there is none.

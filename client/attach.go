@@ -52,12 +52,18 @@ const (
 
 // detach ends all answers from memory, because there is another leader or session.
 func (l *leases) detach() {
-	if until := l.validUntil.Swap(0); until != 0 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	until := l.validUntil.Swap(0)
+	if until != 0 {
 		l.wasValidUntil.Store(until)
 	}
-	l.mu.Lock()
+	if l.fs.cfg.Clock() < until {
+		for _, n := range l.inodes {
+			l.keptPages.note(n)
+		}
+	}
 	l.round++
-	defer l.mu.Unlock()
 	for end := time.Now().Add(detachWait); l.anyPinned() && time.Now().Before(end); {
 		l.mu.Unlock()
 		l.fs.sleep(detachPoll)
@@ -89,6 +95,7 @@ func (l *leases) replace(next func(old map[dfs.Ino]*cachedInode)) {
 	old := l.inodes
 	l.inodes, l.names, l.evicted, l.kept = map[dfs.Ino]*cachedInode{}, 0, nil, nil
 	l.order.Init()
+	l.keptPages.endAll()
 	next(old)
 	l.news.Wake()
 	l.mu.Unlock()

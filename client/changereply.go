@@ -106,9 +106,10 @@ func (fs *FS) disagreed(m mismatch) error {
 }
 
 // expected compares the inode with what the client expected. The leader decides which reads count,
-// so the access time may differ.
+// so the access time may differ. Written depends on the format level, which the client does not know.
 func (c *change) expected(got dfs.Attr) bool {
 	want := *c.attr
+	want.Written = got.Written
 	if s := c.mutation.GetSetAttr(); s == nil || s.Atime == nil && !s.AtimeNow {
 		want.Atime = got.Atime
 	} else {

@@ -121,23 +121,27 @@ func (fs *FS) dropSpans(ctx context.Context, ino dfs.Ino, spans []span) {
 }
 
 // dropAllPages makes the kernel drop the pages of all open files, because all leases are about to
-// go. It waits for dropDetach at most. The rest goes on in the background.
-func (fs *FS) dropAllPages() {
+// go. It waits for dropDetach at most. The rest goes on in the background. With spare, the
+// next leader will lease files again: the pages of those that programs only read stay.
+func (fs *FS) dropAllPages(spare bool) {
 	if fs.invalidator.Load() == nil {
 		return
 	}
 	l := fs.leases
+	var drop []*inode
+	for _, in := range fs.snapshot() {
+		l.mu.Lock()
+		covered := l.inodes[in.ino] != nil || l.keptPages.guarded(in.ino)
+		l.mu.Unlock()
+		if covered && in.mapped(false) && !(spare && in.sparePages()) {
+			drop = append(drop, in)
+		}
+	}
 	done := make(chan struct{})
 	fs.wg.Go(func() {
 		defer close(done)
 		turns := make(chan struct{}, dropMany)
-		for _, in := range fs.snapshot() {
-			l.mu.Lock()
-			n := l.inodes[in.ino]
-			l.mu.Unlock()
-			if n == nil || !in.mapped(false) {
-				continue
-			}
+		for _, in := range drop {
 			turns <- struct{}{}
 			fs.wg.Go(func() {
 				defer func() { <-turns }()

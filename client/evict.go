@@ -43,7 +43,7 @@ func (n *cachedInode) idle() bool {
 // without a name.
 func (fs *FS) evictLoop() {
 	for fs.leases.evicting.Wait(fs.ctx, evictEvery) {
-		fs.returnLeases(append(fs.evict(fs.leases.leastUsed()), fs.leases.takeEvicted()...)...)
+		fs.returnLeases(slices.Concat(fs.evict(fs.leases.leastUsed()), fs.leases.takeEvicted(), trimPageLeases(fs))...)
 	}
 }
 
@@ -157,6 +157,7 @@ func (l *leases) evictLeaseLocked(n *cachedInode) *metapb.Returned {
 
 // +checklocks:l.mu
 func (l *leases) removeLocked(n *cachedInode) {
+	l.keptPages.end(n, l.valid())
 	l.names -= len(n.names)
 	l.order.Remove(n.place)
 	delete(l.inodes, n.ino)

@@ -81,10 +81,10 @@ func (fs *FS) beatLoop() {
 
 // leaveLeader ends the leases of the last leader, and sends the new one what was changed under
 // them. It reports false if the client is closed. keepsNamed says that the new leader grants leases
-// again on folders whose names the kernel has.
+// again on folders and files whose names or pages the kernel has.
 func (fs *FS) leaveLeader(keepsNamed bool) bool {
 	fs.leases.detach()
-	fs.dropAllPages()
+	fs.dropAllPages(keepsNamed && fs.cfg.Clock() < fs.leases.wasValidUntil.Load())
 	fs.sendAllLocks()
 	if err := fs.changes.flush(fs.ctx); err != nil {
 		return false
@@ -197,6 +197,11 @@ func (fs *FS) listLeases(h *heartbeat) {
 	for _, ino := range fs.names.folders(fs.cfg.Clock()) {
 		h.request.Named = append(h.request.Named, uint64(ino))
 	}
+	fs.leases.mu.Lock()
+	defer fs.leases.mu.Unlock()
+	for ino := range fs.leases.keptPages.spared {
+		h.request.Named = append(h.request.Named, uint64(ino))
+	}
 }
 
 // sendBeat sends a heartbeat until it is answered.
@@ -240,6 +245,7 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 		return
 	}
 	l.attach(h.term, until, h.at, reply.Leases)
+	checkSpared(fs, reply.Leases)
 	if len(h.request.Named) > 0 {
 		fs.wg.Go(func() { fs.expireUncovered(reply.Leases) })
 	}

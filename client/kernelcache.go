@@ -116,13 +116,15 @@ func (l *leases) disown(ino dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := l.inodes[ino]; n != nil {
-		n.own = false
+		n.own, n.opened = false, false
 	}
+	l.keptPages.doubt(ino)
 }
 
 // KeepPages reports, when a file or folder is opened, whether the kernel may keep its pages. It may
-// if it has read them since the first open under the current lease. With StrictAtime it may not,
-// because it does not report reads from its pages.
+// if it has read them since the first open under the current lease, or if the bytes of the file are
+// the same as when it read them. With StrictAtime it may not, because it does not report reads from
+// its pages. Forget ends what the client notes for this.
 func (fs *FS) KeepPages(ino dfs.Ino) bool {
 	l := fs.leases
 	if fs.cfg.Atime == StrictAtime || fs.invalidator.Load() == nil || !l.valid() {
@@ -134,7 +136,5 @@ func (fs *FS) KeepPages(ino dfs.Ino) bool {
 	if n == nil || n.recalled {
 		return false
 	}
-	keep := n.opened
-	n.opened = true
-	return keep
+	return l.keptPages.open(n)
 }

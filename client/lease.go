@@ -60,6 +60,7 @@ type leases struct {
 	wishes    wishes
 	kept      []*keptNames // the oldest first
 	pages     listingPages
+	keptPages keptPages
 	missedIn  [4]dfs.Ino // the folders of the last lookups that the leader had to answer
 }
 
@@ -85,7 +86,7 @@ type cachedInode struct {
 	queuedCommits int                // those that are commits: the client does not know the result before the reply
 	busy          int                // changes of it that the leader is making, as in leases.busy
 	target        string             // of a symlink; empty: not cached
-	opened        bool               // a file was opened under this lease
+	opened        bool               // it was opened under this lease, so the kernel's pages are valid
 	own           bool               // the file was made or emptied under this lease, and no write since was lost
 	recalled      bool               // no more changes in memory
 	recalls       int                // recalls that are being answered

@@ -142,7 +142,9 @@ func (fs *FS) makeLocal(cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ung
 				return nil
 			}
 			attr.Mode, attr.Size = dfs.TypeLink|0o777, uint64(len(c.Target))
-		case dfs.TypeFile, dfs.TypeSocket, dfs.TypeFIFO, dfs.TypeBlock, dfs.TypeChar:
+		case dfs.TypeFile:
+			attr.Written = attr.Change
+		case dfs.TypeSocket, dfs.TypeFIFO, dfs.TypeBlock, dfs.TypeChar:
 		default:
 			return nil
 		}

@@ -87,12 +87,15 @@ type recall struct {
 	ino       dfs.Ino
 	serial    uint64
 	downgrade bool // the client keeps the lease as a shared one
+	sameBytes bool // the change leaves the bytes as they are
 	queued    bool // another client waits for a turn
 	acquired  bool // the leader has granted it to a request for the exclusive lease
 
 	lease *cachedInode
 	in    *inode // nil: no file is open, and no bytes are uncommitted
 
+	keepsPages bool               // the client keeps a page lease
+	dropped    bool               // the kernel has dropped the pages
 	keepsNames bool               // see keptNames
 	with       []*metapb.Returned // other leases that go back with this one
 }
@@ -105,7 +108,7 @@ type recall struct {
 func (fs *FS) answerRecall(lease *metapb.Lease) {
 	op := &activity.Operation{Ino: dfs.Ino(lease.Ino), Began: time.Now()}
 	defer fs.activity.Recalled(op)
-	r := &recall{fs: fs, ctx: fs.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued}
+	r := &recall{fs: fs, ctx: fs.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued, sameBytes: lease.SameBytes}
 	fs.leases.finishTurn(r)
 	if !r.begin() {
 		r.answerUnknown()
@@ -150,9 +153,56 @@ func (r *recall) begin() bool {
 // new one after another client has changed the inode.
 func (r *recall) answerUnknown() {
 	r.downgrade = false
+	r.answerPageLease()
 	r.fs.flushRecalled(r.ctx, r.ino)
 	r.invalidateKernel(true)
 	r.sendReturn()
+}
+
+// answerPageLease keeps or ends the page lease on a file, if the client has one.
+func (r *recall) answerPageLease() {
+	l := r.fs.leases
+	l.mu.Lock()
+	guarded, held := l.keptPages.guarded(r.ino), l.keptPages.leased[r.ino]
+	if r.keepsPages = r.sameBytes && held != 0; r.keepsPages {
+		l.keptPages.leased[r.ino] = max(held, r.serial)
+	}
+	l.mu.Unlock()
+	if !guarded || r.keepsPages {
+		return
+	}
+	if r.in = r.fs.find(r.ino); r.in != nil {
+		defer r.in.release()
+	}
+	r.sameBytes = false
+	r.dropPages()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r.endPageLease()
+}
+
+// endPageLease ends a page lease, unless the leader has granted it after this recall.
+//
+// +checklocks:r.fs.leases.mu
+func (r *recall) endPageLease() {
+	k := &r.fs.leases.keptPages
+	if held := k.leased[r.ino]; held != 0 && held <= r.serial {
+		k.release(r.ino, r.dropped)
+	}
+}
+
+// wantsPageLease reports whether the pages stay. They cannot if programs may store in a mapping: the kernel sends the
+// stored bytes only when it drops the pages. Those of a small closed file are not worth a second recall.
+func (r *recall) wantsPageLease() bool {
+	if !r.sameBytes || r.in != nil && r.in.mapped(true) {
+		return false
+	}
+	open := r.in != nil && r.in.mapped(false)
+	l, n := r.fs.leases, r.lease
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, known := l.keptPages.files[r.ino]
+	return known && l.keptPages.valid(n) && (open || n.attr.Size >= keptBytes || l.keptPages.leased[r.ino] != 0)
 }
 
 // quiesce waits until nothing is being changed under the lease.
@@ -181,11 +231,14 @@ func (r *recall) inUse() bool {
 // dropPages makes the kernel drop the pages of a file that programs may have mapped. The kernel
 // sends the bytes that programs have stored there, which flush writes.
 func (r *recall) dropPages() {
+	if r.keepsPages = r.wantsPageLease(); r.keepsPages {
+		return
+	}
 	if r.in == nil || r.fs.invalidator.Load() == nil || !r.in.mapped(r.downgrade) {
 		return
 	}
 	defer r.fs.activity.Wait(r.ctx, activity.Kernel).End()
-	if !r.fs.dropPages(r.in, everything, dropMax) && r.fs.ctx.Err() == nil {
+	if r.dropped = r.fs.dropPages(r.in, everything, dropMax); !r.dropped && r.fs.ctx.Err() == nil {
 		r.fs.cfg.Logger.Warn("returning a lease although the kernel has not dropped the pages: programs that have mapped the file may see old bytes", "inode", uint64(r.ino))
 	}
 }
@@ -209,7 +262,8 @@ func (r *recall) flush() bool {
 		return false
 	}
 	if fs.flushRecalled(r.ctx, r.ino) {
-		r.downgrade = false // the attributes that are cached count the lost bytes
+		r.downgrade, r.sameBytes = false, false // the attributes that are cached count the lost bytes, and the pages have them
+		r.dropPages()
 	}
 	return true
 }
@@ -226,13 +280,21 @@ func (r *recall) end() bool {
 	}
 	n.recalls--
 	switch {
+	case gone && (r.downgrade || r.keepsPages): // another recall has left a page lease, or has dropped the pages
+		r.downgrade, r.keepsPages = false, r.keepsPages || l.keptPages.leased[r.ino] != 0
 	case gone:
-		r.downgrade = false
+		r.endPageLease()
 	case r.downgrade:
 		n.exclusive, n.quietSince = false, r.fs.cfg.Clock()
 	default:
 		r.keepsNames = l.keepNames(n, r.serial)
+		valid := l.keptPages.valid(n)
 		l.removeLocked(n)
+		if r.keepsPages {
+			l.keptPages.hold(r.ino, r.serial, valid)
+		} else {
+			l.keptPages.release(r.ino, r.dropped)
+		}
 	}
 	if !gone {
 		if n.turn != nil && !n.turn.changed {
@@ -269,7 +331,7 @@ func (r *recall) invalidateKernel(folder bool) {
 // sendReturn returns the lease to the leader.
 func (r *recall) sendReturn() {
 	defer r.fs.activity.Wait(r.ctx, activity.Leader).End()
-	r.fs.returnLeases(append(r.with, &metapb.Returned{Ino: uint64(r.ino), Serial: r.serial, Shared: r.downgrade, KeepsNames: r.keepsNames})...)
+	r.fs.returnLeases(append(r.with, &metapb.Returned{Ino: uint64(r.ino), Serial: r.serial, Shared: r.downgrade, KeepsNames: r.keepsNames, KeepsPages: r.keepsPages})...)
 }
 
 // flushRecalled writes back a file whose lease is recalled. If the servers have no room, the write

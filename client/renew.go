@@ -69,8 +69,13 @@ func (fs *FS) replace() error {
 		return fmt.Errorf("cannot open a session: %w", err)
 	}
 	// Queued changes are lost. Uncommitted bytes are written again.
-	fs.dropAllPages()
+	fs.dropAllPages(false)
 	fs.leases.dropAll()
+	if last := fs.leases.session(); uint64(s.id) <= last || uint64(s.id)/dfs.RestoreJump != last/dfs.RestoreJump { // an admin has restored a backup
+		fs.leases.mu.Lock()
+		fs.leases.keptPages.doubtAll()
+		fs.leases.mu.Unlock()
+	}
 	fs.loseAllLocks()
 	reply, err := fs.beat(fs.ctx, s, beat{complete: true})
 	if err != nil && fs.ctx.Err() == nil {

@@ -23,6 +23,24 @@ type returned struct {
 	mu       sync.Mutex
 	from, to dfs.Ino
 	at       time.Time
+	last     [8]recalledFile // the latest recalls
+}
+
+type recalledFile struct {
+	ino       dfs.Ino
+	downgrade bool
+}
+
+// repeats reports whether one of the latest recalls was of the same file. Two mounts that share a log do not walk.
+func (r *returned) repeats(ino dfs.Ino, downgrade bool) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if slices.Contains(r.last[:], recalledFile{ino, downgrade}) {
+		return true
+	}
+	copy(r.last[1:], r.last[:])
+	r.last[0] = recalledFile{ino, downgrade}
+	return false
 }
 
 // begin reports whether it is time to look at the numbers around ino.
@@ -43,7 +61,7 @@ func (r *recall) returnNear() {
 	fs.leases.mu.Lock()
 	leaf := r.lease.leaf
 	fs.leases.mu.Unlock()
-	if !leaf {
+	if !leaf || fs.returned.repeats(r.ino, r.downgrade) {
 		return
 	}
 	w := dfs.Ino(fs.recalled.advise(r.downgrade, int64(r.ino), nearSpan, returnFirst, 4, nearMost))
@@ -62,12 +80,12 @@ func (fs *FS) giveUpLeases(inos []dfs.Ino, downgrade bool) []*metapb.Returned {
 	return fs.evict(inos)
 }
 
-// idleFiles lists files with numbers in [from, to) whose leases no program needs now.
+// idleFiles lists small files with numbers in [from, to) whose leases no program needs now.
 func (l *leases) idleFiles(from, to dfs.Ino) (list []dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ino := from; ino < to; ino++ {
-		if n := l.inodes[ino]; n != nil && n.leaf && n.idle() {
+		if n := l.inodes[ino]; n != nil && n.leaf && n.idle() && n.attr.Size <= nearBytes {
 			list = append(list, ino)
 		}
 	}

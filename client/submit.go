@@ -37,6 +37,7 @@ func (in *inode) Committed(pieces []*appender.Piece, extents []dfs.Extent, attr 
 	switch {
 	case attr == nil: // the leader sends none for the files of a large batch
 		in.attr.Change = max(in.attr.Change, in.data.submitBase+1)
+		in.attr.Written = in.attr.Change
 		for _, p := range pieces {
 			in.attr.Size = max(in.attr.Size, uint64(p.Off)+uint64(len(p.Data)))
 			if p.Mtime != (dfs.Time{}) {

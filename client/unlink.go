@@ -40,6 +40,7 @@ func (fs *FS) discard(ino dfs.Ino) { fs.discardUnless(ino, fs.invalidator.Load()
 
 // Forget says that the kernel does not know the inode any more, and cannot open it by its number.
 func (fs *FS) Forget(ino dfs.Ino) {
+	forgetPages(fs, ino)
 	fs.mu.RLock()
 	_, unnamed := fs.unnamed[ino]
 	fs.mu.RUnlock()

@@ -27,7 +27,7 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 		}
 		fs.invalidateAttr(f.Ino())
 	}
-	fs.fillOpen(out, f, input.Flags, &input.InHeader)
+	fs.fillOpen(r, out, f, input.Flags, &input.InHeader)
 	return gofuse.OK
 }
 
@@ -54,16 +54,16 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 	if attr.Btime != attr.Ctime { // it existed before
 		out.SetAttrTimeout(0) // as in SetAttr
 	}
-	fs.fillOpen(&out.OpenOut, f, input.Flags, &input.InHeader)
+	fs.fillOpen(r, &out.OpenOut, f, input.Flags, &input.InHeader)
 	return gofuse.OK
 }
 
 // fillOpen registers the handle, and says how the kernel may use it. The kernel drops the file's
-// pages at each open, unless a lease has kept them valid: another mount may have changed the bytes
+// pages at each open, unless the client knows that they are valid: another mount may have changed the bytes
 // and set the times back.
-func (fs *fileSystem) fillOpen(out *gofuse.OpenOut, f *client.File, flags uint32, in *gofuse.InHeader) {
+func (fs *fileSystem) fillOpen(r *request, out *gofuse.OpenOut, f *client.File, flags uint32, in *gofuse.InHeader) {
 	out.Fh = fs.addFile(f, in, flags)
-	if fs.client.KeepPages(f.Ino()) {
+	if f.KeepPages(r) {
 		out.OpenFlags |= gofuse.FOPEN_KEEP_CACHE
 		if f.ReadUnseen() {
 			fs.invalidateAttr(f.Ino())

@@ -13,6 +13,6 @@ func (fs *fileSystem) Tmpfile(cancel <-chan struct{}, input *gofuse.CreateIn, ou
 		return r.status(err)
 	}
 	fs.fillEntry(&out.EntryOut, "", &attr)
-	fs.fillOpen(&out.OpenOut, f, input.Flags, &input.InHeader)
+	fs.fillOpen(r, &out.OpenOut, f, input.Flags, &input.InHeader)
 	return gofuse.OK
 }

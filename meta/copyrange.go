@@ -89,6 +89,7 @@ func (o *CopyRange) apply(tx *tx) (Reply, error) {
 		}
 	}
 	c.to.Size = max(c.to.Size, o.ToOff+c.bytes)
+	c.to.newBytes()
 	if err := tx.written(c.to); err != nil {
 		return Reply{}, err
 	}

@@ -192,6 +192,7 @@ func inheritGroup(in, parent *inode, cred *dfs.Cred) {
 
 // attr adds the inode to the reply, as it is when the operation ends.
 func (tx *tx) attr(in *inode) Reply {
+	tx.settleWritten(in)
 	a := in.Attr
 	return Reply{Attr: &a}
 }

@@ -27,6 +27,7 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 		return Reply{}, dfs.EOPNOTSUPP
 	}
 	var rep Reply
+	size, alloc := in.Size, in.Alloc
 	if holes {
 		to, err := tx.v.bound(in, o.Off, end)
 		if err != nil {
@@ -39,6 +40,9 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 	}
 	if o.Mode&dfs.FallocKeepSize == 0 {
 		in.Size = max(in.Size, end)
+	}
+	if in.Size != size || in.Alloc != alloc {
+		in.newBytes()
 	}
 	if err := tx.written(in); err != nil {
 		return Reply{}, err

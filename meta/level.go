@@ -13,11 +13,11 @@ import (
 //
 // 1: everything in the first state. 2: SetLevel, SetConfig, FileCommit.Move, SetPolicy.KeepTimes, what an admin has
 // decided of a Server. 3: PutJob. 4: Replay.Few, Server.Told. 5: VoidLeases, Home.Seen. 6: PutEntries, PutArea,
-// OpenSession.Area. 7: snapshots, trash and quotas.
-const Level = 7
+// OpenSession.Area. 7: snapshots, trash and quotas. 8: Attr.Written in the rows of files.
+const Level = dfs.FormatLevel
 
 // BaseLevel is the level that the leader gives every state by itself. It raises the state above it when something that
-// needs it is first used. So an upgrade alone can be undone.
+// needs it is first used, or when an admin asks for it. So an upgrade alone can be undone.
 const BaseLevel = 5
 
 // LevelOf returns the level that a command needs, for itself or for one of its fields. A command that is not named
@@ -120,6 +120,7 @@ func (o *SetLevel) apply(tx *tx) (Reply, error) {
 		return Reply{}, dfs.EINVAL
 	}
 	cl.level, cl.program = o.Level, o.Program
+	tx.memo.level = o.Level
 	return Reply{}, tx.t.Set(key0(kindCluster), cl.encode(nil))
 }
 

@@ -11,6 +11,7 @@ import (
 // nothing. A Memo serves one table that nothing else writes to. The zero Memo is empty.
 type Memo struct {
 	loaded bool
+	level  uint32 // of the state
 	features
 	snapshots  []uint64 // numbers of those that are not removed, in order
 	trashRules map[dfs.Ino]TrashRule
@@ -59,6 +60,9 @@ func (m *Memo) load(v View) (err error) {
 		return nil
 	}
 	*m = Memo{trashRules: map[dfs.Ino]TrashRule{}, quotas: map[QuotaID]bool{}}
+	if m.level, _, err = v.Level(); err != nil {
+		return err
+	}
 	if m.features, err = v.features(); err != nil || m.rules == 0 {
 		m.loaded = err == nil
 		return err

@@ -174,7 +174,7 @@ func (o *oracle) verdict(what string, rep Reply, n *model.Node, errno dfs.Errno)
 
 func (o *oracle) attr(what string, got dfs.Attr, n *model.Node) {
 	o.rt.Helper()
-	got.Change = 0
+	got.Change, got.Written = 0, 0
 	if want := o.model.Attr(n); got != want {
 		o.rt.Fatalf("%s: attributes differ\nmeta:  %+v\nmodel: %+v", what, got, want)
 	}

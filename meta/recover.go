@@ -56,6 +56,7 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 	if !more {
 		in.Atime, in.Mtime = from.Atime, from.Mtime
 	}
+	in.newBytes()
 	tx.change(in)
 	rep := tx.attr(in)
 	rep.More = more

@@ -52,6 +52,7 @@ const (
 	inodeLastIn
 	inodeTrashed
 	inodeExpired
+	inodeWritten // a file has changed since its bytes did
 	inodeEnd
 )
 
@@ -76,6 +77,7 @@ func (in *inode) encode(b []byte) []byte {
 	set(inodeLastIn, in.lastIn != 0)
 	set(inodeTrashed, in.trashed != 0)
 	set(inodeExpired, in.expired)
+	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
 
 	b = append(b, rowVersion)
 	for _, v := range [...]uint64{has, uint64(in.Mode), uint64(in.Nlink), uint64(in.UID), uint64(in.GID),
@@ -122,6 +124,9 @@ func (in *inode) encode(b []byte) []byte {
 	}
 	if has&inodeTrashed != 0 {
 		b = binary.AppendUvarint(b, uint64(in.trashed))
+	}
+	if has&inodeWritten != 0 {
+		b = binary.AppendUvarint(b, in.Change-in.Written)
 	}
 	return b
 }
@@ -184,6 +189,16 @@ func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 		in.trashed = dfs.Ino(d.uvarint())
 	}
 	in.expired = has&inodeExpired != 0
+	if in.IsFile() {
+		in.Written = in.Change
+	}
+	if has&inodeWritten != 0 {
+		since := d.uvarint()
+		if since == 0 || since >= in.Written {
+			d.fail(fmt.Errorf("%d changes since the last write", since))
+		}
+		in.Written -= since
+	}
 	return in, d.done()
 }
 

@@ -27,6 +27,9 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 		}
 	}
 	if o.Size != nil {
+		if *o.Size != in.Size {
+			in.newBytes()
+		}
 		if err := tx.truncate(in, *o.Size); err != nil {
 			return Reply{}, err
 		}

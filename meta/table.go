@@ -210,6 +210,7 @@ func (tx *tx) flush() error {
 		if !in.dirty {
 			continue
 		}
+		tx.settleWritten(in)
 		k := appendKey1(tx.key[:0], kindInode, uint64(in.Ino))
 		set := tx.t.Set
 		if in.inPlace && tx.keeper != nil {

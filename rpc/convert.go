@@ -31,7 +31,7 @@ func AttrToProto(a *dfs.Attr) *metapb.Attr {
 	p := &m.attr
 	p.Ino, p.Mode, p.Nlink, p.Uid, p.Gid, p.Rdev = uint64(a.Ino), a.Mode, a.Nlink, a.UID, a.GID, a.Rdev
 	p.Layout, p.Size, p.Alloc, p.Change, p.Flags = uint32(a.Layout), a.Size, a.Alloc, a.Change, a.Flags
-	p.XattrBytes = a.XattrBytes
+	p.XattrBytes, p.Written = a.XattrBytes, a.Written
 	p.Area = uint64(a.Area)
 	p.Atime, p.Mtime, p.Ctime, p.Btime = &m.times[0], &m.times[1], &m.times[2], &m.times[3]
 	return p
@@ -39,13 +39,18 @@ func AttrToProto(a *dfs.Attr) *metapb.Attr {
 
 // AttrFromProto converts a; nil is the zero Attr.
 func AttrFromProto(a *metapb.Attr) dfs.Attr {
-	return dfs.Attr{
+	attr := dfs.Attr{
 		Ino: dfs.Ino(a.GetIno()), Mode: a.GetMode(), Nlink: a.GetNlink(), UID: a.GetUid(), GID: a.GetGid(), Rdev: a.GetRdev(),
 		Layout: dfs.Layout(a.GetLayout()), Size: a.GetSize(), Alloc: a.GetAlloc(),
 		Atime: TimeFromProto(a.GetAtime()), Mtime: TimeFromProto(a.GetMtime()),
 		Ctime: TimeFromProto(a.GetCtime()), Btime: TimeFromProto(a.GetBtime()),
 		Change: a.GetChange(), Flags: a.GetFlags(), XattrBytes: a.GetXattrBytes(), Area: dfs.Ino(a.GetArea()),
+		Written: a.GetWritten(),
 	}
+	if attr.Written == 0 && attr.IsFile() {
+		attr.Written = attr.Change // from an older master
+	}
+	return attr
 }
 
 // CredToProto converts c. The groups are shared.

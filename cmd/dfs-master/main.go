@@ -19,6 +19,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/health"
 	"dfs/internal/input"
+	"dfs/meta"
 	"dfs/meta/server"
 	"dfs/rpc"
 )
@@ -121,6 +122,7 @@ func newCommand() *cobra.Command {
 	f.DurationVar(&cfg.SessionTTL, "session-ttl", server.DefaultSessionTTL, "end the session of a client that is silent this long")
 	f.DurationVar(&cfg.BackupEvery, "backup-every", server.DefaultBackupEvery, "how often to copy the metadata to chunk servers, for the loss of all masters")
 	f.DurationVar(&cfg.SnapshotEvery, "snapshot-every", dfs.DefaultSnapshotEvery, "with --bootstrap: how often the new cluster creates a snapshot; 0: never")
+	f.Uint32Var(&cfg.FormatLevel, "format-level", dfs.FormatLevel, "with --bootstrap: format level of the new cluster; a lower one lets masters of older versions join")
 	f.DurationVar(&cfg.RepairAfter, "repair-after", dfs.DefaultRepairAfter, "restore a chunk server's data on other servers after it has been down this long")
 	f.StringVar(&reserve, "reserve", "", "free space to keep on the disk, such as 2GiB; below it a master with room takes the lead (default: a twentieth, at most 1GiB)")
 	f.StringVar(&cfg.Zone, "zone", "", "zone of the machine: room, rack or data centre")
@@ -184,6 +186,8 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Ho
 	switch {
 	case cfg.Dir == "":
 		return cli.Usagef("--dir is missing: want a folder for the data")
+	case cfg.FormatLevel < meta.BaseLevel || cfg.FormatLevel > meta.Level:
+		return cli.Usagef("--format-level %d: want %d to %d", cfg.FormatLevel, meta.BaseLevel, meta.Level)
 	case cfg.Bootstrap && len(cfg.Join) > 0:
 		return cli.Usagef("--bootstrap makes a new cluster, --join enters one: choose one of them")
 	case cfg.BackupEvery <= 0:

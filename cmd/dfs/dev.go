@@ -183,7 +183,7 @@ func (d *dev) startServers(ctx context.Context) error {
 		if i > 0 {
 			cfg.Join = addrs[:1]
 		} else {
-			cfg.Bootstrap, cfg.SnapshotEvery = fresh, dfs.DefaultSnapshotEvery
+			cfg.Bootstrap, cfg.SnapshotEvery, cfg.FormatLevel = fresh, dfs.DefaultSnapshotEvery, dfs.FormatLevel
 		}
 		s, err := metaserver.Start(ctx, cfg)
 		if err != nil {

@@ -108,7 +108,7 @@ func (l *leadership) putArea(ctx context.Context, op *meta.PutArea) (meta.Reply,
 	for _, e := range op.Entries {
 		inos = append(inos, e.Ino)
 	}
-	if err := l.leases.change(ctx, 0, inos, false); err != nil {
+	if err := l.leases.changeKeeping(ctx, 0, inos, slices.Sorted(slices.Values(inos)), false); err != nil {
 		return meta.Reply{}, err
 	}
 	defer l.leases.done(inos, false)

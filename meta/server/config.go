@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -29,6 +31,9 @@ func (s *Server) Config(ctx context.Context, _ *adminpb.ConfigRequest) (*adminpb
 		if !is {
 			value = x.Default
 		}
+		if x.Name == levelSetting {
+			value, is = fmt.Sprint(s.node.Level()), s.node.Level() > meta.BaseLevel
+		}
 		out.Settings = append(out.Settings, &adminpb.Setting{Name: x.Name, Kind: x.Kind.String(), Value: value, Default: x.Default, Set: is, Text: x.Text})
 	}
 	return out, nil
@@ -36,7 +41,8 @@ func (s *Server) Config(ctx context.Context, _ *adminpb.ConfigRequest) (*adminpb
 
 // SetConfig changes a setting of the cluster. An empty value sets the default again.
 func (s *Server) SetConfig(ctx context.Context, req *adminpb.SetConfigRequest) (*adminpb.SetConfigReply, error) {
-	if s.leading.Load() == nil {
+	l := s.leading.Load()
+	if l == nil {
 		return nil, s.notReady()
 	}
 	x := dfs.FindSetting(req.Name)
@@ -50,9 +56,27 @@ func (s *Server) SetConfig(ctx context.Context, req *adminpb.SetConfigRequest) (
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
 	}
+	if x.Name == levelSetting {
+		return &adminpb.SetConfigReply{}, setLevel(ctx, l, x, value)
+	}
 	r, err := s.propose(ctx, &meta.SetConfig{Name: x.Name, Value: value})
 	if err == nil && r.Errno != dfs.OK {
 		err = r.Errno
 	}
 	return &adminpb.SetConfigReply{}, s.failure(err)
+}
+
+// levelSetting shows and raises the level of the state. It has no row of its own.
+const levelSetting = "format-level"
+
+// setLevel raises the level for an admin.
+func setLevel(ctx context.Context, l *leadership, x *dfs.Setting, value string) error {
+	level, err := x.Parse(cmp.Or(value, x.Default))
+	if err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
+	if has := l.s.node.Level(); uint32(level) < has {
+		return status.Errorf(codes.FailedPrecondition, "the metadata has format level %d, and a level never falls", has)
+	}
+	return l.s.failure(l.need(ctx, uint32(level)))
 }

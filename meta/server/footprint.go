@@ -9,7 +9,7 @@ import (
 )
 
 // exclude begins changes by a session that it did not make under leases. Until done, no other session has a lease
-// on the returned inodes.
+// on the returned inodes, except a page lease on a file whose bytes stay.
 func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, commands []meta.Command, wanted []uint64) (inos []dfs.Ino, done func(), err error) {
 	names, victims, inos := footprint(commands)
 	if len(inos) == 0 {
@@ -18,6 +18,7 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 	if err := l.recallUnsent(ctx, session, inos...); err != nil {
 		return nil, nil, err
 	}
+	same := sameBytes(commands, inos)
 	if inos, err = l.withWanted(inos, wanted); err != nil {
 		return nil, nil, err
 	}
@@ -26,7 +27,7 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 		return nil, nil, err
 	}
 	guard := slices.ContainsFunc(commands, guards)
-	if err := l.leases.change(ctx, session, inos, guard); err != nil {
+	if err := l.leases.changeKeeping(ctx, session, inos, same, guard); err != nil {
 		unlock()
 		return nil, nil, err
 	}
@@ -52,7 +53,8 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 		return nil
 	})
 	if err == nil && len(children) > 0 {
-		err = l.leases.change(ctx, session, children, false)
+		slices.Sort(children)
+		err = l.leases.changeKeeping(ctx, session, children, children, false)
 	}
 	if err != nil {
 		done()
@@ -107,6 +109,28 @@ func guards(c meta.Command) bool {
 		return op.Into != 0
 	}
 	return false
+}
+
+// sameBytes returns those of the inodes whose bytes and size the commands leave as they are.
+func sameBytes(commands []meta.Command, inos []dfs.Ino) []dfs.Ino {
+	written := map[dfs.Ino]bool{}
+	for i := range commands {
+		switch op := commands[i].Op.(type) {
+		case *meta.Create, *meta.Link, *meta.Unlink, *meta.Rmdir, *meta.Rename, *meta.SetXattr, *meta.RemoveXattr, *meta.SetPolicy, *meta.Untrash:
+		case *meta.SetAttr:
+			if op.Size != nil {
+				written[present(op.Ino)] = true
+			}
+		case *meta.CopyRange:
+			written[present(op.To)] = true
+		default:
+			_, _, all := footprint(commands[i : i+1])
+			for _, ino := range all {
+				written[ino] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(inos), func(ino dfs.Ino) bool { return written[ino] })
 }
 
 // footprint returns the names and inodes that commands concern. victims are the names whose inodes change too.

@@ -194,7 +194,7 @@ func (l *leadership) takeOver() error {
 		if err := s.carry(l.ctx, &meta.Bootstrap{Cluster: s.clusterID(), Buckets: s.cfg.Buckets}); err != nil {
 			return err
 		}
-		if err := l.raiseOnce(l.ctx, min(s.cfg.Level, meta.BaseLevel)); err != nil { // this master is the only member
+		if err := l.raiseOnce(l.ctx, min(s.cfg.Level, max(s.cfg.FormatLevel, meta.BaseLevel))); err != nil { // this master is the only member
 			return err
 		}
 		if s.cfg.SnapshotEvery > 0 {

@@ -71,11 +71,21 @@ type lease struct {
 	exclusive bool
 	serial    uint64
 	recalled  time.Time // since when the leader wants it back; zero: it does not
-	downgrade bool      // a shared lease may stay
+	stays     stays     // what the session may keep of a recalled lease
+	pagesOnly bool      // a page lease: it covers the bytes in the kernel of the session, and no attributes
 	passed    bool      // a read has passed a change of permissions: the leader recalls the lease again
 	second    bool      // it has done so
 	acquired  bool      // the last grant was by acquire
 }
+
+// stays is what may stay of a recalled lease. The less stays, the smaller the value.
+type stays uint8
+
+const (
+	staysNothing stays = iota
+	staysPages         // a page lease
+	staysShared        // a shared lease
+)
 
 // leaseEntry has all leases on one inode, and the changes of it that are under way.
 type leaseEntry struct {
@@ -164,7 +174,7 @@ func (t *leaseTable) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must b
 		h = le.add(s, ino)
 	}
 	t.serial++ // a return of an earlier grant must not end this one
-	h.serial, h.acquired = t.serial, false
+	h.serial, h.acquired, h.pagesOnly = t.serial, false, false
 	if len(le.leases) == 1 && (must || h.exclusive || !le.contested()) {
 		h.exclusive = true
 	}
@@ -216,7 +226,7 @@ func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard t
 		ino = present(ino)
 		if le := t.inodes[ino]; le != nil {
 			if h := le.exclusive(session); h != nil {
-				t.recallLocked(ino, le, h, true)
+				t.recallLocked(ino, le, h, staysShared)
 			}
 		}
 	}
@@ -316,11 +326,17 @@ func (t *leaseTable) noteUncoveredLocked(s *session, ino dfs.Ino, le *leaseEntry
 // +checklocks:t.mu
 func (t *leaseTable) coverLocked(ino dfs.Ino, le *leaseEntry) {
 	for _, s := range le.uncovered {
-		if s.state != sessionAttached || s.leases[ino] != nil || !time.Now().Before(s.until) {
+		if s.state != sessionAttached || !time.Now().Before(s.until) {
 			continue // a recall would end a session that is silent
 		}
+		h := s.leases[ino]
+		if h == nil {
+			h = le.add(s, ino)
+		} else if !h.pagesOnly || !h.recalled.IsZero() {
+			continue
+		}
 		t.serial++
-		le.add(s, ino).serial = t.serial
+		h.serial, h.pagesOnly = t.serial, false
 	}
 	le.uncovered = nil
 }
@@ -372,6 +388,11 @@ func (le *leaseEntry) exclusive(but dfs.SessionID) *lease {
 // change begins a change of inodes by a session. When it returns, no other session has a lease on them, and none
 // gets one until done. guard says that the change may concern permissions.
 func (t *leaseTable) change(ctx context.Context, session dfs.SessionID, inos []dfs.Ino, guard bool) error {
+	return t.changeKeeping(ctx, session, inos, nil, guard)
+}
+
+// changeKeeping is change, but other sessions may keep page leases on the inodes in sameBytes, which is sorted.
+func (t *leaseTable) changeKeeping(ctx context.Context, session dfs.SessionID, inos, sameBytes []dfs.Ino, guard bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, ino := range inos {
@@ -387,9 +408,13 @@ func (t *leaseTable) change(ctx context.Context, session dfs.SessionID, inos []d
 		var last *leaseEntry
 		for _, ino := range inos {
 			le := t.entryLocked(ino)
+			may := staysNothing
+			if _, same := slices.BinarySearch(sameBytes, ino); same {
+				may = staysPages
+			}
 			for _, h := range le.leases {
-				if h.session.id != session {
-					t.recallLocked(ino, le, h, false)
+				if h.session.id != session && (may == staysNothing || !h.pagesOnly || !h.recalled.IsZero()) {
+					t.recallLocked(ino, le, h, may)
 					last = le
 				}
 			}

@@ -553,3 +553,52 @@ func TestReadUnderARecalledLeaseGetsASecondRecall(t *testing.T) {
 		}
 	})
 }
+
+// A page lease stays over changes of attributes. It keeps the lease of others shared, and a change of the bytes recalls it.
+func TestPageLeaseIsRecalledOnlyForBytes(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		lt, inos := table(t, 1, 2), []dfs.Ino{7}
+		recalled := func(sameBytes bool) []*metapb.Returned {
+			t.Helper()
+			recalls := lt.unsentRecalls(lt.attached(1))
+			if len(recalls) != 1 || recalls[0].SameBytes != sameBytes {
+				t.Fatalf("recalled %v", recalls)
+			}
+			return []*metapb.Returned{{Ino: 7, Serial: recalls[0].Serial, KeepsPages: true}}
+		}
+		attributes := func(guard bool) func() bool {
+			return begins(func() { _ = lt.changeKeeping(t.Context(), 2, inos, inos, guard) })
+		}
+		read(t, lt, 1)
+		done := attributes(false)
+		if done() {
+			t.Fatal("the change began while another session has a lease")
+		}
+		if lt.takeBack(1, recalled(true)); !done() {
+			t.Fatal("a page lease holds up a change of attributes")
+		}
+		if lt.grantChanged(2, inos, true); mode(lt, 2) != "shared" {
+			t.Errorf("beside a page lease, the other session has %q", mode(lt, 2))
+		}
+		read(t, lt, 1) // a reply without a lease
+		lt.done(inos, false)
+		if !attributes(false)() {
+			t.Fatal("the second change needs a recall")
+		}
+		lt.done(inos, false)
+		if done = attributes(true); done() {
+			t.Fatal("a change of permissions has not waited for the reply without a lease")
+		}
+		back := recalled(true)
+		bytes := begins(func() { _ = lt.change(t.Context(), 2, inos, false) })
+		bytes()
+		if lt.takeBack(1, back); bytes() {
+			t.Fatal("the bytes change although a session keeps its pages")
+		}
+		back = recalled(false)
+		back[0].KeepsPages = false
+		if lt.takeBack(1, back); !bytes() || !done() {
+			t.Fatal("the changes do not begin")
+		}
+	})
+}

@@ -166,3 +166,35 @@ func replace(t testing.TB, network *rpc.MemNetwork, s *Server, level uint32) *Se
 	}
 	return again(t, network, s, level)
 }
+
+// An admin raises the level by the setting, once all masters know it.
+func TestAdminRaisesTheLevel(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		network := rpc.NewMemNetwork()
+		first := startMaster(t, on(t, network))
+		leads(t, first)
+		second := startMaster(t, func(c *Config) {
+			c.Name, c.Bootstrap, c.Join, c.Level = "master-2", false, []string{first.Addr()}, meta.Level-1
+		}, on(t, network))
+		voters(t, first, 2)
+		set := func(level uint32) error {
+			leader := first
+			if second.Leading() {
+				leader = second
+			}
+			_, err := leader.SetConfig(t.Context(), &adminpb.SetConfigRequest{Name: levelSetting, Value: fmt.Sprint(level)})
+			return err
+		}
+		if err := set(meta.Level); status.Code(err) != codes.FailedPrecondition || first.node.Level() != meta.BaseLevel {
+			t.Errorf("beside an older master: level %d, %v", first.node.Level(), err)
+		}
+		second = replace(t, network, second, meta.Level)
+		eventually(t, "the newest level", func() error { return set(meta.Level) })
+		if time.Sleep(time.Second); first.node.Level() != meta.Level || second.node.Level() != meta.Level {
+			t.Errorf("levels %d and %d", first.node.Level(), second.node.Level())
+		}
+		if err := set(meta.BaseLevel); status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("a lower level: %v", err)
+		}
+	})
+}

@@ -15,20 +15,20 @@ import (
 	"dfs/rpc"
 )
 
-// recallLocked asks a session to return a lease, or to downgrade it.
+// recallLocked asks a session to return a lease, or a part of it.
 //
 // +checklocks:t.mu
-func (t *leaseTable) recallLocked(ino dfs.Ino, le *leaseEntry, h *lease, share bool) {
-	if !h.recalled.IsZero() && (share || !h.downgrade) {
+func (t *leaseTable) recallLocked(ino dfs.Ino, le *leaseEntry, h *lease, may stays) {
+	if !h.recalled.IsZero() && may >= h.stays {
 		return // asked already, for as much
 	}
-	if h.exclusive || !share {
+	if h.exclusive || may != staysShared {
 		le.conflictUntil = time.Now().Add(conflictPause)
 	}
 	if h.recalled.IsZero() {
 		h.recalled = time.Now()
 	}
-	h.downgrade = share
+	h.stays = may
 	h.session.recalls[ino] = h
 	delete(h.session.sentRecalls, ino)
 	h.session.wake.Wake()
@@ -95,7 +95,7 @@ func (t *leaseTable) awaitDowngradeLocked(ctx context.Context, session dfs.Sessi
 		if h == nil {
 			return nil
 		}
-		t.recallLocked(ino, le, h, true)
+		t.recallLocked(ino, le, h, staysShared)
 		le.reads++
 		err := t.waitLocked(ctx, le)
 		if le.reads--; le.reads == 0 && (err != nil || le.exclusive(session) == nil) {
@@ -122,17 +122,12 @@ func (t *leaseTable) takeBack(session dfs.SessionID, returned []*metapb.Returned
 		if h == nil || h.serial != r.Serial {
 			continue // of an earlier grant
 		}
-		if r.Shared && (h.recalled.IsZero() || h.downgrade) {
-			h.exclusive, h.recalled, h.downgrade = false, time.Time{}, false
-			delete(s.recalls, ino)
-			delete(s.sentRecalls, ino)
-			if le := t.inodes[ino]; le != nil {
-				t.signalLocked(ino, le)
-			}
+		if r.Shared && (h.recalled.IsZero() || h.stays == staysShared) {
+			t.settleLocked(ino, h)
 			continue
 		}
-		if r.Shared {
-			continue // another recall, which is on its way, wants all of it
+		if r.Shared || r.KeepsPages && !h.recalled.IsZero() && h.stays == staysNothing {
+			continue // another recall, which is on its way, wants more of it
 		}
 		if h.passed {
 			t.serial++
@@ -141,10 +136,27 @@ func (t *leaseTable) takeBack(session dfs.SessionID, returned []*metapb.Returned
 			t.signalLocked(ino, t.entryLocked(ino))
 			continue
 		}
+		if r.KeepsPages {
+			h.pagesOnly, h.second, h.acquired = true, false, false
+			t.settleLocked(ino, h)
+			continue
+		}
 		if r.KeepsNames {
 			t.missed.begin(ino, session, r.Serial)
 		}
 		t.removeLocked(ino, h)
+	}
+}
+
+// settleLocked ends the recall of a lease of which a part stays.
+//
+// +checklocks:t.mu
+func (t *leaseTable) settleLocked(ino dfs.Ino, h *lease) {
+	h.exclusive, h.recalled, h.stays = false, time.Time{}, staysNothing
+	delete(h.session.recalls, ino)
+	delete(h.session.sentRecalls, ino)
+	if le := t.inodes[ino]; le != nil {
+		t.signalLocked(ino, le)
 	}
 }
 
@@ -166,7 +178,10 @@ func (t *leaseTable) unsentRecalls(s *session) []*metapb.Lease {
 	for ino, h := range s.recalls {
 		if s.sentRecalls[ino] != h.serial {
 			s.sentRecalls[ino] = h.serial
-			out = append(out, &metapb.Lease{Ino: uint64(ino), Exclusive: h.downgrade, Serial: h.serial, Contested: h.acquired, Queued: t.queuedLocked(ino)})
+			out = append(out, &metapb.Lease{
+				Ino: uint64(ino), Exclusive: h.stays == staysShared, SameBytes: h.stays == staysPages, Serial: h.serial,
+				Contested: h.acquired, Queued: t.queuedLocked(ino),
+			})
 		}
 	}
 	slices.SortFunc(out, func(a, b *metapb.Lease) int { return cmp.Compare(a.Ino, b.Ino) })

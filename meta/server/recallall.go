@@ -104,7 +104,7 @@ func (t *leaseTable) askFlushLocked(s *session, number uint64) map[dfs.Ino]*leas
 	recalled := map[dfs.Ino]*lease{}
 	for ino, h := range s.leases {
 		if h.exclusive {
-			t.recallLocked(ino, t.entryLocked(ino), h, true)
+			t.recallLocked(ino, t.entryLocked(ino), h, staysShared)
 			recalled[ino] = h
 		}
 	}

@@ -67,6 +67,7 @@ type Config struct {
 	Reserve    uint64 // bytes of its disk below which the metadata may not grow; 0: a twentieth, at most 1 GiB
 
 	SnapshotEvery time.Duration // the setting snapshot-every of the new cluster, with Bootstrap; 0: no schedule
+	FormatLevel   uint32        // of the new cluster, with Bootstrap; 0: meta.BaseLevel
 
 	Security Security    // of the new cluster, with Bootstrap
 	Token    *auth.Token // of the cluster to join; nil: none

@@ -154,7 +154,7 @@ func (t *leaseTable) idle(id dfs.SessionID) time.Duration {
 // session, and when the session has kept a recalled lease for too long.
 //
 // An awaited session keeps its exclusive leases on the files in keep, which have unwritten bytes, and gets shared ones
-// on the folders in named, of which its kernel has names. All other leases of the last leader are revoked.
+// on the inodes in named, of which its kernel has names or pages. All other leases of the last leader are revoked.
 func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (valid time.Duration, kept []*metapb.Lease) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -183,7 +183,7 @@ func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (valid time.
 		}
 	}
 	for _, ino := range named {
-		if h := s.leases[dfs.Ino(ino)]; h != nil {
+		if h := s.leases[dfs.Ino(ino)]; h != nil && !h.pagesOnly {
 			kept = append(kept, t.toProtoLocked(dfs.Ino(ino), h))
 		}
 	}

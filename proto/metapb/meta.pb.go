@@ -203,7 +203,8 @@ type Attr struct {
 	Change        uint64                 `protobuf:"varint,14,opt,name=change,proto3" json:"change,omitempty"`
 	Flags         uint32                 `protobuf:"varint,15,opt,name=flags,proto3" json:"flags,omitempty"`
 	XattrBytes    uint32                 `protobuf:"varint,16,opt,name=xattr_bytes,json=xattrBytes,proto3" json:"xattr_bytes,omitempty"`
-	Area          uint64                 `protobuf:"varint,17,opt,name=area,proto3" json:"area,omitempty"` // the nearest folder, from the inode itself up, that certificates can be limited to; 0: there is none
+	Area          uint64                 `protobuf:"varint,17,opt,name=area,proto3" json:"area,omitempty"`       // the nearest folder, from the inode itself up, that certificates can be limited to; 0: there is none
+	Written       uint64                 `protobuf:"varint,18,opt,name=written,proto3" json:"written,omitempty"` // of a file: change as of the last change of its bytes or size. Older masters send 0, which means change
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -353,6 +354,13 @@ func (x *Attr) GetXattrBytes() uint32 {
 func (x *Attr) GetArea() uint64 {
 	if x != nil {
 		return x.Area
+	}
+	return 0
+}
+
+func (x *Attr) GetWritten() uint64 {
+	if x != nil {
+		return x.Written
 	}
 	return 0
 }
@@ -620,11 +628,12 @@ type Lease struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
 	Exclusive     bool                   `protobuf:"varint,2,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
-	Serial        uint64                 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`       // number of the grant
-	Attr          *Attr                  `protobuf:"bytes,4,opt,name=attr,proto3" json:"attr,omitempty"`            // as of the grant; may be missing
-	Unlocked      bool                   `protobuf:"varint,5,opt,name=unlocked,proto3" json:"unlocked,omitempty"`   // exclusive leases: no other session has a lock on the file or waits for one
-	Contested     bool                   `protobuf:"varint,6,opt,name=contested,proto3" json:"contested,omitempty"` // the leader has just recalled a lease on the inode. In a Recall: it was granted as a turn, whose reply may come later
-	Queued        bool                   `protobuf:"varint,7,opt,name=queued,proto3" json:"queued,omitempty"`       // in a Recall: another session waits for a turn
+	Serial        uint64                 `protobuf:"varint,3,opt,name=serial,proto3" json:"serial,omitempty"`                        // number of the grant
+	Attr          *Attr                  `protobuf:"bytes,4,opt,name=attr,proto3" json:"attr,omitempty"`                             // as of the grant; may be missing
+	Unlocked      bool                   `protobuf:"varint,5,opt,name=unlocked,proto3" json:"unlocked,omitempty"`                    // exclusive leases: no other session has a lock on the file or waits for one
+	Contested     bool                   `protobuf:"varint,6,opt,name=contested,proto3" json:"contested,omitempty"`                  // the leader has just recalled a lease on the inode. In a Recall: it was granted as a turn, whose reply may come later
+	Queued        bool                   `protobuf:"varint,7,opt,name=queued,proto3" json:"queued,omitempty"`                        // in a Recall: another session waits for a turn
+	SameBytes     bool                   `protobuf:"varint,8,opt,name=same_bytes,json=sameBytes,proto3" json:"same_bytes,omitempty"` // in a Recall: the change leaves the bytes as they are, so the session may keep a page lease
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -704,6 +713,13 @@ func (x *Lease) GetContested() bool {
 func (x *Lease) GetQueued() bool {
 	if x != nil {
 		return x.Queued
+	}
+	return false
+}
+
+func (x *Lease) GetSameBytes() bool {
+	if x != nil {
+		return x.SameBytes
 	}
 	return false
 }
@@ -1316,6 +1332,7 @@ type Returned struct {
 	Shared        bool                   `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`                           // the session keeps a shared lease
 	Open          bool                   `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`                               // the session has the inode open
 	KeepsNames    bool                   `protobuf:"varint,5,opt,name=keeps_names,json=keepsNames,proto3" json:"keeps_names,omitempty"` // of a folder: the client will ask which names it has missed (GetAttrRequest.names_of)
+	KeepsPages    bool                   `protobuf:"varint,6,opt,name=keeps_pages,json=keepsPages,proto3" json:"keeps_pages,omitempty"` // after same_bytes: the session keeps a page lease, which only a change of the bytes recalls
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1381,6 +1398,13 @@ func (x *Returned) GetOpen() bool {
 func (x *Returned) GetKeepsNames() bool {
 	if x != nil {
 		return x.KeepsNames
+	}
+	return false
+}
+
+func (x *Returned) GetKeepsPages() bool {
+	if x != nil {
+		return x.KeepsPages
 	}
 	return false
 }
@@ -8328,7 +8352,7 @@ const file_meta_proto_rawDesc = "" +
 	"meta.proto\x12\vdfs.meta.v1\",\n" +
 	"\x04Time\x12\x10\n" +
 	"\x03sec\x18\x01 \x01(\x03R\x03sec\x12\x12\n" +
-	"\x04nsec\x18\x02 \x01(\rR\x04nsec\"\xc3\x03\n" +
+	"\x04nsec\x18\x02 \x01(\rR\x04nsec\"\xdd\x03\n" +
 	"\x04Attr\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x14\n" +
@@ -8348,7 +8372,8 @@ const file_meta_proto_rawDesc = "" +
 	"\x05flags\x18\x0f \x01(\rR\x05flags\x12\x1f\n" +
 	"\vxattr_bytes\x18\x10 \x01(\rR\n" +
 	"xattrBytes\x12\x12\n" +
-	"\x04area\x18\x11 \x01(\x04R\x04area\"\\\n" +
+	"\x04area\x18\x11 \x01(\x04R\x04area\x12\x18\n" +
+	"\awritten\x18\x12 \x01(\x04R\awritten\"\\\n" +
 	"\x04Cred\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x16\n" +
@@ -8368,7 +8393,7 @@ const file_meta_proto_rawDesc = "" +
 	"leaderAddr\"-\n" +
 	"\aIDRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xc8\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xe7\x01\n" +
 	"\x05Lease\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x12\x16\n" +
@@ -8376,7 +8401,9 @@ const file_meta_proto_rawDesc = "" +
 	"\x04attr\x18\x04 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x1a\n" +
 	"\bunlocked\x18\x05 \x01(\bR\bunlocked\x12\x1c\n" +
 	"\tcontested\x18\x06 \x01(\bR\tcontested\x12\x16\n" +
-	"\x06queued\x18\a \x01(\bR\x06queued\"*\n" +
+	"\x06queued\x18\a \x01(\bR\x06queued\x12\x1d\n" +
+	"\n" +
+	"same_bytes\x18\b \x01(\bR\tsameBytes\"*\n" +
 	"\x0eRecallsRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\"\xce\x02\n" +
 	"\x06Recall\x12*\n" +
@@ -8425,14 +8452,16 @@ const file_meta_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
 	"\x06leases\x18\x02 \x03(\v2\x15.dfs.meta.v1.ReturnedR\x06leases\x12\x18\n" +
 	"\aflushed\x18\x03 \x01(\x04R\aflushed\x12\x18\n" +
-	"\asettled\x18\x04 \x01(\x04R\asettled\"\x81\x01\n" +
+	"\asettled\x18\x04 \x01(\x04R\asettled\"\xa2\x01\n" +
 	"\bReturned\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\x04R\x06serial\x12\x16\n" +
 	"\x06shared\x18\x03 \x01(\bR\x06shared\x12\x12\n" +
 	"\x04open\x18\x04 \x01(\bR\x04open\x12\x1f\n" +
 	"\vkeeps_names\x18\x05 \x01(\bR\n" +
-	"keepsNames\"\r\n" +
+	"keepsNames\x12\x1f\n" +
+	"\vkeeps_pages\x18\x06 \x01(\bR\n" +
+	"keepsPages\"\r\n" +
 	"\vReturnReply\"<\n" +
 	"\x0eAcquireRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +

@@ -266,7 +266,7 @@ func (c *Cluster) startMaster(m *master) {
 		cfg.Segment = memSegment
 	}
 	if _, err := fs.Stat(m.dir); m == c.masters[0] && errors.Is(err, os.ErrNotExist) {
-		cfg.Bootstrap = true
+		cfg.Bootstrap, cfg.FormatLevel = true, dfs.FormatLevel
 	} else if m != c.masters[0] {
 		cfg.Join = []string{c.masters[0].addr, c.masters[min(1, len(c.masters)-1)].addr}
 	}

@@ -148,7 +148,7 @@ func same(rt *rapid.T, ctx context.Context, clients []*client.FS, ino dfs.Ino) {
 		return
 	}
 	// Before the commit, the space that the bytes take is not known.
-	a.Alloc, a.Change = b.Alloc, b.Change
+	a.Alloc, a.Change, a.Written = b.Alloc, b.Change, b.Written
 	if a != b {
 		rt.Fatalf("inode %d: one says %+v, the other %+v", ino, a, b)
 	}

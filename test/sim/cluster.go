@@ -197,7 +197,7 @@ func (c *cluster) startMaster(d *daemon, l net.Listener, t memberlist.Transport)
 		Security: c.security.mode, Token: c.security.token,
 	}
 	if _, err := d.disk.Stat("/data"); err != nil && !d.joins {
-		cfg.Bootstrap = true
+		cfg.Bootstrap, cfg.FormatLevel = true, dfs.FormatLevel
 	}
 	for _, o := range c.masters {
 		if o != d && !cfg.Bootstrap {

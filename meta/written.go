@@ -1,0 +1,14 @@
+package meta
+
+// writtenLevel is the level from which the row of a file has Attr.Written. Below it, Written is Change.
+const writtenLevel = 8
+
+// newBytes notes that the command changes the bytes or the size of a file.
+func (in *inode) newBytes() { in.Written = 0 }
+
+// settleWritten gives a file the version of its bytes. The command must have made its last change of the inode.
+func (tx *tx) settleWritten(in *inode) {
+	if in.IsFile() && (in.Written == 0 || tx.memo.level < writtenLevel) {
+		in.Written = in.Change
+	}
+}
