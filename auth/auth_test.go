@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -156,6 +157,17 @@ func TestTokenInAllForms(t *testing.T) {
 		if got := c.token.Renews(c.ring); got != c.want {
 			t.Errorf("%v renews %v: %v", c.token, c.ring.All(), got)
 		}
+	}
+	for _, form := range []string{`"%s@a"`, `'%s'@a`, "\ufeff%s@a\r\n"} {
+		if got, addresses, err := CutToken(fmt.Sprintf(form, strings.ToUpper(text))); err != nil || got == nil || *got != want || addresses != "a" {
+			t.Errorf("%q: got %v, %q, %v", form, got, addresses, err)
+		}
+	}
+	if got, addresses, err := CutToken("dfs1-ib,dfs2-ib"); got != nil || addresses != "dfs1-ib,dfs2-ib" || err != nil {
+		t.Errorf("a host whose name begins like a token: %v, %q, %v", got, addresses, err)
+	}
+	if _, _, err := CutToken("a," + text + "@b"); err == nil || strings.Contains(err.Error(), text[10:]) {
+		t.Errorf("a token behind an address: %v", err)
 	}
 	if _, _, err := CutToken(text); err == nil {
 		t.Error("a token without addresses is accepted")

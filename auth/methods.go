@@ -2,7 +2,8 @@ package auth
 
 import "strings"
 
-// methods has the roles that may call each method. An admin may call what a mount may, and a master everything.
+// methods has the roles that may call each method. An admin may call what a mount may, and a master everything. A chunk
+// server may see the state of the cluster, because root of its machine has no other certificate.
 var methods = map[string][]Role{
 	"/dfs.auth.v1.Auth/Describe":    {Stranger, Mount, Chunk, Viewer, Admin},
 	"/dfs.auth.v1.Auth/Join":        {Stranger, Mount, Chunk, Viewer, Admin},
@@ -73,11 +74,11 @@ var methods = map[string][]Role{
 	"/dfs.chunk.v1.Chunk/Backups":   {Admin},
 	"/dfs.chunk.v1.Chunk/GetBackup": {Admin},
 
-	"/dfs.admin.v1.Admin/Status":         {Viewer, Admin},
+	"/dfs.admin.v1.Admin/Status":         {Chunk, Viewer, Admin},
 	"/dfs.admin.v1.Admin/Where":          {Viewer, Admin},
 	"/dfs.admin.v1.Admin/Locks":          {Viewer, Admin},
-	"/dfs.admin.v1.Admin/Config":         {Viewer, Admin},
-	"/dfs.admin.v1.Admin/Jobs":           {Viewer, Admin},
+	"/dfs.admin.v1.Admin/Config":         {Chunk, Viewer, Admin},
+	"/dfs.admin.v1.Admin/Jobs":           {Chunk, Viewer, Admin},
 	"/dfs.admin.v1.Admin/AddMaster":      {Admin},
 	"/dfs.admin.v1.Admin/RemoveMaster":   {Admin},
 	"/dfs.admin.v1.Admin/SetServer":      {Admin},
@@ -99,8 +100,8 @@ var methods = map[string][]Role{
 	"/dfs.admin.v1.Admin/SetTrash":       {Admin},
 	"/dfs.admin.v1.Admin/SetQuota":       {Admin},
 	"/dfs.admin.v1.Admin/RestartTurn":    {Chunk, Admin},
-	"/dfs.admin.v1.Admin/Disks":          {Viewer, Admin},
-	"/dfs.admin.v1.Admin/PageLink":       {Viewer, Admin},
+	"/dfs.admin.v1.Admin/Disks":          {Chunk, Viewer, Admin},
+	"/dfs.admin.v1.Admin/PageLink":       {Chunk, Viewer, Admin},
 	"/dfs.admin.v1.Admin/Watch":          {Admin},
 }
 

@@ -7,7 +7,9 @@ import (
 	"encoding/hex"
 	"errors"
 	"hash/crc32"
+	"regexp"
 	"strings"
+	"unicode"
 
 	"dfs"
 )
@@ -85,17 +87,28 @@ func ParseToken(text string) (Token, error) {
 	return t, nil
 }
 
+// tokenLike matches the beginning of a token. The name of a host, such as dfs1-ib, does not match.
+var tokenLike = regexp.MustCompile(`(?i)dfs1-[0-9a-z]{24}`)
+
 // CutToken separates the token from the addresses of the masters, as in TOKEN@ADDRESS,ADDRESS. The token is nil if
-// there is none.
+// there is none. Quotes and a byte order mark around the text or the token do not count. No error shows the token.
 func CutToken(masters string) (t *Token, addresses string, err error) {
-	trimmed := strings.TrimSpace(masters)
-	if len(trimmed) < len(tokenPrefix) || !strings.EqualFold(trimmed[:len(tokenPrefix)], tokenPrefix) {
-		return nil, masters, nil
-	}
-	text, addresses, ok := strings.Cut(trimmed, "@")
-	if !ok {
+	trimmed := bare(masters)
+	text, addresses, cut := strings.Cut(trimmed, "@")
+	first := len(text) >= len(tokenPrefix) && strings.EqualFold(text[:len(tokenPrefix)], tokenPrefix)
+	switch {
+	case first && cut && !tokenLike.MatchString(addresses):
+		token, err := ParseToken(bare(text))
+		return &token, bare(addresses), err
+	case !tokenLike.MatchString(trimmed):
+		return nil, trimmed, nil
+	case first && !cut:
 		return nil, "", errors.New("no address follows the token: want TOKEN@ADDRESS")
 	}
-	token, err := ParseToken(text)
-	return &token, addresses, err
+	return nil, "", errors.New("want one token, before all addresses: TOKEN@ADDRESS,ADDRESS")
+}
+
+// bare removes what editors and shells leave around a text.
+func bare(text string) string {
+	return strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune("\"'`\ufeff“”‘’", r) })
 }

@@ -149,11 +149,11 @@ func (d *direct) request(ctx context.Context, key directKey, addr string) (*os.F
 	secret, known := d.secrets[key.server]
 	d.mu.Unlock()
 	name, want := rpc.FragmentFiles(d.fs.pool.Cluster(), key.server), rpc.FragmentKey(key.chunk, key.fragment)
-	file, err := rpc.OpenFile(ctx, name, append(want, secret...))
+	file, err := d.fs.pool.OpenFile(ctx, name, append(want, secret...))
 	if elsewhere := (*net.OpError)(nil); err == nil || known || errors.As(err, &elsewhere) {
 		return file, err
 	}
-	conn, err := d.fs.pool.Conn(addr)
+	conn, err := d.fs.pool.Conn(addr) // its handshake also proves which process the server is
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func (d *direct) request(ctx context.Context, key directKey, addr string) (*os.F
 	d.mu.Lock()
 	d.secrets[key.server] = r.Files
 	d.mu.Unlock()
-	return rpc.OpenFile(ctx, name, append(want, r.Files...))
+	return d.fs.pool.OpenFile(ctx, name, append(want, r.Files...))
 }
 
 // +checklocks:d.mu

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/internal/enroll"
 	"dfs/rpc"
@@ -50,3 +51,6 @@ func (fs *FS) followSecurity() {
 
 // Keys returns the certificates that the client uses, for a process that takes its place.
 func (fs *FS) Keys() *auth.Ring { return fs.cfg.Keys }
+
+// Restrictions returns what the masters refuse to this client: Config.Restrict, and what its certificate adds.
+func (fs *FS) Restrictions() dfs.Restrictions { return fs.cfg.Restrict }

@@ -13,6 +13,7 @@ import (
 // Connect mounts without serving: as root by mount(2), else by fusermount3. The file is the
 // connection to the kernel. The mount stays as long as a process has it open.
 func Connect(cfg Config) (*os.File, error) {
+	cfg.inherit()
 	f, err := connectSelf(cfg)
 	if errors.Is(err, unix.EPERM) {
 		f, err = connectHelper(cfg)

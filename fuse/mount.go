@@ -80,6 +80,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	cfg.inherit()
 	if cfg.Root == 0 {
 		cfg.Root = cfg.FS.Root()
 	}

@@ -208,8 +208,10 @@ func Host(ctx context.Context) string {
 }
 
 // HostName returns the machine that a call comes from, for people.
-func HostName(ctx context.Context) string {
-	host := Host(ctx)
+func HostName(ctx context.Context) string { return hostText(Host(ctx)) }
+
+// hostText turns what hostOf returns into text.
+func hostText(host string) string {
 	if ip := net.IP(host); len(host) == net.IPv4len || len(host) == net.IPv6len {
 		return ip.String()
 	}

@@ -1,12 +1,14 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -35,9 +37,20 @@ type Enroll struct {
 	// ReadFile reads the file with an admin's certificate that a master on this machine names. nil: none is read.
 	ReadFile func(name string) ([]byte, error)
 	Have     *auth.Ring // certificates that the program has, perhaps of other clusters
-	// Get sets Borrowed when it returns the keys of the admin on this machine. A master makes new ones at each start.
+	// MasterDirs are folders in which a master of this machine may keep its certificates. They count while it is down too.
+	MasterDirs []string
+	// NoAdmin makes a mount do without the rights of an admin, also where it can read the certificate of one.
+	NoAdmin bool
+
+	// Get sets Borrowed when it returns keys from the folder of a master on this machine. That master renews them.
 	Borrowed bool
 }
+
+// Files in the folder of a master, with certificates for root of its machine.
+const (
+	AdminFile = "admin.pem"
+	MountFile = "mount.pem"
+)
 
 // Times of Enroll.
 const (
@@ -49,6 +62,15 @@ const (
 
 // ErrNeedsToken says that a cluster lets in no program without a certificate.
 var ErrNeedsToken = errors.New("this cluster wants a certificate: run 'dfs auth token' on a machine of a master, and put the token before the address, as in TOKEN@ADDRESS")
+
+// ErrRefused matches the error of Get if the leader has refused the program or its token.
+var ErrRefused = errors.New("the masters refuse this program")
+
+// enrollRefusal is ErrRefused in the leader's words.
+type enrollRefusal string
+
+func (r enrollRefusal) Error() string        { return string(r) }
+func (r enrollRefusal) Is(target error) bool { return target == ErrRefused }
 
 // Results of one master.
 var (
@@ -103,7 +125,7 @@ func (e *Enroll) round(ctx context.Context) (keys *auth.Keys, final bool, err er
 		case errors.Is(err, ErrNeedsToken):
 			return nil, true, err
 		case !Retryable(err) && status.Code(err) != codes.Unknown:
-			return nil, true, errors.New(status.Convert(err).Message())
+			return nil, true, enrollRefusal(status.Convert(err).Message())
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
 	}
@@ -133,7 +155,7 @@ func (e *Enroll) at(ctx context.Context, addr string) (*auth.Keys, error) {
 		return nil, errPlain
 	}
 	have := e.Have.Of(dfs.ClusterID(about.Cluster))
-	if have != nil && !e.Token.Renews(auth.NewRing(have)) && (have.Role == e.Role || have.Role == auth.Admin && e.Token == nil) {
+	if have != nil && !e.Token.Renews(auth.NewRing(have)) && (have.Role == e.Role || have.Role == auth.Admin && e.Token == nil && !e.NoAdmin) {
 		if have.AuthorityID() == about.Authority {
 			return have, nil
 		}
@@ -143,23 +165,12 @@ func (e *Enroll) at(ctx context.Context, addr string) (*auth.Keys, error) {
 		}
 	}
 	if e.Token == nil {
-		if admin := e.localAdmin(ctx, about); admin != nil {
-			if e.Role == auth.Admin || e.Role == auth.Mount {
-				if admin.AuthorityID() != about.Authority {
-					return nil, Unavailable("the master on this machine has no certificate of the new authority yet")
-				}
-				e.Borrowed = true
-				return admin, nil
-			}
+		keys, admin, err := e.withoutToken(ctx, about, have)
+		if keys != nil || err != nil {
+			return keys, err
+		}
+		if admin != nil {
 			trust = auth.NewRing(admin).Client
-		} else if e.Role == auth.Admin && !about.Required {
-			return nil, errPlain // it works without one
-		} else if have != nil && have.AuthorityID() == about.Authority {
-			return have, nil // the masters say what it does not allow
-		} else if about.Required {
-			return nil, ErrNeedsToken
-		} else if about.Tokens {
-			return nil, errPlain // it works without one until it starts with a token
 		}
 	}
 	key, err := auth.NewKey()
@@ -184,6 +195,38 @@ func (e *Enroll) at(ctx context.Context, addr string) (*auth.Keys, error) {
 		return nil, err
 	}
 	return auth.NewKeys(key, reply.Certificate, reply.Authority)
+}
+
+// withoutToken returns the keys that a program without a token uses as they are. If there are none, the program joins:
+// by the keys of an admin, or as a stranger if those are nil too.
+func (e *Enroll) withoutToken(ctx context.Context, about *authpb.DescribeReply, have *auth.Keys) (keys, admin *auth.Keys, err error) {
+	valid := have != nil && have.AuthorityID() == about.Authority
+	admin, file := e.localAdmin(ctx, about)
+	switch {
+	case admin != nil && e.Role != auth.Admin && e.Role != auth.Mount:
+		return nil, admin, nil
+	case admin != nil:
+		keys = admin
+		if e.NoAdmin { // a master of an older version has no such file
+			keys = cmp.Or(e.read(filepath.Join(filepath.Dir(file), MountFile), auth.Mount), admin)
+		}
+		if keys.AuthorityID() != about.Authority {
+			return nil, nil, Unavailable("the master on this machine has no certificate of the new authority yet")
+		}
+		e.Borrowed = true
+		return keys, nil, nil
+	case valid && have.Role == auth.Admin:
+		return nil, have, nil
+	case e.Role == auth.Admin && !about.Required:
+		return nil, nil, errPlain // it works without one
+	case valid:
+		return have, nil, nil // the masters say what it does not allow
+	case about.Required:
+		return nil, nil, ErrNeedsToken
+	case about.Tokens:
+		return nil, nil, errPlain // it works without one until it starts with a token
+	}
+	return nil, nil, nil
 }
 
 // renew gets a certificate of the newest authority for keys that have an older one.
@@ -227,13 +270,19 @@ func (e *Enroll) describePlain(ctx context.Context, addr string) (*authpb.Descri
 	return nil, errPlain // an older version does not know the question
 }
 
-// localAdmin returns the keys of the admin, if a master of the cluster runs on this machine.
-func (e *Enroll) localAdmin(ctx context.Context, about *authpb.DescribeReply) *auth.Keys {
+// localAdmin returns the keys of the admin and their file, if this machine has a master of the cluster.
+func (e *Enroll) localAdmin(ctx context.Context, about *authpb.DescribeReply) (*auth.Keys, string) {
 	if e.ReadFile == nil || e.Dialer != nil {
-		return nil
+		return nil, ""
 	}
 	if about.AdminFile != "" {
-		return e.admin(about.AdminFile)
+		return e.read(about.AdminFile, auth.Admin), about.AdminFile
+	}
+	for _, dir := range e.MasterDirs {
+		file := filepath.Join(dir, AdminFile)
+		if k := e.read(file, auth.Admin); k != nil && k.AuthorityID() == about.Authority {
+			return k, file
+		}
 	}
 	// All at once: some may hang.
 	ctx, cancel := context.WithCancel(ctx)
@@ -248,20 +297,20 @@ func (e *Enroll) localAdmin(ctx context.Context, about *authpb.DescribeReply) *a
 	}
 	for range addrs {
 		if local := <-replies; local.GetCluster() == about.Cluster && local.GetAdminFile() != "" {
-			return e.admin(local.AdminFile)
+			return e.read(local.AdminFile, auth.Admin), local.AdminFile
 		}
 	}
-	return nil
+	return nil, ""
 }
 
-// admin returns the keys of an admin on this machine, if this process may read them.
-func (e *Enroll) admin(file string) *auth.Keys {
+// read returns the keys in a file of a master on this machine, if this process may read them.
+func (e *Enroll) read(file string, role auth.Role) *auth.Keys {
 	b, err := e.ReadFile(file)
 	if err != nil {
 		return nil
 	}
 	keys, err := auth.DecodeKeys(b)
-	if err != nil || keys.Role != auth.Admin {
+	if err != nil || keys.Role != role {
 		return nil
 	}
 	return keys

@@ -8,27 +8,35 @@ import (
 	"os"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 )
 
 // Limits of handing out files.
 const (
-	fileKeyMax  = 64              // bytes of a request
-	fileTimeout = 2 * time.Second // for one request
+	fileKeyMax   = 64              // bytes of a request
+	fileTimeout  = 2 * time.Second // for one request
+	strangersMax = 16              // requests of other users at once
 )
 
-// errStranger says that the other process belongs neither to root nor to the same user.
+// errStranger says that the other process belongs to another user, and is not known as a daemon.
 var errStranger = errors.New("the process at the other end belongs to another user")
 
-// FileServer hands out open files to processes of root or of the same user, on this machine and in the
-// same network namespace. It listens on an abstract socket, which has no file and ends with its owner.
+// FileServer hands out open files to processes on this machine and in the same network namespace. It listens on an
+// abstract socket, which has no file and ends with its owner.
 type FileServer struct {
 	listener *net.UnixListener
 	done     chan struct{}
 }
 
-// ServeFiles begins to hand out files under a name. open returns the file for a request. FileServer closes it.
+// ServeFiles begins to hand out files under a name, to root and to the same user. open returns the file for a request.
+// FileServer closes it.
 func ServeFiles(name string, open func(key []byte) (*os.File, error)) (*FileServer, error) {
+	return ServeFilesToAll(name, open, nil)
+}
+
+// ServeFilesToAll is ServeFiles for other users too. guarded answers their requests, and may run several times at once.
+func ServeFilesToAll(name string, open, guarded func(key []byte) (*os.File, error)) (*FileServer, error) {
 	l, err := net.ListenUnix("unixpacket", &net.UnixAddr{Name: "@" + name, Net: "unixpacket"})
 	if err != nil {
 		return nil, err
@@ -36,6 +44,9 @@ func ServeFiles(name string, open func(key []byte) (*os.File, error)) (*FileServ
 	s := &FileServer{listener: l, done: make(chan struct{})}
 	go func() { // ends with Close, which waits for it
 		defer close(s.done)
+		var others errgroup.Group // a silent one must not hold up the mount of root
+		others.SetLimit(strangersMax)
+		defer func() { _ = others.Wait() }() // they return nil
 		for {
 			conn, err := l.AcceptUnix()
 			if errors.Is(err, net.ErrClosed) {
@@ -45,8 +56,11 @@ func ServeFiles(name string, open func(key []byte) (*os.File, error)) (*FileServ
 				time.Sleep(10 * time.Millisecond) // the process may be out of file descriptors
 				continue
 			}
-			handOut(conn, open)
-			conn.Close()
+			if who, known := ownerOf(conn); known && who.familiar() {
+				handOut(conn, open)
+			} else if guarded == nil || !others.TryGo(func() error { handOut(conn, guarded); return nil }) {
+				conn.Close()
+			}
 		}
 	}()
 	return s, nil
@@ -61,10 +75,8 @@ func (s *FileServer) Close() error {
 
 // handOut answers one request with an empty packet and the file, or with the reason for a refusal.
 func handOut(conn *net.UnixConn, open func(key []byte) (*os.File, error)) {
+	defer conn.Close()
 	if err := conn.SetDeadline(time.Now().Add(fileTimeout)); err != nil {
-		return
-	}
-	if err := familiar(conn); err != nil {
 		return
 	}
 	key := make([]byte, fileKeyMax)
@@ -81,8 +93,17 @@ func handOut(conn *net.UnixConn, open func(key []byte) (*os.File, error)) {
 	_, _, _ = conn.WriteMsgUnix([]byte{0}, unix.UnixRights(int(f.Fd())), nil)
 }
 
-// OpenFile requests a file from the process that hands out files under a name.
+// OpenFile requests a file from the process that hands out files under a name. That must belong to root or to the same user.
 func OpenFile(ctx context.Context, name string, key []byte) (*os.File, error) {
+	return openFile(ctx, name, key, &neighbours{})
+}
+
+// OpenFile is the function OpenFile, and also trusts each daemon on this machine that the pool has connected to.
+func (p *Pool) OpenFile(ctx context.Context, name string, key []byte) (*os.File, error) {
+	return openFile(ctx, name, key, &p.neighbours)
+}
+
+func openFile(ctx context.Context, name string, key []byte, daemons *neighbours) (*os.File, error) {
 	ctx, cancel := context.WithTimeout(ctx, fileTimeout)
 	defer cancel()
 	var d net.Dialer
@@ -100,8 +121,8 @@ func OpenFile(ctx context.Context, name string, key []byte) (*os.File, error) {
 			return nil, err
 		}
 	}
-	if err := familiar(conn); err != nil {
-		return nil, err
+	if who, known := ownerOf(conn); !known || !who.familiar() && !daemons.has(who) {
+		return nil, errStranger
 	}
 	if _, err := conn.Write(key); err != nil {
 		return nil, err
@@ -125,23 +146,4 @@ func OpenFile(ctx context.Context, name string, key []byte) (*os.File, error) {
 		}
 	}
 	return nil, errors.New("the answer has no file")
-}
-
-// familiar checks which user the other process belongs to.
-func familiar(conn *net.UnixConn) error {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return err
-	}
-	var who *unix.Ucred
-	if cerr := raw.Control(func(fd uintptr) { who, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); cerr != nil {
-		return cerr
-	}
-	if err != nil {
-		return err
-	}
-	if who.Uid != 0 && int(who.Uid) != os.Geteuid() {
-		return errStranger
-	}
-	return nil
 }

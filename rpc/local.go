@@ -2,16 +2,20 @@ package rpc
 
 import (
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"dfs"
+	"dfs/auth"
 )
 
 // Between programs on one machine, encryption would cost a good part of the processor. There a daemon also listens on
@@ -19,8 +23,57 @@ import (
 // their identities by a TLS handshake on it. After that the bytes travel in clear text, because no other process can read
 // them.
 //
-// The server sends the first byte after the handshake. So neither end reads clear text as a part of the handshake.
-const goAhead = '!'
+// A handshake proves only who has sent the encrypted records. A process in between could pass them on, and then use the
+// clear text. So:
+//
+//  1. The handshake has a protocol name of its own, which both ends refuse over TCP.
+//  2. The server says within TLS which process it is.
+//  3. The client compares that with the process that the kernel names as the other end, and agrees within TLS.
+//  4. The server sends the first clear byte. So neither end reads clear text as a part of TLS.
+const (
+	localProtocol = "dfs-local"
+	goAhead       = '!'
+)
+
+// process identifies a process of this machine, as this one sees it.
+type process struct{ user, pid int }
+
+func self() process { return process{os.Geteuid(), os.Getpid()} }
+
+// overflowUser is what the kernel shows for each user that has no number in this namespace.
+const overflowUser = 65534
+
+// familiar reports whether the process can read the keys of this one anyway.
+func (p process) familiar() bool {
+	return p.user == 0 || p.user == os.Geteuid() && p.user != overflowUser
+}
+
+// claim returns what the process says about itself if it has the namespaces of this one. Numbers mean nothing without them.
+func (p process) claim() [sha256.Size]byte {
+	users, _ := os.Readlink("/proc/self/ns/user") // a kernel without such namespaces has no link
+	pids, _ := os.Readlink("/proc/self/ns/pid")
+	return sha256.Sum256(fmt.Appendf(nil, "%d %d %s %s", p.user, p.pid, users, pids))
+}
+
+// neighbours are the processes on this machine that have proved to be daemons of the cluster.
+type neighbours struct {
+	mu    sync.Mutex
+	known []process // +checklocks:mu — the newest last
+}
+
+func (n *neighbours) add(p process) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !slices.Contains(n.known, p) {
+		n.known = append(n.known[max(0, len(n.known)-localMax):], p)
+	}
+}
+
+func (n *neighbours) has(p process) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Contains(n.known, p)
+}
 
 func localName(addr string) string { return "@dfs/" + addr }
 
@@ -61,11 +114,6 @@ func dialLocal(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, err
 	if err != nil {
 		return nil, errNotLocal
 	}
-	if owner, known := ownerOf(conn); known && owner != 0 && owner != os.Geteuid() {
-		// This user could pass the handshake on to the daemon, and then read the clear text.
-		conn.Close()
-		return nil, fmt.Errorf("%w: the socket belongs to user %d", errNotLocal, owner)
-	}
 	widen(conn)
 	conn, err = meetLocal(ctx, conn, cfg)
 	if err != nil {
@@ -79,13 +127,7 @@ func meetLocal(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, e
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-	err := tls.Client(conn, cfg).HandshakeContext(ctx)
-	if err == nil {
-		b := make([]byte, 1)
-		if _, err = conn.Read(b); err == nil && b[0] != goAhead {
-			err = errors.New("it does not go on in clear text")
-		}
-	}
+	err := agree(ctx, conn, cfg)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -96,14 +138,70 @@ func meetLocal(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, e
 	return conn, nil
 }
 
+// agree carries out the client's steps.
+func agree(ctx context.Context, conn net.Conn, cfg *tls.Config) error {
+	cfg.NextProtos = append(cfg.NextProtos, localProtocol)
+	c := tls.Client(conn, cfg)
+	if err := c.HandshakeContext(ctx); err != nil {
+		return err
+	}
+	if c.ConnectionState().NegotiatedProtocol != localProtocol {
+		return errors.New("the daemon is of an older version")
+	}
+	var claim [sha256.Size]byte
+	if _, err := io.ReadFull(c, claim[:]); err != nil {
+		return err
+	}
+	if owner, known := ownerOf(conn); known && !owner.familiar() && claim != owner.claim() {
+		return fmt.Errorf("the socket belongs to process %d of user %d, which is not the daemon", owner.pid, owner.user)
+	}
+	if _, err := c.Write([]byte{goAhead}); err != nil {
+		return err
+	}
+	return awaitGoAhead(conn)
+}
+
+func awaitGoAhead(r io.Reader) error {
+	b := make([]byte, 1)
+	_, err := io.ReadFull(r, b)
+	if err == nil && b[0] != goAhead {
+		err = errors.New("it does not go on in clear text")
+	}
+	return err
+}
+
+// serverTLS returns the configuration for handshakes on the Unix socket, or for those over TCP. Each refuses the other kind.
+func serverTLS(ring *auth.Ring, local bool) *tls.Config {
+	cfg := ring.Server()
+	choose := cfg.GetConfigForClient
+	cfg.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if slices.Contains(hello.SupportedProtos, localProtocol) != local {
+			return nil, errors.New("the handshake is for another kind of socket") // an older client then uses TCP
+		}
+		c, err := choose(hello)
+		if err == nil && local {
+			c.NextProtos = []string{localProtocol}
+		}
+		return c, err
+	}
+	return cfg
+}
+
 // isLocal reports whether a connection came through a Unix socket.
 func isLocal(conn net.Conn) bool { return conn.LocalAddr().Network() == "unix" }
 
 // greetLocal is the server's side of meetLocal.
 func (s *Server) greetLocal(conn net.Conn) (callerInfo, error) {
 	in := &patient{Conn: conn, turns: s.turns}
-	c := tls.Server(in, s.ring.Server())
+	c := tls.Server(in, serverTLS(s.ring, true))
 	if err := in.handshake(c); err != nil {
+		return callerInfo{}, err
+	}
+	claim := self().claim()
+	if _, err := c.Write(claim[:]); err != nil {
+		return callerInfo{}, err
+	}
+	if err := awaitGoAhead(c); err != nil {
 		return callerInfo{}, err
 	}
 	_, err := conn.Write([]byte{goAhead})

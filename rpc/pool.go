@@ -32,15 +32,16 @@ var ErrClosed = errors.New("rpc: closed")
 // Pool keeps one connection for each address, for all callers in a process. It also keeps their cluster,
 // which is known from the start or learned from the first master that answers.
 type Pool struct {
-	dialer   Dialer
-	cluster  atomic.Uint64
-	identity atomic.Pointer[identity]  // nil: the calls name no daemon
-	ring     atomic.Pointer[auth.Ring] // nil: no connection is encrypted
-	clear    atomic.Bool               // daemons without a certificate are accepted
-	tcp      bool                      // the dialer is that of the machine
-	lookup   lookup                    // nil: the network has no names for several machines
-	done     chan struct{}
-	wg       sync.WaitGroup
+	dialer     Dialer
+	cluster    atomic.Uint64
+	identity   atomic.Pointer[identity]  // nil: the calls name no daemon
+	ring       atomic.Pointer[auth.Ring] // nil: no connection is encrypted
+	clear      atomic.Bool               // daemons without a certificate are accepted
+	tcp        bool                      // the dialer is that of the machine
+	lookup     lookup                    // nil: the network has no names for several machines
+	neighbours neighbours
+	done       chan struct{}
+	wg         sync.WaitGroup
 
 	mu     sync.Mutex
 	conns  map[target]*pooled

@@ -194,6 +194,13 @@ func Admit(m *dfs.ClusterMap, caller auth.Identity, method string) error {
 		return status.Error(codes.Unauthenticated, ErrNeedsToken.Error())
 	case caller.Role != auth.Stranger && m.Revoked(caller.ID):
 		return ErrRevoked
+	case !caller.Role.MayCall(method) && auth.Admin.MayCall(method):
+		role := auth.Admin
+		if auth.Viewer.MayCall(method) {
+			role = auth.Viewer
+		}
+		return status.Errorf(codes.PermissionDenied, "the certificate of a %s does not allow %s: run this as root on a machine of a master, or run 'dfs auth token --role %s' there, and give --masters TOKEN@ADDRESS once",
+			caller.Role, auth.ShortMethod(method), role)
 	case !caller.Role.MayCall(method):
 		return status.Errorf(codes.PermissionDenied, "the certificate of a %s does not allow %s", caller.Role, auth.ShortMethod(method))
 	}

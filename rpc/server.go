@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -39,7 +40,8 @@ type Server struct {
 
 	mu     sync.Mutex
 	lines  map[*line]struct{}
-	peers  map[net.Conn]visitor // of each connection
+	peers  map[net.Conn]visitor     // of each connection
+	met    map[auth.Identity]string // see Met
 	closed bool
 }
 
@@ -47,6 +49,7 @@ type Server struct {
 type visitor struct {
 	callerInfo
 	known bool   // the handshake is over
+	host  string // for people
 	leave func() // ends the account of the connection
 }
 
@@ -62,7 +65,7 @@ type method struct {
 
 // NewServer returns a server with ServerOptions. Services register with it as with a grpc.Server.
 func NewServer(cluster func() dfs.ClusterID, anonymous ...string) *Server {
-	s := &Server{check: newClusterCheck(cluster, anonymous), methods: map[string]method{}, lines: map[*line]struct{}{}, connections: newConnections(), joining: newJoining(), peers: map[net.Conn]visitor{}, turns: make(turns, handshakesMax)}
+	s := &Server{check: newClusterCheck(cluster, anonymous), methods: map[string]method{}, lines: map[*line]struct{}{}, connections: newConnections(), joining: newJoining(), peers: map[net.Conn]visitor{}, met: map[auth.Identity]string{}, turns: make(turns, handshakesMax)}
 	s.memory = &memory{most: hostBytesMax, hosts: map[string]int{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	options := append([]grpc.ServerOption{grpc.ChainUnaryInterceptor(countUnary), grpc.ChainStreamInterceptor(countStream)}, ServerOptions(cluster, anonymous...)...)
@@ -260,9 +263,32 @@ func (s *Server) meet(conn net.Conn, info callerInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if v, ok := s.peers[conn]; ok { // else it was closed
-		v.callerInfo, v.known = info, true
+		v.callerInfo, v.known, v.host = info, true, hostText(hostOf(conn.RemoteAddr()))
 		s.peers[conn] = v
+		if info.Role != auth.Stranger && len(s.met) < metMax {
+			s.met[info.Identity] = v.host
+		}
 	}
+}
+
+// metMax bounds the callers that a server remembers for Met.
+const metMax = 4096
+
+// Met returns the certificates that are connected, or have been since the last call. Each comes with its machine.
+func (s *Server) Met() map[auth.Identity]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	met := s.met
+	s.met = map[auth.Identity]string{}
+	for _, v := range s.peers {
+		if v.Role != auth.Stranger {
+			met[v.Identity] = v.host
+		}
+	}
+	for who, host := range met {
+		met[who] = cmp.Or(host, "localhost")
+	}
+	return met
 }
 
 func (p splitter) split(conn net.Conn, a *account, leave func()) (net.Conn, credentials.AuthInfo, error) {
@@ -276,7 +302,7 @@ func (p splitter) split(conn net.Conn, a *account, leave func()) (net.Conn, cred
 	}
 	b, err := begins(conn)
 	if err == nil && b[0] == tlsHandshake && len(p.s.ring.All()) > 0 && !info.encrypted {
-		s, err := sealServer(conn, b, p.s.ring.Server(), p.s.turns)
+		s, err := sealServer(conn, b, serverTLS(p.s.ring, false), p.s.turns)
 		if err != nil {
 			return nil, nil, err
 		}

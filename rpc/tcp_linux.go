@@ -60,22 +60,22 @@ func socketOf(conn net.Conn) (socket syscall.Conn, ok bool) {
 	return nil, false
 }
 
-// ownerOf returns the user that the other end of a Unix socket belongs to.
-func ownerOf(conn net.Conn) (user int, known bool) {
+// ownerOf returns the process at the other end of a Unix socket.
+func ownerOf(conn net.Conn) (owner process, known bool) {
 	socket, ok := socketOf(conn)
 	if !ok {
-		return 0, false
+		return process{}, false
 	}
 	raw, err := socket.SyscallConn()
 	if err != nil {
-		return 0, false
+		return process{}, false
 	}
 	_ = raw.Control(func(fd uintptr) {
 		if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			user, known = int(cred.Uid), true
+			owner, known = process{int(cred.Uid), int(cred.Pid)}, true
 		}
 	})
-	return user, known
+	return owner, known
 }
 
 type attentiveReader struct {

@@ -13,4 +13,4 @@ func attentive(conn net.Conn) io.Reader { return conn }
 
 func writeNow(net.Conn, []byte) (n int, ok bool, err error) { return 0, false, nil }
 
-func ownerOf(net.Conn) (user int, known bool) { return 0, false }
+func ownerOf(net.Conn) (owner process, known bool) { return process{}, false }

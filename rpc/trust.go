@@ -48,6 +48,9 @@ func (p *Pool) prove(ctx context.Context, t target, ring *auth.Ring) (net.Conn, 
 	}
 	if p.tcp {
 		conn, err := dialLocal(ctx, t.addr, config())
+		if owner, known := ownerOf(conn); known && !owner.familiar() {
+			p.neighbours.add(owner)
+		}
 		if err == nil || !errors.Is(err, errNotLocal) && !p.clear.Load() {
 			return conn, how, err
 		}

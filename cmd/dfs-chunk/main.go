@@ -16,7 +16,10 @@ import (
 	"dfs/internal/input"
 )
 
-func main() { os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:])) }
+func main() {
+	cli.BeginDaemon()
+	os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:]))
+}
 
 const masterPort = 7400
 

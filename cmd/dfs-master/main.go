@@ -24,7 +24,11 @@ import (
 	"dfs/rpc"
 )
 
-func main() { os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:])) }
+func main() {
+	cli.BeginDaemon()
+	keepPrivate()
+	os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:]))
+}
 
 const (
 	masterPort = 7400

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +19,9 @@ const (
 
 // printToken prints what the other machines need to join a new cluster.
 func printToken(cmd *cobra.Command, s *server.Server, logger *slog.Logger) {
+	if discarded(os.Stdout) {
+		return // a token that nobody sees would only stay open
+	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), tokenTimeout)
 	defer cancel()
 	token, err := s.FirstToken(ctx, tokenValid)
@@ -28,4 +32,11 @@ func printToken(cmd *cobra.Command, s *server.Server, logger *slog.Logger) {
 	default:
 		fmt.Fprintf(cmd.OutOrStdout(), "join the others with:  %s@%s       (masters, chunk servers, mounts; valid for %.0f h)\n", token, s.Addr(), tokenValid.Hours())
 	}
+}
+
+// discarded reports whether a file is /dev/null.
+func discarded(f *os.File) bool {
+	own, err := f.Stat()
+	null, nullErr := os.Stat(os.DevNull)
+	return err == nil && nullErr == nil && os.SameFile(own, null)
 }

@@ -9,13 +9,14 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 
-	"dfs/internal/cli"
-
 	"golang.org/x/sys/unix"
+
+	"dfs/internal/cli"
 )
 
 // readyFD names the variable with the descriptor on which the parent waits until the mount is ready.
@@ -36,9 +37,26 @@ func readyPipe() *os.File {
 	return os.NewFile(uintptr(fd), "ready")
 }
 
+// tokenEnv names the variable in which a process of the mount passes the token on. Other users see command lines.
+const tokenEnv = "DFS_MOUNT_TOKEN"
+
+// again returns a command that runs a program with the arguments of this process. No context ends it: it outlives this
+// process, or gets its signals.
+func again(exe string, opts *options) *exec.Cmd {
+	cmd := exec.Command(exe)
+	cmd.Args, cmd.Env = slices.Clone(os.Args), os.Environ()
+	if opts.token != nil {
+		cmd.Env = append(cmd.Env, tokenEnv+"="+opts.token.String())
+		for i, arg := range cmd.Args {
+			cmd.Args[i] = cli.CutTokens(arg)
+		}
+	}
+	return cmd
+}
+
 // startBackground runs this program again as a daemon, and returns when it has
 // mounted or failed.
-func startBackground(ctx context.Context) error {
+func startBackground(ctx context.Context, opts *options) error {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return err
@@ -48,9 +66,8 @@ func startBackground(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot start in the background: %w; use -f", err)
 	}
-	child := exec.Command(exe, os.Args[1:]...) // not CommandContext: it outlives us
-	child.Args[0] = os.Args[0]
-	child.Env = append(os.Environ(), readyFD+"=3")
+	child := again(exe, opts)
+	child.Env = append(child.Env, readyFD+"=3")
 	child.ExtraFiles = []*os.File{w}
 	child.Stderr = os.Stderr
 	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

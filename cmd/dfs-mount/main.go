@@ -19,6 +19,7 @@ import (
 )
 
 func main() {
+	cli.HideTokens()
 	err := run(context.Background(), os.Args)
 	if errors.Is(err, errReplace) {
 		os.Exit(replaceCode) // the supervisor starts another
@@ -31,7 +32,7 @@ func main() {
 		os.Exit(exit.ExitCode()) // a worker has said why
 	}
 	if err != nil {
-		fmt.Fprintln(cli.Terminal(os.Stderr), "dfs-mount:", err)
+		fmt.Fprintln(cli.Terminal(os.Stderr), "dfs-mount:", cli.WithoutTokens(err.Error()))
 		os.Exit(cli.Code(err))
 	}
 }
@@ -132,7 +133,7 @@ func newCommand() *cobra.Command {
 			if opts.foreground {
 				return supervise(cmd.Context(), opts, os.Stderr, nil, func() {})
 			}
-			return startBackground(cmd.Context())
+			return startBackground(cmd.Context(), opts)
 		},
 	}
 	opts.register(cmd.Flags())

@@ -163,6 +163,9 @@ func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 	if o.token, o.source, err = auth.CutToken(o.source); err != nil {
 		return cli.Usagef("masters: %w", err)
 	}
+	if token, err := auth.ParseToken(os.Getenv(tokenEnv)); err == nil && o.token == nil {
+		o.token = &token
+	}
 	if o.remount {
 		return nil // it is about a mount that is there
 	}

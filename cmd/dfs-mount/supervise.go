@@ -434,9 +434,8 @@ func (s *supervisor) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(s.exe, os.Args[1:]...) // not CommandContext: signals are passed on
-	cmd.Args[0] = os.Args[0]
-	cmd.Env = append(os.Environ(), workerEnv+"="+string(state))
+	cmd := again(s.exe, s.opts)
+	cmd.Env = append(cmd.Env, workerEnv+"="+string(state))
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.ExtraFiles = files
 	if s.device == nil && s.ready != nil {

@@ -19,6 +19,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/proto/authpb"
+	"dfs/rpc"
 )
 
 func newAuth(g *global) *cobra.Command {
@@ -56,18 +57,23 @@ func newAuthToken(g *global) *cobra.Command {
 		Use:   "token",
 		Short: "Make a token, which admits machines and mounts",
 		Long: `Prints TOKEN@ADDRESSES. A program needs it at its first start only, in place of the
-addresses of the masters. Keep it secret until it ends: any program that has it can join.`,
-		Example: `  dfs auth token                           # masters, chunk servers and mounts, for 24 hours
-  dfs auth token --role mount --ro --uses 1
-  dfs auth token --path /home/ann          # for mounts that see this folder only
-  dfs auth token --role admin --for 10m    # for dfs on another machine`,
+addresses of the masters. Keep it secret until it ends: any program that has it can join.
+
+--ro, --root-squash and --path make a token for mounts only. A master gets the key of the
+authority, and so all rights.`,
+		Example: `  dfs auth token --role mount --uses 1
+  dfs auth token --ro --path /home/ann                   # mounts that read this folder only
+  dfs auth token --role chunk,mount --for 1h             # a new machine with disks
+  dfs auth token --role master --for 10m
+  dfs auth token --role admin --name ann --uses 1        # dfs for a person on another machine`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			d, err := input.Duration(valid)
 			if err != nil || d < time.Second {
 				return cli.Usagef("--for=%s: want a time, for example 2h", valid)
 			}
-			if path != "" && !cmd.Flags().Changed("role") {
+			limited := path != "" || readOnly || squash
+			if limited && !cmd.Flags().Changed("role") {
 				roles = []string{auth.Mount.String()}
 			}
 			req := &authpb.NewTokenRequest{Seconds: int64(d / time.Second), Uses: uses, Name: []byte(name)}
@@ -75,6 +81,9 @@ addresses of the masters. Keep it secret until it ends: any program that has it 
 				role, err := auth.ParseRole(strings.ToLower(strings.TrimSpace(text)))
 				if err != nil {
 					return cli.Usagef("--role: %w", err)
+				}
+				if limited && role != auth.Mount {
+					return cli.Usagef("--ro, --root-squash and --path limit only mounts, and the role %s would have all its rights: use --role mount", role)
 				}
 				req.Roles = append(req.Roles, uint32(role))
 			}
@@ -99,18 +108,18 @@ addresses of the masters. Keep it secret until it ends: any program that has it 
 			v := tokenView{Schema: "dfs.auth.token/v1", Token: r.Token + "@" + strings.Join(r.Masters, ","), Masters: r.Masters, Ends: r.Ends}
 			return g.emit(cmd, v, table{columns: []string{"TOKEN"}, rows: [][]string{{v.Token}}}, func(out io.Writer) {
 				fmt.Fprintln(out, v.Token)
-				fmt.Fprintf(cmd.ErrOrStderr(), "valid until %s\n", time.Unix(v.Ends, 0).Format("2 January 15:04"))
+				fmt.Fprintf(cmd.ErrOrStderr(), "admits: %s; valid until %s\n", strings.ToLower(strings.Join(roles, ", ")), time.Unix(v.Ends, 0).Format("2 January 15:04"))
 			})
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&roles, "role", []string{"master", "chunk", "mount"}, "what the token admits: master, chunk, mount, admin or viewer")
+	f.StringSliceVar(&roles, "role", []string{"chunk", "mount"}, "what the token admits: master, chunk, mount, admin or viewer")
 	f.StringVar(&valid, "for", "24h", "how long the token is valid")
 	f.Uint32Var(&uses, "uses", 0, "how many programs it admits (default: any number)")
 	f.BoolVar(&readOnly, "ro", false, "mounts with it cannot change anything")
 	f.BoolVar(&squash, "root-squash", false, "root of a machine that mounts with it has the rights of nobody")
 	f.StringVar(&path, "path", "", "folder that mounts with it are limited to: on a mount of this machine, or from the root of the file system")
-	f.StringVar(&name, "name", "", "what the token is for, shown by dfs auth list")
+	f.StringVar(&name, "name", "", "name of the certificates in dfs auth list and in the audit log, such as that of a person")
 	return cmd
 }
 
@@ -417,10 +426,16 @@ func newAuthRevoke(g *global) *cobra.Command {
 				return cli.Usagef("want a NAME or --token NUMBER, see 'dfs auth list'")
 			}
 			var r *authpb.RevokeReply
+			admitted := false
 			if err := g.security(cmd.Context(), func(ctx context.Context, c authpb.AuthClient) (err error) {
-				r, err = c.Revoke(ctx, req)
+				if _, err = c.Log(ctx, &authpb.LogRequest{Limit: 1}); err == nil {
+					admitted = true
+					r, err = c.Revoke(ctx, req)
+				}
 				return err
-			}); status.Code(err) == codes.FailedPrecondition {
+			}); admitted && rpc.IsRevoked(err) { // the command has revoked its own certificate, which cuts the reply off
+				r = &authpb.RevokeReply{Revoked: []string{req.Name}}
+			} else if status.Code(err) == codes.FailedPrecondition {
 				return &cli.ExitCode{Code: cli.ExitRefused, Err: err}
 			} else if err != nil {
 				return err
@@ -437,7 +452,7 @@ func newAuthRevoke(g *global) *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "also a daemon that the cluster uses")
+	cmd.Flags().BoolVar(&force, "force", false, "also a daemon that the cluster uses, or an id that the list lacks")
 	cmd.Flags().Uint32Var(&token, "token", 0, "number of a token")
 	return cmd
 }

@@ -64,15 +64,12 @@ in it only with --names.`,
 	return cli.Group(&cobra.Command{Use: "debug", Short: "Help a maintainer to find a fault"}, collect)
 }
 
-// token matches what admits a machine.
-var token = regexp.MustCompile(`dfs1-[0-9A-Za-z]+`)
-
 // add adds a file, or why it is missing.
 func (b bundle) add(name string, text []byte, err error) {
 	if err != nil {
 		name, text = name+".missing", []byte(err.Error()+"\n")
 	}
-	b.files[name] = token.ReplaceAll(text, []byte("TOKEN"))
+	b.files[name] = []byte(cli.WithoutTokens(string(text)))
 }
 
 func (b bundle) addJSON(name string, value any, err error) {
@@ -114,8 +111,7 @@ func (b bundle) addMachine(ctx context.Context) {
 		if len(settings) == 0 && err == nil {
 			continue
 		}
-		delete(settings, "DFS_ON_HEALTH") // the URL of a web hook is its key
-		b.addJSON(s.Unit+"/settings.json", settings, err)
+		b.addJSON(s.Unit+"/settings.json", s.Public(settings), err)
 		b.addLog(ctx, s.Unit)
 		for name, page := range map[string]string{"metrics": "/metrics", "goroutines": "/debug/pprof/goroutine?debug=1", "heap.pprof": "/debug/pprof/heap"} {
 			text, err := s.Get(ctx, page)
@@ -137,6 +133,8 @@ var (
 	logField = regexp.MustCompile(` ([\w.]+)=("(?:[^"\\]|\\.)*"|\S*)`)
 	// plainValue matches numbers, times, ids and addresses.
 	plainValue = regexp.MustCompile(`^(true|false|[0-9a-f]{16}|[0-9][0-9.:hmsµn]*)$`)
+	// machineKeys have the name or the address of a daemon or a machine as their value.
+	machineKeys = []string{"server", "master", "leader", "host", "addr", "address"}
 )
 
 // withoutNames keeps of each log line the message, and the values that name no file. It leaves out other lines, except
@@ -154,7 +152,7 @@ func withoutNames(log []byte) []byte {
 		out.WriteString(head)
 		for _, field := range logField.FindAllStringSubmatch(line[len(head):], -1) {
 			key, value := field[1], field[2]
-			if !plainValue.MatchString(value) || key == "name" || key == "path" {
+			if !plainValue.MatchString(value) && !slices.Contains(machineKeys, key) || key == "name" || key == "path" {
 				value = "..."
 			}
 			fmt.Fprintf(&out, " %s=%s", key, value)

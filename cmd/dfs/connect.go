@@ -24,6 +24,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/enroll"
 	"dfs/internal/input"
+	"dfs/internal/machine"
 	"dfs/internal/mountinfo"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
@@ -104,8 +105,17 @@ func (g *global) ring(ctx context.Context, addrs []string) (*auth.Ring, error) {
 		return g.keys, nil
 	}
 	host, _ := os.Hostname() // for people
-	p := enroll.Program{Enroll: rpc.Enroll{Masters: addrs, Token: g.token, Role: auth.Admin, Host: host}}
+	p := enroll.Program{Enroll: rpc.Enroll{Masters: addrs, Token: g.token, Role: auth.Admin, Host: host, MasterDirs: masterDirs()}}
+	if settings, err := machine.ReadVariables(machine.Chunk.Settings); err == nil { // only root may read them
+		p.Spare, _ = chunkKeys(settings.Folders()) // without them the masters say what to do
+	}
 	return p.RingSoon(ctx)
+}
+
+// masterDirs returns the folder of the master that 'dfs setup' has made on this machine, if there is one.
+func masterDirs() []string {
+	settings, _ := machine.ReadVariables(machine.Master.Settings) // only root may read them
+	return settings.Folders()
 }
 
 // admin calls the leading master's admin service, within the time allowed.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,7 +45,7 @@ panic: /ann
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 	b := bundle{files: map[string][]byte{}}
-	if b.add("settings", []byte("dfs1-abc2@10.0.0.1"), nil); string(b.files["settings"]) != "TOKEN@10.0.0.1" {
+	if b.add("settings", []byte("DFS1-"+strings.Repeat("ABC2", 19)+"@dfs1-ib"), nil); string(b.files["settings"]) != "TOKEN@dfs1-ib" {
 		t.Errorf("got %s", b.files["settings"])
 	}
 }

@@ -11,7 +11,10 @@ import (
 	"dfs/internal/cli"
 )
 
-func main() { os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:])) }
+func main() {
+	cli.HideTokens()
+	os.Exit(cli.Run(context.Background(), newCommand(), os.Args[1:]))
+}
 
 const long = `dfs shows and changes a dfs cluster.
 

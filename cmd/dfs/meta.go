@@ -289,7 +289,7 @@ their disks.`,
 // warnNewAuthority says what is left to do after the loss of the key that signs certificates.
 func warnNewAuthority(cmd *cobra.Command, c metaserver.Checked) {
 	if c.NewAuthority {
-		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token'")
+		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token --role ROLE'")
 	}
 }
 

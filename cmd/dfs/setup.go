@@ -57,8 +57,8 @@ machines run.`,
 	join := &cobra.Command{
 		Use:   "join TOKEN@MASTERS",
 		Short: "Add this machine to a cluster",
-		Long: `A machine whose address is among MASTERS becomes a master. 'dfs auth token' prints another
-token. DFS_MASTERS can stand for the argument, which hides the token from other users.`,
+		Long: `A machine whose address is among MASTERS becomes a master. 'dfs auth token --role ROLES'
+prints a token. DFS_MASTERS can stand for the argument, which hides the token from other users.`,
 		Example: `  dfs setup join dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3 --disk /srv/disk1 --disk /srv/disk2
   dfs setup join dfs1-...@10.0.0.1,10.0.0.2,10.0.0.3 --mount /mnt/dfs`,
 		Args: cobra.ArbitraryArgs,
@@ -168,7 +168,7 @@ func (s *setup) check(ctx context.Context) (err error) {
 	for _, addr := range s.masters {
 		if conn, err := net.DialTimeout("tcp", addr, time.Second); err == nil {
 			conn.Close()
-			return cli.Refusedf("a master runs at %s already: run 'dfs auth token' there, and 'dfs setup join' here", addr)
+			return cli.Refusedf("a master runs at %s already: run 'dfs auth token --role master,chunk,mount' there, and 'dfs setup join' here", addr)
 		}
 	}
 	return nil

@@ -82,7 +82,7 @@ func Run(ctx context.Context, cmd *cobra.Command, args []string) int {
 		return ExitOK
 	}
 	if text := err.Error(); text != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cmd.Name(), text)
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cmd.Name(), WithoutTokens(text))
 	}
 	if code := Code(err); code != ExitUsage {
 		return code

@@ -35,6 +35,8 @@ type Program struct {
 	// Mountpoint of a mount. A machine may have several mounts with different rights, so each keeps a certificate of its
 	// own. A mount without one takes another mount's, unless that is limited to a folder.
 	Mountpoint string
+	// Spare are keys of daemons on this machine. An admin's command without a certificate uses them.
+	Spare *auth.Ring
 	// Dirs are the folders with certificates. A new one goes into the first. nil: those of the user.
 	Dirs []string
 }
@@ -58,13 +60,18 @@ func Dirs() []string {
 const (
 	addressLine = "Masters: "
 	mountLine   = "Mountpoint: " // quoted
+	tokenLine   = "Token: "      // number of the token that the certificate came from; 0: none
 )
+
+// anyToken stands for the token of a certificate from an older version, which has not noted the number.
+const anyToken = -1
 
 // found is a certificate of this user.
 type found struct {
 	*auth.Keys
-	own   bool // of this mount, or of the same role
-	known bool // for the masters' addresses
+	own   bool  // of this mount, or of the same role
+	known bool  // for the masters' addresses
+	token int64 // see tokenLine and anyToken
 }
 
 // complete sets what depends on the user and the machine.
@@ -75,6 +82,7 @@ func (p *Program) complete() {
 	if p.ReadFile == nil {
 		p.ReadFile = os.ReadFile
 	}
+	p.NoAdmin = p.Role == auth.Mount && filepath.IsAbs(p.Mountpoint) // it serves all programs of the machine
 	if u, err := user.Current(); err == nil && p.Name == "" {
 		p.Name = u.Username + "@" + p.Host
 	}
@@ -85,6 +93,7 @@ func (p *Program) complete() {
 func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string) (*auth.Keys, error) {
 	p.complete()
 	p.Token = nil // the program has used it
+	var token int64
 	if p.Dialer == nil {
 		list, err := p.read()
 		if err != nil {
@@ -94,6 +103,9 @@ func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string)
 			if f.own && f.AuthorityID() == authority && (have == nil || f.ID == have.ID) {
 				return f.Keys, nil
 			}
+			if f.own && have != nil && f.ID == have.ID {
+				token = f.token
+			}
 		}
 	}
 	if have != nil {
@@ -101,7 +113,7 @@ func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string)
 	}
 	keys, err := p.Get(ctx)
 	if err == nil && keys != nil && !p.Borrowed && p.Dialer == nil {
-		p.keep(keys)
+		p.keep(keys, token)
 	}
 	return keys, err
 }
@@ -113,34 +125,64 @@ func (p *Program) Ring(ctx context.Context) (*auth.Ring, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all, own []*auth.Keys
-	known := false
-	for _, f := range list {
-		all = append(all, f.Keys)
-		known = known || f.known
-		if f.own {
-			own = append(own, f.Keys)
-		}
+	if p.Token != nil {
+		return p.byToken(ctx, list)
 	}
-	if t := p.Token; t != nil {
-		if k := auth.NewRing(own...).Of(t.Cluster); k != nil && !t.Renews(auth.NewRing(k)) {
-			return auth.NewRing(all...), nil // it was used already
-		}
-		all = own // those of other mounts have other rights
-	} else if known {
-		return auth.NewRing(all...), nil
+	ring := auth.NewRing(keysOf(list)...)
+	if slices.ContainsFunc(list, func(f found) bool { return f.known }) {
+		return ring, nil
 	}
-	p.Have = auth.NewRing(all...)
+	p.Have = auth.NewRing(keysOf(list)...)
 	keys, err := p.Get(ctx)
+	if errors.Is(err, rpc.ErrNeedsToken) || err == nil && keys != nil && keys.Role == auth.Mount && p.Role == auth.Admin {
+		if len(p.Spare.All()) > 0 {
+			return p.Spare, nil
+		}
+	}
 	if err != nil || keys == nil { // none, although the ring may have some of a lesser role
 		return auth.NewRing(), err
 	}
 	if keys.Role == p.Role && p.Have.Of(keys.Cluster) != keys && !p.Borrowed {
-		p.keep(keys)
+		token := int64(0)
+		if i := slices.IndexFunc(list, func(f found) bool { return f.ID == keys.ID }); i >= 0 { // renewed
+			token = list[i].token
+		}
+		p.keep(keys, token)
 	}
-	ring := auth.NewRing(all...)
 	ring.Add(keys)
 	return ring, nil
+}
+
+func keysOf(list []found) (all []*auth.Keys) {
+	for _, f := range list {
+		all = append(all, f.Keys)
+	}
+	return all
+}
+
+// byToken returns the certificate that came from the token. A token that is new to the program replaces its certificate,
+// which may have other rights, or be revoked.
+func (p *Program) byToken(ctx context.Context, list []found) (*auth.Ring, error) {
+	var older *auth.Keys
+	for _, f := range list {
+		switch {
+		case !f.own && (p.Role != auth.Admin || f.Role != auth.Viewer), f.Cluster != p.Token.Cluster:
+		case f.token == int64(p.Token.Number), f.own && os.Getenv(FileVariable) != "" && f.AuthorityID() == p.Token.AuthorityID():
+			return auth.NewRing(f.Keys), nil
+		case f.token == anyToken && f.own && f.AuthorityID() == p.Token.AuthorityID():
+			older = f.Keys
+		}
+	}
+	p.Have = nil
+	keys, err := p.Get(ctx)
+	if errors.Is(err, rpc.ErrRefused) && older != nil { // /etc/fstab may have the token that it came from, long after its end
+		return auth.NewRing(older), nil
+	}
+	if err != nil || keys == nil {
+		return auth.NewRing(), err
+	}
+	p.keep(keys, int64(p.Token.Number))
+	return auth.NewRing(keys), nil
 }
 
 // read reads the certificates of this user that the program may use, the best first.
@@ -166,7 +208,7 @@ func (p *Program) read() (list []found, err error) {
 		if err != nil {
 			return nil, err
 		}
-		masters, mountpoint := lines(b)
+		masters, mountpoint, token := lines(b)
 		known := slices.ContainsFunc(masters, func(a string) bool { return slices.Contains(p.Masters, a) })
 		k, err := auth.DecodeKeys(b)
 		if err != nil && named == "" && !known {
@@ -179,7 +221,7 @@ func (p *Program) read() (list []found, err error) {
 		if !own && k.Role == auth.Mount && k.Area != 0 {
 			continue
 		}
-		list = append(list, found{k, own, named != "" || known && (k.Role == p.Role || k.Role == auth.Admin)})
+		list = append(list, found{k, own, named != "" || known && (k.Role == p.Role || k.Role == auth.Admin && !p.NoAdmin), token})
 	}
 	slices.SortStableFunc(list, func(a, b found) int { return cmp.Compare(p.rank(a), p.rank(b)) })
 	return list, nil
@@ -194,12 +236,15 @@ func (p *Program) rank(f found) int {
 		return 1
 	case f.Role == p.Role:
 		return 2
+	case f.Role == auth.Admin, f.Role == auth.Viewer && p.Role == auth.Admin:
+		return 3
 	}
-	return 3
+	return 4
 }
 
 // lines reads the lines before a certificate.
-func lines(file []byte) (masters []string, mountpoint string) {
+func lines(file []byte) (masters []string, mountpoint string, token int64) {
+	token = anyToken
 	s := bufio.NewScanner(bytes.NewReader(file))
 	for s.Scan() {
 		if list, ok := strings.CutPrefix(s.Text(), addressLine); ok {
@@ -208,12 +253,15 @@ func lines(file []byte) (masters []string, mountpoint string) {
 		if quoted, ok := strings.CutPrefix(s.Text(), mountLine); ok {
 			mountpoint, _ = strconv.Unquote(quoted) // a damaged one is no mount's
 		}
+		if number, ok := strings.CutPrefix(s.Text(), tokenLine); ok {
+			token, _ = strconv.ParseInt(number, 10, 64) // a damaged one is no token's
+		}
 	}
-	return masters, mountpoint
+	return masters, mountpoint, token
 }
 
 // keep writes a certificate into the first folder that takes it. Without one the program joins again at its next start.
-func (p *Program) keep(k *auth.Keys) {
+func (p *Program) keep(k *auth.Keys, token int64) {
 	b, err := k.Encode()
 	if err != nil {
 		return
@@ -223,7 +271,7 @@ func (p *Program) keep(k *auth.Keys) {
 		sum := sha256.Sum256([]byte(p.Mountpoint))
 		head, name = head+mountLine+strconv.Quote(p.Mountpoint)+"\n", fmt.Sprintf("%s-%x", name, sum[:4])
 	}
-	b = append([]byte(head), b...)
+	b = append(fmt.Appendf([]byte(head), "%s%d\n", tokenLine, token), b...)
 	for _, dir := range p.Dirs {
 		if os.MkdirAll(dir, 0o755) == nil && disk.Replace(filepath.Join(dir, name+".pem"), b, nil) == nil {
 			return

@@ -34,8 +34,8 @@ func TestCertificatesAreKeptAndFound(t *testing.T) {
 		return &Program{Enroll: rpc.Enroll{Masters: masters, Role: auth.Admin}, Dirs: []string{dir}}
 	}
 	own, other := keys(t, 5), keys(t, 6)
-	program("a:1", "b:1").keep(own)
-	program("c:1").keep(other)
+	program("a:1", "b:1").keep(own, 0)
+	program("c:1").keep(other, 0)
 	files, err := os.ReadDir(dir)
 	if err != nil || len(files) != 2 {
 		t.Fatalf("%v, %v", files, err)
@@ -99,7 +99,7 @@ func TestEachMountHasItsRights(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		program(step.mountpoint).keep(k)
+		program(step.mountpoint).keep(k, 0)
 		if got := identity(step.mountpoint); got != step.keeps {
 			t.Errorf("%s has %+v, want %+v", step.mountpoint, got, step.keeps)
 		}

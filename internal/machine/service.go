@@ -23,12 +23,13 @@ type Service struct {
 	Settings string // the file with its flags
 	first    string // the file with those of its first start. It is gone after a boot, so no later start makes a new cluster
 	admin    string // address of its metrics
+	flags    string // that its variables stand for
 }
 
 // The two services.
 var (
-	Master = Service{"dfs-master", "/etc/dfs/master.env", "/run/dfs-master.first", ":7480"}
-	Chunk  = Service{"dfs-chunk", "/etc/dfs/chunk.env", "/run/dfs-chunk.first", ":7580"}
+	Master = Service{"dfs-master", "/etc/dfs/master.env", "/run/dfs-master.first", ":7480", masterFlags}
+	Chunk  = Service{"dfs-chunk", "/etc/dfs/chunk.env", "/run/dfs-chunk.first", ":7580", chunkFlags}
 )
 
 // joinTimeout is how long a daemon may take to join its cluster.

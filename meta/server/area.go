@@ -86,9 +86,6 @@ func (s *Server) readyArea(ctx context.Context, req *authpb.NewTokenRequest) (pa
 	if req.Area == 0 {
 		return "", nil
 	}
-	if !slices.Equal(req.Roles, []uint32{uint32(auth.Mount)}) {
-		return "", status.Error(codes.InvalidArgument, "only mounts can be limited to a folder")
-	}
 	numbered := false
 	err = s.read(ctx, func(v meta.View) (err error) {
 		if _, numbered, err = v.Area(dfs.Ino(req.Area)); err == nil {

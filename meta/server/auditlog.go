@@ -85,6 +85,7 @@ type refusedRow struct{ key, count uint64 }
 func (l *leadership) noteRefusals() {
 	for wait.For(l.ctx, refusalsEvery) {
 		l.log("cannot note refused calls", l.writeRefusals(l.ctx))
+		l.log("cannot list all certificates", census{l}.take(l.ctx))
 	}
 }
 
@@ -153,9 +154,17 @@ func (l *leadership) nameOf(ctx context.Context, who auth.Identity) string {
 		return ""
 	}
 	var c *authpb.Certificate
-	err := l.s.read(ctx, func(v meta.View) (err error) { c, err = certificate(v, who.ID); return err })
-	if err != nil || len(c.Name) == 0 {
-		return who.Role.String()
+	m := l.s.mapNow()
+	err := l.s.read(ctx, func(v meta.View) (err error) {
+		if c, err = certificate(v, who.ID); err != nil || len(c.Name) > 0 {
+			return err
+		}
+		all, err := census{l}.working(v, m, nil)
+		c = all[who.ID]
+		return err
+	})
+	if err != nil || len(c.GetName()) == 0 {
+		return fmt.Sprintf("%016x (%s)", who.ID, who.Role)
 	}
 	return fmt.Sprintf("%s (%s)", c.Name, who.Role)
 }

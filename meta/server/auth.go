@@ -41,6 +41,9 @@ func (a authService) Describe(ctx context.Context, _ *authpb.DescribeRequest) (*
 	if out.Offered && a.s.security.authority.Load() != nil && rpc.Nearby(ctx) {
 		if name, err := filepath.Abs(filepath.Join(a.s.cfg.Dir, adminFile)); err == nil {
 			out.AdminFile = name
+			if err := a.s.keepLocalKeys(); err != nil { // an admin may have removed them
+				a.s.logger.Warn("cannot write the certificates for root of this machine", "err", err)
+			}
 		}
 	}
 	return out, nil
@@ -57,7 +60,7 @@ func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb
 		return nil, err
 	}
 	role := auth.Role(req.Role)
-	if role < auth.Mount || role > auth.Admin || len(req.Name) > dfs.NameMax || len(req.Host) > dfs.NameMax {
+	if req.Role < uint32(auth.Mount) || req.Role > uint32(auth.Admin) || len(req.Name) > dfs.NameMax || len(req.Host) > dfs.NameMax {
 		return nil, status.Error(codes.InvalidArgument, "the request names no role, or its texts are too long")
 	}
 	if role != auth.Chunk && role != auth.Master {
@@ -97,6 +100,7 @@ func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb
 			if err != nil {
 				return nil, err
 			}
+			role, c.Role = token.role, uint32(token.role)
 			c.Restrict, c.Area, c.Path = req.Restrict|token.Restrict, token.Area, token.Path
 			if len(token.Name) > 0 {
 				c.Name = token.Name
@@ -191,6 +195,9 @@ func (a authService) itself(ctx context.Context, role auth.Role, id uint64) erro
 func (a authService) List(ctx context.Context, _ *authpb.ListRequest) (*authpb.ListReply, error) {
 	security := a.s.mapNow().Security()
 	out := &authpb.ListReply{Offered: len(security.Authorities) > 0, Required: security.Required, TokensOnly: security.Tokens, Authorities: security.Authorities}
+	if l := a.s.leading.Load(); l != nil {
+		l.log("cannot list all certificates", census{l}.take(ctx))
+	}
 	var certificates, tokens []meta.Entry
 	err := a.s.read(ctx, func(v meta.View) (err error) {
 		if certificates, err = v.Entries(meta.CertificateTable, 0, entriesAll); err != nil {

@@ -73,7 +73,7 @@ func (s *Server) useNewest(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.dropNext(); err != nil {
+	if err := errors.Join(s.keepLocalKeys(), s.dropNext()); err != nil {
 		return err
 	}
 	if s.security.ring.Retain(s.clusterID(), security) {

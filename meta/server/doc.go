@@ -15,7 +15,7 @@
 //
 //	leadership.enabling > security.files, leadership.levelMu, leadership.mu
 //	refused.mu > leadership.levelMu > mapWatch.mu, transport.mu
-//	security.files > mapWatch.mu, transport.mu
+//	security.files > localKeys.mu, mapWatch.mu, transport.mu
 //	leadership.mapMu > chunkIndex.updating > chunkIndex.mu
 //	leadership.mapMu > Server.mu, mapWatch.mu, moves.mu, repairs.mu, transport.mu
 //	leaseTable.mu > lockQueue.mu > meta/replica.Node.use, meta/store.Store.mu

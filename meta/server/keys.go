@@ -17,7 +17,7 @@ const (
 	authorityFile   = "authority.pem"      // the key that signs certificates
 	nextFile        = "authority.next.pem" // the key that may take its place, while 'dfs auth enable' runs
 	certificateFile = "certificate.pem"    // the master's own; two while a new authority replaces the old one
-	adminFile       = "admin.pem"          // for the dfs command on this machine
+	adminFile       = rpc.AdminFile        // for the dfs command on this machine
 )
 
 // openKeys reads the certificates of this master. The first master of a new cluster makes them.
@@ -30,6 +30,7 @@ func (s *Server) openKeys() error {
 		ring = auth.NewRing()
 	}
 	s.security.ring = ring
+	s.security.local = &localKeys{fs: s.cfg.FS, dir: s.cfg.Dir, written: map[string]string{}}
 	s.pool.Secure(ring)
 	next, err := disk.Load(s.cfg.FS, filepath.Join(s.cfg.Dir, nextFile), auth.DecodeAuthority)
 	if err != nil {
@@ -45,7 +46,7 @@ func (s *Server) openKeys() error {
 			return nil // it comes from another master
 		}
 		s.security.authority.Store(authority)
-		return s.writeAdminFile(authority)
+		return nil
 	case authority != nil: // a restored master has only this
 		return s.useAuthority(authority)
 	case !s.cfg.Bootstrap || s.cfg.Security == SecurityNone:
@@ -78,7 +79,7 @@ func (s *Server) useAuthority(a *auth.Authority) error {
 		}
 	}
 	s.security.authority.Store(a)
-	return s.writeAdminFile(a)
+	return s.keepLocalKeys()
 }
 
 // ownKeys makes this master's certificate. It keeps the private key that the master has.
@@ -122,18 +123,9 @@ func (s *Server) writeAuthority(name string, a *auth.Authority) error {
 	return disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, name), b)
 }
 
-// writeAdminFile gives the admin of this machine a certificate. It is made anew at each start, so that a lost or revoked
-// one does not lock the admin out.
-func (s *Server) writeAdminFile(a *auth.Authority) error {
-	keys, err := a.Admin()
-	if err != nil {
-		return err
-	}
-	b, err := keys.Encode()
-	if err != nil {
-		return err
-	}
-	return disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, adminFile), b)
+// keepLocalKeys gives root of this machine its certificates.
+func (s *Server) keepLocalKeys() error {
+	return s.security.local.keep(s.security.authority.Load(), s.mapNow(), s.id.Node)
 }
 
 // keepNext keeps an authority that is to take the place of the one that signs now.

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"dfs/auth"
 	"dfs/internal/page"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
@@ -58,7 +57,7 @@ func (s *Server) PageLink(ctx context.Context, _ *adminpb.PageLinkRequest) (*adm
 	caller, g := rpc.Identity(ctx), guard{s}
 	_, authority := rpc.Signer(ctx)
 	link, fingerprint, err := s.page.Link(func() bool {
-		if caller.Role != auth.Viewer && caller.Role != auth.Admin && caller.Role != auth.Master {
+		if !caller.Role.MayCall(adminpb.Admin_PageLink_FullMethodName) {
 			return g.Open()
 		}
 		return !g.Revoked(caller) && s.security.ring.Trusts(authority)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -26,6 +27,14 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 	}
 	if err := a.genuine(ctx); err != nil {
 		return nil, err
+	}
+	if err := (census{l}).take(ctx); err != nil {
+		return nil, err
+	}
+	if req.Force {
+		if err := (census{l}).enter(ctx, req.Name); err != nil {
+			return nil, err
+		}
 	}
 	out := &authpb.RevokeReply{}
 	var ended []uint64
@@ -72,6 +81,10 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 	if err != nil {
 		return nil, err
 	}
+	// An admin that revokes its own certificate loses the connection now. The leader finishes all the same.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revokeTimeout)
+	defer cancel()
+	defer context.AfterFunc(l.ctx, cancel)()
 	for _, id := range ended {
 		if err := s.carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}); err != nil {
 			return nil, s.failure(err)
@@ -207,6 +220,9 @@ func (w *witnesses) add(m *dfs.ClusterMap, about, by dfs.NodeID) bool {
 	}
 	return agree > servers/2
 }
+
+// revokeTimeout bounds the steps of a revocation that follow the change of the list.
+const revokeTimeout = 30 * time.Second
 
 // revokedMax bounds the revocations in one request.
 const revokedMax = 4096

@@ -24,6 +24,7 @@ const (
 // security is what a master knows of certificates.
 type security struct {
 	ring      *auth.Ring
+	local     *localKeys
 	witnesses witnesses
 	authority atomic.Pointer[auth.Authority] // signs certificates; nil: the cluster has none, or this master has not got it yet
 	next      atomic.Pointer[auth.Authority] // is to take its place; nil: none

@@ -223,6 +223,9 @@ func (s *Server) start() (err error) {
 	if err := s.lookAtMap(); err != nil { // it says which callers are let in
 		return err
 	}
+	if err := s.keepLocalKeys(); err != nil {
+		return err
+	}
 	s.transport.open()
 	if s.node.Applied() > 0 && len(s.cfg.Join) > 0 {
 		s.logger.Info("--join only helps to find the other masters: the folder says which cluster this one is of", "cluster", s.id.Cluster)

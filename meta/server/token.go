@@ -44,6 +44,9 @@ func (a authService) NewToken(ctx context.Context, req *authpb.NewTokenRequest) 
 	if req.Seconds < 0 || req.Seconds > int64(tokenMax/time.Second) || len(req.Roles) == 0 || len(req.Name) > dfs.NameMax {
 		return nil, status.Errorf(codes.InvalidArgument, "a token needs a role, and is valid for %v at most", tokenMax)
 	}
+	if err := checkRoles(req); err != nil {
+		return nil, err
+	}
 	path, err := s.readyArea(ctx, req)
 	if err != nil {
 		return nil, err
@@ -70,6 +73,22 @@ func (a authService) NewToken(ctx context.Context, req *authpb.NewTokenRequest) 
 	a.note(ctx, "token %d for %s", token.Number, describeToken(t))
 	masters, err := s.masterAddrs()
 	return &authpb.NewTokenReply{Token: token.String(), Ends: t.Ends, Masters: masters}, err
+}
+
+// checkRoles refuses a token that would give more than its words say. Limits bind mounts only.
+func checkRoles(req *authpb.NewTokenRequest) error {
+	if dfs.Restrictions(req.Restrict)&^(dfs.ReadOnly|dfs.SquashRoot) != 0 {
+		return status.Error(codes.InvalidArgument, "the leader does not know a limit of this token: update the masters")
+	}
+	for _, n := range req.Roles {
+		switch {
+		case n < uint32(auth.Mount) || n > uint32(auth.Admin):
+			return status.Errorf(codes.InvalidArgument, "the leader knows no role %d", n)
+		case n != uint32(auth.Mount) && (req.Restrict != 0 || req.Area != 0):
+			return status.Errorf(codes.InvalidArgument, "only mounts can be limited, and the role %s would have all its rights: use --role mount", auth.Role(n))
+		}
+	}
+	return nil
 }
 
 // describeToken says which programs a token admits, and with which rights.
@@ -99,6 +118,7 @@ const (
 type usedToken struct {
 	*authpb.Token
 	entry meta.Entry
+	role  auth.Role // that the program gets
 }
 
 // useToken checks a token, and takes one use from it.
@@ -112,7 +132,11 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 		return usedToken{}, err
 	}
 	refuse := func(why string) (usedToken, error) {
-		return usedToken{}, status.Errorf(codes.PermissionDenied, "the token %s: run 'dfs auth token' for a new one", why)
+		return usedToken{}, status.Errorf(codes.PermissionDenied, "the token %s: run 'dfs auth token --role %s' for a new one", why, auth.Role(req.Role))
+	}
+	role := auth.Role(req.Role)
+	if role == auth.Admin && !slices.Contains(t.Roles, req.Role) && slices.Contains(t.Roles, uint32(auth.Viewer)) {
+		role = auth.Viewer // the dfs command cannot see which of the two its token is for
 	}
 	sum := sha256.Sum256(req.Secret)
 	switch {
@@ -126,14 +150,16 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 		return refuse("is not valid any more")
 	case t.Uses == 0:
 		return refuse("was used already")
-	case !slices.Contains(t.Roles, req.Role):
-		return refuse(fmt.Sprintf("does not admit the role %s", auth.Role(req.Role)))
+	case !slices.Contains(t.Roles, uint32(role)):
+		return refuse(fmt.Sprintf("does not admit the role %s", role))
+	case role != auth.Mount && (t.Restrict != 0 || t.Area != 0): // an older leader has made it
+		return refuse("is limited, so it admits only mounts")
 	}
 	if t.Uses != unlimited {
 		t.Uses--
 	}
 	e, err = entryOf(e, t)
-	return usedToken{t, e}, err
+	return usedToken{t, e, role}, err
 }
 
 // unlimited is the number of uses of a token that has no bound.

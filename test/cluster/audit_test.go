@@ -91,7 +91,7 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 				})
 			})
 			for line := range strings.Lines(c.events()) {
-				if strings.HasPrefix(line, "admin on ") && strings.Contains(line, want) {
+				if strings.HasPrefix(line, "admin.pem@master-1 (admin) on ") && strings.Contains(line, want) {
 					return
 				}
 			}

@@ -176,6 +176,12 @@ func (c *Cluster) testTokens(t *testing.T) {
 	if _, err := c.join(auth.Mount, once); err != nil {
 		t.Fatal(err)
 	}
+	if err := c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := authpb.NewAuthClient(conn).NewToken(ctx, &authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount), uint32(auth.Master)}, Restrict: uint32(dfs.ReadOnly)})
+		return err
+	}); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("a read-only token for masters: %v", err)
+	}
 	short := c.token(&authpb.NewTokenRequest{Roles: mount, Seconds: 1})
 	time.Sleep(2100 * time.Millisecond)
 	wrong := *c.token(&authpb.NewTokenRequest{Roles: mount})

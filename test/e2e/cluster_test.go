@@ -430,10 +430,15 @@ func (c *cluster) tryMount(opts ...string) (*mount, error) {
 		}
 	}
 	args := []string{"dfs-mount", "-f", "--log-level=info"}
+	masters := strings.Join(c.addrs, ",")
 	for _, o := range opts {
-		args = append(args, "-o", o)
+		if strings.HasPrefix(o, "dfs1-") { // TOKEN@MASTERS
+			masters = o
+		} else {
+			args = append(args, "-o", o)
+		}
 	}
-	m := &mount{process: c.process(name, append(args, strings.Join(c.addrs, ","), dir)...), dir: dir}
+	m := &mount{process: c.process(name, append(args, masters, dir)...), dir: dir}
 	c.mu.Lock()
 	c.mounts = append(c.mounts, m)
 	c.mu.Unlock()

@@ -4,17 +4,40 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
+// token runs 'dfs auth token'.
+func (c *cluster) token(t *testing.T, flags ...string) string {
+	t.Helper()
+	out, code := c.admin(t, append([]string{"auth", "token"}, flags...)...)
+	if code != 0 {
+		t.Fatal(out)
+	}
+	return strings.TrimSpace(out)
+}
+
+// byOptionAndByToken runs a test twice, with a full mount and with one that has a limit.
+func byOptionAndByToken(t *testing.T, limit string, test func(t *testing.T, name string, full, limited *mount)) {
+	c := shared.get(t)
+	full := c.mount(t)
+	t.Run("option", func(t *testing.T) { test(t, limit+"-option", full, c.mount(t, limit)) })
+	t.Run("token", func(t *testing.T) { test(t, limit+"-token", full, c.mount(t, c.token(t, "--"+limit))) })
+}
+
 // TestReadOnlyMountIsRefusedByTheMasters removes the kernel's refusal, so that the masters must refuse.
 func TestReadOnlyMountIsRefusedByTheMasters(t *testing.T) {
-	c := shared.get(t)
-	a, b := c.mount(t), c.mount(t, "ro")
-	name := "read-only"
+	byOptionAndByToken(t, "ro", testReadOnly)
+}
+
+func testReadOnly(t *testing.T, name string, a, b *mount) {
 	must(t, os.WriteFile(filepath.Join(a.dir, name), []byte("text"), 0o666))
+	if err := unix.Access(filepath.Join(b.dir, name), unix.W_OK); !errors.Is(err, unix.EROFS) {
+		t.Errorf("the kernel says to 'test -w': %v, want EROFS", err)
+	}
 	if err := os.WriteFile(filepath.Join(b.dir, name), []byte("other"), 0o666); !errors.Is(err, unix.EROFS) {
 		t.Errorf("write: %v, want EROFS", err)
 	}
@@ -49,13 +72,13 @@ func TestReadOnlyMountIsRefusedByTheMasters(t *testing.T) {
 	}
 }
 
-func TestRootIsSquashed(t *testing.T) {
-	c := shared.get(t)
-	a, b := c.mount(t), c.mount(t, "root-squash")
-	mkdir(t, filepath.Join(a.dir, "squash"))
-	mkdir(t, filepath.Join(a.dir, "squash", "open"))
-	must(t, os.Chmod(filepath.Join(a.dir, "squash", "open"), 0o1777))
-	here, there := filepath.Join(a.dir, "squash"), filepath.Join(b.dir, "squash")
+func TestRootIsSquashed(t *testing.T) { byOptionAndByToken(t, "root-squash", testSquashed) }
+
+func testSquashed(t *testing.T, name string, a, b *mount) {
+	here, there := filepath.Join(a.dir, name), filepath.Join(b.dir, name)
+	mkdir(t, here)
+	mkdir(t, filepath.Join(here, "open"))
+	must(t, os.Chmod(filepath.Join(here, "open"), 0o1777))
 	must(t, os.WriteFile(filepath.Join(here, "secret"), []byte("s"), 0o600))
 	must(t, os.WriteFile(filepath.Join(here, "public"), []byte("p"), 0o644))
 	for what, err := range map[string]error{

@@ -1,0 +1,109 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"dfs"
+	"dfs/auth"
+	"dfs/meta"
+	"dfs/proto/authpb"
+)
+
+// census enters the certificates that work although the leader has not signed them: those in the folders of masters, and
+// those that restored metadata does not know. Then an admin sees them, and can revoke them.
+//
+// Their entries have no fingerprint. So no new authority renews them: a thief of the old one may have made them.
+type census struct{ l *leadership }
+
+// censusBatch bounds the entries of one command.
+const censusBatch = 128
+
+// take enters those of the masters' folders, and those of all callers since the last time.
+func (c census) take(ctx context.Context) error {
+	s := c.l.s
+	if !s.keepsLog() {
+		return nil
+	}
+	m, met := s.mapNow(), s.grpc.Met()
+	for more := true; more; {
+		err := c.l.changeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
+			all, err := c.working(v, m, met)
+			for _, x := range all {
+				have, err := v.Entry(meta.CertificateTable, x.Id)
+				if err != nil {
+					return nil, err
+				}
+				if have.Revision != 0 || len(changes) == censusBatch {
+					continue
+				}
+				e, err := entryOf(have, x)
+				if err != nil {
+					return nil, err
+				}
+				changes = append(changes, e)
+			}
+			more = len(changes) == censusBatch
+			return changes, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// working returns an entry for each certificate of a master's folder or of a caller. It leaves out those of the masters
+// themselves, which enterMasters enters.
+func (c census) working(v meta.View, m *dfs.ClusterMap, met map[auth.Identity]string) (map[uint64]*authpb.Certificate, error) {
+	now := c.l.s.now().Sec
+	masters, err := v.Masters()
+	if err != nil {
+		return nil, err
+	}
+	all := map[uint64]*authpb.Certificate{}
+	for who, host := range met {
+		if m.Revoked(who.ID) {
+			continue
+		}
+		name := "unknown@" + host
+		if x := m.Server(dfs.NodeID(who.ID)); x != nil {
+			name = x.Name
+		}
+		all[who.ID] = &authpb.Certificate{
+			Id: who.ID, Role: uint32(who.Role), Name: []byte(name), Host: []byte(host), Restrict: uint32(who.Restrict), Area: uint64(who.Area), Made: now,
+		}
+		if who.Area != 0 {
+			all[who.ID].Path = fmt.Appendf(nil, "inode %d", who.Area)
+		}
+	}
+	for _, x := range masters {
+		delete(all, uint64(x.ID))
+		own, err := certificate(v, uint64(x.ID))
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range localFiles {
+			id := f.id(m, x.ID)
+			all[id] = &authpb.Certificate{Id: id, Role: uint32(f.role), Name: []byte(f.name + "@" + x.Name), Host: own.Host, Made: now}
+		}
+	}
+	return all, nil
+}
+
+// enter enters an id that the list lacks, so that it can be revoked. It ignores another text.
+func (c census) enter(ctx context.Context, text string) error {
+	id, err := strconv.ParseUint(text, 16, 64)
+	if err != nil || id == 0 || text != fmt.Sprintf("%016x", id) {
+		return nil
+	}
+	return c.l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+		have, err := v.Entry(meta.CertificateTable, id)
+		if err != nil || have.Revision != 0 {
+			return nil, err
+		}
+		e, err := entryOf(have, &authpb.Certificate{Id: id, Name: []byte(text), Made: c.l.s.now().Sec})
+		return []meta.Entry{e}, err
+	})
+}

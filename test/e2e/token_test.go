@@ -1,0 +1,139 @@
+package e2e
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"dfs/auth"
+	"dfs/internal/enroll"
+)
+
+// commandLines returns the command lines of all processes that name a folder.
+func commandLines(t *testing.T, dir string) (lines []string) {
+	t.Helper()
+	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
+	must(t, err)
+	for _, name := range files {
+		if b, _ := os.ReadFile(name); bytes.Contains(b, []byte(dir+"\x00")) { // the process may have ended
+			lines = append(lines, string(b))
+		}
+	}
+	return lines
+}
+
+// TestTokenDecidesTheRightsOfAMountPoint gives one mount point one token after the other.
+func TestTokenDecidesTheRightsOfAMountPoint(t *testing.T) {
+	c := newCluster(t, options{masters: 1})
+	c.says(t, 0, "", "auth", "require")
+	m := c.mount(t, c.token(t, "--role", "mount", "--uses", "1"))
+	mkdir(t, filepath.Join(m.dir, "narrow"))
+	must(t, os.WriteFile(filepath.Join(m.dir, "narrow", "f"), nil, 0o644))
+	again := func(masters string) {
+		t.Helper()
+		must(t, m.remove())
+		m.args[len(m.args)-2] = masters
+		must(t, m.start())
+	}
+	narrow := func(when string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(m.dir, "f"), nil, 0o644); !errors.Is(err, unix.EROFS) {
+			t.Errorf("%s, a write: %v, want EROFS", when, err)
+		}
+		if list, err := os.ReadDir(m.dir); err != nil || len(list) != 1 || list[0].Name() != "f" {
+			t.Errorf("%s, the mount lists %v, %v", when, list, err)
+		}
+	}
+	token := c.token(t, "--path", filepath.Join(m.dir, "narrow"), "--ro", "--uses", "1", "--name", "narrow")
+	again(token)
+	narrow("with a narrower token")
+	lines := commandLines(t, m.dir)
+	if len(lines) != 2 || strings.Contains(strings.Join(lines, ""), token[40:80]) {
+		t.Errorf("want two processes without the token: %q", lines)
+	}
+	again(token)
+	narrow("with the token that is used up")
+	again(strings.Join(c.addrs, ","))
+	narrow("without a token")
+
+	c.says(t, 0, "narrow is revoked", "auth", "revoke", "narrow")
+	again(c.token(t, "--role", "mount"))
+	must(t, os.RemoveAll(filepath.Join(m.dir, "narrow")))
+}
+
+// TestTokensGiveWhatTheySay uses tokens with the real programs.
+func TestTokensGiveWhatTheySay(t *testing.T) {
+	c := shared.get(t)
+	c.says(t, 2, "limit only mounts", "auth", "token", "--role", "admin", "--ro")
+	run := func(dir string, args ...string) error { return combined(dir, c.line("admin", args)) }
+	for _, flags := range [][]string{nil, {"--ro"}, {"--root-squash"}} {
+		dir := t.TempDir()
+		err := run(dir, "dfs-master", "--name", "intruder", "--dir", dir, "--listen", "127.0.0.1:0", "--gossip-listen", "127.0.0.1:0", "--join", c.token(t, flags...))
+		if err == nil || !strings.Contains(err.Error(), "does not admit the role master") {
+			t.Errorf("a master with a token of %v: %v", flags, err)
+		}
+	}
+
+	dir, viewer := t.TempDir(), c.token(t, "--role", "viewer", "--uses", "1")
+	for range 2 {
+		must(t, run(dir, "dfs", "--masters", viewer, "auth", "list"))
+	}
+	if err := run(dir, "dfs", "--masters", viewer, "auth", "token"); err == nil || !strings.Contains(err.Error(), "dfs auth token --role admin") {
+		t.Errorf("a viewer makes a token: %v", err)
+	}
+	must(t, run(dir, "dfs", "--masters", c.token(t, "--role", "admin", "--name", "ann"), "auth", "token", "--role", "viewer"))
+	c.says(t, 0, "ann (admin)", "auth", "log")
+}
+
+// TestCertificatesOfAMastersFolderCanBeRevoked also gives a mount without a token the rights of a mount only.
+func TestCertificatesOfAMastersFolderCanBeRevoked(t *testing.T) {
+	c := newCluster(t, options{masters: 1})
+	c.says(t, 0, "", "auth", "require")
+	file := filepath.Join(c.masterDir(0), "admin.pem")
+	stolen := filepath.Join(t.TempDir(), "stolen.pem")
+	b, err := os.ReadFile(file)
+	must(t, errors.Join(err, os.WriteFile(stolen, b, 0o600)))
+	thief := func() error {
+		line := c.line("admin", []string{"dfs", "--masters", c.addrs[0], "auth", "token"})
+		return combined(c.dir, append([]string{"env", enroll.FileVariable + "=" + stolen}, line...))
+	}
+	must(t, c.masters[0].stop())
+	must(t, c.masters[0].start())
+	must(t, c.waitHealthy(healthyTimeout))
+	must(t, thief())
+	c.says(t, 0, "admin.pem@master-1 (admin)", "auth", "log")
+	c.says(t, 0, "is revoked", "auth", "revoke", "admin.pem@master-1")
+	if err := thief(); err == nil || !strings.Contains(err.Error(), "revoked") {
+		t.Errorf("a copy of the revoked file: %v", err)
+	}
+	must(t, os.Remove(file))
+	c.says(t, 0, "", "snapshot", "create", "kept")
+
+	m := c.mount(t)
+	if err := os.Remove(filepath.Join(m.dir, ".snapshots", "kept")); !errors.Is(err, os.ErrPermission) {
+		t.Errorf("a mount on the machine of a master removes a snapshot: %v", err)
+	}
+	c.says(t, 0, "1 session ended", "auth", "revoke", "mount.pem@master-1")
+
+	// Restored metadata does not know a certificate either.
+	b, err = os.ReadFile(filepath.Join(c.masterDir(0), "authority.pem"))
+	must(t, err)
+	authority, err := auth.DecodeAuthority(b)
+	must(t, err)
+	unknown, err := authority.Admin()
+	must(t, err)
+	b, err = unknown.Encode()
+	must(t, errors.Join(err, os.WriteFile(stolen, b, 0o600)))
+	must(t, thief())
+	c.says(t, 0, fmt.Sprintf("%016x", unknown.ID), "auth", "list", "-o", "wide")
+	c.says(t, 0, "is revoked", "auth", "revoke", "unknown@localhost")
+	if thief() == nil {
+		t.Error("a revoked certificate that the leader has not signed still works")
+	}
+}
