@@ -193,7 +193,7 @@ func hiddenManifest(t *testing.T, root, folder string) []string {
 	return lines
 }
 
-// snapshotLines has a line for each snapshot, and for each name in it.
+// snapshotLines has a line for each named snapshot, and for each name in it.
 func snapshotLines(t *testing.T, c *cluster, root string) (lines []string) {
 	t.Helper()
 	var list struct {
@@ -201,6 +201,9 @@ func snapshotLines(t *testing.T, c *cluster, root string) (lines []string) {
 	}
 	must(t, json.Unmarshal([]byte(c.do(t, "snapshot", "list", "-o", "json")), &list))
 	for _, s := range list.Snapshots {
+		if s.By == "schedule" {
+			continue // it expires
+		}
 		lines = append(lines, fmt.Sprintf("snapshot %q time=%s by=%q", s.Name, s.Time, s.By))
 		lines = append(lines, hiddenManifest(t, root, filepath.Join(dfs.SnapshotsName, s.Name))...)
 	}
@@ -348,7 +351,8 @@ func (s surface) addFields(t *testing.T, c *cluster, mount string) {
 	must(t, writeSynced(file, make([]byte, 5000)))
 	defer os.Remove(file)
 	for _, words := range [][]string{{"status"}, {"servers", "list"}, {"master", "list"}, {"clients", "list"}, {"config", "list"}, {"jobs", "list"},
-		{"lock", "list"}, {"where", file}, {"policy", "get", mount}, {"policy", "test", "copies=3"}, {"version"}} {
+		{"lock", "list"}, {"where", file}, {"policy", "get", mount}, {"policy", "test", "copies=3"}, {"version"},
+		{"snapshot", "list"}, {"snapshot", "schedule"}, {"quota", "list"}, {"auth", "list"}, {"auth", "status"}, {"disks", "list"}, {"log", file}} {
 		line := c.line("admin", slices.Concat([]string{"dfs", "--masters", strings.Join(c.addrs, ",")}, words, []string{"-o", "json"}))
 		var value any
 		must(t, json.Unmarshal([]byte(command(t, "/", line[0], line[1:]...)), &value))

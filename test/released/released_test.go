@@ -8,8 +8,8 @@
 //     the masters had not heard of, and manifest is what a mount of it shows. The manifest also has
 //     the snapshots, the trash and the quotas.
 //
-// Nothing in a data set may expire. So its snapshots have names, its schedule is off, and its trash
-// keeps files for 100 years.
+// Nothing in a manifest may expire. So it has only snapshots with names, and the trash keeps files for
+// 100 years.
 //
 // surface, data.tar.gz and manifest are for TestReleasedDataAndCommands in test/e2e, because
 // it needs root and a mount.
