@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Ino is an inode number. The top 16 bits are the metadata shard (0 today), so
-// that metadata can be sharded later without renumbering. Never reused.
+// Ino is an inode number. A real inode has 48 bits. The top 16 bits name
+// snapshots and hidden folders. Never reused.
 // Example: 0x0000_0000_0000_0001, the root folder.
 type Ino uint64
 

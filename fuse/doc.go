@@ -1,9 +1,10 @@
 // Package fuse shows a client.FS to the Linux kernel as a mounted file system.
 //
-// It only translates: each kernel request becomes one call of client, and each verdict one errno.
-// It decides nothing about the file system. Each operation has a file of its name. The kernel's
-// node id is an inode number. Only the mount's root is always node 1 to the kernel, and may be any
-// inode (Config.Root).
+// It translates kernel requests to calls of client, and each verdict to an errno. Most requests are
+// one call; Rename makes three or more. The rules of the file system are in meta, except that
+// setid.go decides about set-id bits, and walindex.go about the index of SQLite. Each operation has
+// a file of its name. The kernel's node id is an inode number. Only the mount's root is always node
+// 1 to the kernel, and may be any inode (Config.Root).
 //
 // The client's leases cover what the kernel caches: see kernelCache and listings. The kernel checks
 // permissions (default_permissions) by the attributes that it has cached or just requested.

@@ -16,7 +16,7 @@ const (
 // rangesMax is how many ranges of each sort a session keeps. It may no longer use the rest of older ones.
 const rangesMax = 16
 
-// inodesEnd bounds inode numbers: the high 16 bits are the shard.
+// inodesEnd bounds inode numbers: the high 16 bits name snapshots and hidden folders.
 const inodesEnd = 1 << 48
 
 func (o *GrantIDs) apply(tx *tx) (Reply, error) {

@@ -1,10 +1,10 @@
 // Package server makes a replicated meta.State reachable. It serves the namespace, the cluster map, Raft between masters
 // and the admin's requests over gRPC.
 //
-// Every master runs the same services. The leader alone answers all requests but Hello, WatchMap, Raft and Leave. What only
-// a leader knows, such as the sessions and their leases, is in a leadership. It begins when this master has become leader
-// and has applied all earlier entries, and ends with the term. The duties of a leader are small loops. Each compares the
-// cluster with what it should be, and proposes changes.
+// Every master runs the same services. Each answers Hello, WatchMap, Raft, Leave, Describe, Authority, Hold and PageLink.
+// The leader alone answers all other requests. What only a leader knows, such as the sessions and their leases, is in a
+// leadership. It begins when this master has become leader and has applied all earlier entries, and ends with the term.
+// The duties of a leader are small loops. Each compares the cluster with what it should be, and proposes changes.
 //
 // A request for a change goes through mutate.go, leases are in lease.go, and sessions in session.go.
 //
