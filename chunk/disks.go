@@ -31,3 +31,16 @@ func (s *Store) Disks() (list []Disk) {
 	}
 	return list
 }
+
+// Dirs lists the data folders whose disks can be read, in the order of Config.Dirs. Those that take writes come first.
+func (s *Store) Dirs() []string {
+	var works, reads []string
+	for _, v := range s.volumes {
+		if v.works() {
+			works = append(works, v.dir)
+		} else if v.reads() {
+			reads = append(reads, v.dir)
+		}
+	}
+	return append(works, reads...)
+}

@@ -33,6 +33,9 @@ const (
 // ErrClosed is returned by a store after Close.
 var ErrClosed = errors.New("chunk store is closed")
 
+// errAbsent says that a data folder is only the place where its disk belongs.
+var errAbsent = errors.New("its disk is not mounted, or not prepared")
+
 // Config is the configuration of a store.
 type Config struct {
 	Dirs    []string      // data folders, each on a disk of its own
@@ -41,6 +44,8 @@ type Config struct {
 	Cluster dfs.ClusterID // the cluster that the folders must belong to; 0: any, and none for new folders
 	Reserve uint64        // bytes of each disk that appends leave free; 0: a twentieth of the disk, at most 1 GiB
 	Logger  *slog.Logger  // nil: none
+	// Absent says why a folder of Dirs must stay untouched: its disk is not mounted.
+	Absent map[string]error
 
 	HangAfter    time.Duration // a disk hangs if an operation takes longer; 0: 10 s
 	FilesMax     int           // fragment files that are open at once; 0: 1024
@@ -136,7 +141,13 @@ func (s *Store) openVolumes(cfg Config) error {
 		if slices.ContainsFunc(cfg.Dirs[:i], func(d string) bool { return path.Clean(d) == dir }) {
 			return fmt.Errorf("data folder %s is given twice", dir)
 		}
-		v, ok, err := openVolume(disk.NewWatch(cfg.FS), dir)
+		var v *volume
+		ok, err := false, cfg.Absent[cfg.Dirs[i]]
+		if err != nil {
+			err = fmt.Errorf("data folder %s: %w: %w", dir, errAbsent, err)
+		} else {
+			v, ok, err = openVolume(disk.NewWatch(cfg.FS), dir)
+		}
 		if s.leaveOut(dir, err, len(cfg.Dirs)) {
 			continue
 		}
@@ -198,7 +209,7 @@ func (s *Store) openVolumes(cfg Config) error {
 // leaveOut reports whether the store can open without a data folder whose disk fails. It can if it has
 // another folder. The server then restores the missing fragments in the others.
 func (s *Store) leaveOut(dir string, err error, folders int) bool {
-	if !unreadable(err) || folders-len(s.broken) < 2 {
+	if !unreadable(err) && !errors.Is(err, errAbsent) || folders-len(s.broken) < 2 {
 		return false
 	}
 	s.logger.Error("data folder cannot be read: going on without it", "dir", dir, "err", err)

@@ -7,6 +7,7 @@ import (
 	iofs "io/fs"
 	"os"
 	"path"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -44,7 +45,7 @@ type volume struct {
 // but the lock file.
 func openVolume(fs *disk.Watch, dir string) (v *volume, ok bool, err error) {
 	if err := fs.MkdirAll(dir); err != nil {
-		return nil, false, err
+		return nil, false, absentIfDenied(dir, err)
 	}
 	list, err := fs.ReadDir(dir)
 	if err != nil {
@@ -57,6 +58,9 @@ func openVolume(fs *disk.Watch, dir string) (v *volume, ok bool, err error) {
 	if err != nil {
 		if errors.Is(err, disk.ErrLocked) {
 			return nil, false, fmt.Errorf("data folder %s is in use: %w", dir, err)
+		}
+		if !slices.ContainsFunc(list, func(e disk.Entry) bool { return e.Name == identityName }) {
+			err = absentIfDenied(dir, err)
 		}
 		return nil, false, err
 	}
@@ -76,6 +80,20 @@ func openVolume(fs *disk.Watch, dir string) (v *volume, ok bool, err error) {
 		return nil, false, err
 	}
 	return v, ok, nil
+}
+
+// absentIfDenied explains an error of a folder without data. An empty mount point belongs to root, as does a new disk.
+func absentIfDenied(dir string, err error) error {
+	if errors.Is(err, iofs.ErrPermission) {
+		return fmt.Errorf("data folder %s: %w: %w; for a new disk, run 'dfs setup disk replace %[1]s'", dir, errAbsent, err)
+	}
+	return err
+}
+
+// Formatted reports whether a folder is, or may be, the data folder of a server.
+func Formatted(fs disk.FS, dir string) bool {
+	_, err := fs.Stat(path.Join(dir, identityName))
+	return !errors.Is(err, iofs.ErrNotExist)
 }
 
 // foreign returns the name of a file that shows that a folder without an identity is not empty. It ignores

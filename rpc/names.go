@@ -25,7 +25,7 @@ func (e *Enroll) addresses(ctx context.Context) (all []string) {
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
 	for _, addr := range e.Masters {
-		all = append(all, targets(ctx, addr, net.DefaultResolver.LookupHost)...)
+		all = append(all, targets(ctx, addr, machineNames.lookup)...)
 	}
 	return all
 }

@@ -2,7 +2,9 @@ package rpc
 
 import (
 	"context"
+	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,6 +56,37 @@ func TestMastersMoveOneAfterTheOther(t *testing.T) {
 		}
 		if got := m.Addrs(); !slices.Contains(got, "moved-1:1") || !slices.Contains(got, "moved-2:1") || !slices.Contains(got, "moved-3:1") {
 			t.Errorf("it knows %v", got)
+		}
+	})
+}
+
+// TestLookUpOutlivesAnAttempt has a first name server that is down, and then none.
+func TestLookUpOutlivesAnAttempt(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var asked atomic.Int32
+		r := &resolver{find: func(context.Context, string) ([]string, error) {
+			n := asked.Add(1)
+			if time.Sleep(5100 * time.Millisecond); n > 1 {
+				return nil, &net.DNSError{IsTimeout: true}
+			}
+			return []string{"192.0.2.1"}, nil
+		}}
+		attempt := func() error {
+			_, err := r.lookup(within(t, connectTimeout), "masters")
+			return err
+		}
+		failed := 0
+		for failed < 10 && attempt() != nil {
+			failed++
+		}
+		if failed != 5 || asked.Load() != 1 {
+			t.Errorf("%d attempts have failed, with %d look-ups; want 5 and 1", failed, asked.Load())
+		}
+		for range 3 {
+			if err := attempt(); err != nil {
+				t.Errorf("the last addresses are not used: %v", err)
+			}
+			time.Sleep(6 * time.Second)
 		}
 	})
 }

@@ -107,7 +107,4 @@ func Dial(addr string, cluster func() dfs.ClusterID, dialer Dialer, more ...grpc
 	return grpc.NewClient("passthrough:///"+addr, append(DialOptions(cluster, dialer), more...)...)
 }
 
-func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{Timeout: connectTimeout, KeepAlive: -1} // gRPC sends pings instead
-	return d.DialContext(ctx, "tcp", addr)
-}
+func dialTCP(ctx context.Context, addr string) (net.Conn, error) { return machineNames.dial(ctx, addr) }

@@ -75,7 +75,7 @@ func NewPool(cluster dfs.ClusterID, dialer Dialer) *Pool {
 	}
 	p := &Pool{dialer: dialer, tcp: tcp, done: make(chan struct{}), conns: map[target]*pooled{}}
 	if tcp {
-		p.lookup = net.DefaultResolver.LookupHost
+		p.lookup = machineNames.lookup
 	}
 	p.cluster.Store(uint64(cluster))
 	p.wg.Go(p.sweep)

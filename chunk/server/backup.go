@@ -78,7 +78,11 @@ func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
 	}
 	s.backups.mu.Lock()
 	defer s.backups.mu.Unlock()
-	d, dir := s.disk(), filepath.Join(s.cfg.Dirs[0], backupsDir)
+	dirs := s.store.Dirs()
+	if len(dirs) == 0 {
+		return fmt.Errorf("no data folder works: %w", dfs.EIO)
+	}
+	d, dir := s.disk(), filepath.Join(dirs[0], backupsDir)
 	if err := disk.MkdirSync(d, dir); err != nil {
 		return err
 	}
@@ -163,7 +167,7 @@ func backupFiles(d disk.FS, dir, suffix string) (names []string, err error) {
 func (s *Server) Backups(context.Context, *chunkpb.BackupsRequest) (*chunkpb.BackupsReply, error) {
 	d := s.disk()
 	out := &chunkpb.BackupsReply{}
-	for _, dir := range s.cfg.Dirs { // the folders may be in another order than before
+	for _, dir := range s.store.Dirs() { // the folders may be in another order than before
 		names, err := backupFiles(d, filepath.Join(dir, backupsDir), backupSuffix)
 		if err != nil {
 			return nil, err
@@ -188,7 +192,7 @@ func (s *Server) GetBackup(req *chunkpb.GetBackupRequest, out chunkpb.Chunk_GetB
 		return status.Errorf(codes.InvalidArgument, "%.100q is not the name of a backup", req.Name)
 	}
 	d := s.disk()
-	for _, dir := range s.cfg.Dirs {
+	for _, dir := range s.store.Dirs() {
 		f, err := d.Open(filepath.Join(dir, backupsDir, req.Name))
 		if errors.Is(err, os.ErrNotExist) {
 			continue

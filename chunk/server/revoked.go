@@ -23,7 +23,7 @@ import (
 // A chunk server remembers which certificates are revoked. So it refuses them before it has reached a master, and masters
 // that were restored from an older backup learn them again.
 
-// revokedFile is in the first data folder.
+// revokedFile is in each data folder.
 const revokedFile = "revoked"
 
 // Times and bounds of revocations.
@@ -60,21 +60,33 @@ func decodeRevoked(b []byte) (*revokedList, error) {
 }
 
 func (s *Server) openRevoked() error {
-	for _, dir := range s.cfg.Dirs {
+	known := map[uint64]bool{}
+	for _, dir := range s.store.Dirs() {
 		l, err := disk.Load(s.disk(), filepath.Join(dir, revokedFile), decodeRevoked)
 		if err != nil {
 			return err
 		}
 		if l != nil {
-			known := map[uint64]bool{}
 			for _, id := range l.Revoked {
 				known[id] = true
 			}
-			s.revoked.known.Store(&known)
-			return nil
+		}
+	}
+	s.revoked.known.Store(&known)
+	if len(known) > 0 {
+		if err := s.keepRevoked(known); err != nil {
+			s.logger.Warn("the revoked certificates cannot be copied to all data folders", "err", err)
 		}
 	}
 	return nil
+}
+
+func (s *Server) keepRevoked(known map[uint64]bool) error {
+	b, err := json.Marshal(revokedList{Version: 1, Revoked: slices.Sorted(maps.Keys(known))})
+	if err != nil {
+		return err
+	}
+	return s.writeToAll(revokedFile, b)
 }
 
 // rememberRevoked keeps the list in line with the cluster map, and reports revocations that the masters lack.
@@ -112,11 +124,7 @@ func (s *Server) compareRevoked(ctx context.Context) error {
 		}
 	}
 	if len(known) > n {
-		b, err := json.Marshal(revokedList{Version: 1, Revoked: slices.Sorted(maps.Keys(known))})
-		if err == nil {
-			err = disk.WriteFile(s.disk(), filepath.Join(s.cfg.Dirs[0], revokedFile), b)
-		}
-		if err != nil {
+		if err := s.keepRevoked(known); err != nil {
 			return err
 		}
 		s.revoked.known.Store(&known)

@@ -101,7 +101,7 @@ func (s *Server) inTime(rate int64, left uint64, until time.Duration) int64 {
 // two of them.
 func (s *Server) loadScrub(now time.Time) (at scrubbed) {
 	d := s.disk()
-	for _, dir := range s.cfg.Dirs { // the folders may be in another order than before
+	for _, dir := range s.store.Dirs() { // the folders may be in another order than before
 		b, err := disk.ReadFile(d, filepath.Join(dir, scrubName), scrubBytesMax)
 		var x scrubbed
 		if err == nil {
@@ -126,7 +126,7 @@ func (s *Server) saveScrub(at scrubbed) {
 	at.Version = scrubVersion
 	b, err := json.Marshal(at)
 	if err == nil {
-		for _, dir := range s.cfg.Dirs {
+		for _, dir := range s.store.Dirs() {
 			if err = disk.WriteFile(s.disk(), filepath.Join(dir, scrubName), append(b, '\n')); err == nil {
 				return
 			}

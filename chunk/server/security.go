@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -17,7 +18,7 @@ import (
 	"dfs/rpc"
 )
 
-// certificateFile is in the first data folder.
+// certificateFile is in each data folder.
 const certificateFile = "certificate.pem"
 
 // guard decides by the cluster map what callers may do.
@@ -45,14 +46,21 @@ func (g guard) Admit(caller auth.Identity, method string, _ any) error {
 func (s *Server) openKeys() error {
 	s.ring = auth.NewRing()
 	defer func() { s.pool.Secure(s.ring) }()
-	for _, dir := range s.cfg.Dirs { // the folders may be in another order than before
+	for _, dir := range s.store.Dirs() {
 		ring, err := disk.Load(s.disk(), filepath.Join(dir, certificateFile), auth.DecodeRing)
 		if err != nil {
 			return err
 		}
-		if ring != nil {
-			s.ring = ring
-			return nil
+		// A folder that was away may have the certificate of an older authority. The map says which ones count.
+		for _, k := range ring.All() {
+			if !s.ring.Trusts(k.AuthorityID()) {
+				s.ring = auth.NewRing(append(slices.Clone(s.ring.All()), k)...)
+			}
+		}
+	}
+	if len(s.ring.All()) > 0 {
+		if err := s.keepKeys(); err != nil {
+			s.logger.Warn("the certificate cannot be copied to all data folders", "err", err)
 		}
 	}
 	return nil
@@ -63,7 +71,7 @@ func (s *Server) keepKeys() error {
 	if err != nil {
 		return err
 	}
-	return disk.WriteFile(s.disk(), filepath.Join(s.cfg.Dirs[0], certificateFile), b)
+	return s.writeToAll(certificateFile, b)
 }
 
 // certificate gets a certificate from the masters. It returns nil if the cluster has none.

@@ -165,10 +165,7 @@ func (s *Server) start(ctx context.Context) error {
 	if err != nil {
 		return fail(err)
 	}
-	s.store, err = chunk.Open(chunk.Config{
-		Dirs: s.cfg.Dirs, FS: s.cfg.FS, Reserve: s.cfg.ReserveBytes, Logger: s.logger,
-	})
-	if err != nil {
+	if err := s.openStore(); err != nil {
 		return fail(err)
 	}
 	s.pool = rpc.NewPool(s.store.Cluster(), s.cfg.Dialer)

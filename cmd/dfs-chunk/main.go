@@ -93,6 +93,9 @@ func newCommand() *cobra.Command {
 					return cli.Usagef("--%s (or %s) must be set", f.name, cli.EnvName(f.name))
 				}
 			}
+			if err := cli.CheckNames(cmd.Flags(), "name", "host", "zone"); err != nil || cmd.Flags().Changed("check") {
+				return err
+			}
 			return run(cmd.Context(), cfg)
 		},
 	}
@@ -114,6 +117,8 @@ func newCommand() *cobra.Command {
 	f.StringVar(&cfg.GossipListen, "gossip-listen", ":7501", "address for gossip, TCP and UDP; empty: none")
 	f.StringVar(&cfg.GossipAdvertise, "gossip-advertise", "", "address by which daemons reach its gossip (default: from --gossip-listen)")
 	f.StringVar(&level, "log-level", "info", "debug, info, warn or error")
+	f.Bool("check", false, "check the flags and variables, and end")
+	cli.EmptyCounts(f, "admin-listen")
 	cli.ReadsAddress(f, "listen", "advertise", "gossip-listen", "gossip-advertise", "admin-listen")
 	cli.Reads(f, "dir", func(list string) (string, error) {
 		if strings.Contains(list, `"`) { // quotes keep a comma in a name

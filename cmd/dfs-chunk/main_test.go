@@ -6,11 +6,15 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"dfs/internal/cli"
+	"dfs/internal/machine"
 )
 
 // execute runs the command until the log says want, or it ends by itself.
@@ -110,5 +114,17 @@ func TestParseSize(t *testing.T) {
 		if got, err := cli.ParseSize(text); err == nil {
 			t.Errorf("%q was taken as %d", text, got)
 		}
+	}
+}
+
+func TestSetupKnowsEachSetting(t *testing.T) {
+	var names []string
+	newCommand().Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden && !cli.DescribesProgram(f.Name) {
+			names = append(names, cli.EnvName(f.Name))
+		}
+	})
+	if slices.Sort(names); !slices.Equal(names, machine.Chunk.Names()) {
+		t.Errorf("the daemon reads %v, and internal/machine lists %v", names, machine.Chunk.Names())
 	}
 }

@@ -133,6 +133,8 @@ func newCommand() *cobra.Command {
 	f.StringVar(&cfg.Host, "host", host, "name of the machine")
 	f.StringVar(&onHealth, "on-health", "", "web hook (https://...) or path of a program that the master calls when the health of the cluster changes")
 	f.StringVar(&logLevel, "log-level", "info", "debug, info, warn or error")
+	f.Bool("check", false, "check the flags and variables, and end")
+	cli.EmptyCounts(f, "admin-listen", "page-listen")
 	cli.ReadsAddress(f, "listen", "advertise", "gossip-listen", "gossip-advertise", "admin-listen", "page-listen")
 	return cli.Documented(cmd)
 }
@@ -202,7 +204,10 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Ho
 		return cli.Usagef("--session-ttl=%v: want at least %v", cfg.SessionTTL, sessionTTLMin)
 	}
 	logger, err := cli.Logger(cmd.ErrOrStderr(), logLevel)
-	if err != nil {
+	if err == nil {
+		err = cli.CheckNames(cmd.Flags(), "name", "host", "zone")
+	}
+	if err != nil || cmd.Flags().Changed("check") {
 		return err
 	}
 	cfg.Logger, cfg.Version, cfg.ReadFile = logger, cli.Version(), os.ReadFile

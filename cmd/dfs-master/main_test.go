@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"context"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"dfs/internal/cli"
+	"dfs/internal/machine"
 )
 
 func TestMistakesOnTheCommandLineAreUsageErrors(t *testing.T) {
@@ -27,6 +31,7 @@ func TestMistakesOnTheCommandLineAreUsageErrors(t *testing.T) {
 		{"--name m --dir DIR --session-ttl 30", "for example 30s"},
 		{"--name m --dir DIR --expected three", "want a whole number"},
 		{"--name m --dir DIR --gossip-advertise a:b", "is not a port"},
+		{"--name a\x1b[2J --dir DIR", "control characters"},
 		{"--no-such-flag", "unknown flag"},
 		{"word", "unknown command"},
 	} {
@@ -56,5 +61,29 @@ func TestBootstrapTwiceIsRefused(t *testing.T) {
 	}
 	if code, out := run(context.Background()); code != cli.ExitError || !strings.Contains(out, "start without --bootstrap") {
 		t.Errorf("code %d: %s", code, out)
+	}
+}
+
+func TestSetupKnowsEachSetting(t *testing.T) {
+	var names []string
+	newCommand().Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden && !cli.DescribesProgram(f.Name) {
+			names = append(names, cli.EnvName(f.Name))
+		}
+	})
+	if slices.Sort(names); !slices.Equal(names, machine.Master.Names()) {
+		t.Errorf("the daemon reads %v, and internal/machine lists %v", names, machine.Master.Names())
+	}
+}
+
+func TestEmptyVariableTurnsThePageOff(t *testing.T) {
+	t.Setenv("DFS_PAGE_LISTEN", "")
+	t.Setenv("DFS_LISTEN", "")
+	cmd := newCommand()
+	if code := cli.Run(t.Context(), cmd, []string{"--dir", "/nowhere", "--check"}); code != cli.ExitOK {
+		t.Fatalf("exit code %d", code)
+	}
+	if page, listen := cmd.Flag("page-listen").Value.String(), cmd.Flag("listen").Value.String(); page != "" || listen != ":7400" {
+		t.Errorf("the page is on %q, the master on %q", page, listen)
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs/internal/cli"
+	"dfs/internal/machine"
+	"dfs/internal/mountinfo"
 )
 
 // readyFD names the variable with the descriptor on which the parent waits until the mount is ready.
@@ -66,6 +68,7 @@ func startBackground(ctx context.Context, opts *options) error {
 	if err != nil {
 		return fmt.Errorf("cannot start in the background: %w; use -f", err)
 	}
+	point := mountinfo.Resolve(opts.mountpoint) // later a look at it would ask the mount
 	child := again(exe, opts)
 	child.Env = append(child.Env, readyFD+"=3")
 	child.ExtraFiles = []*os.File{w}
@@ -86,6 +89,9 @@ func startBackground(ctx context.Context, opts *options) error {
 	case err != nil:
 		return err
 	case string(text) == readyWord:
+		if err := machine.OrderUnmount(ctx, point); err != nil {
+			fmt.Fprintln(os.Stderr, "dfs-mount: a shutdown may unmount before the programs have ended:", err)
+		}
 		return child.Process.Release()
 	case len(text) > 0:
 		_ = child.Wait()

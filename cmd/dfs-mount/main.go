@@ -83,7 +83,7 @@ const example = `  dfs-mount 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400 /mnt/dfs
   mount -t fuse.dfs 10.0.0.1:7400,10.0.0.2:7400 /mnt/dfs -o op-timeout=30s
 
   # /etc/fstab
-  10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400  /mnt/dfs  fuse.dfs  _netdev,nofail,op-timeout=60s  0  0`
+  10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400  /mnt/dfs  fuse.dfs  nosuid,nodev,_netdev,nofail,op-timeout=60s  0  0`
 
 func newCommand() *cobra.Command {
 	opts := defaultOptions()

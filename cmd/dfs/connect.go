@@ -72,7 +72,10 @@ func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 		list = g.defaultMasters(path)
 	}
 	if list == "" {
-		list = setupMasters()
+		var err error
+		if list, err = setupMasters(); err != nil {
+			return nil, err
+		}
 	}
 	token, list, err := auth.CutToken(list)
 	if err != nil {

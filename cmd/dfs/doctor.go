@@ -73,8 +73,10 @@ func (g *global) examine(ctx context.Context) doctorView {
 	found := machine.Examine(ctx)
 	if err := g.examineCluster(ctx, &found); cli.Code(err) == cli.ExitUsage {
 		found.Add("cluster", health.Note, "give --masters", "not checked: %v", err)
+	} else if notAllowed(err) {
+		found.Add("cluster", health.Note, "run 'dfs auth token --role viewer --uses 1' on a machine of a master, and give --masters TOKEN@ADDRESS once", "not checked: this user has no certificate for that")
 	} else if err != nil {
-		found.Add("cluster", health.Critical, "start the masters, check the network to them, and run this command as an admin", "%v", err)
+		found.Add("cluster", health.Critical, health.Find(health.NoLeader).Next, "%v", err)
 	}
 	return doctorView{"dfs.doctor/v1", found}
 }
@@ -99,7 +101,7 @@ func (g *global) examineCluster(ctx context.Context, found *machine.Findings) er
 		found.Add("certificates", health.Warning, "run 'dfs auth status'", "%s and %s have none", count(len(a.Daemons), "daemon"), count(len(a.Clear), "mount"))
 	} else if err == nil {
 		found.Add("certificates", machine.Fine, "", "all programs have one; they are %s", a.Security)
-	} else {
+	} else if !notAllowed(err) { // root of a chunk server may not list them
 		found.Add("certificates", health.Note, "", "not checked: %v", err)
 	}
 	disks, _ := g.fetchDisks(ctx) // an older leader has only the reasons below

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -45,10 +46,47 @@ the same time. An upgrade of the package runs it.`,
 	return cmd
 }
 
+func newSetupCheck() *cobra.Command {
+	return &cobra.Command{
+		Use:     "check",
+		Short:   "Check the settings of the daemons of this machine",
+		Long:    "Names each line in /etc/dfs that a daemon would ignore or refuse. Each restart by\n'dfs setup' does this first.",
+		Example: "  dfs setup check",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var errs []error
+			for _, service := range []machine.Service{machine.Master, machine.Chunk} {
+				if !exists(service.Settings) {
+					continue
+				}
+				err := service.Check(cmd.Context())
+				if errs = append(errs, err); err == nil {
+					fmt.Fprintf(cmd.OutOrStdout(), "%s has no mistake\n", service.Settings)
+				}
+			}
+			if len(errs) == 0 {
+				fmt.Fprintln(cmd.OutOrStdout(), "no daemon is set up on this machine")
+			}
+			return errors.Join(errs...)
+		},
+	}
+}
+
+// checkSettings refuses to start a daemon with settings that it would ignore or refuse.
+func checkSettings(ctx context.Context, service machine.Service) error {
+	if err := service.Check(ctx); err != nil {
+		return cli.Refusedf("%s stays as it is, because its settings have a mistake:\n%w", service.Unit, err)
+	}
+	return nil
+}
+
 // restart restarts a daemon in its turn.
 func (g *global) restart(ctx context.Context, service machine.Service, out io.Writer, patience time.Duration) error {
 	settings, err := machine.ReadVariables(service.Settings)
 	if err != nil {
+		return err
+	}
+	if err := checkSettings(ctx, service); err != nil {
 		return err
 	}
 	daemon := *g
@@ -56,6 +94,9 @@ func (g *global) restart(ctx context.Context, service machine.Service, out io.Wr
 		daemon.masters = settings["DFS_MASTERS"]
 	}
 	if service == machine.Chunk { // on most machines root is no admin
+		if err := machine.OrderDisks(ctx, settings.Folders()); err != nil {
+			return err
+		}
 		if daemon.keys, err = chunkKeys(settings.Folders()); err != nil {
 			return err
 		}

@@ -20,12 +20,13 @@ import (
 	"dfs/internal/enroll"
 	"dfs/internal/input"
 	"dfs/internal/machine"
+	"dfs/internal/mountinfo"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
 
 // masterDir is the folder of a master of the package.
-const masterDir = "/var/lib/dfs/master"
+const masterDir = enroll.MasterDir
 
 // setup is what a machine becomes.
 type setup struct {
@@ -36,6 +37,7 @@ type setup struct {
 	disks   []string
 	mount   string
 	zone    string
+	setuid  bool // of the mount
 	host    string
 	masters []string
 	own     string      // its address among the masters
@@ -69,6 +71,7 @@ prints a token. DFS_MASTERS can stand for the argument, which hides the token fr
 		f := cmd.Flags()
 		f.StringArrayVar(&s.disks, "disk", nil, "run a chunk server with this folder; give one for each disk")
 		f.StringVar(&s.mount, "mount", "", "mount the file system on this folder, now and at each boot")
+		f.BoolVar(&s.setuid, "suid", false, "let setuid programs and devices work on the mount; root of each machine that mounts can then become root here")
 		f.StringVar(&s.zone, "zone", "", "zone of the machine: room, rack or data centre")
 	}
 	return cli.Group(&cobra.Command{
@@ -77,7 +80,7 @@ prints a token. DFS_MASTERS can stand for the argument, which hides the token fr
 		Long: `Writes the settings of this machine to /etc/dfs and /etc/fstab, and starts its services.
 It needs root, systemd and the packages. Run it again to go on after an error, or to add
 a disk or a mount.`,
-	}, found, join, newSetupRestart(g))
+	}, found, join, newSetupDisk(g), newSetupAddresses(g), newSetupLeave(g), newSetupRestore(g), newSetupCheck(), newSetupRestart(g))
 }
 
 func (s *setup) run(cmd *cobra.Command, args []string) error {
@@ -95,7 +98,12 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 		}
 	}
 	if s.founds {
-		if err := s.makeToken(ctx); err != nil {
+		req := &authpb.NewTokenRequest{Seconds: 24 * 60 * 60, Roles: []uint32{uint32(auth.Chunk), uint32(auth.Mount)}}
+		if len(s.masters) > 1 {
+			req.Roles = append(req.Roles, uint32(auth.Master))
+		}
+		var err error
+		if s.token, err = s.makeToken(ctx, req); err != nil {
 			return err
 		}
 	}
@@ -109,11 +117,12 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 			return err
 		}
 	}
-	if err := machine.Replace(filepath.Join(enroll.Dirs()[0], machine.MastersFile), mastersText(nil, s.masters)+"\n", 0o644); err != nil || !s.founds {
+	if err := noteMasters(ctx, s.masters, isNoted(s.masters)); err != nil || !s.founds {
 		return err
 	}
 	fmt.Fprintf(s.out, "\nOn each other machine, within 24 hours, with its own disks:\n\n  dfs setup join %s --disk /srv/dfs --mount /mnt/dfs\n\n", mastersText(s.token, s.masters))
 	fmt.Fprintln(s.out, "Programs can write when three chunk servers have joined. 'dfs status' shows how far the cluster is.")
+	fmt.Fprintf(s.out, "When all machines have joined, end the token: dfs auth revoke --token %d\n", s.token.Number)
 	if len(s.masters) == 1 {
 		fmt.Fprintln(s.out, "To try dfs on this machine alone, run 'dfs policy set --root / copies=1'. One lost disk then loses data.")
 	}
@@ -195,6 +204,9 @@ func (s *setup) start(ctx context.Context, service machine.Service, set, default
 		set["DFS_ZONE"] = s.zone
 	}
 	changed, err := service.Configure(set, defaults)
+	if err == nil {
+		err = checkSettings(ctx, service)
+	}
 	switch {
 	case err != nil:
 	case !service.Runs(ctx):
@@ -209,9 +221,12 @@ func (s *setup) start(ctx context.Context, service machine.Service, set, default
 }
 
 func (s *setup) startMaster(ctx context.Context) error {
-	defaults := machine.Variables{"DFS_NAME": "master-" + s.host, "DFS_DIR": masterDir}
+	defaults := machine.Variables{"DFS_NAME": "master-" + s.host, "DFS_DIR": masterDir, "DFS_EXPECTED": strconv.Itoa(len(s.masters) | 1)}
 	if _, port, err := net.SplitHostPort(s.own); err == nil {
-		defaults["DFS_LISTEN"], defaults["DFS_ADVERTISE"], defaults["DFS_EXPECTED"] = ":"+port, s.own, strconv.Itoa(len(s.masters))
+		defaults["DFS_LISTEN"], defaults["DFS_ADVERTISE"] = ":"+port, s.own
+	}
+	if err := moveMaster(ctx, s.own, s.masters, s.out); err != nil {
+		return err
 	}
 	first := machine.Variables{"DFS_BOOTSTRAP": "true", "DFS_SECURE": "true"}
 	if !s.founds {
@@ -221,17 +236,25 @@ func (s *setup) startMaster(ctx context.Context) error {
 	return s.start(ctx, machine.Master, machine.Variables{}, defaults, first)
 }
 
-func (s *setup) makeToken(ctx context.Context) error {
-	req := &authpb.NewTokenRequest{Seconds: 24 * 60 * 60, Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}}
-	return s.g.security(ctx, func(ctx context.Context, c authpb.AuthClient) error {
+func (s *setup) makeToken(ctx context.Context, req *authpb.NewTokenRequest) (*auth.Token, error) {
+	var token auth.Token
+	err := s.g.security(ctx, func(ctx context.Context, c authpb.AuthClient) error {
 		r, err := c.NewToken(ctx, req)
-		if err != nil {
-			return err
+		if err == nil {
+			token, err = auth.ParseToken(r.Token)
 		}
-		token, err := auth.ParseToken(r.Token)
-		s.token = &token
 		return err
 	})
+	return &token, err
+}
+
+// tokenFor returns the token for a new program of this machine. Without one from the admin, root of a master makes one:
+// the services cannot read the master's folder.
+func (s *setup) tokenFor(ctx context.Context, role auth.Role) (*auth.Token, error) {
+	if s.token != nil || !slices.ContainsFunc(masterDirs(), func(dir string) bool { return exists(filepath.Join(dir, rpc.AdminFile)) }) {
+		return s.token, nil
+	}
+	return s.makeToken(ctx, &authpb.NewTokenRequest{Seconds: 10 * 60, Uses: 1, Roles: []uint32{uint32(role)}})
 }
 
 func (s *setup) startChunk(ctx context.Context) error {
@@ -248,8 +271,19 @@ func (s *setup) startChunk(ctx context.Context) error {
 			dirs = append(dirs, dir)
 		}
 	}
+	if err := orderDisks(ctx, dirs, s.out); err != nil {
+		return err
+	}
+	token := s.token
+	if keys, err := chunkKeys(dirs); err != nil {
+		return err
+	} else if keys == nil {
+		if token, err = s.tokenFor(ctx, auth.Chunk); err != nil {
+			return err
+		}
+	}
 	return s.start(ctx, machine.Chunk, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": mastersText(nil, s.masters)},
-		machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": mastersText(s.token, s.masters)})
+		machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": mastersText(token, s.masters)})
 }
 
 func (s *setup) startMount(ctx context.Context) (err error) {
@@ -263,14 +297,25 @@ func (s *setup) startMount(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("--mount: %w", err)
 	}
+	mounts, err := machine.Mounts(machine.Table)
+	token, had := s.token, slices.ContainsFunc(mounts, func(m machine.Mount) bool { return m.Point == point })
+	if err == nil && !had {
+		token, err = s.tokenFor(ctx, auth.Mount)
+	}
+	if err != nil {
+		return err
+	}
+	if m, _ := mountinfo.At(point); m != nil && m.Type == "fuse.dfs" && token != nil { // without a table there is no hint
+		fmt.Fprintf(s.out, "%s is mounted already: it has the rights of this token from its next mount on\n", cli.Printable(point))
+	}
 	// The mount gets its certificate now, so that /etc/fstab needs no token.
 	bounded, cancel := context.WithTimeout(ctx, s.g.timeout)
 	defer cancel()
-	p := enroll.Program{Enroll: rpc.Enroll{Masters: s.masters, Token: s.token, Role: auth.Mount, Host: s.host}, Mountpoint: point}
+	p := enroll.Program{Enroll: rpc.Enroll{Masters: s.masters, Token: token, Role: auth.Mount, Host: s.host}, Mountpoint: point}
 	if _, err := p.Ring(bounded); err != nil {
 		return err
 	}
-	if err := machine.AddMount("/etc/fstab", mastersText(nil, s.masters), point); err != nil {
+	if err := machine.AddMount(machine.Table, machine.Mount{Masters: mastersText(nil, s.masters), Point: point, Setuid: s.setuid}); err != nil {
 		return err
 	}
 	if _, err = machine.Systemctl(ctx, "daemon-reload"); err == nil {
@@ -283,11 +328,21 @@ func (s *setup) startMount(ctx context.Context) (err error) {
 }
 
 // setupMasters returns the masters that 'dfs setup' has noted on this machine.
-func setupMasters() string {
+func setupMasters() (string, error) {
 	for _, dir := range enroll.Dirs() {
-		if b, err := os.ReadFile(filepath.Join(dir, machine.MastersFile)); err == nil {
-			return strings.Join(input.Fields(string(b)), ",")
+		file := filepath.Join(dir, machine.MastersFile)
+		list, err := machine.ReadMasters(file)
+		if err != nil || list == "" { // of another user, or missing
+			continue
 		}
+		_, addrs, err := auth.CutToken(list)
+		if err == nil {
+			_, err = input.Addresses(addrs, masterPort)
+		}
+		if err != nil {
+			return "", cli.Usagef("%s: %w", file, err)
+		}
+		return list, nil
 	}
-	return ""
+	return "", nil
 }

@@ -106,7 +106,16 @@ func EnvName(flag string) string {
 
 // DescribesProgram reports whether a flag makes a program describe itself and end. No variable sets such a flag.
 func DescribesProgram(flag string) bool {
-	return flag == "help" || flag == "version" || flag == "completion" || flag == "man"
+	return flag == "help" || flag == "version" || flag == "completion" || flag == "man" || flag == "check"
+}
+
+const emptyCounts = "dfs-empty-counts"
+
+// EmptyCounts makes BindEnv take an empty variable of these flags for a value. Other empty variables count as not set.
+func EmptyCounts(flags *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		flags.Lookup(name).Annotations = map[string][]string{emptyCounts: {}}
+	}
 }
 
 // BindEnv sets each flag from its environment variable, unless the command line has set it.
@@ -114,7 +123,7 @@ func BindEnv(flags *pflag.FlagSet) error {
 	var failed error
 	flags.VisitAll(func(f *pflag.Flag) {
 		value, ok := os.LookupEnv(EnvName(f.Name))
-		if failed != nil || !ok || value == "" || f.Changed || f.Hidden || DescribesProgram(f.Name) {
+		if failed != nil || !ok || value == "" && f.Annotations[emptyCounts] == nil || f.Changed || f.Hidden || DescribesProgram(f.Name) {
 			return
 		}
 		if err := flags.Set(f.Name, value); err != nil {

@@ -29,6 +29,9 @@ const (
 	FolderVariable = "DFS_CERTIFICATE_DIR" // the folder with certificates, in place of the usual ones
 )
 
+// MasterDir is the folder of a master of the packages.
+const MasterDir = "/var/lib/dfs/master"
+
 // Program is a mount or an admin's command.
 type Program struct {
 	rpc.Enroll
@@ -78,6 +81,9 @@ type found struct {
 func (p *Program) complete() {
 	if p.Dirs == nil {
 		p.Dirs = Dirs()
+	}
+	if p.MasterDirs == nil {
+		p.MasterDirs = []string{MasterDir}
 	}
 	if p.ReadFile == nil {
 		p.ReadFile = os.ReadFile

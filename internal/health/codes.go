@@ -96,8 +96,8 @@ var Codes = []Code{
 	},
 	{
 		Name: "DISK_UNREADABLE", Severity: Warning, AlertAfter: 3 * time.Minute,
-		Meaning: "A disk of a chunk server fails. Its data is restored from other servers: at once if the server started without this disk, else after 10 minutes (repair-after).",
-		Next:    "read the log of dfs-chunk there; replace the disk and start dfs-chunk again",
+		Meaning: "A disk of a chunk server fails, or is not mounted. Its data is restored from other servers: at once if the server started without this disk, else after 10 minutes (repair-after).",
+		Next:    "read the log of dfs-chunk there; mount or replace the disk, and start dfs-chunk again",
 	},
 	{
 		Name: "SERVER_FULL", Severity: Warning, AlertAfter: 3 * time.Minute,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs/internal/health"
+	"dfs/internal/mountinfo"
 )
 
 // Fine is the result of a check that finds nothing.
@@ -49,10 +51,65 @@ func Examine(ctx context.Context) (found Findings) {
 			found.Add("services", health.Note, "run this command as root", "%s is not checked: %v", s.Unit, err)
 		} else if len(settings) > 0 && HasSystemd() {
 			found.service(ctx, s)
+			found.settings(ctx, s)
 			found.folders(ctx, s, settings.Folders())
 		}
 	}
+	mounts, _ := Mounts(Table) // a container has no such file
+	for _, m := range mounts {
+		if m.Setuid {
+			found.Add("mounts", health.Note, "add nosuid,nodev to its line in "+Table+", unless you trust each machine that mounts", "root of another machine can become root here by a setuid program on %s", m.Point)
+		}
+	}
 	return found
+}
+
+func (f *Findings) settings(ctx context.Context, s Service) {
+	err := s.Check(ctx)
+	if err == nil {
+		f.Add("settings", Fine, "", "%s has no mistake", s.Settings)
+		return
+	}
+	for line := range strings.Lines(err.Error()) {
+		f.Add("settings", health.Warning, "correct it, then run 'dfs setup restart'", "%s", strings.TrimSpace(line))
+	}
+}
+
+// poolOf returns what the folders with the same free space have in common. Subvolumes of btrfs and data sets of ZFS differ
+// in their devices.
+func poolOf(dir string, device uint64, table []mountinfo.Mount) string {
+	var on mountinfo.Mount
+	for _, m := range table {
+		if below, err := filepath.Rel(m.Point, dir); err == nil && filepath.IsLocal(below) && len(m.Point) >= len(on.Point) {
+			on = m
+		}
+	}
+	switch on.Type {
+	case "btrfs":
+		return on.Source
+	case "zfs":
+		pool, _, _ := strings.Cut(on.Source, "/")
+		return "zfs " + pool
+	}
+	return fmt.Sprint(device)
+}
+
+// SharedDisk returns two folders that are on one disk; empty if there are none.
+func SharedDisk(dirs []string) (a, b string) {
+	table, _ := mountinfo.Read() // without it the devices decide
+	seen := map[string]string{}
+	for _, dir := range dirs {
+		var st unix.Stat_t
+		if unix.Stat(dir, &st) != nil {
+			continue
+		}
+		pool := poolOf(mountinfo.Resolve(dir), uint64(st.Dev), table)
+		if seen[pool] != "" {
+			return seen[pool], dir
+		}
+		seen[pool] = dir
+	}
+	return "", ""
 }
 
 func (f *Findings) kernel(release string) {
@@ -122,7 +179,8 @@ func (f *Findings) folders(ctx context.Context, s Service, dirs []string) {
 		file unix.Stat_t
 		err  error
 	}
-	seen := map[uint64]string{}
+	seen := map[string]string{}
+	table, _ := mountinfo.Read() // without it the devices decide
 	for _, dir := range dirs {
 		looked := make(chan look, 1)
 		go func() { // it ends with the process if the disk hangs
@@ -141,7 +199,8 @@ func (f *Findings) folders(ctx context.Context, s Service, dirs []string) {
 			return
 		}
 		room := l.fs.Blocks - l.fs.Bfree + l.fs.Bavail // as df counts
-		switch other := seen[l.file.Dev]; {
+		pool := poolOf(dir, uint64(l.file.Dev), table)
+		switch other := seen[pool]; {
 		case l.err != nil:
 			f.Add("disks", health.Critical, "mount the disk, or replace it", "%s of %s: %v", dir, s.Unit, l.err)
 		case l.fs.Flags&unix.ST_RDONLY != 0:
@@ -155,6 +214,6 @@ func (f *Findings) folders(ctx context.Context, s Service, dirs []string) {
 		default:
 			f.Add("disks", Fine, "", "%s has %d %% free", dir, 100*l.fs.Bavail/max(room, 1))
 		}
-		seen[l.file.Dev] = dir
+		seen[pool] = dir
 	}
 }

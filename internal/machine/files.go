@@ -3,6 +3,7 @@
 package machine
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +12,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf16"
 
 	"dfs/internal/disk"
 )
@@ -95,28 +98,85 @@ func (v Variables) Write(path, head string) (changed bool, err error) {
 // mountOptions let the boot go on without the cluster, and let the mount wait for it.
 const mountOptions = "_netdev,nofail,x-systemd.mount-timeout=infinity"
 
-var fstabField = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
+// Table is the file with the mounts of a boot.
+const Table = "/etc/fstab"
 
-// AddMount adds a line to a table such as /etc/fstab, unless the table has a mount of dfs there.
-func AddMount(table, masters, mountpoint string) error {
+var (
+	fstabField   = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
+	fstabUnfield = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+)
+
+// Mount is a line of a table such as /etc/fstab.
+type Mount struct {
+	Masters, Point string
+	Setuid         bool // setuid programs and devices work, also those that root of another machine has made
+}
+
+// mountOf returns the mount of dfs in a line.
+func mountOf(line string) (m Mount, is bool) {
+	f := strings.Fields(line)
+	if len(f) < 3 || f[0][0] == '#' || f[2] != "fuse.dfs" {
+		return m, false
+	}
+	options := strings.Split(append(f, "")[3], ",")
+	return Mount{f[0], filepath.Clean(fstabUnfield.Replace(f[1])), !slices.Contains(options, "nosuid") || !slices.Contains(options, "nodev")}, true
+}
+
+// Mounts lists the mounts of dfs in a table.
+func Mounts(table string) (list []Mount, err error) {
+	text, err := read(table)
+	for line := range strings.Lines(text) {
+		if m, is := mountOf(line); is {
+			list = append(list, m)
+		}
+	}
+	return list, err
+}
+
+// AddMount adds a line to a table, unless the table has a mount of dfs there.
+func AddMount(table string, m Mount) error {
 	text, err := read(table)
 	if err != nil {
 		return err
 	}
-	point := fstabField.Replace(mountpoint)
+	point := fstabField.Replace(m.Point)
 	for line := range strings.Lines(text) {
 		switch f := strings.Fields(line); {
 		case len(f) < 3 || f[0][0] == '#' || filepath.Clean(f[1]) != point:
 		case f[2] == "fuse.dfs":
 			return nil
 		default:
-			return fmt.Errorf("%s mounts another file system on %s: choose another folder", table, mountpoint)
+			return fmt.Errorf("%s mounts another file system on %s: choose another folder", table, m.Point)
 		}
 	}
 	if text != "" && !strings.HasSuffix(text, "\n") {
 		text += "\n"
 	}
-	return Replace(table, fmt.Sprintf("%s%s  %s  fuse.dfs  %s  0  0\n", text, masters, point, mountOptions), 0o644)
+	rights := "nosuid,nodev"
+	if m.Setuid {
+		rights = "suid,dev"
+	}
+	return Replace(table, fmt.Sprintf("%s%s  %s  fuse.dfs  %s,%s  0  0\n", text, m.Masters, point, rights, mountOptions), 0o644)
+}
+
+// ChangeMounts gives each mount of dfs in a table the masters that change returns. Without masters its line goes.
+func ChangeMounts(table string, change func(Mount) (masters string)) error {
+	old, err := read(table)
+	text := ""
+	for line := range strings.Lines(old) {
+		if m, is := mountOf(line); is {
+			masters := change(m)
+			if masters == "" {
+				continue
+			}
+			line = strings.Replace(line, m.Masters, masters, 1)
+		}
+		text += line
+	}
+	if err != nil || text == old {
+		return err
+	}
+	return Replace(table, text, 0o644)
 }
 
 func read(path string) (string, error) {
@@ -143,4 +203,25 @@ func Replace(path, text string, mode fs.FileMode) error {
 		return err
 	}
 	return disk.OS().SyncDir(dir)
+}
+
+// ReadMasters returns the addresses in a file such as /etc/dfs/masters, separated by commas. It takes comments, quotes and
+// the encodings of editors.
+func ReadMasters(path string) (string, error) {
+	text, err := read(path)
+	if big := strings.HasPrefix(text, "\xfe\xff"); big || strings.HasPrefix(text, "\xff\xfe") {
+		var order binary.ByteOrder = binary.LittleEndian
+		if big {
+			order = binary.BigEndian
+		}
+		units := make([]uint16, len(text)/2)
+		_, _ = binary.Decode([]byte(text), order, units) // the text is long enough
+		text = string(utf16.Decode(units))
+	}
+	var list []string
+	for line := range strings.Lines(text) {
+		line, _, _ = strings.Cut(line, "#")
+		list = append(list, strings.FieldsFunc(line, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(",\"'\ufeff", r) })...)
+	}
+	return strings.Join(list, ","), err
 }

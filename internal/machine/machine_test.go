@@ -1,11 +1,14 @@
 package machine
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"dfs/internal/mountinfo"
 )
 
 func fileWith(t *testing.T, text string) string {
@@ -58,14 +61,25 @@ func TestMountIsAddedOnce(t *testing.T) {
 	const had = "#a /mnt/my\\040files fuse.dfs\n/dev/vdb /data/ ext4 defaults 0 2"
 	table := fileWith(t, had)
 	for range 2 {
-		if err := AddMount(table, "a:7400", "/mnt/my files"); err != nil {
+		if err := AddMount(table, Mount{Masters: "a:7400", Point: "/mnt/my files"}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := AddMount(table, "a:7400", "/data"); err == nil {
+	if err := AddMount(table, Mount{Masters: "a:7400", Point: "/data"}); err == nil {
 		t.Error("a mount hides another file system")
 	}
-	wantFile(t, table, had+"\na:7400  /mnt/my\\040files  fuse.dfs  "+mountOptions+"  0  0\n")
+	wantFile(t, table, had+"\na:7400  /mnt/my\\040files  fuse.dfs  nosuid,nodev,"+mountOptions+"  0  0\n")
+	for masters, want := range []string{had + "\nb,c  /mnt/my\\040files  fuse.dfs  nosuid,nodev," + mountOptions + "  0  0\n", had + "\n"} {
+		if err := ChangeMounts(table, func(m Mount) string {
+			if m.Point != "/mnt/my files" || m.Setuid {
+				t.Errorf("read %+v", m)
+			}
+			return []string{"b,c", ""}[masters]
+		}); err != nil {
+			t.Fatal(err)
+		}
+		wantFile(t, table, want)
+	}
 }
 
 func TestOwnAddress(t *testing.T) {
@@ -92,5 +106,57 @@ func TestExamineKernelAndFolders(t *testing.T) {
 	}
 	if want := "warning note note ok ok critical ok warning"; strings.Join(got, " ") != want {
 		t.Errorf("got %+v, want %s", found, want)
+	}
+}
+
+func TestMistakesInSettingsAreNamed(t *testing.T) {
+	bin := t.TempDir()
+	program := "#!/bin/sh\n[ -z \"$DFS_LOG_LEVEL\" ] || { echo 'dfs-chunk: --log-level=verbose: want debug'; exit 2; }\n"
+	if err := os.WriteFile(filepath.Join(bin, "dfs-chunk"), []byte(program), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", bin)
+	for line, want := range map[string]string{
+		"DFS_ZONE=a\r": "", `DFS_ZONE="a # b"`: "", "HTTPS_PROXY=http://a": "", "; DFS_ZOEN=a": "",
+		"DFS_ZONE=a   # rack a": "a line of its own", `DFS_ZONE="a" # rack a`: "a line of its own",
+		"export DFS_ZONE=a": "export", "dfs_zone=a": "as DFS_ZONE", "--zone=a": "as DFS_ZONE", "DFS_ZOEN=a": "did you mean DFS_ZONE?",
+		"\ufeffDFS_ZONE=a": "byte order mark", "D\x00F\x00": "UTF-8", "DFS_ZONE a": "NAME=VALUE", "DFS_LOG_LEVEL=verbose": "want debug",
+	} {
+		s := Chunk
+		s.Settings = fileWith(t, "# head\n"+line+"\n")
+		err := s.Check(t.Context())
+		if (err == nil) != (want == "") || err != nil && (!strings.HasPrefix(err.Error(), s.Settings+":2: ") || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%q: %v, want %q", line, err, want)
+		}
+	}
+}
+
+func TestOnlyKnownSettingsArePublic(t *testing.T) {
+	got := Master.Public(Variables{"DFS_ZONE": "a", "HTTPS_PROXY": "secret", "DFS_ON_HEALTH": "secret", "DFS_ON_HELATH": "secret"})
+	if got["DFS_ZONE"] != "a" || strings.Contains(fmt.Sprint(got), "secret") {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestMastersAsPeopleSaveThem(t *testing.T) {
+	for _, text := range []string{"a,b", "# masters\r\n\"a\"  # first\r\n'b'\r\n", "\ufeffa, b\n", "\xff\xfea\x00,\x00b\x00\n\x00", "\xfe\xff\x00a\x00 \x00b"} {
+		if got, err := ReadMasters(fileWith(t, text)); got != "a,b" || err != nil {
+			t.Errorf("%q: %q, %v", text, got, err)
+		}
+	}
+}
+
+func TestUnitNames(t *testing.T) {
+	for path, want := range map[string]string{"/": "-", "/mnt/dfs": "mnt-dfs", "/.a b/c-d.é": `\x2ea\x20b-c\x2dd.\xc3\xa9`} {
+		if got := unitName(path); got != want {
+			t.Errorf("%s: got %s, want %s", path, got, want)
+		}
+	}
+}
+
+func TestDataSetsOfOnePoolAreOneDisk(t *testing.T) {
+	table := []mountinfo.Mount{{Point: "/", Type: "ext4"}, {Point: "/a", Type: "zfs", Source: "tank/a"}, {Point: "/b", Type: "zfs", Source: "tank/b"}}
+	if a, b, c := poolOf("/a/dfs", 1, table), poolOf("/b", 2, table), poolOf("/bc", 3, table); a != b || a == c {
+		t.Errorf("got %q, %q and %q", a, b, c)
 	}
 }

@@ -1,15 +1,22 @@
 package machine
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
 	"maps"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // Flags of the daemons, without those that describe the program. The tests of the daemons compare them.
 const (
 	sharedFlags = "admin-listen admin-open advertise dir gossip-advertise gossip-listen host listen log-level name reserve zone "
-	masterFlags = sharedFlags + "backup-every bootstrap expected insecure join on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
+	masterFlags = sharedFlags + "backup-every bootstrap expected format-level insecure join on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
 	chunkFlags  = sharedFlags + "masters repair-rate scrub-every scrub-rate weight"
 )
 
@@ -32,3 +39,115 @@ func (s Service) Public(v Variables) Variables {
 	}
 	return out
 }
+
+// otherVariables are read by Go's runtime and libraries, or by the programs of hooks.
+var otherVariables = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+
+// Check returns an error for each mistake in the settings of the service, with its file and line.
+func (s Service) Check(ctx context.Context) error {
+	text, err := read(s.Settings)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	lineOf, n := map[string]int{}, 0
+	for line := range strings.Lines(text) {
+		n++
+		if cause := s.mistake(line); cause != "" {
+			errs = append(errs, fmt.Errorf("%s:%d: %s", s.Settings, n, cause))
+		}
+		name, _ := variableOf(line)
+		lineOf[name] = n
+	}
+	if len(errs) > 0 {
+		return errors.Join(errs...)
+	}
+	return s.checkValues(ctx, lineOf)
+}
+
+// mistake says why systemd would not pass on what a line seems to say; empty if it would.
+func (s Service) mistake(line string) string {
+	line = strings.TrimSpace(line)
+	name, value, assigns := strings.Cut(line, "=")
+	name, value = strings.TrimSpace(name), strings.TrimSpace(value)
+	upper := strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+	quoted := value != "" && (value[0] == '"' || value[0] == '\'')
+	switch {
+	case !utf8.ValidString(line) || strings.ContainsRune(line, 0):
+		return "the file is not UTF-8: save it as UTF-8"
+	case strings.HasPrefix(line, "\ufeff"):
+		return "the line begins with a byte order mark: save the file as UTF-8 without one"
+	case line == "" || line[0] == '#' || line[0] == ';':
+	case !assigns:
+		return "want NAME=VALUE"
+	case strings.HasPrefix(name, "export ") || strings.HasPrefix(name, "export\t"):
+		return "systemd ignores a line with 'export': remove that word"
+	case quoted && (len(value) < 2 || value[len(value)-1] != value[0]):
+		return "the value of " + name + " does not end with its quote: put a comment on a line of its own"
+	case !quoted && (strings.Contains(value, " #") || strings.Contains(value, "\t#")):
+		return "the comment counts as a part of the value of " + name + ": put it on a line of its own"
+	case slices.Contains(s.Names(), name), slices.Contains(environment, name):
+	case slices.Contains(s.Names(), upper):
+		return "write " + name + " as " + upper
+	case slices.Contains(s.Names(), "DFS_"+strings.TrimLeft(upper, "_")) && upper != "HOST" && upper != "NAME":
+		return "write " + name + " as DFS_" + strings.TrimLeft(upper, "_")
+	case strings.HasPrefix(upper, "DFS_"):
+		return fmt.Sprintf("%s has no setting %.64s%s", s.Unit, name, s.nearest(upper))
+	case !otherVariables.MatchString(name):
+		return "this is no name of a variable"
+	}
+	return ""
+}
+
+// environment has the variables of dfs that are no flags.
+var environment = []string{"DFS_CERTIFICATE", "DFS_CERTIFICATE_DIR"}
+
+// nearest names the setting that has nearly the same letters as a name.
+func (s Service) nearest(name string) string {
+	best, least := "", 3
+	for _, known := range s.Names() {
+		surplus := map[rune]int{}
+		for _, r := range known {
+			surplus[r]++
+		}
+		for _, r := range name {
+			surplus[r]--
+		}
+		distance := 0
+		for _, n := range surplus {
+			distance += max(n, -n)
+		}
+		if distance < least {
+			best, least = "; did you mean "+known+"?", distance
+		}
+	}
+	return best
+}
+
+// checkValues has the daemon's program read the settings.
+func (s Service) checkValues(ctx context.Context, lineOf map[string]int) error {
+	settings, err := ReadVariables(s.Settings)
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, s.Unit, "--check")
+	cmd.Env = []string{}
+	for name, value := range settings {
+		cmd.Env = append(cmd.Env, name+"="+value)
+	}
+	out, err := cmd.CombinedOutput()
+	if err == nil {
+		return nil
+	}
+	cause, _, _ := strings.Cut(strings.TrimPrefix(string(out), s.Unit+": "), "\n")
+	word := firstSetting.FindStringSubmatch(cause)
+	if word != nil {
+		if n := lineOf["DFS_"+strings.ToUpper(strings.ReplaceAll(word[1], "-", "_"))]; n > 0 {
+			return fmt.Errorf("%s:%d: %s", s.Settings, n, cause)
+		}
+	}
+	return fmt.Errorf("%s: %s", s.Settings, cmp.Or(cause, err.Error()))
+}
+
+// firstSetting matches the flag or the variable that an error begins with.
+var firstSetting = regexp.MustCompile(`^(?:--|DFS_)([\w-]+)`)

@@ -64,6 +64,15 @@ func At(folder string) (*Mount, error) {
 	return nil, err
 }
 
+// Resolve returns a path as the table of mounts would name it, also if its last names do not exist. It returns a path
+// that it cannot follow as it is.
+func Resolve(path string) string {
+	if found, err := resolve(path); err == nil {
+		return found
+	}
+	return path
+}
+
 // Covers reports whether a mount at folder would hide path. Neither has to exist.
 func Covers(folder, path string) (bool, error) {
 	folder, err := resolve(folder)

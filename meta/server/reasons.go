@@ -172,7 +172,7 @@ func (d *diagnosis) disks() {
 			d.say("DISK_HUNG", warning, "look into the kernel's log there; replace the disk, or start dfs-chunk without its folder", "a disk of chunk server %s does not answer", x.Name)
 		}
 		if x.DiskUnreadable {
-			d.say("DISK_UNREADABLE", warning, "look into the log of dfs-chunk there; replace the disk and start it again", "chunk server %s runs without one of its data folders, because the disk fails", x.Name)
+			d.say("DISK_UNREADABLE", warning, "is the disk mounted? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk", "chunk server %s runs without one of its data folders, because the disk fails or is not mounted", x.Name)
 		}
 		if usual, slow := slower(d.Servers, x); slow {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync that takes the others %v", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond), usual.Round(time.Microsecond))

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"dfs"
@@ -132,7 +133,33 @@ func RestoreBackup(in io.Reader, o RestoreOptions) (c Checked, err error) {
 			return c, err
 		}
 	}
-	return c, writeIdentity(disk.OS(), o.Dir, id)
+	if err := writeIdentity(disk.OS(), o.Dir, id); err != nil {
+		return c, err
+	}
+	return c, giveToOwner(o.Dir)
+}
+
+// giveToOwner gives all files in a master's folder to the owner of the folder, after root has written there.
+func giveToOwner(dir string) error {
+	root, err := os.OpenRoot(dir) // no link of that owner leads out of it
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	info, err := root.Stat(".")
+	if err != nil {
+		return err
+	}
+	owner, known := info.Sys().(*syscall.Stat_t)
+	if !known || os.Geteuid() != 0 || owner.Uid == 0 {
+		return nil
+	}
+	return fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		return root.Lchown(name, int(owner.Uid), int(owner.Gid))
+	})
 }
 
 // restoreAuthority makes the key that signs certificates the only one that counts. The backup may name an older one.

@@ -5,4 +5,5 @@ description: |
   lost. This package mounts a cluster, and has the command of its admins.
 depends: [fuse3]
 scripts:
+  postinstall: hooks/client-postinstall
   postremove: hooks/client-postremove

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -136,4 +137,28 @@ func TestCertificatesOfAMastersFolderCanBeRevoked(t *testing.T) {
 	if thief() == nil {
 		t.Error("a revoked certificate that the leader has not signed still works")
 	}
+}
+
+// TestChunkServerCanLoseItsFirstDisk also sends SIGHUP to both daemons.
+func TestChunkServerCanLoseItsFirstDisk(t *testing.T) {
+	first, second := t.TempDir(), t.TempDir()
+	c := newCluster(t, options{masters: 1, chunkDir: func(i int) string {
+		if i == 0 {
+			return first + "," + second
+		}
+		return t.TempDir()
+	}})
+	c.masters[0].signal(syscall.SIGHUP)
+	c.chunks[1].signal(syscall.SIGHUP)
+	must(t, c.chunks[0].stop())
+	must(t, os.RemoveAll(first))
+	before, err := os.ReadFile(filepath.Join(second, "certificate.pem"))
+	must(t, errors.Join(err, c.chunks[0].start()))
+	must(t, eventually(healthyTimeout, "the certificate in the new folder", func() error {
+		if after, err := os.ReadFile(filepath.Join(first, "certificate.pem")); err != nil || !bytes.Equal(before, after) {
+			return fmt.Errorf("it is not that of the other folder: %v", err)
+		}
+		return nil
+	}))
+	must(t, c.waitHealthy(healthyTimeout))
 }

@@ -20,7 +20,7 @@ var table = []row{
 	{"internal/enroll", "auth rpc internal/disk"},
 	{"internal/admin", "auth"},
 	{"internal/health", "internal/wait"},
-	{"internal/machine", "internal/disk internal/health internal/wait"},
+	{"internal/machine", "internal/disk internal/health internal/mountinfo internal/wait"},
 	{"internal/activity", ". proto/metapb"},
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
 	{"internal/*", ""},
@@ -42,7 +42,7 @@ var table = []row{
 	{"chunk/scrub", ". chunk"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
-	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/turn internal/wait"},
+	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mountinfo internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
 	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/wait"},
 	{"fuse", ". client internal/activity internal/mountinfo internal/wait"},

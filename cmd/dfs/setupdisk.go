@@ -1,0 +1,128 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dfs"
+	"dfs/chunk"
+	"dfs/internal/cli"
+	"dfs/internal/disk"
+	"dfs/internal/machine"
+)
+
+func newSetupDisk(g *global) *cobra.Command {
+	var force bool
+	verb := func(name, short, long string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) *cobra.Command {
+		return &cobra.Command{
+			Use: name + " FOLDER", Short: short, Long: long, Example: "  dfs setup disk " + name + " /srv/disk2", Args: cobra.ExactArgs(1),
+			RunE: func(cmd *cobra.Command, args []string) error { return g.changeDisks(cmd, args[0], change) },
+		}
+	}
+	add := verb("add", "Give the chunk server of this machine another disk", "FOLDER is a new or empty folder on that disk. The server restarts in its turn.",
+		func(_ context.Context, dirs []string, dir string) ([]string, error) {
+			if !slices.Contains(dirs, dir) {
+				dirs = append(dirs, dir)
+			}
+			return dirs, prepareDisk(dir)
+		})
+	replace := verb("replace", "Use a new disk in the place of an old one", "Mount the new disk where the old one was. The other servers repair its data.",
+		func(_ context.Context, dirs []string, dir string) ([]string, error) {
+			if err := needOtherDisk(dirs, dir); err != nil {
+				return nil, err
+			}
+			return dirs, prepareDisk(dir)
+		})
+	remove := verb("remove", "Take a disk from the chunk server of this machine", "The server restarts without the folder, which keeps its files. The other servers repair\nits data on the remaining disks.",
+		func(ctx context.Context, dirs []string, dir string) ([]string, error) {
+			err := needOtherDisk(dirs, dir)
+			if err == nil && !force {
+				err = g.needSpareCopies(ctx)
+			}
+			return slices.DeleteFunc(dirs, func(d string) bool { return d == dir }), err
+		})
+	remove.Flags().BoolVar(&force, "force", false, "also if some data has only one copy")
+	return cli.Group(&cobra.Command{Use: "disk", Short: "Add, replace or remove a disk of this machine"}, add, replace, remove)
+}
+
+// changeDisks gives the chunk server the folders that change returns, and restarts it.
+func (g *global) changeDisks(cmd *cobra.Command, dir string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) error {
+	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	if err := needServices(); err != nil {
+		return err
+	}
+	had, err := machine.ReadVariables(machine.Chunk.Settings)
+	if err != nil {
+		return err
+	}
+	if len(had.Folders()) == 0 {
+		return errors.New("this machine has no chunk server: run 'dfs setup join TOKEN@MASTERS --disk FOLDER'")
+	}
+	if dir, err = filepath.Abs(dir); err != nil {
+		return err
+	}
+	dirs := had.Folders()
+	for i := range dirs {
+		dirs[i] = filepath.Clean(dirs[i])
+	}
+	if err := checkSettings(ctx, machine.Chunk); err != nil {
+		return err
+	}
+	if dirs, err = change(ctx, dirs, dir); err != nil {
+		return err
+	}
+	if _, err := machine.Chunk.Configure(machine.Variables{"DFS_DIR": strings.Join(dirs, ",")}, machine.Variables{}); err != nil {
+		return err
+	}
+	if err := orderDisks(ctx, dirs, out); err != nil {
+		return err
+	}
+	if machine.Chunk.Runs(ctx) {
+		return g.restart(ctx, machine.Chunk, out, restartWait)
+	}
+	return (&setup{g: g, out: out}).start(ctx, machine.Chunk, machine.Variables{}, machine.Variables{}, machine.Variables{"DFS_DIR": strings.Join(dirs, ",")})
+}
+
+func prepareDisk(dir string) error {
+	if err := machine.CheckDisk(dir); err != nil {
+		return cli.Usagef("%s: %w", dir, err)
+	}
+	return machine.PrepareDisk(dir)
+}
+
+// orderDisks makes a boot wait for the disks, and warns of two folders on one disk.
+func orderDisks(ctx context.Context, dirs []string, out io.Writer) error {
+	if a, b := machine.SharedDisk(dirs); a != "" {
+		fmt.Fprintf(out, "warning: %s and %s are on one disk, whose space counts twice: is each disk mounted?\n", a, b)
+	}
+	return machine.OrderDisks(ctx, dirs)
+}
+
+// needOtherDisk refuses to give up the only folder that says which server this is.
+func needOtherDisk(dirs []string, dir string) error {
+	if !slices.Contains(dirs, dir) {
+		return cli.Usagef("the chunk server has no folder %s: it has %s", dir, strings.Join(dirs, ", "))
+	}
+	if !slices.ContainsFunc(dirs, func(d string) bool { return d != dir && chunk.Formatted(disk.OS(), d) }) {
+		return cli.Refusedf("%s is the only disk of this server, so the server ends with it: run 'dfs servers remove NAME' and 'dfs setup leave --chunk'. 'dfs setup join' makes a new server", dir)
+	}
+	return nil
+}
+
+// needSpareCopies refuses while a policy in use keeps data on one disk only.
+func (g *global) needSpareCopies(ctx context.Context) error {
+	st, err := g.fetchStatus(ctx)
+	for _, x := range st.Groups {
+		if l, err := dfs.ParseLayout(x.Policy); err == nil && l.Width() == l.Data() {
+			return cli.Refusedf("data with the policy %s may be on this disk only: drain the server first ('dfs servers drain'), then repeat with --force", x.Policy)
+		}
+	}
+	return err
+}

@@ -1,0 +1,136 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dfs/internal/cli"
+	"dfs/internal/machine"
+)
+
+// leaving is what 'dfs setup leave' takes from a machine.
+type leaving struct{ master, chunk, mounts, force, yes bool }
+
+func newSetupLeave(g *global) *cobra.Command {
+	var l leaving
+	cmd := &cobra.Command{
+		Use:   "leave",
+		Short: "Take this machine out of its cluster",
+		Long: `Unmounts, stops the daemons for good, and sets their settings aside. It removes no data.
+It refuses while the cluster uses a daemon, and names the command that removes that one.
+Without --master, --chunk or --mounts it takes all three.`,
+		Example: "  dfs setup leave\n  dfs setup leave --chunk --yes",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !l.master && !l.chunk && !l.mounts {
+				l.master, l.chunk, l.mounts = true, true, true
+			}
+			if err := needServices(); err != nil {
+				return err
+			}
+			return l.run(cmd, g)
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVar(&l.master, "master", false, "take the master")
+	f.BoolVar(&l.chunk, "chunk", false, "take the chunk server")
+	f.BoolVar(&l.mounts, "mounts", false, "take the mounts")
+	f.BoolVar(&l.force, "force", false, "do not ask the cluster whether it uses the daemons")
+	f.BoolVar(&l.yes, "yes", false, "do not ask")
+	return cmd
+}
+
+func (l leaving) run(cmd *cobra.Command, g *global) error {
+	ctx := cmd.Context()
+	var services []machine.Service
+	var plan, points []string
+	for service, goes := range map[machine.Service]bool{machine.Master: l.master, machine.Chunk: l.chunk} {
+		if goes && exists(service.Settings) {
+			services, plan = append(services, service), append(plan, "stop "+service.Unit)
+		}
+	}
+	mounts, err := machine.Mounts(machine.Table)
+	if err != nil {
+		return err
+	}
+	for _, m := range mounts {
+		if l.mounts && ofThisCluster(m) {
+			points, plan = append(points, m.Point), append(plan, "unmount "+m.Point)
+		}
+	}
+	if len(plan) == 0 {
+		fmt.Fprintln(cmd.OutOrStdout(), "nothing of that is set up on this machine")
+		return nil
+	}
+	if len(services) > 0 && !l.force {
+		if err := g.needUnused(ctx, services); err != nil {
+			return err
+		}
+	}
+	slices.Sort(plan)
+	fmt.Fprintf(cmd.ErrOrStderr(), "plan: %s\n", strings.Join(plan, ", "))
+	if err := confirm(cmd, l.yes); err != nil {
+		return err
+	}
+	for _, point := range points {
+		if _, err := machine.Systemctl(ctx, "stop", point); err != nil {
+			return fmt.Errorf("end the programs that use %s: %w", point, err)
+		}
+	}
+	if err := machine.ChangeMounts(machine.Table, func(m machine.Mount) string {
+		if slices.Contains(points, m.Point) {
+			return ""
+		}
+		return m.Masters
+	}); err != nil {
+		return err
+	}
+	for _, service := range services {
+		settings, err := machine.ReadVariables(service.Settings)
+		if err == nil {
+			_, err = machine.Systemctl(ctx, "disable", "--now", service.Unit)
+		}
+		if err == nil {
+			err = os.Rename(service.Settings, service.Settings+".left")
+		}
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "%s has stopped; empty %s before this machine joins again\n", service.Unit, strings.Join(settings.Folders(), " and "))
+	}
+	_, err = machine.Systemctl(ctx, "daemon-reload")
+	return err
+}
+
+// needUnused refuses while the cluster lists the daemon of a service.
+func (g *global) needUnused(ctx context.Context, services []machine.Service) error {
+	st, err := g.fetchStatus(ctx)
+	if err != nil {
+		return fmt.Errorf("%w; --force leaves without asking the cluster", err)
+	}
+	var steps []string
+	for _, service := range services {
+		settings, err := machine.ReadVariables(service.Settings)
+		if err != nil {
+			return err
+		}
+		host, _ := os.Hostname() // a master's default
+		name := cmp.Or(settings["DFS_NAME"], host)
+		if service == machine.Master && slices.ContainsFunc(st.Masters, func(m masterView) bool { return m.Name == name }) {
+			steps = append(steps, "dfs master remove "+name)
+		}
+		if service == machine.Chunk && slices.ContainsFunc(st.Servers, func(s serverView) bool { return s.Name == name }) {
+			steps = append(steps, fmt.Sprintf("dfs servers drain %s --wait && dfs servers remove %[1]s", name))
+		}
+	}
+	if slices.Sort(steps); len(steps) > 0 {
+		return cli.Refusedf("the cluster uses this machine. As an admin, first run:\n  %s", strings.Join(steps, "\n  "))
+	}
+	return nil
+}

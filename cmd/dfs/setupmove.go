@@ -1,0 +1,181 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dfs/auth"
+	"dfs/internal/cli"
+	"dfs/internal/enroll"
+	"dfs/internal/input"
+	"dfs/internal/machine"
+	"dfs/rpc"
+)
+
+func newSetupAddresses(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:   "addresses MASTERS",
+		Short: "Tell this machine the new addresses of the masters",
+		Long: `Writes the list to /etc/dfs and /etc/fstab. Run it on each machine after a master was
+added, replaced or moved. A master whose own address has changed restarts at once.`,
+		Example: "  dfs setup addresses 10.0.0.1,10.0.0.2,10.0.0.4",
+		Args:    cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx := cmd.Context()
+			masters, err := input.Addresses(strings.Join(args, ","), masterPort)
+			if err != nil || len(masters) == 0 {
+				return cli.Usagef("masters: %w", cmp.Or(err, rpc.ErrNoMasters))
+			}
+			if err := needServices(); err != nil {
+				return err
+			}
+			if exists(machine.Master.Settings) {
+				own, err := machine.OwnAddress(ctx, masters)
+				if err != nil || own == "" {
+					return cli.Usagef("masters: %w", cmp.Or(err, errors.New("this machine has a master: name its address too")))
+				}
+				if _, err := machine.Master.Configure(machine.Variables{"DFS_EXPECTED": strconv.Itoa(len(masters))}, machine.Variables{}); err != nil {
+					return err
+				}
+				if err := moveMaster(ctx, own, masters, cmd.OutOrStdout()); err != nil {
+					return err
+				}
+			}
+			if err := noteMasters(ctx, masters, true); err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "this machine finds the masters at %s\n", mastersText(nil, masters))
+			return nil
+		},
+	}
+}
+
+// ofThisCluster reports whether a line of /etc/fstab names a master that 'dfs setup' has noted. A machine may mount several
+// clusters.
+func ofThisCluster(m machine.Mount) bool {
+	_, listed, _ := auth.CutToken(m.Masters) // a list with a mistake matches no master
+	return isNoted(rpc.ParseMasters(listed, masterPort))
+}
+
+// isNoted reports whether 'dfs setup' has noted one of some masters on this machine.
+func isNoted(masters []string) bool {
+	noted, _ := setupMasters() // likewise
+	return slices.ContainsFunc(rpc.ParseMasters(noted, masterPort), func(a string) bool { return slices.Contains(masters, a) })
+}
+
+// noteMasters writes the addresses of the masters to each file of this machine that has them. Programs that run learn them
+// from the cluster, so nothing restarts. Unless they are of the same cluster as before, only the dfs command gets them.
+func noteMasters(ctx context.Context, masters []string, same bool) error {
+	list := mastersText(nil, masters)
+	if same && exists(machine.Chunk.Settings) {
+		if _, err := machine.Chunk.Configure(machine.Variables{"DFS_MASTERS": list}, machine.Variables{}); err != nil {
+			return err
+		}
+	}
+	err := machine.ChangeMounts(machine.Table, func(m machine.Mount) string {
+		if same && ofThisCluster(m) {
+			return list
+		}
+		return m.Masters
+	})
+	if err == nil {
+		err = machine.Replace(filepath.Join(enroll.Dirs()[0], machine.MastersFile), list+"\n", 0o644)
+	}
+	if err == nil {
+		_, err = machine.Systemctl(ctx, "daemon-reload")
+	}
+	return err
+}
+
+// moveMaster gives the master of this machine its new address, if the machine has lost the old one. The cluster cannot
+// reach that master, so it restarts without a turn.
+func moveMaster(ctx context.Context, own string, masters []string, out io.Writer) error {
+	had, err := machine.ReadVariables(machine.Master.Settings)
+	if err != nil || own == "" || had["DFS_ADVERTISE"] == "" {
+		return err
+	}
+	old := rpc.ParseMasters(had["DFS_ADVERTISE"], masterPort)
+	still, _ := machine.OwnAddress(ctx, old) // a name that is gone is no address of this machine
+	if slices.Contains(masters, still) {
+		return nil
+	}
+	if still != "" && machine.Master.Runs(ctx) {
+		fmt.Fprintf(out, "the master stays at %s, which this machine still has\n", still)
+		return nil
+	}
+	// With all addresses it finds the other masters, also if they have moved too.
+	if _, err := machine.Master.Configure(machine.Variables{"DFS_ADVERTISE": own, "DFS_JOIN": mastersText(nil, masters)}, machine.Variables{}); err != nil {
+		return err
+	}
+	if err := checkSettings(ctx, machine.Master); err != nil {
+		return err
+	}
+	// The chunk server finds its own address when it starts.
+	if _, err := machine.Systemctl(ctx, "try-restart", machine.Master.Unit, machine.Chunk.Unit); err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "the master of this machine has the address %s now\n", own)
+	return nil
+}
+
+func newSetupRestore(g *global) *cobra.Command {
+	cmd := newMetaRestore(g)
+	cmd.Short = "Restore the metadata on this machine, when all masters are lost"
+	cmd.Long = `Runs 'dfs meta restore' for the master of this machine, and starts that master. Its folder
+must be empty. A new machine needs --masters, with the address of this machine among them.
+Then run 'dfs setup join' on the other masters, with a token for the role master.`
+	cmd.Example = "  dfs setup restore --from-chunk-servers 10.0.0.1,10.0.0.2,10.0.0.3 --authority authority.pem"
+	restore := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx, s := cmd.Context(), &setup{g: g, out: cmd.OutOrStdout(), master: true}
+		if err := s.check(ctx); err != nil {
+			return err
+		}
+		had, err := machine.ReadVariables(machine.Master.Settings)
+		if err != nil {
+			return err
+		}
+		set := machine.Variables{}
+		for flag, usual := range map[string]string{"dir": masterDir, "name": "master-" + s.host} {
+			value := cmp.Or(cmd.Flag(flag).Value.String(), had[cli.EnvName(flag)], usual)
+			if set[cli.EnvName(flag)] = value; cmd.Flags().Set(flag, value) != nil {
+				return cli.Usagef("--%s=%s: it cannot be set", flag, value)
+			}
+		}
+		if exists(filepath.Join(set["DFS_DIR"], "identity")) {
+			return cli.Refusedf("%s has a master: if the other masters are lost, 'dfs master recover' keeps more than a backup has", set["DFS_DIR"])
+		}
+		if _, err := machine.Systemctl(ctx, "stop", machine.Master.Unit); err != nil {
+			return err
+		}
+		// A master that has tried to start in the empty folder has left its lock.
+		if err := os.Remove(filepath.Join(set["DFS_DIR"], "lock")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err := machine.PrepareDisk(set["DFS_DIR"]); err != nil {
+			return err
+		}
+		if err := restore(cmd, args); err != nil {
+			return err
+		}
+		if _, err := machine.Master.Configure(set, machine.Variables{}); err != nil {
+			return err
+		}
+		if err := s.startMaster(ctx); err != nil {
+			return err
+		}
+		return noteMasters(ctx, s.masters, true)
+	}
+	return cmd
+}
