@@ -2,7 +2,6 @@
 package mountinfo
 
 import (
-	"bufio"
 	"errors"
 	"os"
 	"path/filepath"
@@ -16,24 +15,27 @@ type Mount struct {
 	Type   string
 	Source string
 
+	Flags   []string // of the mount, such as nosuid
 	Options []string // of the file system, not of the mount
 }
 
 // Read returns the mounts that this process sees. If several are at one folder, the last one is on top.
 func Read() ([]Mount, error) {
-	f, err := os.Open("/proc/self/mountinfo")
+	table, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	var all []Mount
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		if m, ok := Parse(lines.Text()); ok {
+	return ParseTable(string(table)), nil
+}
+
+// ParseTable reads a whole table. A line may have any length: that of an overlay names all its layers.
+func ParseTable(table string) (all []Mount) {
+	for line := range strings.SplitSeq(table, "\n") {
+		if m, ok := Parse(line); ok {
 			all = append(all, m)
 		}
 	}
-	return all, lines.Err()
+	return all
 }
 
 // Parse reads one line: ID PARENT DEVICE ROOT FOLDER OPTIONS [FIELD...] - TYPE SOURCE OPTIONS.
@@ -42,11 +44,13 @@ func Parse(line string) (m Mount, ok bool) {
 	if !ok {
 		return Mount{}, false
 	}
-	fields, tail := strings.Fields(left), strings.Fields(right)
-	if len(fields) < 5 || len(tail) < 2 {
+	// The kernel escapes the space that separates fields. It leaves other white space in names as it is.
+	fields, tail := strings.Split(left, " "), strings.Split(right, " ")
+	if len(fields) < 6 || len(tail) < 2 {
 		return Mount{}, false
 	}
 	m = Mount{Device: fields[2], Point: unescape(fields[4]), Type: tail[0], Source: unescape(tail[1])}
+	m.Flags = strings.Split(fields[5], ",")
 	if len(tail) > 2 {
 		m.Options = strings.Split(tail[2], ",")
 	}
@@ -103,7 +107,7 @@ func resolve(path string) (string, error) {
 	}
 }
 
-// unescape decodes the octal escapes of white space.
+// unescape decodes the octal escapes that the kernel makes.
 func unescape(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
+	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\043`, "#", `\134`, `\`).Replace(s)
 }
