@@ -1,6 +1,8 @@
 package fuse
 
 import (
+	"time"
+
 	"dfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -11,34 +13,40 @@ import (
 func (fs *fileSystem) GetAttr(cancel <-chan struct{}, input *gofuse.GetAttrIn, out *gofuse.AttrOut) (status gofuse.Status) {
 	r := fs.begin(opGetAttr, cancel, &input.InHeader)
 	defer r.end(&status)
-	var attr dfs.Attr
-	var err error
-	if input.NodeId == gofuse.FUSE_ROOT_ID {
-		attr, err = fs.rootAttr(r)
-	} else {
-		attr, err = fs.client.GetAttr(r, dfs.Ino(input.NodeId))
-	}
+	attr, keep, err := fs.attrFor(r, input.NodeId, input.Flags()&gofuse.FUSE_GETATTR_FH != 0)
 	if err != nil {
 		return r.status(err)
 	}
-	if input.Flags()&gofuse.FUSE_GETATTR_FH != 0 {
+	fillAttr(&out.Attr, &attr)
+	out.SetTimeout(keep)
+	return gofuse.OK
+}
+
+// attrFor returns the attributes of a node for the kernel, and how long it may keep them.
+func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.Attr, keep time.Duration, err error) {
+	if node == gofuse.FUSE_ROOT_ID {
+		attr, err = fs.rootAttr(r)
+	} else {
+		attr, err = fs.client.GetAttr(r, fs.ino(node))
+	}
+	if err != nil {
+		return attr, 0, err
+	}
+	if byHandle {
 		// A read asks by the handle whether its pages are valid; stat(2) never does. They are if
 		// mtime is the one that the kernel has. The kernel keeps this reply only until the next
 		// request.
 		if shown, own := fs.ownPages(&attr, true); own {
 			attr.Mtime = shown
-			fillAttr(&out.Attr, &attr)
-			return gofuse.OK
+			return attr, 0, nil
 		}
 	}
-	fillAttr(&out.Attr, &attr)
-	if input.NodeId == gofuse.FUSE_ROOT_ID && !fs.newRoot.known.Load() {
-		fs.newRoot.sent(input.Pid)
-		fs.noteReply(&attr, input.Pid, true)
-		return gofuse.OK
+	if node == gofuse.FUSE_ROOT_ID && !fs.newRoot.known.Load() {
+		fs.newRoot.sent(r.pid)
+		fs.noteReply(&attr, r.pid, true)
+		return attr, 0, nil
 	}
-	out.SetTimeout(fs.keepFor(&attr, input.Pid, false))
-	return gofuse.OK
+	return attr, fs.keepFor(&attr, r.pid, false), nil
 }
 
 func (fs *fileSystem) rootAttr(r *request) (dfs.Attr, error) {
@@ -56,14 +64,15 @@ func (fs *fileSystem) rootAttr(r *request) (dfs.Attr, error) {
 	return attr, err
 }
 
-// Statx is statx(2) for the time of birth, which GETATTR cannot return.
+// Statx is statx(2) for the time of birth, which GETATTR cannot return. Node.js, Rust and stat(1) ask for it in each call.
 func (fs *fileSystem) Statx(cancel <-chan struct{}, input *gofuse.StatxIn, out *gofuse.StatxOut) (status gofuse.Status) {
 	r := fs.begin(opStatx, cancel, &input.InHeader)
 	defer r.end(&status)
-	a, err := fs.client.GetAttr(r, fs.ino(input.NodeId))
+	a, keep, err := fs.attrFor(r, input.NodeId, false)
 	if err != nil {
 		return r.status(err)
 	}
+	out.SetTimeout(keep)
 	out.Statx = gofuse.Statx{
 		Mask:      unix.STATX_BASIC_STATS | unix.STATX_BTIME,
 		Blksize:   blockBytes,
