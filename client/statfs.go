@@ -1,22 +1,24 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
 	"dfs"
 	"dfs/proto/metapb"
-	"dfs/rpc"
 )
 
 // StatFS returns the room in the file system.
 func (fs *FS) StatFS(ctx context.Context) (dfs.StatFS, error) { return fs.StatFSOf(ctx, fs.Root()) }
 
-// StatFSOf returns the room for an inode, within the quotas of the folders above it.
+// StatFSOf returns the room for an inode, within the quotas of the folders above it. It takes one request, and
+// writes nothing back: what programs have changed in memory counts within a second.
 func (fs *FS) StatFSOf(ctx context.Context, ino dfs.Ino) (dfs.StatFS, error) {
+	// The leader may not have the inode yet. It has the folder of the inode's area, which has the same quotas.
 	if fs.rules()&dfs.RuleQuotas == 0 {
-		ino = fs.Root() // the leader may not have the inode yet
-	} else if err := fs.writeBack(ctx, false); err != nil && !rpc.IsVerdict(err) {
-		return dfs.StatFS{}, err
+		ino = fs.Root()
+	} else if attr, ok := fs.leases.attr(ino); ok {
+		ino = cmp.Or(attr.Area, fs.Root())
 	}
 	reply, err := ask(ctx, fs, metapb.MetaClient.StatFS, func(uint64) *metapb.StatFSRequest {
 		return &metapb.StatFSRequest{Ino: uint64(ino)}
