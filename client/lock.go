@@ -45,6 +45,16 @@ func (f *File) closing(ctx context.Context) {
 // It fails with EAGAIN if another owner's lock is in the way and wait is false, with EDEADLK if the
 // owners wait for each other, and with ENOLCK if the file has too many locks.
 func (f *File) SetLock(ctx context.Context, lock dfs.Lock, wait bool) error {
+	return f.setLock(ctx, lock, wait, nil)
+}
+
+// WaitLock is SetLock with wait, for a program that may get signals. When interrupt is closed, it ends a wait for
+// another owner with EINTR. It does not end a request to the leader, so the program gets a free lock all the same.
+func (f *File) WaitLock(ctx context.Context, lock dfs.Lock, interrupt <-chan struct{}) error {
+	return f.setLock(ctx, lock, true, interrupt)
+}
+
+func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt <-chan struct{}) error {
 	lock.File, lock.Token, lock.Name = f.id, 0, ""
 	if !lock.Valid() {
 		return dfs.EINVAL
@@ -53,7 +63,7 @@ func (f *File) SetLock(ctx context.Context, lock dfs.Lock, wait bool) error {
 		return nil // no program changes the file, and databases lock what they read
 	}
 	fs := f.in.fs
-	s := lockChange{ino: f.in.ino, lock: lock, waits: wait && lock.Type != dfs.Unlocked}
+	s := lockChange{ino: f.in.ino, lock: lock, waits: wait && lock.Type != dfs.Unlocked, interrupt: interrupt}
 	if s.unlocks() {
 		f.in.forgetLostLocks(&s)
 	} else if err := f.checkLocks(); err != nil {

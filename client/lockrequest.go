@@ -20,6 +20,8 @@ type lockChange struct {
 	lock   dfs.Lock // dfs.Unlocked: the owner's locks of those bytes go
 	closed bool     // all locks go that were set through lock.File
 	waits  bool     // the caller waits for the lock if it is refused
+
+	interrupt <-chan struct{} // ends that wait when it is closed; may be nil
 }
 
 // of returns the locks after the change.
@@ -185,10 +187,28 @@ func (fs *FS) lock(ctx context.Context, s lockChange) (token uint64, err error) 
 		if !errors.Is(err, dfs.EAGAIN) || !s.waits {
 			return token, err
 		}
-		if err := fs.awaitLock(ctx, &s); err != nil {
+		if err := s.interruptible(ctx, func(ctx context.Context) error { return fs.awaitLock(ctx, &s) }); err != nil {
 			return 0, err
 		}
 	}
+}
+
+// interruptible calls wait, and ends it with EINTR when the caller is interrupted.
+func (c *lockChange) interruptible(ctx context.Context, wait func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { // ends with ctx
+		select {
+		case <-c.interrupt:
+			cancel(dfs.EINTR)
+		case <-ctx.Done():
+		}
+	}()
+	err := wait(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), dfs.EINTR) {
+		return dfs.EINTR
+	}
+	return err
 }
 
 // awaitLock waits until the lock is free.

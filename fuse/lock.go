@@ -1,7 +1,6 @@
 package fuse
 
 import (
-	"context"
 	"syscall"
 
 	"dfs"
@@ -40,28 +39,18 @@ func (fs *fileSystem) GetLk(cancel <-chan struct{}, input *gofuse.LkIn, out *gof
 func (fs *fileSystem) SetLk(cancel <-chan struct{}, input *gofuse.LkIn) (status gofuse.Status) {
 	r := fs.begin(opSetLk, cancel, &input.InHeader)
 	defer r.end(&status)
-	return fs.setLock(r, r, input, false)
+	return fs.setLock(r, input, false)
 }
 
-// SetLkw is SetLk for a program that waits. Any signal ends the wait, as on a local file. The
+// SetLkw is SetLk for a program that waits. Any signal ends the wait for another owner, as on a local file. The
 // kernel asks again if the program wants that (SA_RESTART).
 func (fs *fileSystem) SetLkw(cancel <-chan struct{}, input *gofuse.LkIn) (status gofuse.Status) {
 	r := fs.begin(opSetLkw, cancel, &input.InHeader)
 	defer r.end(&status)
-	ctx, stop := context.WithCancel(r)
-	defer stop()
-	go func() { // ends with ctx
-		select {
-		case <-cancel:
-			r.interrupted.Store(true)
-			stop()
-		case <-ctx.Done():
-		}
-	}()
-	return fs.setLock(ctx, r, input, true)
+	return fs.setLock(r, input, true)
 }
 
-func (fs *fileSystem) setLock(ctx context.Context, r *request, input *gofuse.LkIn, wait bool) gofuse.Status {
+func (fs *fileSystem) setLock(r *request, input *gofuse.LkIn, wait bool) gofuse.Status {
 	f := fs.file(input.Fh)
 	if f == nil {
 		return gofuse.EBADF
@@ -71,7 +60,12 @@ func (fs *fileSystem) setLock(ctx context.Context, r *request, input *gofuse.LkI
 		return gofuse.EINVAL
 	}
 	lock.Mount = f.walIndex
-	err := f.SetLock(ctx, lock, wait)
+	var err error
+	if wait {
+		err = f.WaitLock(r, lock, r.interrupt)
+	} else {
+		err = f.SetLock(r, lock, false)
+	}
 	fs.markLocked(f)
 	return r.status(err)
 }
