@@ -68,9 +68,16 @@ func (fs *FS) Accessed(attr *dfs.Attr) bool {
 
 const atimeFresh = 12 * 60 * 60 // seconds; an access time within them is recent by any clock
 
+// SetNoAtime changes O_NOATIME of the open, as fcntl(2) does.
+func (f *File) SetNoAtime(on bool) {
+	if f.noAtime.Load() != on { // readers on many processors share the value
+		f.noAtime.Store(on)
+	}
+}
+
 // accessed is Accessed for a read of an open file.
 func (f *File) accessed(attr *dfs.Attr) {
-	if f.flags&flagNoAtime == 0 {
+	if !f.noAtime.Load() {
 		f.in.fs.Accessed(attr)
 	}
 }

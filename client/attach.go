@@ -25,7 +25,7 @@ func (l *leases) leasesToKeep() []uint64 {
 		dirty := in.data.shown() || len(in.data.stores) > 0
 		in.mu.Unlock()
 		l.mu.Lock()
-		if n := l.inodes[in.ino]; n != nil && n.exclusive && (dirty || n.pins > 0 || n.parts != nil) {
+		if n := l.inodes[in.ino]; n != nil && n.exclusive && (dirty || n.pins > 0 || n.parts.awaited()) {
 			inos = append(inos, uint64(in.ino))
 		}
 		l.mu.Unlock()

@@ -36,7 +36,7 @@ func (l *leases) wakeEvictLocked() {
 
 // idle reports whether nothing needs the lease.
 func (n *cachedInode) idle() bool {
-	return n.pins == 0 && n.queued == 0 && n.busy == 0 && !n.locksUnsent && !n.recalled && n.serial != 0
+	return n.pins == 0 && !n.parts.awaited() && n.queued == 0 && n.busy == 0 && !n.locksUnsent && !n.recalled && n.serial != 0
 }
 
 // evictLoop evicts the least recently used leases when there are too many, and those of inodes

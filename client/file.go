@@ -30,7 +30,9 @@ type File struct {
 	flags    uint32
 	cred     dfs.Cred
 	released atomic.Bool
+	noAtime  atomic.Bool
 	ahead    readAhead
+	appended int64 // where the last append through it ended; in.writing guards it
 
 	mu              sync.Mutex
 	reported        uint64 // lost writes up to this one were reported by fsync
@@ -47,7 +49,9 @@ func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	in.mu.Lock()
 	seq, version := in.data.errSeq, in.attr.Change
 	in.mu.Unlock()
-	return &File{in: in, version: version, id: in.fs.lockIDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
+	f := &File{in: in, version: version, id: in.fs.lockIDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
+	f.SetNoAtime(flags&flagNoAtime != 0)
+	return f
 }
 
 // Ino returns the inode number.
@@ -55,6 +59,13 @@ func (f *File) Ino() dfs.Ino { return f.in.ino }
 
 // Attr returns the file's attributes, as GetAttr does.
 func (f *File) Attr(ctx context.Context) (dfs.Attr, error) { return f.in.fs.GetAttr(ctx, f.in.ino) }
+
+// KnownSize returns the size of the file as far as the client knows it, without a request.
+func (f *File) KnownSize() int64 {
+	f.in.mu.Lock()
+	defer f.in.mu.Unlock()
+	return f.in.size()
+}
 
 // failure returns a lost write that this File has not reported. Fsync reports it once more after a
 // close: one File may have many descriptors, and a process that ends closes inherited ones and
@@ -83,6 +94,9 @@ func (f *File) failure(closing bool) error {
 func (f *File) Release() {
 	if f.released.Swap(true) {
 		return
+	}
+	if f.flags&flagAccess != flagRead {
+		f.EndWrite()
 	}
 	f.unlockFile()
 	f.in.closed(f.flags)

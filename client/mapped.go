@@ -65,7 +65,7 @@ func differences(p, base []byte) (out []gap) {
 func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error) {
 	in, l := f.in, f.in.fs.leases
 	if in.fs.invalidator.Load() == nil || f.flags&flagAccess == flagRead || in.fs.cfg.Restrict&dfs.ReadOnly != 0 || len(p) == 0 {
-		return f.writePart(ctx, p, off, nil, false)
+		return f.WriteWith(ctx, p, off, WriteOptions{})
 	}
 	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageStore}
 	l.enterPages(in, u)
@@ -91,7 +91,7 @@ func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error
 			return 0, err
 		}
 	}
-	return f.writePart(ctx, p, off, nil, false)
+	return f.WriteWith(ctx, p, off, WriteOptions{})
 }
 
 // coverStore covers a store with the lease that is there, even if it is on its way back.

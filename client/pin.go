@@ -44,7 +44,7 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 		}
 		// Between two parts of a write the client keeps the lease, also under the next leader. A request would wait in the
 		// queue behind clients that wait for this write.
-		keeps := n != nil && n.exclusive && n.parts != nil && !l.valid() && time.Now().Before(n.parts.until)
+		keeps := n != nil && n.exclusive && !l.valid() && n.parts.awaited()
 		l.mu.Unlock()
 		if l.noLeases.Load() {
 			return nil, errNoLeases
@@ -99,23 +99,40 @@ func (l *leases) pauseFor(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// moreParts is a write whose next part is to come.
+// moreParts is a write whose next part may come.
 type moreParts struct {
+	by    *File
 	more  func() bool
 	until time.Time
 }
 
-// unpin ends pin. With goesOn, the client keeps the lease until the next pin, or until no more
+// awaited reports whether the client still keeps the lease for the next part. p may be nil.
+func (p *moreParts) awaited() bool { return p != nil && time.Now().Before(p.until) }
+
+// unpin ends pin. With more, the client keeps the lease until the next pin, or until no more
 // parts come.
-func (l *leases) unpin(n *cachedInode, goesOn func() bool) {
+func (l *leases) unpin(n *cachedInode, more *moreParts) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n.pins--
 	n.turn.use()
-	if goesOn != nil {
-		n.parts = &moreParts{goesOn, time.Now().Add(writePartMax)}
+	if more != nil {
+		n.parts = more
 	}
 	l.news.Wake()
+}
+
+// EndWrite says that no further part of this File's last write comes.
+func (f *File) EndWrite() { f.in.endParts(f) }
+
+// endParts ends the wait for the next part of a write by a File; nil: by any.
+func (in *inode) endParts(by *File) {
+	l := in.fs.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n := l.inodes[in.ino]; n != nil && n.parts != nil && (by == nil || n.parts.by == by) {
+		n.parts = nil
+	}
 }
 
 // isSoleWriter reports whether the client has had the exclusive lease since the last commit of the

@@ -71,7 +71,7 @@ func (fs *FS) answer(r *metapb.Recall) {
 func (l *leases) awaitPart(p *moreParts) bool {
 	l.mu.Unlock()
 	defer l.mu.Lock()
-	if time.Now().After(p.until) || !p.more() {
+	if !p.awaited() || !p.more() {
 		return false
 	}
 	l.fs.sleep(partPoll)

@@ -52,6 +52,7 @@ func (l *leases) begin(inos []dfs.Ino) sentChange {
 		l.busy[ino]++
 		if n := l.inodes[ino]; n != nil {
 			n.busy = l.busy[ino]
+			n.parts = nil // the kernel allows no other change of a file during a write
 		}
 	}
 	return sentChange{at: l.clock.next(), inos: inos}

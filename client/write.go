@@ -23,10 +23,27 @@ func (f *File) Write(ctx context.Context, p []byte, off int64) (int, error) {
 // write to it, until more returns false, or until writePartMax has passed. With nil it is the last
 // part.
 func (f *File) WritePart(ctx context.Context, p []byte, off int64, goesOn func() bool) (int, error) {
-	return f.writePart(ctx, p, off, goesOn, f.flags&flagAppend != 0)
+	return f.WriteWith(ctx, p, off, WriteOptions{Append: f.flags&flagAppend != 0, Direct: f.flags&flagDirect != 0, KillSuid: f.cred.UID != 0, GoesOn: goesOn})
 }
 
-func (f *File) writePart(ctx context.Context, p []byte, off int64, goesOn func() bool, atEnd bool) (int, error) {
+// WriteOptions says how one write is made. A program can change most flags of an open file, so each request of a kernel
+// has its own.
+type WriteOptions struct {
+	Append   bool // the bytes go to the end of the file; the offset is where the kernel takes that to be
+	Direct   bool // the kernel keeps no pages of the bytes
+	Sync     bool // the bytes are durable when the write returns
+	KillSuid bool // the write clears setuid and setgid
+
+	GoesOn func() bool // as in WritePart
+	Begins bool        // this is no further part of the last write, whatever the GoesOn of that one says
+
+	// Overtaken is for a part of an append that arrives late. It is the length of the later parts, which this File has
+	// appended already. They move behind this one.
+	Overtaken int64
+}
+
+// WriteWith is Write with options in place of O_APPEND and O_DIRECT of the open. O_SYNC and O_DSYNC of the open still count.
+func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOptions) (int, error) {
 	if f.flags&flagAccess == flagRead {
 		return 0, dfs.EBADF
 	}
@@ -38,17 +55,20 @@ func (f *File) writePart(ctx context.Context, p []byte, off int64, goesOn func()
 	}
 	in := f.in
 	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageWrite}
-	if f.flags&flagDirect == 0 && in.fs.invalidator.Load() != nil {
+	if !w.Direct && in.fs.invalidator.Load() != nil {
 		in.fs.leases.enterPages(in, u)
 		defer in.fs.leases.leavePages(in, u)
 	}
 	if err := in.lockWriting(ctx); err != nil {
 		return 0, err
 	}
-	if f.flags&flagDirect != 0 {
+	if w.Begins {
+		in.endParts(nil)
+	}
+	if w.Direct {
 		in.fs.leases.disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}
-	n, kill, err := f.writeLeased(ctx, u, p, off, goesOn, atEnd)
+	n, kill, err := f.writeLeased(ctx, u, p, off, w)
 	finding := ctx
 	if err != nil { // one time limit for all requests, because each grant may be recalled before its use
 		var cancel context.CancelFunc
@@ -62,13 +82,13 @@ func (f *File) writePart(ctx context.Context, p []byte, off int64, goesOn func()
 				break
 			}
 			if len(p) < whole {
-				goesOn = nil // the kernel sends no further part after a short one
+				w.GoesOn = nil // the kernel sends no further part after a short one
 			}
 		}
-		n, kill, err = f.writeLeased(ctx, u, p, off, goesOn, atEnd)
+		n, kill, err = f.writeLeased(ctx, u, p, off, w)
 	}
 	in.unlockWriting()
-	if n > 0 && (kill || f.flags&flagDsync != 0) {
+	if n > 0 && (kill || w.Sync || f.flags&flagDsync != 0) {
 		if err := f.Fsync(ctx, true); err != nil {
 			return 0, err
 		}
@@ -88,7 +108,7 @@ var errLeaseGone = errors.New("the lease ended during the write")
 
 // writeLeased is write under the exclusive lease, if the leader grants leases. The caller holds
 // in.writing.
-func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64, goesOn func() bool, atEnd bool) (n int, kill bool, err error) {
+func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
 	in := f.in
 	// The lease keeps other clients out while the file is between two states. It also says where
 	// the file ends.
@@ -101,18 +121,23 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 	readsWait := held != nil && in.fs.leases.beginWrite(ctx, in, u, held)
 	var spent *grant
 	if err = in.applyStores(ctx); err == nil {
-		spent, err = in.spend(len(p), off, atEnd)
+		spent, err = in.spend(len(p), off, w.Append)
 	}
 	if err == nil {
-		n, kill, err = f.write(ctx, held, p, off, atEnd)
+		if w.Append {
+			n, kill, err = f.append(ctx, held, p, off, w)
+		} else {
+			n, kill, err = f.write(ctx, held, p, off, w.KillSuid)
+		}
 		in.fs.leases.endSpending(spent)
 	}
 	in.fs.leases.endWrite(in, readsWait)
 	if held != nil {
-		if n < len(p) {
-			goesOn = nil
+		var more *moreParts
+		if n == len(p) && w.GoesOn != nil {
+			more = &moreParts{by: f, more: w.GoesOn, until: time.Now().Add(writePartMax)}
 		}
-		in.fs.leases.unpin(held, goesOn)
+		in.fs.leases.unpin(held, more)
 	}
 	return n, kill, err
 }
@@ -120,13 +145,8 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 // write makes p dirty as long as the client has the lease held; nil: there are no leases. The
 // caller holds in.writing. kill says that set-id bits or the capability must go before write(2)
 // returns.
-func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64, atEnd bool) (n int, kill bool, err error) {
+func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64, killSuid bool) (n int, kill bool, err error) {
 	in := f.in
-	if atEnd {
-		in.mu.Lock()
-		off = in.size()
-		in.mu.Unlock()
-	}
 	switch {
 	case off < 0:
 		return 0, false, dfs.EINVAL
@@ -144,7 +164,7 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 			in.mu.Unlock()
 			return n, kill, errLeaseGone
 		}
-		suid := in.attr.Mode&0o6000 != 0 && f.cred.UID != 0
+		suid := in.attr.Mode&0o6000 != 0 && killSuid
 		kill = suid || in.attr.Flags&dfs.FlagCapability != 0 // the leader removes it with any commit
 		full := in.fs.app.Full(in.attr.Layout)
 		var k int

@@ -13,8 +13,9 @@
 //
 //	fileSystem.gate > fileSystem.mu > fileHandle.dirtyMu
 //	fileSystem.gate > lastKnown.mu > fileSystem.complainMu
-//	fileSystem.gate > TakeoverState.mu, fileHandle.writingMu, listings.mu, lookupStripe.mu, namesLog.mu
+//	fileSystem.gate > TakeoverState.mu, listings.mu, lookupStripe.mu, namesLog.mu
 //	fileSystem.gate > folderStripe.mu, newRoot.mu, takersStripe.mu, umountHold.backMu, umountHold.mu
+//	fileSystem.gate > appendOrder.turn > appendOrder.mu, writeCalls.mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu
 package fuse

@@ -15,6 +15,7 @@ func (fs *fileSystem) Flush(cancel <-chan struct{}, input *gofuse.FlushIn) (stat
 	if f == nil {
 		return gofuse.EBADF
 	}
+	f.endWrite(input.Pid)
 	err := f.Flush(r)
 	fs.noteReported(f, err)
 	// Whether or not the bytes are written back, the process has closed a descriptor.

@@ -128,21 +128,33 @@ func (fs *fileSystem) node(ino dfs.Ino) uint64 {
 // fileHandle is an open file.
 type fileHandle struct {
 	*client.File
-	byRoot   bool
+	direct   bool // opened with O_DIRECT: the kernel keeps no pages of its writes, whatever fcntl(2) says later
 	walIndex bool
-	harmless atomic.Bool // the file has neither setuid nor setgid; see killSuid
+	harmless atomic.Bool // the file has no setgid bit; see killSetgidOnce
 	slot     int         // in the takeover state; -1: none
 
 	dirtyMu    sync.Mutex
 	dirty      bool // as the takeover state says
 	unreported bool // an earlier process has lost bytes, and no program has learnt of it
 
-	writingMu sync.Mutex
-	writing   writing
+	calls   writeCalls
+	appends appendOrder
+}
+
+// newHandle returns the handle of a file with the flags of its open.
+func (fs *fileSystem) newHandle(f *client.File, flags uint32) *fileHandle {
+	h := &fileHandle{File: f, direct: flags&unix.O_DIRECT != 0, slot: -1}
+	h.calls.probe = func(passed func()) {
+		go func() { // ends when the write has ended, or with the mount
+			fs.passLock(fs.base, fs.node(f.Ino()))
+			passed()
+		}()
+	}
+	return h
 }
 
 func (fs *fileSystem) addFile(f *client.File, in *gofuse.InHeader, flags uint32) uint64 {
-	h := &fileHandle{File: f, byRoot: in.Uid == 0, slot: -1}
+	h := fs.newHandle(f, flags)
 	if h.walIndex = fs.lookups.of(f.Ino()).walIndex(); h.walIndex {
 		flags |= flagWALIndex
 	}

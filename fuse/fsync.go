@@ -13,6 +13,7 @@ func (fs *fileSystem) Fsync(cancel <-chan struct{}, input *gofuse.FsyncIn) (stat
 	if f == nil {
 		return gofuse.EBADF
 	}
+	f.endWrite(input.Pid)
 	err := f.Fsync(r, input.FsyncFlags&dataOnly != 0)
 	fs.noteReported(f, err)
 	fs.markClean(f)

@@ -105,6 +105,15 @@ func (fs *fileSystem) DropPages(ctx context.Context, ino dfs.Ino, off, n int64) 
 	}
 }
 
+// passLock returns when the kernel has had the lock of a node, or when ctx ends. The kernel takes that lock to invalidate
+// a name, before it finds that the node has no such name, or is no folder (fs/fuse/dir.c, fuse_reverse_inval_entry).
+func (fs *fileSystem) passLock(ctx context.Context, node uint64) {
+	const noName = "/"
+	if !fs.writeNotifications(ctx, appendExpiry(nil, node, noName)) {
+		fs.kernel.server.EntryNotify(node, noName)
+	}
+}
+
 // ownPagesMin is the least size in bytes of a file whose pages are worth more to the kernel than
 // its attributes.
 const ownPagesMin = 256 << 10

@@ -119,7 +119,7 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, folder dfs.Ino, name string
 		out.SetEntryTimeout(snapshotKeep)
 		return
 	}
-	if !fs.kernel.names.Load() || again && thread == 0 { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
+	if !fs.kernel.names.Load() || again && (thread == 0 || !procIsOurs()) { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
 		return
 	}
 	if again {

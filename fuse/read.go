@@ -13,6 +13,7 @@ func (fs *fileSystem) Read(cancel <-chan struct{}, input *gofuse.ReadIn, buf []b
 	if f == nil {
 		return nil, gofuse.EBADF
 	}
+	f.SetNoAtime(input.Flags&unix.O_NOATIME != 0)
 	n, err := f.ReadPages(r, buf, int64(input.Offset), input.Flags&unix.O_DIRECT != 0)
 	if err != nil {
 		return nil, r.status(err)

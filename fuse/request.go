@@ -204,10 +204,7 @@ const (
 // pendingSignal returns what the signals do that wait for a thread. A signal that kills shows as a
 // pending SIGKILL, unless it dumps core.
 func pendingSignal(pid uint32) signalEffect {
-	if pid == 0 {
-		return signalNone
-	}
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	text, err := readProc(pid, "status")
 	if errors.Is(err, os.ErrNotExist) {
 		return signalKills // the program has ended
 	}
@@ -220,12 +217,12 @@ func pendingSignal(pid uint32) signalEffect {
 // withoutProgram reports whether a thread is ending, or about to run another program (execve(2)).
 func withoutProgram(pid uint32) bool {
 	// Not /proc/PID/stat: on some kernels, a read of that waits for the end of execve(2).
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	status, err := readProc(pid, "status")
 	if err != nil || !hasProgram(status) {
 		return err == nil
 	}
 	// Linux 7.3 closes the files while the thread still has its old program.
-	call, err := systemCallOf(pid)
+	call, err := readProc(pid, "syscall")
 	number := -1
 	if err == nil {
 		_, err = fmt.Sscan(string(call), &number)

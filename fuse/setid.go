@@ -3,8 +3,6 @@ package fuse
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"os"
 	"slices"
 	"strconv"
 
@@ -15,31 +13,22 @@ import (
 )
 
 const (
-	setuid    = 0o4000
 	setgid    = 0o2000
 	groupExec = 0o010
 )
 
-// killSuid clears setuid and setgid before a write by a program that may not keep them. With
-// FUSE_HANDLE_KILLPRIV_V2 the kernel leaves this to the file system, and saves a GETXATTR before
-// each write.
+// killSetgidOnce is killSetgid before a write by a program that may not keep setuid and setgid. With
+// FUSE_HANDLE_KILLPRIV_V2 the kernel leaves these bits to the file system, and saves a GETXATTR before
+// each write. The write itself clears them, except what killSetgid does.
 //
-// The client clears the bits of files that an ordinary user has opened, except what killSetgid
-// does. So killSuid is for a descriptor that root has opened and handed on. It checks each handle
-// once. A later SetAttr that sets the bits makes it check again.
-func (fs *fileSystem) killSuid(ctx context.Context, who *gofuse.InHeader, h *fileHandle) error {
+// It checks each handle once. A later SetAttr that sets the bits makes it check again.
+func (fs *fileSystem) killSetgidOnce(ctx context.Context, who *gofuse.InHeader, h *fileHandle) error {
 	if h.harmless.Load() {
 		return nil
 	}
 	attr, err := h.Attr(ctx)
 	if err != nil {
 		return err
-	}
-	if h.byRoot && (attr.Mode&setuid != 0 || attr.Mode&(setgid|groupExec) == setgid|groupExec) {
-		if attr, err = fs.client.SetAttr(ctx, fs.cred(who), h.Ino(), client.SetAttr{KillSuid: true}); err != nil {
-			return err
-		}
-		fs.invalidateAttr(h.Ino()) // the kernel does not know that a write changes the mode
 	}
 	if err := fs.killSetgid(ctx, who, &attr); err != nil {
 		return err
@@ -75,13 +64,13 @@ func (fs *fileSystem) killSetgidOf(ctx context.Context, who *gofuse.InHeader, h 
 }
 
 // losesSetgid reports whether a file has a setgid bit that this program's write clears, and that
-// the leader would leave.
+// the leader would leave. If the mount cannot see the program, the bit goes.
 func (fs *fileSystem) losesSetgid(who *gofuse.InHeader, attr *dfs.Attr) bool {
-	if !attr.IsFile() || attr.Mode&(setgid|groupExec) != setgid || who.Gid == attr.GID || who.Pid == 0 {
+	if !attr.IsFile() || attr.Mode&(setgid|groupExec) != setgid || who.Gid == attr.GID {
 		return false
 	}
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", who.Pid))
-	return err == nil && isStranger(text, attr.GID)
+	text, err := readProc(who.Pid, "status")
+	return err != nil || isStranger(text, attr.GID)
 }
 
 // isStranger reports whether /proc/PID/status shows a thread that is not in a group and lacks

@@ -161,7 +161,9 @@ func (fs *fileSystem) adopt(ctx context.Context) ([]client.Adopted, []*client.Fi
 	defer fs.mu.Unlock()
 	for i := range opens {
 		o := &opens[i]
-		fs.files[o.handle] = &fileHandle{File: files[i], byRoot: o.Cred.UID == 0, walIndex: o.Flags&flagWALIndex != 0, slot: o.slot, dirty: o.Lost, unreported: o.Lost}
+		h := fs.newHandle(files[i], o.Flags)
+		h.walIndex, h.slot, h.dirty, h.unreported = o.Flags&flagWALIndex != 0, o.slot, o.Lost, o.Lost
+		fs.files[o.handle] = h
 		fs.openedBy[o.unique] = o.handle
 	}
 	return adopted, files, nil

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -145,7 +144,7 @@ func movedOn(thread uint32, since time.Duration, before threadState) bool {
 		return true
 	case 'S':
 		// It sleeps. If the reply is not written yet, it sleeps in the kernel's FUSE code.
-		where, err := os.ReadFile(fmt.Sprintf("/proc/%d/wchan", thread))
+		where, err := readProc(thread, "wchan")
 		if err != nil || len(where) <= 1 { // an ordinary user may not look at other users' threads
 			return since > answerGrace
 		}

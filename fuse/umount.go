@@ -31,7 +31,7 @@ type lastKnown struct {
 
 // byUmount reports whether the request comes from umount(8).
 func (r *request) byUmount() bool {
-	comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", r.pid))
+	comm, err := readProc(r.pid, "comm")
 	return err == nil && string(comm) == "umount\n"
 }
 
@@ -172,22 +172,9 @@ func (h *umountHold) begin(ctx context.Context) bool {
 
 // wait returns when so reports true, or after d. It calls so under h.mu.
 func (h *umountHold) wait(d time.Duration, so func() bool) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	for {
-		h.mu.Lock()
-		if so() {
-			h.mu.Unlock()
-			return
-		}
-		news := h.news.Next()
-		h.mu.Unlock()
-		select {
-		case <-news:
-		case <-timer.C:
-			return
-		}
-	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.news.Until(&h.mu, d, so)
 }
 
 // deviceNumber parses MAJOR:MINOR.

@@ -3,8 +3,6 @@ package fuse
 import (
 	"context"
 	"encoding/base64"
-	"fmt"
-	"os"
 	"strings"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -60,7 +58,7 @@ func (fs *fileSystem) ask(ctx context.Context, header *gofuse.InHeader, question
 	cred := fs.cred(header)
 	if cred.Checked {
 		cred.Checked = false
-		if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", header.Pid)); err == nil {
+		if status, err := readProc(header.Pid, "status"); err == nil {
 			cred.Groups = groupsIn(status)
 		}
 	}

@@ -71,6 +71,22 @@ func (n *News) Wait(ctx context.Context, mu sync.Locker) error {
 	}
 }
 
+// Until waits until so reports true, for d at most. The caller holds mu, which is free meanwhile. so runs under mu.
+func (n *News) Until(mu sync.Locker, d time.Duration, so func() bool) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	for late := false; !late && !so(); {
+		next := n.Next()
+		mu.Unlock()
+		select {
+		case <-next:
+		case <-timer.C:
+			late = true
+		}
+		mu.Lock()
+	}
+}
+
 // Wake wakes all goroutines that wait now.
 func (n *News) Wake() {
 	if n.next != nil {

@@ -1,0 +1,54 @@
+package client
+
+import (
+	"context"
+	"io"
+
+	"dfs"
+)
+
+// append is write at the end of the file. off is where the kernel takes that to be.
+func (f *File) append(ctx context.Context, held *cachedInode, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
+	in := f.in
+	end := f.KnownSize()
+	n, kill, err = f.write(ctx, held, p, end, w.KillSuid)
+	if n == 0 {
+		return 0, kill, err
+	}
+	// If another client has written since, the end of the file no longer has the later parts.
+	if w.Overtaken > 0 && f.appended == end {
+		if err := f.moveAhead(ctx, held, p[:n], span{end - w.Overtaken, end}); err != nil {
+			return 0, kill, err
+		}
+	}
+	f.appended = end + int64(n)
+	if whole := wholePages(span{off, off + int64(n)}); off != end && !w.Direct && whole.from < whole.to && in.fs.invalidator.Load() != nil && in.mapped(false) {
+		// The kernel has the bytes in pages at the wrong place. A mapping or splice(2) would show them.
+		in.fs.dropPages(in, whole, coverMax)
+	}
+	return n, kill, err
+}
+
+// wholePages returns the pages that lie wholly within a span.
+func wholePages(s span) span {
+	return span{(s.from + pageBytes - 1) &^ (pageBytes - 1), s.to &^ (pageBytes - 1)}
+}
+
+// moveAhead puts p, which was just appended behind later, in front of it.
+func (f *File) moveAhead(ctx context.Context, held *cachedInode, p []byte, later span) error {
+	buf := make([]byte, min(later.to-later.from, dfs.RecordBytes))
+	for to := later.to; to > later.from; to -= int64(len(buf)) {
+		buf = buf[:min(int64(len(buf)), to-later.from)]
+		from := to - int64(len(buf))
+		if n, err := f.in.read(ctx, buf, from, viewWritten); err != nil {
+			return err
+		} else if n < len(buf) {
+			return io.ErrUnexpectedEOF
+		}
+		if _, _, err := f.write(ctx, held, buf, from+int64(len(p)), false); err != nil {
+			return err
+		}
+	}
+	_, _, err := f.write(ctx, held, p, later.from, false)
+	return err
+}

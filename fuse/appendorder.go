@@ -1,0 +1,93 @@
+package fuse
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"dfs/internal/wait"
+)
+
+// appendOrder keeps the parts of a direct append in order. The kernel sends them all at once (FUSE_ASYNC_DIO), and
+// goroutines overtake each other. Their offsets do not show which is first, because the kernel may have an old size.
+//
+// The kernel numbers its requests in order, and begins no append before the last one has all replies. So a part with a
+// lower number than one that is written belongs to the same call, and goes in front of it. Moving bytes is costly, so a
+// part that lies beyond the end of the file waits a moment for the earlier ones.
+type appendOrder struct {
+	turn sync.Mutex // held while a part is written
+
+	mu      sync.Mutex
+	written []writePart // the last ones, in the order of the file
+	next    int64       // the offset behind the last of them
+	failed  time.Time   // when the part in front of next was not written wholly; zero: it was
+	news    wait.News
+}
+
+// Bounds of appendOrder.
+const (
+	earlierWait = 50 * time.Millisecond // for earlier parts
+	failedCall  = time.Second           // the other parts of a failed call arrive within it
+	writtenMax  = 4 * backgroundMax     // parts
+)
+
+// inOrder writes a part. size returns the size of the file. write gets the length of the parts that have overtaken this one.
+func (o *appendOrder) inOrder(p writePart, size func() int64, write func(overtaken int64) (int, error)) (n int, err error) {
+	o.awaitEarlier(p, size())
+	o.turn.Lock()
+	defer o.turn.Unlock()
+	overtaken, skip := o.find(p)
+	if !skip {
+		n, err = write(overtaken)
+	}
+	o.add(p, int64(n))
+	return n, err
+}
+
+func (o *appendOrder) awaitEarlier(p writePart, size int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if p.off > max(size, o.next) {
+		o.news.Until(&o.mu, earlierWait, func() bool { return p.off <= o.next })
+	}
+}
+
+// find returns the length of the written parts that belong behind p. skip says that the part before p has failed:
+// the program learns that its write ended there, so the file must end there too.
+func (o *appendOrder) find(p writePart) (overtaken int64, skip bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, later := range o.written[o.placeLocked(p):] {
+		overtaken += later.len
+	}
+	return overtaken, p.off == o.next && time.Since(o.failed) < failedCall
+}
+
+// placeLocked returns how many written parts belong in front of p.
+//
+// +checklocks:o.mu
+func (o *appendOrder) placeLocked(p writePart) int {
+	i := len(o.written)
+	for i > 0 && o.written[i-1].unique > p.unique {
+		i--
+	}
+	return i
+}
+
+// add notes that n bytes of a part are written.
+func (o *appendOrder) add(p writePart, n int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	at := o.placeLocked(p)
+	if at == len(o.written) {
+		o.next, o.failed = p.off+p.len, time.Time{}
+		if n < p.len {
+			o.failed = time.Now()
+		}
+	}
+	p.len = n
+	if o.written = slices.Insert(o.written, at, p); len(o.written) > writtenMax {
+		o.written = slices.Delete(o.written, 0, writtenMax/4)
+	}
+	o.news.Wake()
+}
