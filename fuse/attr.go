@@ -33,16 +33,19 @@ func fillAttr(out *gofuse.Attr, a *dfs.Attr) {
 // fillMade replies to a request that has made or listed a name: the kernel holds the folder's lock
 // until it has the reply. lease is the one under which the client knows the name: see
 // client.FS.TellName.
-func (fs *fileSystem) fillMade(out *gofuse.EntryOut, folder dfs.Ino, name string, a *dfs.Attr, lease uint64) {
-	fs.fillEntry(out, name, a)
-	fs.client.Activity().Named(a.Ino, folder, name)
+func (fs *fileSystem) fillMade(out *gofuse.EntryOut, folder uint64, name string, a *dfs.Attr, lease uint64) {
+	fs.fillEntry(out, entry{folder, name}, a)
+	fs.client.Activity().Named(a.Ino, fs.ino(folder), name)
 	fs.keepName(out, folder, name, a.Ino, lease, 0, false)
 }
 
-// fillEntry fills in an inode, and reports whether the kernel may know it already.
-func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, name string, a *dfs.Attr) (again bool) {
-	again = fs.lookups.add(a.Ino, name) // before the reply: an invalidation from here on waits until the kernel knows the inode
+// fillEntry fills in an inode, and reports whether the kernel may know it already. e is empty for a lookup by handle.
+func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, e entry, a *dfs.Attr) (again bool) {
+	again = fs.lookups.add(a.Ino, e.name) // before the reply: an invalidation from here on waits until the kernel knows the inode
 	out.NodeId = fs.node(a.Ino)
+	if a.IsDir() && e.folder != 0 {
+		fs.places.tell(out.NodeId, e, false)
+	}
 	out.Generation = 0 // inode numbers are never reused, except in the slot of a removed snapshot
 	if a.Ino.InSnapshot() {
 		out.Generation = a.Change

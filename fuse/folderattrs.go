@@ -26,6 +26,7 @@ type folderStripe struct {
 type folderReplies struct {
 	permissions [3]uint32 // mode, owner and group of the last one
 	newUntil    time.Time // the kernel may have older permissions until then
+	askUntil    time.Time // the kernel may keep no reply until then
 	kept        bool      // the kernel may keep one that came since the last change
 	thread      uint32    // that got all of those; 0: several threads, or unknown
 }
@@ -47,7 +48,7 @@ func (f *folderAttrs) noteReply(a *dfs.Attr, thread uint32, certain bool, valid 
 		r.newUntil = time.Now().Add(answerGrace)
 	}
 	r.permissions = permissionsOf(a)
-	if r.newUntil.IsZero() || time.Now().After(r.newUntil) {
+	if isOver(r.newUntil) && isOver(r.askUntil) {
 		keep = valid(a)
 	}
 	if keep > 0 && !certain {
@@ -61,6 +62,19 @@ func (f *folderAttrs) noteReply(a *dfs.Attr, thread uint32, certain bool, valid 
 	}
 	s.of[a.Ino] = r
 	return keep
+}
+
+func isOver(t time.Time) bool { return t.IsZero() || time.Now().After(t) }
+
+// withhold lets the kernel keep no reply about a folder for a while.
+func (f *folderAttrs) withhold(ino dfs.Ino, d time.Duration) {
+	s := f.stripe(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r, known := s.of[ino]; known {
+		r.askUntil = time.Now().Add(d)
+		s.of[ino] = r
+	}
 }
 
 // mayDiscard reports whether the kernel has the folder's permissions, even if it discards replies.
@@ -105,4 +119,13 @@ var changesNames = [opCount]bool{
 // folderChanged is called before a thread gets the reply to a change of names.
 func (fs *fileSystem) folderChanged(ino dfs.Ino, thread uint32) {
 	fs.folders.outdate(ino, thread, func() { fs.invalidateAttr(ino) })
+}
+
+// askAgain makes the kernel request the attributes of a folder in each call that passes it, for a while.
+func (fs *fileSystem) askAgain(node uint64, d time.Duration) {
+	ino := fs.ino(node)
+	fs.folders.withhold(ino, d)
+	if fs.folders.mayDiscard(ino) && (ino != fs.root || fs.newRoot.known.Load()) { // else the kernel has kept none
+		fs.invalidateAttr(ino)
+	}
 }

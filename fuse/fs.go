@@ -55,6 +55,9 @@ type fileSystem struct {
 	lookups lookups
 	takers  takers
 	folders folderAttrs
+	places  places
+	moved   movedFolders
+	failed  failedLookups
 	gate    sync.RWMutex // each request holds it; a process that yields the mount keeps it for good
 
 	complainMu sync.Mutex
@@ -113,6 +116,9 @@ func (fs *fileSystem) String() string { return "dfs" }
 func (fs *fileSystem) ino(node uint64) dfs.Ino {
 	if node == gofuse.FUSE_ROOT_ID {
 		return fs.root
+	}
+	if isStandIn(node) {
+		return dfs.Ino(node & (1<<standInShift - 1))
 	}
 	return dfs.Ino(node)
 }

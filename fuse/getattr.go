@@ -13,6 +13,9 @@ import (
 func (fs *fileSystem) GetAttr(cancel <-chan struct{}, input *gofuse.GetAttrIn, out *gofuse.AttrOut) (status gofuse.Status) {
 	r := fs.begin(opGetAttr, cancel, &input.InHeader)
 	defer r.end(&status)
+	if failed := fs.failed.take(input.Pid, input.NodeId, fs.client.Silent); failed != gofuse.OK {
+		return failed
+	}
 	attr, keep, err := fs.attrFor(r, input.NodeId, input.Flags()&gofuse.FUSE_GETATTR_FH != 0)
 	if err != nil {
 		return r.status(err)
@@ -29,7 +32,7 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 	} else {
 		attr, err = fs.client.GetAttr(r, fs.ino(node))
 	}
-	if err != nil {
+	if err != nil || isStandIn(node) {
 		return attr, 0, err
 	}
 	if byHandle {

@@ -109,8 +109,17 @@ func (fs *fileSystem) DropPages(ctx context.Context, ino dfs.Ino, off, n int64) 
 // a name, before it finds that the node has no such name, or is no folder (fs/fuse/dir.c, fuse_reverse_inval_entry).
 func (fs *fileSystem) passLock(ctx context.Context, node uint64) {
 	const noName = "/"
-	if !fs.writeNotifications(ctx, appendExpiry(nil, node, noName)) {
+	if fs.writeNotifications(ctx, appendExpiry(nil, node, noName)) {
+		return
+	}
+	done := make(chan struct{})
+	go func() { // ends when the kernel has had the lock, or with the connection
+		defer close(done)
 		fs.kernel.server.EntryNotify(node, noName)
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
 	}
 }
 

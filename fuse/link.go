@@ -23,7 +23,7 @@ func (fs *fileSystem) Link(cancel <-chan struct{}, input *gofuse.LinkIn, name st
 	if err = fs.durable(r, err); err != nil {
 		return r.status(err)
 	}
-	fs.fillMade(out, fs.ino(input.NodeId), name, &attr, lease)
+	fs.fillMade(out, input.NodeId, name, &attr, lease)
 	out.SetAttrTimeout(0) // as in SetAttr
 	return gofuse.OK
 }

@@ -21,16 +21,23 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 	if errors.Is(err, dfs.ENOENT) {
 		// The kernel caches an absent name under the folder's lock. If it had the name before, it
 		// asks again.
-		if fs.keepName(out, folder, name, 0, lease, 0, false); out.EntryTimeout() > 0 {
+		if fs.keepName(out, header.NodeId, name, 0, lease, 0, false); out.EntryTimeout() > 0 {
 			return gofuse.OK // with node 0, which means that the name is absent
 		}
 	}
+	e := entry{header.NodeId, name}
 	if err != nil {
-		return r.status(err)
+		return fs.failLookup(r, e, r.status(err))
 	}
-	again := fs.fillEntry(out, name, &attr)
+	if attr.IsDir() {
+		if out.NodeId = fs.placeFolder(r, attr.Ino, e); out.NodeId != 0 {
+			fillAttr(&out.Attr, &attr)
+			return gofuse.OK
+		}
+	}
+	again := fs.fillEntry(out, e, &attr)
 	fs.client.Activity().Named(attr.Ino, folder, name)
-	fs.keepName(out, folder, name, attr.Ino, lease, header.Pid, again)
+	fs.keepName(out, header.NodeId, name, attr.Ino, lease, header.Pid, again)
 	return gofuse.OK
 }
 
@@ -52,15 +59,20 @@ func (fs *fileSystem) lookupHandle(r *request, header *gofuse.InHeader, name str
 	if attr.Nlink == 0 {
 		return gofuse.Status(dfs.ESTALE)
 	}
-	fs.fillEntry(out, "", &attr)
+	fs.fillEntry(out, entry{}, &attr)
 	return gofuse.OK
 }
 
 // Forget notes that the kernel has forgotten an inode.
 func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
+	if isStandIn(nodeid) { // the kernel gets each once
+		fs.places.forget(nodeid)
+		return
+	}
 	fs.lookups.forgotten(fs.ino(nodeid), nlookup)
 	if fs.lookups.of(fs.ino(nodeid)).times() == 0 {
 		fs.folders.forget(fs.ino(nodeid))
+		fs.places.forget(nodeid)
 	}
 	fs.client.Forget(fs.ino(nodeid))
 }

@@ -18,6 +18,6 @@ func (fs *fileSystem) Mkdir(cancel <-chan struct{}, input *gofuse.MkdirIn, name 
 	if err = fs.durable(r, err); err != nil {
 		return r.status(err)
 	}
-	fs.fillMade(out, fs.ino(input.NodeId), name, &attr, lease)
+	fs.fillMade(out, input.NodeId, name, &attr, lease)
 	return gofuse.OK
 }

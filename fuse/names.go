@@ -114,7 +114,11 @@ func WriteNotifications(device int, msg []byte) {
 // keepName sets how long the kernel may use a name without a request. ino is what the name leads
 // to, 0 if it is absent. again says that the kernel may have the name already. thread is the one
 // that gets the reply.
-func (fs *fileSystem) keepName(out *gofuse.EntryOut, folder dfs.Ino, name string, ino dfs.Ino, lease uint64, thread uint32, again bool) {
+func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, ino dfs.Ino, lease uint64, thread uint32, again bool) {
+	if isStandIn(node) {
+		return // no recall would expire the name
+	}
+	folder := fs.ino(node)
 	if folder.InSnapshot() && ino != 0 {
 		out.SetEntryTimeout(snapshotKeep)
 		return

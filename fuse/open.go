@@ -50,7 +50,7 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 		f.Release()
 		return r.status(err)
 	}
-	fs.fillMade(&out.EntryOut, fs.ino(input.NodeId), name, &attr, lease)
+	fs.fillMade(&out.EntryOut, input.NodeId, name, &attr, lease)
 	if attr.Btime != attr.Ctime { // it existed before
 		out.SetAttrTimeout(0) // as in SetAttr
 	}

@@ -24,6 +24,9 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, nam
 		}
 	}
 	if err == nil {
+		source, target := entry{input.NodeId, name}, entry{input.Newdir, newName}
+		fs.places.renamed(source, target, input.Flags&dfs.RenameExchange != 0)
+		fs.expireInStandIn(source, target)
 		fs.folderChanged(to, input.Pid)
 		fs.nameMoved(from, name, to, newName, toLease)
 		if input.Flags&dfs.RenameExchange != 0 {

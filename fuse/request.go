@@ -59,6 +59,9 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	if op != opRead && op != opWrite { // the thread may have sent these earlier, without waiting
 		fs.takers.remove(h.Pid)
 	}
+	if op != opLookup {
+		fs.moved.endRun(h.Pid)
+	}
 	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid}
 	if changesNames[op] {
 		r.folder = fs.ino(h.NodeId)

@@ -18,6 +18,6 @@ func (fs *fileSystem) Symlink(cancel <-chan struct{}, header *gofuse.InHeader, t
 	if err = fs.durable(r, err); err != nil {
 		return r.status(err)
 	}
-	fs.fillMade(out, fs.ino(header.NodeId), name, &attr, lease)
+	fs.fillMade(out, header.NodeId, name, &attr, lease)
 	return gofuse.OK
 }

@@ -19,6 +19,14 @@ var procIsOurs = sync.OnceValue(func() bool {
 	return err == nil && self == strconv.Itoa(os.Getpid())
 })
 
+// SeesAllPrograms reports whether this process can look at each program that may use a mount: it is root, and in the first
+// pid namespace.
+func SeesAllPrograms() bool {
+	const first = "pid:[4026531836]" // PROC_PID_INIT_INO
+	namespace, err := os.Readlink("/proc/self/ns/pid")
+	return err == nil && namespace == first && procIsOurs() && os.Geteuid() == 0
+}
+
 // readProc reads a file of /proc about the thread that sent a request. os.ErrNotExist says that the thread has ended.
 // The mount may be unable to see any thread, so each caller needs a safe way without the file.
 func readProc(thread uint32, name string) ([]byte, error) {

@@ -12,7 +12,7 @@ func (fs *fileSystem) Tmpfile(cancel <-chan struct{}, input *gofuse.CreateIn, ou
 	if err != nil {
 		return r.status(err)
 	}
-	fs.fillEntry(&out.EntryOut, "", &attr)
+	fs.fillEntry(&out.EntryOut, entry{}, &attr)
 	fs.fillOpen(r, &out.OpenOut, f, input.Flags, &input.InHeader)
 	return gofuse.OK
 }

@@ -1,0 +1,116 @@
+package fuse
+
+import (
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"dfs/internal/mountinfo"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+)
+
+// failedLookups is the lookups that have failed for a reason that says nothing about the name.
+//
+// After each error but EINTR and ENOMEM the kernel removes the name, and unmounts all below it (fs/fuse/dir.c,
+// fuse_dentry_revalidate). So such a lookup answers EINTR. Many programs then repeat the call at once. The repeated call
+// asks for the attributes of the folder first, and gets the true error there.
+type failedLookups struct {
+	count atomic.Int64
+
+	mu sync.Mutex
+	of map[uint32]failedLookup // by thread
+}
+
+type failedLookup struct {
+	folder uint64
+	status gofuse.Status
+	at     time.Time
+}
+
+const (
+	repeatsWithin = time.Second // a program repeats an interrupted call
+	sparesEINTR   = 39          // of protocol 7: Linux 6.6. Some older kernels spare a name only after ENOMEM
+)
+
+// add notes a failed lookup of a thread.
+func (f *failedLookups) add(thread uint32, folder uint64, status gofuse.Status) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.of == nil {
+		f.of = map[uint32]failedLookup{}
+	}
+	f.of[thread] = failedLookup{folder, status, time.Now()}
+	f.count.Store(int64(len(f.of)))
+}
+
+// take returns the error of a lookup that a thread repeats, for its request about a node; else OK. silent reports whether
+// all requests would fail.
+func (f *failedLookups) take(thread uint32, node uint64, silent func() bool) gofuse.Status {
+	if f.count.Load() == 0 {
+		return gofuse.OK
+	}
+	all := silent()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	status := gofuse.OK
+	for id, l := range f.of {
+		if time.Since(l.at) > repeatsWithin {
+			delete(f.of, id)
+		} else if id == thread && (all || l.folder == node) {
+			delete(f.of, id)
+			status = l.status
+		}
+	}
+	f.count.Store(int64(len(f.of)))
+	return status
+}
+
+// failLookup returns the reply to a lookup that has failed with a status.
+func (fs *fileSystem) failLookup(r *request, e entry, status gofuse.Status) gofuse.Status {
+	failure := status == gofuse.EIO || status == gofuse.Status(syscall.ETIMEDOUT)
+	spared := fs.kernel.server.KernelSettings().SupportsVersion(7, sparesEINTR)
+	switch {
+	case !failure && (status != gofuse.EINTR || spared):
+		return status
+	case !fs.places.has(e) && !mayLeadToMount(e.name):
+		return status
+	case !spared || fs.ino(e.folder).IsHidden(): // the kernel would not ask about a hidden folder again
+		return gofuse.Status(syscall.ENOMEM)
+	}
+	fs.failed.add(r.pid, e.folder, status)
+	fs.askAgain(e.folder, repeatsWithin)
+	return gofuse.EINTR
+}
+
+// mayLeadToMount reports whether a name is in the path of a mount point, in any mount namespace. It does so too if this
+// process cannot see them all.
+func mayLeadToMount(name string) bool {
+	entries, err := os.ReadDir("/proc")
+	if err != nil || !SeesAllPrograms() {
+		return true
+	}
+	seen := map[string]bool{}
+	for _, e := range entries {
+		pid, err := strconv.ParseUint(e.Name(), 10, 32)
+		if err != nil {
+			continue
+		}
+		namespace, _ := os.Readlink("/proc/" + e.Name() + "/ns/mnt")
+		if namespace != "" && seen[namespace] {
+			continue
+		}
+		table, err := readProc(uint32(pid), "mountinfo")
+		if seen[namespace] = err == nil; slices.ContainsFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool {
+			return strings.Contains(m.Point+"/", "/"+name+"/")
+		}) {
+			return true
+		}
+	}
+	return false
+}
