@@ -381,6 +381,9 @@ const (
 // fsync(2) it needs no open file, and so no permission. A lost write is still reported to the program that wrote.
 const XattrFlush = "system.dfs.flush"
 
+// XattrWriteBack has no value. Reading it on a mount writes everything back, as before an unmount.
+const XattrWriteBack = "system.dfs.writeback"
+
 // XattrAsk begins the names of attributes by which the dfs command asks the masters about a file,
 // through the mount and with the rights of its user. After it comes the question in the URL form of
 // base64 without padding, and the value is the answer. The caller must be able to read the file.

@@ -48,3 +48,6 @@ func (l *leases) unused() (inos []dfs.Ino) {
 	}
 	return inos
 }
+
+// Rules returns what the cluster has begun to use.
+func (fs *FS) Rules() dfs.Rules { return fs.rules() }

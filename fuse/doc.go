@@ -16,7 +16,7 @@
 //	fileSystem.gate > TakeoverState.mu, listings.mu, lookupStripe.mu, namesLog.mu
 //	fileSystem.gate > folderStripe.mu, newRoot.mu, takersStripe.mu, umountHold.backMu, umountHold.mu
 //	fileSystem.gate > appendOrder.turn > appendOrder.mu, writeCalls.mu
-//	fileSystem.gate > places.mu, movedFolders.mu, failedLookups.mu
+//	fileSystem.gate > places.mu, movedFolders.mu, failedLookups.mu, callers.mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu
 package fuse

@@ -58,6 +58,7 @@ type fileSystem struct {
 	places  places
 	moved   movedFolders
 	failed  failedLookups
+	callers callers
 	gate    sync.RWMutex // each request holds it; a process that yields the mount keeps it for good
 
 	complainMu sync.Mutex
@@ -171,7 +172,7 @@ func (fs *fileSystem) addFile(f *client.File, in *gofuse.InHeader, flags uint32)
 	fs.mu.Unlock()
 	if fs.state != nil {
 		unique, _ := uniqueOf(in.Unique)
-		h.slot = fs.state.add(&openFile{handle: handle, unique: unique, Adopted: client.Adopted{Ino: f.Ino(), Flags: flags | fs.openFlags, Cred: fs.cred(in)}})
+		h.slot = fs.state.add(&openFile{handle: handle, unique: unique, Adopted: client.Adopted{Ino: f.Ino(), Flags: flags | fs.openFlags, Cred: fs.opener(in)}})
 	}
 	return handle
 }

@@ -43,8 +43,11 @@ type Config struct {
 	ReadOnly   bool
 	Restrict   dfs.Restrictions // of the client's session; with SquashRoot the leader checks what root may do
 	AllowOther bool             // users other than the mounting one
-	Options    []string         // of the kernel: dev, suid, noexec and their opposites; sync, dirsync, nosymfollow; labels of SELinux
-	Debug      bool             // log each request
+	// IDMap allows idmapped mounts of this one (Linux 6.12), unless root is squashed. The kernel then names no user in most
+	// requests, and the mount has to find callers in /proc: see SeesAllPrograms.
+	IDMap      bool
+	Options    []string // of the kernel: dev, suid, noexec and their opposites; sync, dirsync, nosymfollow; labels of SELinux
+	Debug      bool     // log each request
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // for the counters of requests; may be nil
 
@@ -111,8 +114,11 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.State != nil {
 		warm()
 	}
-	if err := fs.holdUnmounts(&cfg, mountpoint); err != nil {
-		cfg.Logger.Warn("umount2(2) may return before everything is written back; umount(8) waits", "err", err)
+	if m, err := mountinfo.At(mountpoint); m != nil {
+		fs.callers.device = m.Device
+		fs.holdUnmounts(&cfg, m.Device)
+	} else {
+		cfg.Logger.Warn("the mount table lacks this mount, so umount2(2) may return before everything is written back; umount(8) waits", "err", err)
 	}
 	go func() { // owned by the mount: it ends with it, and Wait waits for it
 		defer close(s.done)
@@ -233,6 +239,10 @@ func mountOptions(cfg Config) *gofuse.MountOptions {
 		// The kernel requests the access ACL and applies it. This package sets and inherits ACLs
 		// (FUSE_POSIX_ACL).
 		EnableAcl: true,
+		// The masters must learn the user of each request to squash root.
+		IDMappedMount: cfg.IDMap && cfg.Restrict&dfs.SquashRoot == 0,
+		// With it, dfs would count as a stacked file system, and leave room for only one overlay above it.
+		DisabledCapabilities: gofuse.CAP_PASSTHROUGH,
 		// go-fuse recovers panics. The locks of the handler would stay locked, and stop all
 		// programs that need them.
 		PanicHandler: fatal{}.Panic,

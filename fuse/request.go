@@ -67,6 +67,9 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 		r.folder = fs.ino(h.NodeId)
 	}
 	r.facts = activity.Operation{Kind: r.op.name, Ino: fs.ino(h.NodeId), UID: h.Uid, PID: h.Pid, Began: time.Now()}
+	if h.Uid == noID && fs.client.Activity().Watched() {
+		r.facts.UID = fs.callers.recentUserOf(h.Pid)
+	}
 	r.Context, r.stop = context.WithCancel(fs.client.Activity().Begin(fs.base, &r.facts))
 	return r
 }
@@ -175,9 +178,44 @@ func (r *request) status(err error) gofuse.Status {
 }
 
 // cred returns the credentials of the program. The kernel has checked its permissions
-// (default_permissions).
+// (default_permissions). If the request names no user, it is nobody's: see callers.
 func (fs *fileSystem) cred(h *gofuse.InHeader) dfs.Cred {
+	if h.Uid == noID {
+		return dfs.Cred{UID: dfs.Nobody, GID: dfs.Nobody, Checked: fs.restrict&dfs.SquashRoot == 0}
+	}
 	return fs.restrict.Squash(dfs.Cred{UID: h.Uid, GID: h.Gid, Checked: true})
+}
+
+// opener is cred for a request that opens a file. The masters clear setuid and setgid when an ordinary user's open file
+// changes. If the user is unknown, the mount does that instead: see killSetID.
+func (fs *fileSystem) opener(h *gofuse.InHeader) dfs.Cred {
+	c := fs.cred(h)
+	if h.Uid == noID && c.Checked {
+		c.UID = 0
+	}
+	return c
+}
+
+// remover is cred for a request that removes a name. The trash notes the user, and only root may remove a snapshot.
+func (fs *fileSystem) remover(h *gofuse.InHeader) dfs.Cred {
+	c := fs.cred(h)
+	switch {
+	case h.Uid != noID || !c.Checked:
+	case fs.ino(h.NodeId).IsHidden():
+		c.UID = fs.callers.rightsOf(h.Pid).UID
+	case fs.client.Rules()&dfs.RuleTrash != 0:
+		c.UID = fs.callers.userOf(h.Pid)
+	}
+	return c
+}
+
+// callerOf returns the program with its groups, which no request names.
+func (fs *fileSystem) callerOf(h *gofuse.InHeader) caller {
+	c := fs.callers.rightsOf(h.Pid)
+	if h.Uid != noID {
+		c.UID, c.GID = h.Uid, h.Gid
+	}
+	return c
 }
 
 // maker is cred for a request that makes an inode. The kernel does not apply the umask, because a

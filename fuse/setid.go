@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"strconv"
 
 	"dfs"
 	"dfs/client"
@@ -13,6 +12,7 @@ import (
 )
 
 const (
+	setuid    = 0o4000
 	setgid    = 0o2000
 	groupExec = 0o010
 )
@@ -54,11 +54,21 @@ func (fs *fileSystem) killSetgid(ctx context.Context, who *gofuse.InHeader, attr
 	return nil
 }
 
-// killSetgidOf is killSetgid for an open file.
-func (fs *fileSystem) killSetgidOf(ctx context.Context, who *gofuse.InHeader, h *fileHandle) error {
+// killSetID clears setuid and setgid before fallocate(2) or copy_file_range(2), whose requests do not say whether the program
+// may keep them.
+func (fs *fileSystem) killSetID(ctx context.Context, who *gofuse.InHeader, h *fileHandle) error {
 	attr, err := h.Attr(ctx)
-	if err != nil {
+	if err != nil || attr.Mode&(setuid|setgid) == 0 {
 		return err
+	}
+	if fs.callerOf(who).UID == 0 || !fs.cred(who).Checked { // the masters do it for squashed root
+		return nil
+	}
+	if attr.Mode&setuid != 0 || attr.Mode&groupExec != 0 {
+		if attr, err = fs.client.SetAttr(ctx, fs.cred(who), h.Ino(), client.SetAttr{KillSuid: true}); err != nil {
+			return err
+		}
+		fs.invalidateAttr(h.Ino()) // the kernel does not know that the call changes the mode
 	}
 	return fs.killSetgid(ctx, who, &attr)
 }
@@ -66,32 +76,11 @@ func (fs *fileSystem) killSetgidOf(ctx context.Context, who *gofuse.InHeader, h 
 // losesSetgid reports whether a file has a setgid bit that this program's write clears, and that
 // the leader would leave. If the mount cannot see the program, the bit goes.
 func (fs *fileSystem) losesSetgid(who *gofuse.InHeader, attr *dfs.Attr) bool {
-	if !attr.IsFile() || attr.Mode&(setgid|groupExec) != setgid || who.Gid == attr.GID {
+	if !attr.IsFile() || attr.Mode&(setgid|groupExec) != setgid {
 		return false
 	}
-	text, err := readProc(who.Pid, "status")
-	return err != nil || isStranger(text, attr.GID)
-}
-
-// isStranger reports whether /proc/PID/status shows a thread that is not in a group and lacks
-// CAP_FSETID.
-func isStranger(status []byte, gid uint32) bool {
-	const fsetid = 1 << 4
-	caps, err := strconv.ParseUint(string(bytes.TrimSpace(statusField(status, "CapEff"))), 16, 64)
-	if err != nil || caps&fsetid != 0 {
-		return false
-	}
-	return !slices.Contains(groupsIn(status), gid)
-}
-
-// groupsIn returns the supplementary groups of a thread, from its /proc/PID/status.
-func groupsIn(status []byte) (groups []uint32) {
-	for _, b := range bytes.Fields(statusField(status, "Groups")) {
-		if gid, err := strconv.ParseUint(string(b), 10, 32); err == nil {
-			groups = append(groups, uint32(gid))
-		}
-	}
-	return groups
+	c := fs.callerOf(who)
+	return !c.keepsSetID && c.GID != attr.GID && !slices.Contains(c.Groups, attr.GID)
 }
 
 func statusField(status []byte, name string) []byte {

@@ -77,6 +77,7 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 	agreed := l.text(stateReply)
 	if !first {
 		agreeOn(init, agreed)
+		opts.IDMappedMount, opts.DisabledCapabilities = true, 0 // what the first process has agreed on stays
 	}
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

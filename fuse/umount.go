@@ -29,7 +29,7 @@ type lastKnown struct {
 	stat gofuse.StatfsOut
 }
 
-// byUmount reports whether the request comes from umount(8).
+// byUmount reports whether the request comes from umount(8), as far as the mount can see.
 func (r *request) byUmount() bool {
 	comm, err := readProc(r.pid, "comm")
 	return err == nil && string(comm) == "umount\n"
@@ -120,13 +120,8 @@ var changes = [opCount]bool{
 }
 
 // holdUnmounts begins to hold unmounts. The mount is in the mount table then, and not served yet.
-func (fs *fileSystem) holdUnmounts(cfg *Config, mountpoint string) error {
-	m, err := mountinfo.At(mountpoint)
-	if err != nil || m == nil || cfg.Ustat == nil {
-		return err
-	}
-	fs.hold.supervisor, fs.hold.device, fs.hold.ustat = os.Getppid(), m.Device, cfg.Ustat
-	return nil
+func (fs *fileSystem) holdUnmounts(cfg *Config, device string) {
+	fs.hold.supervisor, fs.hold.device, fs.hold.ustat = os.Getppid(), device, cfg.Ustat
 }
 
 // guard is called after a change, before the reply: the program may unmount next.

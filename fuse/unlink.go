@@ -7,7 +7,7 @@ func (fs *fileSystem) Unlink(cancel <-chan struct{}, header *gofuse.InHeader, na
 	r := fs.begin(opUnlink, cancel, header)
 	defer r.end(&status)
 	r.facts.Name = name
-	err := fs.client.Unlink(r, fs.cred(header), fs.ino(header.NodeId), name)
+	err := fs.client.Unlink(r, fs.remover(header), fs.ino(header.NodeId), name)
 	if gone(header, err) {
 		err = nil
 	}

@@ -21,6 +21,10 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 	if name == dfs.XattrFlush {
 		return 0, r.status(fs.client.FlushInode(r, ino))
 	}
+	if name == dfs.XattrWriteBack {
+		fs.writeBack(r)
+		return 0, gofuse.OK
+	}
 	if question, ok := strings.CutPrefix(name, dfs.XattrAsk); ok {
 		answer, err := fs.ask(r, header, question)
 		if err != nil {
@@ -57,10 +61,7 @@ func (fs *fileSystem) ask(ctx context.Context, header *gofuse.InHeader, question
 	}
 	cred := fs.cred(header)
 	if cred.Checked {
-		cred.Checked = false
-		if status, err := readProc(header.Pid, "status"); err == nil {
-			cred.Groups = groupsIn(status)
-		}
+		cred = fs.callerOf(header).Cred
 	}
 	return fs.client.Ask(ctx, cred, fs.ino(header.NodeId), b)
 }

@@ -143,6 +143,7 @@ func mountConfig(opts *options, w *worker, fs *client.FS, root dfs.Ino, logger *
 		ReadOnly:   opts.readOnly,
 		Restrict:   opts.restrictions(),
 		AllowOther: opts.allowOther,
+		IDMap:      opts.idmap,
 		Options:    opts.kernel,
 		Debug:      opts.debug,
 		Logger:     logger,

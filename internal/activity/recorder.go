@@ -4,6 +4,7 @@ package activity
 
 import (
 	"context"
+	"math"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -153,7 +154,7 @@ func (r *Recorder) record(op *Operation, uid int64, w *metapb.Work) {
 }
 
 func userOf(uid int64) *uint32 {
-	if uid < 0 {
+	if uid < 0 || uid == math.MaxUint32 { // the kernel has not named the user
 		return nil
 	}
 	return new(uint32(uid))

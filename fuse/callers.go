@@ -1,0 +1,176 @@
+package fuse
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"dfs"
+	"dfs/internal/mountinfo"
+)
+
+// noID is the user and the group of most requests on a connection that allows idmapped mounts. The kernel then names the
+// caller only where it makes an inode (fs/fuse/req.c, fuse_fill_creds).
+const noID = ^uint32(0)
+
+// callers finds out in /proc who has sent a request, for the few that need it: the kernel checks permissions by itself.
+// A caller that it cannot find is nobody.
+type callers struct {
+	device string // of the mount, as in the mount table
+
+	mu     sync.Mutex
+	views  map[string]view   // by mount namespace
+	recent map[uint32]uint32 // users by thread
+	since  time.Time         // when both were emptied
+}
+
+// view is how the programs of one mount namespace reach the file system.
+type view struct {
+	plain bool // a mount has no map
+	maps  []mountinfo.IDMap
+}
+
+// callersFor is how long callers remembers anything.
+const callersFor = time.Second
+
+// caller is a thread, with the ids that it has in the file system.
+type caller struct {
+	dfs.Cred
+	keepsSetID bool // it has CAP_FSETID
+}
+
+var nobody = caller{Cred: dfs.Cred{UID: dfs.Nobody, GID: dfs.Nobody}}
+
+// rightsOf returns the caller whose rights a thread has.
+//
+// No request says through which mount it came. If the thread also sees a mount without a map, it gets the rights that it
+// has there. If its maps disagree, it is nobody.
+func (c *callers) rightsOf(thread uint32) caller { return c.find(thread, false) }
+
+// userOf returns the user that a thread acts as, for records. In doubt it takes a map that has the thread's user.
+func (c *callers) userOf(thread uint32) uint32 { return c.find(thread, true).UID }
+
+func (c *callers) find(thread uint32, prefersMap bool) caller {
+	status, err := readProc(thread, "status")
+	if err != nil || !hasProgram(status) { // a thread of the kernel, such as the NFS server's, acts for users that /proc does not show
+		return nobody
+	}
+	own, ok := callerIn(status)
+	if !ok {
+		return nobody
+	}
+	v := c.viewOf(thread)
+	if v.plain && !prefersMap {
+		return own
+	}
+	var found []caller
+	for _, m := range v.maps {
+		if mapped, ok := own.through(m); ok {
+			found = append(found, mapped)
+		}
+	}
+	switch {
+	case len(found) > 0 && !slices.ContainsFunc(found, func(f caller) bool { return f.UID != found[0].UID || f.GID != found[0].GID }):
+		return found[0]
+	case v.plain:
+		return own
+	}
+	return nobody
+}
+
+// callerIn reads a thread's /proc/PID/status.
+func callerIn(status []byte) (c caller, ok bool) {
+	const forFiles, fsetid = 3, 1 << 4 // the last of four ids; the capability
+	users, groups := idsIn(status, "Uid"), idsIn(status, "Gid")
+	caps, err := strconv.ParseUint(string(bytes.TrimSpace(statusField(status, "CapEff"))), 16, 64)
+	if err != nil || len(users) <= forFiles || len(groups) <= forFiles {
+		return caller{}, false
+	}
+	return caller{dfs.Cred{UID: users[forFiles], GID: groups[forFiles], Groups: idsIn(status, "Groups")}, caps&fsetid != 0}, true
+}
+
+func idsIn(status []byte, field string) (ids []uint32) {
+	for _, b := range bytes.Fields(statusField(status, field)) {
+		if id, err := strconv.ParseUint(string(b), 10, 32); err == nil {
+			ids = append(ids, uint32(id))
+		}
+	}
+	return ids
+}
+
+// through returns the caller behind a map. ok is false if the map lacks its user.
+func (c caller) through(m mountinfo.IDMap) (mapped caller, ok bool) {
+	mapped = nobody
+	mapped.keepsSetID = c.keepsSetID
+	if mapped.UID, ok = m.Users.Stored(c.UID); !ok {
+		return nobody, false
+	}
+	if gid, ok := m.Groups.Stored(c.GID); ok {
+		mapped.GID = gid
+	}
+	for _, group := range c.Groups {
+		if gid, ok := m.Groups.Stored(group); ok {
+			mapped.Groups = append(mapped.Groups, gid)
+		}
+	}
+	return mapped, true
+}
+
+// viewOf returns the view of a thread.
+func (c *callers) viewOf(thread uint32) view {
+	path := fmt.Sprintf("/proc/%d/task/%[1]d/ns/mnt", thread)
+	namespace, _ := os.Readlink(path) // without the right to trace the thread there is none
+	c.mu.Lock()
+	c.expireLocked()
+	v, known := c.views[namespace]
+	c.mu.Unlock()
+	if known {
+		return v
+	}
+	table, _ := readProc(thread, "mountinfo")
+	idmapped := false
+	for _, m := range mountinfo.ParseTable(string(table)) {
+		if m.Device == c.device {
+			has := slices.Contains(m.Flags, "idmapped")
+			v.plain, idmapped = v.plain || !has, idmapped || has
+		}
+	}
+	if idmapped {
+		v.maps, _ = mountinfo.IDMaps(path, c.device) // without them the caller is nobody
+	} else {
+		v.plain = true // also in a chroot, whose table lacks the mount that it is in
+	}
+	if namespace != "" {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.views[namespace] = v
+	}
+	return v
+}
+
+// recentUserOf is userOf for the counters of activity, which need it for each request.
+func (c *callers) recentUserOf(thread uint32) uint32 {
+	c.mu.Lock()
+	c.expireLocked()
+	uid, known := c.recent[thread]
+	c.mu.Unlock()
+	if known {
+		return uid
+	}
+	uid = c.userOf(thread)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.recent[thread] = uid
+	return uid
+}
+
+// +checklocks:c.mu
+func (c *callers) expireLocked() {
+	if time.Since(c.since) > callersFor {
+		c.views, c.recent, c.since = map[string]view{}, map[uint32]uint32{}, time.Now()
+	}
+}
