@@ -1,6 +1,7 @@
 // Command dfs-mount mounts a dfs cluster, or a folder of it, on a folder of this
 // machine. It is its own mount helper: a link named mount.fuse.dfs in /sbin lets
-// mount(8) and /etc/fstab use it.
+// mount(8) and /etc/fstab use it. One named umount.fuse.dfs makes umount(8) wait
+// until everything is written back.
 package main
 
 import (
@@ -39,6 +40,9 @@ func main() {
 
 // run is main without its ends: the arguments with the program's name first.
 func run(ctx context.Context, args []string) error {
+	if strings.HasPrefix(filepath.Base(args[0]), "umount.") {
+		return umountHelper(args[1:])
+	}
 	cmd := newCommand()
 	if strings.HasPrefix(filepath.Base(args[0]), "mount.") {
 		helper, err := helperArgs(args[1:])
