@@ -43,6 +43,7 @@ func Examine(ctx context.Context) (found Findings) {
 		found.kernel(unix.ByteSliceToString(system.Release[:]))
 	}
 	found.fuse()
+	found.requestTimeouts("/proc/sys/fs/fuse")
 	if state, err := unix.Adjtimex(&unix.Timex{}); err == nil && state == unix.TIME_ERROR {
 		found.Add("clock", health.Note, "install chrony or systemd-timesyncd", "no program keeps the clock of this machine right")
 	}
@@ -124,6 +125,18 @@ func (f *Findings) kernel(release string) {
 		f.Add("kernel", health.Note, "use Linux 6.9 or later where you can", "on Linux %s open files fail when the mount's process is replaced", release)
 	default:
 		f.Add("kernel", Fine, "", "Linux %s has all that dfs uses", release)
+	}
+}
+
+// requestTimeouts checks the kernel's settings in a folder. Linux 6.15 and later end a whole mount when one request takes
+// longer than they allow, and a program may wait for a lock for any time.
+func (f *Findings) requestTimeouts(folder string) {
+	for _, name := range []string{"default_request_timeout", "max_request_timeout"} {
+		text, _ := os.ReadFile(folder + "/" + name) // older kernels have none
+		if seconds, _ := strconv.Atoi(strings.TrimSpace(string(text))); seconds > 0 {
+			f.Add("fuse", health.Warning, "run 'sysctl fs.fuse."+name+"=0', remove it from /etc/sysctl.d, and mount again",
+				"fs.fuse.%s ends a mount when a call waits for %d s, as for a lock", name, seconds)
+		}
 	}
 }
 
