@@ -48,7 +48,7 @@ func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn
 	}
 	w.Sync = w.Direct && input.Flags&unix.O_DSYNC != 0 // after other writes the kernel sends FSYNC
 	unique, _ := uniqueOf(input.Unique)
-	p := writePart{unique: unique, thread: input.Pid, off: int64(input.Offset), len: int64(len(data)), unordered: w.Append && input.Flags&unix.O_DIRECT != 0}
+	p := writePart{unique: unique, thread: input.Pid, off: int64(input.Offset), len: int64(len(data)), unordered: w.Append && w.Direct}
 	write := func(overtaken int64) (int, error) {
 		w.Begins, w.Overtaken = !h.calls.arrive(p), overtaken
 		return h.WriteWith(r, data, p.off, w)

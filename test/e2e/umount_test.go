@@ -58,6 +58,29 @@ func TestUnmountReturnsWhenTheDataIsSafe(t *testing.T) {
 	}
 }
 
+// On arm64 a mount cannot hold "umount -c" back. The helper does the work there.
+func TestUmountHelperWritesBack(t *testing.T) {
+	t.Parallel()
+	c := shared.get(t)
+	helper := filepath.Join(t.TempDir(), "umount.fuse.dfs")
+	must(t, os.Symlink(filepath.Join(binaries, "dfs-mount"), helper))
+	m, data := c.mount(t), random(100_000, 8)
+	must(t, os.WriteFile(filepath.Join(m.dir, t.Name()), data, 0o644))
+	before := m.requests(t, "getxattr")
+	f, err := os.Open(m.dir)
+	must(t, err)
+	if out, err := exec.Command(helper, m.dir, "-n", "-t", "fuse.dfs").CombinedOutput(); err == nil || m.requests(t, "getxattr") == before {
+		t.Errorf("with a busy mount: %v, %s", err, out)
+	}
+	m.kill() // umount(8) has failed, so only the helper can have caused a write-back
+	must(t, f.Close())
+	sameFile(t, filepath.Join(c.mount(t).dir, t.Name()), data)
+	command(t, "/", helper, m.dir)
+	if mounted(m.dir) {
+		t.Error("the helper leaves a dead mount")
+	}
+}
+
 // pause stops all servers for a moment.
 func (c *cluster) pause(t *testing.T) {
 	t.Helper()

@@ -1,0 +1,171 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dfs/test/calls"
+)
+
+var (
+	callsSeed = flag.Uint64("calls.seed", 1, "first seed of the random program")
+	callsFor  = flag.Duration("calls.for", 0, "run the random program with further seeds for so long; with -full an hour")
+)
+
+// ext4 returns an empty folder on ext4. If the temporary folder is on another file system, it makes one in a file.
+func ext4(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	var st unix.Statfs_t
+	if must(t, unix.Statfs(dir, &st)); st.Type == unix.EXT4_SUPER_MAGIC {
+		return dir
+	}
+	image, mnt := filepath.Join(dir, "image"), filepath.Join(dir, "mnt")
+	mkdir(t, mnt)
+	command(t, dir, tool(t, "mkfs.ext4", "e2fsprogs"), "-q", "-b", "4096", image, "512M")
+	command(t, dir, "mount", "-o", "loop", image, mnt)
+	t.Cleanup(func() { must(t, umount(mnt, time.Minute)) })
+	return mnt
+}
+
+// onTwoMounts makes a folder for the test, and returns it on two mounts of the shared cluster.
+func onTwoMounts(t *testing.T) (a, b string) {
+	t.Helper()
+	a = folder(t)
+	return a, filepath.Join(shared.get(t).mount(t).dir, filepath.Base(a))
+}
+
+func judged(t *testing.T) calls.Folders {
+	t.Helper()
+	a, b := onTwoMounts(t)
+	return calls.Folders{A: a, B: b, Judge: ext4(t)}
+}
+
+// largeCells is the cells of the table that get large sizes.
+func largeCells() calls.Share {
+	if *full {
+		return calls.Share{Of: 1}
+	}
+	return calls.Share{Of: 11}
+}
+
+func TestAllWaysToWriteAgreeWithExt4(t *testing.T) {
+	t.Parallel()
+	calls.OneWriter(t, judged(t), largeCells())
+}
+
+func TestAllWaysToWriteFromTwoMountsAtOnce(t *testing.T) {
+	t.Parallel()
+	calls.TwoWriters(t, judged(t), largeCells())
+}
+
+func TestRandomProgramAgreesWithExt4(t *testing.T) {
+	t.Parallel()
+	const steps = 3000
+	f, end := judged(t), time.Now().Add(*callsFor)
+	if *full && *callsFor == 0 {
+		end = end.Add(time.Hour)
+	}
+	seed := *callsSeed
+	for ; seed == *callsSeed || time.Now().Before(end); seed++ {
+		calls.Random(t, f, seed, steps)
+	}
+	t.Logf("seeds %d to %d, with %d steps each", *callsSeed, seed-1, steps)
+}
+
+// The kernel cuts a line that crosses a page. No other mount's line may come between the parts.
+func TestAppendedLinesAreWhole(t *testing.T) {
+	t.Parallel()
+	a, b := onTwoMounts(t)
+	for _, kind := range []string{"writev", "io_uring"} {
+		t.Run(kind, func(t *testing.T) { calls.Appends(t, calls.Folders{A: a, B: b}, kind, 3000, 100) })
+	}
+}
+
+// A mount in a container sees none of the programs outside.
+func TestAppendedLinesOfUnseenProgramsAreWhole(t *testing.T) {
+	t.Parallel()
+	c := shared.get(t)
+	var dirs [2]string
+	for i := range dirs {
+		dirs[i] = filepath.Join(c.unseeingMount(t).dir, t.Name())
+	}
+	mkdir(t, dirs[0])
+	f := calls.Folders{A: dirs[0], B: dirs[1], Judge: ext4(t)}
+	t.Run("lines", func(t *testing.T) { calls.Appends(t, f, "write", 3000, 100) })
+	t.Run("MiBs", func(t *testing.T) { calls.Appends(t, f, "write", 2<<20+5, 4) })
+	t.Run("random", func(t *testing.T) { calls.Random(t, f, *callsSeed, 500) })
+}
+
+// unseeingMount is a mount whose processes have a pid namespace of their own.
+func (c *cluster) unseeingMount(t *testing.T) *mount {
+	t.Helper()
+	name := fmt.Sprintf("mount-%d", c.begun.Add(1))
+	dir := filepath.Join(c.dir, name)
+	mkdir(t, dir)
+	m := &mount{process: c.process(name, "dfs-mount", "-f", strings.Join(c.addrs, ","), dir), dir: dir}
+	m.args = append([]string{tool(t, "unshare", "util-linux"), "--pid", "--kill-child"}, m.args...)
+	must(t, m.start())
+	t.Cleanup(func() { must(t, m.umount(time.Minute)) })
+	return m
+}
+
+// appender32 appends 100 lines of 3,000 bytes to its standard output by writev, as a 32-bit program. Their letter is the
+// number of its arguments.
+const appender32 = `
+.globl _start
+_start:	mov (%esp), %eax
+	add $64, %eax
+	mov $line, %edi
+	mov $2999, %ecx
+	rep stosb
+	movb $10, (%edi)
+	mov $100, %esi
+next:	mov $146, %eax; mov $1, %ebx; mov $parts, %ecx; mov $2, %edx; int $0x80
+	mov $162, %eax; mov $pause, %ebx; xor %ecx, %ecx; int $0x80
+	dec %esi
+	jnz next
+	mov $1, %eax; xor %ebx, %ebx; int $0x80
+.data
+parts:	.long line, 20, line+20, 2980
+pause:	.long 0, 2000000
+.lcomm line, 3000
+`
+
+func TestAppendedLinesOf32BitProgramsAreWhole(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	program := filepath.Join(dir, "append")
+	must(t, os.WriteFile(program+".s", []byte(appender32), 0o644))
+	build := exec.Command(tool(t, "gcc", "gcc"), "-m32", "-nostdlib", "-static", "-o", program, program+".s")
+	if out, err := build.CombinedOutput(); err != nil || exec.Command(program).Run() != nil {
+		t.Skipf("this machine runs no programs for i386: %v %s", err, out)
+	}
+	a, b := onTwoMounts(t)
+	command(t, dir, "sh", "-c", `./append >>"$1"/log & ./append B >>"$2"/log; wait`, "sh", a, b)
+	log, err := os.ReadFile(filepath.Join(a, "log"))
+	must(t, err)
+	for _, letter := range []string{"A", "B"} {
+		if n := strings.Count(string(log), strings.Repeat(letter, 2999)+"\n"); n != 100 {
+			t.Errorf("%d of the 100 lines of %s are whole", n, letter)
+		}
+	}
+}
+
+// The kernel sends the parts of such a write at once. The second mount appends to a file that has grown behind its back.
+func TestLargeDirectAppendsKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	a, b := onTwoMounts(t)
+	source, data := filepath.Join(t.TempDir(), "source"), random(4<<20, 1)
+	must(t, os.WriteFile(source, data, 0o644))
+	command(t, a, "sh", "-ec", `exec 3>>"$1"/f 4>>"$2"/f; for fd in 3 4 3 4 4 3; do dd if="$3" bs=4M oflag=direct >&$fd; done`, "sh", a, b, source)
+	sameFile(t, filepath.Join(b, "f"), []byte(strings.Repeat(string(data), 6)))
+}

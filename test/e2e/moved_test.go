@@ -1,0 +1,87 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Folders go through a queue, and each step is another mount's.
+func TestFolderThatAnotherMountHasMovedCanBeMovedOn(t *testing.T) {
+	t.Parallel()
+	a, b := onTwoMounts(t)
+	stages := []string{"new", "running", "done", "new", "done", "running", "new"}
+	for _, stage := range stages {
+		mkdir(t, filepath.Join(a, stage))
+	}
+	for i, name := range []string{"unused", "open"} {
+		mkdir(t, filepath.Join(a, "new", name, "below"))
+		f, err := os.Open(filepath.Join(b, "new", name, "below"))
+		must(t, err)
+		defer f.Close()
+		if i == 0 {
+			must(t, f.Close())
+		}
+		for step := range len(stages) - 1 {
+			dir := []string{a, b}[step%2]
+			if err := unix.Rename(filepath.Join(dir, stages[step], name), filepath.Join(dir, stages[step+1], name)); err != nil {
+				t.Fatalf("%s, step %d: %v", name, step, err)
+			}
+		}
+		must(t, unix.Access(filepath.Join(b, "new", name, "below"), unix.F_OK))
+		if path, err := os.Readlink(fmt.Sprint("/proc/self/fd/", f.Fd())); i == 1 && (err != nil || path != f.Name()) {
+			t.Errorf("the open folder is at %q, %v", path, err)
+		}
+	}
+	// Source and target have both been moved.
+	mkdir(t, filepath.Join(b, "done", "other"))
+	for _, dir := range []string{a, b, a, b} {
+		must(t, unix.Renameat2(unix.AT_FDCWD, filepath.Join(dir, "new", "open"), unix.AT_FDCWD, filepath.Join(dir, "done", "other"), unix.RENAME_EXCHANGE))
+	}
+	for _, dir := range []string{a, b} {
+		must(t, unix.Access(filepath.Join(dir, "new", "open", "below"), unix.F_OK))
+	}
+}
+
+func TestLookupThatTimesOutKeepsTheMountsBelow(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	a, b := c.mount(t, "op-timeout=1s"), c.mount(t)
+	folder, file := filepath.Join(a.dir, "app", "data"), filepath.Join(a.dir, "app", "config")
+	mkdir(t, folder)
+	must(t, os.WriteFile(file, nil, 0o644))
+	must(t, unix.Mount("t", folder, "tmpfs", 0, ""))
+	defer func() { _ = unix.Unmount(folder, unix.MNT_DETACH) }()
+	must(t, unix.Mount(b.log, file, "", unix.MS_BIND, ""))
+	defer func() { _ = unix.Unmount(file, unix.MNT_DETACH) }()
+	runtime.LockOSThread()
+	for _, name := range []string{folder, file} {
+		// The mount then has the attributes of app, and not those of the name.
+		must(t, eventually(time.Minute, "a lookup that fails", func() error {
+			var st unix.Stat_t
+			if err := errors.Join(os.Chmod(filepath.Join(b.dir, "app", filepath.Base(name)), 0o755), os.Chmod(filepath.Join(b.dir, "app"), 0o755), unix.Stat(a.dir+"/app/.", &st)); err != nil {
+				return err
+			}
+			before := a.requests(t, "lookup")
+			c.pause(t)
+			_, err := os.Stat(name) // it repeats an interrupted call
+			c.resume(t)
+			if err != nil && !errors.Is(err, unix.ETIMEDOUT) && !errors.Is(err, unix.ENOMEM) {
+				t.Fatalf("stat of %s: %v", name, err)
+			}
+			if err == nil || a.requests(t, "lookup") == before {
+				return fmt.Errorf("stat: %v, after %d lookups", err, a.requests(t, "lookup")-before)
+			}
+			return nil
+		}))
+		if !mounted(name) {
+			t.Errorf("%s is no longer mounted", name)
+		}
+	}
+}
