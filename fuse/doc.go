@@ -13,9 +13,8 @@
 //
 //	fileSystem.gate > fileSystem.mu > fileHandle.dirtyMu
 //	fileSystem.gate > lastKnown.mu > fileSystem.complainMu
-//	fileSystem.gate > TakeoverState.mu, listings.mu, lookupStripe.mu, namesLog.mu
-//	fileSystem.gate > folderStripe.mu, newRoot.mu, takersStripe.mu, umountHold.backMu, umountHold.mu
-//	fileSystem.gate > appendOrder.turn > appendOrder.mu, writeCalls.mu
+//	fileSystem.gate > TakeoverState.mu, namesLog.mu, newRoot.mu, takersStripe.mu, umountHold.backMu, umountHold.mu
+//	fileSystem.gate > appendOrder.turn > appendOrder.mu, writeCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
 //	fileSystem.gate > places.mu, movedFolders.mu, failedLookups.mu, callers.mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu

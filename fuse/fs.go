@@ -151,12 +151,7 @@ type fileHandle struct {
 // newHandle returns the handle of a file with the flags of its open.
 func (fs *fileSystem) newHandle(f *client.File, flags uint32) *fileHandle {
 	h := &fileHandle{File: f, direct: flags&unix.O_DIRECT != 0, slot: -1}
-	h.calls.probe = func(passed func()) {
-		go func() { // ends when the write has ended, or with the mount
-			fs.passLock(fs.base, fs.node(f.Ino()))
-			passed()
-		}()
-	}
+	h.calls.probe = func() { fs.passLock(fs.base, fs.node(f.Ino())) }
 	return h
 }
 

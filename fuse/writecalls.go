@@ -17,7 +17,7 @@ import (
 // A busy writer takes the lock again before a probe that waits. Its parts may then belong to the old call or a new one.
 // They are served, which is always safe, and each gets its own probe. The kernel lets probes pass within milliseconds.
 type writeCalls struct {
-	probe func(passed func()) // calls passed, in another goroutine, when the kernel has had the inode's lock
+	probe func() // returns when the kernel has had the inode's lock
 
 	mu       sync.Mutex
 	last     writePart
@@ -112,7 +112,10 @@ func (c *writeCalls) probeLocked() {
 	c.probes++
 	c.probed = c.parts
 	parts := c.parts
-	c.probe(func() { c.passed(parts) })
+	go func() { // ends when the call has ended, or with the mount
+		c.probe()
+		c.passed(parts)
+	}()
 }
 
 // passed notes a probe that began after so many parts.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dfs"
@@ -11,24 +12,33 @@ import (
 )
 
 // heldProbes is the probes that wait for the lock of an inode.
-type heldProbes []func()
+type heldProbes chan chan struct{}
 
-func (h *heldProbes) calls() *writeCalls {
-	return &writeCalls{probe: func(passed func()) { *h = append(*h, passed) }}
+func newHeldProbes() (heldProbes, *writeCalls) {
+	h := make(heldProbes, 2*probesMax)
+	return h, &writeCalls{probe: func() {
+		passed := make(chan struct{})
+		h <- passed
+		<-passed
+	}}
 }
 
-func (h *heldProbes) pass(n int) {
-	for _, passed := range (*h)[:n] {
-		passed()
+func (h heldProbes) count() int {
+	synctest.Wait()
+	return len(h)
+}
+
+func (h heldProbes) pass(n int) {
+	for range n {
+		close(<-h)
 	}
-	*h = (*h)[n:]
+	synctest.Wait()
 }
 
 func TestWriteGoesOnUntilAProbeOfItsLastPartHasPassed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		var held heldProbes
-		c := held.calls()
-		if c.arrive(writePart{off: 0, len: 10}) || len(held) > 0 {
+		held, c := newHeldProbes()
+		if c.arrive(writePart{off: 0, len: 10}) || held.count() > 0 {
 			t.Fatal("the first part continues a call, or has a probe without a recall")
 		}
 		if !c.goesOn() || !c.arrive(writePart{off: 10, len: 10}) {
@@ -48,18 +58,18 @@ func TestWriteGoesOnUntilAProbeOfItsLastPartHasPassed(t *testing.T) {
 
 func TestLongWritesDoNotKeepTheLeaseForEver(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		var held heldProbes
-		c, off, began := held.calls(), int64(0), time.Now()
+		held, c := newHeldProbes()
+		off, began := int64(0), time.Now()
 		c.arrive(writePart{})
 		for c.goesOn() {
 			for range 3 * probesMax {
 				c.arrive(writePart{off: off, len: 1})
 				off++
 			}
-			if len(held) > probesMax || time.Since(began) > 2*starvedAfter {
-				t.Fatalf("%d probes after %v", len(held), time.Since(began))
+			if held.count() > probesMax || time.Since(began) > 2*starvedAfter {
+				t.Fatalf("%d probes after %v", held.count(), time.Since(began))
 			}
-			held.pass(len(held))
+			held.pass(held.count())
 		}
 		if took := time.Since(began); took < starvedAfter {
 			t.Errorf("the call counts as ended without a proof after %v", took)

@@ -430,6 +430,9 @@ func (c *cluster) tryMount(opts ...string) (*mount, error) {
 		}
 	}
 	args := []string{"dfs-mount", "-f", "--log-level=info"}
+	if *small {
+		args = append(args, "-o", "dirty=8M,cache=1,metadata-cache=1M")
+	}
 	masters := strings.Join(c.addrs, ",")
 	for _, o := range opts {
 		if strings.HasPrefix(o, "dfs1-") { // TOKEN@MASTERS

@@ -65,7 +65,7 @@ var importers = map[string]string{
 	"go.yaml.in/yaml":                        "cmd/dfs",
 	"golang.org/x/sync":                      "rpc meta/server chunk/server chunk client client/append",
 	"golang.org/x/net":                       "internal/page",
-	"golang.org/x/sys":                       "internal/clock internal/disk internal/machine rpc client fuse cmd/*",
+	"golang.org/x/sys":                       "internal/clock internal/disk internal/machine internal/mountinfo rpc client fuse cmd/*",
 	"pgregory.net/rapid":                     "", // tests only
 	"github.com/anishathalye/porcupine":      "", // tests only
 	"github.com/rogpeppe/go-internal":        "",
