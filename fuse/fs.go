@@ -167,7 +167,7 @@ func (fs *fileSystem) addFile(f *client.File, in *gofuse.InHeader, flags uint32)
 	fs.mu.Unlock()
 	if fs.state != nil {
 		unique, _ := uniqueOf(in.Unique)
-		h.slot = fs.state.add(&openFile{handle: handle, unique: unique, Adopted: client.Adopted{Ino: f.Ino(), Flags: flags | fs.openFlags, Cred: fs.opener(in)}})
+		h.slot = fs.state.add(&openFile{handle: handle, unique: unique, Adopted: client.Adopted{Ino: f.Ino(), Flags: flags | fs.openFlags, Cred: fs.permitted(in)}})
 	}
 	return handle
 }

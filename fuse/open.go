@@ -12,7 +12,7 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 	r := fs.begin(opOpen, cancel, &input.InHeader)
 	defer r.end(&status)
 	fs.dropResent(&input.InHeader)
-	f, err := fs.client.Open(r, fs.opener(&input.InHeader), fs.ino(input.NodeId), input.Flags|fs.openFlags)
+	f, err := fs.client.Open(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), input.Flags|fs.openFlags)
 	if err != nil {
 		return r.status(err)
 	}

@@ -186,9 +186,9 @@ func (fs *fileSystem) cred(h *gofuse.InHeader) dfs.Cred {
 	return fs.restrict.Squash(dfs.Cred{UID: h.Uid, GID: h.Gid, Checked: true})
 }
 
-// opener is cred for a request that opens a file. The masters clear setuid and setgid when an ordinary user's open file
-// changes. If the user is unknown, the mount does that instead: see killSetID.
-func (fs *fileSystem) opener(h *gofuse.InHeader) dfs.Cred {
+// permitted is cred with root in place of an unknown user, for requests that the kernel has checked wholly. It lets only root
+// at trusted attributes. And where the masters would clear set-id bits of an open file, the mount does that: see killSetID.
+func (fs *fileSystem) permitted(h *gofuse.InHeader) dfs.Cred {
 	c := fs.cred(h)
 	if h.Uid == noID && c.Checked {
 		c.UID = 0

@@ -3,6 +3,7 @@ package fuse
 import (
 	"context"
 	"encoding/base64"
+	"slices"
 	"strings"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -33,7 +34,7 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 		return fitXattr(dest, answer)
 	}
 	if !isACL(name) {
-		value, err := fs.client.GetXattr(r, fs.cred(header), ino, name)
+		value, err := fs.client.GetXattr(r, fs.permitted(header), ino, name)
 		if err != nil {
 			return 0, r.status(err)
 		}
@@ -70,9 +71,13 @@ func (fs *fileSystem) ask(ctx context.Context, header *gofuse.InHeader, question
 func (fs *fileSystem) ListXAttr(cancel <-chan struct{}, header *gofuse.InHeader, dest []byte) (size uint32, status gofuse.Status) {
 	r := fs.begin(opListXattr, cancel, header)
 	defer r.end(&status)
-	names, err := fs.client.ListXattr(r, fs.cred(header), fs.ino(header.NodeId))
+	names, err := fs.client.ListXattr(r, fs.permitted(header), fs.ino(header.NodeId))
 	if err != nil {
 		return 0, r.status(err)
+	}
+	trusted := func(name string) bool { return strings.HasPrefix(name, dfs.XattrTrusted) }
+	if header.Uid == noID && slices.ContainsFunc(names, trusted) && fs.callerOf(header).UID != 0 { // the kernel filters no list
+		names = slices.DeleteFunc(names, trusted)
 	}
 	var list []byte
 	for _, name := range names {
@@ -99,12 +104,12 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 		flags |= dfs.XattrKillSetgid
 	}
 	value := append([]byte(nil), data...) // data is go-fuse's
-	return r.status(fs.durableAttr(r, fs.client.SetXattr(r, fs.cred(&input.InHeader), fs.ino(input.NodeId), name, value, flags)))
+	return r.status(fs.durableAttr(r, fs.client.SetXattr(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), name, value, flags)))
 }
 
 // RemoveXAttr removes an extended attribute.
 func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, header *gofuse.InHeader, name string) (status gofuse.Status) {
 	r := fs.begin(opRemoveXattr, cancel, header)
 	defer r.end(&status)
-	return r.status(fs.durableAttr(r, fs.client.RemoveXattr(r, fs.cred(header), fs.ino(header.NodeId), name)))
+	return r.status(fs.durableAttr(r, fs.client.RemoveXattr(r, fs.permitted(header), fs.ino(header.NodeId), name)))
 }
