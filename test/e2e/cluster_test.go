@@ -36,6 +36,7 @@ type process struct {
 	name  string
 	args  []string // the program's path first
 	first []string // arguments more for the first start
+	alone bool     // it keeps its certificate where no other process finds it
 	log   string
 
 	mu   sync.Mutex
@@ -55,6 +56,9 @@ func (p *process) start() error {
 	p.first = nil
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = certificatesIn(filepath.Dir(p.log))
+	if p.alone {
+		cmd.Env = certificatesIn(p.log + ".d")
+	}
 	// A test that is killed must not leave daemons behind.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	if err := onStarter(cmd.Start); err != nil {
@@ -442,6 +446,7 @@ func (c *cluster) tryMount(opts ...string) (*mount, error) {
 		}
 	}
 	m := &mount{process: c.process(name, append(args, masters, dir)...), dir: dir}
+	m.alone = strings.HasPrefix(masters, "dfs1-") // later mounts would borrow the certificate, with its limits
 	c.mu.Lock()
 	c.mounts = append(c.mounts, m)
 	c.mu.Unlock()
