@@ -3,6 +3,7 @@ package chunk_test
 import (
 	"bytes"
 	"flag"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"dfs/chunk"
 	"dfs/chunk/record"
 	"dfs/internal/disk"
+	"dfs/test/share"
 )
 
 var (
@@ -60,9 +62,10 @@ func TestCrashLosesNothingAcknowledged(t *testing.T) {
 		return
 	}
 	for seed := range uint64(*crashSeeds) {
-		if crashRun(t, seed+1); t.Failed() {
-			t.Fatalf("seed %d; again with -crash.seed=%d", seed+1, seed+1)
-		}
+		t.Run(fmt.Sprint("crash.seed=", seed+1), func(t *testing.T) {
+			share.OneIn(t, 5, int(seed))
+			crashRun(t, seed+1)
+		})
 	}
 }
 

@@ -117,57 +117,61 @@ func TestCreateOfAFileThatIsBeingFreedIsStale(t *testing.T) {
 }
 
 func TestOrphanLivesUntilItsSessionReleasesIt(t *testing.T) {
-	s := startMaster(t)
-	leads(t, s)
-	a := openSession(t, s, 1)
-	ino := a.Inodes.From
-	if r := mutate(t, s, a.Session, 1, createOp("f", ino, true, true)); r.Errno != 0 {
-		t.Fatal(dfs.Errno(r.Errno))
-	}
-	mutate(t, s, a.Session, 2, unlinkOp("f"))
-	time.Sleep(3 * reapDelay) // the reaper has looked, and must not have freed it
-	if got := getAttr(t, s, ino); got != dfs.OK {
-		t.Fatalf("an open file is gone: %v", got)
-	}
-	beat, err := s.Heartbeat(t.Context(), &metapb.HeartbeatRequest{Session: a.Session, Released: []uint64{ino}})
-	if err != nil || beat.Expired {
-		t.Fatal(beat, err)
-	}
-	gone(t, s, ino)
+	virtualtime.Test(t, func(t *testing.T) {
+		s := startMaster(t, on(t, rpc.NewMemNetwork()))
+		leads(t, s)
+		a := openSession(t, s, 1)
+		ino := a.Inodes.From
+		if r := mutate(t, s, a.Session, 1, createOp("f", ino, true, true)); r.Errno != 0 {
+			t.Fatal(dfs.Errno(r.Errno))
+		}
+		mutate(t, s, a.Session, 2, unlinkOp("f"))
+		time.Sleep(3 * reapDelay) // the reaper has looked, and must not have freed it
+		if got := getAttr(t, s, ino); got != dfs.OK {
+			t.Fatalf("an open file is gone: %v", got)
+		}
+		beat, err := s.Heartbeat(t.Context(), &metapb.HeartbeatRequest{Session: a.Session, Released: []uint64{ino}})
+		if err != nil || beat.Expired {
+			t.Fatal(beat, err)
+		}
+		gone(t, s, ino)
+	})
 }
 
 // A file of O_TMPFILE has no name from the start.
 func TestTmpfileLivesUntilItsSessionReleasesOrNamesIt(t *testing.T) {
-	s := startMaster(t)
-	leads(t, s)
-	a := openSession(t, s, 1)
-	tmpfile := func(seq, ino uint64) {
-		op := createOp("", ino, false, true)
-		op.GetCreate().Tmpfile = true
-		if r := mutate(t, s, a.Session, seq, op); r.Errno != 0 || r.Attr.Nlink != 0 {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := startMaster(t, on(t, rpc.NewMemNetwork()))
+		leads(t, s)
+		a := openSession(t, s, 1)
+		tmpfile := func(seq, ino uint64) {
+			op := createOp("", ino, false, true)
+			op.GetCreate().Tmpfile = true
+			if r := mutate(t, s, a.Session, seq, op); r.Errno != 0 || r.Attr.Nlink != 0 {
+				t.Fatal(r)
+			}
+		}
+		released, named := a.Inodes.From, a.Inodes.From+1
+		tmpfile(1, released)
+		tmpfile(2, named)
+		time.Sleep(3 * reapDelay) // the reaper has looked, and must not have freed them
+		for _, ino := range []uint64{released, named} {
+			if got := getAttr(t, s, ino); got != dfs.OK {
+				t.Fatalf("open file %d is gone: %v", ino, got)
+			}
+		}
+		link := &metapb.Mutation{Op: &metapb.Mutation_Link{Link: &metapb.Link{Ino: named, Parent: uint64(dfs.RootIno), Name: []byte("f")}}}
+		if r := mutate(t, s, a.Session, 3, link); r.Errno != 0 || r.Attr.Nlink != 1 {
 			t.Fatal(r)
 		}
-	}
-	released, named := a.Inodes.From, a.Inodes.From+1
-	tmpfile(1, released)
-	tmpfile(2, named)
-	time.Sleep(3 * reapDelay) // the reaper has looked, and must not have freed them
-	for _, ino := range []uint64{released, named} {
-		if got := getAttr(t, s, ino); got != dfs.OK {
-			t.Fatalf("open file %d is gone: %v", ino, got)
+		if _, err := s.CloseSession(t.Context(), &metapb.CloseSessionRequest{Session: a.Session}); err != nil {
+			t.Fatal(err)
 		}
-	}
-	link := &metapb.Mutation{Op: &metapb.Mutation_Link{Link: &metapb.Link{Ino: named, Parent: uint64(dfs.RootIno), Name: []byte("f")}}}
-	if r := mutate(t, s, a.Session, 3, link); r.Errno != 0 || r.Attr.Nlink != 1 {
-		t.Fatal(r)
-	}
-	if _, err := s.CloseSession(t.Context(), &metapb.CloseSessionRequest{Session: a.Session}); err != nil {
-		t.Fatal(err)
-	}
-	gone(t, s, released)
-	if got := getAttr(t, s, named); got != dfs.OK {
-		t.Errorf("the one with a name: %v", got)
-	}
+		gone(t, s, released)
+		if got := getAttr(t, s, named); got != dfs.OK {
+			t.Errorf("the one with a name: %v", got)
+		}
+	})
 }
 
 func gone(t testing.TB, s *Server, ino uint64) {
@@ -253,39 +257,41 @@ func TestSessionThatIsBeingEndedIsRefusedLeases(t *testing.T) {
 }
 
 func TestNewTermAsksWhatIsOpenBeforeItFrees(t *testing.T) {
-	dir := t.TempDir()
-	s := startMaster(t, func(c *Config) { c.Dir = dir })
-	leads(t, s)
-	a := openSession(t, s, 1)
-	ino := a.Inodes.From
-	mutate(t, s, a.Session, 1, createOp("f", ino, true, true))
-	mutate(t, s, a.Session, 2, unlinkOp("f"))
-	if err := s.Abandon(); err != nil {
-		t.Fatal(err)
-	}
-	s = startMaster(t, func(c *Config) { c.Dir, c.Bootstrap = dir, false })
-	leads(t, s)
-	time.Sleep(3 * reapDelay)
-	if got := getAttr(t, s, ino); got != dfs.OK {
-		t.Fatalf("freed before its session has reported: %v", got)
-	}
-	beat := &metapb.HeartbeatRequest{Session: a.Session}
-	r, err := s.Heartbeat(t.Context(), beat)
-	if err != nil || !r.WantOpen {
-		t.Fatalf("it does not ask: %v, %v", r, err)
-	}
-	beat = &metapb.HeartbeatRequest{Session: a.Session, LeaderTerm: r.LeaderTerm, OpenComplete: true, Open: []uint64{ino}}
-	if r, err = s.Heartbeat(t.Context(), beat); err != nil || r.WantOpen {
-		t.Fatalf("it asks on: %v, %v", r, err)
-	}
-	time.Sleep(reapEvery + 3*reapDelay)
-	if got := getAttr(t, s, ino); got != dfs.OK {
-		t.Fatalf("freed although the session has reported it as open: %v", got)
-	}
-	if _, err := s.CloseSession(t.Context(), &metapb.CloseSessionRequest{Session: a.Session}); err != nil {
-		t.Fatal(err)
-	}
-	gone(t, s, ino)
+	virtualtime.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		s := startMaster(t, func(c *Config) { c.Dir = dir }, on(t, rpc.NewMemNetwork()))
+		leads(t, s)
+		a := openSession(t, s, 1)
+		ino := a.Inodes.From
+		mutate(t, s, a.Session, 1, createOp("f", ino, true, true))
+		mutate(t, s, a.Session, 2, unlinkOp("f"))
+		if err := s.Abandon(); err != nil {
+			t.Fatal(err)
+		}
+		s = startMaster(t, func(c *Config) { c.Dir, c.Bootstrap = dir, false }, on(t, rpc.NewMemNetwork()))
+		leads(t, s)
+		time.Sleep(3 * reapDelay)
+		if got := getAttr(t, s, ino); got != dfs.OK {
+			t.Fatalf("freed before its session has reported: %v", got)
+		}
+		beat := &metapb.HeartbeatRequest{Session: a.Session}
+		r, err := s.Heartbeat(t.Context(), beat)
+		if err != nil || !r.WantOpen {
+			t.Fatalf("it does not ask: %v, %v", r, err)
+		}
+		beat = &metapb.HeartbeatRequest{Session: a.Session, LeaderTerm: r.LeaderTerm, OpenComplete: true, Open: []uint64{ino}}
+		if r, err = s.Heartbeat(t.Context(), beat); err != nil || r.WantOpen {
+			t.Fatalf("it asks on: %v, %v", r, err)
+		}
+		time.Sleep(reapEvery + 3*reapDelay)
+		if got := getAttr(t, s, ino); got != dfs.OK {
+			t.Fatalf("freed although the session has reported it as open: %v", got)
+		}
+		if _, err := s.CloseSession(t.Context(), &metapb.CloseSessionRequest{Session: a.Session}); err != nil {
+			t.Fatal(err)
+		}
+		gone(t, s, ino)
+	})
 }
 
 // fakeChunk is a chunk server that answers Ping, or does not.

@@ -26,7 +26,7 @@ debian_disk() {
   tar -xf "$dir/debian-$kernel.tar" -C "$root" --numeric-owner
   cp "$root"/boot/vmlinuz-* "$dir/vmlinuz"
   cp "$root"/boot/initrd.img-* "$dir/initrd"
-  rm -rf "$root"/boot/* "$root"/var/cache/apt "$root"/usr/share/{doc,man,locale}
+  rm -rf "${root:?}"/boot/* "$root"/var/cache/apt "$root"/usr/share/{doc,man,locale}
   echo guest >"$root/etc/hostname"
   printf '127.0.0.1 localhost guest\n' >"$root/etc/hosts"
   printf '/dev/vda / ext4 defaults 0 1\n' >"$root/etc/fstab"

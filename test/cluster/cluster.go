@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -29,6 +31,8 @@ import (
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
+
+var virtualOnly = flag.Bool("virtual.only", false, "skip tests whose clusters run in real time, which the race detector slows down too much")
 
 // healthyTimeout is how long a cluster may take to reach the state that a test waits for, on a machine that
 // runs other tests too.
@@ -59,6 +63,7 @@ type Options struct {
 	BackupEvery    time.Duration // 0: the masters' default
 	ScrubEvery     time.Duration // 0: the chunk servers' default
 	Tick           time.Duration // of Raft; 0: its default
+	Level          uint32        // format level at the start; 0: the newest
 	// Sized chunk servers get data by the size of their disks. Otherwise all get the same share.
 	Sized bool
 	// Moving is called for each file before a master moves its bytes.
@@ -110,6 +115,9 @@ type chunk struct {
 // up.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
+	if *virtualOnly && !o.Mem {
+		t.Skip("its cluster runs in real time")
+	}
 	if o.Masters == 0 {
 		o.Masters = 3
 	}
@@ -266,7 +274,7 @@ func (c *Cluster) startMaster(m *master) {
 		cfg.Segment = memSegment
 	}
 	if _, err := fs.Stat(m.dir); m == c.masters[0] && errors.Is(err, os.ErrNotExist) {
-		cfg.Bootstrap, cfg.FormatLevel = true, dfs.FormatLevel
+		cfg.Bootstrap, cfg.FormatLevel = true, cmp.Or(c.o.Level, dfs.FormatLevel)
 	} else if m != c.masters[0] {
 		cfg.Join = []string{c.masters[0].addr, c.masters[min(1, len(c.masters)-1)].addr}
 	}

@@ -16,6 +16,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/virtualtime"
+	"dfs/meta"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -200,7 +201,9 @@ func TestSilentMountLosesItsGrant(t *testing.T) {
 }
 
 func TestQuotasAndOlderMountsExcludeEachOther(t *testing.T) {
-	slowly(t, func(t *testing.T, c *Cluster) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true, Level: meta.BaseLevel})
 		open := func(nonce uint64) (session uint64, err error) {
 			err = c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
 				reply, err := metapb.NewMetaClient(conn).OpenSession(ctx, &metapb.OpenSessionRequest{Host: "old-host", Mountpoint: "/mnt/old", Nonce: nonce})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -19,23 +20,41 @@ import (
 
 // Each test here makes faults, and waits until a real Prometheus fires their alerts.
 
+// firedBy has the alerts of each test: codes of health, or names of rules. At the end of the test, Prometheus must have fired them all.
+var firedBy = map[string][]string{
+	"TestPrometheusFiresAlertsAndFillsTheBoards": {"QUOTA_NEAR", "OPEN_TO_ALL", "SERVER_DOWN", "MASTER_DOWN", "PG_DEGRADED", "REPAIRING", "PG_UNWRITABLE", "CHUNKS_UNREADABLE", "NO_LEADER"},
+	"TestAlertsOfAClusterThatIsHalfSetUp":        {"MASTER_FEW", "NO_CHUNK_SERVERS", "POLICY_UNSATISFIED", "OLD_AUTHORITY", "BACKUP_OLD"},
+	"TestAlertsOfAnAdminsWork":                   {"SERVER_MAINTENANCE", "SERVER_DRAINING", "SERVER_DRAINED", "WAITING_FOR_CLIENTS"},
+	"TestAlertsOfFullDisks":                      {"DfsSpaceLow", "SERVER_FULL", "HISTORY_SHORTENED", "MASTER_FULL"},
+	"TestAlertsOfFailingDisks":                   {"DfsBadReads", "SERVER_SLOW", "DISK_HUNG", "DISK_UNREADABLE"},
+}
+
+// alertsOf returns the names of the rules that a test fires.
+func alertsOf(test string) (names []string) {
+	for _, name := range firedBy[test] {
+		if !strings.HasPrefix(name, "Dfs") {
+			name = health.AlertName(name)
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
 // TestEachAlertHasItsFault fails for a new alert that no test fires.
 func TestEachAlertHasItsFault(t *testing.T) {
-	var text []byte
-	for _, name := range []string{"alerts_test.go", "prometheus_test.go"} {
-		b, err := os.ReadFile(filepath.Join(repository(), "test/e2e", name))
-		must(t, err)
-		text = append(text, b...)
+	self, err := os.Executable()
+	must(t, err)
+	tests := strings.Fields(command(t, "", self, "-test.list=.", "-bin", binaries))
+	var fired []string
+	for test := range firedBy {
+		if !slices.Contains(tests, test) {
+			t.Errorf("there is no %s", test)
+		}
+		fired = append(fired, alertsOf(test)...)
 	}
 	for _, rule := range health.Rules().Groups[0].Rules {
-		want := rule.Alert
-		for _, code := range health.Codes {
-			if health.AlertName(code.Name) == rule.Alert {
-				want = code.Name
-			}
-		}
-		if !strings.Contains(string(text), `"`+want+`"`) {
-			t.Errorf("no test makes the fault of %s", want)
+		if !slices.Contains(fired, rule.Alert) {
+			t.Errorf("no test makes the fault of %s", rule.Alert)
 		}
 	}
 }
@@ -58,9 +77,6 @@ func TestAlertsOfAClusterThatIsHalfSetUp(t *testing.T) {
 }
 
 func TestAlertsOfAnAdminsWork(t *testing.T) {
-	if !*full {
-		return
-	}
 	t.Parallel()
 	c, p := newWatchedCluster(t, options{chunks: 4})
 	m := c.mount(t, p.mount)
@@ -89,9 +105,6 @@ func TestAlertsOfAnAdminsWork(t *testing.T) {
 }
 
 func TestAlertsOfFullDisks(t *testing.T) {
-	if !*full {
-		return
-	}
 	t.Parallel()
 	masterDirs := []string{t.TempDir(), t.TempDir(), smallDisk(t, "master-3", 256<<20)}
 	chunkDirs := []string{t.TempDir(), t.TempDir(), smallDisk(t, "chunk-3", 256<<20)}
@@ -120,9 +133,6 @@ func fillUpTo(t *testing.T, dir string, free int64) {
 }
 
 func TestAlertsOfFailingDisks(t *testing.T) {
-	if !*full {
-		return
-	}
 	t.Parallel()
 	dir := t.TempDir()
 	bad, err := lostfs.Mount(dir)
@@ -171,7 +181,7 @@ func TestAlertsOfFailingDisks(t *testing.T) {
 // The page, dfs top, the boards and the alerts show a drill while it runs, and its end.
 func TestDrillShowsEverywhere(t *testing.T) {
 	if !*full {
-		return
+		t.Skip("its drills take two minutes: scripts/test long runs it")
 	}
 	t.Parallel()
 	c, p := newWatchedCluster(t, options{})

@@ -237,10 +237,10 @@ func TestContainersKeepTheirMountsAndFiles(t *testing.T) {
 			all.check(t, "leases were evicted")
 		}},
 	} {
-		if event.long && !*full {
-			continue
-		}
 		t.Run(event.name, func(t *testing.T) {
+			if event.long && !*full {
+				t.Skip("it takes minutes: scripts/test long runs it")
+			}
 			dir := fmt.Sprint("containers-", i)
 			all := startContainers(t, m, dir)
 			all.check(t, "the start")

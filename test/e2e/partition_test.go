@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"dfs/test/share"
 )
 
 // Time limits while hosts are cut off.
@@ -133,21 +135,20 @@ func (ws *witnesses) check(dir string) error {
 
 // parting is one way to separate hosts.
 type parting struct {
-	name  string
-	brief bool // in each run
-	do    func(t *testing.T, c *cluster)
+	name string
+	do   func(t *testing.T, c *cluster)
 }
 
 var partings = []parting{
-	{"leader cut off", true, func(t *testing.T, c *cluster) { c.cutFor(t, cutTime, c.leader(t).name) }},
-	{"leader hears nothing", false, func(t *testing.T, c *cluster) { c.partFor(t, c.leader(t).name, true) }},
-	{"leader is not heard", false, func(t *testing.T, c *cluster) { c.partFor(t, c.leader(t).name, false) }},
-	{"a majority of masters cut off", false, func(t *testing.T, c *cluster) { c.cutFor(t, cutTime, "master-1", "master-2") }},
-	{"a chunk server cut off", false, func(t *testing.T, c *cluster) { c.cutFor(t, 2*cutTime, "chunk-1") }},
-	{"two chunk servers cut off", false, func(t *testing.T, c *cluster) { c.cutFor(t, cutTime, "chunk-1", "chunk-2") }},
-	{"a chunk server hears nothing", false, func(t *testing.T, c *cluster) { c.partFor(t, "chunk-2", true) }},
-	{"a mount cut off", false, func(t *testing.T, c *cluster) { c.cutFor(t, cutTime, "mount-1") }},
-	{"leader flaps", false, func(t *testing.T, c *cluster) {
+	{"leader cut off", func(t *testing.T, c *cluster) { c.cutFor(t, cutTime, c.leader(t).name) }},
+	{"leader hears nothing", func(t *testing.T, c *cluster) { c.partFor(t, c.leader(t).name, true) }},
+	{"leader is not heard", func(t *testing.T, c *cluster) { c.partFor(t, c.leader(t).name, false) }},
+	{"a majority of masters cut off", func(t *testing.T, c *cluster) { c.cutFor(t, cutTime, "master-1", "master-2") }},
+	{"a chunk server cut off", func(t *testing.T, c *cluster) { c.cutFor(t, 2*cutTime, "chunk-1") }},
+	{"two chunk servers cut off", func(t *testing.T, c *cluster) { c.cutFor(t, cutTime, "chunk-1", "chunk-2") }},
+	{"a chunk server hears nothing", func(t *testing.T, c *cluster) { c.partFor(t, "chunk-2", true) }},
+	{"a mount cut off", func(t *testing.T, c *cluster) { c.cutFor(t, cutTime, "mount-1") }},
+	{"leader flaps", func(t *testing.T, c *cluster) {
 		for range 10 {
 			c.cutFor(t, 300*time.Millisecond, c.leader(t).name)
 		}
@@ -169,6 +170,7 @@ func (c *cluster) cutFor(t *testing.T, d time.Duration, names ...string) {
 // partFor drops what a host sends to all others, for a while.
 func (c *cluster) partFor(t *testing.T, name string, hears bool) {
 	t.Helper()
+	tool(t, "nft", "nftables")
 	for other := range c.hosts.all {
 		if other == name {
 			continue
@@ -196,14 +198,16 @@ func TestPartitions(t *testing.T) {
 		boards = append(boards, ws.add(m.name, m.dir).board)
 	}
 	progress(t, 3, boards...)
-	for _, p := range partings {
-		if !p.brief && !*full {
-			continue
+	for i, p := range partings {
+		well := t.Run(p.name, func(t *testing.T) {
+			share.OneIn(t, len(partings), i)
+			p.do(t, c)
+			progress(t, 5, boards...)
+			must(t, c.waitHealthy(2*healthyTimeout))
+		})
+		if !well {
+			break
 		}
-		p.do(t, c)
-		progress(t, 5, boards...)
-		must(t, c.waitHealthy(2*healthyTimeout))
-		t.Logf("%s: well again", p.name)
 	}
 	for i, b := range boards {
 		close(b.stop)
@@ -253,8 +257,8 @@ func TestKillsOfEveryDaemonInTurn(t *testing.T) {
 	must(t, ws.check(c.mount(t).dir))
 }
 
-// TestDamagedFilesAreRepaired flips bits in the files of a running chunk server. No program reads them. With
-// -full, the files are whole again after a while.
+// TestDamagedFilesAreRepaired flips bits in the files of a running chunk server. No program reads them, and
+// the files are whole again after a while.
 func TestDamagedFilesAreRepaired(t *testing.T) {
 	c := newCluster(t, options{chunkArgs: []string{"--scrub-every", "5s"}})
 	m := c.mount(t)
@@ -294,7 +298,7 @@ func TestDamagedFilesAreRepaired(t *testing.T) {
 		}
 	}
 	if !*full {
-		return // chunks in use are restored half a minute later
+		must(t, m.remove()) // that seals its chunks. Those in use are repaired half a minute later
 	}
 	must(t, eventually(healthyTimeout, "whole files", func() error {
 		for path, want := range flipped {

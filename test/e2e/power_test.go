@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dfs/test/lostfs"
+	"dfs/test/share"
 
 	"golang.org/x/sys/unix"
 )
@@ -139,8 +140,10 @@ func (p *powered) check() (errs []error) {
 }
 
 func TestPowerCuts(t *testing.T) {
-	if !*full {
-		return // half a minute for each cut; TestKillOfEverythingKeepsWhatWasSynced is a part of it
+	if !*full { // one cut, in which the commit chooses what happens when
+		n, _ := share.Number(t)
+		cutPower(t, int(n%1000), int(n%1000)+1)
+		return
 	}
 	const each = 5 // cuts of one cluster: its disks are in memory, and grow by 1 GB with each
 	for first := 0; first < *powerCuts && !t.Failed(); first += each {
@@ -178,7 +181,7 @@ func cutPower(t *testing.T, first, end int) {
 // TestPowerCuts can fail: this shows it.
 func TestDisksThatLieAreFoundOut(t *testing.T) {
 	if !*full {
-		return
+		t.Skip("it tests TestPowerCuts, and not dfs: scripts/test long runs it")
 	}
 	p := newPowered(t)
 	for _, d := range p.disks {

@@ -53,7 +53,13 @@ func newWatchedCluster(t *testing.T, o options) (*cluster, prometheus) {
 	}}
 	must(t, p.start())
 	t.Cleanup(p.kill)
-	return c, prometheus{addrs[0], "admin-listen=" + addrs[1]}
+	watcher := prometheus{addrs[0], "admin-listen=" + addrs[1]}
+	t.Cleanup(func() {
+		if want := alertsOf(t.Name()); len(want) > 0 && !t.Failed() {
+			watcher.await(t, `last_over_time(ALERTS{alertstate="firing"}[1h])`, "alertname", want...)
+		}
+	})
+	return c, watcher
 }
 
 // query returns one label of each series that has a number.

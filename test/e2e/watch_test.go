@@ -192,9 +192,12 @@ func TestPageShowsTheClusterAndItsFaults(t *testing.T) {
 	c.chunks[1].kill()
 	pageShows(t, load, "<title>degraded", "chunk server chunk-2 at", "Next: start dfs-chunk there again")
 	c.says(t, 3, "SERVER_DOWN", "doctor")
-	if *full {
+	t.Run("in Chromium", func(t *testing.T) {
+		if !*full {
+			t.Skip("it needs Chromium: scripts/test long runs it")
+		}
 		c.inChromium(t)
-	}
+	})
 	stop()
 	must(t, m.umount(time.Minute))
 	c.masters[0].kill()

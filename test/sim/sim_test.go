@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/internal/virtualtime"
+	"dfs/test/share"
 )
 
 var (
@@ -34,6 +35,12 @@ const (
 	andMore       = 100
 	andSecured    = 10 // of so many, one cluster has certificates: handshakes double the time of a run
 	andMoreLength = 20 * time.Second
+)
+
+// One in so many seeds is in a share. andMoreShare has no factor in common with andSecured, so each share has certificates.
+const (
+	fixedShare   = 3
+	andMoreShare = 7
 )
 
 // TestSimulation runs clusters in which everything that can fail does. It fails if an acknowledged change is
@@ -60,12 +67,20 @@ func TestSimulation(t *testing.T) {
 	}
 	for i, seed := range seeds {
 		t.Run(fmt.Sprintf("sim.seed=%d", seed), func(t *testing.T) {
+			switches := *simSwitch || !chosen && i == len(seeds)-2
+			switch {
+			case chosen || switches:
+			case i < len(fixed):
+				share.OneIn(t, fixedShare, i)
+			default:
+				share.OneIn(t, andMoreShare, i)
+			}
 			r := &run{seed: seed, length: *simLength, secured: *simSecured}
 			if !chosen && i >= len(fixed) {
 				r.length = min(r.length, andMoreLength)
 				r.secured = r.secured || i%andSecured == 0
 			}
-			if r.switches = *simSwitch || !chosen && i == len(seeds)-2; r.switches {
+			if r.switches = switches; r.switches {
 				r.secured, r.only = false, switchKinds
 			}
 			if *simFaults != "" {

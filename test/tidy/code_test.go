@@ -3,6 +3,7 @@ package tidy
 import (
 	"go/ast"
 	"go/token"
+	"go/types"
 	"regexp"
 	"strings"
 	"testing"
@@ -303,5 +304,32 @@ func TestMarksInCommentsNameAnIssue(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// A test that returns early for a flag would print PASS without having run.
+func TestTestsThatDoNotRunSaySo(t *testing.T) {
+	each(t, func(s *source) {
+		if !s.test {
+			return
+		}
+		ast.Inspect(s.ast, func(n ast.Node) bool {
+			cond, is := n.(*ast.IfStmt)
+			if !is || len(cond.Body.List) != 1 {
+				return true
+			}
+			if text := types.ExprString(cond.Cond); !strings.Contains(text, "!*") && !strings.Contains(text, "testing.Short()") {
+				return true
+			}
+			switch only := cond.Body.List[0].(type) {
+			case *ast.ReturnStmt:
+				if len(only.Results) == 0 {
+					t.Errorf("%s: a test that does not run must call t.Skip", s.at(only))
+				}
+			case *ast.BranchStmt:
+				t.Errorf("%s: a case that does not run must be a subtest that calls t.Skip", s.at(only))
+			}
+			return true
+		})
 	})
 }
