@@ -93,6 +93,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.atimes.wake, fs.atimes.times = wait.NewKick(), map[dfs.Ino]dfs.Time{}
 	fs.leases, fs.changes, fs.direct = newLeases(fs), newChangeQueue(fs), newDirect(fs)
 	fs.masters = rpc.NewMasters(fs.pool, cfg.Masters, cfg.Logger)
+	fs.masters.Shun(func(id dfs.NodeID) bool { return fs.cluster.Load().Revoked(uint64(id)) })
 	fs.ctx, fs.cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
 	fs.app = appender.New(appender.Config{Masters: masters{fs}, Pool: fs.pool, Logger: cfg.Logger})
 	ctx, cancel := fs.bound(ctx)

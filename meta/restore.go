@@ -11,18 +11,23 @@ import (
 // keep. The list of masters is empty: the master with the rows is the first one. program is the version that
 // restores.
 func Restored(t Table, at, keep dfs.Time, program string) error {
-	v := NewView(t)
-	sessions, err := v.Sessions()
-	if err != nil {
-		return err
-	}
-	masters, err := v.Masters()
+	sessions, err := NewView(t).Sessions()
 	if err != nil {
 		return err
 	}
 	var ops []Op
 	for _, s := range sessions {
 		ops = append(ops, &CloseSession{Session: s.ID})
+	}
+	return Renewed(t, at, keep, program, ops)
+}
+
+// Renewed is Restored, but the sessions stay. It applies ops first.
+func Renewed(t Table, at, keep dfs.Time, program string, ops []Op) error {
+	v := NewView(t)
+	masters, err := v.Masters()
+	if err != nil {
+		return err
 	}
 	for _, m := range masters {
 		ops = append(ops, &RemoveMaster{ID: m.ID})

@@ -43,12 +43,13 @@ var ErrNoMasters = errors.New("no master address given: set --masters or DFS_MAS
 // addresses of new masters. Its pool learns the cluster from the first master that answers. It is safe
 // for concurrent use, and all callers share one search.
 type Masters struct {
-	pool   *Pool
-	seeds  []string
-	logger *slog.Logger
-	ctx    context.Context // ends at Close
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	pool    *Pool
+	seeds   []string
+	logger  *slog.Logger
+	shunned func(dfs.NodeID) bool // nil: no master
+	ctx     context.Context       // ends at Close
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
 
 	mu      sync.Mutex
 	leader  string
@@ -116,6 +117,10 @@ func (m *Masters) Close() error {
 	m.wg.Wait()
 	return nil
 }
+
+// Shun makes Masters ignore the masters for which revoked is true. After a recovery, the old masters may come back and
+// elect a leader of their own. Call it before the first call.
+func (m *Masters) Shun(revoked func(dfs.NodeID) bool) { m.shunned = revoked }
 
 // Pool returns the pool of connections.
 func (m *Masters) Pool() *Pool { return m.pool }
@@ -537,6 +542,9 @@ func (m *Masters) hello(ctx context.Context, addr string) (*metapb.HelloReply, e
 	h, err := metapb.NewClusterClient(conn).Hello(ctx, &metapb.HelloRequest{})
 	if err != nil {
 		return nil, err
+	}
+	if m.shunned != nil && m.shunned(dfs.NodeID(h.Node)) {
+		return nil, errors.New("the cluster has revoked this master")
 	}
 	if id := dfs.ClusterID(h.Cluster); id != 0 && !m.pool.SetCluster(id) {
 		return nil, refuse("%s belongs to cluster %s, this client to cluster %s", addr, id, m.pool.Cluster())

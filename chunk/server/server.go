@@ -175,6 +175,7 @@ func (s *Server) start(ctx context.Context) error {
 		return fail(err)
 	}
 	s.masters = rpc.NewMasters(s.pool, s.cfg.Masters, s.logger)
+	s.masters.Shun(func(id dfs.NodeID) bool { return guard{s}.Revoked(auth.Identity{ID: uint64(id)}) })
 	if s.cfg.AdminListen != "" {
 		registry := s.cfg.Registry
 		if registry == nil {

@@ -23,7 +23,7 @@ type mastersView struct {
 
 func newMaster(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{Use: "master", Short: "Show and change the masters"},
-		newMasterList(g), newMasterAdd(g), newMasterRemove(g), newMasterTransfer(g))
+		newMasterList(g), newMasterAdd(g), newMasterRemove(g), newMasterTransfer(g), newMasterRecover(g))
 }
 
 func newMasterList(g *global) *cobra.Command {

@@ -142,6 +142,9 @@ Exit codes: 0 healthy, 3 not healthy, 4 no answer.`,
 
 func (g *global) status(cmd *cobra.Command) error {
 	view, err := g.fetchStatus(cmd.Context())
+	if cli.Code(err) == cli.ExitTimeout {
+		return fmt.Errorf("%w\nnext: %s", err, health.Find(health.NoLeader).Next)
+	}
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,7 @@ var Codes = []Code{
 	{
 		Name: NoLeader, Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
 		Meaning: "No master leads, because fewer than a majority of the masters reach each other. Programs wait, and fail after op-timeout. Nothing that was acknowledged is lost.",
-		Next:    "start the masters that are down, and check the network between them",
+		Next:    "start the masters that are down, and check the network between them; if most masters are lost for good, run 'dfs master recover' on one that is left",
 	},
 	{
 		Name: "MASTER_FULL", Severity: Warning, AlertAfter: 3 * time.Minute,

@@ -13,6 +13,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // fromServer refuses what another program says in the name of a chunk server.
@@ -60,6 +61,9 @@ func (t *transport) admit(ctx context.Context) (dfs.NodeID, error) {
 	id, addr := sender(ctx)
 	if id == 0 || addr == "" {
 		return 0, status.Error(codes.InvalidArgument, "the stream does not say which master has opened it")
+	}
+	if t.s.mapNow().Revoked(uint64(id)) { // also in a cluster without certificates
+		return 0, rpc.ErrRevoked
 	}
 	if t.addrOf(id) == "" {
 		if err := t.vouched(ctx, id, addr); err != nil {

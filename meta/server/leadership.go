@@ -162,6 +162,9 @@ func (s *Server) serveTerm(term uint64) {
 // time to live again.
 func (l *leadership) takeOver() error {
 	s := l.s
+	if err := endOldSessions(l); err != nil {
+		return err
+	}
 	var sessions []meta.Session
 	var masters []meta.Master
 	var uses []lockUse

@@ -24,6 +24,9 @@ func (s *Server) JoinMaster(ctx context.Context, req *metapb.JoinMasterRequest) 
 		return nil, err
 	}
 	m := meta.Master{ID: dfs.NodeID(req.Id), Name: req.Name, Addr: req.Addr}
+	if s.mapNow().Revoked(req.Id) {
+		return nil, rpc.ErrRevoked
+	}
 	if req.Cluster != 0 {
 		// This master was admitted before. If the list does not have it, an admin has removed it, and a restart
 		// must not undo that.
@@ -139,6 +142,8 @@ func (s *Server) member() {
 			break
 		}
 		switch c := status.Code(err); {
+		case endIfShutOut(s, err):
+			return
 		case c == codes.PermissionDenied, c == codes.AlreadyExists, c == codes.InvalidArgument, rpc.IsWrongCluster(err):
 			s.Fail(fmt.Errorf("the masters refuse this one: %s", status.Convert(err).Message()))
 			return

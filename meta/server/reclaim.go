@@ -75,6 +75,9 @@ func (l *leadership) reclaimDead() {
 // A look reads all extents. It waits until enough bytes have died, so that the work grows with what programs remove
 // and overwrite, and not with what is stored.
 func (l *leadership) reclaimOnce() (more bool, err error) {
+	if l.s.keepsUnknown() { // bytes that look dead may be of changes that the metadata has lost
+		return false, nil
+	}
 	if err := l.chunks.update(l.ctx); err != nil {
 		return false, err
 	}

@@ -179,15 +179,11 @@ func (c *Checked) restoreAuthority(t meta.Table, o RestoreOptions, at dfs.Time) 
 		return fmt.Errorf("the authority is of another cluster than the backup: want authority.pem of a master of cluster %v", c.Cluster)
 	}
 	now.Authorities = []string{c.authority.ID()}
-	ops := []meta.Op{&meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}}
-	// A token that was used up since looks unused.
-	tokens, err := meta.NewView(t).Entries(meta.TokenTable, 0, entriesAll)
+	ops, err := endTokens(meta.NewView(t))
 	if err != nil {
 		return err
 	}
-	for _, e := range tokens {
-		ops = append(ops, &meta.PutEntries{Entries: []meta.Entry{{Table: e.Table, Key: e.Key, Revision: e.Revision + 1}}})
-	}
+	ops = append(ops, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()})
 	for _, op := range ops {
 		r, err := meta.Apply(t, meta.Command{Time: at, Op: op})
 		if err = errors.Join(err, r.Errno.Err()); err != nil {
@@ -195,6 +191,15 @@ func (c *Checked) restoreAuthority(t meta.Table, o RestoreOptions, at dfs.Time) 
 		}
 	}
 	return nil
+}
+
+// endTokens returns the changes that end all tokens. In older metadata, a token that was used up since looks unused.
+func endTokens(v meta.View) (ops []meta.Op, err error) {
+	tokens, err := v.Entries(meta.TokenTable, 0, entriesAll)
+	for _, e := range tokens {
+		ops = append(ops, &meta.PutEntries{Entries: []meta.Entry{{Table: e.Table, Key: e.Key, Revision: e.Revision + 1}}})
+	}
+	return ops, err
 }
 
 func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err error) {

@@ -175,19 +175,22 @@ func (a authService) Remember(ctx context.Context, req *authpb.RememberRequest) 
 
 // markRevoked makes the list of certificates show one as revoked, if the list has it.
 func (l *leadership) markRevoked(ctx context.Context, id uint64) error {
-	return l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
-		have, err := v.Entry(meta.CertificateTable, id)
-		if err != nil || have.Revision == 0 {
-			return nil, err
-		}
-		c := &authpb.Certificate{}
-		if err := proto.Unmarshal(have.Value, c); err != nil {
-			return nil, err
-		}
-		c.Revoked = l.s.now().Sec
-		e, err := entryOf(have, c)
-		return []meta.Entry{e}, err
-	})
+	return l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) { return revokedEntry(v, id, l.s.now().Sec) })
+}
+
+// revokedEntry returns the change of markRevoked.
+func revokedEntry(v meta.View, id uint64, now int64) ([]meta.Entry, error) {
+	have, err := v.Entry(meta.CertificateTable, id)
+	if err != nil || have.Revision == 0 {
+		return nil, err
+	}
+	c := &authpb.Certificate{}
+	if err := proto.Unmarshal(have.Value, c); err != nil {
+		return nil, err
+	}
+	c.Revoked = now
+	e, err := entryOf(have, c)
+	return []meta.Entry{e}, err
 }
 
 // witnesses knows which chunk servers remember that another one is revoked. They repeat it to each leader.

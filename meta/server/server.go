@@ -196,6 +196,9 @@ func (s *Server) start() (err error) {
 	if s.lock, err = s.cfg.FS.Lock(filepath.Join(s.cfg.Dir, heldFile)); err != nil {
 		return fmt.Errorf("the folder %s is in use: %w", s.cfg.Dir, err)
 	}
+	if err := checkNotShutOut(s.cfg.FS, s.cfg.Dir); err != nil {
+		return err
+	}
 	if s.id, err = identify(s.cfg.FS, &s.cfg); err != nil {
 		return err
 	}

@@ -211,7 +211,7 @@ func (t *transport) run(p *peer) {
 	}
 	for t.ctx.Err() == nil {
 		err := t.stream(p)
-		if t.ctx.Err() != nil {
+		if t.ctx.Err() != nil || endIfShutOut(t.s, err) {
 			return
 		}
 		t.s.logger.Debug("no stream to a master", "node", p.id, "err", err)

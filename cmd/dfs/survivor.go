@@ -1,0 +1,109 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs/internal/cli"
+	"dfs/internal/disk"
+	"dfs/meta"
+	metaserver "dfs/meta/server"
+)
+
+func newMasterRecover(g *global) *cobra.Command {
+	var dir string
+	var keep time.Duration
+	var yes, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "recover --dir DIR",
+		Short: "Make a stopped master the only one, when most masters are lost for good",
+		Long: `Makes the folder of a stopped master that of a cluster of one, with all that its log has.
+Changes that only the lost masters had are lost. The other masters can never come back with
+their folders. A copy of the folder stays in it, so its disk needs as much room again.
+
+If several masters are left, stop all. Take the one for which --dry-run shows the highest
+term, and then the highest entry.`,
+		Example: `  systemctl stop dfs-master
+  dfs master recover --dir /var/lib/dfs/master
+  systemctl start dfs-master`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if dir == "" || keep < 0 {
+				return cli.Usagef("want --dir with the folder of the master, and a --keep of 0 or more")
+			}
+			s, err := metaserver.OpenSurvivor(disk.OS(), dir)
+			if errors.Is(err, metaserver.ErrRuns) {
+				return cli.Refusedf("%w", err)
+			}
+			if err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, s.Close()) }()
+			if len(s.Others) == 0 {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s is the only master already: start it\n", cli.Printable(s.Name))
+				return nil
+			}
+			printRecovery(cmd.ErrOrStderr(), s, keep)
+			if names := answering(cmd.Context(), s.Others, min(g.timeout, 3*time.Second)); len(names) > 0 {
+				return cli.Refusedf("a program still answers at the address of %s: if a majority of the masters is left, start them; else stop it first", strings.Join(names, ", "))
+			}
+			if dryRun {
+				return nil
+			}
+			if err := confirm(cmd, yes); err != nil {
+				return err
+			}
+			saved, err := s.Recover(keep, cli.Version())
+			if err == nil {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s is the only master now. Start it, then add masters with empty folders.\nThe folder as it was is in %s; remove that when all is well.\n", cli.Printable(s.Name), saved)
+			}
+			return err
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&dir, "dir", "", "folder of the stopped master")
+	f.DurationVar(&keep, "keep", 7*24*time.Hour, "how long the chunk servers delete nothing (to change it: dfs config set keep-unknown-until=...)")
+	f.BoolVar(&yes, "yes", false, "do not ask")
+	f.BoolVar(&dryRun, "dry-run", false, "show the plan and stop")
+	return cmd
+}
+
+func printRecovery(w io.Writer, s *metaserver.Survivor, keep time.Duration) {
+	var others []string
+	for _, m := range s.Others {
+		others = append(others, cli.Printable(m.Name))
+	}
+	fmt.Fprintf(w, "plan: make %s the only master of cluster %v\n", cli.Printable(s.Name), s.Cluster)
+	fmt.Fprintf(w, "  it has      %s; its log ends in term %d with entry %d, and its last change is of %s\n", count(int(s.Inodes), "inode"), s.Term, s.Index, s.Time.Format(time.RFC3339))
+	fmt.Fprintln(w, "  may be lost each later change, also one that a program has synced; each open file reports one error")
+	if s.Unconfirmed > 0 {
+		fmt.Fprintf(w, "  may appear  the changes of its last %d entries, whose programs may have got an error\n", s.Unconfirmed)
+	}
+	fmt.Fprintf(w, "  shut out    %s, for good; all tokens end\n", strings.Join(others, ", "))
+	fmt.Fprintf(w, "  kept        all bytes on the chunk servers, for %v\n", keep)
+}
+
+// answering names the masters at whose addresses a program listens.
+func answering(ctx context.Context, masters []meta.Master, timeout time.Duration) []string {
+	names := make([]string, len(masters))
+	var wg sync.WaitGroup
+	for i, m := range masters {
+		wg.Go(func() {
+			if conn, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, "tcp", m.Addr); err == nil {
+				conn.Close()
+				names[i] = cli.Printable(m.Name)
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
+}

@@ -1,0 +1,120 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/internal/disk"
+	"dfs/meta"
+	"dfs/meta/store"
+)
+
+// Survivor is the folder of a stopped node whose group has lost its majority for good. It has the rows as they are after
+// all entries of the log. An entry that is not known as committed counts too: the lost members may have committed it.
+type Survivor struct {
+	Index, Term uint64       // of the last entry
+	Time        dfs.Time     // of the last change
+	Unconfirmed uint64       // entries that the node does not know as committed
+	Members     []dfs.NodeID // of the group, with and without a vote
+
+	store   *store.Store
+	batch   *store.Batch // nil after Found
+	hasLog  bool
+	termMax uint64 // that the node has seen
+}
+
+// OpenSurvivor reads the folder of a node. Only Found changes its rows.
+func OpenSurvivor(fs disk.FS, dir string) (_ *Survivor, err error) {
+	rows, err := store.OpenSmall(fs, filepath.Join(dir, RowsDir))
+	if err != nil {
+		return nil, err
+	}
+	s := &Survivor{store: rows, batch: rows.Batch()}
+	if err := s.replay(fs, dir); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// replay applies the entries that the rows lack to the batch.
+func (s *Survivor) replay(fs disk.FS, dir string) (err error) {
+	n := &Node{cfg: Config{Level: meta.Level, apply: meta.Apply}, store: s.store}
+	if err := n.readLevel(); err != nil {
+		return err
+	}
+	p := s.store.Position()
+	if p.Index == 0 {
+		return errors.New("this master has never got the metadata: recover another one, or restore a backup")
+	}
+	if s.hasLog, err = hasLog(fs, filepath.Join(dir, "raft")); err != nil {
+		return err
+	}
+	log, err := openStorage(fs, filepath.Join(dir, "raft"), SegmentBytes, p)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, log.wal.close()) }()
+	var conf raftpb.ConfState
+	if err := proto.Unmarshal(p.ConfState, &conf); err != nil {
+		return err
+	}
+	for _, id := range slices.Concat(conf.Voters, conf.Learners, conf.VotersOutgoing) {
+		s.Members = append(s.Members, dfs.NodeID(id))
+	}
+	last, err := log.LastIndex()
+	if err != nil {
+		return err
+	}
+	s.Index, s.Term, s.Time, s.termMax = p.Index, p.Term, p.Time, log.state.GetTerm()
+	if s.Unconfirmed = last - log.state.GetCommit(); last == p.Index {
+		return nil
+	}
+	entries, err := log.Entries(p.Index+1, last+1, math.MaxUint64)
+	for _, e := range entries {
+		if s.Index, s.Term = e.GetIndex(), e.GetTerm(); e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
+			continue
+		}
+		_, latest, err := n.applyBatch(s.batch, e.GetData())
+		if err != nil {
+			return fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+		}
+		s.Time = later(s.Time, latest)
+	}
+	return err
+}
+
+// Rows returns the rows, to read and to change before Found.
+func (s *Survivor) Rows() meta.Table { return s.batch }
+
+// Found makes the rows those of a group with id as its only voter, whose terms are greater by jump. It is one write, so a
+// crash leaves the old group or the new one. The next start drops the log, which does not lead to the new position.
+func (s *Survivor) Found(id dfs.NodeID, jump uint64, at dfs.Time) error {
+	p, err := First(id, s.termMax+jump)
+	if err != nil {
+		return err
+	}
+	if p.Time = later(s.Time, at); s.hasLog {
+		p.Index = s.Index + 1
+	}
+	batch := s.batch
+	s.batch = nil
+	if err := s.store.Commit(batch, p); err != nil {
+		return err
+	}
+	return s.store.Flush()
+}
+
+// Close closes the rows.
+func (s *Survivor) Close() (err error) {
+	if s.batch != nil {
+		err = s.batch.Close()
+	}
+	return errors.Join(err, s.store.Close())
+}
