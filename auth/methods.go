@@ -102,6 +102,8 @@ var methods = map[string][]Role{
 	"/dfs.admin.v1.Admin/RestartTurn":    {Chunk, Admin},
 	"/dfs.admin.v1.Admin/Disks":          {Chunk, Viewer, Admin},
 	"/dfs.admin.v1.Admin/PageLink":       {Chunk, Viewer, Admin},
+	"/dfs.admin.v1.Admin/Evict":          {Admin},
+	"/dfs.admin.v1.Admin/Mute":           {Admin},
 	"/dfs.admin.v1.Admin/Watch":          {Admin},
 }
 

@@ -33,7 +33,7 @@ func main() {
 		os.Exit(exit.ExitCode()) // a worker has said why
 	}
 	if err != nil {
-		fmt.Fprintln(cli.Terminal(os.Stderr), "dfs-mount:", cli.WithoutTokens(err.Error()))
+		fmt.Fprintln(cli.Terminal(os.Stderr), "dfs-mount:", cli.Plain(err.Error()))
 		os.Exit(cli.Code(err))
 	}
 }
@@ -123,6 +123,9 @@ func newCommand() *cobra.Command {
 			ready := readyPipe()
 			if w != nil {
 				return work(cmd.Context(), opts, w, ready)
+			}
+			if note := cli.ZoneNote(); note != "" && opts.at != "" && ready == nil {
+				fmt.Fprintln(os.Stderr, "dfs-mount:", cli.Printable(note))
 			}
 			if err := checkMountpoint(opts.mountpoint); err != nil {
 				return err

@@ -1,13 +1,18 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"dfs/internal/cli"
 	"dfs/internal/health"
+	"dfs/proto/adminpb"
 )
 
 // healthView is the schema of `dfs health explain -o json`.
@@ -50,7 +55,60 @@ func newHealth(g *global) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return emitYAML(cmd.OutOrStdout(), health.Rules()) },
 	}
-	return cli.Group(&cobra.Command{Use: "health", Short: "Explain health codes, and make alerts and boards"}, explain, rules, newHealthBoards())
+	return cli.Group(&cobra.Command{Use: "health", Short: "Explain and mute health codes, and make alerts and boards"}, explain, newHealthMute(g), newHealthUnmute(g), rules, newHealthBoards())
+}
+
+func newHealthMute(g *global) *cobra.Command {
+	var lasts time.Duration
+	cmd := &cobra.Command{
+		Use:   "mute CODE --for TIME",
+		Short: "Keep a known warning out of the health for a while",
+		Long: `The reasons with this code do not count for the health, the exit code of dfs status, alerts
+and the hook. dfs status still names the code. A critical reason always counts.`,
+		Example: "  dfs health mute SERVER_SLOW --for 4h",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if lasts < time.Second {
+				return cli.Usagef("--for: want a time, for example 4h")
+			}
+			return g.mute(cmd, args[0], lasts, "is muted until "+time.Now().Add(lasts).Format(time.RFC3339))
+		},
+	}
+	cmd.Flags().DurationVar(&lasts, "for", 0, "how long, a year at most")
+	return cmd
+}
+
+func newHealthUnmute(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:     "unmute CODE",
+		Short:   "End a mute early",
+		Example: "  dfs health unmute SERVER_SLOW",
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(cmd *cobra.Command, args []string) error { return g.mute(cmd, args[0], 0, "counts again") },
+	}
+}
+
+func (g *global) mute(cmd *cobra.Command, code string, lasts time.Duration, result string) error {
+	v, err := explainCode(code)
+	if err != nil {
+		return err
+	}
+	err = g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+		_, err := c.Mute(ctx, &adminpb.MuteRequest{Code: v.Code, Seconds: int64(lasts / time.Second)})
+		return err
+	})
+	if err == nil {
+		fmt.Fprintln(cmd.OutOrStdout(), v.Code, result)
+	}
+	return needsNewLeader(err)
+}
+
+// needsNewLeader explains the refusal of a call that an older leader does not know.
+func needsNewLeader(err error) error {
+	if status.Code(err) == codes.Unimplemented {
+		return cli.Refusedf("the leading master runs an older version of dfs: install this version on all masters first")
+	}
+	return err
 }
 
 func explainCode(code string) (healthView, error) {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -41,6 +42,9 @@ func newCommand() *cobra.Command {
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.BindEnv(cmd.Flags()); err != nil {
 				return err
+			}
+			if note := cli.ZoneNote(); note != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "dfs:", cli.Printable(note))
 			}
 			return g.check()
 		},

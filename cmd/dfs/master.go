@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -109,6 +110,11 @@ other masters could not form a majority.`,
 
 // planRemove refuses a removal that would leave no majority up.
 func planRemove(status *statusView, name string, force bool) error {
+	if !slices.ContainsFunc(status.Masters, func(m masterView) bool { return m.Name == name }) {
+		if i := slices.IndexFunc(status.Masters, func(m masterView) bool { return strings.EqualFold(m.Name, name) }); i >= 0 {
+			name = status.Masters[i].Name
+		}
+	}
 	found, aliveAfter := false, 0
 	for _, m := range status.Masters {
 		if m.Name == name {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -72,6 +73,9 @@ func (g *global) awaitDrained(cmd *cobra.Command, name string) error {
 			return err
 		}
 		i := slices.IndexFunc(status.Servers, func(s serverView) bool { return s.Name == name })
+		if i < 0 {
+			i = slices.IndexFunc(status.Servers, func(s serverView) bool { return strings.EqualFold(s.Name, name) })
+		}
 		if i < 0 || status.Servers[i].State != "drain" {
 			return fmt.Errorf("%s is no longer being drained", name)
 		}
@@ -262,5 +266,5 @@ func newClients(g *global) *cobra.Command {
 			return g.emit(cmd, clientsView{Schema: "dfs.clients/v1", Sessions: status.Sessions}, t, nil)
 		},
 	}
-	return cli.Group(&cobra.Command{Use: "clients", Short: "Show the sessions of mounts and other clients"}, list)
+	return cli.Group(&cobra.Command{Use: "clients", Short: "Show and end the sessions of mounts and other clients"}, list, newClientsEvict(g))
 }

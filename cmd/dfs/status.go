@@ -40,6 +40,14 @@ type statusView struct {
 	Repair   repairView      `json:"repair"`
 	Backlog  backlogView     `json:"backlog"`
 	Sessions []sessionView   `json:"sessions"`
+	Mutes    []muteView      `json:"mutes"`
+}
+
+// muteView is a health code that does not count, with the reasons that it hides now.
+type muteView struct {
+	Code    string          `json:"code"`
+	Until   string          `json:"until"` // RFC 3339
+	Reasons []health.Reason `json:"reasons"`
 }
 
 // backlogView is the data that the cluster will free, in raw bytes.
@@ -50,11 +58,47 @@ type backlogView struct {
 	DeadBytes uint64 `json:"dead_bytes"` // in chunks that are largely dead, including the gaps between small files
 }
 
-// capacityView is raw bytes over all servers.
+// capacityView is the space of all servers.
 type capacityView struct {
-	Total uint64 `json:"total_bytes"`
-	Used  uint64 `json:"used_bytes"`
-	Free  uint64 `json:"free_bytes"`
+	// Raw bytes, with all copies.
+	Total  uint64 `json:"total_bytes"`
+	Used   uint64 `json:"used_bytes"`   // Stored and Other
+	Free   uint64 `json:"free_bytes"`   // on servers that are up
+	Stored uint64 `json:"stored_bytes"` // by dfs
+	Other  uint64 `json:"other_bytes"`  // by other programs on the same disks
+
+	// Bytes as programs see them.
+	Files    uint64 `json:"file_bytes"`     // with the trash
+	History  uint64 `json:"history_bytes"`  // that only snapshots keep
+	Writable uint64 `json:"writable_bytes"` // by the policy of the root
+
+	told bool // an older leader tells only the first three
+}
+
+func capacityOf(r *adminpb.StatusReply) capacityView {
+	s := r.Space
+	return capacityView{
+		Total: r.TotalBytes, Used: r.UsedBytes, Free: r.FreeBytes, Stored: s.GetStoredBytes(), Other: s.GetOtherBytes(),
+		Files: s.GetFileBytes(), History: s.GetHistoryBytes(), Writable: s.GetWritableBytes(), told: s != nil,
+	}
+}
+
+func (c capacityView) print(w io.Writer) {
+	if !c.told {
+		fmt.Fprintf(w, "capacity  %s used of %s raw, %s free\n", text.Bytes(c.Used), text.Bytes(c.Total), text.Bytes(c.Free))
+		return
+	}
+	fmt.Fprintf(w, "data      %s of files, %s only in snapshots; %s can be written\n", text.Bytes(c.Files), text.Bytes(c.History), text.Bytes(c.Writable))
+	fmt.Fprintf(w, "capacity  %s raw: %s stored with copies, %s of other programs, %s free on servers that are up\n",
+		text.Bytes(c.Total), text.Bytes(c.Stored), text.Bytes(c.Other), text.Bytes(c.Free))
+}
+
+func reasonsOf(list []*adminpb.HealthReason) []health.Reason {
+	out := []health.Reason{}
+	for _, x := range list {
+		out = append(out, health.Reason{Code: x.Code, Severity: x.Severity, Message: x.Message, Next: x.Next})
+	}
+	return out
 }
 
 type masterView struct {
@@ -192,12 +236,12 @@ func viewOf(r *adminpb.StatusReply) statusView {
 	v := statusView{
 		Schema: "dfs.status/v1", Cluster: dfs.ClusterID(r.Cluster).String(), Health: r.Health,
 		Leader: r.Leader, Term: r.Term, Commit: r.Commit, Quorum: r.Quorum, Epoch: r.Epoch, Version: r.Version, Level: r.Level,
-		Capacity: capacityView{Total: r.TotalBytes, Used: r.UsedBytes, Free: r.FreeBytes},
-		Inodes:   r.Inodes, Orphans: r.Orphans, Chunks: r.Chunks,
-		Reasons: []health.Reason{}, Masters: []masterView{}, Servers: []serverView{}, Groups: []groupView{}, Sessions: []sessionView{},
+		Capacity: capacityOf(r), Mutes: []muteView{},
+		Inodes: r.Inodes, Orphans: r.Orphans, Chunks: r.Chunks,
+		Reasons: reasonsOf(r.Reasons), Masters: []masterView{}, Servers: []serverView{}, Groups: []groupView{}, Sessions: []sessionView{},
 	}
-	for _, x := range r.Reasons {
-		v.Reasons = append(v.Reasons, health.Reason{Code: x.Code, Severity: x.Severity, Message: x.Message, Next: x.Next})
+	for _, x := range r.Mutes {
+		v.Mutes = append(v.Mutes, muteView{x.Code, time.Unix(x.Until, 0).Format(time.RFC3339), reasonsOf(x.Reasons)})
 	}
 	for _, x := range r.Masters {
 		v.Masters = append(v.Masters, masterView{Name: x.Name, ID: dfs.NodeID(x.Id).String(), Addr: x.Addr, Role: x.Role, Alive: x.Alive, Applied: x.Applied, Version: x.Version})
@@ -246,15 +290,14 @@ func (v *statusView) print(w io.Writer, wide bool) {
 	for _, r := range v.Reasons {
 		fmt.Fprintf(w, "  %-8s  %s: %s\n", r.Severity, r.Code, cli.Printable(r.Message))
 		if r.Next != "" {
-			fmt.Fprintf(w, "            next: %s\n", r.Next)
+			fmt.Fprintf(w, "            next: %s\n", cli.Printable(r.Next))
 		}
 	}
-	used := 0.0
-	if v.Capacity.Total > 0 {
-		used = 100 * float64(v.Capacity.Used) / float64(v.Capacity.Total)
+	for _, m := range v.Mutes {
+		fmt.Fprintf(w, "  muted     %s until %s: it hides %s\n", m.Code, m.Until, count(len(m.Reasons), "reason"))
 	}
 	fmt.Fprintf(w, "leader    %s, term %d, map epoch %d\n", cli.Printable(v.Leader), v.Term, v.Epoch)
-	fmt.Fprintf(w, "capacity  %s used of %s raw (%.1f%%), %s free\n", text.Bytes(v.Capacity.Used), text.Bytes(v.Capacity.Total), used, text.Bytes(v.Capacity.Free))
+	v.Capacity.print(w)
 	fmt.Fprintf(w, "objects   %s, %s, %s, %s\n", count(int(v.Inodes), "inode"), count(int(v.Chunks), "chunk"), count(int(v.Orphans), "orphan"), count(len(v.Sessions), "session"))
 	if b := v.Backlog; b != (backlogView{}) {
 		fmt.Fprintf(w, "freeing   %s, %s (%s raw), at most %s raw of dead parts\n", count(int(b.Files), "removed file"), count(int(b.Chunks), "dead chunk"), text.Bytes(b.Bytes), text.Bytes(b.DeadBytes))

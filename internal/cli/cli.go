@@ -8,11 +8,15 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"os/signal"
+	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"strings"
 	"syscall"
 	"time"
+	_ "time/tzdata" // a container has no files of zones
 
 	"github.com/spf13/cobra"
 )
@@ -82,13 +86,28 @@ func Run(ctx context.Context, cmd *cobra.Command, args []string) int {
 		return ExitOK
 	}
 	if text := err.Error(); text != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cmd.Name(), WithoutTokens(text))
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s\n", cmd.Name(), Plain(text))
 	}
 	if code := Code(err); code != ExitUsage {
 		return code
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "See '%s --help'.\n", found.CommandPath())
 	return ExitUsage
+}
+
+// grpcWords matches what gRPC puts before the text of a server's error.
+var grpcWords = regexp.MustCompile(`rpc error: code = \w+ desc = `)
+
+// Plain returns the text of an error for people: without tokens, and without the words of gRPC.
+func Plain(text string) string { return grpcWords.ReplaceAllString(WithoutTokens(text), "") }
+
+// ZoneNote returns a warning if Go cannot read the zone in TZ, such as JST-9. It takes UTC then, without a word.
+func ZoneNote() string {
+	zone := strings.TrimPrefix(os.Getenv("TZ"), ":")
+	if _, err := time.LoadLocation(zone); err == nil || filepath.IsAbs(zone) || zone == "UTC0" {
+		return ""
+	}
+	return fmt.Sprintf("TZ=%s is no name of a zone, such as Asia/Tokyo: dfs shows and reads times in UTC", zone)
 }
 
 // endFor is how long a daemon may take to end.

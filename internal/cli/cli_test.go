@@ -111,3 +111,15 @@ func TestFlagsTakeAllFormsOfTheirType(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestErrorsForPeople(t *testing.T) {
+	text := "masters dfs1-ib: rpc error: code = PermissionDenied desc = DFS1-" + strings.Repeat("AB", 20) + "\n" + strings.Repeat("CD", 18) + "@a"
+	if got := Plain(text); got != "masters dfs1-ib: TOKEN@a" {
+		t.Errorf("got %q", got)
+	}
+	for zone, warns := range map[string]bool{"": false, "Asia/Tokyo": false, ":/etc/localtime": false, "JST-9": true} {
+		if t.Setenv("TZ", zone); (ZoneNote() != "") != warns {
+			t.Errorf("TZ=%s: %q", zone, ZoneNote())
+		}
+	}
+}

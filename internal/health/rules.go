@@ -40,7 +40,8 @@ func AlertName(code string) string {
 func Rules() RuleFile {
 	var rules []Rule
 	for _, c := range Codes {
-		expr := fmt.Sprintf(`max by (job, code, severity) (dfs_health_reasons{code=%q}) > 0`, c.Name)
+		// During an election no master has the series. Its last figure stands in, or the alert would begin anew.
+		expr := fmt.Sprintf(`(max by (job, code, severity) (dfs_health_reasons{code=%q}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code=%[1]q}[1m]))) > 0`, c.Name)
 		labels := map[string]string{} // the series has them
 		if c.Name == NoLeader {
 			// The last figure of a master that cannot be scraped stands for a master that does not lead.

@@ -65,7 +65,9 @@ func (s *Server) overview(ctx context.Context) *overview {
 		o.StatusReply, err = leader.Status(ctx, &adminpb.StatusRequest{})
 	}
 	if err != nil {
-		o.StatusReply = s.cfg.Leaderless()
+		if o.StatusReply = s.cfg.Leaderless(); len(o.Reasons) == 0 {
+			o.Unknown = []string{"status"}
+		}
 		return o
 	}
 	var clients []client
@@ -176,12 +178,18 @@ var functions = template.FuncMap{
 		return fmt.Sprint(strings.ToLower(q.Kind.String()), " ", q.Number)
 	},
 	"left": func(j *adminpb.Job) string {
+		if j.Left == 0 { // it is over, or waits and does not know yet
+			return ""
+		}
 		if j.Unit == "bytes" {
 			return text.Bytes(j.Left)
 		}
 		return grouped(j.Left) + " " + j.Unit
 	},
 	"ends": func(j *adminpb.Job) string {
+		if j.State != "runs" {
+			return ""
+		}
 		if j.PerSecond == 0 {
 			return "unknown"
 		}

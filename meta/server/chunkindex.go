@@ -284,6 +284,7 @@ func (x *chunkIndex) dropLocked(m *dfs.ClusterMap, id dfs.ChunkID) {
 //
 // +checklocks:x.mu
 func (x *chunkIndex) freeLocked(id dfs.ChunkID, k chunkRecord, n int) {
+	x.state.usage.add(k, n)
 	width := id.Layout().Width()
 	switch {
 	case k.sealed && k.live == 0:

@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"maps"
+	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -197,6 +198,8 @@ func (s *stored) full() full {
 		c := &all[i]
 		k := recordOf(c)
 		out.kept[c.ID] = k
+		st.usage.live += c.Live
+		st.usage.stored += uint64(bits.OnesCount32(c.Present)) * uint64(c.Committed)
 		switch width := uint64(c.ID.Layout().Width()); {
 		case k.isReclaimable(c.ID):
 			out.dying[c.ID] = true

@@ -74,6 +74,9 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 			return nil, status.Errorf(codes.InvalidArgument, "name, address, host and zone have at most %d bytes", dfs.NameMax)
 		}
 	}
+	if err := checkNames(server.Name, server.Addr, server.Host, server.Zone); err != nil {
+		return nil, err
+	}
 	if err := s.sameCluster(req.Cluster, "chunk server "+server.Name); err != nil {
 		return nil, err
 	}

@@ -73,6 +73,9 @@ func (s *Server) Drill(ctx context.Context, req *adminpb.DrillRequest) (*adminpb
 	if err := s.read(ctx, func(v meta.View) (err error) { m, err = v.Map(); return err }); err != nil {
 		return nil, err
 	}
+	if i := indexByName(m.Servers, req.Server, usedName); i >= 0 && req.Server != "" {
+		req.Server = m.Servers[i].Name
+	}
 	out := &adminpb.DrillReply{}
 	without := map[dfs.NodeID]bool{}
 	var addrs []string

@@ -491,9 +491,10 @@ func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb
 		return nil, err
 	}
 	total, free := s.capacity()
-	out := &metapb.StatFSReply{
-		TotalBytes: total / uint64(l.Width()) * uint64(l.Data()), FreeBytes: free / uint64(l.Width()) * uint64(l.Data()), Files: counters.Inodes,
+	if leader := s.leading.Load(); leader != nil { // what other programs take of the disks is no part of this file system
+		total = min(total, free+leader.chunks.repairState().usage.stored)
 	}
+	out := &metapb.StatFSReply{TotalBytes: usable(total, l), FreeBytes: usable(free, l), Files: counters.Inodes}
 	showQuotas(out, quotas)
 	return out, nil
 }

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -46,7 +45,7 @@ func (s *Server) masterByName(ctx context.Context, name string) (meta.Master, er
 	if err := s.read(ctx, func(v meta.View) (err error) { masters, err = v.Masters(); return err }); err != nil {
 		return meta.Master{}, err
 	}
-	i := slices.IndexFunc(masters, func(m meta.Master) bool { return m.Name == name })
+	i := indexByName(masters, name, func(m meta.Master) string { return m.Name })
 	if i < 0 {
 		return meta.Master{}, status.Errorf(codes.NotFound, "no master is named %s", name)
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -53,7 +54,7 @@ func (s *Server) addMaster(ctx context.Context, m meta.Master, p program) error 
 	// From here on the master counts for the format level.
 	l.levelMu.Lock()
 	defer l.levelMu.Unlock()
-	if err := s.admits(m, p); err != nil {
+	if err := cmp.Or(checkNames(m.Name, m.Addr), s.admits(m, p)); err != nil {
 		return err
 	}
 	if m.ID == 0 || m.Name == "" || m.Addr == "" || len(m.Name) > dfs.NameMax || len(m.Addr) > dfs.NameMax {

@@ -29,6 +29,7 @@ type repairState struct {
 	dead     uint64    // chunks without live bytes
 	deadRaw  uint64    // bytes that they take on all servers
 	dyingRaw uint64    // reclaimable bytes of the rest
+	usage    usage
 	pinned   map[dfs.PG]bool
 }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -212,6 +213,7 @@ type keepingMetrics struct{ s *Server }
 var (
 	snapshotsMetric = prometheus.NewDesc("dfs_master_snapshots", "Snapshots; only the leader has this.", nil, nil)
 	quotaUsedMetric = prometheus.NewDesc("dfs_master_quota_used", "Use of a quota; only the leader has this.", []string{"kind", "id", "unit"}, nil)
+	quotasMetric    = prometheus.NewDesc("dfs_master_quotas", "Quotas, also those without series of their own; only the leader has this.", nil, nil)
 	quotaMaxMetric  = prometheus.NewDesc("dfs_master_quota_limit", "Limit of a quota, or 0; only the leader has this.", []string{"kind", "id", "unit"}, nil)
 )
 
@@ -219,6 +221,7 @@ func (keepingMetrics) Describe(out chan<- *prometheus.Desc) {
 	out <- snapshotsMetric
 	out <- quotaUsedMetric
 	out <- quotaMaxMetric
+	out <- quotasMetric
 }
 
 func (m keepingMetrics) Collect(out chan<- prometheus.Metric) {
@@ -233,11 +236,30 @@ func (m keepingMetrics) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	out <- prometheus.MustNewConstMetric(snapshotsMetric, prometheus.GaugeValue, float64(len(snapshots)))
-	for _, q := range quotas {
+	out <- prometheus.MustNewConstMetric(quotasMetric, prometheus.GaugeValue, float64(len(quotas)))
+	for _, q := range fullest(quotas, quotasExported) {
 		for desc, use := range map[*prometheus.Desc]dfs.Use{quotaUsedMetric: q.Used, quotaMaxMetric: q.Max} {
 			for unit, n := range map[string]int64{"bytes": use.Bytes, "files": use.Files} {
 				out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(n), q.ID.Kind.String(), strconv.FormatUint(q.ID.Number, 10), unit)
 			}
 		}
 	}
+}
+
+// quotasExported bounds the quotas with series of their own. Each has four.
+const quotasExported = 1000
+
+// fullest returns the n quotas that are nearest to a limit.
+func fullest(quotas []*meta.Quota, n int) []*meta.Quota {
+	part := func(used, most int64) float64 {
+		if most <= 0 {
+			return 0
+		}
+		return float64(used) / float64(most)
+	}
+	filled := func(q *meta.Quota) float64 {
+		return max(part(q.Used.Bytes, q.Max.Bytes), part(q.Used.Files, q.Max.Files))
+	}
+	slices.SortStableFunc(quotas, func(a, b *meta.Quota) int { return cmp.Compare(filled(b), filled(a)) })
+	return quotas[:min(n, len(quotas))]
 }

@@ -63,6 +63,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	}
 	d.security()
 	d.keeping(snap.quotas)
+	d.mute(snap.m.Settings)
 	out.Health = healthOf(out.Reasons)
 	order := []string{critical, warning, note}
 	slices.SortStableFunc(out.Reasons, func(a, b *adminpb.HealthReason) int {
@@ -116,15 +117,19 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 
 // groups looks for placement groups with too few servers.
 func (d *diagnosis) groups(unused dfs.Layout) {
+	next := "add chunk servers; wait a moment if one has just joined"
+	if slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return x.State == dfs.ServerDown.String() }) {
+		next = "bring the servers that are down back"
+	}
 	for _, g := range d.Groups {
 		if dfs.Layout(g.Layout) == unused {
 			continue
 		}
 		if g.Unwritable > 0 {
-			d.say("PG_UNWRITABLE", critical, "bring the servers that are down back", "%d of %d placement groups of %s have too few servers for writes", g.Unwritable, g.Total, dfs.Layout(g.Layout))
+			d.say("PG_UNWRITABLE", critical, next, "%d of %d placement groups of %s have too few servers for writes", g.Unwritable, g.Total, dfs.Layout(g.Layout))
 		}
 		if g.Degraded > 0 {
-			d.say("PG_DEGRADED", warning, "bring the servers that are down back", "%d of %d placement groups of %s have fewer servers than they should", g.Degraded, g.Total, dfs.Layout(g.Layout))
+			d.say("PG_DEGRADED", warning, next, "%d of %d placement groups of %s have fewer servers than they should", g.Degraded, g.Total, dfs.Layout(g.Layout))
 		}
 	}
 }

@@ -32,6 +32,9 @@ func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnReques
 	if err != nil {
 		return nil, err
 	}
+	for _, m := range st.Mutes { // a muted fault is still there
+		st.Reasons = append(st.Reasons, m.Reasons...)
+	}
 	for _, r := range st.Reasons {
 		if health.Find(r.Code).StopsRestarts {
 			return &adminpb.RestartTurnReply{Wait: r.Code + ": " + r.Message}, nil

@@ -96,8 +96,8 @@ func (l *leadership) changeServer(m *dfs.ClusterMap, st *repairState, servers []
 
 // named finds a server of the cluster by its name.
 func named(servers []dfs.Server, name string) (*dfs.Server, error) {
-	i := slices.IndexFunc(servers, func(x dfs.Server) bool { return x.Name == name && x.State != dfs.ServerGone })
-	if i < 0 {
+	i := indexByName(servers, name, usedName)
+	if i < 0 || name == "" {
 		return nil, status.Errorf(codes.NotFound, "no chunk server is named %s", name)
 	}
 	return &servers[i], nil

@@ -20,6 +20,7 @@ type overview struct {
 	sessions []meta.Session
 	layouts  []dfs.Layout
 	unused   dfs.Layout // see unusedDefault; 0: none
+	layout   dfs.Layout // of the root
 	counters meta.Counters
 	quotas   []*meta.Quota
 }
@@ -50,6 +51,10 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 		if snap.quotas, err = v.Quotas(); err != nil {
 			return err
 		}
+		snap.layout = dfs.DefaultLayout
+		if root, err := v.GetAttr(dfs.RootIno); err == nil && root.Layout.Valid() {
+			snap.layout = root.Layout
+		}
 		snap.counters, err = v.Counters()
 		return err
 	})
@@ -73,6 +78,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	}
 	s.addMasters(out, &snap, peers, members)
 	addServers(out, &snap, members)
+	addSpace(out, &snap, l.chunks.repairState().usage)
 	addGroups(out, &snap)
 	l.addSessions(out, &snap)
 	l.addWork(out)
@@ -137,7 +143,9 @@ func addServers(out *adminpb.StatusReply, snap *overview, members map[dfs.NodeID
 		}
 		out.Servers = append(out.Servers, x)
 		out.TotalBytes += x.TotalBytes
-		out.FreeBytes += x.FreeBytes
+		if s.State == dfs.ServerUp && m.Alive {
+			out.FreeBytes += x.FreeBytes
+		}
 		out.UsedBytes += x.UsedBytes
 	}
 	slices.SortFunc(out.Servers, func(a, b *adminpb.Server) int { return strings.Compare(a.Name, b.Name) })

@@ -25,7 +25,9 @@ func (s *Server) Health(ctx context.Context) *health.Report {
 	defer cancel()
 	st, err := s.Status(ctx, nil)
 	if err != nil {
-		st = s.leaderless()
+		if st = s.leaderless(); len(st.Reasons) == 0 {
+			return nil
+		}
 	}
 	r := &health.Report{Cluster: s.clusterID().String(), Master: s.cfg.Name, Health: st.Health}
 	for _, x := range st.Reasons {
@@ -34,8 +36,11 @@ func (s *Server) Health(ctx context.Context) *health.Report {
 	return r
 }
 
-// leaderless returns the status of a cluster whose leader does not answer.
+// leaderless returns the status of a cluster whose leader does not answer. It has no reason if the leader is only slow.
 func (s *Server) leaderless() *adminpb.StatusReply {
+	if s.node.Status().Leader != 0 {
+		return &adminpb.StatusReply{Cluster: uint64(s.clusterID()), Health: "unknown"}
+	}
 	c := health.Find(health.NoLeader)
 	return &adminpb.StatusReply{Cluster: uint64(s.clusterID()), Health: healthCritical, Reasons: []*adminpb.HealthReason{
 		{Code: c.Name, Severity: c.Severity, Message: "master " + s.cfg.Name + " reaches no leader", Next: c.Next},
@@ -67,6 +72,9 @@ func (m statusMetrics) Collect(out chan<- prometheus.Metric) {
 	}
 	for r, n := range reasons {
 		g.add("dfs_health_reasons", "Reasons of dfs status with this health code.", n, prometheus.Labels{"code": r[0], "severity": r[1]})
+	}
+	for kind, n := range map[string]uint64{"stored": st.Space.StoredBytes, "other": st.Space.OtherBytes, "files": st.Space.FileBytes, "history": st.Space.HistoryBytes, "writable": st.Space.WritableBytes} {
+		g.add("dfs_cluster_bytes", "Raw bytes of dfs and of other programs; without copies, those of files, of snapshots, and those that can be written.", float64(n), prometheus.Labels{"kind": kind})
 	}
 	g.add("dfs_cluster_inodes", "Files and folders.", float64(st.Inodes), nil)
 	g.add("dfs_cluster_repair_bytes", "Bytes that chunk servers have to restore.", float64(st.Repair.Bytes), nil)

@@ -81,7 +81,7 @@ func (x SetServerRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetServerRequest_Change.Descriptor instead.
 func (SetServerRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{31, 0}
+	return file_admin_proto_rawDescGZIP(), []int{37, 0}
 }
 
 type ControlJobRequest_Change int32
@@ -133,7 +133,7 @@ func (x ControlJobRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlJobRequest_Change.Descriptor instead.
 func (ControlJobRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{52, 0}
+	return file_admin_proto_rawDescGZIP(), []int{58, 0}
 }
 
 type Quota_Kind int32
@@ -185,7 +185,313 @@ func (x Quota_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Quota_Kind.Descriptor instead.
 func (Quota_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{78, 0}
+	return file_admin_proto_rawDescGZIP(), []int{84, 0}
+}
+
+type EvictRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EvictRequest) Reset() {
+	*x = EvictRequest{}
+	mi := &file_admin_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EvictRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EvictRequest) ProtoMessage() {}
+
+func (x *EvictRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
+func (*EvictRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *EvictRequest) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+type EvictReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EvictReply) Reset() {
+	*x = EvictReply{}
+	mi := &file_admin_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EvictReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EvictReply) ProtoMessage() {}
+
+func (x *EvictReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EvictReply.ProtoReflect.Descriptor instead.
+func (*EvictReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{1}
+}
+
+type MuteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Seconds       int64                  `protobuf:"varint,2,opt,name=seconds,proto3" json:"seconds,omitempty"` // 0: it counts again
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MuteRequest) Reset() {
+	*x = MuteRequest{}
+	mi := &file_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MuteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MuteRequest) ProtoMessage() {}
+
+func (x *MuteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MuteRequest.ProtoReflect.Descriptor instead.
+func (*MuteRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *MuteRequest) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *MuteRequest) GetSeconds() int64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+type MuteReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MuteReply) Reset() {
+	*x = MuteReply{}
+	mi := &file_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MuteReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MuteReply) ProtoMessage() {}
+
+func (x *MuteReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MuteReply.ProtoReflect.Descriptor instead.
+func (*MuteReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{3}
+}
+
+// Mute is a code that does not count for the health.
+type Mute struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Until         int64                  `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`    // Unix seconds
+	Reasons       []*HealthReason        `protobuf:"bytes,3,rep,name=reasons,proto3" json:"reasons,omitempty"` // that it hides now
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mute) Reset() {
+	*x = Mute{}
+	mi := &file_admin_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mute) ProtoMessage() {}
+
+func (x *Mute) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mute.ProtoReflect.Descriptor instead.
+func (*Mute) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Mute) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Mute) GetUntil() int64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *Mute) GetReasons() []*HealthReason {
+	if x != nil {
+		return x.Reasons
+	}
+	return nil
+}
+
+// Space says what takes the space of the chunk servers.
+type Space struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StoredBytes   uint64                 `protobuf:"varint,1,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`       // raw: of dfs, with all copies
+	OtherBytes    uint64                 `protobuf:"varint,2,opt,name=other_bytes,json=otherBytes,proto3" json:"other_bytes,omitempty"`          // raw: of other programs on the same disks
+	FileBytes     uint64                 `protobuf:"varint,3,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"`             // of files, with the trash, without copies
+	HistoryBytes  uint64                 `protobuf:"varint,4,opt,name=history_bytes,json=historyBytes,proto3" json:"history_bytes,omitempty"`    // that only snapshots keep, without copies
+	WritableBytes uint64                 `protobuf:"varint,5,opt,name=writable_bytes,json=writableBytes,proto3" json:"writable_bytes,omitempty"` // that programs can still write, by the policy of the root
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Space) Reset() {
+	*x = Space{}
+	mi := &file_admin_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Space) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Space) ProtoMessage() {}
+
+func (x *Space) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Space.ProtoReflect.Descriptor instead.
+func (*Space) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Space) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
+func (x *Space) GetOtherBytes() uint64 {
+	if x != nil {
+		return x.OtherBytes
+	}
+	return 0
+}
+
+func (x *Space) GetFileBytes() uint64 {
+	if x != nil {
+		return x.FileBytes
+	}
+	return 0
+}
+
+func (x *Space) GetHistoryBytes() uint64 {
+	if x != nil {
+		return x.HistoryBytes
+	}
+	return 0
+}
+
+func (x *Space) GetWritableBytes() uint64 {
+	if x != nil {
+		return x.WritableBytes
+	}
+	return 0
 }
 
 type DisksRequest struct {
@@ -196,7 +502,7 @@ type DisksRequest struct {
 
 func (x *DisksRequest) Reset() {
 	*x = DisksRequest{}
-	mi := &file_admin_proto_msgTypes[0]
+	mi := &file_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -208,7 +514,7 @@ func (x *DisksRequest) String() string {
 func (*DisksRequest) ProtoMessage() {}
 
 func (x *DisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[0]
+	mi := &file_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -221,7 +527,7 @@ func (x *DisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisksRequest.ProtoReflect.Descriptor instead.
 func (*DisksRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{0}
+	return file_admin_proto_rawDescGZIP(), []int{6}
 }
 
 type DisksReply struct {
@@ -233,7 +539,7 @@ type DisksReply struct {
 
 func (x *DisksReply) Reset() {
 	*x = DisksReply{}
-	mi := &file_admin_proto_msgTypes[1]
+	mi := &file_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -245,7 +551,7 @@ func (x *DisksReply) String() string {
 func (*DisksReply) ProtoMessage() {}
 
 func (x *DisksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[1]
+	mi := &file_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -258,7 +564,7 @@ func (x *DisksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisksReply.ProtoReflect.Descriptor instead.
 func (*DisksReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{1}
+	return file_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DisksReply) GetDisks() []*Disk {
@@ -281,7 +587,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_admin_proto_msgTypes[2]
+	mi := &file_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -293,7 +599,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[2]
+	mi := &file_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -306,7 +612,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{2}
+	return file_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Disk) GetServer() string {
@@ -358,7 +664,7 @@ type Work struct {
 
 func (x *Work) Reset() {
 	*x = Work{}
-	mi := &file_admin_proto_msgTypes[3]
+	mi := &file_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +676,7 @@ func (x *Work) String() string {
 func (*Work) ProtoMessage() {}
 
 func (x *Work) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[3]
+	mi := &file_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +689,7 @@ func (x *Work) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Work.ProtoReflect.Descriptor instead.
 func (*Work) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{3}
+	return file_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Work) GetOperations() uint64 {
@@ -432,7 +738,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_admin_proto_msgTypes[4]
+	mi := &file_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +750,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[4]
+	mi := &file_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +763,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{4}
+	return file_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchRequest) GetOperations() bool {
@@ -494,7 +800,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_admin_proto_msgTypes[5]
+	mi := &file_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +812,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[5]
+	mi := &file_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +825,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{5}
+	return file_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WatchReply) GetSession() *Session {
@@ -558,7 +864,7 @@ type PageLinkRequest struct {
 
 func (x *PageLinkRequest) Reset() {
 	*x = PageLinkRequest{}
-	mi := &file_admin_proto_msgTypes[6]
+	mi := &file_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +876,7 @@ func (x *PageLinkRequest) String() string {
 func (*PageLinkRequest) ProtoMessage() {}
 
 func (x *PageLinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[6]
+	mi := &file_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +889,7 @@ func (x *PageLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageLinkRequest.ProtoReflect.Descriptor instead.
 func (*PageLinkRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{6}
+	return file_admin_proto_rawDescGZIP(), []int{12}
 }
 
 type PageLinkReply struct {
@@ -596,7 +902,7 @@ type PageLinkReply struct {
 
 func (x *PageLinkReply) Reset() {
 	*x = PageLinkReply{}
-	mi := &file_admin_proto_msgTypes[7]
+	mi := &file_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +914,7 @@ func (x *PageLinkReply) String() string {
 func (*PageLinkReply) ProtoMessage() {}
 
 func (x *PageLinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[7]
+	mi := &file_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +927,7 @@ func (x *PageLinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PageLinkReply.ProtoReflect.Descriptor instead.
 func (*PageLinkReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{7}
+	return file_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PageLinkReply) GetLink() string {
@@ -648,7 +954,7 @@ type RestartTurnRequest struct {
 
 func (x *RestartTurnRequest) Reset() {
 	*x = RestartTurnRequest{}
-	mi := &file_admin_proto_msgTypes[8]
+	mi := &file_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -660,7 +966,7 @@ func (x *RestartTurnRequest) String() string {
 func (*RestartTurnRequest) ProtoMessage() {}
 
 func (x *RestartTurnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[8]
+	mi := &file_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -673,7 +979,7 @@ func (x *RestartTurnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartTurnRequest.ProtoReflect.Descriptor instead.
 func (*RestartTurnRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{8}
+	return file_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RestartTurnRequest) GetName() string {
@@ -699,7 +1005,7 @@ type RestartTurnReply struct {
 
 func (x *RestartTurnReply) Reset() {
 	*x = RestartTurnReply{}
-	mi := &file_admin_proto_msgTypes[9]
+	mi := &file_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +1017,7 @@ func (x *RestartTurnReply) String() string {
 func (*RestartTurnReply) ProtoMessage() {}
 
 func (x *RestartTurnReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[9]
+	mi := &file_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +1030,7 @@ func (x *RestartTurnReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartTurnReply.ProtoReflect.Descriptor instead.
 func (*RestartTurnReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{9}
+	return file_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RestartTurnReply) GetWait() string {
@@ -743,7 +1049,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_admin_proto_msgTypes[10]
+	mi := &file_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -755,7 +1061,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[10]
+	mi := &file_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -768,7 +1074,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{10}
+	return file_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LocksRequest) GetAfter() uint64 {
@@ -788,7 +1094,7 @@ type LocksReply struct {
 
 func (x *LocksReply) Reset() {
 	*x = LocksReply{}
-	mi := &file_admin_proto_msgTypes[11]
+	mi := &file_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +1106,7 @@ func (x *LocksReply) String() string {
 func (*LocksReply) ProtoMessage() {}
 
 func (x *LocksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[11]
+	mi := &file_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +1119,7 @@ func (x *LocksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksReply.ProtoReflect.Descriptor instead.
 func (*LocksReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{11}
+	return file_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LocksReply) GetLocks() []*Lock {
@@ -850,7 +1156,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_admin_proto_msgTypes[12]
+	mi := &file_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +1168,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[12]
+	mi := &file_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +1181,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{12}
+	return file_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Lock) GetIno() uint64 {
@@ -970,7 +1276,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_admin_proto_msgTypes[13]
+	mi := &file_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -982,7 +1288,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[13]
+	mi := &file_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -995,7 +1301,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{13}
+	return file_admin_proto_rawDescGZIP(), []int{19}
 }
 
 type StatusReply struct {
@@ -1024,13 +1330,15 @@ type StatusReply struct {
 	Backlog       *Backlog               `protobuf:"bytes,22,opt,name=backlog,proto3" json:"backlog,omitempty"`
 	Work          *Work                  `protobuf:"bytes,23,opt,name=work,proto3" json:"work,omitempty"`                             // of all clients, in this term
 	TimeNanos     int64                  `protobuf:"varint,24,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"` // the leader's clock, since 1970
+	Space         *Space                 `protobuf:"bytes,30,opt,name=space,proto3" json:"space,omitempty"`                           // missing: the leader is of an older version
+	Mutes         []*Mute                `protobuf:"bytes,31,rep,name=mutes,proto3" json:"mutes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_admin_proto_msgTypes[14]
+	mi := &file_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1350,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[14]
+	mi := &file_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1363,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{14}
+	return file_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StatusReply) GetCluster() uint64 {
@@ -1226,6 +1534,20 @@ func (x *StatusReply) GetTimeNanos() int64 {
 	return 0
 }
 
+func (x *StatusReply) GetSpace() *Space {
+	if x != nil {
+		return x.Space
+	}
+	return nil
+}
+
+func (x *StatusReply) GetMutes() []*Mute {
+	if x != nil {
+		return x.Mutes
+	}
+	return nil
+}
+
 // Backlog is the data that the cluster will free. Removed files that a program has open are orphans.
 type Backlog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1238,7 +1560,7 @@ type Backlog struct {
 
 func (x *Backlog) Reset() {
 	*x = Backlog{}
-	mi := &file_admin_proto_msgTypes[15]
+	mi := &file_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1572,7 @@ func (x *Backlog) String() string {
 func (*Backlog) ProtoMessage() {}
 
 func (x *Backlog) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[15]
+	mi := &file_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1585,7 @@ func (x *Backlog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backlog.ProtoReflect.Descriptor instead.
 func (*Backlog) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{15}
+	return file_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Backlog) GetChunks() uint64 {
@@ -1303,7 +1625,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_admin_proto_msgTypes[16]
+	mi := &file_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1637,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[16]
+	mi := &file_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1650,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{16}
+	return file_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Repair) GetChunks() uint64 {
@@ -1392,7 +1714,7 @@ type HealthReason struct {
 
 func (x *HealthReason) Reset() {
 	*x = HealthReason{}
-	mi := &file_admin_proto_msgTypes[17]
+	mi := &file_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1726,7 @@ func (x *HealthReason) String() string {
 func (*HealthReason) ProtoMessage() {}
 
 func (x *HealthReason) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[17]
+	mi := &file_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1739,7 @@ func (x *HealthReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReason.ProtoReflect.Descriptor instead.
 func (*HealthReason) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{17}
+	return file_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HealthReason) GetCode() string {
@@ -1464,7 +1786,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_admin_proto_msgTypes[18]
+	mi := &file_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1798,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[18]
+	mi := &file_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1811,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{18}
+	return file_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Master) GetId() uint64 {
@@ -1575,7 +1897,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_admin_proto_msgTypes[19]
+	mi := &file_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1909,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[19]
+	mi := &file_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1922,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{19}
+	return file_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Server) GetId() uint64 {
@@ -1750,7 +2072,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_admin_proto_msgTypes[20]
+	mi := &file_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +2084,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[20]
+	mi := &file_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +2097,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{20}
+	return file_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Group) GetLayout() uint32 {
@@ -1835,7 +2157,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_admin_proto_msgTypes[21]
+	mi := &file_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +2169,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[21]
+	mi := &file_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +2182,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{21}
+	return file_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Session) GetId() uint64 {
@@ -1924,7 +2246,7 @@ type WhereRequest struct {
 
 func (x *WhereRequest) Reset() {
 	*x = WhereRequest{}
-	mi := &file_admin_proto_msgTypes[22]
+	mi := &file_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1936,7 +2258,7 @@ func (x *WhereRequest) String() string {
 func (*WhereRequest) ProtoMessage() {}
 
 func (x *WhereRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[22]
+	mi := &file_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1949,7 +2271,7 @@ func (x *WhereRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereRequest.ProtoReflect.Descriptor instead.
 func (*WhereRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{22}
+	return file_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WhereRequest) GetPath() string {
@@ -1996,7 +2318,7 @@ type WhereReply struct {
 
 func (x *WhereReply) Reset() {
 	*x = WhereReply{}
-	mi := &file_admin_proto_msgTypes[23]
+	mi := &file_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2330,7 @@ func (x *WhereReply) String() string {
 func (*WhereReply) ProtoMessage() {}
 
 func (x *WhereReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[23]
+	mi := &file_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2343,7 @@ func (x *WhereReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereReply.ProtoReflect.Descriptor instead.
 func (*WhereReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{23}
+	return file_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WhereReply) GetErrno() uint32 {
@@ -2095,7 +2417,7 @@ type WhereExtent struct {
 
 func (x *WhereExtent) Reset() {
 	*x = WhereExtent{}
-	mi := &file_admin_proto_msgTypes[24]
+	mi := &file_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2429,7 @@ func (x *WhereExtent) String() string {
 func (*WhereExtent) ProtoMessage() {}
 
 func (x *WhereExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[24]
+	mi := &file_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2442,7 @@ func (x *WhereExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereExtent.ProtoReflect.Descriptor instead.
 func (*WhereExtent) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{24}
+	return file_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WhereExtent) GetOff() uint64 {
@@ -2184,7 +2506,7 @@ type WhereFragment struct {
 
 func (x *WhereFragment) Reset() {
 	*x = WhereFragment{}
-	mi := &file_admin_proto_msgTypes[25]
+	mi := &file_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2196,7 +2518,7 @@ func (x *WhereFragment) String() string {
 func (*WhereFragment) ProtoMessage() {}
 
 func (x *WhereFragment) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[25]
+	mi := &file_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2209,7 +2531,7 @@ func (x *WhereFragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhereFragment.ProtoReflect.Descriptor instead.
 func (*WhereFragment) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{25}
+	return file_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WhereFragment) GetServer() uint64 {
@@ -2257,7 +2579,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_admin_proto_msgTypes[26]
+	mi := &file_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2591,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[26]
+	mi := &file_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2604,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{26}
+	return file_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Question) GetAbout() isQuestion_About {
@@ -2380,7 +2702,7 @@ type AddMasterRequest struct {
 
 func (x *AddMasterRequest) Reset() {
 	*x = AddMasterRequest{}
-	mi := &file_admin_proto_msgTypes[27]
+	mi := &file_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2392,7 +2714,7 @@ func (x *AddMasterRequest) String() string {
 func (*AddMasterRequest) ProtoMessage() {}
 
 func (x *AddMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[27]
+	mi := &file_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2405,7 +2727,7 @@ func (x *AddMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMasterRequest.ProtoReflect.Descriptor instead.
 func (*AddMasterRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{27}
+	return file_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AddMasterRequest) GetAddr() string {
@@ -2424,7 +2746,7 @@ type AddMasterReply struct {
 
 func (x *AddMasterReply) Reset() {
 	*x = AddMasterReply{}
-	mi := &file_admin_proto_msgTypes[28]
+	mi := &file_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2436,7 +2758,7 @@ func (x *AddMasterReply) String() string {
 func (*AddMasterReply) ProtoMessage() {}
 
 func (x *AddMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[28]
+	mi := &file_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2449,7 +2771,7 @@ func (x *AddMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMasterReply.ProtoReflect.Descriptor instead.
 func (*AddMasterReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{28}
+	return file_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AddMasterReply) GetName() string {
@@ -2469,7 +2791,7 @@ type RemoveMasterRequest struct {
 
 func (x *RemoveMasterRequest) Reset() {
 	*x = RemoveMasterRequest{}
-	mi := &file_admin_proto_msgTypes[29]
+	mi := &file_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2803,7 @@ func (x *RemoveMasterRequest) String() string {
 func (*RemoveMasterRequest) ProtoMessage() {}
 
 func (x *RemoveMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[29]
+	mi := &file_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2816,7 @@ func (x *RemoveMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMasterRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMasterRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{29}
+	return file_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RemoveMasterRequest) GetName() string {
@@ -2519,7 +2841,7 @@ type RemoveMasterReply struct {
 
 func (x *RemoveMasterReply) Reset() {
 	*x = RemoveMasterReply{}
-	mi := &file_admin_proto_msgTypes[30]
+	mi := &file_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2853,7 @@ func (x *RemoveMasterReply) String() string {
 func (*RemoveMasterReply) ProtoMessage() {}
 
 func (x *RemoveMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[30]
+	mi := &file_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2866,7 @@ func (x *RemoveMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMasterReply.ProtoReflect.Descriptor instead.
 func (*RemoveMasterReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{30}
+	return file_admin_proto_rawDescGZIP(), []int{36}
 }
 
 type SetServerRequest struct {
@@ -2561,7 +2883,7 @@ type SetServerRequest struct {
 
 func (x *SetServerRequest) Reset() {
 	*x = SetServerRequest{}
-	mi := &file_admin_proto_msgTypes[31]
+	mi := &file_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2895,7 @@ func (x *SetServerRequest) String() string {
 func (*SetServerRequest) ProtoMessage() {}
 
 func (x *SetServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[31]
+	mi := &file_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2908,7 @@ func (x *SetServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServerRequest.ProtoReflect.Descriptor instead.
 func (*SetServerRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{31}
+	return file_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetServerRequest) GetName() string {
@@ -2639,7 +2961,7 @@ type SetServerReply struct {
 
 func (x *SetServerReply) Reset() {
 	*x = SetServerReply{}
-	mi := &file_admin_proto_msgTypes[32]
+	mi := &file_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2973,7 @@ func (x *SetServerReply) String() string {
 func (*SetServerReply) ProtoMessage() {}
 
 func (x *SetServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[32]
+	mi := &file_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2986,7 @@ func (x *SetServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServerReply.ProtoReflect.Descriptor instead.
 func (*SetServerReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{32}
+	return file_admin_proto_rawDescGZIP(), []int{38}
 }
 
 type TransferLeaderRequest struct {
@@ -2676,7 +2998,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_admin_proto_msgTypes[33]
+	mi := &file_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +3010,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[33]
+	mi := &file_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +3023,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{33}
+	return file_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TransferLeaderRequest) GetName() string {
@@ -2720,7 +3042,7 @@ type TransferLeaderReply struct {
 
 func (x *TransferLeaderReply) Reset() {
 	*x = TransferLeaderReply{}
-	mi := &file_admin_proto_msgTypes[34]
+	mi := &file_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +3054,7 @@ func (x *TransferLeaderReply) String() string {
 func (*TransferLeaderReply) ProtoMessage() {}
 
 func (x *TransferLeaderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[34]
+	mi := &file_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +3067,7 @@ func (x *TransferLeaderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderReply.ProtoReflect.Descriptor instead.
 func (*TransferLeaderReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{34}
+	return file_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TransferLeaderReply) GetLeader() string {
@@ -2763,7 +3085,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_admin_proto_msgTypes[35]
+	mi := &file_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +3097,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[35]
+	mi := &file_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +3110,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{35}
+	return file_admin_proto_rawDescGZIP(), []int{41}
 }
 
 type ConfigReply struct {
@@ -2800,7 +3122,7 @@ type ConfigReply struct {
 
 func (x *ConfigReply) Reset() {
 	*x = ConfigReply{}
-	mi := &file_admin_proto_msgTypes[36]
+	mi := &file_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +3134,7 @@ func (x *ConfigReply) String() string {
 func (*ConfigReply) ProtoMessage() {}
 
 func (x *ConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[36]
+	mi := &file_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +3147,7 @@ func (x *ConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigReply.ProtoReflect.Descriptor instead.
 func (*ConfigReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{36}
+	return file_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ConfigReply) GetSettings() []*Setting {
@@ -2849,7 +3171,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_admin_proto_msgTypes[37]
+	mi := &file_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2861,7 +3183,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[37]
+	mi := &file_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2874,7 +3196,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{37}
+	return file_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Setting) GetName() string {
@@ -2929,7 +3251,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_admin_proto_msgTypes[38]
+	mi := &file_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3263,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[38]
+	mi := &file_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3276,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{38}
+	return file_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SetConfigRequest) GetName() string {
@@ -2979,7 +3301,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_admin_proto_msgTypes[39]
+	mi := &file_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2991,7 +3313,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[39]
+	mi := &file_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3004,7 +3326,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{39}
+	return file_admin_proto_rawDescGZIP(), []int{45}
 }
 
 type BackupRequest struct {
@@ -3015,7 +3337,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_admin_proto_msgTypes[40]
+	mi := &file_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3349,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[40]
+	mi := &file_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3362,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{40}
+	return file_admin_proto_rawDescGZIP(), []int{46}
 }
 
 type BackupPart struct {
@@ -3052,7 +3374,7 @@ type BackupPart struct {
 
 func (x *BackupPart) Reset() {
 	*x = BackupPart{}
-	mi := &file_admin_proto_msgTypes[41]
+	mi := &file_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3386,7 @@ func (x *BackupPart) String() string {
 func (*BackupPart) ProtoMessage() {}
 
 func (x *BackupPart) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[41]
+	mi := &file_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3399,7 @@ func (x *BackupPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPart.ProtoReflect.Descriptor instead.
 func (*BackupPart) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{41}
+	return file_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BackupPart) GetData() []byte {
@@ -3102,7 +3424,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_admin_proto_msgTypes[42]
+	mi := &file_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3114,7 +3436,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[42]
+	mi := &file_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3127,7 +3449,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{42}
+	return file_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CheckRequest) GetPath() string {
@@ -3198,7 +3520,7 @@ type CheckReply struct {
 
 func (x *CheckReply) Reset() {
 	*x = CheckReply{}
-	mi := &file_admin_proto_msgTypes[43]
+	mi := &file_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3210,7 +3532,7 @@ func (x *CheckReply) String() string {
 func (*CheckReply) ProtoMessage() {}
 
 func (x *CheckReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[43]
+	mi := &file_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3223,7 +3545,7 @@ func (x *CheckReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReply.ProtoReflect.Descriptor instead.
 func (*CheckReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{43}
+	return file_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CheckReply) GetChunks() uint64 {
@@ -3320,7 +3642,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_admin_proto_msgTypes[44]
+	mi := &file_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3654,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[44]
+	mi := &file_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3667,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{44}
+	return file_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Finding) GetId() uint32 {
@@ -3424,7 +3746,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_admin_proto_msgTypes[45]
+	mi := &file_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3758,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[45]
+	mi := &file_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3771,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{45}
+	return file_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrillRequest) GetServer() string {
@@ -3496,7 +3818,7 @@ type DrillReply struct {
 
 func (x *DrillReply) Reset() {
 	*x = DrillReply{}
-	mi := &file_admin_proto_msgTypes[46]
+	mi := &file_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3508,7 +3830,7 @@ func (x *DrillReply) String() string {
 func (*DrillReply) ProtoMessage() {}
 
 func (x *DrillReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[46]
+	mi := &file_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3521,7 +3843,7 @@ func (x *DrillReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillReply.ProtoReflect.Descriptor instead.
 func (*DrillReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{46}
+	return file_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrillReply) GetGone() []string {
@@ -3539,7 +3861,7 @@ type JobsRequest struct {
 
 func (x *JobsRequest) Reset() {
 	*x = JobsRequest{}
-	mi := &file_admin_proto_msgTypes[47]
+	mi := &file_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3551,7 +3873,7 @@ func (x *JobsRequest) String() string {
 func (*JobsRequest) ProtoMessage() {}
 
 func (x *JobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[47]
+	mi := &file_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3564,7 +3886,7 @@ func (x *JobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsRequest.ProtoReflect.Descriptor instead.
 func (*JobsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{47}
+	return file_admin_proto_rawDescGZIP(), []int{53}
 }
 
 type JobsReply struct {
@@ -3576,7 +3898,7 @@ type JobsReply struct {
 
 func (x *JobsReply) Reset() {
 	*x = JobsReply{}
-	mi := &file_admin_proto_msgTypes[48]
+	mi := &file_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3588,7 +3910,7 @@ func (x *JobsReply) String() string {
 func (*JobsReply) ProtoMessage() {}
 
 func (x *JobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[48]
+	mi := &file_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3601,7 +3923,7 @@ func (x *JobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsReply.ProtoReflect.Descriptor instead.
 func (*JobsReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{48}
+	return file_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *JobsReply) GetJobs() []*Job {
@@ -3635,7 +3957,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_admin_proto_msgTypes[49]
+	mi := &file_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3647,7 +3969,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[49]
+	mi := &file_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3660,7 +3982,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{49}
+	return file_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Job) GetKind() string {
@@ -3780,7 +4102,7 @@ type StartJobRequest struct {
 
 func (x *StartJobRequest) Reset() {
 	*x = StartJobRequest{}
-	mi := &file_admin_proto_msgTypes[50]
+	mi := &file_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3792,7 +4114,7 @@ func (x *StartJobRequest) String() string {
 func (*StartJobRequest) ProtoMessage() {}
 
 func (x *StartJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[50]
+	mi := &file_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3805,7 +4127,7 @@ func (x *StartJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJobRequest.ProtoReflect.Descriptor instead.
 func (*StartJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{50}
+	return file_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *StartJobRequest) GetKind() string {
@@ -3845,7 +4167,7 @@ type StartJobReply struct {
 
 func (x *StartJobReply) Reset() {
 	*x = StartJobReply{}
-	mi := &file_admin_proto_msgTypes[51]
+	mi := &file_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3857,7 +4179,7 @@ func (x *StartJobReply) String() string {
 func (*StartJobReply) ProtoMessage() {}
 
 func (x *StartJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[51]
+	mi := &file_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3870,7 +4192,7 @@ func (x *StartJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJobReply.ProtoReflect.Descriptor instead.
 func (*StartJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{51}
+	return file_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *StartJobReply) GetId() string {
@@ -3890,7 +4212,7 @@ type ControlJobRequest struct {
 
 func (x *ControlJobRequest) Reset() {
 	*x = ControlJobRequest{}
-	mi := &file_admin_proto_msgTypes[52]
+	mi := &file_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +4224,7 @@ func (x *ControlJobRequest) String() string {
 func (*ControlJobRequest) ProtoMessage() {}
 
 func (x *ControlJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[52]
+	mi := &file_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +4237,7 @@ func (x *ControlJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlJobRequest.ProtoReflect.Descriptor instead.
 func (*ControlJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{52}
+	return file_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ControlJobRequest) GetId() string {
@@ -3940,7 +4262,7 @@ type ControlJobReply struct {
 
 func (x *ControlJobReply) Reset() {
 	*x = ControlJobReply{}
-	mi := &file_admin_proto_msgTypes[53]
+	mi := &file_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3952,7 +4274,7 @@ func (x *ControlJobReply) String() string {
 func (*ControlJobReply) ProtoMessage() {}
 
 func (x *ControlJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[53]
+	mi := &file_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3965,7 +4287,7 @@ func (x *ControlJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlJobReply.ProtoReflect.Descriptor instead.
 func (*ControlJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{53}
+	return file_admin_proto_rawDescGZIP(), []int{59}
 }
 
 // Target is a path below a folder. It need not exist today.
@@ -3979,7 +4301,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_admin_proto_msgTypes[54]
+	mi := &file_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3991,7 +4313,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[54]
+	mi := &file_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4004,7 +4326,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{54}
+	return file_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Target) GetFolder() uint64 {
@@ -4034,7 +4356,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_admin_proto_msgTypes[55]
+	mi := &file_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4046,7 +4368,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[55]
+	mi := &file_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4059,7 +4381,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{55}
+	return file_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Snapshot) GetNumber() uint64 {
@@ -4107,7 +4429,7 @@ type SnapshotsRequest struct {
 
 func (x *SnapshotsRequest) Reset() {
 	*x = SnapshotsRequest{}
-	mi := &file_admin_proto_msgTypes[56]
+	mi := &file_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4119,7 +4441,7 @@ func (x *SnapshotsRequest) String() string {
 func (*SnapshotsRequest) ProtoMessage() {}
 
 func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[56]
+	mi := &file_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4132,7 +4454,7 @@ func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{56}
+	return file_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotsRequest) GetAfter() uint64 {
@@ -4159,7 +4481,7 @@ type SnapshotsReply struct {
 
 func (x *SnapshotsReply) Reset() {
 	*x = SnapshotsReply{}
-	mi := &file_admin_proto_msgTypes[57]
+	mi := &file_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4171,7 +4493,7 @@ func (x *SnapshotsReply) String() string {
 func (*SnapshotsReply) ProtoMessage() {}
 
 func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[57]
+	mi := &file_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4184,7 +4506,7 @@ func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotsReply.ProtoReflect.Descriptor instead.
 func (*SnapshotsReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{57}
+	return file_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SnapshotsReply) GetSnapshots() []*Snapshot {
@@ -4212,7 +4534,7 @@ type CreateSnapshotRequest struct {
 
 func (x *CreateSnapshotRequest) Reset() {
 	*x = CreateSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[58]
+	mi := &file_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4546,7 @@ func (x *CreateSnapshotRequest) String() string {
 func (*CreateSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[58]
+	mi := &file_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4559,7 @@ func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{58}
+	return file_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CreateSnapshotRequest) GetName() string {
@@ -4270,7 +4592,7 @@ type RemoveSnapshotRequest struct {
 
 func (x *RemoveSnapshotRequest) Reset() {
 	*x = RemoveSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[59]
+	mi := &file_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4282,7 +4604,7 @@ func (x *RemoveSnapshotRequest) String() string {
 func (*RemoveSnapshotRequest) ProtoMessage() {}
 
 func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[59]
+	mi := &file_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4295,7 +4617,7 @@ func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{59}
+	return file_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RemoveSnapshotRequest) GetNumber() uint64 {
@@ -4313,7 +4635,7 @@ type RemoveSnapshotReply struct {
 
 func (x *RemoveSnapshotReply) Reset() {
 	*x = RemoveSnapshotReply{}
-	mi := &file_admin_proto_msgTypes[60]
+	mi := &file_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +4647,7 @@ func (x *RemoveSnapshotReply) String() string {
 func (*RemoveSnapshotReply) ProtoMessage() {}
 
 func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[60]
+	mi := &file_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +4660,7 @@ func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotReply.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{60}
+	return file_admin_proto_rawDescGZIP(), []int{66}
 }
 
 type DiffRequest struct {
@@ -4352,7 +4674,7 @@ type DiffRequest struct {
 
 func (x *DiffRequest) Reset() {
 	*x = DiffRequest{}
-	mi := &file_admin_proto_msgTypes[61]
+	mi := &file_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4364,7 +4686,7 @@ func (x *DiffRequest) String() string {
 func (*DiffRequest) ProtoMessage() {}
 
 func (x *DiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[61]
+	mi := &file_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4377,7 +4699,7 @@ func (x *DiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRequest.ProtoReflect.Descriptor instead.
 func (*DiffRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{61}
+	return file_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DiffRequest) GetTarget() *Target {
@@ -4410,7 +4732,7 @@ type DiffReply struct {
 
 func (x *DiffReply) Reset() {
 	*x = DiffReply{}
-	mi := &file_admin_proto_msgTypes[62]
+	mi := &file_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4422,7 +4744,7 @@ func (x *DiffReply) String() string {
 func (*DiffReply) ProtoMessage() {}
 
 func (x *DiffReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[62]
+	mi := &file_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4435,7 +4757,7 @@ func (x *DiffReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffReply.ProtoReflect.Descriptor instead.
 func (*DiffReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{62}
+	return file_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DiffReply) GetDifferences() []*Difference {
@@ -4456,7 +4778,7 @@ type Difference struct {
 
 func (x *Difference) Reset() {
 	*x = Difference{}
-	mi := &file_admin_proto_msgTypes[63]
+	mi := &file_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4790,7 @@ func (x *Difference) String() string {
 func (*Difference) ProtoMessage() {}
 
 func (x *Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[63]
+	mi := &file_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4803,7 @@ func (x *Difference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Difference.ProtoReflect.Descriptor instead.
 func (*Difference) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{63}
+	return file_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Difference) GetKind() string {
@@ -4515,7 +4837,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_admin_proto_msgTypes[64]
+	mi := &file_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4527,7 +4849,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[64]
+	mi := &file_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4540,7 +4862,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{64}
+	return file_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RestoreRequest) GetTarget() *Target {
@@ -4568,7 +4890,7 @@ type RestoreReply struct {
 
 func (x *RestoreReply) Reset() {
 	*x = RestoreReply{}
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4580,7 +4902,7 @@ func (x *RestoreReply) String() string {
 func (*RestoreReply) ProtoMessage() {}
 
 func (x *RestoreReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4593,7 +4915,7 @@ func (x *RestoreReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
 func (*RestoreReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RestoreReply) GetRestored() uint64 {
@@ -4627,7 +4949,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4639,7 +4961,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4652,7 +4974,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PurgeRequest) GetTarget() *Target {
@@ -4680,7 +5002,7 @@ type PurgeReply struct {
 
 func (x *PurgeReply) Reset() {
 	*x = PurgeReply{}
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4692,7 +5014,7 @@ func (x *PurgeReply) String() string {
 func (*PurgeReply) ProtoMessage() {}
 
 func (x *PurgeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4705,7 +5027,7 @@ func (x *PurgeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeReply.ProtoReflect.Descriptor instead.
 func (*PurgeReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PurgeReply) GetSnapshots() uint64 {
@@ -4739,7 +5061,7 @@ type FreeSpaceRequest struct {
 
 func (x *FreeSpaceRequest) Reset() {
 	*x = FreeSpaceRequest{}
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +5073,7 @@ func (x *FreeSpaceRequest) String() string {
 func (*FreeSpaceRequest) ProtoMessage() {}
 
 func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +5086,7 @@ func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceRequest.ProtoReflect.Descriptor instead.
 func (*FreeSpaceRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FreeSpaceRequest) GetKeepNanos() int64 {
@@ -4792,7 +5114,7 @@ type FreeSpaceReply struct {
 
 func (x *FreeSpaceReply) Reset() {
 	*x = FreeSpaceReply{}
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +5126,7 @@ func (x *FreeSpaceReply) String() string {
 func (*FreeSpaceReply) ProtoMessage() {}
 
 func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +5139,7 @@ func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceReply.ProtoReflect.Descriptor instead.
 func (*FreeSpaceReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FreeSpaceReply) GetSnapshots() uint64 {
@@ -4851,7 +5173,7 @@ type TrashRule struct {
 
 func (x *TrashRule) Reset() {
 	*x = TrashRule{}
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4863,7 +5185,7 @@ func (x *TrashRule) String() string {
 func (*TrashRule) ProtoMessage() {}
 
 func (x *TrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4876,7 +5198,7 @@ func (x *TrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRule.ProtoReflect.Descriptor instead.
 func (*TrashRule) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TrashRule) GetKeepSeconds() int64 {
@@ -4903,7 +5225,7 @@ type SetTrashRequest struct {
 
 func (x *SetTrashRequest) Reset() {
 	*x = SetTrashRequest{}
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4915,7 +5237,7 @@ func (x *SetTrashRequest) String() string {
 func (*SetTrashRequest) ProtoMessage() {}
 
 func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4928,7 +5250,7 @@ func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashRequest.ProtoReflect.Descriptor instead.
 func (*SetTrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SetTrashRequest) GetIno() uint64 {
@@ -4953,7 +5275,7 @@ type SetTrashReply struct {
 
 func (x *SetTrashReply) Reset() {
 	*x = SetTrashReply{}
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4965,7 +5287,7 @@ func (x *SetTrashReply) String() string {
 func (*SetTrashReply) ProtoMessage() {}
 
 func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4978,7 +5300,7 @@ func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashReply.ProtoReflect.Descriptor instead.
 func (*SetTrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_proto_rawDescGZIP(), []int{78}
 }
 
 type TrashRequest struct {
@@ -4990,7 +5312,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_admin_proto_msgTypes[73]
+	mi := &file_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5002,7 +5324,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[73]
+	mi := &file_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5015,7 +5337,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{73}
+	return file_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *TrashRequest) GetCookie() uint64 {
@@ -5036,7 +5358,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_admin_proto_msgTypes[74]
+	mi := &file_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +5370,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[74]
+	mi := &file_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +5383,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{74}
+	return file_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TrashReply) GetRule() *TrashRule {
@@ -5099,7 +5421,7 @@ type Trashed struct {
 
 func (x *Trashed) Reset() {
 	*x = Trashed{}
-	mi := &file_admin_proto_msgTypes[75]
+	mi := &file_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5433,7 @@ func (x *Trashed) String() string {
 func (*Trashed) ProtoMessage() {}
 
 func (x *Trashed) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[75]
+	mi := &file_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5446,7 @@ func (x *Trashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trashed.ProtoReflect.Descriptor instead.
 func (*Trashed) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{75}
+	return file_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Trashed) GetName() []byte {
@@ -5181,7 +5503,7 @@ type UntrashRequest struct {
 
 func (x *UntrashRequest) Reset() {
 	*x = UntrashRequest{}
-	mi := &file_admin_proto_msgTypes[76]
+	mi := &file_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5193,7 +5515,7 @@ func (x *UntrashRequest) String() string {
 func (*UntrashRequest) ProtoMessage() {}
 
 func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[76]
+	mi := &file_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5206,7 +5528,7 @@ func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashRequest.ProtoReflect.Descriptor instead.
 func (*UntrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{76}
+	return file_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *UntrashRequest) GetCookie() uint64 {
@@ -5235,7 +5557,7 @@ type UntrashReply struct {
 
 func (x *UntrashReply) Reset() {
 	*x = UntrashReply{}
-	mi := &file_admin_proto_msgTypes[77]
+	mi := &file_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5247,7 +5569,7 @@ func (x *UntrashReply) String() string {
 func (*UntrashReply) ProtoMessage() {}
 
 func (x *UntrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[77]
+	mi := &file_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5260,7 +5582,7 @@ func (x *UntrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashReply.ProtoReflect.Descriptor instead.
 func (*UntrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{77}
+	return file_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *UntrashReply) GetRestored() uint64 {
@@ -5307,7 +5629,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_admin_proto_msgTypes[78]
+	mi := &file_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5319,7 +5641,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[78]
+	mi := &file_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5332,7 +5654,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Quota) GetKind() Quota_Kind {
@@ -5403,7 +5725,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_admin_proto_msgTypes[79]
+	mi := &file_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5415,7 +5737,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[79]
+	mi := &file_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5428,7 +5750,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetQuotaRequest) GetKind() Quota_Kind {
@@ -5469,7 +5791,7 @@ type SetQuotaReply struct {
 
 func (x *SetQuotaReply) Reset() {
 	*x = SetQuotaReply{}
-	mi := &file_admin_proto_msgTypes[80]
+	mi := &file_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +5803,7 @@ func (x *SetQuotaReply) String() string {
 func (*SetQuotaReply) ProtoMessage() {}
 
 func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[80]
+	mi := &file_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +5816,7 @@ func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaReply.ProtoReflect.Descriptor instead.
 func (*SetQuotaReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SetQuotaReply) GetReady() bool {
@@ -5520,7 +5842,7 @@ type QuotasRequest struct {
 
 func (x *QuotasRequest) Reset() {
 	*x = QuotasRequest{}
-	mi := &file_admin_proto_msgTypes[81]
+	mi := &file_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5532,7 +5854,7 @@ func (x *QuotasRequest) String() string {
 func (*QuotasRequest) ProtoMessage() {}
 
 func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[81]
+	mi := &file_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5545,7 +5867,7 @@ func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasRequest.ProtoReflect.Descriptor instead.
 func (*QuotasRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *QuotasRequest) GetCommitted() bool {
@@ -5564,7 +5886,7 @@ type QuotasReply struct {
 
 func (x *QuotasReply) Reset() {
 	*x = QuotasReply{}
-	mi := &file_admin_proto_msgTypes[82]
+	mi := &file_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5576,7 +5898,7 @@ func (x *QuotasReply) String() string {
 func (*QuotasReply) ProtoMessage() {}
 
 func (x *QuotasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[82]
+	mi := &file_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5589,7 +5911,7 @@ func (x *QuotasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasReply.ProtoReflect.Descriptor instead.
 func (*QuotasReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *QuotasReply) GetQuotas() []*Quota {
@@ -5611,7 +5933,7 @@ type WatchReply_Row struct {
 
 func (x *WatchReply_Row) Reset() {
 	*x = WatchReply_Row{}
-	mi := &file_admin_proto_msgTypes[83]
+	mi := &file_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5623,7 +5945,7 @@ func (x *WatchReply_Row) String() string {
 func (*WatchReply_Row) ProtoMessage() {}
 
 func (x *WatchReply_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[83]
+	mi := &file_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5636,7 +5958,7 @@ func (x *WatchReply_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply_Row.ProtoReflect.Descriptor instead.
 func (*WatchReply_Row) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{5, 0}
+	return file_admin_proto_rawDescGZIP(), []int{11, 0}
 }
 
 func (x *WatchReply_Row) GetPath() []byte {
@@ -5687,7 +6009,7 @@ type WatchReply_Operation struct {
 
 func (x *WatchReply_Operation) Reset() {
 	*x = WatchReply_Operation{}
-	mi := &file_admin_proto_msgTypes[84]
+	mi := &file_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5699,7 +6021,7 @@ func (x *WatchReply_Operation) String() string {
 func (*WatchReply_Operation) ProtoMessage() {}
 
 func (x *WatchReply_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[84]
+	mi := &file_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5712,7 +6034,7 @@ func (x *WatchReply_Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply_Operation.ProtoReflect.Descriptor instead.
 func (*WatchReply_Operation) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{5, 1}
+	return file_admin_proto_rawDescGZIP(), []int{11, 1}
 }
 
 func (x *WatchReply_Operation) GetName() string {
@@ -5803,7 +6125,27 @@ var File_admin_proto protoreflect.FileDescriptor
 
 const file_admin_proto_rawDesc = "" +
 	"\n" +
-	"\vadmin.proto\x12\fdfs.admin.v1\"\x0e\n" +
+	"\vadmin.proto\x12\fdfs.admin.v1\"(\n" +
+	"\fEvictRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\"\f\n" +
+	"\n" +
+	"EvictReply\";\n" +
+	"\vMuteRequest\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
+	"\aseconds\x18\x02 \x01(\x03R\aseconds\"\v\n" +
+	"\tMuteReply\"f\n" +
+	"\x04Mute\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x03R\x05until\x124\n" +
+	"\areasons\x18\x03 \x03(\v2\x1a.dfs.admin.v1.HealthReasonR\areasons\"\xb6\x01\n" +
+	"\x05Space\x12!\n" +
+	"\fstored_bytes\x18\x01 \x01(\x04R\vstoredBytes\x12\x1f\n" +
+	"\vother_bytes\x18\x02 \x01(\x04R\n" +
+	"otherBytes\x12\x1d\n" +
+	"\n" +
+	"file_bytes\x18\x03 \x01(\x04R\tfileBytes\x12#\n" +
+	"\rhistory_bytes\x18\x04 \x01(\x04R\fhistoryBytes\x12%\n" +
+	"\x0ewritable_bytes\x18\x05 \x01(\x04R\rwritableBytes\"\x0e\n" +
 	"\fDisksRequest\"6\n" +
 	"\n" +
 	"DisksReply\x12(\n" +
@@ -5894,7 +6236,7 @@ const file_admin_proto_rawDesc = "" +
 	"mountpoint\x12\x1d\n" +
 	"\n" +
 	"name_bytes\x18\f \x01(\fR\tnameBytes\"\x0f\n" +
-	"\rStatusRequest\"\xa6\x06\n" +
+	"\rStatusRequest\"\xfb\x06\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -5924,7 +6266,9 @@ const file_admin_proto_rawDesc = "" +
 	"\abacklog\x18\x16 \x01(\v2\x15.dfs.admin.v1.BacklogR\abacklog\x12&\n" +
 	"\x04work\x18\x17 \x01(\v2\x12.dfs.admin.v1.WorkR\x04work\x12\x1d\n" +
 	"\n" +
-	"time_nanos\x18\x18 \x01(\x03R\ttimeNanos\"V\n" +
+	"time_nanos\x18\x18 \x01(\x03R\ttimeNanos\x12)\n" +
+	"\x05space\x18\x1e \x01(\v2\x13.dfs.admin.v1.SpaceR\x05space\x12(\n" +
+	"\x05mutes\x18\x1f \x03(\v2\x12.dfs.admin.v1.MuteR\x05mutes\"V\n" +
 	"\aBacklog\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\x04R\x06chunks\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1d\n" +
@@ -6279,7 +6623,7 @@ const file_admin_proto_rawDesc = "" +
 	"\rQuotasRequest\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\":\n" +
 	"\vQuotasReply\x12+\n" +
-	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\x9b\x10\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\x96\x11\n" +
 	"\x05Admin\x12@\n" +
 	"\x06Status\x12\x1b.dfs.admin.v1.StatusRequest\x1a\x19.dfs.admin.v1.StatusReply\x12=\n" +
 	"\x05Where\x12\x1a.dfs.admin.v1.WhereRequest\x1a\x18.dfs.admin.v1.WhereReply\x12=\n" +
@@ -6310,7 +6654,9 @@ const file_admin_proto_rawDesc = "" +
 	"\vRestartTurn\x12 .dfs.admin.v1.RestartTurnRequest\x1a\x1e.dfs.admin.v1.RestartTurnReply\x12=\n" +
 	"\x05Disks\x12\x1a.dfs.admin.v1.DisksRequest\x1a\x18.dfs.admin.v1.DisksReply\x12?\n" +
 	"\x05Watch\x12\x1a.dfs.admin.v1.WatchRequest\x1a\x18.dfs.admin.v1.WatchReply0\x01\x12F\n" +
-	"\bPageLink\x12\x1d.dfs.admin.v1.PageLinkRequest\x1a\x1b.dfs.admin.v1.PageLinkReplyB\x13Z\x11dfs/proto/adminpbb\x06proto3"
+	"\bPageLink\x12\x1d.dfs.admin.v1.PageLinkRequest\x1a\x1b.dfs.admin.v1.PageLinkReply\x12=\n" +
+	"\x05Evict\x12\x1a.dfs.admin.v1.EvictRequest\x1a\x18.dfs.admin.v1.EvictReply\x12:\n" +
+	"\x04Mute\x12\x19.dfs.admin.v1.MuteRequest\x1a\x17.dfs.admin.v1.MuteReplyB\x13Z\x11dfs/proto/adminpbb\x06proto3"
 
 var (
 	file_admin_proto_rawDescOnce sync.Once
@@ -6325,201 +6671,214 @@ func file_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
+var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
 var file_admin_proto_goTypes = []any{
 	(SetServerRequest_Change)(0),  // 0: dfs.admin.v1.SetServerRequest.Change
 	(ControlJobRequest_Change)(0), // 1: dfs.admin.v1.ControlJobRequest.Change
 	(Quota_Kind)(0),               // 2: dfs.admin.v1.Quota.Kind
-	(*DisksRequest)(nil),          // 3: dfs.admin.v1.DisksRequest
-	(*DisksReply)(nil),            // 4: dfs.admin.v1.DisksReply
-	(*Disk)(nil),                  // 5: dfs.admin.v1.Disk
-	(*Work)(nil),                  // 6: dfs.admin.v1.Work
-	(*WatchRequest)(nil),          // 7: dfs.admin.v1.WatchRequest
-	(*WatchReply)(nil),            // 8: dfs.admin.v1.WatchReply
-	(*PageLinkRequest)(nil),       // 9: dfs.admin.v1.PageLinkRequest
-	(*PageLinkReply)(nil),         // 10: dfs.admin.v1.PageLinkReply
-	(*RestartTurnRequest)(nil),    // 11: dfs.admin.v1.RestartTurnRequest
-	(*RestartTurnReply)(nil),      // 12: dfs.admin.v1.RestartTurnReply
-	(*LocksRequest)(nil),          // 13: dfs.admin.v1.LocksRequest
-	(*LocksReply)(nil),            // 14: dfs.admin.v1.LocksReply
-	(*Lock)(nil),                  // 15: dfs.admin.v1.Lock
-	(*StatusRequest)(nil),         // 16: dfs.admin.v1.StatusRequest
-	(*StatusReply)(nil),           // 17: dfs.admin.v1.StatusReply
-	(*Backlog)(nil),               // 18: dfs.admin.v1.Backlog
-	(*Repair)(nil),                // 19: dfs.admin.v1.Repair
-	(*HealthReason)(nil),          // 20: dfs.admin.v1.HealthReason
-	(*Master)(nil),                // 21: dfs.admin.v1.Master
-	(*Server)(nil),                // 22: dfs.admin.v1.Server
-	(*Group)(nil),                 // 23: dfs.admin.v1.Group
-	(*Session)(nil),               // 24: dfs.admin.v1.Session
-	(*WhereRequest)(nil),          // 25: dfs.admin.v1.WhereRequest
-	(*WhereReply)(nil),            // 26: dfs.admin.v1.WhereReply
-	(*WhereExtent)(nil),           // 27: dfs.admin.v1.WhereExtent
-	(*WhereFragment)(nil),         // 28: dfs.admin.v1.WhereFragment
-	(*Question)(nil),              // 29: dfs.admin.v1.Question
-	(*AddMasterRequest)(nil),      // 30: dfs.admin.v1.AddMasterRequest
-	(*AddMasterReply)(nil),        // 31: dfs.admin.v1.AddMasterReply
-	(*RemoveMasterRequest)(nil),   // 32: dfs.admin.v1.RemoveMasterRequest
-	(*RemoveMasterReply)(nil),     // 33: dfs.admin.v1.RemoveMasterReply
-	(*SetServerRequest)(nil),      // 34: dfs.admin.v1.SetServerRequest
-	(*SetServerReply)(nil),        // 35: dfs.admin.v1.SetServerReply
-	(*TransferLeaderRequest)(nil), // 36: dfs.admin.v1.TransferLeaderRequest
-	(*TransferLeaderReply)(nil),   // 37: dfs.admin.v1.TransferLeaderReply
-	(*ConfigRequest)(nil),         // 38: dfs.admin.v1.ConfigRequest
-	(*ConfigReply)(nil),           // 39: dfs.admin.v1.ConfigReply
-	(*Setting)(nil),               // 40: dfs.admin.v1.Setting
-	(*SetConfigRequest)(nil),      // 41: dfs.admin.v1.SetConfigRequest
-	(*SetConfigReply)(nil),        // 42: dfs.admin.v1.SetConfigReply
-	(*BackupRequest)(nil),         // 43: dfs.admin.v1.BackupRequest
-	(*BackupPart)(nil),            // 44: dfs.admin.v1.BackupPart
-	(*CheckRequest)(nil),          // 45: dfs.admin.v1.CheckRequest
-	(*CheckReply)(nil),            // 46: dfs.admin.v1.CheckReply
-	(*Finding)(nil),               // 47: dfs.admin.v1.Finding
-	(*DrillRequest)(nil),          // 48: dfs.admin.v1.DrillRequest
-	(*DrillReply)(nil),            // 49: dfs.admin.v1.DrillReply
-	(*JobsRequest)(nil),           // 50: dfs.admin.v1.JobsRequest
-	(*JobsReply)(nil),             // 51: dfs.admin.v1.JobsReply
-	(*Job)(nil),                   // 52: dfs.admin.v1.Job
-	(*StartJobRequest)(nil),       // 53: dfs.admin.v1.StartJobRequest
-	(*StartJobReply)(nil),         // 54: dfs.admin.v1.StartJobReply
-	(*ControlJobRequest)(nil),     // 55: dfs.admin.v1.ControlJobRequest
-	(*ControlJobReply)(nil),       // 56: dfs.admin.v1.ControlJobReply
-	(*Target)(nil),                // 57: dfs.admin.v1.Target
-	(*Snapshot)(nil),              // 58: dfs.admin.v1.Snapshot
-	(*SnapshotsRequest)(nil),      // 59: dfs.admin.v1.SnapshotsRequest
-	(*SnapshotsReply)(nil),        // 60: dfs.admin.v1.SnapshotsReply
-	(*CreateSnapshotRequest)(nil), // 61: dfs.admin.v1.CreateSnapshotRequest
-	(*RemoveSnapshotRequest)(nil), // 62: dfs.admin.v1.RemoveSnapshotRequest
-	(*RemoveSnapshotReply)(nil),   // 63: dfs.admin.v1.RemoveSnapshotReply
-	(*DiffRequest)(nil),           // 64: dfs.admin.v1.DiffRequest
-	(*DiffReply)(nil),             // 65: dfs.admin.v1.DiffReply
-	(*Difference)(nil),            // 66: dfs.admin.v1.Difference
-	(*RestoreRequest)(nil),        // 67: dfs.admin.v1.RestoreRequest
-	(*RestoreReply)(nil),          // 68: dfs.admin.v1.RestoreReply
-	(*PurgeRequest)(nil),          // 69: dfs.admin.v1.PurgeRequest
-	(*PurgeReply)(nil),            // 70: dfs.admin.v1.PurgeReply
-	(*FreeSpaceRequest)(nil),      // 71: dfs.admin.v1.FreeSpaceRequest
-	(*FreeSpaceReply)(nil),        // 72: dfs.admin.v1.FreeSpaceReply
-	(*TrashRule)(nil),             // 73: dfs.admin.v1.TrashRule
-	(*SetTrashRequest)(nil),       // 74: dfs.admin.v1.SetTrashRequest
-	(*SetTrashReply)(nil),         // 75: dfs.admin.v1.SetTrashReply
-	(*TrashRequest)(nil),          // 76: dfs.admin.v1.TrashRequest
-	(*TrashReply)(nil),            // 77: dfs.admin.v1.TrashReply
-	(*Trashed)(nil),               // 78: dfs.admin.v1.Trashed
-	(*UntrashRequest)(nil),        // 79: dfs.admin.v1.UntrashRequest
-	(*UntrashReply)(nil),          // 80: dfs.admin.v1.UntrashReply
-	(*Quota)(nil),                 // 81: dfs.admin.v1.Quota
-	(*SetQuotaRequest)(nil),       // 82: dfs.admin.v1.SetQuotaRequest
-	(*SetQuotaReply)(nil),         // 83: dfs.admin.v1.SetQuotaReply
-	(*QuotasRequest)(nil),         // 84: dfs.admin.v1.QuotasRequest
-	(*QuotasReply)(nil),           // 85: dfs.admin.v1.QuotasReply
-	(*WatchReply_Row)(nil),        // 86: dfs.admin.v1.WatchReply.Row
-	(*WatchReply_Operation)(nil),  // 87: dfs.admin.v1.WatchReply.Operation
+	(*EvictRequest)(nil),          // 3: dfs.admin.v1.EvictRequest
+	(*EvictReply)(nil),            // 4: dfs.admin.v1.EvictReply
+	(*MuteRequest)(nil),           // 5: dfs.admin.v1.MuteRequest
+	(*MuteReply)(nil),             // 6: dfs.admin.v1.MuteReply
+	(*Mute)(nil),                  // 7: dfs.admin.v1.Mute
+	(*Space)(nil),                 // 8: dfs.admin.v1.Space
+	(*DisksRequest)(nil),          // 9: dfs.admin.v1.DisksRequest
+	(*DisksReply)(nil),            // 10: dfs.admin.v1.DisksReply
+	(*Disk)(nil),                  // 11: dfs.admin.v1.Disk
+	(*Work)(nil),                  // 12: dfs.admin.v1.Work
+	(*WatchRequest)(nil),          // 13: dfs.admin.v1.WatchRequest
+	(*WatchReply)(nil),            // 14: dfs.admin.v1.WatchReply
+	(*PageLinkRequest)(nil),       // 15: dfs.admin.v1.PageLinkRequest
+	(*PageLinkReply)(nil),         // 16: dfs.admin.v1.PageLinkReply
+	(*RestartTurnRequest)(nil),    // 17: dfs.admin.v1.RestartTurnRequest
+	(*RestartTurnReply)(nil),      // 18: dfs.admin.v1.RestartTurnReply
+	(*LocksRequest)(nil),          // 19: dfs.admin.v1.LocksRequest
+	(*LocksReply)(nil),            // 20: dfs.admin.v1.LocksReply
+	(*Lock)(nil),                  // 21: dfs.admin.v1.Lock
+	(*StatusRequest)(nil),         // 22: dfs.admin.v1.StatusRequest
+	(*StatusReply)(nil),           // 23: dfs.admin.v1.StatusReply
+	(*Backlog)(nil),               // 24: dfs.admin.v1.Backlog
+	(*Repair)(nil),                // 25: dfs.admin.v1.Repair
+	(*HealthReason)(nil),          // 26: dfs.admin.v1.HealthReason
+	(*Master)(nil),                // 27: dfs.admin.v1.Master
+	(*Server)(nil),                // 28: dfs.admin.v1.Server
+	(*Group)(nil),                 // 29: dfs.admin.v1.Group
+	(*Session)(nil),               // 30: dfs.admin.v1.Session
+	(*WhereRequest)(nil),          // 31: dfs.admin.v1.WhereRequest
+	(*WhereReply)(nil),            // 32: dfs.admin.v1.WhereReply
+	(*WhereExtent)(nil),           // 33: dfs.admin.v1.WhereExtent
+	(*WhereFragment)(nil),         // 34: dfs.admin.v1.WhereFragment
+	(*Question)(nil),              // 35: dfs.admin.v1.Question
+	(*AddMasterRequest)(nil),      // 36: dfs.admin.v1.AddMasterRequest
+	(*AddMasterReply)(nil),        // 37: dfs.admin.v1.AddMasterReply
+	(*RemoveMasterRequest)(nil),   // 38: dfs.admin.v1.RemoveMasterRequest
+	(*RemoveMasterReply)(nil),     // 39: dfs.admin.v1.RemoveMasterReply
+	(*SetServerRequest)(nil),      // 40: dfs.admin.v1.SetServerRequest
+	(*SetServerReply)(nil),        // 41: dfs.admin.v1.SetServerReply
+	(*TransferLeaderRequest)(nil), // 42: dfs.admin.v1.TransferLeaderRequest
+	(*TransferLeaderReply)(nil),   // 43: dfs.admin.v1.TransferLeaderReply
+	(*ConfigRequest)(nil),         // 44: dfs.admin.v1.ConfigRequest
+	(*ConfigReply)(nil),           // 45: dfs.admin.v1.ConfigReply
+	(*Setting)(nil),               // 46: dfs.admin.v1.Setting
+	(*SetConfigRequest)(nil),      // 47: dfs.admin.v1.SetConfigRequest
+	(*SetConfigReply)(nil),        // 48: dfs.admin.v1.SetConfigReply
+	(*BackupRequest)(nil),         // 49: dfs.admin.v1.BackupRequest
+	(*BackupPart)(nil),            // 50: dfs.admin.v1.BackupPart
+	(*CheckRequest)(nil),          // 51: dfs.admin.v1.CheckRequest
+	(*CheckReply)(nil),            // 52: dfs.admin.v1.CheckReply
+	(*Finding)(nil),               // 53: dfs.admin.v1.Finding
+	(*DrillRequest)(nil),          // 54: dfs.admin.v1.DrillRequest
+	(*DrillReply)(nil),            // 55: dfs.admin.v1.DrillReply
+	(*JobsRequest)(nil),           // 56: dfs.admin.v1.JobsRequest
+	(*JobsReply)(nil),             // 57: dfs.admin.v1.JobsReply
+	(*Job)(nil),                   // 58: dfs.admin.v1.Job
+	(*StartJobRequest)(nil),       // 59: dfs.admin.v1.StartJobRequest
+	(*StartJobReply)(nil),         // 60: dfs.admin.v1.StartJobReply
+	(*ControlJobRequest)(nil),     // 61: dfs.admin.v1.ControlJobRequest
+	(*ControlJobReply)(nil),       // 62: dfs.admin.v1.ControlJobReply
+	(*Target)(nil),                // 63: dfs.admin.v1.Target
+	(*Snapshot)(nil),              // 64: dfs.admin.v1.Snapshot
+	(*SnapshotsRequest)(nil),      // 65: dfs.admin.v1.SnapshotsRequest
+	(*SnapshotsReply)(nil),        // 66: dfs.admin.v1.SnapshotsReply
+	(*CreateSnapshotRequest)(nil), // 67: dfs.admin.v1.CreateSnapshotRequest
+	(*RemoveSnapshotRequest)(nil), // 68: dfs.admin.v1.RemoveSnapshotRequest
+	(*RemoveSnapshotReply)(nil),   // 69: dfs.admin.v1.RemoveSnapshotReply
+	(*DiffRequest)(nil),           // 70: dfs.admin.v1.DiffRequest
+	(*DiffReply)(nil),             // 71: dfs.admin.v1.DiffReply
+	(*Difference)(nil),            // 72: dfs.admin.v1.Difference
+	(*RestoreRequest)(nil),        // 73: dfs.admin.v1.RestoreRequest
+	(*RestoreReply)(nil),          // 74: dfs.admin.v1.RestoreReply
+	(*PurgeRequest)(nil),          // 75: dfs.admin.v1.PurgeRequest
+	(*PurgeReply)(nil),            // 76: dfs.admin.v1.PurgeReply
+	(*FreeSpaceRequest)(nil),      // 77: dfs.admin.v1.FreeSpaceRequest
+	(*FreeSpaceReply)(nil),        // 78: dfs.admin.v1.FreeSpaceReply
+	(*TrashRule)(nil),             // 79: dfs.admin.v1.TrashRule
+	(*SetTrashRequest)(nil),       // 80: dfs.admin.v1.SetTrashRequest
+	(*SetTrashReply)(nil),         // 81: dfs.admin.v1.SetTrashReply
+	(*TrashRequest)(nil),          // 82: dfs.admin.v1.TrashRequest
+	(*TrashReply)(nil),            // 83: dfs.admin.v1.TrashReply
+	(*Trashed)(nil),               // 84: dfs.admin.v1.Trashed
+	(*UntrashRequest)(nil),        // 85: dfs.admin.v1.UntrashRequest
+	(*UntrashReply)(nil),          // 86: dfs.admin.v1.UntrashReply
+	(*Quota)(nil),                 // 87: dfs.admin.v1.Quota
+	(*SetQuotaRequest)(nil),       // 88: dfs.admin.v1.SetQuotaRequest
+	(*SetQuotaReply)(nil),         // 89: dfs.admin.v1.SetQuotaReply
+	(*QuotasRequest)(nil),         // 90: dfs.admin.v1.QuotasRequest
+	(*QuotasReply)(nil),           // 91: dfs.admin.v1.QuotasReply
+	(*WatchReply_Row)(nil),        // 92: dfs.admin.v1.WatchReply.Row
+	(*WatchReply_Operation)(nil),  // 93: dfs.admin.v1.WatchReply.Operation
 }
 var file_admin_proto_depIdxs = []int32{
-	5,  // 0: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
-	57, // 1: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
-	24, // 2: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
-	86, // 3: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
-	87, // 4: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
-	15, // 5: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
-	20, // 6: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
-	21, // 7: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
-	22, // 8: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
-	23, // 9: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
-	24, // 10: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
-	19, // 11: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
-	18, // 12: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
-	6,  // 13: dfs.admin.v1.StatusReply.work:type_name -> dfs.admin.v1.Work
-	6,  // 14: dfs.admin.v1.Session.work:type_name -> dfs.admin.v1.Work
-	27, // 15: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
-	28, // 16: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
-	25, // 17: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
-	59, // 18: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
-	76, // 19: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
-	79, // 20: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
-	84, // 21: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
-	0,  // 22: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
-	40, // 23: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
-	47, // 24: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
-	52, // 25: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
-	1,  // 26: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
-	58, // 27: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
-	57, // 28: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
-	66, // 29: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
-	57, // 30: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
-	57, // 31: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
-	73, // 32: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
-	73, // 33: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
-	78, // 34: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
-	2,  // 35: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
-	2,  // 36: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
-	81, // 37: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
-	81, // 38: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
-	6,  // 39: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
-	16, // 40: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	25, // 41: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	13, // 42: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	30, // 43: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	32, // 44: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	34, // 45: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	36, // 46: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	38, // 47: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	41, // 48: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	43, // 49: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	50, // 50: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	53, // 51: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	55, // 52: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	48, // 53: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	45, // 54: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	59, // 55: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
-	61, // 56: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
-	62, // 57: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
-	64, // 58: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
-	67, // 59: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
-	69, // 60: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
-	71, // 61: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
-	74, // 62: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
-	82, // 63: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
-	84, // 64: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
-	11, // 65: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
-	3,  // 66: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
-	7,  // 67: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
-	9,  // 68: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
-	17, // 69: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	26, // 70: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	14, // 71: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	31, // 72: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	33, // 73: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	35, // 74: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	37, // 75: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	39, // 76: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	42, // 77: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	44, // 78: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	51, // 79: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	54, // 80: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	56, // 81: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	49, // 82: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	46, // 83: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	60, // 84: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
-	58, // 85: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
-	63, // 86: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
-	65, // 87: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
-	68, // 88: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
-	70, // 89: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
-	72, // 90: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
-	75, // 91: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
-	83, // 92: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
-	85, // 93: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
-	12, // 94: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
-	4,  // 95: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
-	8,  // 96: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
-	10, // 97: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
-	69, // [69:98] is the sub-list for method output_type
-	40, // [40:69] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	26, // 0: dfs.admin.v1.Mute.reasons:type_name -> dfs.admin.v1.HealthReason
+	11, // 1: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
+	63, // 2: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
+	30, // 3: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
+	92, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
+	93, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
+	21, // 6: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
+	26, // 7: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
+	27, // 8: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
+	28, // 9: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
+	29, // 10: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
+	30, // 11: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
+	25, // 12: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
+	24, // 13: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
+	12, // 14: dfs.admin.v1.StatusReply.work:type_name -> dfs.admin.v1.Work
+	8,  // 15: dfs.admin.v1.StatusReply.space:type_name -> dfs.admin.v1.Space
+	7,  // 16: dfs.admin.v1.StatusReply.mutes:type_name -> dfs.admin.v1.Mute
+	12, // 17: dfs.admin.v1.Session.work:type_name -> dfs.admin.v1.Work
+	33, // 18: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
+	34, // 19: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
+	31, // 20: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
+	65, // 21: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
+	82, // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
+	85, // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
+	90, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
+	0,  // 25: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
+	46, // 26: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
+	53, // 27: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
+	58, // 28: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
+	1,  // 29: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
+	64, // 30: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
+	63, // 31: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
+	72, // 32: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
+	63, // 33: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
+	63, // 34: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
+	79, // 35: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
+	79, // 36: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
+	84, // 37: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
+	2,  // 38: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	2,  // 39: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	87, // 40: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	87, // 41: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	12, // 42: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
+	22, // 43: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	31, // 44: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	19, // 45: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	36, // 46: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	38, // 47: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	40, // 48: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	42, // 49: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	44, // 50: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	47, // 51: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	49, // 52: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	56, // 53: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	59, // 54: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	61, // 55: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	54, // 56: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	51, // 57: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	65, // 58: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	67, // 59: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	68, // 60: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	70, // 61: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	73, // 62: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	75, // 63: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	77, // 64: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	80, // 65: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	88, // 66: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	90, // 67: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	17, // 68: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
+	9,  // 69: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
+	13, // 70: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
+	15, // 71: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
+	3,  // 72: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
+	5,  // 73: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
+	23, // 74: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	32, // 75: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	20, // 76: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	37, // 77: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	39, // 78: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	41, // 79: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	43, // 80: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	45, // 81: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	48, // 82: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	50, // 83: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	57, // 84: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	60, // 85: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	62, // 86: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	55, // 87: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	52, // 88: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	66, // 89: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	64, // 90: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	69, // 91: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	71, // 92: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	74, // 93: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	76, // 94: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	78, // 95: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	81, // 96: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	89, // 97: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	91, // 98: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	18, // 99: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
+	10, // 100: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
+	14, // 101: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
+	16, // 102: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
+	4,  // 103: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
+	6,  // 104: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
+	74, // [74:105] is the sub-list for method output_type
+	43, // [43:74] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
@@ -6527,23 +6886,23 @@ func file_admin_proto_init() {
 	if File_admin_proto != nil {
 		return
 	}
-	file_admin_proto_msgTypes[26].OneofWrappers = []any{
+	file_admin_proto_msgTypes[32].OneofWrappers = []any{
 		(*Question_Where)(nil),
 		(*Question_Snapshots)(nil),
 		(*Question_Trash)(nil),
 		(*Question_Untrash)(nil),
 		(*Question_Quotas)(nil),
 	}
-	file_admin_proto_msgTypes[79].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[83].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[84].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[85].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[89].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[90].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_proto_rawDesc), len(file_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   85,
+			NumMessages:   91,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

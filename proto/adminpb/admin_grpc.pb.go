@@ -50,6 +50,8 @@ const (
 	Admin_Disks_FullMethodName          = "/dfs.admin.v1.Admin/Disks"
 	Admin_Watch_FullMethodName          = "/dfs.admin.v1.Admin/Watch"
 	Admin_PageLink_FullMethodName       = "/dfs.admin.v1.Admin/PageLink"
+	Admin_Evict_FullMethodName          = "/dfs.admin.v1.Admin/Evict"
+	Admin_Mute_FullMethodName           = "/dfs.admin.v1.Admin/Mute"
 )
 
 // AdminClient is the client API for Admin service.
@@ -104,6 +106,10 @@ type AdminClient interface {
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchReply], error)
 	// PageLink makes a link that logs a browser in to the page of this master, once. It needs no leader.
 	PageLink(ctx context.Context, in *PageLinkRequest, opts ...grpc.CallOption) (*PageLinkReply, error)
+	// Evict ends the session of a client.
+	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictReply, error)
+	// Mute keeps the warnings and notes with a code out of the health for a while.
+	Mute(ctx context.Context, in *MuteRequest, opts ...grpc.CallOption) (*MuteReply, error)
 }
 
 type adminClient struct {
@@ -449,6 +455,26 @@ func (c *adminClient) PageLink(ctx context.Context, in *PageLinkRequest, opts ..
 	return out, nil
 }
 
+func (c *adminClient) Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EvictReply)
+	err := c.cc.Invoke(ctx, Admin_Evict_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Mute(ctx context.Context, in *MuteRequest, opts ...grpc.CallOption) (*MuteReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MuteReply)
+	err := c.cc.Invoke(ctx, Admin_Mute_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -501,6 +527,10 @@ type AdminServer interface {
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchReply]) error
 	// PageLink makes a link that logs a browser in to the page of this master, once. It needs no leader.
 	PageLink(context.Context, *PageLinkRequest) (*PageLinkReply, error)
+	// Evict ends the session of a client.
+	Evict(context.Context, *EvictRequest) (*EvictReply, error)
+	// Mute keeps the warnings and notes with a code out of the health for a while.
+	Mute(context.Context, *MuteRequest) (*MuteReply, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -597,6 +627,12 @@ func (UnimplementedAdminServer) Watch(*WatchRequest, grpc.ServerStreamingServer[
 }
 func (UnimplementedAdminServer) PageLink(context.Context, *PageLinkRequest) (*PageLinkReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method PageLink not implemented")
+}
+func (UnimplementedAdminServer) Evict(context.Context, *EvictRequest) (*EvictReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Evict not implemented")
+}
+func (UnimplementedAdminServer) Mute(context.Context, *MuteRequest) (*MuteReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Mute not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -1106,6 +1142,42 @@ func _Admin_PageLink_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_Evict_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EvictRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Evict(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Evict_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Evict(ctx, req.(*EvictRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Mute_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MuteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Mute(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Mute_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Mute(ctx, req.(*MuteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1208,6 +1280,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PageLink",
 			Handler:    _Admin_PageLink_Handler,
+		},
+		{
+			MethodName: "Evict",
+			Handler:    _Admin_Evict_Handler,
+		},
+		{
+			MethodName: "Mute",
+			Handler:    _Admin_Mute_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

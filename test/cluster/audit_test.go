@@ -145,6 +145,18 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 		call("Drill", "drill of 1s without chunk-1", func(ctx context.Context) error {
 			return errorOf(a.Drill(ctx, &adminpb.DrillRequest{Server: "chunk-1", Nanos: int64(time.Second)}))
 		})
+		call("Mute", "SERVER_SLOW: mute for 1m0s", func(ctx context.Context) error {
+			return errorOf(a.Mute(ctx, &adminpb.MuteRequest{Code: "SERVER_SLOW", Seconds: 60}))
+		})
+		evicted := c.dialNow()
+		defer evicted.Close()
+		call("Evict", "test:/test: evict", func(ctx context.Context) error {
+			st, err := a.Status(ctx, &adminpb.StatusRequest{})
+			for _, s := range st.GetSessions() {
+				err = errors.Join(err, errorOf(a.Evict(ctx, &adminpb.EvictRequest{Session: s.Id})))
+			}
+			return err
+		})
 		call("TransferLeader", "master-2 leads", func(ctx context.Context) error {
 			return errorOf(a.TransferLeader(ctx, &adminpb.TransferLeaderRequest{Name: "master-2"}))
 		})

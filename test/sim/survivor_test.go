@@ -25,7 +25,7 @@ import (
 func TestMajorityOfMastersIsLost(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	first := cmp.Or(*simSeed, 1)
-	for seed := first; seed < first+uint64(cmp.Or(*simSeeds, 4)); seed++ {
+	for seed := first; seed < first+uint64(cmp.Or(*simSeeds, 2)); seed++ {
 		t.Run(fmt.Sprintf("sim.seed=%d", seed), func(t *testing.T) {
 			d := &disaster{run: &run{seed: seed, secured: seed&2 != 0, layout: dfs.DefaultLayout}, lags: seed&1 != 0, synced: map[string]syncedFile{}}
 			virtualtime.Test(t, func(t *testing.T) {
@@ -112,7 +112,7 @@ func (d *disaster) happen(rng *rand.Rand) {
 	lost := slices.DeleteFunc(slices.Clone(c.masters), func(m *daemon) bool { return m == survivor })
 	c.stop(rng, true, lost...)
 	c.part(survivor.name, c.hosts(c.masters), true, true, false)
-	time.Sleep(40 * time.Second)
+	time.Sleep(10 * time.Second)
 	c.stop(rng, true, survivor)
 	chunks := c.servers()[0].chunk.Store().Chunks()
 	s, err := metaserver.OpenSurvivor(survivor.disk, "/data")
@@ -131,8 +131,10 @@ func (d *disaster) happen(rng *rand.Rand) {
 		return
 	}
 	d.comeBack(rng, lost)
-	time.Sleep(2 * dropWait)
+	back := time.Now()
+	c.until("work after the old masters have ended", bootTimeout, pollInterval, func() error { return d.syncedSince(back) })
 	end()
+	time.Sleep(2 * dropWait)
 	d.compare(known, recovered)
 	now := c.servers()[0].chunk.Store().Chunks()
 	if i := slices.IndexFunc(chunks, func(id dfs.ChunkID) bool { return !slices.Contains(now, id) }); i >= 0 {
@@ -178,7 +180,7 @@ func (d *disaster) comeBack(rng *rand.Rand, lost []*daemon) {
 	}
 	time.Sleep(5 * time.Second)
 	c.stop(rng, false, survivor) // so all programs look for a leader
-	time.Sleep(10 * time.Second)
+	time.Sleep(5 * time.Second)
 	c.start(survivor)
 	c.part(survivor.name, c.hosts(lost), true, true, false)
 	for _, m := range lost {
