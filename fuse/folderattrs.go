@@ -66,6 +66,15 @@ func (f *folderAttrs) noteReply(a *dfs.Attr, thread uint32, certain bool, valid 
 
 func isOver(t time.Time) bool { return t.IsZero() || time.Now().After(t) }
 
+// lastPermissions returns those of the last reply about a folder that the kernel knows.
+func (f *folderAttrs) lastPermissions(ino dfs.Ino) (permissions [3]uint32, known bool) {
+	s := f.stripe(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r, known := s.of[ino]
+	return r.permissions, known
+}
+
 // withhold lets the kernel keep no reply about a folder for a while.
 func (f *folderAttrs) withhold(ino dfs.Ino, d time.Duration) {
 	s := f.stripe(ino)

@@ -32,6 +32,9 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 	} else {
 		attr, err = fs.client.GetAttr(r, fs.ino(node))
 	}
+	if removed, is := fs.removedFolder(node, err); is {
+		return removed, 0, nil
+	}
 	if err != nil || isStandIn(node) {
 		return attr, 0, err
 	}

@@ -60,7 +60,7 @@ func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, add f
 	p.limit = max(1, min(p.limit, direntsMax))
 	err := fs.fill(r, fs.cred(&input.InHeader), ino, &p)
 	if err != nil && p.added == 0 {
-		return r.status(err)
+		return r.status(fs.orRemoved(input.NodeId, err, dfs.ENOENT))
 	}
 	if keep {
 		fs.endList(ino, input.Offset == 0, p.added == 0, p.lease)

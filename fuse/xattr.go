@@ -48,7 +48,7 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 		fs.invalidateAttr(ino)
 	}
 	if err != nil {
-		return 0, r.status(err)
+		return 0, r.status(fs.orRemoved(header.NodeId, err, dfs.ENODATA))
 	}
 	return fitXattr(dest, value)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"testing"
 	"time"
@@ -49,6 +50,33 @@ func TestFolderThatAnotherMountHasMovedCanBeMovedOn(t *testing.T) {
 	}
 }
 
+func TestFolderThatAnotherMountHasRemovedIsEmpty(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	name := filepath.Join(c.mount(t).dir, "removed")
+	mkdir(t, name)
+	f, err := os.Open(name)
+	must(t, err)
+	defer f.Close()
+	b := c.mount(t)
+	must(t, unix.Rmdir(filepath.Join(b.dir, "removed")))
+	must(t, b.umount(time.Minute))
+	must(t, eventually(time.Minute, "the masters to free the folder", func() error {
+		if s, err := c.status(time.Minute); err != nil || s.Orphans > 0 {
+			return fmt.Errorf("%d orphans, %w", s.Orphans, err)
+		}
+		return nil
+	}))
+	var st unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Nlink != 0 || st.Mode != unix.S_IFDIR|0o755 {
+		t.Errorf("fstat: mode %o, %d links, %v", st.Mode, st.Nlink, err)
+	}
+	_, listed := unix.Getdents(int(f.Fd()), make([]byte, 1024))
+	if made := unix.Mkdirat(int(f.Fd()), "new", 0o755); !errors.Is(listed, unix.ENOENT) || !errors.Is(made, unix.ENOENT) {
+		t.Errorf("getdents: %v; mkdir: %v; want ENOENT", listed, made)
+	}
+}
+
 func TestLookupThatTimesOutKeepsTheMountsBelow(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, options{masters: 1})
@@ -60,6 +88,9 @@ func TestLookupThatTimesOutKeepsTheMountsBelow(t *testing.T) {
 	defer func() { _ = unix.Unmount(folder, unix.MNT_DETACH) }()
 	must(t, unix.Mount(b.log, file, "", unix.MS_BIND, ""))
 	defer func() { _ = unix.Unmount(file, unix.MNT_DETACH) }()
+	failedLookups := func() string {
+		return string(regexp.MustCompile(`errors_total\{op="lookup"\} \d+`).Find(a.metrics(t)))
+	}
 	runtime.LockOSThread()
 	for _, name := range []string{folder, file} {
 		// The mount then has the attributes of app, and not those of the name.
@@ -68,15 +99,15 @@ func TestLookupThatTimesOutKeepsTheMountsBelow(t *testing.T) {
 			if err := errors.Join(os.Chmod(filepath.Join(b.dir, "app", filepath.Base(name)), 0o755), os.Chmod(filepath.Join(b.dir, "app"), 0o755), unix.Stat(a.dir+"/app/.", &st)); err != nil {
 				return err
 			}
-			before := a.requests(t, "lookup")
+			before := failedLookups()
 			c.pause(t)
 			_, err := os.Stat(name) // it repeats an interrupted call
 			c.resume(t)
 			if err != nil && !errors.Is(err, unix.ETIMEDOUT) && !errors.Is(err, unix.ENOMEM) {
 				t.Fatalf("stat of %s: %v", name, err)
 			}
-			if err == nil || a.requests(t, "lookup") == before {
-				return fmt.Errorf("stat: %v, after %d lookups", err, a.requests(t, "lookup")-before)
+			if err == nil || failedLookups() == before {
+				return errors.Join(errors.New("none has failed"), err)
 			}
 			return nil
 		}))

@@ -18,11 +18,14 @@ func TestStatxWithTheTimeOfBirthIsCached(t *testing.T) {
 	m := shared.get(t).mount(t)
 	name := filepath.Join(m.dir, t.Name())
 	must(t, writeSynced(name, []byte("x")))
+	f, err := os.Open(name) // a lookup would bring attributes too
+	must(t, err)
+	defer f.Close()
 	const times = 1000
 	before := m.requests(t, "statx")
 	for range times {
 		var st unix.Statx_t
-		if must(t, unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st)); st.Mask&unix.STATX_BTIME == 0 || st.Btime.Sec == 0 {
+		if must(t, unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st)); st.Mask&unix.STATX_BTIME == 0 || st.Btime.Sec == 0 {
 			t.Fatalf("no time of birth: mask %#x", st.Mask)
 		}
 	}
@@ -31,7 +34,7 @@ func TestStatxWithTheTimeOfBirthIsCached(t *testing.T) {
 	}
 	must(t, os.Truncate(filepath.Join(shared.get(t).mount(t).dir, t.Name()), 7))
 	var st unix.Statx_t
-	if must(t, unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st)); st.Size != 7 {
+	if must(t, unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st)); st.Size != 7 {
 		t.Errorf("after a change by another mount the size is %d", st.Size)
 	}
 }
