@@ -56,6 +56,7 @@ const keepMax = int64(20 * 365 * 24 * time.Hour)
 var Settings = []Setting{
 	{"backup-every", SettingDuration, "1h", int64(time.Second), int64(30 * 24 * time.Hour), "how often the masters copy the metadata to chunk servers"},
 	{"backup-keep", SettingNumber, "3", 1, 100, "how many copies of the metadata a chunk server keeps"},
+	{"defrag-rate", SettingBytes, "16MiB", 0, 1 << 40, "bytes a second at which the leader rewrites scattered ranges of files; 0: never"},
 	{"format-level", SettingNumber, "5", 5, FormatLevel, "the format level of the metadata; it never falls, and masters that do not know it cannot run any more"},
 	{"keep-unknown-until", SettingTime, "", 0, 0, "until then no chunk is deleted from servers (set by dfs meta restore)"},
 	{"repair-after", SettingDuration, "10m", int64(time.Second), int64(365 * 24 * time.Hour), "how long a server or a disk may be down before its data is restored elsewhere (--repair-after of the masters)"},

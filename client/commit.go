@@ -63,12 +63,46 @@ func (m masters) Refresh(ctx context.Context) error {
 	return m.fs.refresh(ctx)
 }
 
-// Commit sends a batch until it is answered.
+// Commit sends a batch until it is answered; in parts, if it replaces very many extents.
 func (m masters) Commit(ctx context.Context, b *appender.Batch) (appender.Result, error) {
+	cuts := moveCuts(b)
+	if len(cuts) == 0 {
+		res, more, err := m.commit(ctx, b, m.fs.overwrites(b))
+		if cuts = more; len(cuts) == 0 {
+			return res, err
+		}
+	}
+	sum := appender.Result{Attrs: map[dfs.Ino]*dfs.Attr{}}
+	for parts := divide(b, cuts); len(parts) > 0; {
+		part := parts[0]
+		res, cuts, err := m.commit(ctx, part, len(parts) == 1 && m.fs.overwrites(part)) // the leader names a bounded number of cuts
+		if len(cuts) > 0 {
+			parts = divide(part, cuts)
+			continue
+		}
+		if err != nil || res.Stale {
+			return res, err
+		}
+		for i := range part.Files {
+			ino := part.Files[i].Ino
+			if sum.Attrs[ino] = res.Attrs[ino]; len(part.Files) == 1 {
+				sum.Attrs[ino] = res.Attr
+			}
+		}
+		parts = parts[1:]
+	}
+	if len(b.Files) == 1 {
+		sum.Attr = sum.Attrs[b.Files[0].Ino]
+	}
+	return sum, nil
+}
+
+// commit sends one Commit. If it is divisible, the leader may refuse it with cuts: see divide.
+func (m masters) commit(ctx context.Context, b *appender.Batch, divisible bool) (_ appender.Result, cuts []uint64, _ error) {
 	fs := m.fs
 	s := fs.session.Load()
 	if s == nil || s.id != b.Session {
-		return appender.Result{}, appender.ErrExpired
+		return appender.Result{}, nil, appender.ErrExpired
 	}
 	inos := make([]dfs.Ino, len(b.Files))
 	for i := range b.Files {
@@ -76,22 +110,23 @@ func (m masters) Commit(ctx context.Context, b *appender.Batch) (appender.Result
 	}
 	fs.leases.noteCommitting(inos)
 	mutation := &metapb.Mutation{Op: &metapb.Mutation_Commit{Commit: commitToProto(b)}}
+	mutation.GetCommit().Divisible = divisible
 	reply, err := fs.commitHere(ctx, s, mutation, inos, b.Lazy)
 	if reply == nil && err == nil {
 		reply, _, err = fs.mutateAlone(ctx, s, mutation, inos, anyLosses)
 	}
 	if errors.Is(err, errExpired) {
 		if _, err := fs.renew(ctx, s); err != nil {
-			return appender.Result{}, err
+			return appender.Result{}, nil, err
 		}
-		return appender.Result{}, appender.ErrExpired
+		return appender.Result{}, nil, appender.ErrExpired
 	}
 	if err != nil {
-		return appender.Result{}, err
+		return appender.Result{}, nil, err
 	}
 	r := reply.Replies[0]
 	if err := rpc.Errno(r.Errno); err != nil {
-		return appender.Result{}, err
+		return appender.Result{}, nil, err
 	}
 	res := appender.Result{Stale: r.StaleMap, Attrs: map[dfs.Ino]*dfs.Attr{}}
 	if r.Attr != nil {
@@ -104,7 +139,7 @@ func (m masters) Commit(ctx context.Context, b *appender.Batch) (appender.Result
 			res.Attrs[a.Ino] = &a
 		}
 	}
-	return res, nil
+	return res, r.Cuts, nil
 }
 
 // commitHere queues a commit of files with exclusive leases, behind the changes that made the

@@ -33,7 +33,7 @@ type Config struct {
 	Now        func() time.Time    // wall clock; nil: the machine's; for tests
 	OnSession  func(dfs.SessionID) // called with each session before it is used; may be nil
 
-	MetadataBytes int64 // bound of the cache of names and attributes, about; 0 is 64 MiB
+	MetadataBytes int64 // bound of the cache of names, attributes and extents, about; 0 is 64 MiB
 }
 
 // Defaults and limits of Config.

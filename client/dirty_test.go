@@ -82,7 +82,7 @@ func TestDirtyListHoldsExactlyWhatWasWritten(t *testing.T) {
 func TestExtentListAgreesWithAnArray(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		const space = 2000
-		var x extentList
+		x := (&extentCache{max: 1 << 20}).newFile()
 		var owner [space]dfs.Extent // the extent that has the byte, clipped to it
 		var known [space]bool
 		for i := range rapid.IntRange(1, 60).Draw(rt, "steps") {
@@ -96,7 +96,8 @@ func TestExtentListAgreesWithAnArray(t *testing.T) {
 			}
 			from := rapid.IntRange(0, space-1).Draw(rt, "from")
 			to := rapid.IntRange(from+1, space).Draw(rt, "to")
-			ok, missing := x.known(int64(from), int64(to))
+			list, missing := x.in(int64(from), int64(to))
+			ok := missing == int64(to)
 			for j := from; j < to; j++ {
 				if !known[j] {
 					if ok || missing != int64(j) {
@@ -106,7 +107,7 @@ func TestExtentListAgreesWithAnArray(t *testing.T) {
 				}
 			}
 			covered := 0
-			for _, e := range x.in(int64(from), int64(to)) {
+			for _, e := range list {
 				if e.Off < uint64(from) || e.End() > uint64(to) {
 					rt.Fatalf("%+v is not in [%d,%d)", e, from, to)
 				}
@@ -118,7 +119,7 @@ func TestExtentListAgreesWithAnArray(t *testing.T) {
 				}
 			}
 			want := 0
-			for j := from; j < to; j++ {
+			for j := from; j < int(missing); j++ {
 				if known[j] {
 					want++
 				}

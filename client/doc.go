@@ -23,6 +23,7 @@
 // These types own the state. Each has a file of its own name:
 //
 //   - leases: what is cached of inodes, each under a lease
+//   - extentCache: where the bytes of files are
 //   - replyClock: which replies may be cached
 //   - recall: the way of a lease back to the leader
 //   - turn: how long a recall waits while other clients want the same lease
@@ -41,7 +42,7 @@
 // Lock order:
 //
 //	File.mu > FS.mu > inode.mu > leases.mu
-//	leases.mu > session.mu, changeQueue.mu, kernelNames.mu
+//	leases.mu > session.mu, changeQueue.mu, kernelNames.mu, extentCache.mu
 //	inode.mu > budget.mu, atimes.mu
 //
 // The other mutexes stand alone.

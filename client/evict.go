@@ -20,7 +20,7 @@ const (
 // bounds returns how many inodes and names the client caches. It leaves room for as many leases again:
 // the leader counts them until it hears of the eviction.
 func (l *leases) bounds() (inodes, names int) {
-	inodes = int(cmp.Or(l.fs.cfg.MetadataBytes, metadataBytesDefault) / inodeBytes)
+	inodes = int((cmp.Or(l.fs.cfg.MetadataBytes, metadataBytesDefault) - l.fs.extents.used.Load()) / inodeBytes)
 	return min(inodes, int(cmp.Or(l.granted.Load(), grantedOld)/2)), inodes * inodeNames
 }
 
@@ -161,6 +161,7 @@ func (l *leases) removeLocked(n *cachedInode) {
 	l.names -= len(n.names)
 	l.order.Remove(n.place)
 	delete(l.inodes, n.ino)
+	n.closed.reset()
 }
 
 const evictEvery = time.Second

@@ -4,13 +4,10 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sort"
 
 	"dfs"
 )
-
-// extentsMax is how many extents of one file are cached. Of a larger file, the client keeps those
-// around the last read.
-const extentsMax = 16 << 10
 
 // forever is the end of a range that has no end.
 const forever = math.MaxInt64
@@ -30,44 +27,54 @@ func (s span) pages() span {
 	return span{s.from &^ (pageBytes - 1), to}
 }
 
-// extentList is the cached extents of a file, for one value of its Attr.Change. It has all extents
-// within loaded, in order, without overlaps.
+// extentList has all extents of a file within loaded, in order, without overlaps.
 type extentList struct {
 	list   []dfs.Extent
 	loaded []span // in order, with space between
 }
 
-func (x *extentList) reset() { x.list, x.loaded = nil, nil }
-
-// known reports whether the list has all extents that overlap [from, to). If not, missing is where
-// they begin to lack.
-func (x *extentList) known(from, to int64) (ok bool, missing int64) {
-	for _, s := range x.loaded {
-		if s.from <= from && from < s.to {
-			from = s.to
-		}
-	}
-	return from >= to, from
+// loadedBehind returns the index of the first loaded span that ends behind off.
+func (x *extentList) loadedBehind(off int64) int {
+	return sort.Search(len(x.loaded), func(i int) bool { return x.loaded[i].to > off })
 }
 
-// load caches extents from the leader: all that overlap [from, to).
-func (x *extentList) load(from, to int64, list []dfs.Extent) {
-	if len(x.list)+len(list) > extentsMax {
-		x.reset()
+// walk calls fn for the extents in [from, to), clipped to it. It returns where it has stopped: at to, where extents
+// begin to lack, or at the extent for which fn has returned false. That extent may be passed to fn again.
+func (x *extentList) walk(from, to int64, fn func(dfs.Extent) bool) int64 {
+	k := x.loadedBehind(from)
+	if k == len(x.loaded) || x.loaded[k].from > from {
+		return from
 	}
+	to = min(to, x.loaded[k].to)
+	i, j := x.overlap(from, to)
+	for _, e := range x.list[i:j] {
+		if e = clip(e, max(e.Off, uint64(from)), min(e.End(), uint64(to))); !fn(e) {
+			return int64(e.Off)
+		}
+	}
+	return to
+}
+
+// load adds extents from the leader: all that overlap [from, to).
+func (x *extentList) load(from, to int64, list []dfs.Extent) {
 	for _, e := range list {
 		x.put(e)
 	}
 	x.mark(from, to)
 }
 
-// write caches an extent that was committed.
-func (x *extentList) write(e dfs.Extent) {
-	if len(x.list) >= extentsMax {
-		x.reset()
+// cutOff removes all from an offset on, and returns it. No extent reaches over the offset. Neither part keeps
+// spare memory.
+func (x *extentList) cutOff(at int64) (rest extentList) {
+	i, _ := x.overlap(at, at)
+	k := x.loadedBehind(at)
+	rest = extentList{slices.Clone(x.list[i:]), slices.Clone(x.loaded[k:])}
+	if k < len(x.loaded) && x.loaded[k].from < at {
+		x.loaded[k].to, rest.loaded[0].from = at, at
+		k++
 	}
-	x.put(e)
-	x.mark(int64(e.Off), int64(e.End()))
+	x.list, x.loaded = slices.Clone(x.list[:i]), slices.Clone(x.loaded[:k])
+	return rest
 }
 
 // put inserts e over what is there.
@@ -101,16 +108,6 @@ func (x *extentList) overlap(from, to int64) (i, j int) {
 	return i, max(i, j)
 }
 
-// in returns the extents in [from, to), clipped to it.
-func (x *extentList) in(from, to int64) []dfs.Extent {
-	i, j := x.overlap(from, to)
-	out := make([]dfs.Extent, 0, j-i)
-	for _, e := range x.list[i:j] {
-		out = append(out, clip(e, max(e.Off, uint64(from)), min(e.End(), uint64(to))))
-	}
-	return out
-}
-
 // clip returns the part of e in [from, to).
 func clip(e dfs.Extent, from, to uint64) dfs.Extent {
 	e.Start += uint32(from - e.Off)
@@ -120,10 +117,7 @@ func clip(e dfs.Extent, from, to uint64) dfs.Extent {
 
 // mark adds [from, to) to loaded.
 func (x *extentList) mark(from, to int64) {
-	i := 0
-	for i < len(x.loaded) && x.loaded[i].to < from {
-		i++
-	}
+	i := x.loadedBehind(from - 1)
 	j := i
 	for j < len(x.loaded) && x.loaded[j].from <= to {
 		from, to = min(from, x.loaded[j].from), max(to, x.loaded[j].to)

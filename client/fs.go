@@ -22,6 +22,7 @@ type FS struct {
 	masters   *rpc.Masters
 	app       *appender.Appender
 	cache     *cache.Cache
+	extents   extentCache
 	memory    *budget // of dirty bytes
 	direct    *direct
 	health    *health // of chunk servers, for reading
@@ -84,7 +85,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	}
 	fs := &FS{
 		cfg: cfg, pool: rpc.NewPool(0, cfg.Dialer),
-		cache:  cache.New(cfg.CacheBytes, rpc.Free),
+		cache: cache.New(cfg.CacheBytes, rpc.Free), extents: extentCache{max: extentShare(cfg.MetadataBytes)},
 		memory: newBudget(cfg.DirtyBytes), health: newHealth(),
 		ahead:    make(chan struct{}, aheadMax),
 		flushing: wait.NewKick(), beating: wait.NewKick(), mapSecures: wait.NewKick(), watched: wait.NewKick(),

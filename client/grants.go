@@ -100,6 +100,7 @@ func (in *inode) spend(n int, off int64, atEnd bool) (*grant, error) {
 	holes, unknown := in.holesLocked(span{off, off + int64(n)})
 	need, account := lengthOf(holes), in.attr.Account()
 	if need == 0 {
+		in.overwritten = requested{}
 		return nil, nil
 	}
 	l.mu.Lock()
@@ -108,6 +109,7 @@ func (in *inode) spend(n int, off int64, atEnd bool) (*grant, error) {
 	if h == nil || h.left.Bytes < need {
 		return nil, &lack{account, off, holes, unknown}
 	}
+	in.overwritten = requested{}
 	h.left.Bytes -= need
 	h.writes++
 	return h, nil
@@ -138,10 +140,11 @@ func (in *inode) holesLocked(s span) (holes []span, unknown int64) {
 	if end := min(s.to, int64(in.attr.Size)); s.from < end && in.attr.Alloc == in.attr.Size {
 		taken = append(taken, span{s.from, end})
 	} else if s.from < end {
-		for _, e := range in.extents.in(s.from, end) {
+		at := in.walkLocked(&in.overwritten, s.from, end, func(e dfs.Extent) bool {
 			taken = append(taken, span{int64(e.Off), int64(e.End())})
-		}
-		if ok, at := in.extents.known(s.from, end); !ok {
+			return true
+		})
+		if at < end {
 			unknown = at
 		}
 	}
@@ -167,7 +170,7 @@ func (in *inode) findRoom(ctx context.Context, lack *lack, p []byte) ([]byte, er
 	case err != nil || got.all:
 		return p, err
 	case lack.unknown >= 0:
-		return p, in.load(ctx, lack.unknown)
+		return p, in.load(ctx, lack.unknown, &in.overwritten) // +checklocksignore: load locks it
 	}
 	end, left := lack.off, got.left.Bytes
 	for _, h := range lack.holes {

@@ -29,10 +29,12 @@ type inode struct {
 	registered bool // +checklocks:fs.mu — the leader has registered it as open
 
 	mu          sync.Mutex
-	attr        dfs.Attr    // the latest from the leader, with what was committed since
-	cached      bool        // attr is set
-	extents     extentList  // as of attr.Change
+	attr        dfs.Attr     // the latest from the leader, with what was committed since
+	cached      bool         // attr is set
+	extents     *fileExtents // as of attr.Change
+	stream      extentStream
 	extentsTime requestTime // request time of extents
+	overwritten requested   // by a write that has to know its holes, because a quota is nearly full
 	data        uncommitted
 	lostLocks   dfs.Locks // lost locks, whose programs have not noticed
 	syncs       int       // how often it was synced
@@ -54,7 +56,7 @@ func (fs *FS) use(ino dfs.Ino) *inode {
 	defer fs.mu.Unlock()
 	in := fs.inodes[ino]
 	if in == nil {
-		in = &inode{fs: fs, ino: ino, mapping: make(chan struct{}, 1), writing: make(chan struct{}, 1), applying: make(chan struct{}, 1), data: newUncommitted()}
+		in = &inode{fs: fs, ino: ino, mapping: make(chan struct{}, 1), writing: make(chan struct{}, 1), applying: make(chan struct{}, 1), data: newUncommitted(), extents: fs.extents.newFile()}
 		in.file = fs.app.NewFile(ino, in)
 		fs.inodes[ino] = in
 	}
@@ -181,9 +183,9 @@ func (fs *FS) forget(in *inode) {
 		return
 	}
 	in.mu.Lock()
-	clean := in.data.empty()
-	in.mu.Unlock()
-	if clean && fs.inodes[in.ino] == in {
+	defer in.mu.Unlock()
+	if in.data.empty() && fs.inodes[in.ino] == in {
+		in.keepExtentsLocked()
 		delete(fs.inodes, in.ino)
 	}
 }

@@ -96,6 +96,8 @@ type cachedInode struct {
 	listing       listing      // of a folder
 	extents       []dfs.Extent // all extents of a small file
 	extentsOf     uint64       // the Attr.Change that they are of; 0: not cached
+	closed        *fileExtents // of a file that is not open; may be nil
+	closedOf      uint64       // the Attr.Change that they are of
 	unlocked      bool         // when the lease became exclusive, no other client had locks or waited for one
 	locksUnsent   bool         // the leader does not have all locks that programs of this client have
 	place         *list.Element

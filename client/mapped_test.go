@@ -20,7 +20,7 @@ func TestStoresAreAppliedOnce(t *testing.T) {
 	fs.leases.noLeases.Store(true)
 	const stores = 100
 	for range 200 {
-		in := &inode{fs: fs, ino: 2, applying: make(chan struct{}, 1), data: newUncommitted(), cached: true, attr: dfs.Attr{Ino: 2, Size: stores}}
+		in := &inode{fs: fs, ino: 2, applying: make(chan struct{}, 1), data: newUncommitted(), cached: true, attr: dfs.Attr{Ino: 2, Size: stores}, extents: (&extentCache{max: 1 << 20}).newFile()}
 		in.extents.load(0, forever, nil)
 		for i := range stores {
 			in.data.stores = append(in.data.stores, stored{off: int64(i), data: []byte{byte(i + 1)}, base: []byte{0}})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -15,8 +16,9 @@ import (
 
 // Bounds of moving bytes.
 const (
-	movesMax  = 8  // pieces of a file without an answer: at most 8 MiB in memory
-	moveTries = 16 // passes over a file that programs write meanwhile
+	movesMax    = 8    // pieces of a file without an answer: at most 8 MiB in memory
+	extentsPage = 1024 // of one request
+	moveTries   = 16   // passes over a file that programs write meanwhile
 )
 
 // Convert brings the bytes of a file to a layout, and gives later writes that layout. Programs can
@@ -83,13 +85,13 @@ func (m *mover) Failed(_ []*appender.Piece, err error) { m.failed = err }
 
 // all moves the extents that are in another layout.
 func (m *mover) all(ctx context.Context, ino dfs.Ino) error {
-	var run []dfs.Extent // extents that follow each other in the file, together at most a record
+	var run []dfs.FileExtent // extents that follow each other in the file, together at most a record
 	length, sent := 0, 0
 	flush := func() error {
 		if len(run) == 0 {
 			return nil
 		}
-		seq, err := m.move(ctx, run, length)
+		seq, err := m.move(ctx, run)
 		run, length = nil, 0
 		if err != nil || seq == 0 {
 			return err
@@ -119,7 +121,7 @@ func (m *mover) all(ctx context.Context, ino dfs.Ino) error {
 					return err
 				}
 			}
-			run, length = append(run, e), length+int(e.Len)
+			run, length = append(run, dfs.FileExtent{Extent: e}), length+int(e.Len)
 		}
 	}
 	if err := flush(); err != nil {
@@ -129,17 +131,9 @@ func (m *mover) all(ctx context.Context, ino dfs.Ino) error {
 }
 
 // move reads extents and submits their bytes. seq is 0 if the bytes are somewhere else already.
-func (m *mover) move(ctx context.Context, run []dfs.Extent, length int) (seq uint64, err error) {
-	data := make([]byte, length)
-	parts := make([]part, len(run))
-	at := 0
-	for i, e := range run {
-		parts[i] = part{extent: dfs.FileExtent{Extent: e}, dst: data[at : at+int(e.Len)]}
-		at += int(e.Len)
-	}
-	if err := m.fs.fetch(ctx, parts); errors.Is(err, errGone) {
-		return 0, nil
-	} else if err != nil {
+func (m *mover) move(ctx context.Context, run []dfs.FileExtent) (seq uint64, err error) {
+	data, err := m.fs.readRun(ctx, run)
+	if data == nil {
 		return 0, err
 	}
 	seq = m.submit(m.layout, run, data)
@@ -147,10 +141,40 @@ func (m *mover) move(ctx context.Context, run []dfs.Extent, length int) (seq uin
 	return seq, nil
 }
 
+// readRun reads extents that follow each other in a file. It returns nil, nil if the bytes are somewhere else by now.
+func (fs *FS) readRun(ctx context.Context, run []dfs.FileExtent) ([]byte, error) {
+	off := run[0].Off
+	data := make([]byte, run[len(run)-1].End()-off)
+	parts := make([]part, len(run))
+	for i, e := range run {
+		parts[i] = part{extent: e, dst: data[e.Off-off : e.End()-off]}
+	}
+	if err := fs.fetch(ctx, parts); errors.Is(err, errGone) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return data, nil
+}
+
+// isRun reports whether extents can become one.
+func isRun(run []dfs.FileExtent) bool {
+	for i := 1; i < len(run); i++ {
+		if a, b := run[i-1], run[i]; a.Ino != b.Ino || a.End() != b.Off || a.Chunk.Layout() != b.Chunk.Layout() {
+			return false
+		}
+	}
+	return len(run) > 0 && run[len(run)-1].End()-run[0].Off <= dfs.RecordBytes
+}
+
 // submit submits the bytes of extents that follow each other in the file.
-func (m *mover) submit(layout dfs.Layout, run []dfs.Extent, data []byte) (seq uint64) {
+func (m *mover) submit(layout dfs.Layout, run []dfs.FileExtent, data []byte) (seq uint64) {
+	was := make([]dfs.Extent, len(run))
+	for i := range run {
+		was[i] = run[i].Extent
+	}
 	return m.file.Submit(&appender.Piece{
-		Off: int64(run[0].Off), Data: data, Buffer: appender.NewBuffer(data, func(*appender.Buffer) {}), Layout: layout, Area: m.area, Was: run,
+		Off: int64(run[0].Off), Data: data, Buffer: appender.NewBuffer(data, func(*appender.Buffer) {}), Layout: layout, Area: m.area, Was: was,
 	})
 }
 
@@ -168,25 +192,30 @@ func (m *mover) wait(ctx context.Context, seq uint64) error {
 	return m.failed
 }
 
-// gatherAtOnce is how many extents are read at the same time.
+// gatherAtOnce is how many runs are read at the same time.
 const gatherAtOnce = 16
 
 // Gather writes bytes of files again, together with others, in the same layout. So their old chunks
 // are not needed any more. Programs can use the files meanwhile, as with Convert: Gather leaves out
 // what they write over or remove. The bytes are held in memory.
 func (fs *FS) Gather(ctx context.Context, list []dfs.FileExtent) error {
-	data := make([][]byte, len(list))
+	return fs.Rewrite(ctx, slices.Collect(slices.Chunk(list, 1)))
+}
+
+// Rewrite is Gather for runs of extents, each of which becomes one extent. The extents of a run follow each other in one
+// file, and have one layout and at most dfs.RecordBytes. Rewrite may leave out a run in which a program writes.
+func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
+	for _, run := range runs {
+		if !isRun(run) {
+			return fmt.Errorf("%d extents that cannot become one: %w", len(run), dfs.EINVAL)
+		}
+	}
+	data := make([][]byte, len(runs))
 	g, read := errgroup.WithContext(ctx)
 	g.SetLimit(gatherAtOnce)
-	for i := range list {
-		g.Go(func() error {
-			b := make([]byte, list[i].Len)
-			err := fs.fetch(read, []part{{extent: list[i], dst: b}})
-			if err == nil {
-				data[i] = b
-			} else if errors.Is(err, errGone) {
-				err = nil
-			}
+	for i := range runs {
+		g.Go(func() (err error) {
+			data[i], err = fs.readRun(read, runs[i])
 			return err
 		})
 	}
@@ -195,17 +224,18 @@ func (fs *FS) Gather(ctx context.Context, list []dfs.FileExtent) error {
 	}
 	// Submit everything before sending anything, so that it is packed in few records.
 	files := map[dfs.Ino]*mover{}
-	for i, e := range list {
+	for i, run := range runs {
 		if data[i] == nil {
 			continue
 		}
+		e := run[0]
 		m := files[e.Ino]
 		if m == nil {
 			m = &mover{fs: fs, area: e.Area}
 			m.file = fs.app.NewFile(e.Ino, m)
 			files[e.Ino] = m
 		}
-		m.submit(e.Chunk.Layout(), []dfs.Extent{e.Extent}, data[i])
+		m.submit(e.Chunk.Layout(), run, data[i])
 	}
 	fs.app.Push()
 	var err error

@@ -111,11 +111,7 @@ func (in *inode) open(ctx context.Context, cred dfs.Cred, flags uint32) error {
 		}
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		if fs.leases.stale(in.ino, at) {
-			in.cacheAttr(&attr)
-			return nil
-		}
-		in.loadLocked(at, attr, 0, reply.Extents, reply.More)
+		in.loadLocked(at, attr, 0, rpc.ExtentsFromProto(reply.Extents), reply.More)
 		return nil
 	}
 }

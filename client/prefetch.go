@@ -304,6 +304,7 @@ func (l *leases) dropExtents(ino dfs.Ino) {
 	defer l.mu.Unlock()
 	if n := l.inodes[ino]; n != nil {
 		n.extents, n.extentsOf = nil, 0
+		n.closed.reset()
 	}
 }
 
@@ -313,26 +314,6 @@ func (l *leases) hasExtents(ino dfs.Ino) bool {
 	defer l.mu.Unlock()
 	n := l.inodes[ino]
 	return n != nil && n.extentsOf != 0 && n.extentsOf == n.attr.Change
-}
-
-// useCachedExtents takes over extents that leases has. It holds in.mu for that, so that a recall
-// finds them in the inode, and drops them.
-func (in *inode) useCachedExtents() bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	l := in.fs.leases
-	if !in.cached || !l.valid() {
-		return false
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
-	if n == nil || n.recalled || !n.cached || !n.usable() || n.extentsOf == 0 || n.extentsOf != n.attr.Change || n.extentsOf != in.attr.Change {
-		return false
-	}
-	in.extents.load(0, forever, n.extents)
-	in.extentsTime = l.clock.next()
-	return true
 }
 
 // packedWindow returns the bytes of a record to fetch together with those of a small file, up to to

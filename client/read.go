@@ -10,17 +10,14 @@ import (
 
 	"dfs"
 	"dfs/internal/activity"
-	"dfs/proto/metapb"
-	"dfs/rpc"
 )
 
 // Bounds of reading.
 const (
-	extentsOpen  = 64   // extents asked for by Open
-	extentsPage  = 1024 // by one later request
-	extentsTries = 64   // requests for extents in one read
-	staleTries   = 3    // reads that request extents again, because their chunks are gone
-	fetchMax     = 8    // fetches of one read at once
+	readRestarts = 3        // a read goes in parts when the file has changed so often while the client requested its extents
+	readExtents  = 64 << 10 // a read goes in parts when it has requested so many
+	staleTries   = 3        // reads that request extents again, because their chunks are gone
+	fetchMax     = 8        // fetches of one read at once
 	serverPause  = 100 * time.Millisecond
 )
 
@@ -73,21 +70,26 @@ const (
 )
 
 // read reads by the cached extents, and requests them again if their chunks are gone.
-func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (int, error) {
-	for try := 0; ; try++ {
-		n, err := in.readOnce(ctx, p, off, v)
-		if err == nil || !errors.Is(err, errGone) {
-			return n, err
+func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done int, err error) {
+	for try := 0; ; {
+		n, more, err := in.readOnce(ctx, p[done:], off+int64(done), v)
+		if done += n; err == nil && more {
+			try = 0
+			continue
+		}
+		if err == nil {
+			return done, nil
+		}
+		if !errors.Is(err, errGone) {
+			return 0, err
 		}
 		// The extents may be old: the file has other ones, and the servers have freed these chunks.
 		if try >= staleTries {
 			return 0, fmt.Errorf("inode %d at %d: %w: %w", in.ino, off, err, dfs.EIO)
 		}
 		in.fs.leases.dropExtents(in.ino)
-		in.mu.Lock()
-		in.extents.reset()
-		in.mu.Unlock()
-		if try > 0 {
+		in.invalidate()
+		if try++; try > 1 {
 			in.fs.sleep(serverPause)
 		}
 	}
@@ -106,11 +108,20 @@ type part struct {
 }
 
 // readOnce fills p: stores in mappings over dirty bytes, over submitted ones, over extents, over
-// zeros.
-func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view) (int, error) {
-	for try := 0; try < extentsTries; try++ {
+// zeros. All bytes are of one moment. more says that it has filled only a part, because the extents of p are too many
+// for that, or change too fast.
+func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view) (n int, more bool, err error) {
+	var own requested
+	for began, first := time.Now(), true; ; first = false {
 		in.mu.Lock()
-		n, parts, missing := in.planLocked(p, off)
+		n, parts, missing := in.planLocked(p, off, &own)
+		if missing > off && (own.restarts >= readRestarts || len(own.list) >= readExtents) {
+			p, more = p[:missing-off], true
+			n, parts, missing = in.planLocked(p, off, &own)
+		}
+		if first && v == viewNow && len(parts) >= scatteredParts && in.extents.expire(span{off, off + int64(n)}, began.Add(-scatteredAge)) {
+			n, parts, missing = in.planLocked(p, off, &own)
+		}
 		certain, losses := in.certain() || v == viewShown, in.data.discards
 		var over []stored
 		if v != viewWritten {
@@ -118,11 +129,14 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view) (int
 		}
 		in.mu.Unlock()
 		if !certain {
-			return 0, errUncertain
+			return 0, false, errUncertain
 		}
-		if missing.from < missing.to {
-			if err := in.load(ctx, missing.from); err != nil {
-				return 0, err
+		if missing >= 0 {
+			if own.restarts > readRestarts && time.Since(began) > in.fs.cfg.OpTimeout {
+				return 0, false, fmt.Errorf("inode %d changes faster than the leader lists its extents: %w", in.ino, context.DeadlineExceeded)
+			}
+			if err := in.load(ctx, missing, &own); err != nil {
+				return 0, false, err
 			}
 			continue
 		}
@@ -132,30 +146,29 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view) (int
 		}
 		err := in.fs.fetch(ctx, parts)
 		if done(); err != nil {
-			return 0, err
+			return 0, false, err
 		}
 		// The fetch may have taken long. Writes that were lost since are not shown.
 		in.mu.Lock()
 		lost := in.data.discards != losses && v != viewShown
 		in.mu.Unlock()
 		if lost {
-			return 0, errUncertain
+			return 0, false, errUncertain
 		}
 		for i := range over {
 			over[i].lay(p[:n], off)
 		}
-		return n, nil
+		return n, more, nil
 	}
-	return 0, fmt.Errorf("inode %d: the file changes too fast to be read: %w", in.ino, dfs.EIO)
 }
 
-// planLocked copies the uncommitted bytes. It returns the parts of p to fetch, or the span whose
-// extents are missing.
+// planLocked copies the uncommitted bytes. It returns the parts of p to fetch, or the first offset whose extent is
+// missing. missing is negative if there is none.
 //
 // +checklocks:in.mu
-func (in *inode) planLocked(p []byte, off int64) (n int, parts []part, missing span) {
+func (in *inode) planLocked(p []byte, off int64, own *requested) (n int, parts []part, missing int64) {
 	if size := in.size(); off >= size {
-		return 0, nil, span{}
+		return 0, nil, -1
 	} else if int64(len(p)) > size-off {
 		p = p[:size-off]
 	}
@@ -163,71 +176,23 @@ func (in *inode) planLocked(p []byte, off int64) (n int, parts []part, missing s
 	first[0] = gap{0, len(p)}
 	gaps := first[:]
 	gaps = in.data.lay(gaps, p, off)
+	packed := in.attr.Size <= packedBytes
 	for _, g := range gaps {
-		from, to := off+int64(g.from), off+int64(g.to)
 		// Behind the committed size there are only holes.
-		if to = min(to, int64(in.attr.Size)); from < to {
-			if ok, at := in.extents.known(from, to); !ok {
-				return 0, nil, span{at, to}
-			}
-		}
-		at := g.from
-		if from < to {
-			for _, e := range in.extents.in(from, to) {
-				lo := int(int64(e.Off) - off)
-				clear(p[at:lo])
-				at = lo + int(e.Len)
-				parts = append(parts, part{extent: dfs.FileExtent{Ino: in.ino, Extent: e}, dst: p[lo:at], packed: in.attr.Size <= packedBytes})
-			}
+		at, to := g.from, min(off+int64(g.to), int64(in.attr.Size))
+		end := in.walkLocked(own, off+int64(g.from), to, func(e dfs.Extent) bool {
+			lo := int(int64(e.Off) - off)
+			clear(p[at:lo])
+			at = lo + int(e.Len)
+			parts = append(parts, part{extent: dfs.FileExtent{Ino: in.ino, Extent: e}, dst: p[lo:at], packed: packed})
+			return true
+		})
+		if end < to {
+			return 0, nil, end
 		}
 		clear(p[at:g.to])
 	}
-	return len(p), parts, span{}
-}
-
-// load requests extents from off on.
-func (in *inode) load(ctx context.Context, off int64) error {
-	if in.useCachedExtents() || in.small() && !in.ino.IsHidden() && in.fs.prefetchNear(ctx, in.ino) && in.useCachedExtents() {
-		return nil
-	}
-	at, reply, err := query(ctx, in.fs, subject{ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {
-		return &metapb.ExtentsRequest{
-			Ino: uint64(in.ino), Off: uint64(off), Limit: extentsPage, Session: session,
-		}
-	})
-	if err != nil {
-		return err
-	}
-	attr := rpc.AttrFromProto(reply.Attr)
-	if off == 0 && !reply.More {
-		in.fs.leases.cacheExtents(at, &attr, reply.Extents)
-	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.fs.leases.stale(in.ino, at) {
-		in.cacheAttr(&attr) // a caller that still needs the extents requests them again
-		return nil
-	}
-	in.loadLocked(at, attr, off, reply.Extents, reply.More)
-	return nil
-}
-
-// loadLocked caches extents that the leader has listed from off on, as of attr. at is the request
-// time.
-//
-// +checklocks:in.mu
-func (in *inode) loadLocked(at requestTime, attr dfs.Attr, off int64, list []*metapb.Extent, more bool) {
-	in.cacheAttr(&attr)
-	if in.attr.Change != attr.Change {
-		return // the extents are of an older version
-	}
-	extents := rpc.ExtentsFromProto(list)
-	end := int64(forever)
-	if more && len(extents) > 0 {
-		end = int64(extents[len(extents)-1].End())
-	}
-	in.extents.load(off, end, extents)
-	in.extentsTime = at
+	return len(p), parts, -1
 }
 
 // fetch fills the parts, several at once.

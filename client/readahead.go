@@ -56,17 +56,10 @@ func (f *File) readAhead(off int64, n int) {
 	}
 	in.mu.Lock()
 	to = min(to, int64(in.attr.Size))
-	var list []dfs.Extent
-	known := false
-	if from < to {
-		if known, _ = in.extents.known(from, to); known {
-			list = in.extents.in(from, to)
-		}
-	}
+	list, end := in.extents.in(from, to)
 	in.mu.Unlock()
-	if from < to && !known {
-		fs.aside(func(ctx context.Context) { _ = in.load(ctx, from) }) // for the next call
-		return
+	if end < to {
+		fs.aside(func(ctx context.Context) { _ = in.load(ctx, end, &requested{}) }) // for the next call
 	}
 	for run := range runs(list, func(e dfs.Extent) dfs.Extent { return e }) {
 		e, last := run[0], run[len(run)-1]

@@ -1,27 +1,19 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"dfs"
-	"dfs/proto/metapb"
-	"dfs/rpc"
 )
-
-// extentsSeek is the most extents of one request.
-const extentsSeek = 1024
 
 // SeekData is lseek(2) with SEEK_DATA: it returns where written bytes begin, from off on. ENXIO:
 // there are none.
 func (f *File) SeekData(ctx context.Context, off int64) (int64, error) {
-	at, _, err := f.seek(ctx, off, func(pos, size int64, extents []dfs.Extent) (int64, bool) {
-		if len(extents) == 0 {
-			return size, true
-		}
-		return max(pos, int64(extents[0].Off)), true
-	})
-	if err == nil && at < 0 {
-		err = dfs.ENXIO
+	at, size, err := f.in.seek(ctx, off, (*inode).seekDataLocked)
+	if err == nil && at >= size {
+		return -1, dfs.ENXIO
 	}
 	return at, err
 }
@@ -29,58 +21,110 @@ func (f *File) SeekData(ctx context.Context, off int64) (int64, error) {
 // SeekHole is lseek(2) with SEEK_HOLE: it returns where a hole begins, from off on. The end of the
 // file is one.
 func (f *File) SeekHole(ctx context.Context, off int64) (int64, error) {
-	at, size, err := f.seek(ctx, off, func(pos, size int64, extents []dfs.Extent) (int64, bool) {
-		for _, e := range extents {
-			if int64(e.Off) > pos {
-				return pos, true
-			}
-			pos = int64(e.End())
-		}
-		return pos, false
-	})
-	if err == nil && at < 0 {
-		at = size
-	}
-	return at, err
+	at, size, err := f.in.seek(ctx, off, (*inode).seekHoleLocked)
+	return min(at, size), err
 }
 
-// seek passes extents from off on to look, until that reports where it ends. at is negative if that
-// is the end of the file, or if there are no more extents.
-func (f *File) seek(ctx context.Context, off int64, look func(pos, size int64, extents []dfs.Extent) (at int64, done bool)) (at, size int64, err error) {
-	in := f.in
+// seek calls look from off on, and requests the extents that it lacks, until it has found its offset.
+func (in *inode) seek(ctx context.Context, off int64, look func(*inode, *requested, int64) (at int64, found bool)) (at, size int64, err error) {
 	if off < 0 {
 		return 0, 0, dfs.ENXIO
 	}
 	if err := in.flushStores(ctx); err != nil {
 		return 0, 0, err
 	}
-	if err := in.flush(ctx); err != nil {
-		return 0, 0, err
-	}
-	for {
-		_, reply, err := query(ctx, in.fs, subject{ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {
-			return &metapb.ExtentsRequest{
-				Ino: uint64(in.ino), Off: uint64(off), Limit: extentsSeek, Session: session,
+	var own requested
+	for at, certain := off, false; ; {
+		if !certain {
+			if _, err := in.fs.GetAttr(ctx, in.ino); err != nil {
+				return 0, 0, err // the extents must be current
 			}
-		})
-		if err != nil {
+		}
+		found := false
+		in.mu.Lock()
+		if size, certain = in.size(), in.certain(); certain && off < size {
+			at, found = look(in, &own, at)
+		}
+		in.mu.Unlock()
+		switch {
+		case !certain:
+			continue
+		case off >= size:
+			return 0, 0, dfs.ENXIO
+		case found:
+			return at, size, nil
+		}
+		own = requested{}
+		if err := in.load(ctx, at, &own); err != nil {
 			return 0, 0, err
 		}
-		size = int64(reply.Attr.GetSize())
-		if off >= size {
-			return 0, 0, dfs.ENXIO
-		}
-		extents := rpc.ExtentsFromProto(reply.Extents)
-		at, done := look(off, size, extents)
-		if at >= size {
-			return -1, size, nil
-		}
-		if done {
-			return at, size, nil
-		}
-		if !reply.More {
-			return at, size, nil
-		}
-		off = at
 	}
+}
+
+// seekDataLocked returns the first written byte from at on, or the size. Without found, extents are missing there.
+//
+// +checklocks:in.mu
+func (in *inode) seekDataLocked(own *requested, at int64) (_ int64, found bool) {
+	data := max(at, in.data.firstFrom(at, in.size()))
+	end := min(data, int64(in.attr.Size))
+	if at >= end || in.attr.Alloc == 0 {
+		return data, true
+	}
+	if in.attr.Alloc == in.attr.Size {
+		return at, true
+	}
+	at = in.walkLocked(own, at, end, func(dfs.Extent) bool { found = true; return false })
+	if at == end {
+		return data, true
+	}
+	return at, found
+}
+
+// seekHoleLocked returns the first byte from at on that is not written. Without found, extents are missing there.
+//
+// +checklocks:in.mu
+func (in *inode) seekHoleLocked(own *requested, at int64) (_ int64, found bool) {
+	size := int64(in.attr.Size)
+	if in.attr.Alloc == in.attr.Size {
+		at = max(at, size)
+	}
+	uncommitted := in.data.spans(nil, span{at, forever})
+	slices.SortFunc(uncommitted, func(a, b span) int { return cmp.Compare(a.from, b.from) })
+	for {
+		for ; len(uncommitted) > 0 && uncommitted[0].from <= at; uncommitted = uncommitted[1:] {
+			at = max(at, uncommitted[0].to)
+		}
+		if at >= size || in.attr.Alloc == 0 {
+			return at, true
+		}
+		start, from := at, at
+		if full := in.extents.full; full.from <= at && at <= full.to {
+			from, at = full.from, full.to
+		}
+		end := at
+		known := in.walkLocked(own, at, size, func(e dfs.Extent) bool {
+			follows := int64(e.Off) == end
+			if follows {
+				end = int64(e.End())
+			}
+			return follows
+		})
+		if end == start {
+			return at, known > at
+		}
+		at, in.extents.full = end, span{from, end}
+	}
+}
+
+// firstFrom returns where the first bytes begin that end behind off; limit at most.
+func (u *uncommitted) firstFrom(off, limit int64) int64 {
+	if i := u.dirty.after(off); i < len(u.dirty.segs) {
+		limit = min(limit, u.dirty.segs[i].off)
+	}
+	for _, p := range u.submitted[u.discarded:] {
+		if p.Off+int64(len(p.Data)) > off {
+			limit = min(limit, p.Off)
+		}
+	}
+	return limit
 }

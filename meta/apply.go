@@ -23,7 +23,7 @@ func Apply(t Table, c Command) (Reply, error) {
 func (m *Memo) Apply(t Table, c Command) (Reply, error) { return m.apply(t, &c, hashName) }
 
 func (m *Memo) apply(t Table, c *Command, hash func(string) uint64) (Reply, error) {
-	tx := &tx{t: t, memo: m, c: c, v: View{r: t, hash: hash}}
+	tx := &tx{t: t, memo: m, c: c, v: View{r: t, hash: hash, joined: &m.joined}}
 	if c.Op == nil {
 		return Reply{Errno: dfs.EINVAL}, nil
 	}

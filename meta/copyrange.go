@@ -9,36 +9,40 @@ type copying struct {
 	extents []dfs.Extent // of the source, at their offsets in the target
 }
 
-// plan finds what the command copies. read reads an inode of today.
-func (o *CopyRange) plan(v View, read func(dfs.Ino) (*inode, error)) (c copying, err error) {
-	source, from := v, (*inode)(nil)
-	if o.From.IsHidden() {
+// ends reads both files, and returns how many bytes there are to copy. read reads an inode of today.
+func (o *CopyRange) ends(v View, read func(dfs.Ino) (*inode, error)) (source View, from, to *inode, n uint64, err error) {
+	if source = v; o.From.IsHidden() {
 		source, from, err = v.behind(o.From)
 	} else {
 		from, err = read(o.From)
 	}
+	if err == nil {
+		to, err = read(o.To)
+	}
 	if err != nil {
-		return c, err
+		return v, nil, nil, 0, err
 	}
-	if c.to, err = read(o.To); err != nil {
-		return c, err
-	}
-	if !from.IsFile() || !c.to.IsFile() {
-		return c, dfs.EINVAL
-	}
-	if o.FromOff > dfs.FileMax || o.ToOff > dfs.FileMax {
-		return c, dfs.EFBIG
-	}
-	n := min(o.Len, max(from.Size, o.FromOff)-o.FromOff)
+	n = min(o.Len, max(from.Size, o.FromOff)-o.FromOff)
 	switch {
-	case from.Layout != c.to.Layout || from.Area != c.to.Area:
-		return c, dfs.EOPNOTSUPP // the target has chunks or records of its own, so the bytes have to be copied
+	case !from.IsFile() || !to.IsFile():
+		err = dfs.EINVAL
+	case o.FromOff > dfs.FileMax || o.ToOff > dfs.FileMax:
+		err = dfs.EFBIG
+	case from.Layout != to.Layout || from.Area != to.Area:
+		err = dfs.EOPNOTSUPP // the target has chunks or records of its own, so the bytes have to be copied
 	case n > dfs.FileMax-o.ToOff:
-		return c, dfs.EFBIG
+		err = dfs.EFBIG
 	case o.To == o.From && o.FromOff < o.ToOff+n && o.ToOff < o.FromOff+n:
-		return c, dfs.EINVAL
-	case n == 0:
-		return c, nil
+		err = dfs.EINVAL
+	}
+	return source, from, to, n, err
+}
+
+// plan finds what the command copies. read is that of ends.
+func (o *CopyRange) plan(v View, read func(dfs.Ino) (*inode, error)) (c copying, err error) {
+	source, from, to, n, err := o.ends(v, read)
+	if c.to = to; err != nil || n == 0 {
+		return c, err
 	}
 	end, err := source.bound(from, o.FromOff, o.FromOff+n)
 	if err != nil {

@@ -1,9 +1,13 @@
 package meta
 
-import "dfs"
+import (
+	"cmp"
+
+	"dfs"
+)
 
 // cutMax is how many extents a truncation to zero removes itself. Reap removes those of a larger file: see
-// truncate.
+// sheds. It is a multiple of StepMax.
 const cutMax = 4096
 
 // bodyOf returns the number under which the inode's extents are kept.
@@ -21,26 +25,50 @@ func (in *inode) bodyOf() uint64 {
 // uses.
 func (tx *tx) truncate(in *inode, size uint64) error {
 	in.writer = writer{}
-	if size == 0 && in.Alloc > 0 {
-		n := 0
-		err := tx.t.Scan(key1(kindExtent, in.bodyOf()), after(kindExtent, in.bodyOf()), func(_, _ []byte) (bool, error) {
-			n++
-			return n <= cutMax, nil
-		})
-		if err != nil {
-			return err
-		}
-		if n > cutMax {
-			return tx.shed(in)
-		}
+	if sheds, err := tx.v.sheds(in, size, tx.memo.level); err != nil {
+		return err
+	} else if sheds {
+		return tx.shedBehind(in, size)
 	}
 	if size < in.Size {
-		if err := tx.cut(in, size, 1<<64-1); err != nil {
+		if err := tx.cut(in, size, in.Size); err != nil {
 			return err
 		}
 	}
 	in.Size = size
 	return nil
+}
+
+// sheds reports whether a truncation gives the file's extents to an orphan, in a state of some level. More than cutMax
+// extents must go. Below level 8 none may stay, and from then on StepMax.
+func (v View) sheds(in *inode, size uint64, level uint32) (bool, error) {
+	if size > 0 && level < 8 {
+		return false, nil
+	}
+	going, err := v.stepStarts(in, size, in.Size, cutMax/StepMax)
+	if err != nil || len(going) < cutMax/StepMax {
+		return false, err
+	}
+	staying, err := v.stepStarts(in, 0, size, 1)
+	return len(staying) == 0, err
+}
+
+// shedBehind is shed, and gives the file its extents before a size again.
+func (tx *tx) shedBehind(in *inode, size uint64) error {
+	var staying []dfs.Extent
+	var err error
+	if size > 0 {
+		staying, err = tx.v.clipped(in, 0, size)
+	}
+	if err == nil {
+		err = tx.shed(in)
+	}
+	tx.keeper.noteNameless(in) // it has another body
+	for _, e := range staying {
+		err = cmp.Or(err, tx.write(in, e))
+	}
+	in.Size = size
+	return err
 }
 
 // shed moves all extents of a file to a new orphan.
@@ -122,11 +150,40 @@ func (v View) overlapping(in *inode, off, end uint64) ([]dfs.Extent, error) {
 
 // extentBefore returns the last extent that begins before off and may reach it; one of length 0 when there is none.
 func (v View) extentBefore(in *inode, off uint64) (dfs.Extent, error) {
+	if at, ok := v.joined.of(in.bodyOf()); ok && at < off {
+		b, err := v.r.Get(key2(kindExtent, in.bodyOf(), at))
+		if err != nil {
+			return dfs.Extent{}, err
+		}
+		if b != nil {
+			if e, err := decodeExtent(at, b); err != nil || e.End() >= off {
+				return e, err
+			}
+		}
+	}
 	k, b, err := v.r.Last(key2(kindExtent, in.bodyOf(), off-min(off, extentBytesMax)), key2(kindExtent, in.bodyOf(), off))
 	if err != nil || k == nil {
 		return dfs.Extent{}, err
 	}
 	return decodeExtent(number(k, 1), b)
+}
+
+// joinMarks has, for some bodies, the offset of the extent that has last grown by a join. The parts of a large overwrite
+// find it there, without a search through the rows that they have deleted. A mark is checked, so it changes no result.
+type joinMarks [64]struct{ body, off uint64 }
+
+func (m *joinMarks) note(body, off uint64) {
+	mark := &m[body%uint64(len(m))]
+	mark.body, mark.off = body, off
+}
+
+// of returns the mark of a body. m may be nil.
+func (m *joinMarks) of(body uint64) (off uint64, ok bool) {
+	if m == nil {
+		return 0, false
+	}
+	mark := m[body%uint64(len(m))]
+	return mark.off, mark.body == body
 }
 
 // head returns the part of e before off.
@@ -153,6 +210,9 @@ func (tx *tx) extentKey(in *inode, off uint64) []byte {
 }
 
 func (tx *tx) setExtent(in *inode, e dfs.Extent) error {
+	if tx.memo.reaped.body == in.bodyOf() {
+		tx.memo.reaped = reapMark{}
+	}
 	return tx.t.Set(tx.extentKey(in, e.Off), encodeExtent(tx.value[:0], e))
 }
 
@@ -189,6 +249,7 @@ func (tx *tx) join(in *inode, e dfs.Extent) (dfs.Extent, error) {
 	if joins(prev, e) {
 		prev.Len += e.Len
 		e = prev
+		tx.memo.joined.note(in.bodyOf(), e.Off)
 	}
 	v, err := tx.t.Get(tx.extentKey(in, e.End()))
 	if err != nil || v == nil {

@@ -9,23 +9,11 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
+	holes, err := o.check(in)
+	if err != nil {
+		return Reply{}, err
+	}
 	end := o.Off + o.Len
-	switch {
-	case !in.IsFile():
-		return Reply{}, dfs.ENODEV
-	case o.Len == 0 || end < o.Off:
-		return Reply{}, dfs.EINVAL
-	case end > dfs.FileMax:
-		return Reply{}, dfs.EFBIG
-	}
-	holes := false
-	switch o.Mode {
-	case 0, dfs.FallocKeepSize:
-	case dfs.FallocPunchHole | dfs.FallocKeepSize, dfs.FallocZeroRange, dfs.FallocZeroRange | dfs.FallocKeepSize:
-		holes = true
-	default:
-		return Reply{}, dfs.EOPNOTSUPP
-	}
 	var rep Reply
 	size, alloc := in.Size, in.Alloc
 	if holes {
@@ -51,7 +39,26 @@ func (o *Fallocate) apply(tx *tx) (Reply, error) {
 	return rep, nil
 }
 
-// extentsEach is how many extents one command changes at most, so that it does not delay the Raft log.
+// check refuses what fallocate(2) refuses, and reports whether the command removes bytes.
+func (o *Fallocate) check(in *inode) (holes bool, err error) {
+	switch end := o.Off + o.Len; {
+	case !in.IsFile():
+		return false, dfs.ENODEV
+	case o.Len == 0 || end < o.Off:
+		return false, dfs.EINVAL
+	case end > dfs.FileMax:
+		return false, dfs.EFBIG
+	}
+	switch o.Mode {
+	case 0, dfs.FallocKeepSize:
+		return false, nil
+	case dfs.FallocPunchHole | dfs.FallocKeepSize, dfs.FallocZeroRange, dfs.FallocZeroRange | dfs.FallocKeepSize:
+		return true, nil
+	}
+	return false, dfs.EOPNOTSUPP
+}
+
+// extentsEach is how many extents one command changes at most. The leader proposes smaller ones: see Steps.
 const extentsEach = 4096
 
 // bound shortens [off, end) so that it has at most extentsEach extents.

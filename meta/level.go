@@ -13,7 +13,8 @@ import (
 //
 // 1: everything in the first state. 2: SetLevel, SetConfig, FileCommit.Move, SetPolicy.KeepTimes, what an admin has
 // decided of a Server. 3: PutJob. 4: Replay.Few, Server.Told. 5: VoidLeases, Home.Seen. 6: PutEntries, PutArea,
-// OpenSession.Area. 7: snapshots, trash and quotas. 8: Attr.Written in the rows of files.
+// OpenSession.Area. 7: snapshots, trash and quotas. 8: Attr.Written in the rows of files; a move joins rows under
+// snapshots; Recover copies StepMax extents; a truncation to a small size sheds.
 const Level = dfs.FormatLevel
 
 // BaseLevel is the level that the leader gives every state by itself. It raises the state above it when something that

@@ -16,6 +16,8 @@ type Memo struct {
 	snapshots  []uint64 // numbers of those that are not removed, in order
 	trashRules map[dfs.Ino]TrashRule
 	quotas     map[QuotaID]bool
+	reaped     reapMark
+	joined     joinMarks
 }
 
 // features is the one row of kindFeatures.

@@ -7,6 +7,9 @@ import (
 	"dfs"
 )
 
+// joinLevel is the level from which a move joins rows that snapshots have.
+const joinLevel = 8
+
 // moveFile replaces extents after their bytes were written elsewhere. An extent counts where the file still has the
 // bytes that it was copied from. Anything written meanwhile stays, so the copying client needs no lease, and other
 // clients can write. No byte of the file changes, so its times and Change stay too. Copies that do not count are
@@ -29,6 +32,9 @@ func (tx *tx) moveFile(f *FileCommit, in *inode) error {
 		}
 		if tx.keeper != nil {
 			err = tx.moveInPlace(in, now, e)
+			if err == nil && len(now) > 1 && tx.memo.level >= joinLevel {
+				err = tx.write(in, e) // the snapshots get old rows, which name the new place too
+			}
 		} else {
 			err = tx.write(in, e)
 			in.dirty = true

@@ -90,13 +90,20 @@ func (tx *tx) reap(in *inode, limit int) (n int, done bool, err error) {
 	return n, true, tx.t.Delete(key1(kindInode, uint64(in.Ino)))
 }
 
+// reapMark says that a body has no extent before an offset. The next Reap begins its search there, because the store
+// passes deleted rows one by one. The result is the same without the mark.
+type reapMark struct{ body, off uint64 }
+
 func (tx *tx) reapExtents(in *inode, limit int) (int, error) {
 	if limit == 0 {
 		return 0, nil
 	}
 	var list []dfs.Extent
-	body := in.bodyOf()
-	err := tx.t.Scan(key1(kindExtent, body), after(kindExtent, body), func(k, v []byte) (bool, error) {
+	body, from := in.bodyOf(), uint64(0)
+	if tx.memo.reaped.body == body {
+		from = tx.memo.reaped.off
+	}
+	err := tx.t.Scan(key2(kindExtent, body, from), after(kindExtent, body), func(k, v []byte) (bool, error) {
 		e, err := decodeExtent(number(k, 1), v)
 		list = append(list, e)
 		return len(list) < limit, err
@@ -117,5 +124,6 @@ func (tx *tx) reapExtents(in *inode, limit int) (int, error) {
 		in.Alloc -= uint64(e.Len)
 		tx.counts.bytes -= int64(e.Len)
 	}
+	tx.memo.reaped = reapMark{body, list[len(list)-1].End()}
 	return len(list), nil
 }

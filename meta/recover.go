@@ -46,7 +46,11 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	in.Mode, in.UID, in.GID = from.Mode, from.UID, from.GID
-	extents, more, err := old.extents(from, in.Size, extentsEach)
+	most := extentsEach
+	if tx.memo.level >= 8 {
+		most = StepMax
+	}
+	extents, more, err := old.extents(from, in.Size, most)
 	for _, e := range extents {
 		err = cmp.Or(err, tx.write(in, e))
 	}

@@ -12,7 +12,8 @@ import (
 type View struct {
 	r      Reader
 	hash   func(name string) uint64
-	within dfs.Ino // see Within
+	within dfs.Ino    // see Within
+	joined *joinMarks // nil: none
 
 	snapshot uint64 // number of the snapshot that r shows; 0: the present
 	today    *View  // the present, if permissions are narrowed to it: see narrow
@@ -113,7 +114,12 @@ func (v View) Extents(ino dfs.Ino, off uint64, limit int) (list []dfs.Extent, mo
 const extentBytesMax = dfs.DataMax * dfs.FragmentBytes
 
 func (v View) extents(in *inode, off uint64, limit int) (list []dfs.Extent, more bool, err error) {
-	if in.Alloc == 0 {
+	return v.extentsIn(in, off, in.Size, limit)
+}
+
+// extentsIn lists at most limit extents that have bytes in [off, end).
+func (v View) extentsIn(in *inode, off, end uint64, limit int) (list []dfs.Extent, more bool, err error) {
+	if in.Alloc == 0 || off >= end {
 		return nil, false, nil
 	}
 	body := in.bodyOf()
@@ -127,7 +133,7 @@ func (v View) extents(in *inode, off uint64, limit int) (list []dfs.Extent, more
 			lo = key2(kindExtent, body, e.Off)
 		}
 	}
-	err = v.r.Scan(lo, after(kindExtent, body), func(k, b []byte) (bool, error) {
+	err = v.r.Scan(lo, key2(kindExtent, body, end), func(k, b []byte) (bool, error) {
 		if len(list) >= limit {
 			more = true
 			return false, nil

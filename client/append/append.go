@@ -80,6 +80,7 @@ type FileCommit struct {
 	Ctime    dfs.Time // of the last write, if that was made under a lease
 	KillSuid bool
 	Seq      uint64 // of the last piece, see dfs.Intent; 0: later pieces will not be acknowledged early
+	Prev     uint64 // the same, of the piece before the first
 
 	Move bool         // the bytes are those of Was
 	Was  []dfs.Extent // where they are now

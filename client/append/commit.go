@@ -104,7 +104,7 @@ func (f *File) committableLocked(limit int) (n int, unknown bool) {
 func (g *gathered) add(f *File, pieces []*Piece) {
 	fc := fileCommit(f.ino, pieces)
 	if f.tracked {
-		fc.Seq = pieces[len(pieces)-1].stamp
+		fc.Seq, fc.Prev = pieces[len(pieces)-1].stamp, pieces[0].prev
 	}
 	g.files, g.pieces, g.batch.Files = append(g.files, f), append(g.pieces, pieces), append(g.batch.Files, fc)
 	for _, p := range pieces {

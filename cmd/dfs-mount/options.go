@@ -75,7 +75,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.DurationVar(&o.opTimeout, "op-timeout", o.opTimeout, "how long a call waits for the cluster before it fails with ETIMEDOUT")
 	f.Var(&o.dirty, "dirty", "memory for written bytes that the servers do not have yet")
 	f.Var(&o.cache, "cache", "memory for bytes that were read")
-	f.Var(&o.metadata, "metadata-cache", "memory for names and attributes: 1 KiB for each file")
+	f.Var(&o.metadata, "metadata-cache", "memory for names, attributes and extents: 1 KiB for each file")
 	f.Var((*logLevel)(&o.logLevel), "log-level", "debug, info, warn or error")
 	f.StringVar(&o.logFile, "log-file", o.logFile, "append the log to this file (default: stderr in the foreground or if it is a file, else syslog)")
 	f.StringVar(&o.pidFile, "pid-file", o.pidFile, "write the id of the serving process to this file")

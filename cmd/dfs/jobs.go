@@ -22,12 +22,12 @@ type jobsView struct {
 
 type jobView struct {
 	ID      string  `json:"id"`     // for pause, resume and cancel
-	Kind    string  `json:"kind"`   // repair, drain, rebalance, reclaim, scrub, check, convert
+	Kind    string  `json:"kind"`   // repair, drain, rebalance, reclaim, defrag, scrub, check, convert
 	Target  string  `json:"target"` // name of a server, or a path; empty: the cluster
 	State   string  `json:"state"`  // runs, waits, paused, done, failed, cancelled
 	Left    uint64  `json:"left"`
 	Done    uint64  `json:"done"`
-	Unit    string  `json:"unit"` // bytes, groups, chunks
+	Unit    string  `json:"unit"` // bytes, groups, chunks, ranges
 	Rate    uint64  `json:"per_second"`
 	Time    float64 `json:"seconds_left"` // 0: not known
 	Text    string  `json:"text"`
@@ -42,8 +42,8 @@ func newJobs(g *global) *cobra.Command {
 		Use:   "list",
 		Short: "List running jobs, and those that ended lately",
 		Long: `Lists the long work of the cluster. It does some by itself: repair, drain, rebalance,
-reclaim, scrub and check. Jobs that a command has started ("dfs policy apply") have a
-number, and stay in the list for a while after their end.`,
+reclaim, defrag, scrub and check. Jobs that a command has started ("dfs policy apply")
+have a number, and stay in the list for a while after their end.`,
 		Example: "  dfs jobs list -o json",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return g.jobs(cmd) },

@@ -165,6 +165,9 @@ func (n *Node) applyBatch(t meta.Table, data []byte) (a answered, latest dfs.Tim
 			return answered{}, dfs.Time{}, fmt.Errorf("%T: %w", c.Op, err)
 		}
 		latest = later(latest, c.Time)
+		if op, ok := c.Op.(*meta.Commit); ok && n.cfg.Committed != nil {
+			n.cfg.Committed(op)
+		}
 		if _, ok := c.Op.(*meta.SetLevel); ok {
 			n.raised = true
 		}

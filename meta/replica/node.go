@@ -79,6 +79,9 @@ type Config struct {
 	Clock        clock.Clock   // of read leases; nil: the machine's
 	SegmentBytes int64         // of the log's files; 0: SegmentBytes
 
+	// Committed is called for each Commit that this node applies, and must not wait; may be nil.
+	Committed func(*meta.Commit)
+
 	apply func(meta.Table, meta.Command) (meta.Reply, error) // nil: that of the memo; tests have their own
 }
 

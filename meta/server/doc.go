@@ -19,10 +19,10 @@
 //	leadership.mapMu > chunkIndex.updating > chunkIndex.mu
 //	leadership.mapMu > Server.mu, mapWatch.mu, moves.mu, repairs.mu, transport.mu
 //	leaseTable.mu > lockQueue.mu > meta/replica.Node.use, meta/store.Store.mu
-//	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, transport.mu
+//	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, scatter.mu, transport.mu
 //	leadership.checks > checking.mu, mapWatch.mu, transport.mu
 //	conversion.mu > jobs.mu
 //	leadership.reaper > leadership.mu
-//	snapshots.creating > leaseTable.mu, leadership.levelMu, leadership.mu, mapWatch.mu, transport.mu
+//	snapshots.creating > leaseTable.mu, leadership.levelMu, leadership.mu, mapWatch.mu, stepper.mu, transport.mu
 //	quotas.taking > leaseTable.mu, transport.mu
 package server

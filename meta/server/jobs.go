@@ -38,7 +38,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m), l.scrubJobs(m), l.spaceJobs(m))}
+	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m), l.scrubJobs(m), l.spaceJobs(m), l.defrag.jobs())}
 	if unswept > 0 {
 		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "sweep", Kind: "sweep", State: "runs", Text: "frees what removed snapshots and purged files had"})
 	}
@@ -232,6 +232,7 @@ var builtin = map[string]string{
 	"rebalance": "dfs servers weight sets the shares; dfs config set repair-rate bounds its speed",
 	"drain":     "dfs servers resume NAME ends it; dfs config set repair-rate bounds its speed",
 	"reclaim":   "it frees more space than it takes; dfs config set repair-rate bounds its speed",
+	"defrag":    "dfs config set defrag-rate bounds its speed, and 0 turns it off",
 	"check":     "interrupt the dfs check that runs",
 	"scrub":     "dfs config set scrub-rate and scrub-every set its speed and how often it runs",
 }

@@ -37,6 +37,8 @@ type leadership struct {
 	began    time.Time
 	copies   copies
 	reclaims reclaims
+	defrag   defrag
+	stepper  stepper
 	damages  damages
 	refused  refused
 
@@ -134,6 +136,7 @@ func (s *Server) serveTerm(term uint64) {
 	l.repairs.kick, l.jobs.kick, l.damages.kick, l.areas.kick = wait.NewKick(), wait.NewKick(), wait.NewKick(), wait.NewKick()
 	l.reclaims.kick, l.snapshots.sweep, l.room.kick = wait.NewKick(), wait.NewKick(), wait.NewKick()
 	l.quotas.count, l.quotas.settle = wait.NewKick(), wait.NewKick()
+	l.defrag.l = l
 	l.chunks = newChunkIndex(s.node)
 	defer l.chunks.close()
 	if err := l.takeOver(); err != nil {
@@ -147,7 +150,7 @@ func (s *Server) serveTerm(term uint64) {
 	s.logger.Info("leading", "term", term)
 	for _, duty := range []func(){
 		l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.raiseLevel, l.keepCopies, l.findRepairs, l.rebalance,
-		l.reclaimDead, l.runJobs, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
+		l.reclaimDead, l.defrag.run, l.runJobs, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
 		l.followSchedule, l.sweepOld, l.expireTrash, l.yieldSpace, l.countQuotas, l.settleGrants,
 	} {
 		l.wg.Go(duty)

@@ -208,7 +208,14 @@ func (le *leaseEntry) add(s *session, ino dfs.Ino) *lease {
 // read prepares a read of inodes by a session, and grants leases where it can. When it returns, no other session
 // has an exclusive lease on them.
 func (t *leaseTable) read(ctx context.Context, session dfs.SessionID, inos ...dfs.Ino) ([]*metapb.Lease, error) {
-	return t.readFor(ctx, session, guardMax, inos...)
+	if err := t.l.stepper.await(ctx, inos...); err != nil {
+		return nil, err
+	}
+	leases, err := t.readFor(ctx, session, guardMax, inos...)
+	if err == nil && len(leases) < len(inos) { // a cut may have begun while this waited for a recall
+		err = t.l.stepper.await(ctx, inos...)
+	}
+	return leases, err
 }
 
 // readNames is read for a reply with names in a folder, but without the folder's attributes. It waits for no change

@@ -73,6 +73,9 @@ func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino)
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := l.stepper.await(ctx, ino); err != nil {
+		return nil, nil, err
+	}
 	leases, err := l.leases.acquire(ctx, dfs.SessionID(session), ino)
 	return l, leases, err
 }
@@ -211,10 +214,11 @@ func (s *Server) Open(ctx context.Context, req *metapb.OpenRequest) (*metapb.Ope
 		if err := v.Access(s.credOf(req.Session, req.Cred), ino, accessMask(req.Flags)); err != nil {
 			return err
 		}
-		extents, more, err := v.Extents(ino, 0, int(min(req.Extents, openExtentMax)))
+		extents, more, err := v.JoinedExtents(ino, 0, int(min(req.Extents, openExtentMax)))
 		if err != nil {
 			return err
 		}
+		s.scatter.listed(&attr, extents)
 		out = &metapb.OpenReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), More: more}
 		return nil
 	})
@@ -251,10 +255,18 @@ func (s *Server) Extents(ctx context.Context, req *metapb.ExtentsRequest) (*meta
 		if err != nil {
 			return err
 		}
-		extents, more, err := v.Extents(dfs.Ino(req.Ino), req.Off, int(min(req.Limit, extentsMax)))
+		list := v.JoinedExtents
+		if req.Session == 0 { // a mover needs the rows as they are
+			list = v.Extents
+		}
+		extents, more, err := list(dfs.Ino(req.Ino), req.Off, int(min(req.Limit, extentsMax)))
 		if err != nil {
 			return err
 		}
+		if i := slices.IndexFunc(extents, func(e dfs.Extent) bool { return e.End() >= req.End }); req.End > 0 && i >= 0 && i+1 < len(extents) {
+			extents, more = extents[:i+1], true
+		}
+		s.scatter.listed(&attr, extents)
 		out = &metapb.ExtentsReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), More: more}
 		return nil
 	})

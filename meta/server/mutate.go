@@ -21,9 +21,10 @@ type mutation struct {
 	req      *metapb.MutateRequest
 	session  dfs.SessionID
 	commands []meta.Command
-	inos     []dfs.Ino // no other session has a lease on them; nil for changes that were made under leases
-	wanted   []uint64  // see metapb.Mutation
-	ends     []func()  // undo what the steps have locked, the last first
+	inos     []dfs.Ino        // no other session has a lease on them; nil for changes that were made under leases
+	wanted   []uint64         // see metapb.Mutation
+	cuts     map[int][]uint64 // by command: see metapb.MutationReply
+	ends     []func()         // undo what the steps have locked, the last first
 }
 
 // Mutate carries out a client's changes.
@@ -57,6 +58,9 @@ func (s *Server) Mutate(ctx context.Context, req *metapb.MutateRequest) (*metapb
 	}
 	allowed, refused, err := s.withinSpace(ctx, m.commands)
 	if err != nil {
+		return nil, err
+	}
+	if err := m.divide(ctx, allowed); err != nil {
 		return nil, err
 	}
 	replies, err := m.propose(allowed)
@@ -216,7 +220,9 @@ func (m *mutation) answer(replies []meta.Reply, refused []bool) (*metapb.MutateR
 // applied takes over what command i has changed, and adds its reply.
 func (m *mutation) applied(i int, r *meta.Reply, out *metapb.MutateReply) {
 	l := m.l
-	out.Replies[i] = replyToProto(r)
+	if out.Replies[i] = replyToProto(r); r.StaleMap {
+		out.Replies[i].Cuts = m.cuts[i]
+	}
 	create, _ := m.commands[i].Op.(*meta.Create)
 	if create != nil && m.req.Mutations[i].GetCreate().Open {
 		l.created(m.session, create.Ino, r, out.Replies[i])

@@ -304,7 +304,7 @@ func (l *leadership) freeIdle(orphans []dfs.Ino) (known bool, err error) {
 func (l *leadership) free(orphans []dfs.Ino) error {
 	for batch := range slices.Chunk(orphans, reapBatch) {
 		for more := true; more; {
-			r, err := l.s.propose(l.ctx, &meta.Reap{Inodes: batch})
+			r, err := l.s.propose(l.ctx, &meta.Reap{Inodes: batch, ExtentsMax: meta.StepMax})
 			if err != nil {
 				return err
 			}

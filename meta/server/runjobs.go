@@ -18,6 +18,8 @@ type Mover interface {
 	Convert(ctx context.Context, ino dfs.Ino, layout dfs.Layout, progress func(bytes uint64)) (dfs.Moved, error)
 	// Gather rewrites bytes of files, packed together. It leaves out what was overwritten or removed meanwhile.
 	Gather(ctx context.Context, list []dfs.FileExtent) error
+	// Rewrite is Gather for runs of extents that follow each other in a file. Each run becomes one extent.
+	Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error
 	// Close ends the client. No other method may be called after it.
 	Close() error
 }

@@ -92,6 +92,7 @@ type Config struct {
 	DropWait time.Duration    // how long a dead chunk's record stays; 0: 30 s
 
 	ReclaimEvery time.Duration // between looks for dead bytes; 0: 10 min
+	RestAfter    time.Duration // the leader rewrites scattered ranges of a file that was not written for this long; 0: 20 s
 	UnevenAfter  time.Duration // a server has clearly less room than its share for this long before the shares change; 0: 10 min
 	RepairAfter  time.Duration // a server that is down for this long is replaced; 0: 10 min
 	BackupEvery  time.Duration // between copies of the metadata on chunk servers; 0: 1 h
@@ -124,6 +125,7 @@ type Server struct {
 	metrics   *metrics
 	maps      mapWatch
 	space     space
+	scatter   scatter
 	leading   atomic.Pointer[leadership] // nil while this master does not lead
 	away      atomic.Pointer[time.Time]  // until when a drill cuts this master off, see Leave; nil: it does not
 
@@ -164,6 +166,9 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	if cfg.UnevenAfter == 0 {
 		cfg.UnevenAfter = defaultUnevenAfter
+	}
+	if cfg.RestAfter == 0 {
+		cfg.RestAfter = defaultRestAfter
 	}
 	if cfg.ReclaimEvery == 0 {
 		cfg.ReclaimEvery = defaultReclaimEvery
@@ -213,7 +218,7 @@ func (s *Server) start() (err error) {
 	s.transport = newTransport(s)
 	if s.node, err = replica.Start(replica.Config{
 		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, Bootstrap: s.cfg.Bootstrap, Transport: s.transport, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
-		Level: s.cfg.Level,
+		Level: s.cfg.Level, Committed: s.scatter.committed,
 	}); err != nil {
 		return err
 	}

@@ -80,7 +80,9 @@ func (l *leadership) createSnapshot(ctx context.Context, op *meta.PutSnapshot) (
 	if op.By == "" {
 		l.snapshots.current.Store(true)
 	}
+	resume := l.stepper.hold(ctx)
 	r, err := l.keep(ctx, op)
+	resume()
 	if err != nil {
 		l.snapshots.current.Store(false)
 		return s, err

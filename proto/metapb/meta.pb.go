@@ -2888,16 +2888,19 @@ func (*Mutation_CopyRange) isMutation_Op() {}
 func (*Mutation_Access) isMutation_Op() {}
 
 type MutationReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
-	Attr          *Attr                  `protobuf:"bytes,2,opt,name=attr,proto3" json:"attr,omitempty"`                          // the inode after the change
-	Existed       bool                   `protobuf:"varint,3,opt,name=existed,proto3" json:"existed,omitempty"`                   // Create without excl: the name existed
-	Inodes        *IDRange               `protobuf:"bytes,4,opt,name=inodes,proto3" json:"inodes,omitempty"`                      // GrantIDs
-	Chunks        *IDRange               `protobuf:"bytes,5,opt,name=chunks,proto3" json:"chunks,omitempty"`                      // GrantIDs
-	Token         uint64                 `protobuf:"varint,7,opt,name=token,proto3" json:"token,omitempty"`                       // SetLock on a named lock
-	More          bool                   `protobuf:"varint,8,opt,name=more,proto3" json:"more,omitempty"`                         // Fallocate has more to do: send it again
-	Copied        uint64                 `protobuf:"varint,9,opt,name=copied,proto3" json:"copied,omitempty"`                     // CopyRange
-	StaleMap      bool                   `protobuf:"varint,6,opt,name=stale_map,json=staleMap,proto3" json:"stale_map,omitempty"` // Commit refused: fewer live fragments than the policy wants; write again in a new chunk
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Errno    uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
+	Attr     *Attr                  `protobuf:"bytes,2,opt,name=attr,proto3" json:"attr,omitempty"`                          // the inode after the change
+	Existed  bool                   `protobuf:"varint,3,opt,name=existed,proto3" json:"existed,omitempty"`                   // Create without excl: the name existed
+	Inodes   *IDRange               `protobuf:"bytes,4,opt,name=inodes,proto3" json:"inodes,omitempty"`                      // GrantIDs
+	Chunks   *IDRange               `protobuf:"bytes,5,opt,name=chunks,proto3" json:"chunks,omitempty"`                      // GrantIDs
+	Token    uint64                 `protobuf:"varint,7,opt,name=token,proto3" json:"token,omitempty"`                       // SetLock on a named lock
+	More     bool                   `protobuf:"varint,8,opt,name=more,proto3" json:"more,omitempty"`                         // Fallocate has more to do: send it again
+	Copied   uint64                 `protobuf:"varint,9,opt,name=copied,proto3" json:"copied,omitempty"`                     // CopyRange
+	StaleMap bool                   `protobuf:"varint,6,opt,name=stale_map,json=staleMap,proto3" json:"stale_map,omitempty"` // Commit refused: fewer live fragments than the policy wants; write again in a new chunk
+	// With stale_map: the Commit replaces too many extents at once, and its chunks are well. Send it in parts that end
+	// after so many bytes of its extents.
+	Cuts          []uint64 `protobuf:"varint,10,rep,packed,name=cuts,proto3" json:"cuts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2993,6 +2996,13 @@ func (x *MutationReply) GetStaleMap() bool {
 		return x.StaleMap
 	}
 	return false
+}
+
+func (x *MutationReply) GetCuts() []uint64 {
+	if x != nil {
+		return x.Cuts
+	}
+	return nil
 }
 
 // Create makes an inode of any type: mkdir, mknod, symlink, open(O_CREAT).
@@ -3609,6 +3619,7 @@ type Commit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Files         []*FileCommit          `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
 	Chunks        []*ChunkCommit         `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"`
+	Divisible     bool                   `protobuf:"varint,3,opt,name=divisible,proto3" json:"divisible,omitempty"` // the leader may refuse it with MutationReply.cuts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3655,6 +3666,13 @@ func (x *Commit) GetChunks() []*ChunkCommit {
 		return x.Chunks
 	}
 	return nil
+}
+
+func (x *Commit) GetDivisible() bool {
+	if x != nil {
+		return x.Divisible
+	}
+	return false
 }
 
 type FileCommit struct {
@@ -4877,6 +4895,7 @@ type ExtentsRequest struct {
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
 	Off           uint64                 `protobuf:"varint,2,opt,name=off,proto3" json:"off,omitempty"` // the first extent ends after off
 	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	End           uint64                 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`          // the list may stop with the first extent that reaches this offset; 0: no such offset
 	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"` // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4929,6 +4948,13 @@ func (x *ExtentsRequest) GetOff() uint64 {
 func (x *ExtentsRequest) GetLimit() uint32 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *ExtentsRequest) GetEnd() uint64 {
+	if x != nil {
+		return x.End
 	}
 	return 0
 }
@@ -8611,7 +8637,7 @@ const file_meta_proto_rawDesc = "" +
 	"copy_range\x18\x12 \x01(\v2\x16.dfs.meta.v1.CopyRangeH\x00R\tcopyRange\x12-\n" +
 	"\x06access\x18\x13 \x01(\v2\x13.dfs.meta.v1.AccessH\x00R\x06access\x12\x16\n" +
 	"\x06wanted\x18\x14 \x03(\x04R\x06wantedB\x04\n" +
-	"\x02op\"\xa1\x02\n" +
+	"\x02op\"\xb5\x02\n" +
 	"\rMutationReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x18\n" +
@@ -8621,7 +8647,9 @@ const file_meta_proto_rawDesc = "" +
 	"\x05token\x18\a \x01(\x04R\x05token\x12\x12\n" +
 	"\x04more\x18\b \x01(\bR\x04more\x12\x16\n" +
 	"\x06copied\x18\t \x01(\x04R\x06copied\x12\x1b\n" +
-	"\tstale_map\x18\x06 \x01(\bR\bstaleMap\"\xde\x01\n" +
+	"\tstale_map\x18\x06 \x01(\bR\bstaleMap\x12\x12\n" +
+	"\x04cuts\x18\n" +
+	" \x03(\x04R\x04cuts\"\xde\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x10\n" +
@@ -8676,10 +8704,11 @@ const file_meta_proto_rawDesc = "" +
 	"\x05flags\x18\x04 \x01(\rR\x05flags\"3\n" +
 	"\vRemoveXattr\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\fR\x04name\"i\n" +
+	"\x04name\x18\x02 \x01(\fR\x04name\"\x87\x01\n" +
 	"\x06Commit\x12-\n" +
 	"\x05files\x18\x01 \x03(\v2\x17.dfs.meta.v1.FileCommitR\x05files\x120\n" +
-	"\x06chunks\x18\x02 \x03(\v2\x18.dfs.meta.v1.ChunkCommitR\x06chunks\"\xa4\x02\n" +
+	"\x06chunks\x18\x02 \x03(\v2\x18.dfs.meta.v1.ChunkCommitR\x06chunks\x12\x1c\n" +
+	"\tdivisible\x18\x03 \x01(\bR\tdivisible\"\xa4\x02\n" +
 	"\n" +
 	"FileCommit\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12-\n" +
@@ -8777,11 +8806,12 @@ const file_meta_proto_rawDesc = "" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12-\n" +
 	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\bR\x04more\x12*\n" +
-	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"d\n" +
+	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"v\n" +
 	"\x0eExtentsRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x10\n" +
 	"\x03off\x18\x02 \x01(\x04R\x03off\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x18\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x10\n" +
+	"\x03end\x18\x04 \x01(\x04R\x03end\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"\xba\x01\n" +
 	"\fExtentsReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +

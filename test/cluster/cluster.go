@@ -59,6 +59,7 @@ type Options struct {
 	ReportInterval time.Duration // of chunk servers; 0: their default
 	RepairAfter    time.Duration // 0: the masters' default
 	ReclaimEvery   time.Duration // 0: the masters' default
+	RestAfter      time.Duration // 0: the masters' default
 	UnevenAfter    time.Duration // 0: the masters' default
 	BackupEvery    time.Duration // 0: the masters' default
 	ScrubEvery     time.Duration // 0: the chunk servers' default
@@ -265,7 +266,7 @@ func (c *Cluster) startMaster(m *master) {
 		},
 		Security: c.o.Security, ReadFile: os.ReadFile, Now: func() time.Time { return time.Now().Add(c.o.Clocks[m.name]) },
 		GossipListen: "127.0.0.1:0", GossipTransport: transport, Expected: c.o.Masters,
-		SessionTTL: c.o.SessionTTL, DropWait: c.o.DropWait, RepairAfter: c.o.RepairAfter, BackupEvery: c.o.BackupEvery, ReclaimEvery: c.o.ReclaimEvery, UnevenAfter: c.o.UnevenAfter, Tick: c.o.Tick, Version: "test", Logger: c.logger.With("node", m.name),
+		SessionTTL: c.o.SessionTTL, DropWait: c.o.DropWait, RepairAfter: c.o.RepairAfter, BackupEvery: c.o.BackupEvery, ReclaimEvery: c.o.ReclaimEvery, RestAfter: c.o.RestAfter, UnevenAfter: c.o.UnevenAfter, Tick: c.o.Tick, Version: "test", Logger: c.logger.With("node", m.name),
 	}
 	fs := m.fs
 	if fs == nil {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -38,6 +39,7 @@ const (
 	dropWait     = 20 * time.Second
 	scrubEvery   = 2 * time.Minute
 	reclaimEvery = 5 * time.Second
+	restAfter    = time.Second
 )
 
 // daemon is a server on a host of its own.
@@ -73,6 +75,8 @@ type cluster struct {
 	memberMu sync.Mutex
 	chunks   []*daemon // +checklocks:memberMu — that are part of the cluster
 	named    int       // +checklocks:memberMu — chunk servers that there were
+
+	rewritten atomic.Int64 // scattered runs of files
 }
 
 func (r *run) newCluster(masters, chunks int, ttl time.Duration) *cluster {
@@ -187,12 +191,13 @@ func (c *cluster) startMaster(d *daemon, l net.Listener, t memberlist.Transport)
 			if err != nil {
 				return nil, err
 			}
-			return client.Dial(ctx, client.Config{
+			fs, err := client.Dial(ctx, client.Config{
 				Masters: masters, Host: d.name, Mountpoint: "jobs", Dialer: c.net.dialer(d.name), Clock: clocks.boot, Now: clocks.wall,
 				CacheBytes: 4 << 20, DirtyBytes: 8 << 20, Keys: keys, Logger: c.logger.With("node", d.name),
 			})
+			return mover{fs, &c.rewritten}, err
 		},
-		GossipListen: "127.0.0.1:0", GossipTransport: t, Expected: len(c.masters), SessionTTL: c.ttl, DropWait: dropWait, ReclaimEvery: reclaimEvery,
+		GossipListen: "127.0.0.1:0", GossipTransport: t, Expected: len(c.masters), SessionTTL: c.ttl, DropWait: dropWait, ReclaimEvery: reclaimEvery, RestAfter: restAfter,
 		Segment: segmentBytes, Version: "test", Logger: c.logger.With("node", d.name),
 		Security: c.security.mode, Token: c.security.token,
 	}

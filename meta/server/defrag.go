@@ -1,0 +1,127 @@
+package server
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+// Bounds of defragmentation.
+const (
+	defragRate    = 16 << 20 // bytes a second, while defrag-rate is not set
+	defragSlowest = 64 << 10 // bytes a second: it bounds the pause after a batch
+	defragBatch   = 4 << 20  // bytes rewritten together
+	defragLooks   = 4        // for due windows, in the time for which a file has to rest
+)
+
+// defrag rewrites scattered ranges of files as large extents. It moves bytes as a conversion does: see docs/repair.md.
+type defrag struct {
+	l     *leadership
+	mover Mover // nil while there is nothing to rewrite
+
+	left, done atomic.Uint64 // windows, since the mover was opened
+	runs       atomic.Bool   // the mover is open
+}
+
+// run rewrites what is due, until the term ends.
+func (d *defrag) run() {
+	l, rest := d.l, d.l.s.cfg.RestAfter
+	for l.s.cfg.Mover != nil && wait.For(l.ctx, rest/defragLooks) {
+		var err error
+		for more := true; more && err == nil && d.may(); {
+			due, left := l.s.scatter.takeDue(rest)
+			more, err = len(due) > 0, d.rewriteAll(due, left)
+		}
+		if d.mover != nil {
+			err = errors.Join(err, d.mover.Close())
+			d.mover = nil
+			d.runs.Store(false)
+		}
+		l.log("cannot rewrite scattered ranges of files now", err)
+	}
+}
+
+func (d *defrag) rate() int64 { return d.l.s.mapNow().Setting("defrag-rate", defragRate) }
+
+// may reports whether the cluster can afford copies now. While a server is down, they would be less safe than the bytes
+// that they replace.
+func (d *defrag) may() bool {
+	l, m := d.l, d.l.s.mapNow()
+	return l.ctx.Err() == nil && d.rate() > 0 && l.s.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}}) &&
+		m != nil && !slices.ContainsFunc(m.Servers, func(s dfs.Server) bool { return s.State == dfs.ServerDown }) &&
+		l.chunks.repairState().bytes == 0 && !l.spaceIsShort()
+}
+
+// rewriteAll rewrites what is scattered in windows, and notes again those that it has not come to. So many more are due.
+func (d *defrag) rewriteAll(due []window, more int) (err error) {
+	defer func() {
+		for _, w := range due {
+			d.l.s.scatter.note(w, false)
+		}
+	}()
+	for len(due) > 0 && d.may() {
+		d.left.Store(uint64(len(due) + more))
+		began := time.Now()
+		runs, looked, cost, err := d.look(due)
+		pause := 2 * time.Since(began) // looks take half of a core at most
+		if err == nil && len(runs) > 0 {
+			err = d.rewrite(runs)
+		}
+		if err != nil {
+			return err
+		}
+		due = due[looked:]
+		d.done.Add(uint64(looked))
+		pause = max(pause, time.Duration(float64(cost)/float64(max(d.rate(), defragSlowest))*float64(time.Second)))
+		wait.For(d.l.ctx, time.Until(began.Add(pause)))
+	}
+	return nil
+}
+
+// look returns a batch of runs from the first windows. cost is their bytes, and a page at least for each piece.
+func (d *defrag) look(due []window) (runs [][]dfs.FileExtent, looked int, cost uint64, err error) {
+	err = d.l.s.node.Frozen(func(v meta.View) error {
+		for ; looked < min(len(due), scatterShare) && cost < defragBatch; looked++ {
+			found, err := v.Scattered(due[looked].ino, due[looked].number)
+			if err != nil {
+				return err
+			}
+			for _, run := range found {
+				cost += max(run[len(run)-1].End()-run[0].Off, uint64(len(run))*dfs.PageBytes)
+			}
+			runs = append(runs, found...)
+		}
+		return nil
+	})
+	return runs, looked, cost, err
+}
+
+func (d *defrag) rewrite(runs [][]dfs.FileExtent) error {
+	if d.mover == nil {
+		mover, err := d.l.s.openMover(d.l.ctx)
+		if err != nil {
+			return err
+		}
+		d.mover = mover
+		d.done.Store(0)
+		d.runs.Store(true)
+	}
+	return d.mover.Rewrite(d.l.ctx, runs)
+}
+
+// jobs describes the work, if there is some.
+func (d *defrag) jobs() []*adminpb.Job {
+	if !d.runs.Load() {
+		return nil
+	}
+	return []*adminpb.Job{{
+		Id: "defrag", Kind: "defrag", State: "runs", Left: d.left.Load(), Done: d.done.Load(), Unit: "ranges",
+		Text: "rewrites scattered ranges of files as large extents",
+	}}
+}

@@ -1,0 +1,181 @@
+package meta
+
+import (
+	"math"
+
+	"dfs"
+)
+
+// All changes wait while the masters apply one command. So the leader divides a command that would replace many extents,
+// before it proposes it. The steps are ordinary commands, so this works at each level.
+
+// StepMax is about how many extents one step replaces.
+const StepMax = 256
+
+// cutsMax is how many cuts Cuts returns at most.
+const cutsMax = 4096
+
+// Steps returns commands of the masters that remove the extents of a truncation or a hole. Then last takes the place of
+// c.Op, and finds none left. There are no steps if c removes few extents, or if the state would not carry it out.
+//
+// The steps go from the end to the front. So a file that is being truncated is always a prefix of what it was. And no
+// step searches through the rows that the steps before it have deleted.
+func (v View) Steps(c *Command) (steps []Command, last Op, err error) {
+	t, err := v.admitted(c)
+	if t == nil || err != nil {
+		return nil, nil, err
+	}
+	cred := t.restrict.Squash(c.Cred)
+	var ops []Op
+	switch op := c.Op.(type) {
+	case *SetAttr:
+		ops, err = op.steps(v.Within(t.area), &cred)
+		last = op
+	case *Fallocate:
+		ops, err = op.steps(v.Within(t.area))
+		last = &Fallocate{Ino: op.Ino, Mode: op.Mode, Off: op.Off, Len: 1}
+	}
+	if isVerdict(err) {
+		return nil, nil, nil
+	}
+	for _, op := range ops {
+		steps = append(steps, Command{Time: c.Time, Cred: cred, Op: op})
+	}
+	return steps, last, err
+}
+
+// admitted returns the tally of a command's session. It is nil if the state would refuse each change under that sequence, or
+// has answered it.
+func (v View) admitted(c *Command) (*tally, error) {
+	t, err := v.tally(c.Session)
+	if t == nil || err != nil {
+		return nil, err
+	}
+	if acked := max(t.acked, c.Acked); c.Seq == 0 || c.Seq < acked || c.Seq-acked >= PendingMax || t.restrict&dfs.ReadOnly != 0 {
+		return nil, nil
+	}
+	if reply, err := v.r.Get(key2(kindReply, uint64(c.Session), c.Seq)); reply != nil || err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+func (o *SetAttr) steps(v View, cred *dfs.Cred) (steps []Op, err error) {
+	in, err := v.stale(o.Ino)
+	if err != nil || o.Size == nil {
+		return nil, err
+	}
+	if err := o.check(v, in, cred); err != nil {
+		return nil, err
+	}
+	starts, err := v.stepStarts(in, *o.Size, in.Size, 1)
+	if len(starts) == 0 {
+		return nil, err
+	}
+	level, _, err := v.Level()
+	if err != nil {
+		return nil, err
+	}
+	if sheds, err := v.sheds(in, *o.Size, level); sheds || err != nil {
+		return nil, err
+	}
+	starts, err = v.stepStarts(in, *o.Size, in.Size, math.MaxInt)
+	for i := range starts {
+		steps = append(steps, &SetAttr{Ino: o.Ino, Size: &starts[len(starts)-1-i], Handle: true, KillSuid: o.KillSuid})
+	}
+	return append(steps, &SetAttr{Ino: o.Ino, Size: o.Size, Handle: true, KillSuid: o.KillSuid}), err
+}
+
+func (o *Fallocate) steps(v View) (steps []Op, err error) {
+	in, err := v.stale(o.Ino)
+	if err != nil {
+		return nil, err
+	}
+	if holes, err := o.check(in); !holes || err != nil {
+		return nil, err
+	}
+	end := o.Off + o.Len
+	starts, err := v.stepStarts(in, o.Off, end, math.MaxInt)
+	if len(starts) == 0 {
+		return nil, err
+	}
+	for i := len(starts); i >= 0; i-- {
+		off := o.Off
+		if i > 0 {
+			off = starts[i-1]
+		}
+		steps, end = append(steps, &Fallocate{Ino: o.Ino, Mode: o.Mode, Off: off, Len: end - off}), off
+	}
+	return steps, err
+}
+
+// stepStarts returns the offset that follows each StepMax extents in [off, end), unless no extent is left there. It returns
+// up to most offsets.
+func (v View) stepStarts(in *inode, off, end uint64, most int) (starts []uint64, err error) {
+	if end = min(end, in.Size); in.Alloc == 0 || off >= end {
+		return nil, nil
+	}
+	n := 0
+	err = v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, _ []byte) (bool, error) {
+		if n++; n > StepMax {
+			starts, n = append(starts, number(k, 1)), 1
+		}
+		return len(starts) < most, nil
+	})
+	return starts, err
+}
+
+// Shorten makes a CopyRange copy at most half of StepMax extents over as many. The caller of copy_file_range(2) continues a short copy.
+func (v View) Shorten(o *CopyRange) error {
+	source, from, to, n, err := o.ends(v, v.stale)
+	if err != nil {
+		if isVerdict(err) {
+			return nil
+		}
+		return err
+	}
+	list, more, err := source.extentsIn(from, o.FromOff, o.FromOff+n, StepMax/2)
+	if err != nil {
+		return err
+	}
+	if more {
+		n = list[len(list)-1].End() - o.FromOff
+		o.Len = n
+	}
+	if list, more, err = v.extentsIn(to, o.ToOff, o.ToOff+n, StepMax/2); more {
+		o.Len = list[len(list)-1].End() - o.ToOff
+	}
+	return err
+}
+
+// Cuts returns after how many bytes of its extents the parts of a Commit must end. Each part then removes at most StepMax
+// extents beside one for each that it adds. Only the client can send the parts, because the chunks are its own.
+func (v View) Cuts(o *Commit) (cuts []uint64, err error) {
+	bytes, removed := uint64(0), 0
+	for i := range o.Files {
+		in, err := v.inode(o.Files[i].Ino)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range o.Files[i].Extents {
+			if in != nil && e.Off+1 < min(e.End(), in.Size) {
+				err = v.r.Scan(key2(kindExtent, in.bodyOf(), e.Off+1), key2(kindExtent, in.bodyOf(), e.End()), func(k, _ []byte) (bool, error) {
+					if removed++; removed > StepMax {
+						cuts, removed = append(cuts, bytes+number(k, 1)-e.Off), 0
+					}
+					return len(cuts) < cutsMax, nil
+				})
+			}
+			if err != nil || len(cuts) == cutsMax {
+				return cuts, err
+			}
+			bytes += uint64(e.Len)
+		}
+	}
+	return cuts, nil
+}
+
+// StaleCommit returns a Commit that changes nothing, and gets Reply.StaleMap: no session has the chunk number 0.
+func StaleCommit() *Commit {
+	return &Commit{Chunks: []ChunkCommit{{Chunk: dfs.MakeChunkID(dfs.DefaultLayout, 0), Servers: make([]dfs.NodeID, dfs.DefaultLayout.Width())}}}
+}
