@@ -25,7 +25,10 @@ func fileGroups() []group {
 			{name: name("stat-warm"), unit: "file", doing: each(stat)},
 		}}
 		if callers == 1 {
-			meta.steps = append(meta.steps, step{name: "ls-l", unit: "file", cold: true, doing: list})
+			meta.steps = append(meta.steps,
+				step{name: "statx-btime", unit: "file", doing: each(statBirth)},
+				step{name: "ls-l", unit: "file", cold: true, doing: list},
+			)
 		}
 		meta.steps = append(meta.steps,
 			step{name: name("rename"), unit: "file", doing: each(rename)},
@@ -102,6 +105,12 @@ func create(path string) error {
 func stat(path string) error {
 	_, err := os.Lstat(path)
 	return err
+}
+
+// statBirth asks for the time of birth too, as each stat of Node.js and Rust does.
+func statBirth(path string) error {
+	var st unix.Statx_t
+	return unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st)
 }
 
 func rename(path string) error { return os.Rename(path, path+".new") }

@@ -48,7 +48,7 @@ func (b *bench) path(name string) string { return filepath.Join(b.dir, name) }
 func groups() []group { return append(oneMountGroups(), sharedGroups()...) }
 
 func oneMountGroups() []group {
-	return slices.Concat(streamGroups(), fileGroups(), treeGroups(), sqliteGroups())
+	return slices.Concat(streamGroups(), fileGroups(), treeGroups(), sqliteGroups(), pastGroups())
 }
 
 // selection checks --only: names of groups and of workloads.

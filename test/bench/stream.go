@@ -100,16 +100,20 @@ func seqRead(_ context.Context, b *bench, _ any) (float64, error) {
 }
 
 func randRead(_ context.Context, b *bench, _ any) (float64, error) {
-	f, err := os.Open(b.path("stream"))
+	return readPages(b.path("stream"), b.streamBytes(), b.size(4000, 500))
+}
+
+// readPages reads n random pages of a file.
+func readPages(path string, size int64, n int) (float64, error) {
+	f, err := os.Open(path)
 	if err != nil {
 		return 0, err
 	}
 	defer f.Close()
 	rng := rand.New(newRand())
 	buf := make([]byte, page)
-	n := b.size(4000, 500)
 	for range n {
-		off := rng.Int64N(b.streamBytes()/page) * page
+		off := rng.Int64N(size/page) * page
 		if _, err := f.ReadAt(buf, off); err != nil {
 			return 0, err
 		}
