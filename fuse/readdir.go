@@ -91,6 +91,12 @@ func (fs *fileSystem) fill(r *request, cred dfs.Cred, ino dfs.Ino, p *part) erro
 		if err != nil {
 			return err
 		}
+		if cookie == 0 && len(list.Entries) == 0 && !ino.IsHidden() {
+			// The kernel refuses to list a removed folder only if the removal went through it.
+			if attr, err := fs.client.GetAttr(r, ino); err == nil && attr.Nlink == 0 {
+				return dfs.ENOENT
+			}
+		}
 		if asked == 0 {
 			p.lease = list.Lease
 		} else if list.Lease != p.lease {
