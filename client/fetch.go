@@ -99,7 +99,7 @@ func (fs *FS) fetchPart(ctx context.Context, pt part) error {
 		switch {
 		case mine:
 			lo, hi = flight.Range()
-			off, data, err := fs.fetchRecord(ctx, e, lo, hi)
+			off, data, err := fs.fetchRecord(ctx, e, lo, hi, pt.doubts)
 			if err != nil {
 				fs.cache.End(flight, 0, nil)
 				return err
@@ -118,8 +118,8 @@ func (fs *FS) fetchPart(ctx context.Context, pt part) error {
 }
 
 // fetchRecord reads at least [from, to) of a record's payload from the servers. It waits for them
-// if none answers. data begins at off, and is from rpc.Alloc.
-func (fs *FS) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to int) (off int, data []byte, err error) {
+// if none answers. data begins at off, and is from rpc.Alloc. With doubts it does not wait after errLacking.
+func (fs *FS) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to int, doubts bool) (off int, data []byte, err error) {
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	for {
@@ -132,7 +132,7 @@ func (fs *FS) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to int) (
 		} else {
 			off, data, err = fs.fetchPieces(ctx, m, e, from, to)
 		}
-		if err == nil || errors.Is(err, errGone) {
+		if err == nil || errors.Is(err, errGone) || doubts && errors.Is(err, errLacking) && ctx.Err() == nil {
 			return off, data, err
 		}
 		if err := fs.revocation(); err != nil {
@@ -178,6 +178,9 @@ func (fs *FS) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent
 	}
 	if r.absent == len(all) {
 		return 0, nil, fmt.Errorf("%w: %w", errGone, r.err)
+	}
+	if r.absent > 0 && ctx.Err() == nil {
+		return 0, nil, fmt.Errorf("%w: %w", errLacking, r.err)
 	}
 	if r.err == nil { // the read was cancelled before a server was asked
 		r.err = cmp.Or(context.Cause(outer), errUnasked)

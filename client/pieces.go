@@ -153,6 +153,9 @@ func (p *pieces) failure(ctx context.Context) error {
 	if p.absent > layout.Parity() {
 		return fmt.Errorf("%w: %w", errGone, err)
 	}
+	if p.absent > 0 && ctx.Err() == nil {
+		return fmt.Errorf("%w: %w", errLacking, err)
+	}
 	return err
 }
 

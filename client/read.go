@@ -24,6 +24,9 @@ const (
 // errGone says that no server has the bytes: each has answered that they are missing or damaged.
 var errGone = errors.New("no server has the bytes")
 
+// errLacking says that some servers lack the bytes, and the rest do not answer. The bytes may have moved.
+var errLacking = errors.New("no server that answers has the bytes")
+
 // Read reads up to len(p) bytes at off. A shorter result means the end of the file: there is no
 // io.EOF.
 func (f *File) Read(ctx context.Context, p []byte, off int64) (int, error) {
@@ -72,7 +75,7 @@ const (
 // read reads by the cached extents, and requests them again if their chunks are gone.
 func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done int, err error) {
 	for try := 0; ; {
-		n, more, err := in.readOnce(ctx, p[done:], off+int64(done), v)
+		n, more, err := in.readOnce(ctx, p[done:], off+int64(done), v, try == 0)
 		if done += n; err == nil && more {
 			try = 0
 			continue
@@ -80,7 +83,7 @@ func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done in
 		if err == nil {
 			return done, nil
 		}
-		if !errors.Is(err, errGone) {
+		if !errors.Is(err, errGone) && (try > 0 || !errors.Is(err, errLacking)) {
 			return 0, err
 		}
 		// The extents may be old: the file has other ones, and the servers have freed these chunks.
@@ -103,14 +106,15 @@ var errUncertain = errors.New("another client may have changed the file since")
 type part struct {
 	extent dfs.FileExtent
 	dst    []byte
+	doubts bool // the extent may be old, so the client requests it again before it waits for a server
 	packed bool // of a small file
 	upTo   int  // the end of later parts in the same record, which are worth fetching with this one; 0: none
 }
 
 // readOnce fills p: stores in mappings over dirty bytes, over submitted ones, over extents, over
 // zeros. All bytes are of one moment. more says that it has filled only a part, because the extents of p are too many
-// for that, or change too fast.
-func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view) (n int, more bool, err error) {
+// for that, or change too fast. doubts is that of part.
+func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doubts bool) (n int, more bool, err error) {
 	var own requested
 	for began, first := time.Now(), true; ; first = false {
 		in.mu.Lock()
@@ -139,6 +143,9 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view) (n i
 				return 0, false, err
 			}
 			continue
+		}
+		for i := range parts {
+			parts[i].doubts = doubts
 		}
 		done := func() {}
 		if len(parts) > 0 && parts[0].packed {

@@ -95,7 +95,7 @@ func (fs *FS) prefetch(ctx context.Context, e dfs.FileExtent) {
 	if !mine {
 		return
 	}
-	off, data, err := fs.fetchRecord(ctx, e, from, to)
+	off, data, err := fs.fetchRecord(ctx, e, from, to, true)
 	if err != nil {
 		fs.cache.End(flight, 0, nil)
 		return

@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"dfs"
@@ -48,7 +49,7 @@ func Read(file io.ReaderAt, cache *Cache, p Piece, buf []byte) (Pages, error) {
 		defer blocks.Put(block)
 		var err error
 		if h, err = ReadHeader(file, p.Record, *block); err != nil {
-			if _, hole := DecodeHole(*block, p.Record); hole {
+			if _, hole := DecodeHole(*block, p.Record); hole || insideHole(file, p.Record, *block) {
 				return Pages{}, fmt.Errorf("record at %d is gone: %w", p.Record, dfs.ENOENT)
 			}
 			return Pages{}, fmt.Errorf("%w: %w", dfs.EIO, err)
@@ -63,6 +64,25 @@ func Read(file io.ReaderAt, cache *Cache, p Piece, buf []byte) (Pages, error) {
 		return Pages{}, fmt.Errorf("record at %d has %d bytes, not %d: %w", p.Record, h.Len, p.Off, dfs.EINVAL)
 	}
 	return readPages(file, h, p, buf)
+}
+
+// insideHole reports whether an offset lies behind the first block of a hole. block has the page at that offset, and is scratch
+// memory then. A client with old extents asks for such a record, and that is no damage.
+func insideHole(file io.ReaderAt, off uint32, block []byte) bool {
+	if slices.ContainsFunc(block, func(b byte) bool { return b != 0 }) {
+		return false
+	}
+	var h Header
+	for at := uint32(dfs.FirstRecord); at < off; at += h.Space() {
+		var err error
+		if h, err = ReadHeader(file, at, block); err != nil {
+			var hole bool
+			if h, hole = DecodeHole(block, at); !hole {
+				return false
+			}
+		}
+	}
+	return h.Hole > 0 && off < h.Offset+h.Hole
 }
 
 // readPages reads and checks the pages around a piece.

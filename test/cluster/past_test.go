@@ -553,3 +553,23 @@ func TestRewritesLeaveSnapshotsOneCopy(t *testing.T) {
 		})
 	}
 }
+
+// A program keeps an image open, so its client has the extents from before the rewrite. Their bytes are freed.
+func TestOldExtentsFailNoReadWhileAServerIsDown(t *testing.T) {
+	inMemory(t, Options{Masters: 1, ReclaimEvery: 10 * time.Second}, func(t *testing.T, c *Cluster) {
+		a, _ := c.frugal(t, "A")
+		f, image := a.file(dfs.RootIno, "image"), content(1, 4<<20)
+		a.syncs(a.file(dfs.RootIno, "stays"), content(2, 4<<20), 0) // so the servers punch holes in the chunk
+		a.syncs(f, image, 0)
+		a.age(f, image, rand.New(rand.NewPCG(7, 7)), 500)
+		time.Sleep(4 * rested)
+		c.Kill("chunk-2")
+		got := make([]byte, dfs.PageBytes)
+		_, err := f.Read(t.Context(), got, 1<<20)
+		a.ok("read", err)
+		a.same(got, image[1<<20:][:len(got)])
+		if log := c.said.String(); !strings.Contains(log, "dead bytes are being reclaimed") || strings.Contains(log, "damaged") {
+			t.Errorf("want holes, and no word of damage:\n%s", log[max(0, len(log)-3000):])
+		}
+	})
+}
