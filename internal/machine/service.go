@@ -37,7 +37,11 @@ const joinTimeout = 90 * time.Second
 
 // Systemctl runs systemctl, and returns its output.
 func Systemctl(ctx context.Context, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput()
+	program, err := exec.LookPath("systemctl")
+	if err != nil {
+		program = "/bin/systemctl" // mount(8) gives its helpers no PATH
+	}
+	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
 	text := strings.TrimSpace(string(out))
 	if err != nil {
 		return text, fmt.Errorf("systemctl %s: %s", strings.Join(args, " "), cmp.Or(text, err.Error()))

@@ -1,12 +1,15 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -181,4 +184,38 @@ func TestBenchRunsOnAMount(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 	}
+}
+
+// TestInstalledClusterTakesTheShortCuts has daemons of an ordinary user, and mounts of root by tokens.
+func TestInstalledClusterTakesTheShortCuts(t *testing.T) {
+	dir, err := os.MkdirTemp("", "dfs-e2e-")
+	must(t, errors.Join(err, os.Chmod(dir, 0o755)))
+	if exec.Command("setpriv", "--reuid", "4242", "test", "-x", repository()).Run() != nil {
+		t.Skip("other users cannot reach the repository")
+	}
+	t.Cleanup(func() { script(t, "cluster", "down", "--dir", dir); os.RemoveAll(dir) })
+	scriptOK(t, "cluster", "up", "--dir", dir, "--masters", "1", "--chunk-servers", "1", "--installed", "--network")
+	near, far, want := filepath.Join(dir, "near"), filepath.Join(dir, "far"), random(1<<20, 1)
+	scriptOK(t, "cluster", "mount", "--dir", dir, near)
+	scriptOK(t, "cluster", "mount", "--dir", dir, "--network", far)
+	if info, err := os.Stat(filepath.Join(dir, "chunk-1", "dfs.json")); err != nil || info.Sys().(*syscall.Stat_t).Uid == 0 {
+		t.Errorf("the chunk server runs as root: %v", err)
+	}
+	must(t, eventually(healthyTimeout, "a direct read", func() error {
+		// Under load the first connection may be one over TCP, which proves no process. A new mount tries again.
+		scriptOK(t, "cluster", "umount", "--dir", dir, near)
+		scriptOK(t, "cluster", "mount", "--dir", dir, near)
+		pid := strings.TrimSpace(scriptOK(t, "cluster", "pid", "--dir", dir, "mount-1"))
+		must(t, writeSynced(filepath.Join(far, "f"), want))
+		if got, err := os.ReadFile(filepath.Join(near, "f")); err != nil || !bytes.Equal(got, want) {
+			t.Fatalf("%d of %d bytes, %v", len(got), len(want), err)
+		}
+		files, err := filepath.Glob("/proc/" + pid + "/fd/*")
+		for _, fd := range files {
+			if name, _ := os.Readlink(fd); strings.Contains(name, "/chunk-1/chunks/") {
+				return nil
+			}
+		}
+		return errors.Join(err, errors.New("the mount has no fragment file open"))
+	}))
 }
