@@ -222,6 +222,7 @@ func TestPartitions(t *testing.T) {
 
 // TestKillsOfEveryDaemonInTurn kills one daemon after the other under load.
 func TestKillsOfEveryDaemonInTurn(t *testing.T) {
+	slowScenario(t, 3)
 	c := newCluster(t, options{})
 	ws := &witnesses{synced: map[string]uint64{}}
 	var boards []*worker

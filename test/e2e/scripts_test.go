@@ -65,6 +65,7 @@ func TestScriptsPrintTheirUsage(t *testing.T) {
 }
 
 func TestScriptsCluster(t *testing.T) {
+	slowScenario(t, 1)
 	t.Parallel() // it mostly waits
 	dir := filepath.Join(t.TempDir(), "c")
 	point, other := filepath.Join(t.TempDir(), "a b"), filepath.Join(t.TempDir(), "m2")
@@ -139,6 +140,7 @@ func TestScriptsCluster(t *testing.T) {
 }
 
 func TestQuickstart(t *testing.T) {
+	slowScenario(t, 0)
 	dir := filepath.Join(t.TempDir(), "q")
 	t.Cleanup(func() {
 		if out, code := script(t, "quickstart", "stop", "--dir", dir); code != 0 {
@@ -163,6 +165,7 @@ func TestQuickstart(t *testing.T) {
 }
 
 func TestBenchRunsOnAMount(t *testing.T) {
+	slowProgram(t, 11)
 	result := filepath.Join(t.TempDir(), "out.json")
 	scriptOK(t, "bench", "run", folder(t), "--quick", "--only", "stream,sync,durable-8,sqlite", "--json", result)
 	data, err := os.ReadFile(result)

@@ -104,6 +104,7 @@ func dropCaches(t *testing.T) {
 }
 
 func TestUntarRemountAndCompareEveryByte(t *testing.T) {
+	slowProgram(t, 8)
 	tool(t, "tar", "tar")
 	c := shared.get(t)
 	m := c.mount(t)
@@ -135,6 +136,7 @@ func TestUntarRemountAndCompareEveryByte(t *testing.T) {
 }
 
 func TestGitCloneFsckStatus(t *testing.T) {
+	slowProgram(t, 7)
 	tool(t, "git", "git")
 	// A repository of its own, so that the test does not need this one's history.
 	src := filepath.Join(t.TempDir(), "src")
@@ -177,6 +179,7 @@ func TestGitCloneFsckStatus(t *testing.T) {
 }
 
 func TestGoBuildOfDfsItself(t *testing.T) {
+	slowProgram(t, 0)
 	dir := folder(t)
 	must(t, os.CopyFS(dir, goFiles{os.DirFS(repository())}))
 	what := "./cmd/dfs"
@@ -211,6 +214,7 @@ func (g goFiles) ReadDir(name string) ([]fs.DirEntry, error) {
 }
 
 func TestRsyncTwiceCopiesNothing(t *testing.T) {
+	slowProgram(t, 9)
 	tool(t, "rsync", "rsync")
 	dir := folder(t)
 	src := filepath.Join(goroot(t), "src", "net") + "/"
@@ -347,6 +351,7 @@ func sqliteTurns(t *testing.T, here, there, mode string) {
 }
 
 func TestFioVerify(t *testing.T) {
+	slowProgram(t, 5)
 	tool(t, "fio", "fio")
 	dir := folder(t)
 	size := "48m"
@@ -401,6 +406,7 @@ func TestManySubfoldersAndManyLinks(t *testing.T) {
 }
 
 func TestHugeFolderStreams(t *testing.T) {
+	slowScenario(t, 8)
 	n := 10_000
 	if *full {
 		n = 1_000_000
