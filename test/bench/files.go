@@ -26,7 +26,8 @@ func fileGroups() []group {
 		}}
 		if callers == 1 {
 			meta.steps = append(meta.steps,
-				step{name: "statx-btime", unit: "file", doing: each(statBirth)},
+				step{name: "statx-btime-first", unit: "file", doing: each(statBirth)}, // no lookup tells the kernel this time
+				step{name: "statx-btime-warm", unit: "file", doing: each(statBirth)},
 				step{name: "ls-l", unit: "file", cold: true, doing: list},
 			)
 		}
