@@ -148,12 +148,16 @@ func (fs *FS) listOpen(ctx context.Context, h *heartbeat) error {
 	}
 	fs.beatDone, fs.releasing, fs.released = make(chan struct{}), fs.released, map[dfs.Ino]bool{}
 	for ino := range fs.releasing {
-		if in := fs.inodes[ino]; in != nil && in.opening > 0 {
+		switch in := fs.inodes[ino]; {
+		case in != nil && in.opens > 0: // again, under a lease. Its return may have registered the file already
+			delete(fs.releasing, ino)
+			in.unreleased = true
+		case in != nil && in.opening > 0:
 			delete(fs.releasing, ino)
 			fs.released[ino] = true
-			continue
+		default:
+			h.request.Released = append(h.request.Released, uint64(ino))
 		}
-		h.request.Released = append(h.request.Released, uint64(ino))
 	}
 	if h.complete {
 		for ino, in := range fs.inodes {

@@ -27,6 +27,7 @@ type inode struct {
 	readers    int  // +checklocks:fs.mu — Files that can be read
 	storers    int  // +checklocks:fs.mu — Files that can be read and written: a program may store in a mapping
 	registered bool // +checklocks:fs.mu — the leader has registered it as open
+	unreleased bool // +checklocks:fs.mu — it may have: no heartbeat has reported the close before
 
 	mu          sync.Mutex
 	attr        dfs.Attr     // the latest from the leader, with what was committed since
@@ -108,6 +109,9 @@ func (in *inode) openedByName(flags uint32, registered bool) bool {
 	if in.fs.invalidator.Load() == nil && in.opens == 0 && in.nameless() {
 		return false
 	}
+	if !registered && in.fs.releasing[in.ino] {
+		return false // a heartbeat on its way says that the file is closed, and could overtake the return of the lease
+	}
 	in.openedLocked(flags, registered)
 	return true
 }
@@ -142,8 +146,8 @@ func (in *inode) countLocked(flags uint32, n int) {
 func (in *inode) closed(flags uint32) {
 	fs := in.fs
 	fs.mu.Lock()
-	if in.countLocked(flags, -1); in.opens == 0 && in.registered {
-		in.registered = false
+	if in.countLocked(flags, -1); in.opens == 0 && (in.registered || in.unreleased) {
+		in.registered, in.unreleased = false, false
 		fs.released[in.ino] = true
 	}
 	many := len(fs.released) >= releasedMany
