@@ -108,19 +108,24 @@ func serve(ctx context.Context, opts *options, w *worker, stderr io.Writer, read
 	if err != nil {
 		return err
 	}
+	goesOn := false // in the next process, which writes the pid file again
 	if opts.pidFile != "" {
 		if err := os.WriteFile(opts.pidFile, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644); err != nil {
 			_ = mount.Detach()
 			return fmt.Errorf("pid file: %w", err)
 		}
-		defer os.Remove(opts.pidFile)
+		defer func() {
+			if !goesOn {
+				_ = os.Remove(opts.pidFile)
+			}
+		}()
 	}
 	logger.Info("mounted", "mountpoint", opts.mountpoint, "path", opts.path)
 	ready()
 	if err := w.say(sayReady, nil); err != nil {
 		logger.Warn("the supervisor does not answer: if this process dies, the mount ends", "err", err)
 	}
-	if goesOn := untilUnmounted(mount, fs, opts, logger, signals, alone); goesOn {
+	if goesOn = untilUnmounted(mount, fs, opts, logger, signals, alone); goesOn {
 		closed = true
 		return replace(ctx, mount, logger)
 	}
