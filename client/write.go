@@ -134,7 +134,8 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 	in.fs.leases.endWrite(in, readsWait)
 	if held != nil {
 		var more *moreParts
-		if n == len(p) && w.GoesOn != nil {
+		// A later part that has to wait for a grant still comes before the writes of other clients.
+		if w.GoesOn != nil && (n == len(p) || !w.Begins && errors.As(err, new(*lack))) {
 			more = &moreParts{by: f, more: w.GoesOn, until: time.Now().Add(writePartMax)}
 		}
 		in.fs.leases.unpin(held, more)

@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -40,7 +41,9 @@ func (o *appendOrder) inOrder(p writePart, size func() int64, write func(overtak
 	if !skip {
 		n, err = write(overtaken)
 	}
-	o.add(p, int64(n))
+	if !errors.Is(err, errYields) {
+		o.add(p, int64(n))
+	}
 	return n, err
 }
 

@@ -37,24 +37,18 @@ type view struct {
 // callersFor is how long callers remembers anything.
 const callersFor = time.Second
 
-// caller is a thread, with the ids that it has in the file system.
-type caller struct {
-	dfs.Cred
-	keepsSetID bool // it has CAP_FSETID
-}
-
-var nobody = caller{Cred: dfs.Cred{UID: dfs.Nobody, GID: dfs.Nobody}}
+var nobody = dfs.Cred{UID: dfs.Nobody, GID: dfs.Nobody}
 
 // rightsOf returns the caller whose rights a thread has.
 //
 // No request says through which mount it came. If the thread also sees a mount without a map, it gets the rights that it
 // has there. If its maps disagree, it is nobody.
-func (c *callers) rightsOf(thread uint32) caller { return c.find(thread, false) }
+func (c *callers) rightsOf(thread uint32) dfs.Cred { return c.find(thread, false) }
 
 // userOf returns the user that a thread acts as, for records. In doubt it takes a map that has the thread's user.
 func (c *callers) userOf(thread uint32) uint32 { return c.find(thread, true).UID }
 
-func (c *callers) find(thread uint32, prefersMap bool) caller {
+func (c *callers) find(thread uint32, prefersMap bool) dfs.Cred {
 	status, err := readProc(thread, "status")
 	if err != nil || !hasProgram(status) { // a thread of the kernel, such as the NFS server's, acts for users that /proc does not show
 		return nobody
@@ -67,14 +61,14 @@ func (c *callers) find(thread uint32, prefersMap bool) caller {
 	if v.plain && !prefersMap {
 		return own
 	}
-	var found []caller
+	var found []dfs.Cred
 	for _, m := range v.maps {
-		if mapped, ok := own.through(m); ok {
+		if mapped, ok := through(own, m); ok {
 			found = append(found, mapped)
 		}
 	}
 	switch {
-	case len(found) > 0 && !slices.ContainsFunc(found, func(f caller) bool { return f.UID != found[0].UID || f.GID != found[0].GID }):
+	case len(found) > 0 && !slices.ContainsFunc(found, func(f dfs.Cred) bool { return f.UID != found[0].UID || f.GID != found[0].GID }):
 		return found[0]
 	case v.plain:
 		return own
@@ -83,14 +77,13 @@ func (c *callers) find(thread uint32, prefersMap bool) caller {
 }
 
 // callerIn reads a thread's /proc/PID/status.
-func callerIn(status []byte) (c caller, ok bool) {
-	const forFiles, fsetid = 3, 1 << 4 // the last of four ids; the capability
+func callerIn(status []byte) (c dfs.Cred, ok bool) {
+	const forFiles = 3 // the last of four ids
 	users, groups := idsIn(status, "Uid"), idsIn(status, "Gid")
-	caps, err := strconv.ParseUint(string(bytes.TrimSpace(statusField(status, "CapEff"))), 16, 64)
-	if err != nil || len(users) <= forFiles || len(groups) <= forFiles {
-		return caller{}, false
+	if len(users) <= forFiles || len(groups) <= forFiles {
+		return nobody, false
 	}
-	return caller{dfs.Cred{UID: users[forFiles], GID: groups[forFiles], Groups: idsIn(status, "Groups")}, caps&fsetid != 0}, true
+	return dfs.Cred{UID: users[forFiles], GID: groups[forFiles], Groups: idsIn(status, "Groups")}, true
 }
 
 func idsIn(status []byte, field string) (ids []uint32) {
@@ -103,9 +96,8 @@ func idsIn(status []byte, field string) (ids []uint32) {
 }
 
 // through returns the caller behind a map. ok is false if the map lacks its user.
-func (c caller) through(m mountinfo.IDMap) (mapped caller, ok bool) {
+func through(c dfs.Cred, m mountinfo.IDMap) (mapped dfs.Cred, ok bool) {
 	mapped = nobody
-	mapped.keepsSetID = c.keepsSetID
 	if mapped.UID, ok = m.Users.Stored(c.UID); !ok {
 		return nobody, false
 	}

@@ -52,14 +52,15 @@ type fileSystem struct {
 
 	notifyMax int // most bytes of a message for notify; 0: one notification of up to 256 bytes
 
-	lookups lookups
-	takers  takers
-	folders folderAttrs
-	places  places
-	moved   movedFolders
-	failed  failedLookups
-	callers callers
-	gate    sync.RWMutex // each request holds it; a process that yields the mount keeps it for good
+	lookups  lookups
+	takers   takers
+	folders  folderAttrs
+	places   places
+	moved    movedFolders
+	failed   failedLookups
+	callers  callers
+	yielding atomic.Bool  // no further write may begin
+	gate     sync.RWMutex // each request holds it; a process that yields the mount keeps it for good
 
 	complainMu sync.Mutex
 	complained map[string]time.Time // by operation
@@ -144,13 +145,15 @@ type fileHandle struct {
 	dirty      bool // as the takeover state says
 	unreported bool // an earlier process has lost bytes, and no program has learnt of it
 
-	calls   writeCalls
-	appends appendOrder
+	calls     writeCalls
+	appends   appendOrder
+	rollbacks rollbacks
 }
 
 // newHandle returns the handle of a file with the flags of its open.
 func (fs *fileSystem) newHandle(f *client.File, flags uint32) *fileHandle {
 	h := &fileHandle{File: f, direct: flags&unix.O_DIRECT != 0, slot: -1}
+	h.calls.closed = &fs.yielding
 	h.calls.probe = func() { fs.passLock(fs.base, fs.node(f.Ino())) }
 	return h
 }

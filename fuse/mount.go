@@ -366,6 +366,7 @@ const replaceTimeout = 5 * time.Second
 // Yield stops serving, so that another process can take the mount over. It returns when everything
 // is written back, and the kernel has all replies. Later requests wait for the other process.
 func (s *Server) Yield(ctx context.Context) error {
+	s.fs.finishWrites(replaceTimeout)
 	still := make(chan struct{})
 	go func() { // ends with the process, or when the requests under way have ended
 		s.fs.gate.Lock()

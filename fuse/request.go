@@ -210,7 +210,7 @@ func (fs *fileSystem) remover(h *gofuse.InHeader) dfs.Cred {
 }
 
 // callerOf returns the program with its groups, which no request names.
-func (fs *fileSystem) callerOf(h *gofuse.InHeader) caller {
+func (fs *fileSystem) callerOf(h *gofuse.InHeader) dfs.Cred {
 	c := fs.callers.rightsOf(h.Pid)
 	if h.Uid != noID {
 		c.UID, c.GID = h.Uid, h.Gid

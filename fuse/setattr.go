@@ -13,9 +13,12 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 	defer r.end(&status)
 	ino := fs.ino(input.NodeId)
 	set := setOf(&input.SetAttrInCommon)
+	if h := fs.file(input.Fh); set.Handle && h != nil && h.rollbacks.refuses(input.Pid) {
+		return gofuse.EINTR // a program that has called ftruncate(2) repeats it
+	}
 	var attr dfs.Attr
 	var err error
-	if input.Valid&gofuse.FATTR_KILL_SUIDGID != 0 && set.Size != nil {
+	if input.Valid&gofuse.FATTR_KILL_SUIDGID != 0 {
 		if attr, err = fs.client.GetAttr(r, ino); err == nil {
 			err = fs.killSetgid(r, &input.InHeader, &attr)
 		}

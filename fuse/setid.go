@@ -38,7 +38,7 @@ func (fs *fileSystem) killSetgidOnce(ctx context.Context, who *gofuse.InHeader, 
 }
 
 // killSetgid clears the setgid bit of a file that its group may not execute. As in Linux, that
-// happens when a program changes the bytes, is not in the group, and lacks CAP_FSETID. Only this
+// happens when a program changes the bytes or the owner, is not in the group, and is not root. Only this
 // machine knows the program's groups.
 func (fs *fileSystem) killSetgid(ctx context.Context, who *gofuse.InHeader, attr *dfs.Attr) error {
 	if !fs.losesSetgid(who, attr) {
@@ -80,7 +80,7 @@ func (fs *fileSystem) losesSetgid(who *gofuse.InHeader, attr *dfs.Attr) bool {
 		return false
 	}
 	c := fs.callerOf(who)
-	return !c.keepsSetID && c.GID != attr.GID && !slices.Contains(c.Groups, attr.GID)
+	return c.UID != 0 && c.GID != attr.GID && !slices.Contains(c.Groups, attr.GID)
 }
 
 func statusField(status []byte, name string) []byte {

@@ -1,6 +1,8 @@
 package fuse
 
 import (
+	"errors"
+
 	"dfs"
 	"dfs/client"
 
@@ -29,6 +31,11 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 	} else {
 		n, err = fs.writePart(r, h, input, data)
 	}
+	if errors.Is(err, errYields) {
+		fs.gate.RUnlock()
+		<-fs.base.Done() // the kernel sends the request again to the next process
+		fs.gate.RLock()
+	}
 	if n > 0 {
 		r.facts.Written = n
 		fs.markDirty(h)
@@ -39,7 +46,7 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 
 // writePart writes one request of a system call. The flags are those of the request, because fcntl(2) changes them
 // after the open.
-func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn, data []byte) (int, error) {
+func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn, data []byte) (n int, err error) {
 	w := client.WriteOptions{
 		Append:   input.Flags&unix.O_APPEND != 0,
 		Direct:   input.Flags&unix.O_DIRECT != 0 || h.direct,
@@ -50,13 +57,22 @@ func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn
 	unique, _ := uniqueOf(input.Unique)
 	p := writePart{unique: unique, thread: input.Pid, off: int64(input.Offset), len: int64(len(data)), unordered: w.Append && w.Direct}
 	write := func(overtaken int64) (int, error) {
-		w.Begins, w.Overtaken = !h.calls.arrive(p), overtaken
+		continues, err := h.calls.arrive(p)
+		if err != nil {
+			return 0, err
+		}
+		w.Begins, w.Overtaken = !continues, overtaken
 		return h.WriteWith(r, data, p.off, w)
 	}
 	if p.unordered {
-		return h.appends.inOrder(p, h.KnownSize, write)
+		n, err = h.appends.inOrder(p, h.KnownSize, write)
+	} else {
+		n, err = write(0)
 	}
-	return write(0)
+	if w.Direct && n < len(data) {
+		h.rollbacks.expect(p.thread)
+	}
+	return n, err
 }
 
 // writePart is one request of a system call that writes.

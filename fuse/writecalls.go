@@ -1,7 +1,11 @@
 package fuse
 
 import (
+	"errors"
+	"maps"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs/internal/wait"
@@ -17,7 +21,8 @@ import (
 // A busy writer takes the lock again before a probe that waits. Its parts may then belong to the old call or a new one.
 // They are served, which is always safe, and each gets its own probe. The kernel lets probes pass within milliseconds.
 type writeCalls struct {
-	probe func() // returns when the kernel has had the inode's lock
+	probe  func()       // returns when the kernel has had the inode's lock
+	closed *atomic.Bool // no further call may begin
 
 	mu       sync.Mutex
 	last     writePart
@@ -40,8 +45,11 @@ const (
 	starvedGrace = 5 * time.Millisecond // probeGrace from then on
 )
 
+// errYields says that the next process of the mount is to serve a write.
+var errYields = errors.New("another process is about to take the mount over")
+
 // arrive counts a part. It reports whether the part may belong to the same call as the last one.
-func (c *writeCalls) arrive(p writePart) (continues bool) {
+func (c *writeCalls) arrive(p writePart) (continues bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	continues = c.ended < c.parts && p.thread == c.last.thread && (p.unordered || p.off == c.last.off+c.last.len)
@@ -50,13 +58,16 @@ func (c *writeCalls) arrive(p writePart) (continues bool) {
 	}
 	if !continues {
 		c.endLocked()
+		if c.closed.Load() {
+			return false, errYields
+		}
 	}
 	c.last = p
 	c.parts++
 	if !c.recalled.IsZero() {
 		c.probeLocked()
 	}
-	return continues
+	return continues, nil
 }
 
 // sameCallLocked reports whether a thread may still be in the call of its last part.
@@ -159,5 +170,17 @@ func (c *writeCalls) endLocked() {
 func (h *fileHandle) endWrite(thread uint32) {
 	if h.calls.endBy(thread) {
 		h.EndWrite()
+	}
+}
+
+// finishWrites lets the calls that write end, and no further one begin. The leases go with this process, and another mount
+// would write between the parts of a call.
+func (fs *fileSystem) finishWrites(patience time.Duration) {
+	fs.yielding.Store(true)
+	fs.mu.RLock()
+	handles := slices.Collect(maps.Values(fs.files))
+	fs.mu.RUnlock()
+	for end := time.Now().Add(patience); len(handles) > 0 && time.Now().Before(end); {
+		handles = slices.DeleteFunc(handles, func(h *fileHandle) bool { return !h.calls.goesOn() })
 	}
 }

@@ -3,6 +3,7 @@ package fuse
 import (
 	"bytes"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,11 +17,16 @@ type heldProbes chan chan struct{}
 
 func newHeldProbes() (heldProbes, *writeCalls) {
 	h := make(heldProbes, 2*probesMax)
-	return h, &writeCalls{probe: func() {
+	return h, &writeCalls{closed: new(atomic.Bool), probe: func() {
 		passed := make(chan struct{})
 		h <- passed
 		<-passed
 	}}
+}
+
+func continues(c *writeCalls, p writePart) bool {
+	is, _ := c.arrive(p)
+	return is
 }
 
 func (h heldProbes) count() int {
@@ -38,19 +44,19 @@ func (h heldProbes) pass(n int) {
 func TestWriteGoesOnUntilAProbeOfItsLastPartHasPassed(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		held, c := newHeldProbes()
-		if c.arrive(writePart{off: 0, len: 10}) || held.count() > 0 {
+		if continues(c, writePart{off: 0, len: 10}) || held.count() > 0 {
 			t.Fatal("the first part continues a call, or has a probe without a recall")
 		}
-		if !c.goesOn() || !c.arrive(writePart{off: 10, len: 10}) {
+		if !c.goesOn() || !continues(c, writePart{off: 10, len: 10}) {
 			t.Fatal("the call has ended while the kernel has the lock")
 		}
 		if held.pass(1); !c.goesOn() {
 			t.Fatal("a probe from before the last part has ended the call")
 		}
-		if held.pass(1); c.goesOn() || c.arrive(writePart{off: 20, len: 10}) {
+		if held.pass(1); c.goesOn() || continues(c, writePart{off: 20, len: 10}) {
 			t.Fatal("the call goes on after its probe has passed")
 		}
-		if c.arrive(writePart{off: 50, len: 10}) || c.arrive(writePart{thread: 1, off: 60, len: 10}) {
+		if continues(c, writePart{off: 50, len: 10}) || continues(c, writePart{thread: 1, off: 60, len: 10}) {
 			t.Fatal("a part at another offset, or of another thread, continues a call")
 		}
 	})
@@ -60,10 +66,10 @@ func TestLongWritesDoNotKeepTheLeaseForEver(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		held, c := newHeldProbes()
 		off, began := int64(0), time.Now()
-		c.arrive(writePart{})
+		continues(c, writePart{})
 		for c.goesOn() {
 			for range 3 * probesMax {
-				c.arrive(writePart{off: off, len: 1})
+				continues(c, writePart{off: off, len: 1})
 				off++
 			}
 			if held.count() > probesMax || time.Since(began) > 2*starvedAfter {

@@ -62,7 +62,7 @@ func (fs *fileSystem) ask(ctx context.Context, header *gofuse.InHeader, question
 	}
 	cred := fs.cred(header)
 	if cred.Checked {
-		cred = fs.callerOf(header).Cred
+		cred = fs.callerOf(header)
 	}
 	return fs.client.Ask(ctx, cred, fs.ino(header.NodeId), b)
 }

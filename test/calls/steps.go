@@ -3,7 +3,9 @@ package calls
 import (
 	"fmt"
 	"hash/crc32"
+	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -84,7 +86,24 @@ func (g *generator) next() step {
 	return g.twoNames(p, g.path(mount))
 }
 
+// placeOf returns where the open folder of a path is now. A path in a removed folder begins at the root instead.
+//
+// The kernel looks for rings in its own tree, which has an open folder where it was last looked up (see docs/manual/posix.md).
+// So the program looks such a folder up before a rename. It does not do that for source and target themselves.
+func (g *generator) placeOf(p *path) string {
+	if p.slot < 0 {
+		return ""
+	}
+	at, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", g.judge.fds[p.slot]))
+	if strings.HasSuffix(at, " (deleted)") {
+		p.slot = -1
+		return ""
+	}
+	return strings.TrimPrefix(at, g.judge.roots[0])
+}
+
 func (g *generator) twoNames(from, to path) step {
+	places := []string{g.placeOf(&from), g.placeOf(&to)}
 	flags := []uint{0, 0, 0, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE, unix.RENAME_EXCHANGE}[g.IntN(6)]
 	text := fmt.Sprintf("rename %v %v, flags %d", from, to, flags)
 	link := g.IntN(8) == 0
@@ -96,6 +115,9 @@ func (g *generator) twoNames(from, to path) step {
 		toDir, toName := to.in(w)
 		if link {
 			return nil, unix.Linkat(fromDir, fromName, toDir, toName, 0)
+		}
+		for _, p := range places {
+			_ = unix.Access(filepath.Join(w.roots[from.mount], p), unix.F_OK)
 		}
 		return nil, unix.Renameat2(fromDir, fromName, toDir, toName, flags)
 	}}

@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"bytes"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -168,4 +170,57 @@ func TestLargeDirectAppendsKeepTheirOrder(t *testing.T) {
 	must(t, os.WriteFile(source, data, 0o644))
 	command(t, a, "sh", "-ec", `exec 3>>"$1"/f 4>>"$2"/f; for fd in 3 4 3 4 4 3; do dd if="$3" bs=4M oflag=direct >&$fd; done`, "sh", a, b, source)
 	sameFile(t, filepath.Join(b, "f"), []byte(strings.Repeat(string(data), 6)))
+}
+
+// The kernel then truncates the file to the size that it knew.
+func TestFailedDirectWriteKeepsTheBytesOfOtherMounts(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	a, b := filepath.Join(c.mount(t).dir, "limited"), filepath.Join(c.mount(t).dir, "limited")
+	mkdir(t, a)
+	c.do(t, "quota", "set", a, "1M")
+	t.Run("appends under a quota are whole", func(t *testing.T) { calls.Appends(t, calls.Folders{A: a, B: b}, "write", 5000, 90) })
+	f, err := os.Create(filepath.Join(a, "f"))
+	must(t, err)
+	defer f.Close()
+	_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_DIRECT)
+	must(t, err)
+	data := random(1<<20, 2)
+	must(t, writeSynced(filepath.Join(b, "f"), data))
+	if _, err := f.WriteAt(data, int64(len(data))); !errors.Is(err, unix.EDQUOT) {
+		t.Errorf("a write beyond the quota: %v", err)
+	}
+	sameFile(t, filepath.Join(b, "f"), data)
+	must(t, f.Truncate(5))
+	sameFile(t, filepath.Join(b, "f"), data[:5])
+}
+
+func TestAppendsAreWholeWhileAMountIsReplaced(t *testing.T) {
+	if !kernelAtLeast(6, 9) {
+		t.Skip("open files survive the process from Linux 6.9 on")
+	}
+	t.Parallel()
+	c := shared.get(t)
+	a, b := c.mount(t), c.mount(t)
+	f := calls.Folders{A: filepath.Join(a.dir, t.Name()), B: filepath.Join(b.dir, t.Name())}
+	mkdir(t, f.A)
+	replaced := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < 4 && err == nil; i++ {
+			before, _ := os.ReadFile(a.log)
+			a.signal(unix.SIGHUP)
+			err = eventually(time.Minute, "the next process", func() error {
+				if log, _ := os.ReadFile(a.log); !bytes.Contains(log[len(before):], []byte("msg=mounted")) {
+					return errors.New("it does not serve")
+				}
+				return nil
+			})
+		}
+		replaced <- err
+	}()
+	defer func() { must(t, <-replaced) }()
+	for len(replaced) == 0 {
+		calls.Appends(t, f, "write", 2<<20+5, 3)
+	}
 }

@@ -114,6 +114,14 @@ func TestIdmappedMountSeesTheRightUser(t *testing.T) {
 		}
 	}
 
+	// Setgid without the group's x bit goes too, unless the program is in the group.
+	for _, change := range []string{"chgrp 54321 setid", "unshare -Ur sh -c 'echo y >>setid'"} {
+		must(t, shellAs(0, home, "chown 54321:7 setid; chmod 2767 setid"))
+		if must(t, shellAs(stranger, home, change)); stat("setid").Mode&unix.S_ISGID != 0 {
+			t.Errorf("%q leaves the setgid bit", change)
+		}
+	}
+
 	c.do(t, "snapshot", "create", "kept")
 	if err := shellAs(stranger, m.dir, "rmdir .snapshots/kept"); err == nil {
 		t.Error("an ordinary user removes a snapshot")

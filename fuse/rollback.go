@@ -1,0 +1,57 @@
+package fuse
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// rollbacks keeps the kernel from truncating a file after a direct write has failed.
+//
+// The kernel then sets the size that it knew before the write (fs/fuse/file.c, fuse_direct_IO). That would cut off all that
+// other mounts have appended since. Its request looks like ftruncate(2). So the mount refuses the thread's next truncation
+// through that open file, unless /proc shows that the program has asked for it. The kernel ignores the refusal.
+type rollbacks struct {
+	mu sync.Mutex
+	of map[uint32]time.Time // when a write of a thread failed
+}
+
+// rollbackWithin is how long the kernel may take, while the other parts of the write wait for the cluster.
+const rollbackWithin = 10 * time.Minute
+
+// expect notes that a direct write of a thread is not written wholly.
+func (r *rollbacks) expect(thread uint32) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.of, func(_ uint32, at time.Time) bool { return time.Since(at) > rollbackWithin })
+	if r.of == nil {
+		r.of = map[uint32]time.Time{}
+	}
+	r.of[thread] = time.Now()
+}
+
+// refuses reports whether a thread's truncation may be the kernel's.
+func (r *rollbacks) refuses(thread uint32) bool {
+	r.mu.Lock()
+	at, failed := r.of[thread]
+	delete(r.of, thread)
+	r.mu.Unlock()
+	return failed && time.Since(at) < rollbackWithin && !callsFtruncate(thread)
+}
+
+// callsFtruncate reports whether /proc shows a thread in ftruncate(2).
+func callsFtruncate(thread uint32) bool {
+	for range 20 {
+		call, err := readProc(thread, "syscall")
+		if !bytes.HasPrefix(call, []byte("running")) { // it is about to wait for the reply
+			// A worker of io_uring has no stack, and shows the call of the thread that made it.
+			return err == nil && bytes.HasPrefix(call, fmt.Appendf(nil, "%d ", unix.SYS_FTRUNCATE)) && !bytes.HasSuffix(call, []byte(" 0x0 0x0\n"))
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return false
+}
