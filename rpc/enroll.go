@@ -41,6 +41,8 @@ type Enroll struct {
 	MasterDirs []string
 	// NoAdmin makes a mount do without the rights of an admin, also where it can read the certificate of one.
 	NoAdmin bool
+	// Session is the id of the certificate that the session of such a mount belongs to; 0: it has none. Get keeps that id.
+	Session uint64
 
 	// Get sets Borrowed when it returns keys from the folder of a master on this machine. That master renews them.
 	Borrowed bool
@@ -215,6 +217,8 @@ func (e *Enroll) withoutToken(ctx context.Context, about *authpb.DescribeReply, 
 		}
 		e.Borrowed = true
 		return keys, nil, nil
+	case e.NoAdmin && e.Session != 0 && !valid:
+		return nil, nil, Unavailable("the masters do not renew the certificate of this mount, and no master on this machine has it")
 	case valid && have.Role == auth.Admin:
 		return nil, have, nil
 	case e.Role == auth.Admin && !about.Required:
@@ -275,12 +279,19 @@ func (e *Enroll) localAdmin(ctx context.Context, about *authpb.DescribeReply) (*
 	if e.ReadFile == nil || e.Dialer != nil {
 		return nil, ""
 	}
-	if about.AdminFile != "" {
+	fits := func(file string) bool { // a machine may have several masters
+		if file == "" || !e.NoAdmin || e.Session == 0 {
+			return file != ""
+		}
+		k := e.read(filepath.Join(filepath.Dir(file), MountFile), auth.Mount)
+		return k != nil && k.ID == e.Session
+	}
+	if fits(about.AdminFile) {
 		return e.read(about.AdminFile, auth.Admin), about.AdminFile
 	}
 	for _, dir := range e.MasterDirs {
 		file := filepath.Join(dir, AdminFile)
-		if k := e.read(file, auth.Admin); k != nil && k.AuthorityID() == about.Authority {
+		if k := e.read(file, auth.Admin); k != nil && k.AuthorityID() == about.Authority && fits(file) {
 			return k, file
 		}
 	}
@@ -296,7 +307,7 @@ func (e *Enroll) localAdmin(ctx context.Context, about *authpb.DescribeReply) (*
 		}()
 	}
 	for range addrs {
-		if local := <-replies; local.GetCluster() == about.Cluster && local.GetAdminFile() != "" {
+		if local := <-replies; local.GetCluster() == about.Cluster && fits(local.GetAdminFile()) {
 			return e.read(local.AdminFile, auth.Admin), local.AdminFile
 		}
 	}

@@ -115,7 +115,8 @@ func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string)
 		}
 	}
 	if have != nil {
-		p.Have = auth.NewRing(have)
+		p.Have, p.Session = auth.NewRing(have), have.ID
+		p.NoAdmin = p.NoAdmin && have.Role != auth.Admin // a mount of an older version may have begun as one
 	}
 	keys, err := p.Get(ctx)
 	if err == nil && keys != nil && !p.Borrowed && p.Dialer == nil {
