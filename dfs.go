@@ -381,7 +381,7 @@ const (
 // fsync(2) it needs no open file, and so no permission. A lost write is still reported to the program that wrote.
 const XattrFlush = "system.dfs.flush"
 
-// XattrWriteBack has no value. Reading it on a mount writes everything back, as before an unmount.
+// XattrWriteBack has no value. Reading it on a mount writes everything back, as before an unmount. It fails with EIO.
 const XattrWriteBack = "system.dfs.writeback"
 
 // XattrAsk begins the names of attributes by which the dfs command asks the masters about a file,

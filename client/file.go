@@ -31,6 +31,7 @@ type File struct {
 	cred     dfs.Cred
 	released atomic.Bool
 	noAtime  atomic.Bool
+	fenced   atomic.Bool // it has lost locks of an earlier process, whose owners and bytes are unknown
 	ahead    readAhead
 	appended int64 // where the last append through it ended; in.writing guards it
 

@@ -65,6 +65,7 @@ func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt 
 	fs := f.in.fs
 	s := lockChange{ino: f.in.ino, lock: lock, waits: wait && lock.Type != dfs.Unlocked, interrupt: interrupt}
 	if s.unlocks() {
+		f.fenced.Store(false)
 		f.in.forgetLostLocks(&s)
 	} else if err := f.checkLocks(); err != nil {
 		return err
@@ -157,8 +158,11 @@ func (f *File) MayBeLocked() bool {
 	return empty || f.in.fs.anyLocks(f.in.ino, func(dfs.Lock) bool { return true })
 }
 
-// HoldsLocks reports whether locks exist that were set through this File.
+// HoldsLocks reports whether locks exist that were set through this File. Those that it has lost with an earlier process count.
 func (f *File) HoldsLocks() bool {
+	if f.fenced.Load() {
+		return true
+	}
 	l := f.in.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -29,7 +29,7 @@ func (f *File) checkLocks() error {
 
 // +checklocks:f.in.mu
 func (f *File) checkLocksLocked() error {
-	if slices.ContainsFunc(f.in.lostLocks, func(l dfs.Lock) bool { return l.File == f.id }) {
+	if f.fenced.Load() || slices.ContainsFunc(f.in.lostLocks, func(l dfs.Lock) bool { return l.File == f.id }) {
 		return fmt.Errorf("locks of inode %d ended with the session, and another program may have them: %w", f.in.ino, dfs.EIO)
 	}
 	return nil

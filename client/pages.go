@@ -109,7 +109,8 @@ func (l *leases) coverRead(ctx context.Context, in *inode, u *pageUse, state pag
 		n := l.inodes[in.ino]
 		switch {
 		case n == nil || !l.valid():
-		case n.recalled || in.pages.writes > 0:
+		// A recall that waits for the end of a write has dropped no page yet. The write may wait for the page of this read.
+		case n.recalled && n.parts == nil || in.pages.writes > 0:
 			bounded, cancel := context.WithDeadline(ctx, end)
 			_ = l.waitLocked(bounded)
 			cancel()

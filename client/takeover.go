@@ -16,10 +16,11 @@ const adoptMany = 16
 
 // Adopted is a file that a program has open through an earlier process of the mount.
 type Adopted struct {
-	Ino   dfs.Ino
-	Flags uint32
-	Cred  dfs.Cred
-	Lost  bool // it had uncommitted bytes
+	Ino    dfs.Ino
+	Flags  uint32
+	Cred   dfs.Cred
+	Lost   bool // it had uncommitted bytes
+	Locked bool // it had locks: reads and writes fail until the program unlocks or closes it
 }
 
 // Adopt takes over open files, in their order. A heartbeat lists them for the leader, so that files
@@ -28,6 +29,7 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 	files := make([]*File, len(opens))
 	for i, o := range opens {
 		files[i] = newFile(fs.use(o.Ino), o.Cred, o.Flags, false)
+		files[i].fenced.Store(o.Locked)
 	}
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()

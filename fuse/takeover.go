@@ -290,7 +290,10 @@ func (fs *fileSystem) markLocked(h *fileHandle) {
 	}
 	h.dirtyMu.Lock()
 	defer h.dirtyMu.Unlock()
-	fs.state.mark(h.slot, fileLocked, h.HoldsLocks() || h.unreported)
+	fs.state.mark(h.slot, fileLocked, h.HoldsLocks())
+	if h.unreported {
+		fs.state.mark(h.slot, fileDirty, true) // the next process must report the loss too
+	}
 }
 
 // noteReported notes that a program has learnt of lost writes through a handle.

@@ -38,16 +38,18 @@ func (r *request) byUmount() bool {
 // writeBack writes everything back for a program that unmounts, so that it is as safe then as on a
 // local file system. It waits for Config.OpTimeout at most, once for each unmount. The end of the
 // mount reports what has failed.
-func (fs *fileSystem) writeBack(ctx context.Context) {
+func (fs *fileSystem) writeBack(ctx context.Context) (done bool) {
 	fs.hold.backMu.Lock()
 	defer fs.hold.backMu.Unlock()
 	if time.Since(fs.hold.failed) < failedFor {
-		return
+		return false
 	}
 	if err := fs.client.WriteBack(ctx); err != nil {
 		fs.hold.failed = time.Now()
 		fs.logger.Warn("umount: some files are not written back yet; the client goes on trying until the mount ends", "err", err)
+		return false
 	}
+	return true
 }
 
 // orUmount cancels a request about the root if it comes from umount(8) and the cluster does not

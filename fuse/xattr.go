@@ -23,7 +23,9 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 		return 0, r.status(fs.client.FlushInode(r, ino))
 	}
 	if name == dfs.XattrWriteBack {
-		fs.writeBack(r)
+		if !fs.writeBack(r) {
+			return 0, gofuse.EIO
+		}
 		return 0, gofuse.OK
 	}
 	if question, ok := strings.CutPrefix(name, dfs.XattrAsk); ok {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,8 +21,10 @@ func umountHelper(args []string) error {
 		return err
 	}
 	if waits {
-		// The mount bounds the wait, and logs a failure. A dead mount, an older one and another user's refuse at once.
-		_, _ = unix.Getxattr(folder, dfs.XattrWriteBack, nil)
+		// The mount bounds the wait. A dead mount, an older one and another user's refuse at once, with other errors.
+		if _, err := unix.Getxattr(folder, dfs.XattrWriteBack, nil); errors.Is(err, unix.EIO) {
+			fmt.Fprintf(os.Stderr, "umount: %q: some bytes are not on the servers yet: keep this machine on until dfs-mount has ended, and read its log\n", folder)
+		}
 	}
 	umount, err := exec.LookPath("umount")
 	if err != nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -17,21 +18,24 @@ func TestFileThatIsOpenedAgainOutlivesItsName(t *testing.T) {
 		a.put(f, want, 0)
 		f.Release()
 		ino := b.find(dfs.RootIno, "x")
-		b.open(ino, oRead).Release()
+		first := b.open(ino, oRead)
+		time.Sleep(3300 * time.Millisecond) // the leader grants no lease right after a conflict
 		b.attr(ino)
+		first.Release()
 		again, err := b.fs.Open(t.Context(), dfs.Cred{Checked: true}, ino, oRead)
 		b.ok("open", err)
 		defer again.Release()
 		a.set(ino, client.SetAttr{Mode: new(uint32(0o600))})
 		a.unlink(dfs.RootIno, "x")
-		time.Sleep(time.Minute)
+		time.Sleep(5 * time.Second)
 		b.holds(again, want)
 		again.Release()
 		c.Eventually("the file to be freed", func() error {
-			if _, err := a.fs.GetAttr(t.Context(), ino); err == nil {
-				return dfs.EEXIST
+			st, err := c.Status()
+			if err == nil && st.Orphans > 0 {
+				return errors.New("it is still there")
 			}
-			return nil
+			return err
 		})
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -222,5 +223,47 @@ func TestAppendsAreWholeWhileAMountIsReplaced(t *testing.T) {
 	defer func() { must(t, <-replaced) }()
 	for len(replaced) == 0 {
 		calls.Appends(t, f, "write", 2<<20+5, 3)
+	}
+}
+
+// A write may wait in the kernel for a page that a read has locked, while a recall waits for the end of that write.
+func TestReadersAndWritersOfOneFileDoNotWaitForEachOther(t *testing.T) {
+	t.Parallel()
+	a, b := onTwoMounts(t)
+	data := random(300_000, 3)
+	must(t, os.WriteFile(filepath.Join(a, "f"), data, 0o644))
+	var files []*os.File
+	for _, dir := range []string{a, b} {
+		f, err := os.OpenFile(filepath.Join(dir, "f"), os.O_RDWR, 0)
+		must(t, err)
+		defer f.Close()
+		files = append(files, f)
+		buf := make([]byte, len(data))
+		defer repeat(t, func() error {
+			_, err := f.ReadAt(buf, 0)
+			return err
+		})()
+	}
+	const rounds = 30
+	stalls := 0
+	for range rounds {
+		var wg sync.WaitGroup
+		began := time.Now()
+		for _, f := range files {
+			wg.Go(func() {
+				for range 3 {
+					if _, err := f.WriteAt(data[:9000], 100_000); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		if wg.Wait(); time.Since(began) > time.Second { // a read waits so long for a lease
+			stalls++
+		}
+	}
+	t.Log(stalls, "rounds took more than a second")
+	if stalls > rounds/3 {
+		t.Errorf("%d of %d rounds took more than a second", stalls, rounds)
 	}
 }
