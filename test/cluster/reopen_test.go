@@ -18,13 +18,12 @@ func TestFileThatIsOpenedAgainOutlivesItsName(t *testing.T) {
 		a.put(f, want, 0)
 		f.Release()
 		ino := b.find(dfs.RootIno, "x")
-		first := b.open(ino, oRead)
+		first, err := b.fs.Open(t.Context(), dfs.Cred{}, ino, oRead) // the leader checks the permission, and registers the file
+		b.ok("open", err)
 		time.Sleep(3300 * time.Millisecond) // the leader grants no lease right after a conflict
 		b.attr(ino)
 		first.Release()
-		again, err := b.fs.Open(t.Context(), dfs.Cred{Checked: true}, ino, oRead)
-		b.ok("open", err)
-		defer again.Release()
+		again := b.open(ino, oRead)
 		a.set(ino, client.SetAttr{Mode: new(uint32(0o600))})
 		a.unlink(dfs.RootIno, "x")
 		time.Sleep(5 * time.Second)
