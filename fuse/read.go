@@ -14,7 +14,13 @@ func (fs *fileSystem) Read(cancel <-chan struct{}, input *gofuse.ReadIn, buf []b
 		return nil, gofuse.EBADF
 	}
 	f.SetNoAtime(input.Flags&unix.O_NOATIME != 0)
-	n, err := f.ReadPages(r, buf, int64(input.Offset), input.Flags&unix.O_DIRECT != 0)
+	var n int
+	var err error
+	if input.ReadFlags&gofuse.READ_LOCKOWNER != 0 { // only direct reads name an owner; O_DIRECT is also set in faults of a mapping
+		n, err = f.Read(r, buf, int64(input.Offset))
+	} else {
+		n, err = f.ReadPages(r, buf, int64(input.Offset), false)
+	}
 	if err != nil {
 		return nil, r.status(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -192,8 +193,34 @@ func TestFailedDirectWriteKeepsTheBytesOfOtherMounts(t *testing.T) {
 		t.Errorf("a write beyond the quota: %v", err)
 	}
 	sameFile(t, filepath.Join(b, "f"), data)
+	must(t, f.Truncate(4))
+	must(t, writeSynced(filepath.Join(b, "f"), data))
+	if _, _, errno := unix.Syscall6(unix.SYS_PWRITE64, f.Fd(), 4096, 4096, 0, 0, 0); errno != unix.EFAULT {
+		t.Errorf("a write from no memory: %v", errno)
+	}
+	sameFile(t, filepath.Join(b, "f"), data)
 	must(t, f.Truncate(5))
 	sameFile(t, filepath.Join(b, "f"), data[:5])
+}
+
+// An invalidation behind a direct read would make the kernel discard the next attributes, and keep its old size.
+func TestSizeIsCurrentAfterADirectRead(t *testing.T) {
+	t.Parallel()
+	a, b := onTwoMounts(t)
+	writer, err := os.Create(filepath.Join(a, "f"))
+	must(t, err)
+	defer writer.Close()
+	reader, err := os.OpenFile(filepath.Join(b, "f"), os.O_RDWR|unix.O_DIRECT, 0)
+	must(t, err)
+	defer reader.Close()
+	for size := int64(1); size <= 40; size++ {
+		must(t, writeAt(writer, strings.Repeat("x", int(size))))
+		_, err := reader.ReadAt(make([]byte, 1), 0)
+		must(t, err)
+		if end, err := reader.Seek(0, io.SeekEnd); err != nil || end != size {
+			t.Fatalf("the end is at %d, want %d: %v", end, size, err)
+		}
+	}
 }
 
 func TestAppendsAreWholeWhileAMountIsReplaced(t *testing.T) {
