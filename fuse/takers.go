@@ -142,13 +142,14 @@ func movedOn(thread uint32, since time.Duration, before threadState) bool {
 	switch now.state {
 	case 'Z', 'X', 'T', 't':
 		return true
-	case 'S':
-		// It sleeps. If the reply is not written yet, it sleeps in the kernel's FUSE code.
-		where, err := readProc(thread, "wchan")
-		if err != nil || len(where) <= 1 { // an ordinary user may not look at other users' threads
-			return since > answerGrace
+	case 'S', 'D':
+		// It sleeps. If the reply is not written yet, it sleeps in the kernel's FUSE code. It does so too while it waits for
+		// another mount, whose request may wait for this very expiry.
+		if since > answerGrace {
+			return true
 		}
-		return !bytes.Contains(where, []byte("request_wait")) && !bytes.Contains(where, []byte("fuse"))
+		where, _ := readProc(thread, "wchan") // an ordinary user may not look at other users' threads
+		return now.state == 'S' && len(where) > 1 && !bytes.Contains(where, []byte("request_wait")) && !bytes.Contains(where, []byte("fuse"))
 	}
 	return false
 }
