@@ -18,7 +18,7 @@ func (fs *FS) Ask(ctx context.Context, cred dfs.Cred, ino dfs.Ino, question []by
 	if err := fs.FlushInode(ctx, ino.Real()); err != nil {
 		return nil, err
 	}
-	if fs.rules()&dfs.RuleQuotas != 0 { // so that the use of quotas is that of now
+	if fs.Rules()&dfs.RuleQuotas != 0 { // so that the use of quotas is that of now
 		if err := fs.writeBack(ctx, false); err != nil && !rpc.IsVerdict(err) {
 			return nil, err
 		}

@@ -49,7 +49,7 @@ func (g *grants) dropAll() {
 //
 // +checklocks:l.mu
 func (l *leases) spendFile(account dfs.Account) bool {
-	if l.fs.rules()&dfs.RuleQuotas == 0 {
+	if l.fs.Rules()&dfs.RuleQuotas == 0 {
 		return true
 	}
 	h := l.grants.of[account]
@@ -62,7 +62,7 @@ func (l *leases) spendFile(account dfs.Account) bool {
 
 // movesUse reports whether a change gives an inode to an owner that may have a quota. The leader makes such a change.
 func (fs *FS) movesUse(set *SetAttr, attr *dfs.Attr) bool {
-	return fs.rules()&dfs.RuleOwnerQuotas != 0 && (set.UID != nil && *set.UID != attr.UID || set.GID != nil && *set.GID != attr.GID)
+	return fs.Rules()&dfs.RuleOwnerQuotas != 0 && (set.UID != nil && *set.UID != attr.UID || set.GID != nil && *set.GID != attr.GID)
 }
 
 // lack says that a write needs a larger grant. The client must not wait for that under a pin, because other mounts may need
@@ -86,7 +86,7 @@ func lengthOf(spans []span) (n int64) {
 // spend takes what a write adds to the file from a grant, if there are quotas. It fails with a *lack. endSpending must follow.
 func (in *inode) spend(n int, off int64, atEnd bool) (*grant, error) {
 	l := in.fs.leases
-	if in.fs.rules()&dfs.RuleQuotas == 0 {
+	if in.fs.Rules()&dfs.RuleQuotas == 0 {
 		return nil, nil
 	}
 	in.mu.Lock()

@@ -114,7 +114,7 @@ func (fs *FS) changeTrash(ctx context.Context, cred dfs.Cred, m *metapb.Mutation
 
 // flushForTrash writes back the file at a name that is about to go, if the trash may take the file.
 func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) error {
-	if fs.rules()&dfs.RuleTrash == 0 {
+	if fs.Rules()&dfs.RuleTrash == 0 {
 		return nil
 	}
 	in := fs.named(parent, name)
@@ -125,7 +125,7 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 	in.mu.Lock()
 	young := fs.leaderTime().Unix()-in.attr.Btime.Sec < dfs.TrashAge-trashSlack
 	in.mu.Unlock()
-	if young && fs.rules()&dfs.RuleTrashAll == 0 {
+	if young && fs.Rules()&dfs.RuleTrashAll == 0 {
 		return nil
 	}
 	ctx, cancel := fs.bound(ctx)

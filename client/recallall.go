@@ -21,8 +21,8 @@ const holdMax = 70 * time.Second
 // holds reports whether a snapshot is under way. It would lack bytes that only the chunk servers know of.
 func (fs *FS) holds() bool { return fs.cfg.Clock() < fs.holdUntil.Load() }
 
-// rules returns what the cluster has begun to use.
-func (fs *FS) rules() dfs.Rules { return dfs.Rules(fs.ruleBits.Load()) }
+// Rules returns what the cluster has begun to use.
+func (fs *FS) Rules() dfs.Rules { return dfs.Rules(fs.ruleBits.Load()) }
 
 // answerFlushAll sends the leader all changes and bytes, and says so. It does not answer if that fails.
 func (fs *FS) answerFlushAll(number uint64) {
@@ -48,6 +48,3 @@ func (l *leases) unused() (inos []dfs.Ino) {
 	}
 	return inos
 }
-
-// Rules returns what the cluster has begun to use.
-func (fs *FS) Rules() dfs.Rules { return fs.rules() }

@@ -21,7 +21,7 @@ type roomAsks struct{ coming, none atomic.Int64 }
 // nothing to free, or ctx ends: then the chunk servers are full.
 func (fs *FS) awaitRoom(ctx context.Context) bool {
 	now := fs.cfg.Clock()
-	if fs.rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 || now < fs.room.none.Load() {
+	if fs.Rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 || now < fs.room.none.Load() {
 		return false
 	}
 	if now >= fs.room.coming.Load() {

@@ -15,7 +15,7 @@ func (fs *FS) StatFS(ctx context.Context) (dfs.StatFS, error) { return fs.StatFS
 // writes nothing back: what programs have changed in memory counts within a second.
 func (fs *FS) StatFSOf(ctx context.Context, ino dfs.Ino) (dfs.StatFS, error) {
 	// The leader may not have the inode yet. It has the folder of the inode's area, which has the same quotas.
-	if fs.rules()&dfs.RuleQuotas == 0 {
+	if fs.Rules()&dfs.RuleQuotas == 0 {
 		ino = fs.Root()
 	} else if attr, ok := fs.leases.attr(ino); ok {
 		ino = cmp.Or(attr.Area, fs.Root())

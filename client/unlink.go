@@ -66,7 +66,7 @@ func (fs *FS) discardUnless(ino dfs.Ino, known bool) {
 		fs.unnamed[ino] = struct{}{}
 	}
 	fs.mu.Unlock()
-	if unread && !known && (fs.rules()&dfs.RuleTrash == 0 || in.nameless()) { // it may be back from the trash
+	if unread && !known && (fs.Rules()&dfs.RuleTrash == 0 || in.nameless()) { // it may be back from the trash
 		in.discardDirty()
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // methodsMax has the number of methods of the four largest types. Lower a bound after each cut, and never raise one.
 var methodsMax = map[string]int{
-	"client.FS":              242,
+	"client.FS":              241,
 	"client.leases":          122,
 	"meta/server.Server":     181,
 	"meta/server.leadership": 166,
