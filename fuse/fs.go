@@ -58,6 +58,7 @@ type fileSystem struct {
 	places   places
 	moved    movedFolders
 	failed   failedLookups
+	last     lastLookups
 	callers  callers
 	yielding atomic.Bool  // no further write may begin
 	gate     sync.RWMutex // each request holds it; a process that yields the mount keeps it for good

@@ -29,6 +29,9 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 	if err != nil {
 		return fs.failLookup(r, e, r.status(err))
 	}
+	if fs.movedMeanwhile(r, fs.cred(header), e, &attr) {
+		return gofuse.Status(dfs.ESTALE)
+	}
 	if attr.IsDir() {
 		if out.NodeId = fs.placeFolder(r, attr.Ino, e); out.NodeId != 0 {
 			fillAttr(&out.Attr, &attr)

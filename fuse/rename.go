@@ -26,6 +26,8 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, nam
 	if err == nil {
 		source, target := entry{input.NodeId, name}, entry{input.Newdir, newName}
 		fs.places.renamed(source, target, input.Flags&dfs.RenameExchange != 0)
+		fs.last.renamesIn(source.folder).Add(1)
+		fs.last.renamesIn(target.folder).Add(1)
 		fs.expireInStandIn(source, target)
 		fs.folderChanged(to, input.Pid)
 		fs.nameMoved(from, name, to, newName, toLease)

@@ -61,6 +61,7 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	}
 	if op != opLookup {
 		fs.moved.endRun(h.Pid)
+		fs.last.end(h.Pid)
 	}
 	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid}
 	if changesNames[op] {

@@ -1,6 +1,6 @@
 // Package calls makes the same system calls on two mounts of one file system and on ext4, and compares the results.
 //
-// It knows only paths. Its own test gives it a local folder for all three, so a case must pass there before it may accuse dfs.
+// It knows only paths. The tests in test/e2e give it the mounts.
 package calls
 
 import (

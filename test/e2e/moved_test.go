@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,6 +49,43 @@ func TestFolderThatAnotherMountHasMovedCanBeMovedOn(t *testing.T) {
 	}
 	for _, dir := range []string{a, b} {
 		must(t, unix.Access(filepath.Join(dir, "new", "open", "below"), unix.F_OK))
+	}
+}
+
+// The kernel must not find one inode at source and target, and report success by itself.
+func TestSameRenameOnTwoMountsHasOneWinner(t *testing.T) {
+	t.Parallel()
+	a, b := onTwoMounts(t)
+	// both returns how many calls succeed.
+	both := func(times int, from, to string, flags uint) int {
+		var done atomic.Int32
+		var wg sync.WaitGroup
+		for _, dir := range []string{a, b} {
+			wg.Go(func() {
+				for range times {
+					switch err := unix.Renameat2(unix.AT_FDCWD, dir+"/"+from, unix.AT_FDCWD, dir+"/"+to, flags); {
+					case err == nil:
+						done.Add(1)
+					case !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESTALE):
+						t.Error(err)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		return int(done.Load())
+	}
+	for round := range 30 {
+		x, y, z := fmt.Sprint("x", round), fmt.Sprint("y", round), fmt.Sprint("z", round)
+		must(t, os.WriteFile(filepath.Join(a, x), nil, 0o644))
+		mkdir(t, filepath.Join(b, y))
+		exchanges := both(3, x, y, unix.RENAME_EXCHANGE)
+		if st, err := os.Stat(filepath.Join(a, x)); err != nil || st.IsDir() != (exchanges%2 == 1) {
+			t.Fatalf("round %d: one of %d exchanges is lost: %v", round, exchanges, err)
+		}
+		if winners := both(1, x, z, 0); winners != 1 {
+			t.Fatalf("round %d: the rename has %d winners", round, winners)
+		}
 	}
 }
 
