@@ -23,9 +23,15 @@ type callers struct {
 	device string // of the mount, as in the mount table
 
 	mu     sync.Mutex
-	views  map[string]view   // by mount namespace
+	views  map[viewer]view
 	recent map[uint32]uint32 // users by thread
 	since  time.Time         // when both were emptied
+}
+
+// viewer is a user in a mount namespace. A user that comes with a new idmapped mount must not get the view from before it.
+type viewer struct {
+	namespace string
+	uid       uint32
 }
 
 // view is how the programs of one mount namespace reach the file system.
@@ -57,7 +63,7 @@ func (c *callers) find(thread uint32, prefersMap bool) dfs.Cred {
 	if !ok {
 		return nobody
 	}
-	v := c.viewOf(thread)
+	v := c.viewOf(thread, own.UID)
 	if v.plain && !prefersMap {
 		return own
 	}
@@ -113,12 +119,12 @@ func through(c dfs.Cred, m mountinfo.IDMap) (mapped dfs.Cred, ok bool) {
 }
 
 // viewOf returns the view of a thread.
-func (c *callers) viewOf(thread uint32) view {
+func (c *callers) viewOf(thread, uid uint32) view {
 	path := fmt.Sprintf("/proc/%d/task/%[1]d/ns/mnt", thread)
 	namespace, _ := os.Readlink(path) // without the right to trace the thread there is none
 	c.mu.Lock()
 	c.expireLocked()
-	v, known := c.views[namespace]
+	v, known := c.views[viewer{namespace, uid}]
 	c.mu.Unlock()
 	if known {
 		return v
@@ -139,7 +145,7 @@ func (c *callers) viewOf(thread uint32) view {
 	if namespace != "" {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.views[namespace] = v
+		c.views[viewer{namespace, uid}] = v
 	}
 	return v
 }
@@ -163,6 +169,6 @@ func (c *callers) recentUserOf(thread uint32) uint32 {
 // +checklocks:c.mu
 func (c *callers) expireLocked() {
 	if time.Since(c.since) > callersFor {
-		c.views, c.recent, c.since = map[string]view{}, map[uint32]uint32{}, time.Now()
+		c.views, c.recent, c.since = map[viewer]view{}, map[uint32]uint32{}, time.Now()
 	}
 }
