@@ -126,6 +126,7 @@ func TestIdmappedMountSeesTheRightUser(t *testing.T) {
 	if err := shellAs(stranger, m.dir, "rmdir .snapshots/kept"); err == nil {
 		t.Error("an ordinary user removes a snapshot")
 	}
+	must(t, shellAs(0, m.dir, "rmdir .snapshots/kept"))
 	// Behind a map, any user of the machine could be root to the kernel, and the masters would not learn of it.
 	squashed := c.mount(t, "idmap", "root-squash")
 	if err := idmapped(t, squashed.dir, pod+"-squashed"); !errors.Is(err, unix.EINVAL) {

@@ -124,7 +124,9 @@ func TestTreeComesBackFromASnapshot(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(a.dir, ".snapshots", "good", "site", "d1", "second name")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the other name of the purged file: %v", err)
 	}
-	must(t, unix.Rmdir(filepath.Join(a.dir, ".snapshots", "bad"))) // this machine has the admin's certificate
+	if err := unix.Rmdir(filepath.Join(a.dir, ".snapshots", "bad")); !errors.Is(err, unix.EPERM) {
+		t.Errorf("root removes a snapshot through a mount on a master's machine: %v", err)
+	}
 	c.do(t, "snapshot", "remove", "good", "--yes")
 	if _, err := os.Stat(old); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the removed snapshot: %v", err)
