@@ -1,9 +1,12 @@
 package dfs
 
-// Names of the hidden folders in each folder. Listings leave them out, and a real entry of the same name hides them.
+// Names of the hidden folders in each folder. Listings leave them out. The short names give way to real entries, and can be
+// turned off.
 const (
-	SnapshotsName = ".snapshots"
-	TrashName     = ".trash"
+	SnapshotsLongName = ".dfs-snapshots"
+	TrashLongName     = ".dfs-trash"
+	SnapshotsName     = ".snapshots"
+	TrashName         = ".trash"
 )
 
 // A Slot says through which hidden folder an inode is seen. The number of a hidden inode is the bits 10, its slot in 14

@@ -19,10 +19,11 @@ const (
 	SettingBytes                       // 64MiB
 	SettingNumber                      // 3
 	SettingTime                        // 2026-01-31T12:00:00Z
+	SettingSwitch                      // on, off
 )
 
 func (k SettingKind) String() string {
-	return [...]string{"duration", "bytes", "number", "time"}[k]
+	return [...]string{"duration", "bytes", "number", "time", "switch"}[k]
 }
 
 // Setting is a setting of the whole cluster. While it is not set, daemons use their own flags, or
@@ -63,6 +64,7 @@ var Settings = []Setting{
 	{"repair-rate", SettingBytes, "128MiB", 64 << 10, 1 << 40, "bytes a second that a server restores at most (--repair-rate of dfs-chunk)"},
 	{"scrub-every", SettingDuration, "168h", int64(time.Minute), int64(365 * 24 * time.Hour), "how often the scrub reads and checks all data (--scrub-every of dfs-chunk)"},
 	{"scrub-rate", SettingBytes, "32MiB", 64 << 10, 1 << 40, "bytes a second that a server checks at most (--scrub-rate of dfs-chunk)"},
+	{"short-names", SettingSwitch, "on", 0, 0, "whether .snapshots and .trash lead to the hidden folders, as .dfs-snapshots and .dfs-trash do"},
 	{"snapshot-every", SettingDuration, "0s", 0, int64(30 * 24 * time.Hour), "how often the leader creates a snapshot; 0s: never"},
 	{"snapshot-keep-all", SettingDuration, "24h", 0, keepMax, "how long all scheduled snapshots stay"},
 	{"snapshot-keep-daily", SettingDuration, "720h", 0, keepMax, "how long one scheduled snapshot of each day stays"},
@@ -80,7 +82,7 @@ func FindSetting(name string) *Setting {
 	return nil
 }
 
-// Parse reads a value: nanoseconds, bytes, a number, or seconds since 1970.
+// Parse reads a value: nanoseconds, bytes, a number, seconds since 1970, or 1 for on.
 func (s *Setting) Parse(value string) (int64, error) {
 	var n int64
 	var err error
@@ -99,6 +101,11 @@ func (s *Setting) Parse(value string) (int64, error) {
 		var t time.Time
 		t, err = input.Time(value)
 		n = t.Unix()
+	case SettingSwitch:
+		var on bool
+		if on, err = input.Bool(value); on {
+			n = 1
+		}
 	}
 	if err != nil {
 		return 0, fmt.Errorf("%s=%q is no %v: %w", s.Name, value, s.Kind, err)
@@ -138,6 +145,8 @@ func (s *Setting) plain(value string) bool {
 		_, err = strconv.ParseInt(value, 10, 64)
 	case SettingTime:
 		_, err = time.Parse(time.RFC3339, value)
+	case SettingSwitch:
+		return false
 	}
 	return err == nil
 }
@@ -161,6 +170,8 @@ func (s *Setting) format(n int64) string {
 		}
 	case SettingTime:
 		return time.Unix(n, 0).UTC().Format(time.RFC3339)
+	case SettingSwitch:
+		return [...]string{"off", "on"}[n]
 	}
 	return strconv.FormatInt(n, 10)
 }

@@ -34,6 +34,7 @@ type Config struct {
 	OnSession  func(dfs.SessionID) // called with each session before it is used; may be nil
 
 	MetadataBytes int64 // bound of the cache of names, attributes and extents, about; 0 is 64 MiB
+	NoShortNames  bool  // the hidden folders have only their long names
 }
 
 // Defaults and limits of Config.

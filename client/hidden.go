@@ -15,7 +15,7 @@ import (
 	"dfs/rpc"
 )
 
-// This file has the hidden folders .snapshots and .trash. The client caches nothing of them.
+// This file has the hidden folders of snapshots and of the trash. The client caches nothing of them.
 
 // unlessHidden returns 0 for a hidden inode.
 func unlessHidden(ino dfs.Ino) dfs.Ino {
@@ -37,8 +37,33 @@ func (fs *FS) askHidden(ctx context.Context, about subject, req *metapb.LookupRe
 	return rpc.AttrFromProto(reply.Attr), nil
 }
 
-// lookupHiddenFolder finds the folder .snapshots or .trash of a real folder.
+func isHiddenName(name string) bool {
+	switch name {
+	case dfs.SnapshotsName, dfs.TrashName, dfs.SnapshotsLongName, dfs.TrashLongName:
+		return true
+	}
+	return false
+}
+
+// lookupHiddenFolder finds a hidden folder of a real folder. A long name exists always, so that no program creates it.
 func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.Ino, name string) (dfs.Attr, error) {
+	slot := dfs.SlotSnapshots
+	if name == dfs.TrashName || name == dfs.TrashLongName {
+		slot = dfs.SlotTrash
+	}
+	if name == dfs.SnapshotsLongName || name == dfs.TrashLongName {
+		if err := fs.changes.flush(ctx); err != nil { // the leader may not know the folder yet
+			return dfs.Attr{}, err
+		}
+		attr, err := fs.GetAttr(ctx, folder.In(slot))
+		if errors.Is(err, dfs.ESTALE) { // the folder is gone, or the masters are of an older version
+			err = dfs.ENOENT
+		}
+		return attr, err
+	}
+	if fs.cfg.NoShortNames || fs.ClusterMap().Setting("short-names", 1) == 0 {
+		return dfs.Attr{}, dfs.ENOENT
+	}
 	attr, err := fs.askHidden(ctx, subject{ino: folder}, &metapb.LookupRequest{Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(cred), Hidden: true})
 	if err == nil && !attr.Ino.IsHidden() { // an older master has found a real entry that is just being made
 		return dfs.Attr{}, dfs.ENOENT

@@ -44,6 +44,9 @@ func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, e entry, a *dfs.Attr) (aga
 	again = fs.lookups.add(a.Ino, e.name) // before the reply: an invalidation from here on waits until the kernel knows the inode
 	out.NodeId = fs.node(a.Ino)
 	if a.IsDir() && e.folder != 0 {
+		if a.Ino.IsHidden() {
+			out.NodeId = fs.routeTo(e, a.Ino)
+		}
 		fs.places.tell(out.NodeId, e, false)
 	}
 	out.Generation = 0 // inode numbers are never reused, except in the slot of a removed snapshot

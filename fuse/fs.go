@@ -120,10 +120,13 @@ func (fs *fileSystem) ino(node uint64) dfs.Ino {
 	if node == gofuse.FUSE_ROOT_ID {
 		return fs.root
 	}
-	if isStandIn(node) {
-		return dfs.Ino(node & (1<<standInShift - 1))
+	if !isAlias(node) {
+		return dfs.Ino(node)
 	}
-	return dfs.Ino(node)
+	if isRoute(node) {
+		return route(node).ino()
+	}
+	return dfs.Ino(node & (1<<standInShift - 1))
 }
 
 // node returns the kernel's name of an inode.

@@ -47,13 +47,16 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 // lookupHandle finds an inode by its number, or the parent of a folder, for open_by_handle_at(2)
 // and NFS servers (FUSE_EXPORT_SUPPORT).
 func (fs *fileSystem) lookupHandle(r *request, header *gofuse.InHeader, name string, out *gofuse.EntryOut) gofuse.Status {
-	ino := fs.ino(header.NodeId)
+	ino, node := fs.ino(header.NodeId), header.NodeId
 	if name == ".." && ino != fs.root {
 		part, err := fs.client.ReadDir(r, fs.cred(header), ino, 0, 1, false)
 		if err != nil {
 			return r.status(err)
 		}
-		ino = part.Parent
+		if ino = part.Parent; isRoute(node) {
+			node = route(node).above(fs, ino)
+			ino = fs.ino(node)
+		}
 	}
 	attr, err := fs.client.GetAttr(r, ino)
 	if err != nil {
@@ -62,7 +65,9 @@ func (fs *fileSystem) lookupHandle(r *request, header *gofuse.InHeader, name str
 	if attr.Nlink == 0 {
 		return gofuse.Status(dfs.ESTALE)
 	}
-	fs.fillEntry(out, entry{}, &attr)
+	if fs.fillEntry(out, entry{}, &attr); isRoute(node) {
+		out.NodeId = node
+	}
 	return gofuse.OK
 }
 
@@ -75,6 +80,8 @@ func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 	fs.lookups.forgotten(fs.ino(nodeid), nlookup)
 	if fs.lookups.of(fs.ino(nodeid)).times() == 0 {
 		fs.folders.forget(fs.ino(nodeid))
+		fs.places.forget(nodeid)
+	} else if isRoute(nodeid) { // the kernel knows the folder by another route too
 		fs.places.forget(nodeid)
 	}
 	fs.client.Forget(fs.ino(nodeid))

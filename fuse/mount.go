@@ -204,7 +204,7 @@ func attach(fs *fileSystem, mountpoint string, cfg Config) (*gofuse.Server, erro
 		if cfg.ReadOnly {
 			direct.DirectMountFlags |= syscall.MS_RDONLY
 		}
-		srv, err := gofuse.NewServer(fs, mountpoint, &direct)
+		srv, err := gofuse.NewServer(&shortNames{fileSystem: fs}, mountpoint, &direct)
 		if err == nil || !errors.Is(err, syscall.EPERM) {
 			return srv, explain(mountpoint, err)
 		}
@@ -213,7 +213,7 @@ func attach(fs *fileSystem, mountpoint string, cfg Config) (*gofuse.Server, erro
 	if cfg.ReadOnly {
 		opts.Options = append(opts.Options, "ro")
 	}
-	srv, err := gofuse.NewServer(fs, mountpoint, opts)
+	srv, err := gofuse.NewServer(&shortNames{fileSystem: fs}, mountpoint, opts)
 	return srv, explain(mountpoint, err)
 }
 

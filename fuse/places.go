@@ -34,10 +34,13 @@ func (p *places) find(node uint64, e entry) (was place, known, here bool) {
 }
 
 // has reports whether the kernel may have a folder at an entry.
-func (p *places) has(e entry) bool {
+func (p *places) has(e entry) bool { return p.nodeAt(e) != 0 }
+
+// nodeAt returns the folder that the kernel may have at an entry; 0: none.
+func (p *places) nodeAt(e entry) uint64 {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.at[e] != 0
+	return p.at[e]
 }
 
 // tell notes that the kernel is about to get a folder at an entry. sure says that it has the folder there.

@@ -49,7 +49,7 @@ func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, input *gofuse.ReadIn, 
 // entry fits. There is no state between two parts, because the next request names its place.
 func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, add func(gofuse.DirEntry, *dfs.Attr, uint64) bool) gofuse.Status {
 	ino := fs.ino(input.NodeId)
-	keep := fs.keepsListings() && !isStandIn(input.NodeId)
+	keep := fs.keepsListings() && !isAlias(input.NodeId)
 	if keep {
 		fs.beginList(ino)
 	}
@@ -64,7 +64,7 @@ func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, add f
 	}
 	if keep {
 		fs.endList(ino, input.Offset == 0, p.added == 0, p.lease)
-	} else if isStandIn(input.NodeId) && p.added == 0 {
+	} else if isAlias(input.NodeId) && p.added == 0 {
 		fs.kernel.server.InodeNotify(input.NodeId, 0, 0) // as for a listing without a lease
 	}
 	return gofuse.OK // the kernel must get the entries that are in the buffer before it learns of a failure

@@ -88,7 +88,7 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 		unix.Close(pair[0])
 		return nil, err
 	}
-	srv, err := gofuse.NewServer(fs, fmt.Sprintf("/dev/fd/%d", pair[0]), opts)
+	srv, err := gofuse.NewServer(&shortNames{fileSystem: fs}, fmt.Sprintf("/dev/fd/%d", pair[0]), opts)
 	if err != nil {
 		return nil, err
 	}

@@ -32,6 +32,7 @@ type options struct {
 	rootSquash  bool
 	allowOther  bool
 	idmap       bool
+	shortNames  bool
 	debug       bool
 	path        string
 	at          string // name or time of a snapshot; empty: the present
@@ -54,6 +55,7 @@ func defaultOptions() *options {
 	return &options{
 		allowOther:  os.Geteuid() == 0,
 		idmap:       fuse.SeesAllPrograms(),
+		shortNames:  true,
 		path:        "/",
 		opTimeout:   time.Minute,
 		dirty:       64 << 20,
@@ -70,6 +72,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.rootSquash, "root-squash", o.rootSquash, "give root of this machine the rights of the user nobody (65534) only; the masters check")
 	f.BoolVar(&o.allowOther, "allow-other", o.allowOther, "let other users use the mount; needs user_allow_other in /etc/fuse.conf unless root mounts")
 	f.BoolVar(&o.idmap, "idmap", o.idmap, "allow idmapped mounts of this one, unless root is squashed; on for root outside a container")
+	f.BoolVar(&o.shortNames, "short-names", o.shortNames, "let .snapshots and .trash lead to the hidden folders, as .dfs-snapshots and .dfs-trash do")
 	f.StringVar(&o.path, "path", o.path, "which folder of the file system to mount")
 	f.StringVar(&o.at, "at", o.at, "mount a snapshot, read-only: its name, or a time such as 14:05 or 2026-12-20T14:05Z")
 	f.DurationVar(&o.opTimeout, "op-timeout", o.opTimeout, "how long a call waits for the cluster before it fails with ETIMEDOUT")

@@ -235,6 +235,7 @@ func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, si
 		OnPending:     w.takeover.Pending,
 		Atime:         opts.atime,
 		NoDirAtime:    opts.noDirAtime,
+		NoShortNames:  !opts.shortNames,
 		Keys:          w.readKeys(),
 		Token:         opts.token,
 	}

@@ -96,7 +96,7 @@ func (g *global) versions(ctx context.Context, path string) ([]fileVersion, erro
 // pathIn returns the path in a snapshot, through the deepest folder that the snapshot has.
 func pathIn(snapshot, folder, rest, mountpoint string) string {
 	for {
-		old := filepath.Join(folder, dfs.SnapshotsName, snapshot)
+		old := filepath.Join(snapshotsIn(folder), snapshot)
 		if _, err := os.Lstat(old); err == nil || folder == mountpoint || folder == "/" {
 			return filepath.Join(old, rest)
 		}

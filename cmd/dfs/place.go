@@ -87,3 +87,16 @@ func byMount(path string, err error) error {
 	}
 	return err
 }
+
+// hiddenIn returns the hidden folder of a folder by its long name. Older mounts know only the short one.
+func hiddenIn(folder, long, short string) string {
+	if _, err := os.Lstat(filepath.Join(folder, long)); errors.Is(err, os.ErrNotExist) {
+		return filepath.Join(folder, short)
+	}
+	return filepath.Join(folder, long)
+}
+
+func snapshotsIn(folder string) string {
+	return hiddenIn(folder, dfs.SnapshotsLongName, dfs.SnapshotsName)
+}
+func trashIn(folder string) string { return hiddenIn(folder, dfs.TrashLongName, dfs.TrashName) }

@@ -41,8 +41,8 @@ func newSnapshot(g *global) *cobra.Command {
 		Aliases: []string{"snapshots"},
 		Short:   "Keep the whole file system as of one moment, and get files back",
 		Long: `A snapshot keeps the whole file system as of one moment, while programs go on. Each
-folder shows its old versions in the hidden folder .snapshots. A name such as
-.snapshots/@14:05 leads to the newest snapshot that is not later.`,
+folder shows its old versions in the hidden folder .dfs-snapshots. A name such as
+.dfs-snapshots/@14:05/ leads to the newest snapshot that is not later.`,
 	}, newSnapshotCreate(g), newSnapshotList(g), newSnapshotDiff(g), newSnapshotRestore(g), newSnapshotRemove(g), newSnapshotSchedule(g))
 }
 

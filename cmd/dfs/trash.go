@@ -44,7 +44,7 @@ func newTrash(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "trash",
 		Short: "Keep removed files for a while, and get them back",
-		Long: `With a trash, each folder shows its removed files in the hidden folder .trash. An admin
+		Long: `With a trash, each folder shows its removed files in the hidden folder .dfs-trash. An admin
 sets the trash. Any user lists, restores and empties it on a mount, with the same rights
 as in the folder itself.`,
 	}, newTrashSet(g), newTrashList(g), newTrashRestore(g), newTrashEmpty(g))
@@ -144,7 +144,7 @@ func (g *global) listTrash(ctx context.Context, v *trashView, folder, shown stri
 func (g *global) fetchTrash(ctx context.Context, top string, deep bool) (*trashView, error) {
 	v := &trashView{Schema: "dfs.trash/v1", Entries: []trashedView{}}
 	err := eachFolder(ctx, top, func(folder string) error {
-		rule, err := g.listTrash(ctx, v, folder, filepath.Join(folder, dfs.TrashName), deep)
+		rule, err := g.listTrash(ctx, v, folder, trashIn(folder), deep)
 		if folder == top {
 			v.Keep, v.All = rule.GetKeepSeconds(), rule.GetAll()
 		}
@@ -227,7 +227,7 @@ func newTrashEmpty(g *global) *cobra.Command {
 	return cmd
 }
 
-// removeTrashed frees an entry. It removes nothing from a real folder that has the name .trash.
+// removeTrashed frees an entry. It removes nothing from a real folder that has the name of the trash.
 func removeTrashed(path string) error {
 	if err := inTrash(path); err != nil {
 		return err
@@ -239,7 +239,7 @@ func removeTrashed(path string) error {
 func inTrash(path string) error {
 	ino, err := flushed(path)
 	if err == nil && !ino.InTrash() {
-		err = fmt.Errorf("%s: a real folder %s hides the trash: rename it first", path, dfs.TrashName)
+		err = fmt.Errorf("%s: a real folder hides the trash: rename it first", path)
 	}
 	return err
 }
@@ -295,7 +295,7 @@ func (u *untrashing) path(ctx context.Context, path string) error {
 		return cmp.Or(err, cli.Usagef("%s: name the path that it had, or take it out with mv", path))
 	}
 	for name := range strings.FieldsFuncSeq(rest, func(c rune) bool { return c == '/' }) {
-		entry := filepath.Join(folder, dfs.TrashName, name)
+		entry := filepath.Join(trashIn(folder), name)
 		folder = filepath.Join(folder, name)
 		if _, err := os.Lstat(folder); err == nil {
 			return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", folder, filepath.Dir(entry))

@@ -107,7 +107,7 @@ func TestTreeComesBackFromASnapshot(t *testing.T) {
 	contains(t, c.do(t, "snapshot", "diff", top, "--since", "good"), "PAY", "added", "index.html", "changed", "removed")
 	out, err := c.asUser(there, "log", "index.html")
 	must(t, err)
-	contains(t, out, ".snapshots/good/index.html", "5 B")
+	contains(t, out, ".dfs-snapshots/good/index.html", "5 B")
 	command(t, there, "cp", ".snapshots/good/index.html", "index.html")
 	if text, err := os.ReadFile(filepath.Join(top, "index.html")); string(text) != "first" {
 		t.Errorf("the copy has %q: %v", text, err)
