@@ -18,24 +18,33 @@ host_up() {
   disown
 }
 
-# start_on N PROGRAM ARGUMENTS... starts a program of dfs on a host.
+# start_on N COMMAND... starts a program on a host.
 start_on() {
-  DFS_CERTIFICATE_DIR=$work/certificates-$1 on_host "$1" "$repository/bin/$2" "${@:3}" >>"$work/host-$1.log" 2>&1 </dev/null &
+  DFS_CERTIFICATE_DIR=$work/certificates-$1 on_host "$@" >>"$work/host-$1.log" 2>&1 </dev/null &
   disown
 }
 
+# daemon_on N DIR PROGRAM ARGUMENTS... starts a daemon as the ordinary user of scripts/cluster --installed.
+daemon_on() {
+  local user=64242
+  install -d -o "$user" -g "$user" -m 700 "$2"
+  start_on "$1" setpriv --reuid "$user" --regid "$user" --clear-groups "$work/bin/$3" --dir "$2" "${@:4}"
+}
+
 delayed_up() {
-  local n masters=10.78.0.1,10.78.0.2,10.78.0.3
+  local n token masters=10.78.0.1,10.78.0.2,10.78.0.3
   vde_switch --daemon --pidfile "$work/switch.pid" --sock "$work/switch"
   wait_for 10 "the switch" test -S "$work/switch/ctl"
   for n in {1..8}; do host_up "$n"; done
-  start_on 1 dfs-master --name master-1 --dir "$1/1" --expected 3 --bootstrap
-  for n in 2 3; do start_on "$n" dfs-master --name "master-$n" --dir "$1/$n" --join 10.78.0.1; done
-  for n in 4 5 6; do start_on "$n" dfs-chunk --name "chunk-$n" --dir "$1/$n" --masters "$masters"; done
+  install -D -t "$work/bin" "$repository"/bin/dfs-{master,chunk}
+  daemon_on 1 "$1/1" dfs-master --name master-1 --expected 3 --bootstrap
+  for n in 2 3; do daemon_on "$n" "$1/$n" dfs-master --name "master-$n" --join 10.78.0.1; done
+  for n in 4 5 6; do daemon_on "$n" "$1/$n" dfs-chunk --name "chunk-$n" --masters "$masters"; done
   wait_for 120 "a healthy cluster" on_host 1 "$repository/bin/dfs" --masters "$masters" status
   for n in 7 8; do
     mkdir "$1/mnt-$n"
-    start_on "$n" dfs-mount -f "$masters" "$1/mnt-$n"
+    token=$(on_host 1 "$repository/bin/dfs" --masters "$masters" auth token --role mount --uses 1 -o name)
+    start_on "$n" "$repository/bin/dfs-mount" -f "$token" "$1/mnt-$n"
     wait_for 60 "a mount" mountpoint -q "$1/mnt-$n"
   done
 }

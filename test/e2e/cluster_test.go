@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -52,7 +53,11 @@ func (p *process) start() error {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.Command(p.args[0], slices.Concat(p.args[1:], p.first)...)
+	line, err := asDaemonUser(slices.Concat(p.args, p.first))
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(line[0], line[1:]...)
 	p.first = nil
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = certificatesIn(filepath.Dir(p.log))
@@ -155,7 +160,8 @@ type cluster struct {
 	addrs   []string // of the masters
 	hosts   *hosts   // nil: all is on this one
 
-	masterDir func(i int) string // where master i keeps its data
+	masterDir  func(i int) string // where master i keeps its data
+	mountToken string             // TOKEN@MASTERS; empty: mounts join without a token
 
 	begun  atomic.Int32 // mounts
 	mu     sync.Mutex
@@ -170,6 +176,7 @@ type options struct {
 	chunkArgs       []string
 	masterDir       func(i int) string   // where master i keeps its data; nil: in the cluster's folder
 	chunkDir        func(i int) string   // where chunk server i keeps its data; nil: in the cluster's folder
+	noToken         bool                 // mounts join without a token
 	start           func(*cluster) error // starts the daemons; nil: all, and the cluster becomes healthy
 }
 
@@ -238,7 +245,10 @@ func startCluster(dir string, o options) (*cluster, error) {
 	if o.start != nil {
 		return c, o.start(c)
 	}
-	return c, c.startHealthy()
+	if err := c.startHealthy(); err != nil || o.noToken || *asRoot {
+		return c, err
+	}
+	return c, c.makeMountToken()
 }
 
 // startHealthy starts all daemons, and waits until the cluster is healthy.
@@ -437,7 +447,7 @@ func (c *cluster) tryMount(opts ...string) (*mount, error) {
 	if *small {
 		args = append(args, "-o", "dirty=8M,cache=1,metadata-cache=1M")
 	}
-	masters := strings.Join(c.addrs, ",")
+	masters := cmp.Or(c.mountToken, strings.Join(c.addrs, ","))
 	for _, o := range opts {
 		if strings.HasPrefix(o, "dfs1-") { // TOKEN@MASTERS
 			masters = o
@@ -446,7 +456,7 @@ func (c *cluster) tryMount(opts ...string) (*mount, error) {
 		}
 	}
 	m := &mount{process: c.process(name, append(args, masters, dir)...), dir: dir}
-	m.alone = strings.HasPrefix(masters, "dfs1-") // later mounts would borrow the certificate, with its limits
+	m.alone = strings.HasPrefix(masters, "dfs1-") && masters != c.mountToken // later mounts would borrow the certificate, with its limits
 	c.mu.Lock()
 	c.mounts = append(c.mounts, m)
 	c.mu.Unlock()

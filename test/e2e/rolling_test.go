@@ -105,7 +105,7 @@ func TestUpgradeAndBackUnderLoad(t *testing.T) {
 	}
 	this := binaries
 	binaries = *old
-	c := newCluster(t, options{})
+	c := newCluster(t, options{noToken: true}) // the older version may have no certificates
 	m := c.mount(t)
 	binaries = this // dfs itself, too
 	before, err := c.status(10 * time.Second)

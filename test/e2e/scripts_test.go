@@ -193,9 +193,6 @@ func TestBenchRunsOnAMount(t *testing.T) {
 func TestInstalledClusterTakesTheShortCuts(t *testing.T) {
 	dir, err := os.MkdirTemp("", "dfs-e2e-")
 	must(t, errors.Join(err, os.Chmod(dir, 0o755)))
-	if exec.Command("setpriv", "--reuid", "4242", "test", "-x", repository()).Run() != nil {
-		t.Skip("other users cannot reach the repository")
-	}
 	t.Cleanup(func() { script(t, "cluster", "down", "--dir", dir); os.RemoveAll(dir) })
 	scriptOK(t, "cluster", "up", "--dir", dir, "--masters", "1", "--chunk-servers", "1", "--installed", "--network")
 	near, far, want := filepath.Join(dir, "near"), filepath.Join(dir, "far"), random(1<<20, 1)

@@ -94,7 +94,7 @@ func TestTokensGiveWhatTheySay(t *testing.T) {
 
 // TestCertificatesOfAMastersFolderCanBeRevoked also gives a mount without a token the rights of a mount only.
 func TestCertificatesOfAMastersFolderCanBeRevoked(t *testing.T) {
-	c := newCluster(t, options{masters: 1})
+	c := newCluster(t, options{masters: 1, noToken: true})
 	c.says(t, 0, "", "auth", "require")
 	file := filepath.Join(c.masterDir(0), "admin.pem")
 	stolen := filepath.Join(t.TempDir(), "stolen.pem")

@@ -36,6 +36,7 @@ func (d *Disk) mount() error {
 		EntryTimeout: &forever, AttrTimeout: &forever,
 		MountOptions: fuse.MountOptions{
 			FsName: "lostfs", Name: "lostfs", DirectMountStrict: true, DisableSplice: true, MaxWrite: 1 << 20,
+			AllowOther: true, // daemons run as a user of their own
 		},
 	})
 	if err != nil {
