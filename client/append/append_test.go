@@ -172,3 +172,22 @@ func TestCommitOfAStreamWaitsForItsLastPiece(t *testing.T) {
 		}
 	})
 }
+
+// One full server of three is no lack of room, also while another one is late with its answer.
+func TestOnlyFullServersMeanNoRoom(t *testing.T) {
+	now := time.Now()
+	for _, c := range []struct {
+		full []dfs.NodeID
+		want unfit
+	}{{[]dfs.NodeID{3}, suspected}, {[]dfs.NodeID{2, 3}, noRoom}} {
+		a := &Appender{suspects: map[dfs.NodeID]*suspect{1: {reporting: true}}, full: map[dfs.NodeID]time.Time{}}
+		a.mu.Lock()
+		for _, id := range c.full {
+			a.full[id] = now.Add(fullPause)
+		}
+		if got := a.obstacleLocked(dfs.DefaultLayout, []dfs.NodeID{1, 2, 3}, now); got != c.want {
+			t.Errorf("server 1 does not answer, and %v are full: verdict %d, want %d", c.full, got, c.want)
+		}
+		a.mu.Unlock()
+	}
+}

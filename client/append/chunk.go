@@ -222,7 +222,7 @@ func (a *Appender) stuckLocked(l *layoutQueue, now time.Time) {
 	for pg, acting := range a.cluster.Acting {
 		if pg.Layout() == l.layout {
 			groups++
-			seen[a.fitLocked(l.layout, acting, now)]++
+			seen[a.obstacleLocked(l.layout, acting, now)]++
 		}
 	}
 	switch {
@@ -242,6 +242,26 @@ func (a *Appender) stuckLocked(l *layoutQueue, now time.Time) {
 	default:
 		l.trouble = fmt.Sprintf("too few chunk servers are up: %s needs %d", l.layout, l.layout.MinWrite())
 	}
+}
+
+// obstacleLocked is fitLocked, but a full server is no obstacle if enough others have room and only do not answer now.
+//
+// +checklocks:a.mu
+func (a *Appender) obstacleLocked(layout dfs.Layout, acting []dfs.NodeID, now time.Time) unfit {
+	verdict := a.fitLocked(layout, acting, now)
+	if verdict != noRoom {
+		return verdict
+	}
+	roomy := slices.Clone(acting)
+	for i, id := range roomy {
+		if now.Before(a.full[id]) {
+			roomy[i] = 0
+		}
+	}
+	if a.fitLocked(layout, roomy, now) == suspected {
+		return suspected
+	}
+	return noRoom
 }
 
 // fullLocked reports the lack of room to all callers that wait for pieces of a layout.
