@@ -76,11 +76,11 @@ func openAbove(path string) error {
 	return nil
 }
 
-// makeMountToken gets the token by which the mounts of a healthy cluster join.
+// makeMountToken gets the token by which the mounts of a healthy cluster join. Root makes it on the host of a master.
 func (c *cluster) makeMountToken() error {
 	ctx, cancel := context.WithTimeout(context.Background(), healthyTimeout)
 	defer cancel()
-	line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "--timeout", healthyTimeout.String(), "auth", "token", "--role", "mount"})
+	line := c.line(c.masters[0].name, []string{"dfs", "--masters", strings.Join(c.addrs, ","), "--timeout", healthyTimeout.String(), "auth", "token", "--role", "mount"})
 	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Stderr = &stderr
