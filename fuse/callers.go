@@ -17,7 +17,7 @@ import (
 // caller only where it makes an inode (fs/fuse/req.c, fuse_fill_creds).
 const noID = ^uint32(0)
 
-// callers finds out in /proc who has sent a request, for the few that need it: the kernel checks permissions by itself.
+// callers finds the user of a request in /proc, for the few that need it: the kernel checks permissions by itself.
 // A caller that it cannot find is nobody.
 type callers struct {
 	device string // of the mount, as in the mount table

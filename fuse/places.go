@@ -93,9 +93,6 @@ func (p *places) renamed(from, to entry, exchange bool) {
 
 // forget notes that the kernel has forgotten a node.
 func (p *places) forget(node uint64) {
-	if _, known, _ := p.find(node, entry{}); !known {
-		return
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.removeLocked(node)
