@@ -273,6 +273,9 @@ const (
 	FlagAccessACL  // it has XattrAccessACL
 	FlagDefaultACL // it has XattrDefaultACL
 	FlagCapability // it has XattrCapability
+	// FlagGuarded marks a folder of a snapshot that its old mode does not protect enough. A caller that shows Attr.OldMode
+	// must have the masters check each user: by a lookup of ".", or by a listing.
+	FlagGuarded
 )
 
 // File type bits of Attr.Mode, as in Linux.

@@ -49,6 +49,12 @@ func (i Ino) Real() Ino {
 	return i
 }
 
+// WithheldShift is where Attr.Flags of an inode in a snapshot has the bits that the masters have taken from its Mode.
+const WithheldShift = 16
+
+// OldMode returns the mode that an inode had in its snapshot. Mode lacks set-id bits, and rights that have ended since.
+func (a *Attr) OldMode() uint32 { return a.Mode | a.Flags>>WithheldShift&0o7777 }
+
 // TrashAge is the age in seconds from which the trash takes a file. Compilers would fill it with younger ones.
 const TrashAge = 60
 

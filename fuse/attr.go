@@ -52,6 +52,7 @@ func (fs *fileSystem) fillEntry(out *gofuse.EntryOut, e entry, a *dfs.Attr) (aga
 	out.Generation = 0 // inode numbers are never reused, except in the slot of a removed snapshot
 	if a.Ino.InSnapshot() {
 		out.Generation = a.Change
+		fs.unveil(a)
 	}
 	fillAttr(&out.Attr, a)
 	out.SetAttrTimeout(fs.keepFor(a, 0, !again))

@@ -27,6 +27,8 @@ type fileSystem struct {
 	restrict dfs.Restrictions
 	logger   *slog.Logger
 
+	showsSetID bool // of files in snapshots: see unveil
+
 	// For a mount with sync or dirsync.
 	dirSync   bool   // changes of names are durable before the reply
 	attrSync  bool   // so are changes of attributes
@@ -85,6 +87,7 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 		known:         lastKnown{root: root},
 	}
 	flags, _ := cfg.flags()
+	fs.showsSetID = flags&unix.MS_NOSUID != 0 || cfg.Root.InSnapshot()
 	fs.dirSync = flags&(unix.MS_SYNCHRONOUS|unix.MS_DIRSYNC) != 0
 	if fs.attrSync = flags&unix.MS_SYNCHRONOUS != 0; fs.attrSync {
 		fs.openFlags = unix.O_DSYNC

@@ -17,6 +17,9 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, input *gofuse.GetAttrIn, o
 		return failed
 	}
 	attr, keep, err := fs.attrFor(r, input.NodeId, input.Flags()&gofuse.FUSE_GETATTR_FH != 0)
+	if err == nil && isGuarded(&attr) {
+		err = fs.mayEnter(r, &input.InHeader, attr.Ino, false)
+	}
 	if err != nil {
 		return r.status(err)
 	}
@@ -35,7 +38,7 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 	if removed, is := fs.removedFolder(node, err); is {
 		return removed, 0, nil
 	}
-	if err != nil || isStandIn(node) {
+	if fs.unveil(&attr); err != nil || isStandIn(node) {
 		return attr, 0, err
 	}
 	if byHandle {

@@ -140,6 +140,9 @@ const snapshotKeep = time.Second
 // thread and certain are those of folderAttrs.noteReply.
 func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Duration {
 	if a.Ino.InSnapshot() {
+		if isGuarded(a) {
+			return 0
+		}
 		return snapshotKeep
 	}
 	if _, own := fs.ownPages(a, false); own {

@@ -17,7 +17,7 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 		return fs.lookupHandle(r, header, name, out)
 	}
 	folder := fs.ino(header.NodeId)
-	attr, lease, err := fs.client.LookupName(r, fs.cred(header), folder, name)
+	attr, lease, err := fs.client.LookupName(r, fs.lister(header, folder), folder, name)
 	if errors.Is(err, dfs.ENOENT) {
 		// The kernel caches an absent name under the folder's lock. If it had the name before, it
 		// asks again.

@@ -12,6 +12,11 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 	r := fs.begin(opOpen, cancel, &input.InHeader)
 	defer r.end(&status)
 	fs.dropResent(&input.InHeader)
+	if ino := fs.ino(input.NodeId); input.Flags&openToRun != 0 && ino.IsHidden() {
+		if err := fs.mayRun(r, &input.InHeader, ino); err != nil {
+			return r.status(err)
+		}
+	}
 	f, err := fs.client.Open(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), input.Flags|fs.openFlags)
 	if err != nil {
 		return r.status(err)

@@ -49,6 +49,11 @@ func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, input *gofuse.ReadIn, 
 // entry fits. There is no state between two parts, because the next request names its place.
 func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, add func(gofuse.DirEntry, *dfs.Attr, uint64) bool) gofuse.Status {
 	ino := fs.ino(input.NodeId)
+	if ino.InSnapshot() {
+		if err := fs.mayList(r, &input.InHeader, ino); err != nil {
+			return r.status(err)
+		}
+	}
 	keep := fs.keepsListings() && !isAlias(input.NodeId)
 	if keep {
 		fs.beginList(ino)
@@ -58,7 +63,7 @@ func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, add f
 		p.limit = int(input.Size) / (direntBytes + direntPlusBytes)
 	}
 	p.limit = max(1, min(p.limit, direntsMax))
-	err := fs.fill(r, fs.cred(&input.InHeader), ino, &p)
+	err := fs.fill(r, fs.lister(&input.InHeader, ino), ino, &p)
 	if err != nil && p.added == 0 {
 		return r.status(fs.orRemoved(input.NodeId, err, dfs.ENOENT))
 	}

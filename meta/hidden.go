@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"bytes"
 	"errors"
 	"strings"
 
@@ -45,12 +44,13 @@ func (s *Snapshot) symlink() *inode {
 }
 
 // shown returns the attributes of an inode of this view under the number ino.
-func (v View) shown(ino dfs.Ino, in *inode) dfs.Attr {
-	a := in.Attr
+func (v View) shown(ino dfs.Ino, in *inode) (a dfs.Attr, err error) {
+	a = in.Attr
 	switch a.Ino = ino; {
 	case !ino.IsHidden():
 	case ino.InSnapshot():
 		a.Change = v.snapshot
+		err = v.withhold(in, &a)
 	case in.IsDir():
 		a.Nlink, a.Size = 1, 0 // find(1) takes 1 for an unknown number of subfolders
 		if !ino.InTrash() {
@@ -61,37 +61,7 @@ func (v View) shown(ino dfs.Ino, in *inode) dfs.Attr {
 	default:
 		a.Nlink = 0 // it has left the trash, and a program has it open
 	}
-	return a
-}
-
-// narrow takes rights away from an inode of a snapshot. So chmod closes the old versions of a folder too, and an old
-// program with a known fault does not run as root.
-func (v View) narrow(in *inode) error {
-	if !in.IsDir() {
-		in.KillSuid()
-		return nil
-	}
-	now, err := v.today.inode(in.Ino)
-	if err != nil || now == nil || now.Nlink == 0 {
-		return err
-	}
-	same := now.UID == in.UID && now.GID == in.GID && (now.Flags^in.Flags)&dfs.FlagAccessACL == 0
-	if same && in.Flags&dfs.FlagAccessACL != 0 {
-		k := xattrKey(in.Ino, dfs.XattrAccessACL)
-		var acls [2][]byte
-		for i, r := range [...]Reader{v.r, v.today.r} {
-			row, err := r.Get(k)
-			if err != nil {
-				return err
-			}
-			_, acls[i] = cutBorn(bytes.Clone(row))
-		}
-		same = bytes.Equal(acls[0], acls[1])
-	}
-	if in.Mode &^= 0o777 &^ now.Mode; !same {
-		in.Mode &^= 0o777
-	}
-	return nil
+	return a, err
 }
 
 // HiddenFolder returns the folder .snapshots or .trash of a folder. It fails with ENOENT while there can be nothing in it.
@@ -104,12 +74,12 @@ func (v View) HiddenFolder(cred dfs.Cred, folder dfs.Ino, name string) (dfs.Attr
 	switch {
 	case err != nil || dir.Nlink == 0:
 	case name == dfs.SnapshotsName && rules&dfs.RuleSnapshots != 0:
-		return v.shown(folder.In(dfs.SlotSnapshots), dir), nil
+		return v.shown(folder.In(dfs.SlotSnapshots), dir)
 	case name == dfs.TrashName && rules&dfs.RuleTrash != 0:
 		rule, ruleErr := v.TrashRuleOf(folder)
 		has, hasErr := v.hasTrash(folder)
-		if err = errors.Join(ruleErr, hasErr); has || rule.Keep > 0 {
-			return v.shown(folder.In(dfs.SlotTrash), dir), err
+		if err = errors.Join(ruleErr, hasErr); err == nil && (has || rule.Keep > 0) {
+			return v.shown(folder.In(dfs.SlotTrash), dir)
 		}
 	}
 	return dfs.Attr{}, orVerdict(err, dfs.ENOENT)
@@ -126,7 +96,7 @@ func (v View) lookupHidden(cred *dfs.Cred, parent dfs.Ino, name string) (dfs.Att
 		if err != nil {
 			return dfs.Attr{}, err
 		}
-		return rows.shown(in.Ino.In(parent.Slot()), in), nil
+		return rows.shown(in.Ino.In(parent.Slot()), in)
 	}
 	if _, err := v.lookup(cred, dir.Ino, "."); err != nil {
 		return dfs.Attr{}, err
@@ -136,7 +106,11 @@ func (v View) lookupHidden(cred *dfs.Cred, parent dfs.Ino, name string) (dfs.Att
 		if err != nil {
 			return dfs.Attr{}, err
 		}
-		return v.GetAttr(t.Ino.In(dfs.SlotTrash))
+		a, err := v.GetAttr(t.Ino.In(dfs.SlotTrash))
+		if err == nil && !t.Shows(cred, a.UID) {
+			return dfs.Attr{}, dfs.EACCES
+		}
+		return a, err
 	}
 	s, err := v.SnapshotNamed(name)
 	if err != nil {
@@ -176,7 +150,7 @@ func (v View) listHidden(cred *dfs.Cred, ino dfs.Ino, cookie uint64, limit int) 
 			all[i].Ino = all[i].Ino.In(ino.Slot())
 		}
 	case ino.InTrash():
-		all, err = v.trashEntries(dir.Ino, cookie, limit+1)
+		all, err = v.trashEntries(cred, dir.Ino, cookie, limit+1)
 	default:
 		all, err = v.snapshotEntries(dir.Ino, cookie)
 	}

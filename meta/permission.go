@@ -43,6 +43,13 @@ func (v View) may(in *inode, cred *dfs.Cred, mask uint32) error {
 		}
 		return nil
 	}
+	if v.today != nil && in.IsDir() {
+		g, err := v.gatesOf(in)
+		if err != nil {
+			return err
+		}
+		return g.pass(cred, mask)
+	}
 	// Linux does not read a list whose mask allows nothing.
 	if in.Flags&dfs.FlagAccessACL != 0 && in.Mode&0o070 != 0 {
 		list, err := v.acl(in, dfs.XattrAccessACL)

@@ -96,7 +96,7 @@ func (v View) Trash(folder dfs.Ino, cookie uint64, limit int) (list []TrashEntry
 }
 
 // trashEntries is Trash for a listing.
-func (v View) trashEntries(folder dfs.Ino, cookie uint64, limit int) (all []dfs.Entry, err error) {
+func (v View) trashEntries(cred *dfs.Cred, folder dfs.Ino, cookie uint64, limit int) (all []dfs.Entry, err error) {
 	for len(all) < limit {
 		list, err := v.Trash(folder, cookie, limit-len(all))
 		if err != nil || len(list) == 0 {
@@ -104,7 +104,11 @@ func (v View) trashEntries(folder dfs.Ino, cookie uint64, limit int) (all []dfs.
 		}
 		for _, e := range list {
 			cookie = e.Cookie
-			if _, err := v.stale(e.Ino); !errors.Is(err, dfs.EACCES) { // else it was removed before the folder became an area
+			in, err := v.stale(e.Ino)
+			if err != nil && !errors.Is(err, dfs.EACCES) { // else it was removed before the folder became an area
+				return nil, err
+			}
+			if err == nil && e.Shows(cred, in.UID) {
 				all = append(all, dfs.Entry{Name: e.Shown, Ino: e.Ino.In(dfs.SlotTrash), Type: e.Mode, Cookie: e.Cookie})
 			}
 		}
@@ -118,12 +122,6 @@ func (v View) EachTrashed(fn func(Trashed) bool) error {
 		t, err := v.Trashed(dfs.Ino(number(k, 1)))
 		return err == nil && fn(t), err
 	})
-}
-
-// IsOrphan reports whether an inode has no name, and is not in the trash.
-func (v View) IsOrphan(ino dfs.Ino) (bool, error) {
-	in, err := v.inode(ino)
-	return in != nil && in.Nlink == 0 && in.trashed == 0, err
 }
 
 // readTrash compares the entries of the trash with their inodes and markers.

@@ -16,7 +16,7 @@ type View struct {
 	joined *joinMarks // nil: none
 
 	snapshot uint64 // number of the snapshot that r shows; 0: the present
-	today    *View  // the present, if permissions are narrowed to it: see narrow
+	today    *View  // the present, if it has a say in permissions: see gates
 }
 
 // NewView returns a view of r.
@@ -78,7 +78,7 @@ func (v View) GetAttr(ino dfs.Ino) (dfs.Attr, error) {
 	if err != nil {
 		return dfs.Attr{}, err
 	}
-	return v.shown(ino, in), nil
+	return v.shown(ino, in)
 }
 
 // Writer returns the session that has written a file last, with its last piece, see dfs.Intent. It returns 0 when
@@ -537,10 +537,7 @@ func (v View) inode(ino dfs.Ino) (*inode, error) {
 	if err != nil || v.snapshot != 0 && in.Nlink == 0 {
 		return nil, err
 	}
-	if err := v.visible(in); err != nil || v.today == nil {
-		return in, err
-	}
-	return in, v.narrow(in)
+	return in, v.visible(in)
 }
 
 // stale reads an inode that the caller knows by number; ESTALE when it is gone.

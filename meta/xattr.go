@@ -170,7 +170,7 @@ func (v View) GetXattr(cred dfs.Cred, ino dfs.Ino, name string) ([]byte, error) 
 		return v.quotaXattr(in, &cred, figure)
 	}
 	if name == dfs.XattrCapability && ino.InSnapshot() {
-		return nil, dfs.ENODATA // see narrow
+		return nil, dfs.ENODATA // see withhold
 	}
 	if err := v.checkXattr(in, &cred, name, mayRead); err != nil {
 		return nil, err

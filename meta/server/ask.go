@@ -61,7 +61,7 @@ func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred d
 		case *adminpb.Question_Snapshots:
 			answer, err = listSnapshots(v, about.Snapshots.After)
 		case *adminpb.Question_Trash:
-			answer, err = listTrash(v, ino.Real(), about.Trash.Cookie)
+			answer, err = listTrash(v, &cred, ino.Real(), about.Trash.Cookie)
 		case *adminpb.Question_Quotas:
 			answer, err = quotasFor(v, &cred, ino)
 		default:

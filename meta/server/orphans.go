@@ -248,7 +248,7 @@ func (l *leadership) reapSome(suspects []dfs.Ino) (known bool, err error) {
 		err := l.s.node.Read(l.ctx, func(v meta.View) error {
 			orphans = nil
 			for _, ino := range page {
-				is, err := v.IsOrphan(ino)
+				is, err := v.Reapable(ino)
 				if err != nil {
 					return err
 				}
@@ -281,7 +281,7 @@ func (l *leadership) reapAll() (known bool, err error) {
 			return true, err
 		}
 		after = page[len(page)-1]
-		if known, err := l.freeIdle(page); err != nil || !known {
+		if known, err := l.reapSome(page); err != nil || !known {
 			return known, err
 		}
 	}

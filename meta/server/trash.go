@@ -110,7 +110,7 @@ func (s *Server) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*a
 }
 
 // listTrash lists a page of a folder's trash.
-func listTrash(v meta.View, folder dfs.Ino, cookie uint64) (*adminpb.TrashReply, error) {
+func listTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adminpb.TrashReply, error) {
 	rule, err := v.TrashRuleOf(folder)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func listTrash(v meta.View, folder dfs.Ino, cookie uint64) (*adminpb.TrashReply,
 	list, err := v.Trash(folder, cookie, answerEntries)
 	out := &adminpb.TrashReply{Rule: &adminpb.TrashRule{KeepSeconds: rule.Keep, All: rule.All}}
 	for _, e := range list {
-		if attr, err := v.GetAttr(e.Ino); err == nil { // else it is outside the caller's area
+		if attr, err := v.GetAttr(e.Ino); err == nil && e.Shows(cred, attr.UID) { // an entry may be outside the caller's area
 			out.Entries = append(out.Entries, &adminpb.Trashed{Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID})
 		}
 	}
@@ -139,7 +139,9 @@ func (l *leadership) untrash(ctx context.Context, session dfs.SessionID, cred df
 		list, err := untrashable(v, ino, req, out)
 		ops = nil
 		for _, t := range list {
-			ops = append(ops, &meta.Untrash{Ino: t.Ino, Folder: t.Folder, Name: t.Name})
+			if attr, _ := v.GetAttr(t.Ino); t.Shows(&cred, attr.UID) { // one outside the caller's area counts as root's
+				ops = append(ops, &meta.Untrash{Ino: t.Ino, Folder: t.Folder, Name: t.Name})
+			}
 		}
 		return err
 	})

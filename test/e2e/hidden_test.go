@@ -84,3 +84,31 @@ func TestReadersOfASnapshotDoNotDisturbEachOther(t *testing.T) {
 		test "$(/bin/pwd -P)" = $here; test -d ../../neighbour
 		test $(stat -c %i .) = $(stat -c %i $top/t/1/2/.snapshots/s)`)
 }
+
+func TestPastGivesNoRight(t *testing.T) {
+	h := newHistory(t)
+	const alice, bob = 1000, 1001
+	h.do(t, "trash", "set", h.dir, "off")
+	h.run(0, "chmod 777 .; install -m 4755 /usr/bin/id id; mkdir bin; cp -p id bin")
+	h.run(alice, `mkdir -p public home/project home/www hr/sub own later pay; chmod 700 home own pay
+		for f in home/project/f home/www/f hr/f hr/sub/f own/f later/f pay/f; do echo secret >$f; done`)
+	h.do(t, "trash", "set", filepath.Join(h.dir, "pay"), "1d", "--all")
+	h.do(t, "trash", "set", filepath.Join(h.dir, "bin"), "1d", "--all")
+	h.do(t, "snapshot", "create", "s")
+	h.run(alice, `rm home/project/f home/www/f pay/f; mv home/project public; chmod 711 home later; chmod 700 hr; rm -r hr; chmod 777 pay`)
+	h.run(0, "chgrp 77 own; setfacl -m u:7:rx own; rm bin/id")
+	h.do(t, "free-space", "--keep", "1h", "--yes") // the leader frees the orphans that it may
+	for _, path := range []string{"public/project/.snapshots/s/f", "home/www/.dfs-snapshots/s/f", ".snapshots/s/hr/f", ".snapshots/s/hr/sub/f", "pay/.trash/f", "own/.snapshots/s/f"} {
+		// The kernel has the names cached when the second user comes.
+		h.run(0, "as() { u=$1; shift; setpriv --reuid $u --regid $u --clear-groups \"$@\"; }; as 1000 grep -q secret "+path+"; as 1001 cat "+path+" 2>&1 | grep -q denied")
+	}
+	h.run(bob, "grep -q secret later/.snapshots/s/f", "! ls later/.snapshots/s", `test -z "$(ls pay/.trash)"`, "! dfs trash list pay | grep pay/",
+		"dfs trash restore pay || true; test ! -e pay/f", "test $(.snapshots/s/id -u) = 1001")
+	h.run(0, `cd .dfs-snapshots/s; test "$(stat -c %a hr later own id public | xargs)" = "755 755 700 4755 755"`)
+	h.dir = h.mount(t, "suid").dir
+	h.run(bob, "test $(./id -u) = 0", "test $(.snapshots/s/id -u) = 1001")
+	h.run(0, "chown 1001 bin; cp -p id bin/again; setpriv --reuid 1001 rm -f bin/again")
+	h.run(bob, "test -u bin/.trash/again; ! bin/.trash/again")
+	h.dir = h.mount(t, "suid", "at=s").dir
+	h.run(bob, "test -u id; ! ./id", "! cat hr/f")
+}

@@ -1,0 +1,101 @@
+package fuse
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+
+	"dfs"
+	"dfs/internal/mountinfo"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+// The kernel checks permissions in a snapshot by the old modes, which stat(2) shows. The leader has more to check for a
+// folder with dfs.FlagGuarded. The kernel keeps no attributes of such a folder, so it requests them for each of its checks,
+// and that request fails for a user who may not enter. A failed lookup would remove the name under other users' programs.
+
+// unveil gives an inode of a snapshot its old mode. A mount that would honour set-id bits does not show them.
+func (fs *fileSystem) unveil(a *dfs.Attr) {
+	if a.Ino.InSnapshot() && (a.IsDir() || fs.showsSetID) {
+		a.Mode = a.OldMode()
+	}
+}
+
+// isGuarded reports whether the leader must check each user of a folder.
+func isGuarded(a *dfs.Attr) bool { return a.Flags&dfs.FlagGuarded != 0 }
+
+// user returns the caller for checks by the leader.
+func (fs *fileSystem) user(h *gofuse.InHeader) dfs.Cred {
+	if h.Uid == noID && fs.restrict&dfs.SquashRoot != 0 {
+		return nobody
+	}
+	return fs.restrict.Squash(fs.callerOf(h))
+}
+
+// lister is cred for a request about the names of a folder. The trash shows each user other entries.
+func (fs *fileSystem) lister(h *gofuse.InHeader, folder dfs.Ino) dfs.Cred {
+	c := fs.cred(h)
+	if folder.InTrash() && h.Uid == noID {
+		c.UID = fs.user(h).UID
+	}
+	return c
+}
+
+// mayEnter checks whether the caller may enter a guarded folder, and with list also list it.
+func (fs *fileSystem) mayEnter(r *request, h *gofuse.InHeader, folder dfs.Ino, list bool) (err error) {
+	cred := fs.user(h)
+	if cred.UID == 0 || fs.restrict&dfs.SquashRoot == 0 && readsAll(h.Pid) {
+		return nil
+	}
+	if list {
+		_, err = fs.client.ReadDir(r, cred, folder, 0, 1, false)
+	} else {
+		_, err = fs.client.Lookup(r, cred, folder, ".")
+	}
+	return err
+}
+
+// mayList checks whether the caller may list a folder of a snapshot.
+func (fs *fileSystem) mayList(r *request, h *gofuse.InHeader, folder dfs.Ino) error {
+	attr, err := fs.client.GetAttr(r, folder)
+	if err != nil || !isGuarded(&attr) {
+		return err
+	}
+	return fs.mayEnter(r, h, folder, true)
+}
+
+// readsAll reports whether a thread has a capability to read each file, as backup programs do.
+func readsAll(thread uint32) bool {
+	status, _ := readProc(thread, "status") // without it there is none
+	has, _ := strconv.ParseUint(string(bytes.TrimSpace(statusField(status, "CapEff"))), 16, 64)
+	if has&(1<<unix.CAP_DAC_OVERRIDE|1<<unix.CAP_DAC_READ_SEARCH) == 0 {
+		return false
+	}
+	its, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/user", thread))
+	ours, _ := os.Readlink("/proc/self/ns/user")
+	return err == nil && its == ours
+}
+
+// openToRun is set in the flags of an open for execve(2) (__FMODE_EXEC).
+const openToRun = 0x20
+
+// mayRun keeps an old or removed program from running with set-id bits or capabilities. It may have a known fault.
+func (fs *fileSystem) mayRun(r *request, h *gofuse.InHeader, file dfs.Ino) error {
+	attr, err := fs.client.GetAttr(r, file)
+	fs.unveil(&attr)
+	shown := attr.Mode
+	if attr.KillSuid(); err != nil || shown == attr.Mode && (file.InSnapshot() || attr.Flags&dfs.FlagCapability == 0) || fs.user(h).UID == 0 {
+		return err
+	}
+	// A remount or a bind mount may honour the bits.
+	table, _ := readProc(h.Pid, "mountinfo")
+	ours := slices.DeleteFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool { return m.Device != fs.callers.device })
+	if len(ours) == 0 || slices.ContainsFunc(ours, func(m mountinfo.Mount) bool { return !slices.Contains(m.Flags, "nosuid") }) {
+		return dfs.EACCES
+	}
+	return nil
+}

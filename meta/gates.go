@@ -1,0 +1,198 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"slices"
+
+	"dfs"
+)
+
+// This file decides who may enter a folder of a snapshot. The past gives no right that a user did not have then, or has lost
+// since. See docs/snapshots.md.
+
+// version is a folder as one view has it.
+type version struct {
+	*inode
+	rows View
+}
+
+func (f version) may(cred *dfs.Cred, mask uint32) error { return f.rows.may(f.inode, cred, mask) }
+
+// open reports whether each user has the rights of a mask.
+func (f version) open(mask uint32) bool {
+	return f.Mode&(mask*0o111) == mask*0o111 && f.Flags&dfs.FlagAccessACL == 0
+}
+
+// lost returns the permission bits of f by which a user may have rights that a later version does not give.
+func (f version) lost(later version) (uint32, error) {
+	if f.UID != later.UID || f.GID != later.GID || (f.Flags^later.Flags)&dfs.FlagAccessACL != 0 {
+		return f.Mode & 0o777, nil
+	}
+	if f.Flags&dfs.FlagAccessACL != 0 {
+		a, errA := f.rows.GetXattr(dfs.Cred{}, f.Ino, dfs.XattrAccessACL)
+		b, errB := later.rows.GetXattr(dfs.Cred{}, f.Ino, dfs.XattrAccessACL)
+		if !bytes.Equal(a, b) || errA != nil {
+			return f.Mode & 0o777, cmp.Or(errA, errB)
+		}
+	}
+	return f.Mode & 0o777 &^ later.Mode, nil
+}
+
+// closes reports whether a later version keeps a user from entering or listing f.
+func (f version) closes(later version) (bool, error) {
+	lost, err := f.lost(later)
+	return lost&0o555 != 0 && !later.open(mayRead|mayExec), err
+}
+
+// latest returns a folder of today, or the last that snapshots have of a freed one. Its inode is nil if there is neither.
+func (v View) latest(folder dfs.Ino) (version, error) {
+	in, err := v.inode(folder)
+	if in != nil || err != nil {
+		return version{in, v}, err
+	}
+	k := key1(kindInode, uint64(folder))
+	old, _, err := v.r.Last(oldKey(k, 0), oldKey(k, math.MaxUint64))
+	if _, last, ok := cutOldKey(old); ok {
+		v = v.At(last)
+		in, err = v.inode(folder)
+	}
+	return version{in, v}, err
+}
+
+// ancestors lists the folders above f as read finds them, up to top. The nearest comes last.
+func (f version) ancestors(top dfs.Ino, read func(dfs.Ino) (version, error)) (list []version, err error) {
+	for f.Ino != top && f.Ino != dfs.RootIno && !slices.ContainsFunc(list, func(a version) bool { return a.Ino == f.parent }) {
+		if f, err = read(f.parent); err != nil || f.inode == nil {
+			break
+		}
+		list = append(list, f)
+	}
+	slices.Reverse(list)
+	return list, err
+}
+
+// gates is what a user must pass to enter a folder of a snapshot, beside its old permissions.
+type gates struct {
+	then, now version
+	aside     []version    // above it only then, or only now. If it has moved, also the folder where the two paths meet
+	common    [][2]version // the rest above it, then and now. The nearest comes first
+}
+
+// gatesOf finds the gates of a folder in a view that behind has returned.
+func (v View) gatesOf(folder *inode) (g gates, err error) {
+	today, top := *v.today, v.root()
+	v.today, v.within = nil, 0
+	g.then = version{folder, v}
+	if g.now, err = today.latest(folder.Ino); g.now.inode == nil {
+		g.now = g.then
+	}
+	then, thenErr := g.then.ancestors(top, func(ino dfs.Ino) (version, error) {
+		in, err := v.inode(ino)
+		return version{in, v}, err
+	})
+	now, nowErr := g.now.ancestors(top, today.latest)
+	n := 0
+	for n < min(len(then), len(now)) && then[n].Ino == now[n].Ino {
+		n++
+	}
+	if g.aside = slices.Concat(then[n:], now[n:]); len(g.aside) > 0 && n > 0 {
+		n--
+		g.aside = append(g.aside, then[n])
+	}
+	for n--; n >= 0; n-- {
+		g.common = append(g.common, [2]version{then[n], now[n]})
+	}
+	return g, cmp.Or(err, thenErr, nowErr)
+}
+
+// pass checks the old permissions and the gates.
+func (g *gates) pass(cred *dfs.Cred, mask uint32) error {
+	err := cmp.Or(g.then.may(cred, mask), g.now.may(cred, mask))
+	for _, f := range g.aside {
+		err = cmp.Or(err, f.may(cred, mayExec))
+	}
+	if err != nil {
+		return err
+	}
+	for _, f := range g.common {
+		if err := f[0].may(cred, mayExec); err != nil {
+			if isVerdict(f[1].may(cred, mayExec)) {
+				return nil // it is closed today too, so the user has a mount of a folder below it
+			}
+			return err
+		}
+	}
+	return nil
+}
+
+// barPath reports whether the folders above may stop a user whom their permissions of today let through.
+func (g *gates) barPath() (bool, error) {
+	if slices.ContainsFunc(g.aside, func(f version) bool { return !f.open(mayExec) }) {
+		return true, nil
+	}
+	for _, f := range g.common {
+		if f[0].open(mayExec) {
+			continue
+		}
+		if gained, err := f[1].lost(f[0]); err != nil || gained&0o111 != 0 {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// withhold takes bits from the mode of an inode of a snapshot, for callers that check permissions by the mode alone. So
+// chmod closes the old versions of a folder too, and an old program with a known fault does not run as root.
+func (v View) withhold(in *inode, a *dfs.Attr) error {
+	if a.KillSuid(); in.IsDir() {
+		g, err := v.gatesOf(in)
+		if err != nil {
+			return err
+		}
+		lost, lostErr := g.then.lost(g.now)
+		closed, closedErr := g.then.closes(g.now)
+		barred, err := g.barPath()
+		if err = cmp.Or(err, lostErr, closedErr); err != nil {
+			return err
+		}
+		if a.Mode &^= lost; barred {
+			a.Mode &^= 0o077
+		}
+		if closed || barred {
+			a.Flags |= dfs.FlagGuarded
+		}
+	}
+	a.Flags |= (in.Mode &^ a.Mode) << dfs.WithheldShift
+	return nil
+}
+
+// Reapable reports whether an inode is an orphan that the leader may free. A folder that was closed before its removal stays
+// while a snapshot has it open, because no other row has its last permissions.
+func (v View) Reapable(ino dfs.Ino) (bool, error) {
+	in, err := v.inode(ino)
+	if err != nil || in == nil || in.Nlink > 0 || in.trashed != 0 {
+		return false, err
+	}
+	closed := false
+	if in.IsDir() && in.lastIn != 0 {
+		err = eachOld(v.r, key1(kindInode, uint64(ino)), after(kindInode, uint64(ino)), func(_ []byte, _, last uint64, row []byte) (bool, error) {
+			old, err := decodeInode(ino, row)
+			if err == nil && old.Nlink > 0 {
+				closed, err = version{old, v.At(last)}.closes(version{in, v})
+			}
+			if isVerdict(err) { // the sweep has freed its ACL
+				err = nil
+			}
+			return !closed, err
+		})
+	}
+	return !closed, err
+}
+
+// Shows reports whether a user may see an entry of the trash. No row says who could reach it before its removal, so only
+// root, its owner and the user that removed it may.
+func (t *Trashed) Shows(cred *dfs.Cred, owner uint32) bool {
+	return root(cred) || cred.UID == owner || cred.UID == t.UID
+}

@@ -1,0 +1,68 @@
+package meta
+
+import (
+	"testing"
+
+	"dfs"
+)
+
+func TestWhoEntersAnOldFolder(t *testing.T) {
+	const home, project, public, alice, bob = 16, 17, 18, 5, 6
+	chmod := func(ino dfs.Ino, mode uint32) Op { return &SetAttr{Ino: ino, Mode: &mode} }
+	move := &Rename{Parent: home, Name: "project", NewParent: public, NewName: "project"}
+	remove := &Rmdir{Parent: home, Name: "project"}
+	for name, c := range map[string]struct {
+		home                 uint32
+		since                []Op
+		enters, lists, stays bool // bob; the orphan
+		guarded              bool
+	}{
+		"nothing has changed":        {home: 0o755, enters: true, lists: true},
+		"a mount below a closed one": {home: 0o700, enters: true, lists: true},
+		"moved out of a closed one":  {home: 0o700, since: []Op{move}, guarded: true},
+		"moved between open ones":    {home: 0o755, since: []Op{move}, enters: true, lists: true},
+		"moved into a closed one":    {home: 0o755, since: []Op{move, chmod(public, 0o700)}, guarded: true},
+		"the one above was opened":   {home: 0o700, since: []Op{chmod(home, 0o711)}, guarded: true},
+		"closed":                     {home: 0o755, since: []Op{chmod(project, 0o700)}, guarded: true},
+		"closed for listing":         {home: 0o755, since: []Op{chmod(project, 0o711)}, enters: true, guarded: true},
+		"another group":              {home: 0o755, since: []Op{&SetAttr{Ino: project, GID: new(uint32(9))}}, enters: true, lists: true},
+		"removed":                    {home: 0o755, since: []Op{remove}, enters: true, lists: true},
+		"closed, then removed":       {home: 0o755, since: []Op{chmod(project, 0o700), remove}, stays: true, guarded: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			b.do(chmod(dfs.RootIno, 0o777))
+			b.cred = dfs.Cred{UID: alice, GID: alice, Groups: []uint32{9}}
+			b.do(&Create{Parent: dfs.RootIno, Name: "home", Ino: home, Mode: dfs.TypeDir | c.home})
+			b.do(&Create{Parent: home, Name: "project", Ino: project, Mode: dfs.TypeDir | 0o755})
+			b.do(&Create{Parent: dfs.RootIno, Name: "public", Ino: public, Mode: dfs.TypeDir | 0o755})
+			number := b.own(&PutSnapshot{Name: "s"}).Token
+			for _, op := range c.since {
+				b.do(op)
+			}
+			if free, _ := b.view().Reapable(project); free {
+				b.own(&Reap{Inodes: []dfs.Ino{project}})
+			}
+			old := dfs.Ino(project).In(slotOf(number))
+			for uid, want := range map[uint32][2]bool{alice: {true, true}, bob: {c.enters, c.lists}} {
+				_, enter := b.view().Lookup(dfs.Cred{UID: uid, GID: uid}, old, ".")
+				_, list := b.view().ReadDir(dfs.Cred{UID: uid, GID: uid}, old, 0, 1, false)
+				if got := [2]bool{enter == nil, list == nil}; got != want {
+					t.Errorf("user %d enters: %v; lists: %v; want %v", uid, enter, list, want)
+				}
+			}
+			a, err := b.view().GetAttr(old)
+			if err != nil || a.OldMode() != dfs.TypeDir|0o755 || (a.Flags&dfs.FlagGuarded != 0) != c.guarded || !c.lists && a.Mode&0o004 != 0 {
+				t.Errorf("mode %o, once %o, flags %x: %v", a.Mode, a.OldMode(), a.Flags, err)
+			}
+			if c.stays {
+				b.own(&RemoveSnapshot{Number: number})
+				b.own(&Sweep{})
+				if free, err := b.view().Reapable(project); !free {
+					t.Errorf("the folder outlives the snapshot: %v", err)
+				}
+			}
+			b.check()
+		})
+	}
+}
