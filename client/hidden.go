@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -79,10 +78,13 @@ func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino,
 		about = subject{ino: parent}
 	}
 	attr, err := fs.askHidden(ctx, about, req)
-	if text, isTime := strings.CutPrefix(name, "@"); isTime && parent.Slot() == dfs.SlotSnapshots && errors.Is(err, dfs.ENOENT) {
+	if text, isTime := strings.CutPrefix(name, "@"); isTime && parent.Slot() == dfs.SlotSnapshots && (errors.Is(err, dfs.ENOENT) || attr.Type() == dfs.TypeLink) {
 		// Only this machine knows its zone.
-		if t, terr := input.Moment(text, fs.cfg.Now()); terr == nil {
-			req.Name = []byte(t.UTC().Format("@" + time.RFC3339Nano))
+		switch t, terr := input.Moment(text, fs.cfg.Now()); {
+		case errors.Is(terr, input.ErrFuture):
+			return dfs.Attr{}, dfs.ENOENT
+		case terr == nil && err != nil:
+			req.Name = []byte(t.UTC().Format("@2006-01-02T15:04:05.000000000Z"))
 			return fs.askHidden(ctx, about, req)
 		}
 	}

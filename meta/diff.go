@@ -14,31 +14,54 @@ import (
 type Difference struct {
 	Path     string
 	Old, New *dfs.Attr // nil: that state lacks the name
+
+	area dfs.Ino // of the nearest folder above that both states have
+}
+
+func (d *Difference) folders() bool {
+	return d.Old != nil && d.New != nil && d.Old.IsDir() && d.New.IsDir()
 }
 
 // diffPage is how many entries of a folder are read at once.
 const diffPage = 1024
 
-// Unchanged reports whether two views have the same at a name. Only permissions count of a folder. A restored copy
-// counts as its original: it has the same attributes, xattrs and extents.
+// Unchanged reports whether programs find the same at a name in two views. Only permissions and xattrs count of a folder. A
+// restored copy counts as its original: it has the same attributes, xattrs and extents.
 func Unchanged(from, to View, old, now *dfs.Attr) (bool, error) {
 	switch {
-	case old.Ino == 0 || now.Ino == 0 || old.Mode != now.Mode || old.UID != now.UID || old.GID != now.GID:
+	case old.Ino == 0 || now.Ino == 0 || old.Mode != now.Mode || old.UID != now.UID || old.GID != now.GID || old.XattrBytes != now.XattrBytes:
 		return false, nil
-	case old.IsDir():
+	case old.Ino == now.Ino && old.Change == now.Change, old.IsDir() && old.XattrBytes == 0:
 		return true, nil
-	case old.Ino == now.Ino:
-		return old.Change == now.Change, nil
-	case old.Size != now.Size || old.Mtime != now.Mtime || old.Rdev != now.Rdev || old.Nlink != now.Nlink:
+	case !old.IsDir() && (old.Size != now.Size || old.Mtime != now.Mtime || old.Rdev != now.Rdev):
 		return false, nil
 	}
-	a, errA := from.fingerprint(old.Ino)
-	b, errB := to.fingerprint(now.Ino)
+	// A quota or a conversion raises the version of an inode, and a conversion moves its bytes. Neither sets its ctime.
+	sameBytes := old.IsDir() || old.Ino == now.Ino && old.Written == now.Written && old.IsFile()
+	if !sameBytes && old.Ino == now.Ino && old.Ctime == now.Ctime {
+		cl, err := to.cluster()
+		if err != nil {
+			return false, err
+		}
+		sameBytes = cl.level < writtenLevel
+	}
+	a, errA := from.fingerprint(old.Ino, !sameBytes)
+	b, errB := to.fingerprint(now.Ino, !sameBytes)
 	return a == b, cmp.Or(errA, errB)
 }
 
-// fingerprint hashes the target, the xattrs and the extents of an inode.
-func (v View) fingerprint(ino dfs.Ino) (sum [sha256.Size]byte, err error) {
+// StillThere reports whether a file of a snapshot has a name today, and is unchanged.
+func (v View) StillThere(then View, ino dfs.Ino) (bool, error) {
+	old, oldErr := then.inode(ino)
+	now, err := v.inode(ino)
+	if old == nil || now == nil || now.Nlink == 0 {
+		return false, cmp.Or(oldErr, err)
+	}
+	return Unchanged(then, v, &old.Attr, &now.Attr)
+}
+
+// fingerprint hashes the target and the xattrs of an inode, and with extents those too.
+func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err error) {
 	in, err := v.stale(ino)
 	if err != nil {
 		return sum, err
@@ -46,9 +69,13 @@ func (v View) fingerprint(ino dfs.Ino) (sum [sha256.Size]byte, err error) {
 	h := sha256.New()
 	fmt.Fprintf(h, "%q", in.target)
 	for _, rows := range []struct {
-		kind byte
-		of   uint64
-	}{{kindXattr, uint64(ino)}, {kindExtent, in.bodyOf()}} {
+		kind   byte
+		of     uint64
+		wanted bool
+	}{{kindXattr, uint64(ino), in.XattrBytes > 0}, {kindExtent, in.bodyOf(), extents}} {
+		if !rows.wanted {
+			continue
+		}
 		first := key1(rows.kind, rows.of)
 		err = cmp.Or(err, v.r.Scan(first, after(rows.kind, rows.of), func(k, b []byte) (bool, error) {
 			_, plain := cutBorn(b)
@@ -61,23 +88,36 @@ func (v View) fingerprint(ino dfs.Ino) (sum [sha256.Size]byte, err error) {
 
 // Diff calls fn for a name if it differs between two views, and for all that differ below it, until fn fails.
 func Diff(from, to View, top Difference, fn func(Difference) error) error {
+	return compare(from, to, top, func(d Difference, same bool) error {
+		if same {
+			return nil
+		}
+		return fn(d)
+	})
+}
+
+// compare is Diff for all names.
+func compare(from, to View, top Difference, fn func(d Difference, same bool) error) error {
 	var same bool
 	var err error
 	if top.Old != nil && top.New != nil {
 		same, err = Unchanged(from, to, top.Old, top.New)
 	}
-	if err == nil && !same {
-		err = fn(top)
+	if err == nil {
+		err = fn(top, same)
 	}
 	if err != nil {
 		return err
+	}
+	if top.folders() {
+		top.area = top.New.Area
 	}
 	err = from.eachEntry(top.Old, func(e *dfs.Entry) error {
 		now, err := to.entry(top.New, e.Name)
 		if err != nil {
 			return err
 		}
-		return Diff(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now}, fn)
+		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area}, fn)
 	})
 	if err != nil {
 		return err
@@ -86,7 +126,7 @@ func Diff(from, to View, top Difference, fn func(Difference) error) error {
 		if old, err := from.entry(top.Old, e.Name); err != nil || old != nil {
 			return err
 		}
-		return Diff(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr}, fn)
+		return compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area}, fn)
 	})
 }
 

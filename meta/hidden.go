@@ -2,7 +2,6 @@ package meta
 
 import (
 	"errors"
-	"strings"
 
 	"dfs"
 )
@@ -177,28 +176,4 @@ func (v View) snapshotEntries(folder dfs.Ino, cookie uint64) (all []dfs.Entry, e
 		}
 	}
 	return all, err
-}
-
-// Walk finds a path below a folder. It follows no symlink, and checks no permission.
-func (v View) Walk(folder dfs.Ino, path string) (dfs.Attr, error) {
-	a, err := v.GetAttr(folder)
-	for name := range strings.SplitSeq(path, "/") {
-		if err == nil && name != "" {
-			a, err = v.Lookup(dfs.Cred{Checked: true}, a.Ino, name)
-		}
-	}
-	return a, err
-}
-
-// Then is Walk in a snapshot. If the snapshot has nothing there, the folder that had the same path counts.
-func (v View) Then(snapshot uint64, folder dfs.Ino, path string) (dfs.Attr, error) {
-	a, err := v.At(snapshot).Walk(folder, path)
-	if !isVerdict(err) {
-		return a, err
-	}
-	top, err := v.Path(folder)
-	if err != nil || top == "" {
-		return dfs.Attr{}, orVerdict(err, dfs.ENOENT)
-	}
-	return v.At(snapshot).Walk(dfs.RootIno, top+"/"+path)
 }

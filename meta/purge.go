@@ -146,35 +146,67 @@ type Copies struct {
 	Trashed   int // files in the trash
 }
 
-// CopiesOf finds the files that were at a path below a folder. A snapshot counts with that folder, and with the folder
-// that had its path then. It fails with EISDIR if there were only folders.
-func (v View) CopiesOf(folder dfs.Ino, path string) (c Copies, err error) {
+// CopiesOf finds the files that were at a target. A snapshot counts with the target's folder, and with the folder that had its
+// path then. The trash of each folder counts that was on the way. It fails with EISDIR if there were only folders.
+func (v View) CopiesOf(p Target) (c Copies, err error) {
 	snapshots, err := v.Snapshots()
 	if err != nil {
 		return c, err
 	}
-	inodes, folders := map[dfs.Ino]bool{}, false
+	type start struct {
+		folder dfs.Ino
+		path   string
+	}
+	tops := []start{{p.Folder, p.Below}}
+	if p.Top != "" {
+		tops = append(tops, start{dfs.RootIno, p.Top + "/" + p.Below})
+	}
+	inodes, ways, folders := map[dfs.Ino]bool{}, map[start]bool{}, false
+	follow := func(v View, top start) (a dfs.Attr, err error) {
+		names := namesOf(top.path)
+		for a, err = v.GetAttr(top.folder); err == nil && len(names) > 0; names = names[1:] {
+			ways[start{a.Ino, strings.Join(names, "/")}] = true
+			a, err = v.Lookup(dfs.Cred{}, a.Ino, names[0])
+		}
+		if isVerdict(err) {
+			return dfs.Attr{}, nil
+		}
+		return a, err
+	}
+	for _, top := range tops {
+		ways[top] = len(namesOf(top.path)) > 0
+	}
 	for _, s := range snapshots {
-		a, err := v.Then(s.Number, folder, path)
-		switch {
-		case !isVerdict(err) && err != nil:
-			return c, err
-		case err != nil:
-		case a.IsDir():
-			folders = true
-		default:
-			inodes[a.Ino] = true
+		has := false
+		for _, top := range tops {
+			a, err := follow(v.At(s.Number), top)
+			if err != nil {
+				return c, err
+			}
+			if folders = folders || a.IsDir(); a.Ino != 0 && !a.IsDir() {
+				inodes[a.Ino], has = true, true
+			}
+		}
+		if has {
 			c.Snapshots++
 		}
 	}
-	trashed, err := v.trashedAt(folder, strings.Split(path, "/"))
-	for _, t := range trashed {
-		if folders = folders || t.Mode == dfs.TypeDir; t.Mode != dfs.TypeDir {
-			inodes[t.Ino] = true
-			c.Trashed++
+	trashed := map[dfs.Ino]bool{}
+	for way, named := range ways {
+		if !named {
+			continue
+		}
+		list, err := v.trashedAt(way.folder, namesOf(way.path))
+		if err != nil {
+			return c, err
+		}
+		for _, t := range list {
+			if folders = folders || t.Mode == dfs.TypeDir; t.Mode != dfs.TypeDir {
+				inodes[t.Ino], trashed[t.Ino] = true, true
+			}
 		}
 	}
-	if c.Inodes = slices.Sorted(maps.Keys(inodes)); err == nil && folders && len(inodes) == 0 {
+	if c.Inodes, c.Trashed = slices.Sorted(maps.Keys(inodes)), len(trashed); folders && len(inodes) == 0 {
 		err = dfs.EISDIR
 	}
 	return c, err

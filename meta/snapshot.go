@@ -107,6 +107,9 @@ func (v View) SnapshotNamed(name string) (Snapshot, error) {
 		return list[i], nil
 	}
 	if t, err := time.Parse("@"+time.RFC3339Nano, name); err == nil {
+		if !strings.ContainsAny(name, ".,") {
+			t = t.Add(time.Second - 1) // a time covers its last unit
+		}
 		for _, s := range slices.Backward(list) {
 			if !s.Time.Time().After(t) {
 				return s, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -44,7 +45,7 @@ Any user can run this for a folder that the user may read.`,
 		Example: "  dfs log /mnt/dfs/site/index.html",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			list, err := g.versions(cmd.Context(), args[0])
+			list, err := g.versions(cmd.Context(), args[0], cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -62,7 +63,7 @@ Any user can run this for a folder that the user may read.`,
 }
 
 // versions reads a path in each snapshot through the mount, so the user's rights hold.
-func (g *global) versions(ctx context.Context, path string) ([]fileVersion, error) {
+func (g *global) versions(ctx context.Context, path string, hints io.Writer) ([]fileVersion, error) {
 	folder, rest, err := g.deepest(ctx, path)
 	if err != nil {
 		return nil, err
@@ -72,36 +73,51 @@ func (g *global) versions(ctx context.Context, path string) ([]fileVersion, erro
 		return nil, err
 	}
 	now, err := versionAt(filepath.Join(folder, rest), "")
-	list := []fileVersion{now}
+	list, closed := []fileVersion{now}, 0
 	for _, s := range slices.Backward(snapshots) {
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, err
 		}
 		var v fileVersion
 		v, err = versionAt(pathIn(s.Name, folder, rest, g.mount.Point), s.Name)
+		if errors.Is(err, fs.ErrPermission) {
+			closed, err = closed+1, nil
+			continue
+		}
 		last := &list[len(list)-1].stat
-		if dfs.Ino(v.stat.Ino).Real() != dfs.Ino(last.Ino).Real() || v.stat.Mtim != last.Mtim || v.stat.Size != last.Size {
+		if dfs.Ino(v.stat.Ino).Real() != dfs.Ino(last.Ino).Real() || v.stat.Mtim != last.Mtim || v.stat.Ctim != last.Ctim || v.stat.Size != last.Size {
 			list = append(list, v)
 		}
 	}
 	if list[len(list)-1].Modified == nil {
 		list = list[:len(list)-1] // the file did not exist yet
 	}
-	if len(list) == 0 && err == nil {
+	denied := fmt.Sprintf("you may not enter its folder in %s: ask an admin", count(closed, "snapshot"))
+	switch {
+	case err != nil:
+	case closed > 0 && len(list) == 0:
+		err = fmt.Errorf("%s: %w: %s", path, dfs.EACCES, denied)
+	case closed > 0:
+		fmt.Fprintln(hints, denied)
+	case len(list) == 0:
 		err = fmt.Errorf("%s: %w, and no snapshot has it: see 'dfs trash list'", path, dfs.ENOENT)
 	}
 	return list, err
 }
 
-// pathIn returns the path in a snapshot, through the deepest folder that the snapshot has.
+// pathIn returns a path in a snapshot. It goes through the folder's own hidden folder, unless another folder had its path then.
 func pathIn(snapshot, folder, rest, mountpoint string) string {
-	for {
-		old := filepath.Join(snapshotsIn(folder), snapshot)
-		if _, err := os.Lstat(old); err == nil || folder == mountpoint || folder == "/" {
-			return filepath.Join(old, rest)
-		}
-		folder, rest = filepath.Dir(folder), filepath.Join(filepath.Base(folder), rest)
+	own := filepath.Join(snapshotsIn(folder), snapshot)
+	below, err := filepath.Rel(mountpoint, folder)
+	if err != nil || below == "." {
+		return filepath.Join(own, rest)
 	}
+	byPath := filepath.Join(snapshotsIn(mountpoint), snapshot, below)
+	a, ownErr := os.Lstat(own)
+	if b, err := os.Lstat(byPath); ownErr == nil && (err != nil || os.SameFile(a, b)) || errors.Is(ownErr, fs.ErrPermission) && err != nil {
+		return filepath.Join(own, rest)
+	}
+	return filepath.Join(byPath, rest)
 }
 
 func versionAt(path, snapshot string) (fileVersion, error) {
@@ -111,7 +127,7 @@ func versionAt(path, snapshot string) (fileVersion, error) {
 		v.Modified, v.Size = new(time.Unix(v.stat.Mtim.Unix()).UTC()), v.stat.Size
 	case errors.Is(err, syscall.EINTR):
 		return versionAt(path, snapshot)
-	case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ESTALE):
+	case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, syscall.ESTALE):
 		return v, &fs.PathError{Op: "stat", Path: path, Err: err}
 	}
 	return v, nil

@@ -33,13 +33,14 @@ type differenceView struct {
 }
 
 // differences lists what has changed below a target, by path.
-func (g *global) differences(ctx context.Context, path string, req *adminpb.DiffRequest) (list []differenceView, err error) {
+func (g *global) differences(ctx context.Context, path string, req *adminpb.DiffRequest) (list []differenceView, notes []string, err error) {
 	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
-		list = []differenceView{}
+		list, notes = []differenceView{}, nil
 		stream, err := c.Diff(ctx, req)
 		for err == nil {
 			var reply *adminpb.DiffReply
 			reply, err = stream.Recv()
+			notes = append(notes, reply.GetNotes()...)
 			for _, d := range reply.GetDifferences() {
 				full := filepath.Join(path, string(d.Path))
 				list = append(list, differenceView{full, cli.Bytes(full), d.Kind, typeText(d.Mode)})
@@ -49,9 +50,9 @@ func (g *global) differences(ctx context.Context, path string, req *adminpb.Diff
 	})
 	slices.SortFunc(list, func(a, b differenceView) int { return strings.Compare(a.Path, b.Path) })
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return list, nil
+	return list, notes, nil
 }
 
 func unlessEOF(err error) error {
@@ -61,17 +62,18 @@ func unlessEOF(err error) error {
 	return err
 }
 
-// past finds the target of a path, and snapshots by names or times. An empty text gets nil.
-func (g *global) past(ctx context.Context, path string, fromRoot bool, whens ...string) (*adminpb.Target, []*adminpb.Snapshot, error) {
+// past finds the target of a path, and snapshots by names or times: one for the beginning of a day, and one for its end. An
+// empty text gets nil.
+func (g *global) past(ctx context.Context, path string, fromRoot bool, since, until string) (*adminpb.Target, []*adminpb.Snapshot, error) {
 	target, err := g.place(ctx, path, fromRoot)
 	if err != nil {
 		return nil, nil, err
 	}
 	list, err := g.snapshots(ctx, false)
-	picked := make([]*adminpb.Snapshot, len(whens))
-	for i, when := range whens {
+	picked := make([]*adminpb.Snapshot, 2)
+	for i, when := range []string{since, until} {
 		if err == nil && when != "" {
-			picked[i], err = pickSnapshot(list, when)
+			picked[i], err = pickSnapshot(list, when, i == 0)
 		}
 	}
 	return target, picked, err
@@ -95,7 +97,7 @@ func newSnapshotDiff(g *global) *cobra.Command {
 				return err
 			}
 			v := diffView{Schema: "dfs.diff/v1", From: picked[0].Name, To: picked[1].GetName()}
-			if v.Differences, err = g.differences(cmd.Context(), args[0], &adminpb.DiffRequest{Target: target, From: picked[0].Number, To: picked[1].GetNumber()}); err != nil {
+			if v.Differences, _, err = g.differences(cmd.Context(), args[0], &adminpb.DiffRequest{Target: target, From: picked[0].Number, To: picked[1].GetNumber()}); err != nil {
 				return err
 			}
 			t := table{columns: []string{"PATH", "CHANGE", "TYPE"}}
@@ -130,11 +132,11 @@ After an interruption, run the command again.`,
 			if at == "" {
 				return cli.Usagef("--at is missing: name a snapshot, or a time such as 14:05 or 1h")
 			}
-			target, picked, err := g.past(ctx, path, fromRoot, at)
+			target, picked, err := g.past(ctx, path, fromRoot, "", at)
 			if err != nil {
 				return err
 			}
-			if needed, err := g.planRestore(cmd, path, target, picked[0]); err != nil || !needed || dryRun {
+			if needed, err := g.planRestore(cmd, path, target, picked[1]); err != nil || !needed || dryRun {
 				return err
 			}
 			if err := confirm(cmd, yes); err != nil {
@@ -145,7 +147,7 @@ After an interruption, run the command again.`,
 				return err
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s until you remove it\n", before.Name)
-			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[0].Number})
+			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[1].Number})
 		},
 	}
 	cmd.Flags().StringVar(&at, "at", "", "name of a snapshot, or a time")
@@ -157,9 +159,12 @@ After an interruption, run the command again.`,
 
 // planRestore says what a restore would change, and reports whether that is something.
 func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot) (needed bool, err error) {
-	list, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number})
+	list, notes, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
 	if err != nil {
 		return false, err
+	}
+	for _, note := range notes {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s\n", cli.Printable(note))
 	}
 	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
 	if len(list) == 0 {

@@ -113,14 +113,20 @@ func (g *global) snapshotsByMount(ctx context.Context, folder string) (list []*a
 	}
 }
 
-// pickSnapshot finds a snapshot by its name, or the newest one that is not later than a time.
-func pickSnapshot(list []*adminpb.Snapshot, when string) (*adminpb.Snapshot, error) {
+// pickSnapshot finds a snapshot by its name, or the newest one that is not later than a time. With since, a day means its
+// beginning, or its first snapshot if none is older.
+func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.Snapshot, error) {
 	if i := slices.IndexFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == when }); i >= 0 {
 		return list[i], nil
 	}
-	t, err := input.Moment(strings.TrimPrefix(strings.TrimSpace(when), "@"), time.Now())
+	begin, t, err := input.Period(strings.TrimPrefix(strings.TrimSpace(when), "@"), time.Now())
 	if err != nil {
 		return nil, cli.Usagef("%s is no snapshot of 'dfs snapshot list', and no time: %w", when, err)
+	}
+	if since && t.Sub(begin) > time.Hour && len(list) > 0 && !timeOf(list[0]).After(t) {
+		if t = begin; timeOf(list[0]).After(t) {
+			return list[0], nil
+		}
 	}
 	for _, s := range slices.Backward(list) {
 		if !timeOf(s).After(t) {
@@ -150,7 +156,7 @@ func newSnapshotList(g *global) *cobra.Command {
 			v, t := snapshotsView{Schema: "dfs.snapshots/v1", Snapshots: []snapshotView{}}, table{columns: []string{"NAME", "TIME", "BY"}}
 			for _, s := range list {
 				x := snapshotView{Name: s.Name, Time: timeOf(s).UTC(), By: cmp.Or(s.By, "schedule")}
-				row := []string{x.Name, timeText(x.Time), x.By}
+				row := []string{x.Name, x.Time.Local().Format(time.DateTime + "Z07:00"), x.By} // a mount may have another zone
 				if sizes {
 					x.Frees, row = &s.Frees, append(row, text.Bytes(s.Frees))
 				}

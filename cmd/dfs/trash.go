@@ -118,26 +118,36 @@ func (g *global) existingFolder(ctx context.Context, args []string) (string, err
 	return folder, err
 }
 
-// listTrash adds the entries of a folder's trash. shown is the folder that has them. With deep it goes on in removed folders.
-func (g *global) listTrash(ctx context.Context, v *trashView, folder, shown string, deep bool) (rule *adminpb.TrashRule, err error) {
+// eachTrashed calls fn for the entries of a folder's trash, or of a removed folder, and returns the rule that counts there.
+func (g *global) eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (*adminpb.TrashRule, error) {
 	for req := (&adminpb.TrashRequest{}); ; {
 		reply := &adminpb.TrashReply{}
 		if err := g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
 			return nil, byMount(folder, err)
 		}
 		for _, e := range reply.Entries {
-			path := filepath.Join(shown, string(e.Name))
-			v.Entries = append(v.Entries, trashedView{path, cli.Bytes(path), typeText(e.Mode), e.Size, time.Unix(e.Removed, 0).UTC(), time.Unix(e.Due, 0).UTC(), e.Uid})
-			if deep && e.Mode&dfs.TypeMask == dfs.TypeDir {
-				if _, err := g.listTrash(ctx, v, path, path, true); err != nil && !errors.Is(err, fs.ErrPermission) {
-					return nil, err
-				}
+			if err := fn(e); err != nil {
+				return nil, err
 			}
 		}
 		if req.Cookie = reply.Cookie; req.Cookie == 0 {
 			return reply.Rule, nil
 		}
 	}
+}
+
+// listTrash adds the entries of a folder's trash. shown is the folder that has them. With deep it goes on in removed folders.
+func (g *global) listTrash(ctx context.Context, v *trashView, folder, shown string, deep bool) (*adminpb.TrashRule, error) {
+	return g.eachTrashed(ctx, folder, func(e *adminpb.Trashed) error {
+		path := filepath.Join(shown, string(e.Name))
+		v.Entries = append(v.Entries, trashedView{path, cli.Bytes(path), typeText(e.Mode), e.Size, time.Unix(e.Removed, 0).UTC(), time.Unix(e.Due, 0).UTC(), e.Uid})
+		if deep && e.Mode&dfs.TypeMask == dfs.TypeDir {
+			if _, err := g.listTrash(ctx, v, path, path, true); !errors.Is(err, fs.ErrPermission) {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // fetchTrash lists the trash of a folder. With deep it has the whole tree.
@@ -242,86 +252,4 @@ func inTrash(path string) error {
 		err = fmt.Errorf("%s: a real folder hides the trash: rename it first", path)
 	}
 	return err
-}
-
-func newTrashRestore(g *global) *cobra.Command {
-	var since string
-	cmd := &cobra.Command{
-		Use:   "restore PATH",
-		Short: "Put a removed file or folder back",
-		Long: `Puts a removed file or folder back, with its owner, mode and inode number. PATH is the
-name that it had. Below a folder, the newest entry of each free name comes back. So for
-a folder that exists, the command brings back what is missing in it.`,
-		Example: `  dfs trash restore /mnt/dfs/site/notes.txt
-  dfs trash restore /mnt/dfs/site --since 10m`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			u := &untrashing{g: g}
-			if since != "" {
-				t, err := input.Moment(since, time.Now())
-				if err != nil {
-					return cli.Usagef("--since=%s: %w", since, err)
-				}
-				u.since = t.Truncate(time.Minute).Unix()
-			}
-			err := u.path(cmd.Context(), args[0])
-			if err == nil || u.sum.Restored > 0 {
-				fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", count(int(u.sum.Restored), "name"))
-			}
-			if err == nil && u.sum.Refused > 0 {
-				err = fmt.Errorf("%s stayed in the trash: %w", count(int(u.sum.Refused), "name"), dfs.Errno(u.sum.Errno))
-			}
-			return err
-		},
-	}
-	cmd.Flags().StringVar(&since, "since", "", "below a folder, leave what was removed before this time")
-	return cmd
-}
-
-// untrashing restores from the trash, through a mount.
-type untrashing struct {
-	g     *global
-	since int64
-	sum   adminpb.UntrashReply
-}
-
-// path restores the missing folders above a path, the path, and what is missing below it.
-func (u *untrashing) path(ctx context.Context, path string) error {
-	folder, rest, err := u.g.deepest(ctx, path)
-	if err != nil {
-		return err
-	}
-	if ino, err := flushed(folder); err != nil || ino.IsHidden() {
-		return cmp.Or(err, cli.Usagef("%s: name the path that it had, or take it out with mv", path))
-	}
-	for name := range strings.FieldsFuncSeq(rest, func(c rune) bool { return c == '/' }) {
-		entry := filepath.Join(trashIn(folder), name)
-		folder = filepath.Join(folder, name)
-		if _, err := os.Lstat(folder); err == nil {
-			return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", folder, filepath.Dir(entry))
-		}
-		if err := inTrash(entry); errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%s is not in the trash: see 'dfs trash list' and 'dfs log'", folder)
-		} else if err != nil {
-			return err
-		}
-		if err := u.at(ctx, entry); err != nil || u.sum.Refused > 0 {
-			return err
-		}
-	}
-	return eachFolder(ctx, folder, func(folder string) error { return u.at(ctx, folder) })
-}
-
-// at restores an entry of the trash, or the entries of a real folder.
-func (u *untrashing) at(ctx context.Context, path string) error {
-	for req := (&adminpb.UntrashRequest{Since: u.since}); ; {
-		reply := &adminpb.UntrashReply{}
-		if err := u.g.ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}}, reply); err != nil {
-			return byMount(path, err)
-		}
-		u.sum.Restored, u.sum.Refused, u.sum.Errno = u.sum.Restored+reply.Restored, u.sum.Refused+reply.Refused, cmp.Or(reply.Errno, u.sum.Errno)
-		if req.Cookie = reply.Cookie; req.Cookie == 0 {
-			return nil
-		}
-	}
 }

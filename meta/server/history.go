@@ -30,6 +30,15 @@ func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 		l.leases.flushAll(brief)
 	}
 	reply := &adminpb.DiffReply{}
+	if req.Plan {
+		notes, done, err := planRestore(ctx, l, req.From, req.Target)
+		if errno, failure := verdict(err); failure != nil {
+			return failure
+		} else if errno == 0 { // else the differences say what is missing
+			reply.Notes = notes
+			done()
+		}
+	}
 	err = s.readLong(ctx, func(v meta.View) error {
 		from, old, fromErr := viewOfTarget(v, req.From, req.Target)
 		to, now, toErr := viewOfTarget(v, req.To, req.Target)
@@ -53,13 +62,16 @@ func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 
 // viewOfTarget returns the view of a snapshot, or with 0 of today, and what it has at a target; nil: nothing.
 func viewOfTarget(v meta.View, snapshot uint64, t *adminpb.Target) (meta.View, *dfs.Attr, error) {
-	folder, below := placeOf(t)
-	attr, err := v.Walk(folder, below)
+	place, err := placeOf(v, t)
+	if err != nil {
+		return v, nil, err
+	}
+	attr, err := v.Walk(place.Folder, place.Below)
 	if snapshot != 0 {
 		if _, err := v.Snapshot(snapshot); err != nil {
 			return v, nil, err
 		}
-		attr, err = v.Then(snapshot, folder, below)
+		attr, err = v.Then(snapshot, place)
 		v = v.At(snapshot)
 	}
 	if err != nil {
@@ -90,8 +102,10 @@ func (s *Server) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 	l.leases.flushAll(brief) // a mount may just have removed the file
 	var copies meta.Copies
 	err = s.readLong(ctx, func(v meta.View) (err error) {
-		folder, below := placeOf(req.Target)
-		copies, err = v.CopiesOf(folder, below)
+		place, err := placeOf(v, req.Target)
+		if err == nil {
+			copies, err = v.CopiesOf(place)
+		}
 		return err
 	})
 	if errors.Is(err, dfs.EISDIR) {

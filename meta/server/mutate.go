@@ -171,6 +171,12 @@ func changesFiles(c meta.Command) bool {
 // change carries out changes of names and attributes that the leader makes for an admin or a user.
 func (l *leadership) change(ctx context.Context, cred dfs.Cred, ops []meta.Op) ([]meta.Reply, error) {
 	m := &mutation{l: l, req: &metapb.MutateRequest{}}
+	return m.own(ctx, cred, ops, m.lockWithinQuotas)
+}
+
+// own is change with a way to lock.
+func (m *mutation) own(ctx context.Context, cred dfs.Cred, ops []meta.Op, lock func(context.Context) error) ([]meta.Reply, error) {
+	l := m.l
 	defer m.end()
 	for _, op := range ops {
 		m.commands = append(m.commands, meta.Command{Time: l.s.now(), Cred: cred, Op: op})
@@ -178,7 +184,7 @@ func (l *leadership) change(ctx context.Context, cred dfs.Cred, ops []meta.Op) (
 	if l.s.space.full.Load() {
 		return nil, dfs.ENOSPC
 	}
-	if err := m.lockWithinQuotas(ctx); err != nil {
+	if err := lock(ctx); err != nil {
 		return nil, err
 	}
 	replies, err := m.propose(m.commands)

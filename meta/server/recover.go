@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"path"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -15,6 +15,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 // Bounds of restoring from a snapshot.
@@ -43,7 +44,16 @@ type recovery struct {
 type namePair struct {
 	name     string
 	old, now dfs.Attr
-	same     bool // meta.Unchanged
+	same     bool       // meta.Unchanged
+	taken    bool       // a file of today has the name, so the copy gets another one first
+	layout   dfs.Layout // of the old file's bytes, which a conversion may have moved; 0: it has none
+}
+
+// spare is the name of the copy until it is whole. A second restore finds what an interrupted one has left by it.
+func (p *namePair) spare() string {
+	h := fnv.New64a()
+	h.Write([]byte(p.name))
+	return fmt.Sprintf(".dfs-restore-%016x", h.Sum64())
 }
 
 // Restore makes a path as it was in a snapshot.
@@ -56,6 +66,16 @@ func (s *Server) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreS
 	l.snapshots.restoring.Add(1)
 	defer l.snapshots.restoring.Add(-1)
 	r := &recovery{l: l, ctx: ctx, links: map[dfs.Ino]dfs.Ino{}, packed: map[dfs.Ino]bool{}, progress: &adminpb.RestoreReply{}, report: out.Send, reported: time.Now()}
+	if l.rules()&dfs.RuleQuotas != 0 {
+		brief, cancel := context.WithTimeout(ctx, rulesWait)
+		defer cancel()
+		l.leases.flushAll(brief) // the plan must know the bytes that it replaces
+		_, done, err := planRestore(ctx, l, req.From, req.Target)
+		if err != nil {
+			return refusedFor(err)
+		}
+		defer done()
+	}
 	err = r.run(req)
 	for area := range r.packed {
 		err = cmp.Or(err, s.failure(l.unpackArea(area)))
@@ -73,33 +93,43 @@ func refusedFor(err error) error {
 	return err
 }
 
-// placeOf returns the folder of a target, and the clean path below it.
-func placeOf(t *adminpb.Target) (dfs.Ino, string) {
-	return dfs.Ino(cmp.Or(t.GetFolder(), uint64(dfs.RootIno))), path.Clean("/" + string(t.GetPath()))[1:]
-}
-
 // run makes the folders above the target that are missing, then the target.
 func (r *recovery) run(req *adminpb.RestoreRequest) error {
-	folder, below := placeOf(req.Target)
-	names := strings.FieldsFunc(below, func(c rune) bool { return c == '/' })
-	olds := make([]dfs.Attr, len(names)+1)
+	var names []string
+	var olds []dfs.Attr
 	var top dfs.Attr
 	err := r.l.s.read(r.ctx, func(v meta.View) (err error) {
 		if r.snapshot, err = v.Snapshot(req.From); err != nil {
 			return err
 		}
-		for i := min(len(names), 1); i < len(olds); i++ {
-			if olds[i], err = v.Then(req.From, folder, path.Join(names[:i]...)); err != nil {
+		place, err := placeOf(v, req.Target)
+		if err != nil {
+			return err
+		}
+		names = place.Names()
+		olds = make([]dfs.Attr, len(names)+1)
+		for i := range olds {
+			place.Below = path.Join(names[:i]...)
+			if olds[i], err = v.Then(req.From, place); err != nil {
 				return fmt.Errorf("snapshot %s: %w", r.snapshot.Name, orAbsent(err))
 			}
 		}
-		top, err = v.GetAttr(folder)
+		if top, err = v.GetAttr(place.Folder); err == nil && !olds[0].IsDir() { // a file had the name of today's folder
+			names, olds = []string{path.Base(place.Top)}, []dfs.Attr{{}, olds[0]}
+			top, err = v.Lookup(unchecked, place.Folder, "..")
+		}
 		return err
 	})
+	if err != nil {
+		return err
+	}
 	at := namePair{old: olds[0], now: top}
 	for i := 0; err == nil && i < len(names); i++ {
 		parent, page := at.now, []namePair{{name: names[i], old: olds[i+1]}}
-		if err = r.find(parent.Ino, page); err == nil {
+		if !page[0].old.IsDir() {
+			_, err = r.change(&meta.Unlink{Parent: parent.Ino, Name: page[0].spare()})
+		}
+		if err = cmp.Or(err, r.find(parent.Ino, page)); err == nil {
 			err = r.replace(&parent, page)
 		}
 		at = page[0]
@@ -129,12 +159,32 @@ func (r *recovery) find(folder dfs.Ino, page []namePair) error {
 			if p.now, err = v.Lookup(unchecked, folder, p.name); err != nil && !errors.Is(err, dfs.ENOENT) {
 				return err
 			}
-			if p.same, err = meta.Unchanged(v.At(r.snapshot.Number), v, &p.old, &p.now); err != nil {
+			if err = r.compare(v, p); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+// compare finds out whether a name differs, and what its copy needs.
+func (r *recovery) compare(v meta.View, p *namePair) (err error) {
+	then := v.At(r.snapshot.Number)
+	if p.same, err = meta.Unchanged(then, v, &p.old, &p.now); err != nil || p.same || p.old.IsDir() {
+		return err
+	}
+	if p.old.Nlink > 1 && r.links[p.old.Ino] == 0 {
+		if there, err := v.StillThere(then, p.old.Ino); err != nil {
+			return err
+		} else if there {
+			r.links[p.old.Ino] = p.old.Ino
+		}
+	}
+	first, _, err := then.Extents(p.old.Ino, 0, 1)
+	if len(first) > 0 {
+		p.layout = first[0].Chunk.Layout()
+	}
+	return err
 }
 
 // pages calls fn for pages of names: first those that only the folder of today has, then those of the old folder.
@@ -208,13 +258,15 @@ func (r *recovery) folder(dir *namePair) error {
 	return err
 }
 
-// replace removes the names of a page that differ, and copies the old ones. Folders come back empty.
+// replace makes the names of a page as they were. Folders come back empty. One rename replaces each file, so that no
+// failure leaves its name without one.
 func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 	var remove []meta.Op
 	var missing []*namePair
 	for i := range page {
 		p := &page[i]
-		if p.old.IsDir() && p.now.IsDir() || p.same {
+		linked := r.links[p.old.Ino]
+		if p.old.IsDir() && p.now.IsDir() || p.same && (linked == 0 || linked == p.now.Ino) {
 			if r.progress.Unchanged++; !p.old.IsDir() && p.old.Nlink > 1 {
 				r.links[p.old.Ino] = p.now.Ino
 			}
@@ -225,13 +277,17 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 		} else {
 			r.progress.Removed++
 		}
-		if p.now.IsDir() {
+		switch {
+		case p.now.IsDir():
 			if err := r.folder(&namePair{now: p.now}); err != nil {
 				return err
 			}
 			remove = append(remove, &meta.Rmdir{Parent: dir.Ino, Name: p.name})
-		} else if p.now.Ino != 0 {
+		case p.now.Ino == 0:
+		case p.old.Ino == 0 || p.old.IsDir():
 			remove = append(remove, &meta.Unlink{Parent: dir.Ino, Name: p.name})
+		default:
+			p.taken = true
 		}
 	}
 	_, err := r.change(remove...)
@@ -243,7 +299,7 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 
 // copy copies old inodes into a folder. It leaves further names of the same file for the next call.
 func (r *recovery) copy(dir *dfs.Attr, missing []*namePair) (later []*namePair, err error) {
-	var ops []meta.Op
+	var ops, last []meta.Op
 	var now []*namePair
 	first := map[dfs.Ino]bool{}
 	for _, p := range missing {
@@ -251,24 +307,54 @@ func (r *recovery) copy(dir *dfs.Attr, missing []*namePair) (later []*namePair, 
 			later = append(later, p)
 			continue
 		}
-		var op meta.Op = &meta.Recover{From: p.old.Ino.In(r.snapshot.Slot()), Folder: dir.Ino, Name: p.name}
+		name := p.name
+		if p.taken {
+			name = p.spare()
+		}
+		var op meta.Op = &meta.Recover{From: p.old.Ino.In(r.snapshot.Slot()), Folder: dir.Ino, Name: name}
 		if file := r.links[p.old.Ino]; file != 0 {
-			op = &meta.Link{Ino: file, Parent: dir.Ino, Name: p.name}
+			op = &meta.Link{Ino: file, Parent: dir.Ino, Name: name}
 		}
 		first[p.old.Ino] = r.links[p.old.Ino] == 0
 		ops, now = append(ops, op), append(now, p)
 	}
-	replies, err := r.l.change(r.ctx, unchecked, ops)
+	replies, err := r.propose(ops)
 	for i := 0; err == nil && i < len(replies); i++ {
 		p, reply := now[i], replies[i]
-		if _, link := ops[i].(*meta.Link); link && reply.Errno != dfs.OK { // the other name is in another area by now
+		_, link := ops[i].(*meta.Link)
+		switch {
+		case reply.Errno == dfs.EEXIST && !p.taken && !p.old.IsDir(): // a program has just made the name
+			p.taken, later = true, append(later, p)
+			continue
+		case link && reply.Errno != dfs.OK: // the other name is gone, or in another area
 			delete(r.links, p.old.Ino)
 			later = append(later, p)
 			continue
 		}
-		err = r.finish(p, reply)
+		if err = r.finish(p, reply); !link && p.layout != 0 && p.layout != p.now.Layout {
+			last = append(last, &meta.SetPolicy{Ino: p.now.Ino, Layout: p.layout, KeepTimes: true})
+		}
+		if p.taken {
+			last = append(last, &meta.Rename{Parent: dir.Ino, Name: p.spare(), NewParent: dir.Ino, NewName: p.name})
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	replies, err = r.propose(last)
+	for _, reply := range replies {
+		err = cmp.Or(err, reply.Errno.Err())
 	}
 	return later, cmp.Or(err, r.sendProgress())
+}
+
+// propose carries out changes whatever the quotas say. The plan has reserved what the whole restore adds.
+func (r *recovery) propose(ops []meta.Op) ([]meta.Reply, error) {
+	if len(ops) == 0 {
+		return nil, nil
+	}
+	m := &mutation{l: r.l, req: &metapb.MutateRequest{}}
+	return m.own(r.ctx, unchecked, ops, m.lock)
 }
 
 // finish takes over a copy, and adds the extents that did not fit in its command.
@@ -296,10 +382,7 @@ func (r *recovery) finish(p *namePair, reply meta.Reply) error {
 
 // change fails if the state refuses one of the changes. A name that is gone already is no error.
 func (r *recovery) change(ops ...meta.Op) ([]meta.Reply, error) {
-	if len(ops) == 0 {
-		return nil, r.sendProgress()
-	}
-	replies, err := r.l.change(r.ctx, unchecked, ops)
+	replies, err := r.propose(ops)
 	for _, reply := range replies {
 		if reply.Errno != dfs.ENOENT {
 			err = cmp.Or(err, reply.Errno.Err())

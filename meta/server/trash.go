@@ -119,7 +119,10 @@ func listTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 	out := &adminpb.TrashReply{Rule: &adminpb.TrashRule{KeepSeconds: rule.Keep, All: rule.All}}
 	for _, e := range list {
 		if attr, err := v.GetAttr(e.Ino); err == nil && e.Shows(cred, attr.UID) { // an entry may be outside the caller's area
-			out.Entries = append(out.Entries, &adminpb.Trashed{Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID})
+			out.Entries = append(out.Entries, &adminpb.Trashed{
+				Name: []byte(e.Shown), Mode: attr.Mode, Size: attr.Size, Removed: e.Time.Sec, Due: e.Due, Uid: e.UID,
+				Ino: uint64(e.Ino), Was: []byte(e.Name), RemovedNanos: e.Time.Nsec, BornNanos: attr.Btime.Time().UnixNano(),
+			})
 		}
 	}
 	if len(list) == answerEntries {
@@ -171,6 +174,9 @@ func untrashable(v meta.View, ino dfs.Ino, req *adminpb.UntrashRequest, out *adm
 		}
 		return []meta.Trashed{t}, err
 	}
+	if len(req.Inodes) > 0 {
+		return namedEntries(v, ino, req.Inodes[:min(len(req.Inodes), trashPage)], out)
+	}
 	page, err := v.Trash(ino, req.Cookie, trashPage)
 	for _, e := range page {
 		if _, taken := v.Lookup(dfs.Cred{Checked: true}, ino, e.Name); taken != nil && e.Shown == e.Name && e.Time.Sec >= req.Since {
@@ -181,4 +187,23 @@ func untrashable(v meta.View, ino dfs.Ino, req *adminpb.UntrashRequest, out *adm
 		out.Cookie = page[len(page)-1].Cookie
 	}
 	return list, err
+}
+
+// namedEntries finds entries in the trash of a folder, and counts the other inodes in the reply.
+func namedEntries(v meta.View, folder dfs.Ino, inodes []uint64, out *adminpb.UntrashReply) (list []meta.Trashed, err error) {
+	out.Restored, out.Refused = 0, 0
+	for _, ino := range inodes {
+		t, err := v.Trashed(dfs.Ino(ino))
+		if _, failure := verdict(err); failure != nil {
+			return nil, failure
+		}
+		if err == nil && t.Folder == folder {
+			list = append(list, t)
+		} else if attr, _ := v.GetAttr(dfs.Ino(ino).Real()); attr.Nlink > 0 { // a signal has made the caller ask again
+			out.Restored++
+		} else {
+			out.Refused, out.Errno = out.Refused+1, uint32(dfs.ENOENT)
+		}
+	}
+	return list, nil
 }

@@ -40,12 +40,11 @@ func (s *Server) Watch(req *adminpb.WatchRequest, out adminpb.Admin_WatchServer)
 	}
 	n := namer{below: "/"}
 	if err := s.readLong(ctx, func(v meta.View) error {
-		folder, below := placeOf(req.Target)
-		top, err := v.Path(folder)
-		if err == nil && top == "" {
+		place, err := placeOf(v, req.Target)
+		if err == nil && place.Top == "" {
 			err = dfs.ENOENT
 		}
-		n.below = path.Join(top, below)
+		n.below = path.Join(place.Top, place.Below)
 		return err
 	}); err != nil {
 		return refusedFor(err)

@@ -4668,6 +4668,7 @@ type DiffRequest struct {
 	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
 	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // number of a snapshot
 	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`     // 0: the present
+	Plan          bool                   `protobuf:"varint,4,opt,name=plan,proto3" json:"plan,omitempty"` // for a restore: fail if it would not fit, and add notes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4723,9 +4724,17 @@ func (x *DiffRequest) GetTo() uint64 {
 	return 0
 }
 
+func (x *DiffRequest) GetPlan() bool {
+	if x != nil {
+		return x.Plan
+	}
+	return false
+}
+
 type DiffReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Differences   []*Difference          `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
+	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"` // what a restore would not bring back, for people
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4763,6 +4772,13 @@ func (*DiffReply) Descriptor() ([]byte, []int) {
 func (x *DiffReply) GetDifferences() []*Difference {
 	if x != nil {
 		return x.Differences
+	}
+	return nil
+}
+
+func (x *DiffReply) GetNotes() []string {
+	if x != nil {
+		return x.Notes
 	}
 	return nil
 }
@@ -5415,6 +5431,10 @@ type Trashed struct {
 	Removed       int64                  `protobuf:"varint,4,opt,name=removed,proto3" json:"removed,omitempty"` // seconds since 1970
 	Due           int64                  `protobuf:"varint,5,opt,name=due,proto3" json:"due,omitempty"`
 	Uid           uint32                 `protobuf:"varint,6,opt,name=uid,proto3" json:"uid,omitempty"` // the user that removed it
+	Ino           uint64                 `protobuf:"varint,7,opt,name=ino,proto3" json:"ino,omitempty"`
+	Was           []byte                 `protobuf:"bytes,8,opt,name=was,proto3" json:"was,omitempty"`                                        // the name that it had
+	RemovedNanos  uint32                 `protobuf:"varint,9,opt,name=removed_nanos,json=removedNanos,proto3" json:"removed_nanos,omitempty"` // of the second
+	BornNanos     int64                  `protobuf:"varint,10,opt,name=born_nanos,json=bornNanos,proto3" json:"born_nanos,omitempty"`         // since 1970
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5491,12 +5511,41 @@ func (x *Trashed) GetUid() uint32 {
 	return 0
 }
 
+func (x *Trashed) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Trashed) GetWas() []byte {
+	if x != nil {
+		return x.Was
+	}
+	return nil
+}
+
+func (x *Trashed) GetRemovedNanos() uint32 {
+	if x != nil {
+		return x.RemovedNanos
+	}
+	return 0
+}
+
+func (x *Trashed) GetBornNanos() int64 {
+	if x != nil {
+		return x.BornNanos
+	}
+	return 0
+}
+
 // UntrashRequest restores an entry of the trash, without what it contains. About a real folder, it restores the newest
 // entry of each name that is free.
 type UntrashRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cookie        uint64                 `protobuf:"varint,1,opt,name=cookie,proto3" json:"cookie,omitempty"`
-	Since         int64                  `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"` // entries that were removed earlier stay; seconds since 1970
+	Since         int64                  `protobuf:"varint,2,opt,name=since,proto3" json:"since,omitempty"`          // entries that were removed earlier stay; seconds since 1970
+	Inodes        []uint64               `protobuf:"varint,3,rep,packed,name=inodes,proto3" json:"inodes,omitempty"` // about a real folder: only these entries
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5543,6 +5592,13 @@ func (x *UntrashRequest) GetSince() int64 {
 		return x.Since
 	}
 	return 0
+}
+
+func (x *UntrashRequest) GetInodes() []uint64 {
+	if x != nil {
+		return x.Inodes
+	}
+	return nil
 }
 
 type UntrashReply struct {
@@ -6529,13 +6585,15 @@ const file_admin_proto_rawDesc = "" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"/\n" +
 	"\x15RemoveSnapshotRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\"\x15\n" +
-	"\x13RemoveSnapshotReply\"_\n" +
+	"\x13RemoveSnapshotReply\"s\n" +
 	"\vDiffRequest\x12,\n" +
 	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\x04R\x02to\"G\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x12\n" +
+	"\x04plan\x18\x04 \x01(\bR\x04plan\"]\n" +
 	"\tDiffReply\x12:\n" +
-	"\vdifferences\x18\x01 \x03(\v2\x18.dfs.admin.v1.DifferenceR\vdifferences\"H\n" +
+	"\vdifferences\x18\x01 \x03(\v2\x18.dfs.admin.v1.DifferenceR\vdifferences\x12\x14\n" +
+	"\x05notes\x18\x02 \x03(\tR\x05notes\"H\n" +
 	"\n" +
 	"Difference\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -6577,17 +6635,24 @@ const file_admin_proto_rawDesc = "" +
 	"TrashReply\x12+\n" +
 	"\x04rule\x18\x01 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\x12/\n" +
 	"\aentries\x18\x02 \x03(\v2\x15.dfs.admin.v1.TrashedR\aentries\x12\x16\n" +
-	"\x06cookie\x18\x03 \x01(\x04R\x06cookie\"\x83\x01\n" +
+	"\x06cookie\x18\x03 \x01(\x04R\x06cookie\"\xeb\x01\n" +
 	"\aTrashed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x18\n" +
 	"\aremoved\x18\x04 \x01(\x03R\aremoved\x12\x10\n" +
 	"\x03due\x18\x05 \x01(\x03R\x03due\x12\x10\n" +
-	"\x03uid\x18\x06 \x01(\rR\x03uid\">\n" +
+	"\x03uid\x18\x06 \x01(\rR\x03uid\x12\x10\n" +
+	"\x03ino\x18\a \x01(\x04R\x03ino\x12\x10\n" +
+	"\x03was\x18\b \x01(\fR\x03was\x12#\n" +
+	"\rremoved_nanos\x18\t \x01(\rR\fremovedNanos\x12\x1d\n" +
+	"\n" +
+	"born_nanos\x18\n" +
+	" \x01(\x03R\tbornNanos\"V\n" +
 	"\x0eUntrashRequest\x12\x16\n" +
 	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\x12\x14\n" +
-	"\x05since\x18\x02 \x01(\x03R\x05since\"r\n" +
+	"\x05since\x18\x02 \x01(\x03R\x05since\x12\x16\n" +
+	"\x06inodes\x18\x03 \x03(\x04R\x06inodes\"r\n" +
 	"\fUntrashReply\x12\x1a\n" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x14\n" +

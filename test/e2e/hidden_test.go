@@ -112,3 +112,33 @@ func TestPastGivesNoRight(t *testing.T) {
 	h.dir = h.mount(t, "suid", "at=s").dir
 	h.run(bob, "test -u id; ! ./id", "! cat hr/f")
 }
+
+func TestCommandsTakeThePathOfThen(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, `mkdir site site.new app app/work; echo good >site/index; echo broken >site.new/index; echo file >x; echo old >app/key; echo w >app/work/f
+		echo one >same; touch -d 2020-01-01 same; dfs snapshot create s
+		echo two >same; touch -d 2020-01-01 same; dfs log same | grep -q snapshots/s/same
+		mv site site.old; mv site.new site; grep -q good $(dfs log site/index | awk '/snapshots/ {print $1}')
+		dfs snapshot restore site --at s --yes 2>&1 | grep 'was /site.new'; grep -q good site/index
+		dfs purge site/index --yes; test ! -e .dfs-snapshots/s/site/index -a ! -e .dfs-snapshots/s/site.new/index`,
+		"rm x; mkdir x; touch x/y; dfs snapshot restore x --at s --yes; grep -q file x",
+		`echo new >app/k; mv app/k app/key; rm -r app; mkdir app; dfs purge app/key --yes; test "$(ls .dfs-trash/app)" = work
+		dfs trash restore app/work; grep -q w app/work/f`,
+		// A listed time names its snapshot in any zone.
+		`at=$(TZ=Asia/Tokyo dfs snapshot list | awk '$1 == "s" {print $2 "T" $3}'); test -d .dfs-snapshots/@$at/; dfs snapshot diff . --since $at >/dev/null
+		test ! -e .dfs-snapshots/@2999-01-01T00:00:00Z; dfs snapshot restore . --at 2999-01-01 2>&1 | grep -q future`,
+	)
+}
+
+func TestTrashRestoreUndoesOneRemoval(t *testing.T) {
+	h := newHistory(t)
+	tool(t, "sqlite3", "sqlite3")
+	h.run(0, `mkdir -p app/sub tree; touch app/notes app/sent app/sub/a app/sub/b tree/sent tree/kept; rm app/sent tree/sent; sleep 2.1
+		sqlite3 app/db 'create table t(x); insert into t values (1); insert into t values (2)'
+		rm -r app/notes app/sub; rm -r tree
+		test $(dfs trash restore app --dry-run | wc -l) = 4; test ! -e app/notes
+		dfs trash restore app; test "$(ls app app/sub | xargs)" = "app: db notes sub app/sub: a b"; test $(sqlite3 app/db 'select count(*) from t') = 2
+		dfs trash restore tree; test "$(ls tree)" = kept
+		dfs trash restore app --since $(date -d '1 minute ago' +%F); test -e app/sent -a ! -e app/db-journal
+		dfs trash restore tree --all; test -e tree/sent`)
+}

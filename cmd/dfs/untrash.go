@@ -1,0 +1,444 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/internal/cli"
+	"dfs/internal/input"
+	"dfs/proto/adminpb"
+)
+
+// Bounds of a restore from the trash.
+const (
+	removalGap  = 2 * time.Second // a pause of this length ends a removal
+	untrashPage = 20              // inodes in one question, which is the name of an extended attribute
+	namesShown  = 20
+)
+
+func newTrashRestore(g *global) *cobra.Command {
+	var since string
+	var yes, dryRun bool
+	u := &untrashing{g: g}
+	cmd := &cobra.Command{
+		Use:   "restore PATH",
+		Short: "Put a removed file or folder back",
+		Long: `Puts a removed file or folder back, with its owner, mode and inode number. PATH is the
+name that it had. For a folder that exists, the command undoes the last removal below it.
+
+A removal is the names that one user has removed without a pause of 2 seconds. Older
+names stay in the trash, and so do the journals and locks of programs.`,
+		Example: `  dfs trash restore /mnt/dfs/site/notes.txt
+  dfs trash restore /mnt/dfs/site --since 10m --dry-run`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx := cmd.Context()
+			if err := u.plan(ctx, args[0], since); err != nil {
+				return err
+			}
+			if u.say(cmd, dryRun); dryRun {
+				return nil
+			}
+			// Scripts need no --yes, because the command overwrites nothing.
+			if _, noTerminal := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); noTerminal == nil && len(u.names) > 1 {
+				if err := confirm(cmd, yes); err != nil {
+					return err
+				}
+			}
+			var err error
+			for i := 0; err == nil && i < len(u.steps); i++ {
+				err = u.put(ctx, u.steps[i])
+			}
+			if err == nil || u.sum.Restored > 0 {
+				fmt.Fprintf(cmd.OutOrStdout(), "restored %s\n", count(int(u.sum.Restored), "name"))
+			}
+			if err == nil && u.sum.Refused > 0 {
+				err = fmt.Errorf("%s stayed in the trash: %w", count(int(u.sum.Refused), "name"), dfs.Errno(u.sum.Errno))
+			}
+			return err
+		},
+	}
+	cmd.Flags().StringVar(&since, "since", "", "bring back all removals below a folder since this time or snapshot")
+	cmd.Flags().BoolVar(&u.all, "all", false, "bring back each missing name below a folder, also journals and locks")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only list what would come back")
+	return cmd
+}
+
+// untrashing restores from the trash, through a mount.
+type untrashing struct {
+	g       *global
+	all     bool
+	steps   []step
+	names   []string // that come back
+	stay    int      // missing names that do not
+	warning string
+	sum     adminpb.UntrashReply
+}
+
+// step brings entries of one trash back into a folder.
+type step struct {
+	folder  string
+	from    string // a removed folder that had the same path; empty: the folder's own trash
+	entries []*removed
+}
+
+// removed is an entry of the trash.
+type removed struct {
+	*adminpb.Trashed
+	name      string // that it had
+	at        time.Time
+	temporary bool // a program has made and removed it for its own use
+	chosen    bool
+	below     []*removed
+}
+
+func (e *removed) isDir() bool { return e.Mode&dfs.TypeMask == dfs.TypeDir }
+
+// olderName matches what the trash adds to the name of an entry that is not the newest.
+var olderName = regexp.MustCompile(`~\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ~\d+$`)
+
+// entries lists the trash of a folder or of a removed one, the newest first.
+func (u *untrashing) entries(ctx context.Context, folder string) (list []*removed, err error) {
+	_, err = u.g.eachTrashed(ctx, folder, func(t *adminpb.Trashed) error {
+		e := &removed{Trashed: t, name: string(t.Was), at: time.Unix(t.Removed, int64(t.RemovedNanos))}
+		if e.name == "" { // the masters are of an older version
+			e.name = olderName.ReplaceAllString(string(t.Name), "")
+		}
+		list = append(list, e)
+		return nil
+	})
+	slices.SortStableFunc(list, func(a, b *removed) int { return b.at.Compare(a.at) })
+	return list, err
+}
+
+// missing lists the newest entry of each name that a folder lacks, with all below it. from is as in step.
+func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*removed, error) {
+	list, err := u.entries(ctx, cmp.Or(from, folder))
+	newest := map[string]*removed{}
+	for _, e := range list {
+		if later := newest[e.name]; later == nil {
+			newest[e.name] = e
+		} else if born := time.Unix(0, later.BornNanos); !later.isDir() && born.After(e.at) && later.at.Sub(born) < removalGap {
+			later.temporary = true // it comes and goes
+		}
+	}
+	list = nil
+	for _, name := range slices.Sorted(maps.Keys(newest)) {
+		e, path := newest[name], filepath.Join(folder, name)
+		if exists(path) {
+			continue
+		}
+		for _, end := range []string{"-journal", "-wal", "-shm"} {
+			if file, is := strings.CutSuffix(path, end); is && exists(file) {
+				e.temporary = true // SQLite would apply it to a database that has gone on
+			}
+		}
+		if list = append(list, e); e.isDir() && err == nil {
+			err = u.fill(ctx, e, path, filepath.Join(cmp.Or(from, trashIn(folder)), string(e.Name)))
+		}
+	}
+	return list, err
+}
+
+// fill lists what is below a removed folder, if the user may.
+func (u *untrashing) fill(ctx context.Context, e *removed, path, entry string) (err error) {
+	if e.below, err = u.missing(ctx, path, entry); errors.Is(err, fs.ErrPermission) {
+		return nil
+	}
+	return err
+}
+
+// search finds the entries that lead to names below a folder or a removed one. The newest last entry wins.
+func (u *untrashing) search(ctx context.Context, folder, trash string, names []string) (best []*removed, err error) {
+	list, err := u.entries(ctx, folder)
+	for _, e := range list {
+		if err != nil || e.name != names[0] || len(names) > 1 && !e.isDir() {
+			continue
+		}
+		var rest []*removed
+		if entry := filepath.Join(trash, string(e.Name)); len(names) > 1 {
+			rest, err = u.search(ctx, entry, entry, names[1:])
+		}
+		if found := append([]*removed{e}, rest...); len(found) == len(names) && isNewer(found, best) {
+			best = found
+		}
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		err = nil
+	}
+	return best, err
+}
+
+func isNewer(a, b []*removed) bool {
+	return len(a) > 0 && (len(b) == 0 || a[len(a)-1].at.After(b[len(b)-1].at))
+}
+
+// find finds what had a path, also through removed folders that have been made again. The step has the first missing name.
+// It returns the last entry, and where that is in the trash.
+func (u *untrashing) find(ctx context.Context, folder string, names []string) (s step, last *removed, entry string, err error) {
+	var best []*removed
+	s.folder = folder
+	for top, all := folder, names; ; top, all = filepath.Dir(top), append([]string{filepath.Base(top)}, all...) {
+		if len(all) > 0 {
+			found, err := u.search(ctx, top, trashIn(top), all)
+			if err != nil {
+				return s, nil, "", err
+			}
+			if isNewer(found, best) {
+				best, entry, s.from = found, trashIn(top), ""
+				for i, e := range found {
+					if entry = filepath.Join(entry, string(e.Name)); i < len(all)-len(names) {
+						s.from = entry
+					}
+				}
+			}
+		}
+		if top == u.g.mount.Point || top == "/" {
+			break
+		}
+	}
+	if best == nil {
+		return s, nil, "", nil
+	}
+	last, best = best[len(best)-1], best[len(best)-len(names):]
+	for i, e := range best {
+		if e.chosen = true; i > 0 {
+			best[i-1].below = best[i : i+1]
+		}
+	}
+	s.entries = best[:min(len(best), 1)]
+	return s, last, entry, nil
+}
+
+// plan finds what comes back for a path.
+func (u *untrashing) plan(ctx context.Context, path, sinceText string) error {
+	folder, rest, err := u.g.deepest(ctx, path)
+	if err != nil {
+		return err
+	}
+	if ino, err := flushed(folder); err != nil || ino.IsHidden() {
+		return cmp.Or(err, cli.Usagef("%s: name the path that it had, or take it out with mv", path))
+	}
+	if _, err := onMount(ctx, u.g, folder, func() (bool, error) { return true, nil }); err != nil {
+		return err
+	}
+	since, err := u.since(ctx, folder, sinceText)
+	if err != nil {
+		return err
+	}
+	names := strings.FieldsFunc(rest, func(c rune) bool { return c == '/' })
+	if len(names) > 0 && exists(filepath.Join(folder, names[0])) {
+		return fmt.Errorf("%s exists: rename it first, or copy an old version from %s", filepath.Join(folder, names[0]), trashIn(folder))
+	}
+	s, last, entry, err := u.find(ctx, folder, names)
+	switch path = filepath.Join(folder, rest); {
+	case err != nil:
+	case rest == "":
+		err = u.planBelow(ctx, s, last)
+		last = nil
+	case last == nil:
+		err = fmt.Errorf("%s is not in the trash: see 'dfs trash list' and 'dfs log'", path)
+	case last.isDir():
+		u.steps, err = []step{s}, u.fill(ctx, last, path, entry)
+	default:
+		u.steps, u.warning = []step{s}, u.staleText(ctx, folder, entry, last)
+	}
+	u.choose(last, since)
+	return err
+}
+
+// planBelow lists the missing names below a folder that exists. earlier is a removed one of its path, or nil.
+func (u *untrashing) planBelow(ctx context.Context, s step, earlier *removed) (err error) {
+	err = eachFolder(ctx, s.folder, func(folder string) error {
+		list, err := u.missing(ctx, folder, "")
+		if len(list) > 0 {
+			u.steps = append(u.steps, step{folder: folder, entries: list})
+		}
+		return err
+	})
+	if err != nil || earlier == nil || !earlier.isDir() {
+		return err
+	}
+	s.entries, err = u.missing(ctx, s.folder, s.from)
+	if len(u.steps) > 0 && u.steps[0].folder == s.folder { // the folder's own entries are newer
+		own := map[string]bool{}
+		for _, e := range u.steps[0].entries {
+			own[e.name] = true
+		}
+		s.entries = slices.DeleteFunc(s.entries, func(e *removed) bool { return own[e.name] })
+	}
+	u.steps = append(u.steps, s)
+	return err
+}
+
+// since reads the flag. It is zero without one.
+func (u *untrashing) since(ctx context.Context, folder, text string) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	list, _ := u.g.snapshotsByMount(ctx, folder) // without them, the text must be a time
+	if i := slices.IndexFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == text }); i >= 0 {
+		return timeOf(list[i]), nil
+	}
+	begin, _, err := input.Period(strings.TrimPrefix(text, "@"), time.Now())
+	if err != nil {
+		return begin, cli.Usagef("--since=%s is no snapshot, and no time: %w", text, err)
+	}
+	return begin, nil
+}
+
+// staleText warns that a later version of a file may have been too young for the trash.
+func (u *untrashing) staleText(ctx context.Context, folder, entry string, e *removed) string {
+	reply := &adminpb.TrashReply{}
+	err := u.g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: &adminpb.TrashRequest{}}}, reply)
+	dir, dirErr := os.Stat(folder)
+	file, fileErr := os.Lstat(entry)
+	if cmp.Or(err, dirErr, fileErr) != nil || reply.Rule.GetAll() || !dir.ModTime().After(e.at) {
+		return ""
+	}
+	return fmt.Sprintf("This is the version of %s, which was removed or replaced at %s. The trash has no later one that lived less than a minute: see 'dfs log'.",
+		timeText(file.ModTime()), timeText(e.at))
+}
+
+// each calls fn for the entries of the plan, and for those below the ones for which it returns true.
+func (u *untrashing) each(fn func(e *removed, path string) bool) {
+	var walk func(list []*removed, folder string)
+	walk = func(list []*removed, folder string) {
+		for _, e := range list {
+			if path := filepath.Join(folder, e.name); fn(e, path) {
+				walk(e.below, path)
+			}
+		}
+	}
+	for _, s := range u.steps {
+		walk(s.entries, s.folder)
+	}
+}
+
+// choose marks the removal that ends with last, or the newest one. With since it marks all later removals.
+func (u *untrashing) choose(last *removed, since time.Time) {
+	var list []*removed
+	u.each(func(e *removed, _ string) bool {
+		if !e.chosen {
+			list = append(list, e)
+		}
+		return true
+	})
+	slices.SortFunc(list, func(a, b *removed) int { return b.at.Compare(a.at) })
+	for _, e := range list {
+		switch {
+		case e.temporary && !u.all:
+		case u.all || !since.IsZero():
+			e.chosen = !e.at.Before(since)
+		case last == nil || e.Uid == last.Uid && last.at.Sub(e.at) < removalGap:
+			e.chosen, last = true, e
+		}
+	}
+	total := 0
+	u.each(func(*removed, string) bool { total++; return true })
+	u.each(func(e *removed, path string) bool {
+		if e.chosen {
+			u.names = append(u.names, path)
+		}
+		return e.chosen
+	})
+	u.stay = total - len(u.names)
+}
+
+// say lists the plan. A dry run has all names as its result.
+func (u *untrashing) say(cmd *cobra.Command, dryRun bool) {
+	hints, names := cmd.ErrOrStderr(), u.names
+	out := cmd.OutOrStdout()
+	if !dryRun {
+		out, names = hints, names[:min(len(names), namesShown)]
+	}
+	for _, name := range names {
+		fmt.Fprintln(out, cli.Printable(name))
+	}
+	fmt.Fprintf(hints, "This brings back %s.\n", count(len(u.names), "name"))
+	if u.stay > 0 {
+		fmt.Fprintf(hints, "It leaves %s of earlier removals or of programs in the trash: --since TIME or --all takes more.\n", count(u.stay, "name"))
+	}
+	if u.warning != "" {
+		fmt.Fprintln(hints, u.warning)
+	}
+}
+
+// put carries out a step, and those for the folders that it brings back.
+func (u *untrashing) put(ctx context.Context, s step) (err error) {
+	chosen := slices.DeleteFunc(slices.Clone(s.entries), func(e *removed) bool { return !e.chosen })
+	if s.from == "" {
+		err = u.untrash(ctx, s.folder, chosen)
+	}
+	for _, e := range chosen {
+		next := step{folder: filepath.Join(s.folder, e.name), entries: e.below}
+		if err = cmp.Or(err, ctx.Err()); err == nil && s.from != "" {
+			next.from = filepath.Join(s.from, string(e.Name))
+			if err = moveOut(next.from, next.folder); err == nil {
+				u.sum.Restored++
+			}
+		}
+		if err == nil && len(e.below) > 0 && exists(next.folder) {
+			err = u.put(ctx, next)
+		}
+	}
+	return err
+}
+
+// untrash has the leader give entries of a folder's trash their names again.
+func (u *untrashing) untrash(ctx context.Context, folder string, list []*removed) error {
+	for len(list) > 0 {
+		req, path, n := &adminpb.UntrashRequest{}, folder, min(len(list), untrashPage)
+		for _, e := range list[:n] {
+			req.Inodes = append(req.Inodes, e.Ino)
+		}
+		if list[0].Ino == 0 { // the masters are of an older version
+			req.Inodes, path, n = nil, filepath.Join(trashIn(folder), string(list[0].Name)), 1
+		}
+		reply := &adminpb.UntrashReply{}
+		if err := u.g.ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Untrash{Untrash: req}}, reply); err != nil {
+			return byMount(path, err)
+		}
+		u.sum.Restored, u.sum.Refused, u.sum.Errno = u.sum.Restored+reply.Restored, u.sum.Refused+reply.Refused, cmp.Or(reply.Errno, u.sum.Errno)
+		list = list[n:]
+	}
+	return nil
+}
+
+// moveOut takes an entry into another folder than its own. A folder cannot move there, so it is made anew.
+func moveOut(entry, path string) error {
+	info, err := os.Lstat(entry)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		if err := unix.Renameat2(unix.AT_FDCWD, entry, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE); err != nil {
+			return fmt.Errorf("%s: %w: take it out with mv", entry, err)
+		}
+		return nil
+	}
+	if err := os.Mkdir(path, 0o700); err != nil {
+		return err
+	}
+	old := info.Sys().(*syscall.Stat_t)
+	if err := os.Lchown(path, int(old.Uid), int(old.Gid)); err != nil && !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return os.Chmod(path, info.Mode())
+}

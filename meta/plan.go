@@ -1,0 +1,194 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"dfs"
+)
+
+// Plan is what a restore from a snapshot needs, and what it cannot do.
+type Plan struct {
+	Growth map[QuotaID]dfs.Use // what it adds to quotas in the end
+	Notes  []string            // for the admin
+}
+
+// notesMax is how many notes a plan has about single names.
+const notesMax = 20
+
+// planner finds a Plan.
+type planner struct {
+	then, now View
+	top       string
+	rules     dfs.Rules
+	growth    growth
+	notes     []string
+	unnamed   int // further notes
+	freed     int // folders whose trash rules no row has any more
+	policies  int // folders with another policy
+	old, gone map[dfs.Ino]*links
+}
+
+// links counts the names of a file that a restore brings back or takes away.
+type links struct {
+	path     string
+	seen, of uint32
+	replaced bool
+}
+
+func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
+	l := m[a.Ino]
+	if l == nil {
+		if l = (&links{path: path, of: a.Nlink}); a.IsDir() || a.Nlink == 1 {
+			l.of = 1
+		} else {
+			m[a.Ino] = l
+		}
+	}
+	l.seen++
+	return l
+}
+
+// PlanRestore plans to make a target as it was in a snapshot.
+func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
+	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}}
+	top, err := p.find(snapshot, at)
+	if err == nil {
+		p.rules, err = v.Rules()
+	}
+	if err == nil {
+		err = compare(p.then, v, top, p.add)
+	}
+	for _, ino := range slices.Sorted(maps.Keys(p.gone)) {
+		if l := p.gone[ino]; l.replaced && l.seen < l.of {
+			p.note("%s has hard links outside of the restored path: those keep today's version", l.path)
+		}
+	}
+	for _, ino := range slices.Sorted(maps.Keys(p.old)) {
+		same, sameErr := v.StillThere(p.then, ino)
+		if l, today := p.old[ino], p.gone[ino]; l.replaced && l.seen < l.of && !same && (today == nil || !today.replaced || today.seen == today.of) {
+			p.note("%s had hard links outside of the restored path: those do not come back", l.path)
+		}
+		err = cmp.Or(err, sameErr)
+	}
+	for text, n := range map[string]int{
+		"names with further notes of these kinds: %d":                                                        p.unnamed,
+		"folders that come back without a trash rule of their own, if they had one: %d; see 'dfs trash set'": p.freed,
+		"folders that keep today's policy, and had another one: %d; see 'dfs policy set'":                    p.policies,
+	} {
+		if n > 0 {
+			p.notes = append(p.notes, fmt.Sprintf(text, n))
+		}
+	}
+	slices.Sort(p.notes)
+	maps.DeleteFunc(p.growth, func(_ QuotaID, u dfs.Use) bool { return u.Bytes <= 0 && u.Files <= 0 })
+	for id, u := range p.growth {
+		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
+	}
+	return Plan{p.growth, p.notes}, err
+}
+
+func (p *planner) note(format string, args ...any) {
+	if len(p.notes) == notesMax {
+		p.unnamed++
+		return
+	}
+	p.notes = append(p.notes, fmt.Sprintf(format, args...))
+}
+
+// find returns both sides of a target, and adds the missing folders above it.
+func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
+	folder, err := p.now.GetAttr(at.Folder)
+	if err != nil {
+		return d, err
+	}
+	d.New, d.area = &folder, folder.Area
+	for i, names := 0, at.Names(); ; i++ {
+		old, err := p.now.Then(snapshot, Target{at.Folder, at.Top, path.Join(names[:i]...)})
+		if d.Old = &old; err != nil {
+			return d, err
+		}
+		if was, _ := p.then.Path(at.Folder); i == 0 && was != "" && was != at.Top { // without it, the restore says less
+			if old.Ino == at.Folder {
+				p.note("the snapshot has nothing at %s, so it stands for that folder's old path %s", at.Top, was)
+			} else {
+				p.note("today's folder %s was %s in the snapshot: the restore takes what was at %[1]s", at.Top, was)
+			}
+		}
+		if i == len(names) {
+			return d, nil
+		}
+		if d.New != nil && d.New.IsDir() {
+			d.area = d.New.Area
+		} else if err = p.growth.move(p.now, charge{}, chargeIn(&old, d.area)); err != nil {
+			return d, err
+		} else {
+			err = p.lostBy(&old, path.Join(at.Top, path.Join(names[:i]...)))
+		}
+		next, nextErr := p.now.entry(d.New, names[i])
+		if d.New = next; err != nil || nextErr != nil {
+			return d, cmp.Or(err, nextErr)
+		}
+	}
+}
+
+func chargeIn(a *dfs.Attr, area dfs.Ino) charge {
+	return charge{dfs.Account{Area: area, UID: a.UID, GID: a.GID}, dfs.Use{Bytes: int64(a.Alloc), Files: 1}}
+}
+
+// add plans one name.
+func (p *planner) add(d Difference, same bool) error {
+	name := path.Join(p.top, d.Path)
+	if d.folders() {
+		if d.Old.Layout != d.New.Layout {
+			p.policies++
+		}
+		return p.growth.move(p.now, chargeIn(d.New, d.New.Area), chargeIn(d.Old, d.New.Area))
+	}
+	var from, to charge
+	if d.Old != nil {
+		l := count(p.old, d.Old, name)
+		if l.replaced = l.replaced || !same; !same && l.seen == 1 {
+			to = chargeIn(d.Old, d.area)
+		}
+		if err := p.lostBy(d.Old, name); err != nil {
+			return err
+		}
+	}
+	if d.New != nil && !same {
+		l := count(p.gone, d.New, name)
+		if l.replaced = l.replaced || d.Old != nil; l.seen == l.of {
+			from = chargeIn(d.New, d.New.Area)
+		}
+	}
+	if p.rules&dfs.RuleQuotas == 0 {
+		return nil
+	}
+	return p.growth.move(p.now, from, to)
+}
+
+// lostBy notes what a folder lacks that comes back as a new inode. Snapshots have no quotas and no trash rules.
+func (p *planner) lostBy(old *dfs.Attr, name string) error {
+	if !old.IsDir() {
+		return nil
+	}
+	if old.Area == old.Ino {
+		p.note("%s comes back without its quota, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)
+	}
+	if p.rules&dfs.RuleTrash == 0 {
+		return nil
+	}
+	in, err := p.now.inode(old.Ino)
+	if in == nil {
+		p.freed++
+		return err
+	}
+	rule, err := p.now.r.Get(key1(kindTrashRule, uint64(old.Ino)))
+	if rule != nil {
+		p.note("%s comes back without its trash rule: see 'dfs trash set'", name)
+	}
+	return err
+}
