@@ -781,6 +781,7 @@ func TestTwoMountsSeeEachOther(t *testing.T) {
 }
 
 func TestDiskFullIsENOSPCAndDeletesGoOn(t *testing.T) {
+	t.Parallel() // it mostly waits
 	// Chunk servers on small file systems of their own.
 	c := newCluster(t, options{masters: 1, chunkDir: func(i int) string { return smallDisk(t, fmt.Sprint("chunk-", i+1), 192<<20) },
 		chunkArgs: smallReserve()})

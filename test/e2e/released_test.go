@@ -33,6 +33,7 @@ var writeReleased = flag.Bool("released.write", false, "write the surface and th
 // It wants each command, flag, JSON field and metric of the release to be there.
 // Package released describes the files.
 func TestReleasedDataAndCommands(t *testing.T) {
+	t.Parallel() // it mostly waits
 	archives, err := filepath.Glob(filepath.Join(repository(), "test", "released", "testdata", "*", "data.tar.gz"))
 	must(t, err)
 	if len(archives) == 0 {

@@ -52,6 +52,7 @@ func TestSecuredClusterIsRestored(t *testing.T) {
 		t.Helper()
 		must(t, c.waitHealthy(healthyTimeout))
 		c.says(t, 0, "required", "auth", "status")
+		must(t, c.makeMountToken()) // the backup may be older than the last one
 		m := c.mount(t)
 		if got, err := os.ReadFile(filepath.Join(m.dir, "file")); err != nil || string(got) != string(want) {
 			t.Errorf("%d of %d bytes, %v", len(got), len(want), err)
