@@ -14,9 +14,13 @@ func (fs *FS) enroll(ctx context.Context) error {
 	if fs.cfg.Keys == nil {
 		fs.cfg.Keys = auth.NewRing()
 		if fs.cfg.Dialer == nil {
-			ring, err := fs.program().RingSoon(ctx)
+			p := fs.program()
+			ring, err := p.RingSoon(ctx)
 			if err != nil {
 				return err
+			}
+			if p.Lender != "" {
+				fs.cfg.Logger.Info("this mount point has no certificate, and uses that of another one", "other", p.Lender)
 			}
 			fs.cfg.Keys = ring
 		}

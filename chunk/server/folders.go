@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"dfs/chunk"
 	"dfs/internal/disk"
@@ -52,10 +50,9 @@ func machineFolders(dirs []string) folders {
 	for _, m := range table {
 		f.mounted = append(f.mounted, m.Point)
 	}
-	text, _ := os.ReadFile("/etc/fstab") // a container has none
-	for line := range strings.Lines(string(text)) {
-		if x := strings.Fields(line); len(x) > 3 && x[0][0] != '#' && filepath.IsAbs(x[1]) && !slices.Contains(strings.Split(x[3], ","), "noauto") {
-			f.planned = append(f.planned, strings.ReplaceAll(x[1], `\040`, " "))
+	for _, m := range mountinfo.Planned() {
+		if !slices.Contains(m.Flags, "noauto") {
+			f.planned = append(f.planned, m.Point)
 		}
 	}
 	return f

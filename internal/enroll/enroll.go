@@ -36,8 +36,10 @@ const MasterDir = "/var/lib/dfs/master"
 type Program struct {
 	rpc.Enroll
 	// Mountpoint of a mount. A machine may have several mounts with different rights, so each keeps a certificate of its
-	// own. A mount without one takes another mount's, unless that is limited to a folder.
+	// own. A mount without one takes another mount's, if all have the same rights and none is limited to a folder.
 	Mountpoint string
+	// Ring sets Lender to the mount point whose certificate it has taken.
+	Lender string
 	// Spare are keys of daemons on this machine. An admin's command without a certificate uses them.
 	Spare *auth.Ring
 	// Dirs are the folders with certificates. A new one goes into the first. nil: those of the user.
@@ -72,9 +74,11 @@ const anyToken = -1
 // found is a certificate of this user.
 type found struct {
 	*auth.Keys
-	own   bool  // of this mount, or of the same role
-	known bool  // for the masters' addresses
-	token int64 // see tokenLine and anyToken
+	own              bool  // of this mount, or of the same role
+	known            bool  // for the masters' addresses
+	token            int64 // see tokenLine and anyToken
+	file, mountpoint string
+	written          time.Time
 }
 
 // complete sets what depends on the user and the machine.
@@ -100,9 +104,10 @@ func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string)
 	p.complete()
 	p.Token = nil // the program has used it
 	var token int64
+	var list []found
 	if p.Dialer == nil {
-		list, err := p.read()
-		if err != nil {
+		var err error
+		if list, err = p.read(); err != nil {
 			return nil, err
 		}
 		for _, f := range list {
@@ -119,6 +124,11 @@ func (p *Program) Signed(ctx context.Context, have *auth.Keys, authority string)
 		p.NoAdmin = p.NoAdmin && have.Role != auth.Admin // a mount of an older version may have begun as one
 	}
 	keys, err := p.Get(ctx)
+	if err == nil && keys != nil && have == nil {
+		if err := p.checkGuess(list, keys); err != nil {
+			return nil, err
+		}
+	}
 	if err == nil && keys != nil && !p.Borrowed && p.Dialer == nil {
 		p.keep(keys, token)
 	}
@@ -135,11 +145,15 @@ func (p *Program) Ring(ctx context.Context) (*auth.Ring, error) {
 	if p.Token != nil {
 		return p.byToken(ctx, list)
 	}
-	ring := auth.NewRing(keysOf(list)...)
-	if slices.ContainsFunc(list, func(f found) bool { return f.known }) {
+	usable := p.usable(list)
+	ring := auth.NewRing(keysOf(usable)...)
+	if i := slices.IndexFunc(usable, func(f found) bool { return f.known }); i >= 0 {
+		if err := p.checkGuess(list, ring.Of(usable[i].Cluster)); err != nil {
+			return nil, err
+		}
 		return ring, nil
 	}
-	p.Have = auth.NewRing(keysOf(list)...)
+	p.Have = auth.NewRing(keysOf(usable)...)
 	keys, err := p.Get(ctx)
 	if errors.Is(err, rpc.ErrNeedsToken) || err == nil && keys != nil && keys.Role == auth.Mount && p.Role == auth.Admin {
 		if len(p.Spare.All()) > 0 {
@@ -148,6 +162,9 @@ func (p *Program) Ring(ctx context.Context) (*auth.Ring, error) {
 	}
 	if err != nil || keys == nil { // none, although the ring may have some of a lesser role
 		return auth.NewRing(), err
+	}
+	if err := p.checkGuess(list, keys); err != nil {
+		return nil, err
 	}
 	if keys.Role == p.Role && p.Have.Of(keys.Cluster) != keys && !p.Borrowed {
 		token := int64(0)
@@ -192,7 +209,7 @@ func (p *Program) byToken(ctx context.Context, list []found) (*auth.Ring, error)
 	return auth.NewRing(keys), nil
 }
 
-// read reads the certificates of this user that the program may use, the best first.
+// read reads the certificates of this user, the best first.
 func (p *Program) read() (list []found, err error) {
 	var files []string
 	named := os.Getenv(FileVariable)
@@ -225,12 +242,14 @@ func (p *Program) read() (list []found, err error) {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		own := k.Role == p.Role && (named != "" || mountpoint == p.Mountpoint)
-		if !own && k.Role == auth.Mount && k.Area != 0 {
-			continue
+		known = named != "" || known && (k.Role == p.Role || k.Role == auth.Admin && !p.NoAdmin)
+		f := found{Keys: k, own: own, known: known, token: token, file: name, mountpoint: mountpoint}
+		if info, err := os.Stat(name); err == nil && !own && k.Role == auth.Mount {
+			f.written = info.ModTime() // the certificate that has replaced a revoked one is newer
 		}
-		list = append(list, found{k, own, named != "" || known && (k.Role == p.Role || k.Role == auth.Admin && !p.NoAdmin), token})
+		list = append(list, f)
 	}
-	slices.SortStableFunc(list, func(a, b found) int { return cmp.Compare(p.rank(a), p.rank(b)) })
+	slices.SortStableFunc(list, func(a, b found) int { return cmp.Or(cmp.Compare(p.rank(a), p.rank(b)), b.written.Compare(a.written)) })
 	return list, nil
 }
 

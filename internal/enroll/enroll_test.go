@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -85,15 +86,16 @@ func TestEachMountHasItsRights(t *testing.T) {
 		}
 		return ring.Of(5).Identity
 	}
-	limited := auth.Identity{ID: 1, Role: auth.Mount, Cluster: 5, Area: 17}
+	limited, all := auth.Identity{ID: 1, Role: auth.Mount, Cluster: 5, Area: 17}, auth.Identity{ID: 3, Role: auth.Mount, Cluster: 5}
 	for _, step := range []struct {
 		mountpoint string
 		keeps      auth.Identity
 		other      auth.Identity // the rights that a mount without its own certificate gets
 	}{
-		{"/mnt/ann's\nfiles", limited, auth.Identity{}},
 		{"/mnt/read", auth.Identity{ID: 2, Role: auth.Mount, Cluster: 5, Restrict: dfs.ReadOnly}, auth.Identity{ID: 2, Role: auth.Mount, Cluster: 5, Restrict: dfs.ReadOnly}},
-		{"/mnt/all", auth.Identity{ID: 3, Role: auth.Mount, Cluster: 5}, auth.Identity{ID: 3, Role: auth.Mount, Cluster: 5}},
+		{"/mnt/all", all, auth.Identity{}},
+		{"/mnt/read", all, all},
+		{"/mnt/ann's\nfiles", limited, auth.Identity{}},
 	} {
 		k, err := a.Issue(step.keeps)
 		if err != nil {
@@ -109,6 +111,52 @@ func TestEachMountHasItsRights(t *testing.T) {
 	}
 	if got := identity("/mnt/ann's\nfiles"); got != limited {
 		t.Errorf("the limited mount has %+v", got)
+	}
+	if got := identity(""); got != all {
+		t.Errorf("a program without a mount point has %+v", got)
+	}
+}
+
+// TestNoGuessWidensRights offers a mount the keys that root of a master's machine gets without a token.
+func TestNoGuessWidensRights(t *testing.T) {
+	dir := t.TempDir()
+	program := func(mountpoint string) *Program {
+		p := &Program{Enroll: rpc.Enroll{Masters: []string{"a:1"}, Role: auth.Mount}, Dirs: []string{dir}, Mountpoint: mountpoint}
+		p.complete()
+		return p
+	}
+	issue := func(i auth.Identity) *auth.Keys { // each of another authority
+		a, err := auth.NewAuthority(5)
+		if err != nil {
+			t.Fatal(err)
+		}
+		i.Role, i.Cluster = auth.Mount, 5
+		k, err := a.Issue(i)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return k
+	}
+	full, limited := issue(auth.Identity{ID: 1}), issue(auth.Identity{ID: 2, Area: 17})
+	check := func(mountpoint, want string) {
+		t.Helper()
+		p := program(mountpoint)
+		list, err := p.read()
+		if err == nil {
+			err = p.checkGuess(list, full)
+		}
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", mountpoint, err, want)
+		}
+	}
+	program("/proc").keep(limited, 0)
+	check("/mnt/new", "") // the limited one is mounted, so this is another mount
+	check("/proc", "token")
+	program("/mnt/renamed").keep(limited, 0)
+	check("/mnt/new", "/mnt/renamed")
+	program("/mnt/all").keep(full, 0)
+	if ring, err := program("/proc").Ring(t.Context()); err != nil || len(ring.All()) != 1 || ring.Of(5).ID != limited.ID {
+		t.Errorf("the limited mount has %v, %v", ring.All(), err)
 	}
 }
 

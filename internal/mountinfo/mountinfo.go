@@ -57,6 +57,17 @@ func Parse(line string) (m Mount, ok bool) {
 	return m, true
 }
 
+// Planned returns the mounts of /etc/fstab, with their Point, Type and Flags. A container has none.
+func Planned() (all []Mount) {
+	table, _ := os.ReadFile("/etc/fstab")
+	for line := range strings.Lines(string(table)) {
+		if f := strings.Fields(line); len(f) > 3 && f[0][0] != '#' && filepath.IsAbs(f[1]) {
+			all = append(all, Mount{Point: filepath.Clean(unescape(f[1])), Type: f[2], Flags: strings.Split(f[3], ",")})
+		}
+	}
+	return all
+}
+
 // At returns the mount at a folder, or nil.
 func At(folder string) (*Mount, error) {
 	all, err := Read()

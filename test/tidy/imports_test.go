@@ -17,7 +17,7 @@ var table = []row{
 	{"internal/input", ""},
 	{".", "internal/input"},
 	{"internal/address internal/cli", "internal/input"},
-	{"internal/enroll", "auth rpc internal/disk"},
+	{"internal/enroll", "auth rpc internal/disk internal/mountinfo"},
 	{"internal/admin", "auth"},
 	{"internal/health", "internal/wait"},
 	{"internal/machine", "internal/disk internal/health internal/mountinfo internal/wait"},

@@ -1,0 +1,72 @@
+package enroll
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"dfs/auth"
+	"dfs/internal/mountinfo"
+)
+
+// usable leaves out the certificates that could give a mount other rights than it is meant to have.
+func (p *Program) usable(list []found) []found {
+	return slices.DeleteFunc(slices.Clone(list), func(f found) bool {
+		bound := slices.ContainsFunc(list, func(x found) bool { return x.own && x.Cluster == f.Cluster && x.Limited() })
+		return !f.own && (bound || f.Role == auth.Mount && f.Area != 0)
+	})
+}
+
+// checkGuess refuses keys that a mount has found without a token, if they may have more rights than the admin has meant.
+// Its mount point may be a limited one under a new name.
+func (p *Program) checkGuess(list []found, keys *auth.Keys) error {
+	if !p.NoAdmin {
+		return nil
+	}
+	mounts := slices.DeleteFunc(slices.Clone(list), func(f found) bool { return f.Cluster != keys.Cluster || f.Role != auth.Mount })
+	differs := func(f found) bool { return f.Restrict != keys.Restrict || f.Area != keys.Area }
+	if len(mounts) > 0 && mounts[0].own {
+		if differs(mounts[0]) && mounts[0].Limited() {
+			return fmt.Errorf("the masters no longer take the limited certificate of %s: mount it with a new token", p.Mountpoint)
+		}
+		return nil
+	}
+	lender := slices.IndexFunc(mounts, func(f found) bool { return f.ID == keys.ID })
+	for _, f := range mounts {
+		// Root of a master's machine needs no token, also beside a limited mount that is still in its place.
+		if differs(f) && (lender >= 0 || !inUse(f.mountpoint)) {
+			return fmt.Errorf("%s has no certificate, and those of this machine differ in their rights: mount it once with a token of 'dfs auth token'. If the mount at %s is gone, you can also remove %s",
+				p.Mountpoint, cmp.Or(f.mountpoint, "another place"), f.file)
+		}
+	}
+	if lender >= 0 {
+		p.Lender = mounts[lender].mountpoint
+	}
+	return nil
+}
+
+// inUse reports whether a folder is a mount point, now or at a boot.
+func inUse(point string) bool {
+	if m, _ := mountinfo.At(point); m != nil { // without a table the folder counts as unused
+		return true
+	}
+	return slices.ContainsFunc(mountinfo.Planned(), func(m mountinfo.Mount) bool { return m.Point == point })
+}
+
+// Certificate is one that this user keeps.
+type Certificate struct {
+	auth.Identity
+	File, Mountpoint string
+}
+
+// Kept lists the certificates of this user for the clusters that the masters of the program belong to.
+func (p *Program) Kept() (kept []Certificate, err error) {
+	p.complete()
+	list, err := p.read()
+	for _, f := range list {
+		if slices.ContainsFunc(list, func(x found) bool { return x.known && x.Cluster == f.Cluster }) {
+			kept = append(kept, Certificate{f.Identity, f.file, f.mountpoint})
+		}
+	}
+	return kept, err
+}
