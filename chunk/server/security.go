@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -99,9 +100,12 @@ func (s *Server) enroll(ctx context.Context) bool {
 	return err == nil
 }
 
+// ErrShutOut matches the error of a server that the cluster has revoked. No restart helps.
+var ErrShutOut = errors.New("the certificate of this server is revoked for good")
+
 // errRevoked ends a server whose certificate is revoked. The certificate names the id of the data folders, so no token helps.
 func (s *Server) errRevoked() error {
-	return fmt.Errorf("the certificate of this server is revoked for good: run 'dfs servers remove %s', then start it with empty folders and a token of 'dfs auth token'", s.cfg.Name)
+	return fmt.Errorf("%w: run 'dfs servers remove %s', then start it with empty folders and a token of 'dfs auth token'", ErrShutOut, s.cfg.Name)
 }
 
 // refusalsEvery is the time between log lines about refused calls, so that strangers cannot fill the log.

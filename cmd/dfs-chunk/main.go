@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strings"
 	"time"
@@ -145,6 +146,9 @@ func run(ctx context.Context, cfg server.Config) error {
 	}
 	if e := s.Close(); err == nil {
 		err = e
+	}
+	if errors.Is(err, server.ErrShutOut) {
+		return cli.Refusedf("%w", err) // systemd does not restart it
 	}
 	if err == nil {
 		cfg.Logger.Info("chunk server ended")

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -102,7 +103,10 @@ func newCommand() *cobra.Command {
 			if err != nil {
 				return cli.Usagef("--on-health: %w", err)
 			}
-			return run(cmd, cfg, logLevel, hook)
+			if err = run(cmd, cfg, logLevel, hook); errors.Is(err, server.ErrShutOut) {
+				return cli.Refusedf("%w", err) // systemd does not restart it
+			}
+			return err
 		},
 	}
 	host, _ := os.Hostname() // without a host name, --name has no default

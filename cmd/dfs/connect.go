@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -38,6 +39,7 @@ type global struct {
 	masters string
 	token   *auth.Token // that stood before the masters; nil: none
 	keys    *auth.Ring  // of a daemon that the command speaks for; nil: it is an admin
+	used    *auth.Ring  // of the last call
 	output  string
 	timeout time.Duration
 	mount   *usedMount // that has given an inode number to this command; nil: none
@@ -100,7 +102,14 @@ func (g *global) pool(ctx context.Context, addrs []string) (*rpc.Pool, error) {
 		return nil, errors.Join(err, pool.Close())
 	}
 	pool.Secure(ring)
+	g.used = ring
 	return pool, nil
+}
+
+// lacksRole reports whether the masters would refuse a method to the certificates of the last call. They log each refusal.
+func (g *global) lacksRole(method string) bool {
+	all := g.used.All()
+	return len(all) > 0 && !slices.ContainsFunc(all, func(k *auth.Keys) bool { return k.Role.MayCall(method) })
 }
 
 func (g *global) ring(ctx context.Context, addrs []string) (*auth.Ring, error) {

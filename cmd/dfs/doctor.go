@@ -19,6 +19,8 @@ import (
 	"dfs/internal/machine"
 	"dfs/internal/text"
 	"dfs/proto/adminpb"
+	"dfs/proto/authpb"
+	"dfs/rpc"
 )
 
 // doctorView is the schema of `dfs doctor -o json`.
@@ -85,6 +87,9 @@ func (g *global) examineCluster(ctx context.Context, found *machine.Findings) er
 	var st *adminpb.StatusReply
 	var asked, answered time.Time
 	if err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+		if g.lacksRole(adminpb.Admin_Status_FullMethodName) {
+			return nil
+		}
 		asked = time.Now()
 		st, err = c.Status(ctx, &adminpb.StatusRequest{})
 		answered = time.Now()
@@ -92,22 +97,19 @@ func (g *global) examineCluster(ctx context.Context, found *machine.Findings) er
 	}); err != nil {
 		return err
 	}
+	if st == nil {
+		return rpc.ErrNeedsToken
+	}
 	examineSkew(found, st.TimeNanos, asked, answered)
 	examineNetwork(ctx, found, st)
 	examineVersions(found, st)
-	if a, err := g.fetchAuth(ctx); err == nil && a.Security == "none" {
-		found.Add("certificates", health.Warning, "run 'dfs auth enable', then 'dfs auth require'", "the cluster has none: each program that reaches it can read and change everything")
-	} else if err == nil && len(a.Daemons)+len(a.Clear) > 0 {
-		found.Add("certificates", health.Warning, "run 'dfs auth status'", "%s and %s have none", count(len(a.Daemons), "daemon"), count(len(a.Clear), "mount"))
-	} else if err == nil {
-		found.Add("certificates", machine.Fine, "", "all programs have one; they are %s", a.Security)
-	} else if !notAllowed(err) { // root of a chunk server may not list them
-		found.Add("certificates", health.Note, "", "not checked: %v", err)
+	if !g.lacksRole(authpb.Auth_List_FullMethodName) {
+		g.examineCertificates(ctx, found)
 	}
 	disks, _ := g.fetchDisks(ctx) // an older leader has only the reasons below
 	for _, d := range disks.Disks {
 		if d.State != "ok" && d.State != "unknown" {
-			found.Add("disks", health.Warning, "read the kernel's log there; free space, or replace the disk", "%s of chunk server %s is %s", d.Folder, d.Server, d.State)
+			found.Add("disks", health.Warning, "is the disk mounted? Read the kernel's log there; free space, or replace the disk", "%s of chunk server %s is %s", d.Folder, d.Server, d.State)
 		}
 	}
 	for _, r := range st.Reasons {
@@ -117,6 +119,18 @@ func (g *global) examineCluster(ctx context.Context, found *machine.Findings) er
 		found.Add("health", machine.Fine, "", "%s and %s work", count(len(st.Masters), "master"), count(len(st.Servers), "chunk server"))
 	}
 	return nil
+}
+
+func (g *global) examineCertificates(ctx context.Context, found *machine.Findings) {
+	if a, err := g.fetchAuth(ctx); err == nil && a.Security == "none" {
+		found.Add("certificates", health.Warning, "run 'dfs auth enable', then 'dfs auth require'", "the cluster has none: each program that reaches it can read and change everything")
+	} else if err == nil && len(a.Daemons)+len(a.Clear) > 0 {
+		found.Add("certificates", health.Warning, "run 'dfs auth status'", "%s and %s have none", count(len(a.Daemons), "daemon"), count(len(a.Clear), "mount"))
+	} else if err == nil {
+		found.Add("certificates", machine.Fine, "", "all programs have one; they are %s", a.Security)
+	} else if !notAllowed(err) {
+		found.Add("certificates", health.Note, "", "not checked: %v", err)
+	}
 }
 
 // examineSkew takes the leader's clock for right if it was read at any moment of the call.

@@ -29,21 +29,47 @@ func newSetupRestart(g *global) *cobra.Command {
 		Short: "Restart the daemons of this machine, when the cluster can do without them",
 		Long: `Restarts each daemon that runs here, when no other daemon of the cluster is down or
 restarts. Then it waits until the cluster has recovered. So all machines can run it at
-the same time. An upgrade of the package runs it.`,
+the same time. A daemon that has failed starts at once, and one that an admin has stopped
+stays down. An upgrade of the package runs this command.`,
 		Example: "  dfs setup restart --wait 1h",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			err := needServices()
-			for _, service := range []machine.Service{machine.Chunk, machine.Master} {
-				if err == nil && service.Runs(cmd.Context()) {
-					err = g.restart(cmd.Context(), service, cmd.OutOrStdout(), patience)
-				}
+			if err := needServices(); err != nil {
+				return err
 			}
-			return err
+			return g.restartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master}, cmd.OutOrStdout(), patience)
 		},
 	}
 	cmd.Flags().DurationVar(&patience, "wait", restartWait, "how long to wait before each restart, and after it")
 	return cmd
+}
+
+// restartAll starts the daemons that have failed, and then restarts the others. These would wait for the first ones in vain.
+func (g *global) restartAll(ctx context.Context, services []machine.Service, out io.Writer, patience time.Duration) error {
+	var running []machine.Service
+	for _, service := range services {
+		switch {
+		case service.Runs(ctx):
+			running = append(running, service)
+		case !exists(service.Settings):
+		case service.Failed(ctx):
+			if err := checkSettings(ctx, service); err != nil {
+				return err
+			}
+			if err := service.Revive(ctx); err != nil {
+				return err
+			}
+			fmt.Fprintf(out, "%s had failed, and runs again\n", service.Unit)
+		default:
+			fmt.Fprintf(out, "%s is stopped, and stays so: 'systemctl start %[1]s' starts it\n", service.Unit)
+		}
+	}
+	for _, service := range running {
+		if err := g.restart(ctx, service, out, patience); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func newSetupCheck() *cobra.Command {
@@ -89,24 +115,21 @@ func (g *global) restart(ctx context.Context, service machine.Service, out io.Wr
 	if err := checkSettings(ctx, service); err != nil {
 		return err
 	}
-	daemon := *g
-	if daemon.masters == "" {
-		daemon.masters = settings["DFS_MASTERS"]
+	if service.Unit == machine.Chunk.Unit {
+		if err := service.OrderDisks(ctx, settings.Folders()); err != nil {
+			return err
+		}
 	}
-	if service == machine.Chunk { // on most machines root is no admin
-		if err := machine.OrderDisks(ctx, settings.Folders()); err != nil {
-			return err
-		}
-		if daemon.keys, err = chunkKeys(settings.Folders()); err != nil {
-			return err
-		}
+	daemon, err := g.asDaemon(service, settings)
+	if err != nil {
+		return err
 	}
 	host, _ := os.Hostname() // for people
 	req := &adminpb.RestartTurnRequest{Name: service.Unit + " on " + host}
 	if err := daemon.awaitTurn(ctx, req, out, patience); err != nil {
 		return fmt.Errorf("%s was not restarted: %w; 'systemctl restart %[1]s' does not wait", service.Unit, err)
 	}
-	if _, err := machine.Systemctl(ctx, "restart", service.Unit); err != nil {
+	if err := service.Revive(ctx); err != nil {
 		return err
 	}
 	req.Done = true
@@ -115,6 +138,19 @@ func (g *global) restart(ctx context.Context, service machine.Service, out io.Wr
 	}
 	fmt.Fprintf(out, "%s has restarted\n", service.Unit)
 	return nil
+}
+
+// asDaemon returns the command with the masters of a daemon, and with the keys of a chunk server. On most machines root is
+// no admin.
+func (g *global) asDaemon(service machine.Service, settings machine.Variables) (_ *global, err error) {
+	daemon := *g
+	if daemon.masters == "" {
+		daemon.masters = settings["DFS_MASTERS"]
+	}
+	if service.Unit == machine.Chunk.Unit {
+		daemon.keys, err = chunkKeys(settings.Folders())
+	}
+	return &daemon, err
 }
 
 // chunkKeys reads the certificate of a chunk server from the folders that work; nil: it has none.

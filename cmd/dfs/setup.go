@@ -16,7 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dfs/auth"
+	"dfs/chunk"
 	"dfs/internal/cli"
+	"dfs/internal/disk"
 	"dfs/internal/enroll"
 	"dfs/internal/input"
 	"dfs/internal/machine"
@@ -30,18 +32,21 @@ const masterDir = enroll.MasterDir
 
 // setup is what a machine becomes.
 type setup struct {
-	g       *global
-	out     io.Writer
-	founds  bool // it makes the cluster
-	master  bool
-	disks   []string
-	mount   string
-	zone    string
-	setuid  bool // of the mount
-	host    string
-	masters []string
-	own     string      // its address among the masters
-	token   *auth.Token // nil: the cluster has no certificates, or root is its admin here
+	g          *global
+	out        io.Writer
+	founds     bool // it makes the cluster
+	master     bool
+	disks      []string
+	mount      string
+	zone       string
+	setuid     bool // of the mount
+	setsSetuid bool // the admin has said whether
+	host       string
+	masters    []string
+	noted      []string    // for the files of this machine: the masters, or all that it knows if those are a part of them
+	member     bool        // it had a master before
+	own        string      // its address among the masters
+	token      *auth.Token // nil: the cluster has no certificates, or root is its admin here
 }
 
 func newSetup(g *global) *cobra.Command {
@@ -85,7 +90,7 @@ a disk or a mount.`,
 
 func (s *setup) run(cmd *cobra.Command, args []string) error {
 	ctx := cmd.Context()
-	s.out = cmd.OutOrStdout()
+	s.out, s.setsSetuid = cmd.OutOrStdout(), cmd.Flags().Changed("suid")
 	if len(args) > 0 {
 		s.g.masters = strings.Join(args, ",")
 	}
@@ -95,6 +100,16 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 	if s.master {
 		if err := s.startMaster(ctx); err != nil {
 			return err
+		}
+	}
+	if s.founds && s.member {
+		st, err := s.g.fetchStatus(ctx)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(s.out, "this machine is in cluster %s already, with %s and %s\n", st.Cluster, count(len(st.Masters), "master"), count(len(st.Servers), "chunk server"))
+		if s.founds = stillForms(st, len(s.masters)); !s.founds {
+			fmt.Fprintln(s.out, "'dfs auth token --role ROLES' prints a token for another machine")
 		}
 	}
 	if s.founds {
@@ -117,7 +132,7 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 			return err
 		}
 	}
-	if err := noteMasters(ctx, s.masters, isNoted(s.masters)); err != nil || !s.founds {
+	if err := noteMasters(ctx, s.noted, isNoted(s.masters)); err != nil || !s.founds {
 		return err
 	}
 	fmt.Fprintf(s.out, "\nOn each other machine, within 24 hours, with its own disks:\n\n  dfs setup join %s --disk /srv/dfs --mount /mnt/dfs\n\n", mastersText(s.token, s.masters))
@@ -127,6 +142,24 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 		fmt.Fprintln(s.out, "To try dfs on this machine alone, run 'dfs policy set --root / copies=1'. One lost disk then loses data.")
 	}
 	return nil
+}
+
+// stillForms reports whether a cluster lacks some of its first masters, or has only its first machine.
+func stillForms(st statusView, masters int) bool {
+	return len(st.Masters) < masters || len(st.Masters) == 1 && len(st.Servers) <= 1
+}
+
+// mastersToNote returns the list for the files of this machine. A token may name only some masters, and must not cut that
+// list. 'dfs setup new' must not change it on a machine of a master.
+func mastersToNote(given, noted []string, refounds bool) ([]string, error) {
+	part := !slices.ContainsFunc(given, func(a string) bool { return !slices.Contains(noted, a) })
+	switch {
+	case refounds && len(noted) > 0 && (!part || len(given) != len(noted)):
+		return nil, cli.Refusedf("this machine is in a cluster already, with the masters %s: 'dfs setup addresses' changes that list, and 'dfs setup leave' takes the machine out", mastersText(nil, noted))
+	case part:
+		return noted, nil
+	}
+	return given, nil
 }
 
 // mastersText lists masters as people type them, behind a token if there is one.
@@ -163,15 +196,15 @@ func (s *setup) check(ctx context.Context) (err error) {
 	if (s.master || len(s.disks) > 0) && !machine.Master.Installed(ctx) {
 		return errors.New("systemd knows no service dfs-master: install the package dfs-server")
 	}
-	for i, dir := range s.disks {
-		if s.disks[i], err = filepath.Abs(dir); err == nil {
-			err = machine.CheckDisk(s.disks[i])
-		}
-		if err != nil {
-			return cli.Usagef("--disk=%s: %w", dir, err)
-		}
+	s.member = slices.ContainsFunc(append(masterDirs(), masterDir), func(dir string) bool { return exists(filepath.Join(dir, "identity")) })
+	noted, _ := setupMasters() // this command replaces a list with a mistake
+	if s.noted, err = mastersToNote(s.masters, rpc.ParseMasters(noted, masterPort), s.founds && s.member); err != nil {
+		return err
 	}
-	if s.host, err = os.Hostname(); err != nil || !s.founds || exists(filepath.Join(masterDir, "identity")) {
+	if err := s.checkDisks(); err != nil {
+		return err
+	}
+	if s.host, err = os.Hostname(); err != nil || !s.founds || s.member {
 		return err
 	}
 	for _, addr := range s.masters {
@@ -179,6 +212,34 @@ func (s *setup) check(ctx context.Context) (err error) {
 			conn.Close()
 			return cli.Refusedf("a master runs at %s already: run 'dfs auth token --role master,chunk,mount' there, and 'dfs setup join' here", addr)
 		}
+	}
+	return nil
+}
+
+func (s *setup) checkDisks() error {
+	had, err := machine.ReadVariables(machine.Chunk.Settings)
+	if err != nil || len(s.disks) == 0 {
+		return err
+	}
+	others := had.Folders()
+	if s.founds && !s.member && slices.ContainsFunc(others, func(dir string) bool { return chunk.Formatted(disk.OS(), dir) }) {
+		return cli.Refusedf("the chunk server of this machine is in a cluster already: run 'dfs setup leave --chunk' first")
+	}
+	for i := range others {
+		others[i] = filepath.Clean(others[i])
+	}
+	for i, given := range s.disks {
+		dir, err := filepath.Abs(given)
+		if covers, _ := mountinfo.Covers(s.mount, dir); covers && s.mount != "" { // CheckDisk finds what is wrong with a path
+			err = errors.New("the mount would hide it: choose a folder such as /srv/dfs")
+		}
+		if err == nil {
+			err = machine.CheckDisk(dir, others)
+		}
+		if err != nil {
+			return cli.Usagef("--disk=%s: %w", given, err)
+		}
+		s.disks[i], others = dir, append(others, dir)
 	}
 	return nil
 }
@@ -271,9 +332,6 @@ func (s *setup) startChunk(ctx context.Context) error {
 			dirs = append(dirs, dir)
 		}
 	}
-	if err := orderDisks(ctx, dirs, s.out); err != nil {
-		return err
-	}
 	token := s.token
 	if keys, err := chunkKeys(dirs); err != nil {
 		return err
@@ -282,8 +340,10 @@ func (s *setup) startChunk(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.start(ctx, machine.Chunk, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": mastersText(nil, s.masters)},
-		machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": mastersText(token, s.masters)})
+	return s.g.useDisks(ctx, machine.Chunk, dirs, s.disks, s.out, func() error {
+		return s.start(ctx, machine.Chunk, machine.Variables{"DFS_DIR": strings.Join(dirs, ","), "DFS_MASTERS": mastersText(nil, s.noted)},
+			machine.Variables{"DFS_NAME": "chunk-" + s.host}, machine.Variables{"DFS_MASTERS": mastersText(token, s.masters)})
+	})
 }
 
 func (s *setup) startMount(ctx context.Context) (err error) {
@@ -298,31 +358,60 @@ func (s *setup) startMount(ctx context.Context) (err error) {
 		return fmt.Errorf("--mount: %w", err)
 	}
 	mounts, err := machine.Mounts(machine.Table)
-	token, had := s.token, slices.ContainsFunc(mounts, func(m machine.Mount) bool { return m.Point == point })
-	if err == nil && !had {
-		token, err = s.tokenFor(ctx, auth.Mount)
+	if err != nil {
+		return err
+	}
+	had := slices.IndexFunc(mounts, func(m machine.Mount) bool { return m.Point == point })
+	if err := s.enrollMount(ctx, point, had >= 0); err != nil {
+		return err
+	}
+	m := machine.Mount{Masters: mastersText(nil, s.noted), Point: point, Setuid: s.setuid}
+	switch {
+	case had < 0:
+		err = machine.AddMount(machine.Table, m)
+	case s.setsSetuid:
+		err = machine.SetSetuid(machine.Table, m)
+	case mounts[had].Setuid:
+		fmt.Fprintf(s.out, "%s allows setuid programs and devices, as before; --suid=false ends that\n", cli.Printable(point))
+	}
+	if err == nil {
+		_, err = machine.Systemctl(ctx, "daemon-reload")
 	}
 	if err != nil {
 		return err
 	}
-	if m, _ := mountinfo.At(point); m != nil && m.Type == "fuse.dfs" && token != nil { // without a table there is no hint
+	// Without a table of mounts there is nothing to compare.
+	if now, _ := mountinfo.At(point); now != nil && now.Type == "fuse.dfs" && (had < 0 || s.setsSetuid) &&
+		(slices.Contains(now.Flags, "nosuid") == m.Setuid || slices.Contains(now.Flags, "nodev") == m.Setuid) {
+		if err := machine.Remount(ctx, m); err != nil {
+			return err
+		}
+	}
+	if _, err = machine.Systemctl(ctx, "start", point); err != nil {
+		return fmt.Errorf("%w\n'mount %s' says why; a certificate that is revoked needs a new token", err, point)
+	}
+	fmt.Fprintf(s.out, "%s is mounted, and stands in /etc/fstab\n", cli.Printable(point))
+	return nil
+}
+
+// enrollMount gets the certificate of a mount now, so that /etc/fstab needs no token.
+func (s *setup) enrollMount(ctx context.Context, point string, inTable bool) error {
+	p := enroll.Program{Enroll: rpc.Enroll{Masters: s.masters, Token: s.token, Role: auth.Mount, Host: s.host}, Mountpoint: point}
+	kept, err := p.Kept()
+	limited := slices.ContainsFunc(kept, func(c enroll.Certificate) bool { return c.Mountpoint == point && c.Limited() })
+	if err == nil && !inTable && !limited { // a token that the admin has not given must not lift a limit
+		p.Token, err = s.tokenFor(ctx, auth.Mount)
+	}
+	if err != nil {
+		return err
+	}
+	if m, _ := mountinfo.At(point); m != nil && m.Type == "fuse.dfs" && p.Token != nil { // without a table there is no hint
 		fmt.Fprintf(s.out, "%s is mounted already: it has the rights of this token from its next mount on\n", cli.Printable(point))
 	}
-	// The mount gets its certificate now, so that /etc/fstab needs no token.
-	bounded, cancel := context.WithTimeout(ctx, s.g.timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.g.timeout)
 	defer cancel()
-	p := enroll.Program{Enroll: rpc.Enroll{Masters: s.masters, Token: token, Role: auth.Mount, Host: s.host}, Mountpoint: point}
-	if _, err := p.Ring(bounded); err != nil {
-		return err
-	}
-	if err := machine.AddMount(machine.Table, machine.Mount{Masters: mastersText(nil, s.masters), Point: point, Setuid: s.setuid}); err != nil {
-		return err
-	}
-	if _, err = machine.Systemctl(ctx, "daemon-reload"); err == nil {
-		_, err = machine.Systemctl(ctx, "start", point)
-	}
-	if err == nil {
-		fmt.Fprintf(s.out, "%s is mounted, and stands in /etc/fstab\n", cli.Printable(point))
+	if _, err = p.Ring(ctx); err == nil && p.Lender != "" {
+		fmt.Fprintf(s.out, "%s has no certificate, and uses that of %s\n", cli.Printable(point), cli.Printable(p.Lender))
 	}
 	return err
 }

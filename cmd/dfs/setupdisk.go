@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -31,19 +33,19 @@ func newSetupDisk(g *global) *cobra.Command {
 			if !slices.Contains(dirs, dir) {
 				dirs = append(dirs, dir)
 			}
-			return dirs, prepareDisk(dir)
+			return dirs, prepareDisk(dir, dirs)
 		})
-	replace := verb("replace", "Use a new disk in the place of an old one", "Mount the new disk where the old one was. The other servers repair its data.",
+	replace := verb("replace", "Use a new disk in the place of an old one", "Mount the new disk where the old one was. The other servers repair its data.\nKeep the old disk until 'dfs status' is healthy: data with one copy may be on it only.",
 		func(_ context.Context, dirs []string, dir string) ([]string, error) {
 			if err := needOtherDisk(dirs, dir); err != nil {
 				return nil, err
 			}
-			return dirs, prepareDisk(dir)
+			return dirs, prepareDisk(dir, nil) // it keeps its place among the others
 		})
 	remove := verb("remove", "Take a disk from the chunk server of this machine", "The server restarts without the folder, which keeps its files. The other servers repair\nits data on the remaining disks.",
 		func(ctx context.Context, dirs []string, dir string) ([]string, error) {
 			err := needOtherDisk(dirs, dir)
-			if err == nil && !force {
+			if err == nil && !force && chunk.Formatted(disk.OS(), dir) {
 				err = g.needSpareCopies(ctx)
 			}
 			return slices.DeleteFunc(dirs, func(d string) bool { return d == dir }), err
@@ -78,31 +80,99 @@ func (g *global) changeDisks(cmd *cobra.Command, dir string, change func(ctx con
 	if dirs, err = change(ctx, dirs, dir); err != nil {
 		return err
 	}
-	if _, err := machine.Chunk.Configure(machine.Variables{"DFS_DIR": strings.Join(dirs, ",")}, machine.Variables{}); err != nil {
-		return err
+	var wanted []string
+	if slices.Contains(dirs, dir) {
+		wanted = []string{dir}
 	}
-	if err := orderDisks(ctx, dirs, out); err != nil {
-		return err
-	}
-	if machine.Chunk.Runs(ctx) {
+	return g.useDisks(ctx, machine.Chunk, dirs, wanted, out, func() error {
+		set := machine.Variables{"DFS_DIR": strings.Join(dirs, ",")}
+		if !machine.Chunk.Runs(ctx) {
+			return (&setup{g: g, out: out}).start(ctx, machine.Chunk, set, machine.Variables{}, maps.Clone(set))
+		}
+		if _, err := machine.Chunk.Configure(set, machine.Variables{}); err != nil {
+			return err
+		}
 		return g.restart(ctx, machine.Chunk, out, restartWait)
-	}
-	return (&setup{g: g, out: out}).start(ctx, machine.Chunk, machine.Variables{}, machine.Variables{}, machine.Variables{"DFS_DIR": strings.Join(dirs, ",")})
+	})
 }
 
-func prepareDisk(dir string) error {
-	if err := machine.CheckDisk(dir); err != nil {
+// useDisks calls start, which starts the chunk server with the folders dirs. Then it finds out whether the server uses the
+// wanted ones. A new folder that keeps the server down, or that it cannot use, leaves the settings again.
+func (g *global) useDisks(ctx context.Context, service machine.Service, dirs, wanted []string, out io.Writer, start func() error) error {
+	had, err := machine.ReadVariables(service.Settings)
+	if err == nil {
+		err = orderDisks(ctx, service, dirs, out)
+	}
+	if err != nil {
+		return err
+	}
+	old, ran := had.Folders(), service.Runs(ctx)
+	added := slices.DeleteFunc(slices.Clone(wanted), func(dir string) bool {
+		return slices.ContainsFunc(old, func(o string) bool { return filepath.Clean(o) == dir })
+	})
+	err = start()
+	if err == nil {
+		err = g.needWorkingDisks(ctx, service, wanted, out)
+		if slices.ContainsFunc(added, func(dir string) bool { return chunk.Formatted(disk.OS(), dir) }) { // it may have data
+			return err
+		}
+	} else if service.Runs(ctx) { // it waits for its turn, or for the cluster
+		return err
+	}
+	if err == nil || len(old) == 0 || len(added) == 0 || ctx.Err() != nil {
+		return err
+	}
+	_, undo := service.Configure(machine.Variables{"DFS_DIR": had["DFS_DIR"]}, machine.Variables{})
+	switch undo = cmp.Or(undo, service.OrderDisks(ctx, old)); {
+	case undo != nil:
+	case service.Runs(ctx):
+		undo = g.restart(ctx, service, io.Discard, restartWait)
+	case ran:
+		undo = service.Revive(ctx)
+	}
+	return errors.Join(err, cmp.Or(undo, fmt.Errorf("%s has its folders from before again: %s", service.Unit, strings.Join(old, ", "))))
+}
+
+// needWorkingDisks asks the cluster whether the chunk server of this machine can write to some folders.
+func (g *global) needWorkingDisks(ctx context.Context, service machine.Service, wanted []string, out io.Writer) error {
+	settings, err := machine.ReadVariables(service.Settings)
+	if err != nil || len(wanted) == 0 {
+		return err
+	}
+	daemon, err := g.asDaemon(service, settings)
+	if err != nil {
+		return err
+	}
+	v, err := daemon.fetchDisks(ctx)
+	if err != nil {
+		fmt.Fprintf(out, "warning: the disks are not checked, so run 'dfs disks list' later: %s\n", cli.Plain(err.Error()))
+	}
+	return unusableDisks(v, settings["DFS_NAME"], wanted)
+}
+
+func unusableDisks(v disksView, server string, wanted []string) error {
+	var errs []error
+	for _, d := range v.Disks {
+		if d.Server == server && slices.Contains(wanted, filepath.Clean(d.Folder)) && d.State != "ok" && d.State != "full" {
+			errs = append(errs, fmt.Errorf("the chunk server cannot use %s, which is %s: 'journalctl -u dfs-chunk' says why", d.Folder, d.State))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func prepareDisk(dir string, others []string) error {
+	if err := machine.CheckDisk(dir, others); err != nil {
 		return cli.Usagef("%s: %w", dir, err)
 	}
 	return machine.PrepareDisk(dir)
 }
 
 // orderDisks makes a boot wait for the disks, and warns of two folders on one disk.
-func orderDisks(ctx context.Context, dirs []string, out io.Writer) error {
+func orderDisks(ctx context.Context, service machine.Service, dirs []string, out io.Writer) error {
 	if a, b := machine.SharedDisk(dirs); a != "" {
 		fmt.Fprintf(out, "warning: %s and %s are on one disk, whose space counts twice: is each disk mounted?\n", a, b)
 	}
-	return machine.OrderDisks(ctx, dirs)
+	return service.OrderDisks(ctx, dirs)
 }
 
 // needOtherDisk refuses to give up the only folder that says which server this is.

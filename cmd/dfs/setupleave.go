@@ -4,14 +4,18 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"dfs/auth"
 	"dfs/internal/cli"
+	"dfs/internal/enroll"
 	"dfs/internal/machine"
+	"dfs/rpc"
 )
 
 // leaving is what 'dfs setup leave' takes from a machine.
@@ -91,6 +95,9 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 	}); err != nil {
 		return err
 	}
+	for _, point := range points {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s is unmounted, and has left /etc/fstab\n", cli.Printable(point))
+	}
 	for _, service := range services {
 		settings, err := machine.ReadVariables(service.Settings)
 		if err == nil {
@@ -104,7 +111,20 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "%s has stopped; empty %s before this machine joins again\n", service.Unit, strings.Join(settings.Folders(), " and "))
 	}
-	_, err = machine.Systemctl(ctx, "daemon-reload")
+	if _, err = machine.Systemctl(ctx, "daemon-reload"); err != nil || !l.mounts {
+		return err
+	}
+	return nameCertificates(cmd.OutOrStdout())
+}
+
+// nameCertificates says how to end the certificates that root of this machine keeps. Only an admin can revoke them.
+func nameCertificates(out io.Writer) error {
+	noted, _ := setupMasters() // a list with a mistake matches no certificate
+	p := enroll.Program{Enroll: rpc.Enroll{Masters: rpc.ParseMasters(noted, masterPort), Role: auth.Mount}}
+	kept, err := p.Kept()
+	for _, c := range kept {
+		fmt.Fprintf(out, "%s stays valid: remove it, and run 'dfs auth revoke %016x' as an admin\n", cli.Printable(c.File), c.ID)
+	}
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +21,7 @@ import (
 	"dfs/internal/enroll"
 	"dfs/internal/input"
 	"dfs/internal/machine"
+	"dfs/meta"
 	"dfs/rpc"
 )
 
@@ -55,9 +57,24 @@ added, replaced or moved. A master whose own address has changed restarts at onc
 			if err := noteMasters(ctx, masters, true); err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "this machine finds the masters at %s\n", mastersText(nil, masters))
+			fmt.Fprintf(cmd.OutOrStdout(), "this machine looks for the masters at %s\n", mastersText(nil, masters))
+			warnOfSilent(ctx, masters, cmd.ErrOrStderr())
 			return nil
 		},
+	}
+}
+
+// warnOfSilent names the addresses at which nothing listens. That is no error: a master may get its address later.
+func warnOfSilent(ctx context.Context, addrs []string, out io.Writer) {
+	var masters []meta.Master
+	for _, addr := range addrs {
+		masters = append(masters, meta.Master{Name: addr, Addr: addr})
+	}
+	answer := answering(ctx, masters, 3*time.Second)
+	for _, addr := range addrs {
+		if !slices.Contains(answer, addr) {
+			fmt.Fprintf(out, "warning: no master answers at %s: compare the list with 'dfs master list'\n", addr)
+		}
 	}
 }
 

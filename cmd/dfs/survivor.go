@@ -89,6 +89,7 @@ func printRecovery(w io.Writer, s *metaserver.Survivor, keep time.Duration) {
 		fmt.Fprintf(w, "  may appear  the changes of its last %d entries, whose programs may have got an error\n", s.Unconfirmed)
 	}
 	fmt.Fprintf(w, "  shut out    %s, for good; all tokens end\n", strings.Join(others, ", "))
+	fmt.Fprintln(w, "  still valid admin.pem and mount.pem in their folders, until 'dfs auth revoke'")
 	fmt.Fprintf(w, "  kept        all bytes on the chunk servers, for %v\n", keep)
 }
 

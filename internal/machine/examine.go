@@ -1,11 +1,11 @@
 package machine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -79,13 +79,7 @@ func (f *Findings) settings(ctx context.Context, s Service) {
 // poolOf returns what the folders with the same free space have in common. Subvolumes of btrfs and data sets of ZFS differ
 // in their devices.
 func poolOf(dir string, device uint64, table []mountinfo.Mount) string {
-	var on mountinfo.Mount
-	for _, m := range table {
-		if below, err := filepath.Rel(m.Point, dir); err == nil && filepath.IsLocal(below) && len(m.Point) >= len(on.Point) {
-			on = m
-		}
-	}
-	switch on.Type {
+	switch on := mountUnder(dir, table); on.Type {
 	case "btrfs":
 		return on.Source
 	case "zfs":
@@ -151,11 +145,18 @@ func (f *Findings) fuse() {
 	}
 }
 
+// exitShutOut is the exit code of a daemon that the cluster has revoked.
+const exitShutOut = "5"
+
 // filesLeast is the limit of open files that a daemon needs for some thousand clients.
 const filesLeast = 16384
 
 func (f *Findings) service(ctx context.Context, s Service) {
 	log := "read 'journalctl -u " + s.Unit + "'"
+	if !s.Runs(ctx) && s.property(ctx, "ExecMainStatus") == exitShutOut {
+		f.Add("services", health.Critical, log+", empty its folders, and let it join again with a token", "the cluster has shut out %s of this machine", s.Unit)
+		return
+	}
 	if !s.Runs(ctx) {
 		f.Add("services", health.Critical, log+", then run 'systemctl start "+s.Unit+"'", "%s is set up here, and does not run", s.Unit)
 		return
@@ -199,7 +200,7 @@ func (f *Findings) folders(ctx context.Context, s Service, dirs []string) {
 		go func() { // it ends with the process if the disk hangs
 			var l look
 			if l.err = unix.Statfs(dir, &l.fs); l.err == nil {
-				l.err = unix.Stat(dir, &l.file)
+				l.err = cmp.Or(unix.Stat(dir, &l.file), misplaced(mountinfo.Resolve(dir), table, mountinfo.Planned()))
 			}
 			looked <- l
 		}()

@@ -3,6 +3,7 @@
 package machine
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -152,11 +154,35 @@ func AddMount(table string, m Mount) error {
 	if text != "" && !strings.HasSuffix(text, "\n") {
 		text += "\n"
 	}
-	rights := "nosuid,nodev"
+	return Replace(table, fmt.Sprintf("%s%s  %s  fuse.dfs  %s,%s  0  0\n", text, m.Masters, point, m.rights(), mountOptions), 0o644)
+}
+
+func (m Mount) rights() string {
 	if m.Setuid {
-		rights = "suid,dev"
+		return "suid,dev"
 	}
-	return Replace(table, fmt.Sprintf("%s%s  %s  fuse.dfs  %s,%s  0  0\n", text, m.Masters, point, rights, mountOptions), 0o644)
+	return "nosuid,nodev"
+}
+
+// fourthField matches a line of a table up to its options, which may be missing.
+var fourthField = regexp.MustCompile(`^(\s*(?:\S+[ \t]+){2}\S+)([ \t]*)(\S*)`)
+
+// SetSetuid gives the line of a mount the Setuid of m, and keeps its other options.
+func SetSetuid(table string, m Mount) error {
+	old, err := read(table)
+	text := ""
+	for line := range strings.Lines(old) {
+		if has, is := mountOf(line); is && has.Point == m.Point {
+			f := fourthField.FindStringSubmatch(line)
+			options := slices.DeleteFunc(strings.Split(f[3], ","), func(o string) bool { return slices.Contains([]string{"", "suid", "nosuid", "dev", "nodev"}, o) })
+			line = f[1] + cmp.Or(f[2], "  ") + strings.Join(append(options, m.rights()), ",") + line[len(f[0]):] // the last option counts
+		}
+		text += line
+	}
+	if err != nil || text == old {
+		return err
+	}
+	return Replace(table, text, 0o644)
 }
 
 // ChangeMounts gives each mount of dfs in a table the masters that change returns. Without masters its line goes.

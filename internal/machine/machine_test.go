@@ -115,12 +115,18 @@ func TestMistakesInSettingsAreNamed(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(bin, "dfs-chunk"), []byte(program), 0o755); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.WriteFile(filepath.Join(bin, "systemctl"), []byte("#!/bin/sh\n[ $4 != ProtectHome ] || echo yes\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	t.Setenv("PATH", bin)
 	for line, want := range map[string]string{
 		"DFS_ZONE=a\r": "", `DFS_ZONE="a # b"`: "", "HTTPS_PROXY=http://a": "", "; DFS_ZOEN=a": "",
 		"DFS_ZONE=a   # rack a": "a line of its own", `DFS_ZONE="a" # rack a`: "a line of its own",
 		"export DFS_ZONE=a": "export", "dfs_zone=a": "as DFS_ZONE", "--zone=a": "as DFS_ZONE", "DFS_ZOEN=a": "did you mean DFS_ZONE?",
 		"\ufeffDFS_ZONE=a": "byte order mark", "D\x00F\x00": "UTF-8", "DFS_ZONE a": "NAME=VALUE", "DFS_LOG_LEVEL=verbose": "want debug",
+		"# note \\\nDFS_ZONE=a": "backslash", "DFS_DIR=/a\nDFS_DIR=/b": "line 3 sets DFS_DIR again", "DFS_DIR=/a\nDFS_DIR='/a'": "",
+		"DFS_ZONE=$HOSTNAME": "replaces no variable", `DFS_ZONE="${A}"`: "replaces no variable", `DFS_ZONE="\$a"`: "", "DFS_ZONE='$a'": "",
+		"DFS_DIR=/srv/a,/home/x": "hides /home", "DFS_DIR=/tmp/x": "", "DFS_LISTEN=192.0.2.250:7500": "no address of this machine", "DFS_LISTEN=127.0.0.1:7500": "",
 	} {
 		s := Chunk
 		s.Settings = fileWith(t, "# head\n"+line+"\n")
@@ -159,4 +165,39 @@ func TestDataSetsOfOnePoolAreOneDisk(t *testing.T) {
 	if a, b, c := poolOf("/a/dfs", 1, table), poolOf("/b", 2, table), poolOf("/bc", 3, table); a != b || a == c {
 		t.Errorf("got %q, %q and %q", a, b, c)
 	}
+}
+
+func TestFoldersThatAreNoDisks(t *testing.T) {
+	mounted := []mountinfo.Mount{{Point: "/"}, {Point: "/run"}, {Point: "/run/media/a"}, {Point: "/mnt/dfs", Type: "fuse.dfs"}, {Point: "/srv/d1"}}
+	planned := []mountinfo.Mount{{Point: "/"}, {Point: "/mnt/off", Type: "fuse.dfs"}, {Point: "/srv/d1"}, {Point: "/srv/d2"}, {Point: "/srv/d3", Flags: []string{"noauto"}}}
+	check := func(dir string, err error, want string) {
+		t.Helper()
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", dir, err, want)
+		}
+	}
+	for dir, want := range map[string]string{
+		"/mnt/dfs/pub/disk": "dfs itself", "/mnt/off/d": "dfs itself", "/run/d": "memory", "/srv/d2": "nothing is mounted on /srv/d2",
+		"/mnt/dfs2": "", "/run/media/a/d": "", "/srv/d1/dfs": "", "/srv/d3": "",
+	} {
+		check(dir, misplaced(dir, mounted, planned), want)
+	}
+	for dir, want := range map[string]string{"/none/a/sub": "overlaps", "/none": "overlaps", "/none/a": "", "/none/ab": ""} {
+		check(dir, nested(dir, []string{"/none/a"}), want)
+	}
+	link := filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink("/etc", link); err != nil {
+		t.Fatal(err)
+	}
+	check(link, CheckDisk(link+"/d", nil), "cannot write to /etc")
+}
+
+func TestSetuidOfAMountChanges(t *testing.T) {
+	table := fileWith(t, "a /m fuse.dfs nosuid,ro,nodev 0 0\na /n fuse.dfs\n")
+	for _, m := range []Mount{{Point: "/m", Setuid: true}, {Point: "/n"}} {
+		if err := SetSetuid(table, m); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantFile(t, table, "a /m fuse.dfs ro,suid,dev 0 0\na /n fuse.dfs  nosuid,nodev\n")
 }

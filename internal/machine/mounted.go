@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 
@@ -26,6 +27,14 @@ func OrderUnmount(ctx context.Context, mountpoint string) error {
 	return err
 }
 
+// Remount gives a mount that is in use the Setuid of m.
+func Remount(ctx context.Context, m Mount) error {
+	if out, err := exec.CommandContext(ctx, "mount", "-o", "remount,"+m.rights(), m.Point).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s keeps its options until its next mount: %s", m.Point, cmp.Or(strings.TrimSpace(string(out)), err.Error()))
+	}
+	return nil
+}
+
 // unitName escapes a path as systemd.unit(5) says.
 func unitName(path string) string {
 	var name strings.Builder
@@ -42,12 +51,9 @@ func unitName(path string) string {
 	return cmp.Or(name.String(), "-")
 }
 
-// disksDropIn has the disks that the chunk server waits for.
-const disksDropIn = "/etc/systemd/system/dfs-chunk.service.d/disks.conf"
-
 // OrderDisks makes a boot start the chunk server after it has tried to mount the disks of some folders. A disk that is
 // missing does not keep the server down, as it would with RequiresMountsFor.
-func OrderDisks(ctx context.Context, dirs []string) error {
+func (s Service) OrderDisks(ctx context.Context, dirs []string) error {
 	text := "# dfs setup writes this file.\n[Unit]\n"
 	for _, dir := range dirs {
 		var units []string
@@ -56,10 +62,10 @@ func OrderDisks(ctx context.Context, dirs []string) error {
 		}
 		text += "After=" + strings.Join(units, " ") + "\n"
 	}
-	if old, err := read(disksDropIn); err != nil || old == text {
+	if old, err := read(s.disks); err != nil || old == text {
 		return err
 	}
-	if err := Replace(disksDropIn, text, 0o644); err != nil {
+	if err := Replace(s.disks, text, 0o644); err != nil {
 		return err
 	}
 	_, err := Systemctl(ctx, "daemon-reload")

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -23,14 +24,21 @@ type Service struct {
 	Settings string // the file with its flags
 	first    string // the file with those of its first start. It is gone after a boot, so no later start makes a new cluster
 	admin    string // address of its metrics
+	disks    string // the drop-in with the disks that it waits for
 	flags    string // that its variables stand for
 }
 
 // The two services.
 var (
-	Master = Service{"dfs-master", "/etc/dfs/master.env", "/run/dfs-master.first", ":7480", masterFlags}
-	Chunk  = Service{"dfs-chunk", "/etc/dfs/chunk.env", "/run/dfs-chunk.first", ":7580", chunkFlags}
+	Master = Service{"dfs-master", "/etc/dfs/master.env", "/run/dfs-master.first", ":7480", "", masterFlags}
+	Chunk  = Service{"dfs-chunk", "/etc/dfs/chunk.env", "/run/dfs-chunk.first", ":7580", "/etc/systemd/system/dfs-chunk.service.d/disks.conf", chunkFlags}
 )
+
+// Below returns the service with its files below another root.
+func (s Service) Below(root string) Service {
+	s.Settings, s.first, s.disks = filepath.Join(root, s.Settings), filepath.Join(root, s.first), filepath.Join(root, s.disks)
+	return s
+}
 
 // joinTimeout is how long a daemon may take to join its cluster.
 const joinTimeout = 90 * time.Second
@@ -60,6 +68,26 @@ func (s Service) Installed(ctx context.Context) bool { return s.property(ctx, "L
 
 // Runs reports whether the service runs.
 func (s Service) Runs(ctx context.Context) bool { return s.property(ctx, "ActiveState") == "active" }
+
+// Failed reports whether the service is down although nobody has stopped it.
+func (s Service) Failed(ctx context.Context) bool {
+	return s.property(ctx, "ActiveState") == "failed" || s.property(ctx, "SubState") == "auto-restart"
+}
+
+// Revive starts the service at once. It does not wait for the cluster.
+func (s Service) Revive(ctx context.Context) error {
+	since := time.Now()
+	if _, err := Systemctl(ctx, "restart", s.Unit); err != nil {
+		return fmt.Errorf("%s does not start: %s", s.Unit, cmp.Or(strings.TrimSpace(s.lastWords(ctx, since)), err.Error()))
+	}
+	return nil
+}
+
+// lastWords returns the last lines that the daemon has logged since a moment. They are a hint, so it returns no error.
+func (s Service) lastWords(ctx context.Context, since time.Time) string {
+	log, _ := exec.CommandContext(ctx, "journalctl", "--unit", s.Unit, "--identifier", s.Unit, "--lines", "3", "--output", "cat", "--since", fmt.Sprint("@", since.Unix())).Output()
+	return string(log)
+}
 
 func (s Service) property(ctx context.Context, name string) string {
 	value, _ := Systemctl(ctx, "show", "--value", "--property", name, s.Unit) // an error equals no value that a caller wants
@@ -98,9 +126,9 @@ func (s Service) Start(ctx context.Context, first Variables) (err error) {
 		_, err = Systemctl(ctx, "enable", s.Unit)
 		return err
 	}
-	log, _ := exec.CommandContext(ctx, "journalctl", "--unit", s.Unit, "--identifier", s.Unit, "--lines", "3", "--output", "cat", "--since", fmt.Sprint("@", since.Unix())).Output() // only a hint
+	log := s.lastWords(ctx, since)
 	_, stopErr := Systemctl(ctx, "stop", s.Unit)
-	return errors.Join(fmt.Errorf("%s has not joined the cluster, and is stopped: %w\n%sMend the cause, and run the same command again", s.Unit, err, log), stopErr)
+	return errors.Join(fmt.Errorf("%s has not reached the cluster, and is stopped: %w\n%sMend the cause, and run the same command again", s.Unit, err, log), stopErr)
 }
 
 func (s Service) awaitJoin(ctx context.Context) error {

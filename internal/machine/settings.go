@@ -6,11 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"unicode/utf8"
+
+	"dfs/internal/mountinfo"
 )
 
 // Flags of the daemons, without those that describe the program. The tests of the daemons compare them.
@@ -50,14 +55,22 @@ func (s Service) Check(ctx context.Context) error {
 		return err
 	}
 	var errs []error
-	lineOf, n := map[string]int{}, 0
+	lineOf, values, n := map[string]int{}, Variables{}, 0
 	for line := range strings.Lines(text) {
 		n++
 		if cause := s.mistake(line); cause != "" {
 			errs = append(errs, fmt.Errorf("%s:%d: %s", s.Settings, n, cause))
 		}
-		name, _ := variableOf(line)
-		lineOf[name] = n
+		name, value := variableOf(line)
+		if before, again := values[name]; again && before != value {
+			errs = append(errs, fmt.Errorf("%s:%d: systemd ignores this line, because line %d sets %.64s again: keep one, and separate several values by commas", s.Settings, lineOf[name], n, name))
+		}
+		lineOf[name], values[name] = n, value
+	}
+	for _, name := range s.Names() {
+		if cause := s.unusable(ctx, name, values); cause != "" {
+			errs = append(errs, fmt.Errorf("%s:%d: %s", s.Settings, lineOf[name], cause))
+		}
 	}
 	if len(errs) > 0 {
 		return errors.Join(errs...)
@@ -77,6 +90,8 @@ func (s Service) mistake(line string) string {
 		return "the file is not UTF-8: save it as UTF-8"
 	case strings.HasPrefix(line, "\ufeff"):
 		return "the line begins with a byte order mark: save the file as UTF-8 without one"
+	case strings.HasSuffix(line, `\`):
+		return "the backslash at the end makes the next line a part of this one: remove it"
 	case line == "" || line[0] == '#' || line[0] == ';':
 	case !assigns:
 		return "want NAME=VALUE"
@@ -86,6 +101,8 @@ func (s Service) mistake(line string) string {
 		return "the value of " + name + " does not end with its quote: put a comment on a line of its own"
 	case !quoted && (strings.Contains(value, " #") || strings.Contains(value, "\t#")):
 		return "the comment counts as a part of the value of " + name + ": put it on a line of its own"
+	case strings.HasPrefix(name, "DFS_") && !strings.HasPrefix(value, "'") && expansion.MatchString(value):
+		return "systemd replaces no variable or command in the value of " + name + ": write the value itself, in single quotes if it has a $"
 	case slices.Contains(s.Names(), name), slices.Contains(environment, name):
 	case slices.Contains(s.Names(), upper):
 		return "write " + name + " as " + upper
@@ -95,6 +112,54 @@ func (s Service) mistake(line string) string {
 		return fmt.Sprintf("%s has no setting %.64s%s", s.Unit, name, s.nearest(upper))
 	case !otherVariables.MatchString(name):
 		return "this is no name of a variable"
+	}
+	return ""
+}
+
+// expansion matches what a shell would replace.
+var expansion = regexp.MustCompile("(^|[^\\\\])(\\$[A-Za-z_{(]|`)")
+
+// unusable says why the daemon cannot use the value of a variable on this machine; empty if it can.
+func (s Service) unusable(ctx context.Context, name string, v Variables) string {
+	paths := []string{v[name]}
+	switch name {
+	case "DFS_LISTEN", "DFS_GOSSIP_LISTEN", "DFS_ADMIN_LISTEN", "DFS_PAGE_LISTEN":
+		host, _, err := net.SplitHostPort(v[name])
+		if err != nil {
+			host = v[name]
+		}
+		if ip := net.ParseIP(host); ip != nil && !ip.IsUnspecified() {
+			l, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip})
+			if err == nil {
+				l.Close()
+			} else if errors.Is(err, syscall.EADDRNOTAVAIL) {
+				return host + " is no address of this machine"
+			}
+		}
+		return ""
+	case "DFS_DIR":
+		paths = v.Folders() // the server starts without one that it cannot read
+	case "DFS_PAGE_CERTIFICATE", "DFS_ON_HEALTH":
+	default:
+		return ""
+	}
+	for _, path := range slices.DeleteFunc(paths, func(p string) bool { return !filepath.IsAbs(p) }) {
+		if folder := s.hides(ctx, mountinfo.Resolve(path)); folder != "" {
+			return fmt.Sprintf("the service cannot see %s, because systemd hides %s from it: choose another folder", path, folder)
+		}
+		if name == "DFS_PAGE_CERTIFICATE" && deniesDaemon("-r", path) {
+			return "the user dfs cannot read " + path
+		}
+	}
+	return ""
+}
+
+// hides returns the folder above a path that the unit hides; empty if there is none. An admin may have changed the unit.
+func (s Service) hides(ctx context.Context, path string) string {
+	for folder, option := range map[string]string{"/home": "ProtectHome", "/root": "ProtectHome", "/run/user": "ProtectHome", "/tmp": "PrivateTmp", "/var/tmp": "PrivateTmp"} {
+		if within(path, folder) && s.property(ctx, option) == "yes" && s.property(ctx, "BindPaths")+s.property(ctx, "BindReadOnlyPaths") == "" {
+			return folder
+		}
 	}
 	return ""
 }

@@ -39,7 +39,11 @@ func (a audited) Mute(ctx context.Context, req *adminpb.MuteRequest) (*adminpb.M
 		op.Value = strconv.FormatInt(a.now().Sec+req.Seconds, 10)
 	}
 	err := a.carry(ctx, op)
-	a.audit(ctx, err, "health code %s: mute for %v", code.Name, time.Duration(req.Seconds)*time.Second)
+	what := "unmute"
+	if req.Seconds > 0 {
+		what = "mute for " + (time.Duration(req.Seconds) * time.Second).String()
+	}
+	a.audit(ctx, err, "health code %s: %s", code.Name, what)
 	return &adminpb.MuteReply{}, a.failure(err)
 }
 

@@ -136,12 +136,17 @@ func (d *diagnosis) groups(unused dfs.Layout) {
 
 // repair looks for missing fragments.
 func (d *diagnosis) repair() {
-	if r := d.Repair; r.GetLost() > 0 {
+	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
+	if r := d.Repair; r.GetLost() > 0 && down {
 		d.say("CHUNKS_UNREADABLE", critical, "bring the servers that are down back; dfs check --quick names the files", "%d chunks cannot be read as long as servers are down", r.Lost)
+	} else if r.GetLost() > 0 {
+		d.say("CHUNKS_UNREADABLE", critical, "put back a disk that was replaced, removed or not mounted; dfs check --quick names the files", "%d chunks cannot be read, although all servers are up", r.Lost)
 	}
 	if r := d.Repair; r.GetChunks() > 0 {
 		next := "nothing: they are restored by themselves"
-		if r.Waiting > 0 {
+		if r.Lost > 0 && !down {
+			next = "put the missing disk back: only the chunks that can be read are restored by themselves"
+		} else if r.Waiting > 0 || r.Lost > 0 {
 			next = "bring the servers that are down back"
 		}
 		d.say("REPAIRING", warning, next, "%s", repairText(r))

@@ -229,11 +229,12 @@ func endOldSessions(l *leadership) error {
 // they hear of it again.
 const shutOutFile = "shut-out"
 
-var errShutOut = errors.New("the cluster has revoked this master, or was recovered without it: empty its folder, and let it join again")
+// ErrShutOut ends a master that the cluster has revoked. No restart helps.
+var ErrShutOut = errors.New("the cluster has revoked this master, or was recovered without it: empty its folder, and let it join again")
 
 func checkNotShutOut(fs disk.FS, dir string) error {
 	if _, err := fs.Stat(filepath.Join(dir, shutOutFile)); err == nil {
-		return fmt.Errorf("%s: %w", dir, errShutOut)
+		return fmt.Errorf("%s: %w", dir, ErrShutOut)
 	}
 	return nil
 }
@@ -245,7 +246,7 @@ func endIfShutOut(s *Server, said error) (ended bool) {
 	}
 	s.security.files.Lock()
 	defer s.security.files.Unlock()
-	s.Fail(errors.Join(errShutOut, disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, shutOutFile), []byte(errShutOut.Error()+"\n"))))
+	s.Fail(errors.Join(ErrShutOut, disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, shutOutFile), []byte(ErrShutOut.Error()+"\n"))))
 	s.transport.cancel() // it must not vote or lead until its process has ended
 	return true
 }

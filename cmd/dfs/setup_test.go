@@ -1,0 +1,116 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"dfs/auth"
+	"dfs/internal/machine"
+	"dfs/proto/adminpb"
+	"dfs/proto/authpb"
+)
+
+// fakeMachine has a chunk server in a state of systemd. It starts unless its settings have the word bad.
+func fakeMachine(t *testing.T, state string) machine.Service {
+	t.Helper()
+	root := t.TempDir()
+	service := machine.Chunk.Below(root)
+	for file, text := range map[string]string{
+		service.Settings: "DFS_DIR=/none/good\n", root + "/state": state + "\n", root + "/dfs-chunk": "#!/bin/sh\n", root + "/journalctl": "#!/bin/sh\necho its last words\n",
+		root + "/systemctl": `#!/bin/sh
+cd "${0%/*}"
+case "$1 $4" in
+"show ActiveState") cat state ;;
+restart*) if grep -q bad etc/dfs/chunk.env; then echo failed >state; exit 1; fi; echo active >state ;;
+esac
+`} {
+		if err := machine.Replace(file, text, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Setenv("PATH", root+string(filepath.ListSeparator)+os.Getenv("PATH"))
+	return service
+}
+
+func TestRestartStartsAFailedDaemonAndNoStoppedOne(t *testing.T) {
+	for state, want := range map[string]string{"failed": "runs again", "inactive": "systemctl start dfs-chunk"} {
+		service := fakeMachine(t, state)
+		var out strings.Builder
+		err := new(global).restartAll(t.Context(), []machine.Service{service}, &out, 0)
+		if runs := service.Runs(t.Context()); err != nil || !strings.Contains(out.String(), want) || runs != (state == "failed") {
+			t.Errorf("%s: said %q, %v; runs: %v", state, out.String(), err, runs)
+		}
+	}
+}
+
+func TestFolderThatKeepsTheServerDownIsTakenBack(t *testing.T) {
+	ctx, service := t.Context(), fakeMachine(t, "active")
+	dirs := []string{"/none/good", "/none/bad"}
+	err := new(global).useDisks(ctx, service, dirs, dirs[1:], io.Discard, func() error {
+		_, err := service.Configure(machine.Variables{"DFS_DIR": strings.Join(dirs, ",")}, machine.Variables{})
+		return errors.Join(err, service.Revive(ctx))
+	})
+	if err == nil || !strings.Contains(err.Error(), "its last words") || !strings.Contains(err.Error(), "from before") {
+		t.Errorf("got %v", err)
+	}
+	if now, err := machine.ReadVariables(service.Settings); err != nil || now["DFS_DIR"] != dirs[0] || !service.Runs(ctx) {
+		t.Errorf("the server has %v, %v; runs: %v", now, err, service.Runs(ctx))
+	}
+}
+
+func TestUnusableDiskIsAnError(t *testing.T) {
+	v := disksView{Disks: []diskView{{Server: "a", Folder: "/1", State: "ok"}, {Server: "a", Folder: "/2/", State: "unreadable"}, {Server: "b", Folder: "/1", State: "hung"}}}
+	if good, bad := unusableDisks(v, "a", []string{"/1"}), unusableDisks(v, "a", []string{"/2"}); good != nil || bad == nil {
+		t.Errorf("got %v and %v", good, bad)
+	}
+}
+
+func TestSetupKeepsTheMastersOfAMachine(t *testing.T) {
+	for _, c := range []struct {
+		given, noted string
+		refounds     bool
+		want         string // empty: refused
+	}{
+		{"b", "a b c", true, ""}, {"a b d", "a b c", true, ""}, {"c b a", "a b c", true, "a b c"}, {"a", "", true, "a"},
+		{"b", "a b c", false, "a b c"}, {"a d", "a b c", false, "a d"},
+	} {
+		got, err := mastersToNote(strings.Fields(c.given), strings.Fields(c.noted), c.refounds)
+		if !slices.Equal(got, strings.Fields(c.want)) || (err != nil) != (c.want == "") {
+			t.Errorf("%+v: got %v, %v", c, got, err)
+		}
+	}
+	of := func(masters, servers int) statusView {
+		return statusView{Masters: make([]masterView, masters), Servers: make([]serverView, servers)}
+	}
+	if !stillForms(of(2, 2), 3) || !stillForms(of(1, 1), 1) || stillForms(of(3, 3), 3) || stillForms(of(3, 1), 1) || stillForms(of(1, 3), 1) {
+		t.Error("only a cluster that still forms gets the words and the token of a new one")
+	}
+}
+
+func TestAddressWithoutAMasterIsNamed(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.Close()
+	var out strings.Builder
+	if warnOfSilent(t.Context(), []string{l.Addr().String()}, &out); !strings.Contains(out.String(), l.Addr().String()) {
+		t.Errorf("said %q", out.String())
+	}
+}
+
+func TestDoctorAsksOnlyWhatItMay(t *testing.T) {
+	as := func(role auth.Role) *global {
+		return &global{used: auth.NewRing(&auth.Keys{Identity: auth.Identity{Role: role}})}
+	}
+	status, list := adminpb.Admin_Status_FullMethodName, authpb.Auth_List_FullMethodName
+	if !as(auth.Mount).lacksRole(status) || !as(auth.Chunk).lacksRole(list) || as(auth.Chunk).lacksRole(status) || as(auth.Admin).lacksRole(list) || new(global).lacksRole(list) {
+		t.Error("the roles differ from those that the masters want")
+	}
+}
