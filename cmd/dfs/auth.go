@@ -72,6 +72,9 @@ authority, and so all rights.`,
 			if err != nil || d < time.Second {
 				return cli.Usagef("--for=%s: want a time, for example 2h", valid)
 			}
+			if path == "" && cmd.Flags().Changed("path") { // a script's variable may be empty
+				return cli.Usagef("--path is empty: name a folder, or leave the flag out for a token that admits to all files")
+			}
 			limited := path != "" || readOnly || squash
 			if limited && !cmd.Flags().Changed("role") {
 				roles = []string{auth.Mount.String()}
@@ -108,14 +111,18 @@ authority, and so all rights.`,
 			v := tokenView{Schema: "dfs.auth.token/v1", Token: r.Token + "@" + strings.Join(r.Masters, ","), Masters: r.Masters, Ends: r.Ends}
 			return g.emit(cmd, v, table{columns: []string{"TOKEN"}, rows: [][]string{{v.Token}}}, func(out io.Writer) {
 				fmt.Fprintln(out, v.Token)
-				fmt.Fprintf(cmd.ErrOrStderr(), "admits: %s; valid until %s\n", strings.ToLower(strings.Join(roles, ", ")), time.Unix(v.Ends, 0).Format("2 January 15:04"))
+				programs := "any number of programs"
+				if uses > 0 {
+					programs = count(int(uses), "program")
+				}
+				fmt.Fprintf(cmd.ErrOrStderr(), "admits: %s; valid until %s, for %s\n", strings.ToLower(strings.Join(roles, ", ")), time.Unix(v.Ends, 0).Format("2 January 15:04"), programs)
 			})
 		},
 	}
 	f := cmd.Flags()
 	f.StringSliceVar(&roles, "role", []string{"chunk", "mount"}, "what the token admits: master, chunk, mount, admin or viewer")
 	f.StringVar(&valid, "for", "24h", "how long the token is valid")
-	f.Uint32Var(&uses, "uses", 0, "how many programs it admits (default: any number)")
+	f.Uint32Var(&uses, "uses", 0, "how many programs it admits; 0, the default, is any number")
 	f.BoolVar(&readOnly, "ro", false, "mounts with it cannot change anything")
 	f.BoolVar(&squash, "root-squash", false, "root of a machine that mounts with it has the rights of nobody")
 	f.StringVar(&path, "path", "", "folder that mounts with it are limited to: on a mount of this machine, or from the root of the file system")
@@ -142,6 +149,7 @@ type certificateView struct {
 	Host    string `json:"host"`
 	Made    int64  `json:"made"`
 	Revoked int64  `json:"revoked,omitempty"`
+	Ended   bool   `json:"ended,omitempty"` // its authority does not count any more
 }
 
 type tokenOpen struct {
@@ -180,7 +188,7 @@ func (g *global) fetchAuth(ctx context.Context) (v authView, err error) {
 	for _, c := range r.Certificates {
 		v.Certificates = append(v.Certificates, certificateView{
 			Name: string(c.Name), ID: fmt.Sprintf("%016x", c.Id), Role: auth.Role(c.Role).String(), Rights: rights(auth.Role(c.Role), dfs.Restrictions(c.Restrict), string(c.Path)),
-			Host: string(c.Host), Made: c.Made, Revoked: c.Revoked,
+			Host: string(c.Host), Made: c.Made, Revoked: c.Revoked, Ended: hasEnded(c, r.Authorities),
 		})
 	}
 	for i, t := range r.Tokens {
@@ -200,6 +208,11 @@ func (g *global) fetchAuth(ctx context.Context) (v authView, err error) {
 		}
 	}
 	return v, nil
+}
+
+// hasEnded reports whether the authority of a certificate is known, and was replaced.
+func hasEnded(c *authpb.Certificate, authorities []string) bool {
+	return c.Authority != "" && !slices.Contains(authorities, c.Authority)
 }
 
 // rights describes what a mount may do.
@@ -237,6 +250,8 @@ func newAuthList(g *global) *cobra.Command {
 				state := "valid"
 				if c.Revoked != 0 {
 					state = "revoked " + day(c.Revoked)
+				} else if c.Ended {
+					state = "ended with its authority"
 				}
 				t.rows = append(t.rows, []string{c.Name, c.Role, c.Rights, c.Host, day(c.Made), state, c.ID})
 			}

@@ -234,6 +234,12 @@ their disks.`,
 			if o.Keep < 0 {
 				return cli.Usagef("--keep=%v: want 0 or more, for example 168h", o.Keep)
 			}
+			// A restore into a spare folder tests a backup, so it is no error that the cluster runs.
+			if addrs, err := g.addresses(cmd.Context(), ""); err == nil {
+				if live := listening(cmd.Context(), addrs); len(live) > 0 {
+					fmt.Fprintf(cmd.ErrOrStderr(), "warning: a master still answers at %s: do not start the restored one beside it, or the cluster loses files\n", strings.Join(live, ", "))
+				}
+			}
 			o.Version = cli.Version()
 			if authority != "" {
 				b, err := os.ReadFile(authority)

@@ -187,6 +187,8 @@ func (s *setup) check(ctx context.Context) (err error) {
 		return cli.Usagef("none of %s is an address of this machine: run 'dfs setup new' on one of the masters", mastersText(nil, s.masters))
 	case s.founds && len(s.masters)%2 == 0:
 		return cli.Usagef("%d masters stand no more faults than %d: name one, three or five", len(s.masters), len(s.masters)-1)
+	case slices.Contains(s.disks, ""):
+		return cli.Usagef("--disk is empty: name a folder")
 	case !s.master && len(s.disks) == 0 && s.mount == "":
 		return cli.Usagef("this machine is none of the masters: give it --disk, --mount or --master")
 	}

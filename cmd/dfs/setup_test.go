@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"dfs/auth"
+	"dfs/internal/cli"
 	"dfs/internal/machine"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
@@ -98,10 +99,35 @@ func TestAddressWithoutAMasterIsNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.Close()
+	defer l.Close()
+	const none = "127.0.0.1:0" // nothing can listen there
 	var out strings.Builder
-	if warnOfSilent(t.Context(), []string{l.Addr().String()}, &out); !strings.Contains(out.String(), l.Addr().String()) {
+	if warnOfSilent(t.Context(), []string{l.Addr().String(), none}, &out); !strings.Contains(out.String(), none) || strings.Contains(out.String(), l.Addr().String()) {
 		t.Errorf("said %q", out.String())
+	}
+}
+
+func TestRestoreIsRefusedBesideAMaster(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	addrs := []string{l.Addr().String()}
+	beside := needNoMaster(t.Context(), addrs)
+	l.Close()
+	if alone := needNoMaster(t.Context(), nil); cli.Code(beside) != cli.ExitRefused || alone != nil {
+		t.Errorf("got %v and %v", beside, alone)
+	}
+	if got := placesOfMasters([]string{"a:7400", "c:1"}, []string{"a", "b:7501"}); !slices.Equal(got, []string{"a:7400", "b:7400", "c:1"}) {
+		t.Errorf("it asks %v", got)
+	}
+}
+
+func TestCertificateEndsWithItsAuthority(t *testing.T) {
+	for authority, want := range map[string]bool{"old": true, "new": false, "": false} {
+		if got := hasEnded(&authpb.Certificate{Authority: authority}, []string{"new"}); got != want {
+			t.Errorf("%q: got %v", authority, got)
+		}
 	}
 }
 

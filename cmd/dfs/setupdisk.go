@@ -57,6 +57,9 @@ func newSetupDisk(g *global) *cobra.Command {
 // changeDisks gives the chunk server the folders that change returns, and restarts it.
 func (g *global) changeDisks(cmd *cobra.Command, dir string, change func(ctx context.Context, dirs []string, dir string) ([]string, error)) error {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	if dir == "" {
+		return cli.Usagef("the name of the folder is empty")
+	}
 	if err := needServices(); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -66,11 +67,7 @@ added, replaced or moved. A master whose own address has changed restarts at onc
 
 // warnOfSilent names the addresses at which nothing listens. That is no error: a master may get its address later.
 func warnOfSilent(ctx context.Context, addrs []string, out io.Writer) {
-	var masters []meta.Master
-	for _, addr := range addrs {
-		masters = append(masters, meta.Master{Name: addr, Addr: addr})
-	}
-	answer := answering(ctx, masters, 3*time.Second)
+	answer := listening(ctx, addrs)
 	for _, addr := range addrs {
 		if !slices.Contains(answer, addr) {
 			fmt.Fprintf(out, "warning: no master answers at %s: compare the list with 'dfs master list'\n", addr)
@@ -146,13 +143,47 @@ func moveMaster(ctx context.Context, own string, masters []string, out io.Writer
 	return nil
 }
 
+// placesOfMasters lists where a master of the cluster may be: at the known addresses, or beside a chunk server.
+func placesOfMasters(masters, servers []string) []string {
+	servers, _ = input.Addresses(strings.Join(servers, ","), chunkPort) // the restore names a mistake
+	for _, addr := range servers {
+		if host, _, err := net.SplitHostPort(addr); err == nil {
+			masters = append(masters, net.JoinHostPort(host, strconv.Itoa(masterPort)))
+		}
+	}
+	slices.Sort(masters)
+	return slices.Compact(masters)
+}
+
+// needNoMaster refuses a restore while a master runs. The cluster would have two leaders, and lose what one of them takes.
+func needNoMaster(ctx context.Context, addrs []string) error {
+	if live := listening(ctx, addrs); len(live) > 0 {
+		return cli.Refusedf(`a master still answers at %s, and a restore beside it loses files.
+To add a master to a cluster that works, run 'dfs setup join TOKEN@MASTERS --master'.
+If most masters are lost, run 'dfs master recover' on one that is left.
+Otherwise stop that master first. Give --force if it is of another cluster`, strings.Join(live, ", "))
+	}
+	return nil
+}
+
+// listening returns the addresses at which a program listens.
+func listening(ctx context.Context, addrs []string) []string {
+	var masters []meta.Master
+	for _, addr := range addrs {
+		masters = append(masters, meta.Master{Name: addr, Addr: addr})
+	}
+	return answering(ctx, masters, 3*time.Second)
+}
+
 func newSetupRestore(g *global) *cobra.Command {
 	cmd := newMetaRestore(g)
 	cmd.Short = "Restore the metadata on this machine, when all masters are lost"
 	cmd.Long = `Runs 'dfs meta restore' for the master of this machine, and starts that master. Its folder
-must be empty. A new machine needs --masters, with the address of this machine among them.
+must be empty, and no other master may answer.
+A new machine needs --masters, with the address of this machine among them.
 Then run 'dfs setup join' on the other masters, with a token for the role master.`
 	cmd.Example = "  dfs setup restore --from-chunk-servers 10.0.0.1,10.0.0.2,10.0.0.3 --authority authority.pem"
+	force := cmd.Flags().Bool("force", false, "also if a program answers at the address of a master")
 	restore := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, s := cmd.Context(), &setup{g: g, out: cmd.OutOrStdout(), master: true}
@@ -170,8 +201,21 @@ Then run 'dfs setup join' on the other masters, with a token for the role master
 				return cli.Usagef("--%s=%s: it cannot be set", flag, value)
 			}
 		}
-		if exists(filepath.Join(set["DFS_DIR"], "identity")) {
-			return cli.Refusedf("%s has a master: if the other masters are lost, 'dfs master recover' keeps more than a backup has", set["DFS_DIR"])
+		for _, dir := range append(had.Folders(), set["DFS_DIR"]) {
+			if exists(filepath.Join(dir, "identity")) && (dir == set["DFS_DIR"] || machine.Master.Runs(ctx)) {
+				return cli.Refusedf("%s has a master: if the other masters are lost, 'dfs master recover' keeps more than a backup has", dir)
+			}
+		}
+		if !*force {
+			servers, _ := cmd.Flags().GetStringSlice("from-chunk-servers") // the flag exists
+			noted, _ := setupMasters()                                     // a list with a mistake names no master
+			others := slices.DeleteFunc(placesOfMasters(slices.Concat(s.masters, rpc.ParseMasters(noted, masterPort)), servers), func(addr string) bool {
+				own, _ := machine.OwnAddress(ctx, []string{addr}) // a name that is gone is no address of this machine
+				return own != ""
+			})
+			if err := needNoMaster(ctx, others); err != nil {
+				return err
+			}
 		}
 		if _, err := machine.Systemctl(ctx, "stop", machine.Master.Unit); err != nil {
 			return err
