@@ -56,7 +56,7 @@ const (
 
 // Times of Enroll.
 const (
-	describeTimeout = 2 * time.Second // of a master, which may hang
+	describeTimeout = 4 * time.Second // four round trips, with those of the connection
 	nearbyTimeout   = time.Second     // of a daemon on this machine, perhaps of another cluster
 	joinTimeout     = 5 * time.Second
 	enrollPause     = 300 * time.Millisecond
@@ -329,10 +329,7 @@ func (e *Enroll) read(file string, role auth.Role) *auth.Keys {
 
 // call connects for one call, with its own idea of which server to trust.
 func (e *Enroll) call(ctx context.Context, addr string, trust func() *tls.Config, fn func(authpb.AuthClient) error) error {
-	dial := e.Dialer
-	if dial == nil {
-		dial = dialTCP
-	}
+	dial := e.Dialer.orTCP()
 	var last atomic.Pointer[error] // gRPC returns only its text
 	conn, err := Dial(addr, func() dfs.ClusterID { return 0 }, func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, addr)

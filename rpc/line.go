@@ -105,12 +105,12 @@ var errNoLines = errors.New("it does not support lines")
 
 // connect opens a line.
 func (ls *lines) connect(ctx context.Context) (*line, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	conn, err := ls.dial(ctx, ls.addr)
+	conn, err := ls.dial(ctx, ls.addr) // bounds its steps
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
 	setUserTimeout(conn)
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	l := newLine(conn, conn)

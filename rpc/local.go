@@ -124,7 +124,7 @@ func dialLocal(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, err
 
 // meetLocal is the client's side of the handshake on a Unix socket.
 func meetLocal(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	err := agree(ctx, conn, cfg)

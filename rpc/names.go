@@ -22,7 +22,7 @@ func (e *Enroll) addresses(ctx context.Context) (all []string) {
 	if e.Dialer != nil {
 		return slices.Clone(e.Masters)
 	}
-	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
 	defer cancel()
 	for _, addr := range e.Masters {
 		all = append(all, targets(ctx, addr, machineNames.lookup)...)

@@ -29,7 +29,10 @@ const (
 
 	streamsMax = 4096 // calls at once on one connection
 
+	// Each step of a connection takes a round trip, and has its own bound: look-up, TCP, TLS and HTTP/2. So a daemon
+	// that is far away connects, and one that hangs still costs only one step.
 	connectTimeout = time.Second
+	attemptTimeout = 5 * connectTimeout    // of all steps
 	retryBase      = 50 * time.Millisecond // between attempts to connect
 	retryMax       = 200 * time.Millisecond
 
@@ -74,7 +77,7 @@ func DialOptions(cluster func() dfs.ClusterID, dialer Dialer) []grpc.DialOption 
 	sign := clusterSigner{cluster}
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(dialer),
+		grpc.WithContextDialer(awaitingAnswer(dialer)),
 		grpc.WithDefaultCallOptions(
 			grpc.ForceCodecV2(Codec()),
 			grpc.MaxCallRecvMsgSize(MessageBytesMax),
@@ -86,7 +89,7 @@ func DialOptions(cluster func() dfs.ClusterID, dialer Dialer) []grpc.DialOption 
 		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: retryBase, Multiplier: 1.6, Jitter: 0.2, MaxDelay: retryMax},
-			MinConnectTimeout: connectTimeout,
+			MinConnectTimeout: attemptTimeout,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true,
@@ -106,5 +109,3 @@ func Dial(addr string, cluster func() dfs.ClusterID, dialer Dialer, more ...grpc
 	// With passthrough, the dialer resolves the name anew at each attempt.
 	return grpc.NewClient("passthrough:///"+addr, append(DialOptions(cluster, dialer), more...)...)
 }
-
-func dialTCP(ctx context.Context, addr string) (net.Conn, error) { return machineNames.dial(ctx, addr) }

@@ -70,10 +70,7 @@ type pooled struct {
 // NewPool returns an empty pool. If cluster is 0, the pool learns it. A nil dialer means TCP.
 func NewPool(cluster dfs.ClusterID, dialer Dialer) *Pool {
 	tcp := dialer == nil
-	if tcp {
-		dialer = dialTCP
-	}
-	p := &Pool{dialer: dialer, tcp: tcp, done: make(chan struct{}), conns: map[target]*pooled{}}
+	p := &Pool{dialer: dialer.orTCP(), tcp: tcp, done: make(chan struct{}), conns: map[target]*pooled{}}
 	if tcp {
 		p.lookup = machineNames.lookup
 	}

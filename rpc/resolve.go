@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A resolver waits 5 s for a name server that is down, and an attempt to connect has 1 s. So a look-up outlives the attempt
+// A resolver waits 5 s for a name server that is down, and an attempt to connect waits 1 s. So a look-up outlives the attempt
 // that has begun it, and later attempts use its result.
 
 // Times and bounds of look-ups.
@@ -95,19 +95,20 @@ func (r *resolver) beginLocked(ctx context.Context, host string) *hostName {
 	return n
 }
 
-// dial connects to the first address of a host that answers. The addresses share the time of one attempt.
-func (r *resolver) dial(ctx context.Context, addr string) (conn net.Conn, err error) {
+// dial connects to the first address of a host that answers.
+func (r *resolver) dial(ctx context.Context, addr string) (net.Conn, error) {
 	d := net.Dialer{Timeout: connectTimeout, KeepAlive: -1} // gRPC sends pings instead
 	host, port, err := net.SplitHostPort(addr)
 	if _, notIP := netip.ParseAddr(host); err != nil || host == "" || notIP == nil {
 		return d.DialContext(ctx, "tcp", addr)
 	}
-	ips, err := r.lookup(ctx, host)
-	d.Timeout /= time.Duration(min(max(len(ips), 1), 3))
-	for _, ip := range ips {
-		if conn, err = d.DialContext(ctx, "tcp", net.JoinHostPort(ip, port)); err == nil || ctx.Err() != nil {
-			break
-		}
+	step, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	ips, err := r.lookup(step, host)
+	if err != nil {
+		return nil, err
 	}
-	return conn, err
+	return dialFirst(ctx, ips, func(ctx context.Context, ip string) (net.Conn, error) {
+		return d.DialContext(ctx, "tcp", net.JoinHostPort(ip, port))
+	})
 }

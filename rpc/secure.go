@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -18,9 +17,6 @@ import (
 	"dfs"
 	"dfs/auth"
 )
-
-// handshakeTimeout bounds a handshake on the client's side. gRPC bounds the server's.
-const handshakeTimeout = 3 * time.Second
 
 // sealed is a connection that TLS encrypts. TLS makes a system call for each 16 KiB, so a buffer below it joins them.
 type sealed struct {
@@ -74,7 +70,7 @@ func writeAll(conn net.Conn, bufs net.Buffers) (err error) {
 
 // sealClient encrypts a connection to a daemon.
 func sealClient(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	setUserTimeout(conn)
 	cfg.DynamicRecordSizingDisabled = true

@@ -87,7 +87,7 @@ func (p *Pool) renew() {
 	if c == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), connectTimeout) //nolint:tidy // of the pool
+	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout) //nolint:tidy // of the pool
 	defer cancel()
 	conn, how, err := p.prove(ctx, t, ring)
 	if err == nil {

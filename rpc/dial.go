@@ -1,0 +1,87 @@
+package rpc
+
+import (
+	"context"
+	"net"
+	"sync"
+	"time"
+)
+
+func dialTCP(ctx context.Context, addr string) (net.Conn, error) { return machineNames.dial(ctx, addr) }
+
+// orTCP returns the first step of a connection: the dialer within connectTimeout, or TCP if it is nil.
+func (d Dialer) orTCP() Dialer {
+	if d == nil {
+		return dialTCP
+	}
+	return func(ctx context.Context, addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+		defer cancel()
+		return d(ctx, addr)
+	}
+}
+
+// nextAddressAfter is how long an address of a name has before the next one is tried beside it (RFC 8305).
+const nextAddressAfter = 250 * time.Millisecond
+
+// dialFirst returns the connection to the first of some addresses that answers.
+func dialFirst(ctx context.Context, addrs []string, dial Dialer) (conn net.Conn, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, addr := range addrs {
+		ended := make(chan struct{})
+		wg.Go(func() {
+			defer close(ended)
+			c, failed := dial(ctx, addr)
+			mu.Lock()
+			defer mu.Unlock()
+			if conn == nil {
+				conn, err = c, failed
+			} else if failed == nil {
+				c.Close()
+			}
+			if failed == nil {
+				cancel()
+			}
+		})
+		select {
+		case <-ended:
+		case <-time.After(nextAddressAfter):
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	wg.Wait()
+	return conn, err
+}
+
+// awaitingAnswer bounds the last step of a connection. gRPC has only one bound for all steps.
+func awaitingAnswer(dial Dialer) Dialer {
+	return func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		setUserTimeout(conn) // gRPC does not see the socket below
+		c := &unanswered{Conn: conn}
+		timer := time.AfterFunc(connectTimeout, func() { conn.Close() })
+		c.answered = sync.OnceFunc(func() { timer.Stop() })
+		return c, nil
+	}
+}
+
+// unanswered is a connection that closes unless its first bytes come in time.
+type unanswered struct {
+	net.Conn
+	answered func()
+}
+
+func (c *unanswered) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.answered()
+	return n, err
+}
