@@ -7,8 +7,10 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -150,7 +152,7 @@ func (g *global) leader(ctx context.Context, path string, fn func(context.Contex
 	defer pool.Close()
 	masters := rpc.NewMasters(pool, addrs, slog.New(slog.DiscardHandler))
 	defer masters.Close()
-	err = masters.Call(bounded, fn)
+	err = masters.Call(rpc.WithLogin(bounded, login()), fn)
 	switch {
 	case err == nil || rpc.IsVerdict(err):
 		return err
@@ -160,6 +162,18 @@ func (g *global) leader(ctx context.Context, path string, fn func(context.Contex
 		return &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("no answer from the cluster within %v: %w", g.timeout, err)}
 	}
 	return ownWords(err)
+}
+
+// login returns the person who has become root by sudo or su; empty if there is none.
+func login() string {
+	if name := os.Getenv("SUDO_USER"); name != "" {
+		return name
+	}
+	id, _ := os.ReadFile("/proc/self/loginuid") // a kernel without auditing has none
+	if u, err := user.LookupId(string(id)); err == nil && u.Uid != strconv.Itoa(os.Geteuid()) {
+		return u.Username
+	}
+	return ""
 }
 
 // refusal is a master's refusal, without what gRPC adds to the text.
@@ -197,7 +211,7 @@ func (g *global) adminStream(ctx context.Context, path string, fn func(context.C
 	if _, err := masters.Leader(find); err != nil {
 		return &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("no answer from the cluster within %v: %w", g.timeout, err)}
 	}
-	return ownWords(masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	return ownWords(masters.CallStream(rpc.WithLogin(ctx, login()), func(ctx context.Context, conn *grpc.ClientConn) error {
 		return fn(ctx, adminpb.NewAdminClient(conn))
 	}))
 }

@@ -36,7 +36,11 @@ func (a authService) note(ctx context.Context, format string, args ...any) {
 	if l == nil {
 		return
 	}
-	event := l.event(ctx, rpc.Identity(ctx), rpc.HostName(ctx), fmt.Sprintf("%.*s", eventRunes, fmt.Sprintf(format, args...)))
+	place := cmp.Or(rpc.HostName(ctx), l.s.cfg.Host, "this machine")
+	if login := rpc.Login(ctx); login != "" {
+		place += fmt.Sprintf(", login %q", login)
+	}
+	event := l.event(ctx, rpc.Identity(ctx), place, fmt.Sprintf("%.*s", eventRunes, fmt.Sprintf(format, args...)))
 	if !a.s.keepsLog() {
 		return
 	}

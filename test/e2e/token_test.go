@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -90,6 +91,15 @@ func TestTokensGiveWhatTheySay(t *testing.T) {
 	}
 	must(t, run(dir, "dfs", "--masters", c.token(t, "--role", "admin", "--name", "ann"), "auth", "token", "--role", "viewer"))
 	c.says(t, 0, "ann (admin)", "auth", "log")
+
+	// Without a name in the token, the certificate has that of its user. The log also names who has run sudo.
+	dir = t.TempDir()
+	line := c.line("admin", []string{"dfs", "--masters", c.token(t, "--role", "admin"), "auth", "token", "--role", "viewer"})
+	must(t, combined(dir, append([]string{"env", "SUDO_USER=bob"}, line...)))
+	log, _ := c.admin(t, "auth", "log")
+	if !regexp.MustCompile(`root@\S+ \(admin\) on \S+, login "bob" `).MatchString(log) {
+		t.Errorf("the audit log names no person:\n%s", log)
+	}
 }
 
 // TestCertificatesOfAMastersFolderCanBeRevoked also gives a mount without a token the rights of a mount only.
