@@ -93,7 +93,8 @@ func newSetupCheck() *cobra.Command {
 			if len(errs) == 0 {
 				fmt.Fprintln(cmd.OutOrStdout(), "no daemon is set up on this machine")
 			}
-			return errors.Join(errs...)
+			_, err := setupMasters()
+			return errors.Join(append(errs, err)...)
 		},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -421,19 +422,20 @@ func (s *setup) enrollMount(ctx context.Context, point string, inTable bool) err
 // setupMasters returns the masters that 'dfs setup' has noted on this machine.
 func setupMasters() (string, error) {
 	for _, dir := range enroll.Dirs() {
-		file := filepath.Join(dir, machine.MastersFile)
-		list, err := machine.ReadMasters(file)
-		if err != nil || list == "" { // of another user, or missing
-			continue
+		list, err := machine.ReadMasters(filepath.Join(dir, machine.MastersFile), func(list string) error {
+			_, addrs, err := auth.CutToken(list)
+			if err == nil {
+				_, err = input.Addresses(addrs, masterPort)
+			}
+			return err
+		})
+		var unreadable *fs.PathError // of another user
+		if err != nil && !errors.As(err, &unreadable) {
+			return "", cli.Usagef("%w", err)
 		}
-		_, addrs, err := auth.CutToken(list)
-		if err == nil {
-			_, err = input.Addresses(addrs, masterPort)
+		if list != "" {
+			return list, nil
 		}
-		if err != nil {
-			return "", cli.Usagef("%s: %w", file, err)
-		}
-		return list, nil
 	}
 	return "", nil
 }

@@ -100,7 +100,7 @@ func cut(text string) (host, port string, err error) {
 		}
 	}
 	text = strings.TrimSuffix(text, "/")
-	if strings.ContainsAny(text, "/?#@\\ \t\r\n,;\"'") {
+	if strings.ContainsAny(text, "/?#@=\\ \t\r\n,;\"'") {
 		return "", "", errAddress
 	}
 	if strings.HasPrefix(text, "[") {

@@ -4,7 +4,6 @@ package machine
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,14 +13,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf16"
 
 	"dfs/internal/disk"
 )
-
-// MastersFile is the name of the file, beside the certificates, that tells the dfs command where the masters are.
-const MastersFile = "masters"
 
 // Variables is what a file of systemd's EnvironmentFile sets.
 type Variables map[string]string
@@ -47,9 +41,15 @@ func variableOf(line string) (name, value string) {
 	return strings.TrimSpace(name), value
 }
 
+// readSettings returns the text of a file of variables. For systemd, a carriage return ends a line too.
+func readSettings(path string) (string, error) {
+	text, err := read(path)
+	return lineEnd.ReplaceAllString(text, "\n"), err
+}
+
 // ReadVariables reads a file. A missing one sets nothing.
 func ReadVariables(path string) (Variables, error) {
-	text, err := read(path)
+	text, err := readSettings(path)
 	v := Variables{}
 	for line := range strings.Lines(text) {
 		if name, value := variableOf(line); name != "" {
@@ -71,7 +71,7 @@ func (v Variables) Folders() (dirs []string) {
 
 // Write sets the variables in a file, and leaves its other lines. A new file begins with head, and only root can read it.
 func (v Variables) Write(path, head string) (changed bool, err error) {
-	old, err := read(path)
+	old, err := readSettings(path)
 	if err != nil {
 		return false, err
 	}
@@ -229,25 +229,4 @@ func Replace(path, text string, mode fs.FileMode) error {
 		return err
 	}
 	return disk.OS().SyncDir(dir)
-}
-
-// ReadMasters returns the addresses in a file such as /etc/dfs/masters, separated by commas. It takes comments, quotes and
-// the encodings of editors.
-func ReadMasters(path string) (string, error) {
-	text, err := read(path)
-	if big := strings.HasPrefix(text, "\xfe\xff"); big || strings.HasPrefix(text, "\xff\xfe") {
-		var order binary.ByteOrder = binary.LittleEndian
-		if big {
-			order = binary.BigEndian
-		}
-		units := make([]uint16, len(text)/2)
-		_, _ = binary.Decode([]byte(text), order, units) // the text is long enough
-		text = string(utf16.Decode(units))
-	}
-	var list []string
-	for line := range strings.Lines(text) {
-		line, _, _ = strings.Cut(line, "#")
-		list = append(list, strings.FieldsFunc(line, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(",\"'\ufeff", r) })...)
-	}
-	return strings.Join(list, ","), err
 }

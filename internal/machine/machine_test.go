@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"dfs/internal/input"
 	"dfs/internal/mountinfo"
 )
 
@@ -43,6 +44,13 @@ func TestSettingsKeepWhatAnAdminHasWritten(t *testing.T) {
 	}
 	if info, err := os.Stat(s.Settings); err != nil || info.Mode() != 0o640 {
 		t.Errorf("the mode has changed: %v, %v", info, err)
+	}
+}
+
+func TestSettingsWithAnyEndOfLine(t *testing.T) {
+	got, err := ReadVariables(fileWith(t, "# head\rA=1\rB='2'\r\nC=3\n"))
+	if want := (Variables{"A": "1", "B": "2", "C": "3"}); !maps.Equal(got, want) || err != nil {
+		t.Errorf("read %v, %v, want %v", got, err, want)
 	}
 }
 
@@ -145,9 +153,25 @@ func TestOnlyKnownSettingsArePublic(t *testing.T) {
 }
 
 func TestMastersAsPeopleSaveThem(t *testing.T) {
-	for _, text := range []string{"a,b", "# masters\r\n\"a\"  # first\r\n'b'\r\n", "\ufeffa, b\n", "\xff\xfea\x00,\x00b\x00\n\x00", "\xfe\xff\x00a\x00 \x00b"} {
-		if got, err := ReadMasters(fileWith(t, text)); got != "a,b" || err != nil {
+	check := func(list string) error {
+		_, err := input.Addresses(list, 7400)
+		return err
+	}
+	for _, text := range []string{
+		"a,b", "# masters\r\n\"a\"  # first\r\n'b'\r\n", "\ufeffa, b\n", "\xff\xfea\x00,\x00b\x00\n\x00", "\xfe\xff\x00a\x00 \x00b",
+		"# gr\xf6\xdfe\ra\rb\r", "“a”;‘b’\u00a0\n", "export DFS_MASTERS=\"a,b\"\n", "dfs_masters = a,b",
+	} {
+		if got, err := ReadMasters(fileWith(t, text), check); got != "a,b" || err != nil {
 			t.Errorf("%q: %q, %v", text, got, err)
+		}
+	}
+	for text, want := range map[string]string{
+		"# masters\r\na\r\nb:74OO\r\n": `:3: "b:74OO": "74OO" is not a port`, "a\n\nDFS_ZONE=b": `:3: "DFS_ZONE=b"`,
+		"a\x00,\x00b\x00": ":1: the file is not UTF-8", strings.Repeat("a\n", 100): ":65: more than 64 addresses",
+	} {
+		file := fileWith(t, text)
+		if _, err := ReadMasters(file, check); err == nil || !strings.HasPrefix(err.Error(), file+want) {
+			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
 }

@@ -50,7 +50,7 @@ var otherVariables = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // Check returns an error for each mistake in the settings of the service, with its file and line.
 func (s Service) Check(ctx context.Context) error {
-	text, err := read(s.Settings)
+	text, err := readSettings(s.Settings)
 	if err != nil {
 		return err
 	}
