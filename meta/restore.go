@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"fmt"
 	"time"
 
 	"dfs"
@@ -20,6 +21,21 @@ func Restored(t Table, at, keep dfs.Time, program string) error {
 		ops = append(ops, &CloseSession{Session: s.ID})
 	}
 	return Renewed(t, at, keep, program, ops)
+}
+
+// CatchUp lets all numbers jump until they have done so as often as those of the cluster. A restore or a recovery since the
+// backup has given out the numbers that Restored would choose. It returns the number of jumps.
+func CatchUp(t Table, restores uint32) (jumps uint64, err error) {
+	cl, err := NewView(t).cluster()
+	had := uint64(cl.epoch) / dfs.RestoreJump
+	if err != nil || uint64(restores) <= had {
+		return 0, err
+	}
+	if uint64(restores)+2 >= inodesEnd/dfs.RestoreJump {
+		return 0, fmt.Errorf("no numbers are left after %d restores", restores)
+	}
+	jumps = uint64(restores) - had
+	return jumps, jump(t, jumps*dfs.RestoreJump)
 }
 
 // Renewed is Restored, but the sessions stay. It applies ops first.
@@ -44,10 +60,16 @@ func Renewed(t Table, at, keep dfs.Time, program string, ops []Op) error {
 			return err
 		}
 	}
+	return jump(t, dfs.RestoreJump)
+}
+
+// jump adds to all numbers.
+func jump(t Table, by uint64) error {
+	v := NewView(t)
 	if f, err := v.features(); err != nil {
 		return err
 	} else if f.rules != 0 {
-		f.lastSnapshot += dfs.RestoreJump
+		f.lastSnapshot += by
 		if err := t.Set(key0(kindFeatures), f.encode(nil)); err != nil {
 			return err
 		}
@@ -56,14 +78,14 @@ func Renewed(t Table, at, keep dfs.Time, program string, ops []Op) error {
 	if err != nil {
 		return err
 	}
-	c.nextIno += dfs.RestoreJump
-	c.nextChunk += dfs.RestoreJump
-	c.nextSession += dfs.RestoreJump
+	c.nextIno += by
+	c.nextChunk += by
+	c.nextSession += by
 	cl, err := v.cluster()
 	if err != nil {
 		return err
 	}
-	cl.epoch += dfs.RestoreJump
+	cl.epoch += dfs.Epoch(by)
 	token := uint64(0)
 	b, err := t.Get(key0(kindToken))
 	if err != nil {
@@ -77,7 +99,7 @@ func Renewed(t Table, at, keep dfs.Time, program string, ops []Op) error {
 	for _, row := range []struct {
 		kind  byte
 		value []byte
-	}{{kindCounters, c.encode(nil)}, {kindCluster, cl.encode(nil)}, {kindToken, encodeNumber(nil, token+dfs.RestoreJump)}} {
+	}{{kindCounters, c.encode(nil)}, {kindCluster, cl.encode(nil)}, {kindToken, encodeNumber(nil, token+by)}} {
 		if err := t.Set(key0(row.kind), row.value); err != nil {
 			return err
 		}

@@ -164,9 +164,12 @@ func backupFiles(d disk.FS, dir, suffix string) (names []string, err error) {
 }
 
 // Backups lists the backups of the metadata on this server, the oldest first.
-func (s *Server) Backups(context.Context, *chunkpb.BackupsRequest) (*chunkpb.BackupsReply, error) {
+func (s *Server) Backups(_ context.Context, req *chunkpb.BackupsRequest) (*chunkpb.BackupsReply, error) {
 	d := s.disk()
 	out := &chunkpb.BackupsReply{}
+	if req.GetCountRestores() {
+		out.Restores = restoresOf(s.Map(), s.store.Chunks())
+	}
 	for _, dir := range s.store.Dirs() { // the folders may be in another order than before
 		names, err := backupFiles(d, filepath.Join(dir, backupsDir), backupSuffix)
 		if err != nil {
@@ -184,6 +187,18 @@ func (s *Server) Backups(context.Context, *chunkpb.BackupsRequest) (*chunkpb.Bac
 		}
 	}
 	return out, nil
+}
+
+// restoresOf returns how often the numbers of the cluster have jumped. A server that has started without masters has no map.
+func restoresOf(m *dfs.ClusterMap, chunks []dfs.ChunkID) uint32 {
+	var most uint64
+	if m != nil {
+		most = uint64(m.Epoch)
+	}
+	for _, id := range chunks {
+		most = max(most, id.Seq())
+	}
+	return uint32(most / dfs.RestoreJump)
 }
 
 // GetBackup sends a backup of the metadata.

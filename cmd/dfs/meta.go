@@ -212,6 +212,9 @@ func newMetaRestore(g *global) *cobra.Command {
 --from-chunk-servers for the newest copy that the masters left on the chunk servers.
 Never do this while a master of the old cluster still runs.
 
+Give both if the cluster was restored or recovered after FILE was made. The chunk servers
+then say which numbers of files and chunks the cluster has used since.
+
 Then start this master at its old address, with --name NAME and without --bootstrap.
 Start the other masters with empty folders and --join. Chunk servers and clients reconnect
 by themselves. Each file that was open reports one I/O error.
@@ -228,8 +231,8 @@ their disks.`,
 			if o.Dir == "" || o.Name == "" {
 				return cli.Usagef("--dir and --name are missing: want the folder and the name of the first master")
 			}
-			if (len(args) == 1) == (len(from) > 0) {
-				return cli.Usagef("want either a FILE or --from-chunk-servers")
+			if len(args) == 0 && len(from) == 0 {
+				return cli.Usagef("want a FILE or --from-chunk-servers")
 			}
 			if o.Keep < 0 {
 				return cli.Usagef("--keep=%v: want 0 or more, for example 168h", o.Keep)
@@ -264,12 +267,17 @@ their disks.`,
 				if err != nil {
 					return cli.Usagef("--from-chunk-servers: %w", err)
 				}
-				c, err := metaserver.RestoreFromServers(cmd.Context(), pool, addrs, o, func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) })
-				if err != nil {
-					return err
+				if len(args) == 0 {
+					c, err := metaserver.RestoreFromServers(cmd.Context(), pool, addrs, o, func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) })
+					if err != nil {
+						return err
+					}
+					warnNewAuthority(cmd, c)
+					return newBackupView(o.Dir, c).show(g, cmd)
 				}
-				warnNewAuthority(cmd, c)
-				return newBackupView(o.Dir, c).show(g, cmd)
+				if o.Restores, err = metaserver.CountRestores(cmd.Context(), pool, addrs); err != nil {
+					return fmt.Errorf("--from-chunk-servers: %w", err)
+				}
 			}
 			in, err := os.Open(args[0])
 			if err != nil {

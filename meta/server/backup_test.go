@@ -174,3 +174,21 @@ func TestCopiesGoToDifferentHostsFirst(t *testing.T) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
+
+func TestSecondRestoreOfABackupUsesOtherNumbers(t *testing.T) {
+	_, _, b := backedUp(t)
+	for restores := range uint32(3) {
+		o := RestoreOptions{Dir: t.TempDir(), Name: "again", Restores: restores}
+		if c, err := RestoreBackup(bytes.NewReader(b), o); err != nil || len(c.Problems) > 0 {
+			t.Fatal(err, c.Problems)
+		}
+		s := startMaster(t, func(cfg *Config) { cfg.Dir, cfg.Name, cfg.Bootstrap = o.Dir, o.Name, false })
+		leads(t, s)
+		session := openSession(t, s, 1)
+		for what, n := range map[string]uint64{"session": session.Session, "epoch": uint64(s.mapNow().Epoch), "term": s.node.Status().Term / restoreTerms * dfs.RestoreJump} {
+			if n/dfs.RestoreJump != uint64(restores)+1 {
+				t.Errorf("after %d other restores, the %s is %#x", restores, what, n)
+			}
+		}
+	}
+}

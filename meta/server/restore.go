@@ -104,6 +104,8 @@ type RestoreOptions struct {
 	// Authority is the key that signs the cluster's certificates, as authority.pem in the folder of each master. nil: it is
 	// lost, and a cluster with certificates gets a new one.
 	Authority *auth.Authority
+	// Restores is how many restores and recoveries the chunk servers know of. It counts if one has come after the backup.
+	Restores uint32
 }
 
 // RestoreBackup makes the folder of a master from a backup. That master is the first of the cluster, and the only
@@ -213,14 +215,17 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 	}
 	batch := rows.Batch()
 	at := time.Now()
-	err = meta.Restored(batch, dfs.TimeOf(at), dfs.TimeOf(at.Add(o.Keep)), o.Version)
+	jumps, err := meta.CatchUp(batch, o.Restores)
+	if err == nil {
+		err = meta.Restored(batch, dfs.TimeOf(at), dfs.TimeOf(at.Add(o.Keep)), o.Version)
+	}
 	if err == nil {
 		err = c.restoreAuthority(batch, o, dfs.TimeOf(at))
 	}
 	if err != nil {
 		return errors.Join(err, batch.Close())
 	}
-	p, err := replica.First(node, c.Term+restoreTerms)
+	p, err := replica.First(node, c.Term+(1+jumps)*restoreTerms)
 	if err != nil {
 		return errors.Join(err, batch.Close())
 	}
@@ -265,7 +270,8 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o R
 			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
 			report(fmt.Sprintf("%s: %v", addr, err))
 		}
-		for _, info := range list {
+		o.Restores = max(o.Restores, list.GetRestores())
+		for _, info := range list.GetBackups() {
 			all = append(all, copyAt{addr, info})
 		}
 	}
@@ -290,15 +296,29 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o R
 	return Checked{}, fmt.Errorf("no copy could be restored: %w", errors.Join(errs...))
 }
 
-func listCopies(ctx context.Context, pool *rpc.Pool, addr string) ([]*chunkpb.BackupInfo, error) {
+// CountRestores asks chunk servers for RestoreOptions.Restores. One that answers is enough.
+func CountRestores(ctx context.Context, pool *rpc.Pool, addrs []string) (restores uint32, err error) {
+	var errs []error
+	for _, addr := range addrs {
+		list, err := listCopies(ctx, pool, addr)
+		if restores = max(restores, list.GetRestores()); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+		}
+	}
+	if len(errs) == len(addrs) {
+		return 0, errors.Join(errs...)
+	}
+	return restores, nil
+}
+
+func listCopies(ctx context.Context, pool *rpc.Pool, addr string) (*chunkpb.BackupsReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, backupListTimeout)
 	defer cancel()
 	conn, err := pool.Conn(addr)
 	if err != nil {
 		return nil, err
 	}
-	r, err := chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{})
-	return r.GetBackups(), err
+	return chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{CountRestores: true})
 }
 
 func restoreCopy(ctx context.Context, pool *rpc.Pool, addr string, info *chunkpb.BackupInfo, o RestoreOptions) (Checked, error) {

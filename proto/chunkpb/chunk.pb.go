@@ -1762,6 +1762,7 @@ func (*PutBackupReply) Descriptor() ([]byte, []int) {
 
 type BackupsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	CountRestores bool                   `protobuf:"varint,1,opt,name=count_restores,json=countRestores,proto3" json:"count_restores,omitempty"` // the server looks at all its chunks for that
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1796,9 +1797,17 @@ func (*BackupsRequest) Descriptor() ([]byte, []int) {
 	return file_chunk_proto_rawDescGZIP(), []int{26}
 }
 
+func (x *BackupsRequest) GetCountRestores() bool {
+	if x != nil {
+		return x.CountRestores
+	}
+	return false
+}
+
 type BackupsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Backups       []*BackupInfo          `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
+	Restores      uint32                 `protobuf:"varint,2,opt,name=restores,proto3" json:"restores,omitempty"` // how often the numbers of the cluster have jumped, by the server's map and chunks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1838,6 +1847,13 @@ func (x *BackupsReply) GetBackups() []*BackupInfo {
 		return x.Backups
 	}
 	return nil
+}
+
+func (x *BackupsReply) GetRestores() uint32 {
+	if x != nil {
+		return x.Restores
+	}
+	return 0
 }
 
 type GetBackupRequest struct {
@@ -2306,10 +2322,12 @@ const file_chunk_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x10\n" +
 	"\x03crc\x18\x04 \x01(\rR\x03crc\x12\x12\n" +
 	"\x04last\x18\x05 \x01(\bR\x04last\"\x10\n" +
-	"\x0ePutBackupReply\"\x10\n" +
-	"\x0eBackupsRequest\"B\n" +
+	"\x0ePutBackupReply\"7\n" +
+	"\x0eBackupsRequest\x12%\n" +
+	"\x0ecount_restores\x18\x01 \x01(\bR\rcountRestores\"^\n" +
 	"\fBackupsReply\x122\n" +
-	"\abackups\x18\x01 \x03(\v2\x18.dfs.chunk.v1.BackupInfoR\abackups\"&\n" +
+	"\abackups\x18\x01 \x03(\v2\x18.dfs.chunk.v1.BackupInfoR\abackups\x12\x1a\n" +
+	"\brestores\x18\x02 \x01(\rR\brestores\"&\n" +
 	"\x10GetBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\" \n" +
 	"\n" +
