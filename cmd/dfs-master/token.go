@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,9 +35,10 @@ func printToken(cmd *cobra.Command, s *server.Server, logger *slog.Logger) {
 	}
 }
 
-// discarded reports whether a file is /dev/null.
+// discarded reports whether a file is /dev/null. A service with private devices has another node for it than systemd has
+// opened, so the numbers of the devices count.
 func discarded(f *os.File) bool {
 	own, err := f.Stat()
 	null, nullErr := os.Stat(os.DevNull)
-	return err == nil && nullErr == nil && os.SameFile(own, null)
+	return err == nil && nullErr == nil && own.Mode()&os.ModeCharDevice != 0 && own.Sys().(*syscall.Stat_t).Rdev == null.Sys().(*syscall.Stat_t).Rdev
 }
