@@ -34,11 +34,11 @@ func TestDoctorFindsAClockAPortAndVersions(t *testing.T) {
 }
 
 func TestBundleHasNoNamesAndNoToken(t *testing.T) {
-	log := `time=2026-01-01T00:00:00Z level=WARN msg="cannot \"read\"" path=2024 err="open /ann/a=1 b: no" session=00000000000000ab after=1.5s n=3 file=/ann
+	log := `time=2026-01-01T00:00:00Z level=WARN msg="cannot \"read\"" path=2024 err="open /ann/a=1 b: no" session=00000000000000ab after=1.5s n=3 server=chunk-1 file=/ann
 panic: /ann
 	meta/rename.go:12 +0x1
 `
-	want := `time=2026-01-01T00:00:00Z level=WARN msg="cannot \"read\"" path=... err=... session=00000000000000ab after=1.5s n=3 file=...
+	want := `time=2026-01-01T00:00:00Z level=WARN msg="cannot \"read\"" path=... err=... session=00000000000000ab after=1.5s n=3 server=chunk-1 file=...
 	meta/rename.go:12 +0x1
 `
 	if got := string(withoutNames([]byte(log))); got != want {

@@ -18,6 +18,20 @@ func TestOS(t *testing.T) {
 	disktest.Run(t, func(t *testing.T) (disk.FS, string) { return disk.OS(), t.TempDir() })
 }
 
+// TestKernelTellsWhatItHasEvicted fails where a filter of system calls forbids mincore. scripts/package-test runs it in the units.
+func TestKernelTellsWhatItHasEvicted(t *testing.T) {
+	f, err := disk.OS().Create(t.TempDir() + "/f")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteAt([]byte("x"), 0)
+	synced := f.Sync()
+	_, evicted := f.Evict()
+	if err := errors.Join(err, synced, evicted, f.Close()); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestMem(t *testing.T) {
 	disktest.Run(t, func(t *testing.T) (disk.FS, string) { return disk.NewMem(), "/" })
 }

@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -26,6 +27,46 @@ func byOptionAndByToken(t *testing.T, limit string, test func(t *testing.T, name
 	full := c.mount(t)
 	t.Run("option", func(t *testing.T) { test(t, limit+"-option", full, c.mount(t, limit)) })
 	t.Run("token", func(t *testing.T) { test(t, limit+"-token", full, c.mount(t, c.token(t, "--"+limit))) })
+}
+
+// TestMountOfOneFolderReachesNoOther runs by option and by token.
+func TestMountOfOneFolderReachesNoOther(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	c.says(t, 0, "", "auth", "require")
+	full := c.mount(t)
+	for way, limit := range map[string]func(t *testing.T, path string) string{
+		"option": func(_ *testing.T, path string) string { return "path=" + path },
+		"token":  func(t *testing.T, path string) string { return c.token(t, "--path", filepath.Join(full.dir, path)) },
+	} {
+		t.Run(way, func(t *testing.T) {
+			above, err := os.MkdirTemp(full.dir, "folder-")
+			must(t, err)
+			mkdir(t, filepath.Join(above, "own"))
+			must(t, errors.Join(writeSynced(filepath.Join(above, "own", "old"), []byte("own")), writeSynced(filepath.Join(above, "secret"), []byte("secret"))))
+			must(t, os.Symlink("../secret", filepath.Join(above, "own", "link")))
+			testFolder(t, above, c.mount(t, limit(t, "/"+filepath.Base(above)+"/own")))
+		})
+	}
+}
+
+// testFolder gets a folder on a full mount, and a mount of "own" in it.
+func testFolder(t *testing.T, above string, m *mount) {
+	must(t, writeSynced(filepath.Join(m.dir, "new"), []byte("own")))
+	for _, name := range []string{filepath.Join(m.dir, "old"), filepath.Join(above, "own", "new")} {
+		if got, err := os.ReadFile(name); err != nil || string(got) != "own" {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
+	}
+	for _, name := range []string{"secret", "../secret", "link", filepath.Base(above) + "/secret"} {
+		if got, err := os.ReadFile(m.dir + "/" + name); !errors.Is(err, unix.ENOENT) {
+			t.Errorf("%s leads outside: %q, %v", name, got, err)
+		}
+	}
+	must(t, exec.Command("mv", filepath.Join(above, "own", "old"), above).Run())
+	if list, err := os.ReadDir(m.dir); err != nil || len(list) != 2 || list[0].Name() != "link" || list[1].Name() != "new" {
+		t.Errorf("the mount lists %v, %v", list, err)
+	}
 }
 
 // TestReadOnlyMountIsRefusedByTheMasters removes the kernel's refusal, so that the masters must refuse.

@@ -1,0 +1,58 @@
+package page
+
+import (
+	"context"
+	"html/template"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"dfs/internal/virtualtime"
+	"dfs/proto/adminpb"
+)
+
+func render(t *testing.T, o *overview) string {
+	t.Helper()
+	var b strings.Builder
+	ok(t, template.Must(template.New("").Funcs(functions).Parse(source)).ExecuteTemplate(&b, "overview", o))
+	return b.String()
+}
+
+type slowLeader struct{ adminpb.AdminClient }
+
+func (slowLeader) Status(ctx context.Context, _ *adminpb.StatusRequest, _ ...grpc.CallOption) (*adminpb.StatusReply, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestPageSaysThatTheLeaderIsSlow(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		s := &Server{cfg: Config{
+			Now: time.Now, Leader: func() (adminpb.AdminClient, error) { return slowLeader{}, nil },
+			Leaderless: func() *adminpb.StatusReply { return &adminpb.StatusReply{Health: "unknown"} },
+		}}
+		if text := render(t, s.overview(t.Context())); !strings.Contains(text, "has not answered in time for: status") || strings.Contains(text, "critical") {
+			t.Errorf("the page is\n%s", text)
+		}
+	})
+}
+
+func TestJobsShowOnlyFiguresThatAreKnown(t *testing.T) {
+	for _, x := range []struct {
+		job        *adminpb.Job
+		left, ends string
+	}{
+		{&adminpb.Job{State: "waits", Unit: "bytes"}, "", ""},
+		{&adminpb.Job{State: "done", Unit: "files"}, "", ""},
+		{&adminpb.Job{State: "runs", Unit: "files", Left: 1200}, "1,200 files", "unknown"},
+		{&adminpb.Job{State: "runs", Unit: "bytes", Left: 2048, PerSecond: 1000}, "2.0 KiB", "3s"},
+	} {
+		text := render(t, &overview{StatusReply: &adminpb.StatusReply{Quorum: true}, Jobs: []*adminpb.Job{x.job}})
+		if want := "<td>" + x.job.State + `<td class="n">` + x.left + `<td class="n">` + x.ends + "<td>"; !strings.Contains(text, want) {
+			_, jobs, _ := strings.Cut(text, "What it does")
+			t.Errorf("want %s in %.200s", want, jobs)
+		}
+	}
+}
