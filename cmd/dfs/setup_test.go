@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -62,6 +63,18 @@ func TestFolderThatKeepsTheServerDownIsTakenBack(t *testing.T) {
 	}
 	if now, err := machine.ReadVariables(service.Settings); err != nil || now["DFS_DIR"] != dirs[0] || !service.Runs(ctx) {
 		t.Errorf("the server has %v, %v; runs: %v", now, err, service.Runs(ctx))
+	}
+}
+
+func TestChunkServerWithoutALeaderIsRestarted(t *testing.T) {
+	for _, alive := range []bool{true, false} {
+		service := fakeMachine(t, "old")
+		status := func(context.Context) (statusView, error) {
+			return statusView{Servers: []serverView{{Name: "other"}, {Name: "own", Alive: alive}}}, nil
+		}
+		if err := reviveUnheard(t.Context(), service, "own", status, 0, io.Discard); err != nil || service.Runs(t.Context()) == alive {
+			t.Errorf("alive: %v; restarted: %v, %v", alive, service.Runs(t.Context()), err)
+		}
 	}
 }
 

@@ -101,7 +101,7 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 	for _, service := range services {
 		settings, err := machine.ReadVariables(service.Settings)
 		if err == nil {
-			_, err = machine.Systemctl(ctx, "disable", "--now", service.Unit)
+			_, err = machine.Systemctl(ctx, "disable", "--now", "--no-reload", service.Unit)
 		}
 		if err == nil {
 			err = os.Rename(service.Settings, service.Settings+".left")
@@ -111,7 +111,10 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "%s has stopped; empty %s before this machine joins again\n", service.Unit, strings.Join(settings.Folders(), " and "))
 	}
-	if _, err = machine.Systemctl(ctx, "daemon-reload"); err != nil || !l.mounts {
+	if len(points) > 0 { // a reload waits for each mount that has lost its masters
+		_, err = machine.Systemctl(ctx, "daemon-reload")
+	}
+	if err != nil || !l.mounts {
 		return err
 	}
 	return nameCertificates(cmd.OutOrStdout())

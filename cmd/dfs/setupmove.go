@@ -22,6 +22,7 @@ import (
 	"dfs/internal/enroll"
 	"dfs/internal/input"
 	"dfs/internal/machine"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/rpc"
 )
@@ -31,7 +32,8 @@ func newSetupAddresses(g *global) *cobra.Command {
 		Use:   "addresses MASTERS",
 		Short: "Tell this machine the new addresses of the masters",
 		Long: `Writes the list to /etc/dfs and /etc/fstab. Run it on each machine after a master was
-added, replaced or moved. A master whose own address has changed restarts at once.`,
+added, replaced or moved. A master whose own address has changed restarts at once.
+So does a chunk server that has not found the leader.`,
 		Example: "  dfs setup addresses 10.0.0.1,10.0.0.2,10.0.0.4",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -55,7 +57,7 @@ added, replaced or moved. A master whose own address has changed restarts at onc
 					return err
 				}
 			}
-			if err := noteMasters(ctx, masters, true); err != nil {
+			if err := g.followMasters(ctx, masters, cmd.OutOrStdout()); err != nil {
 				return err
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "this machine looks for the masters at %s\n", mastersText(nil, masters))
@@ -63,6 +65,59 @@ added, replaced or moved. A master whose own address has changed restarts at onc
 			return nil
 		},
 	}
+}
+
+// followMasters notes the addresses of the masters, and helps the programs that could not learn them from the cluster.
+func (g *global) followMasters(ctx context.Context, masters []string, out io.Writer) error {
+	known := isNoted(masters)
+	if err := noteMasters(ctx, masters, true); err != nil {
+		return err
+	}
+	if mounts, _ := machine.Mounts(machine.Table); !known && slices.ContainsFunc(mounts, ofThisCluster) { // noteMasters has read the table
+		fmt.Fprintln(out, "all addresses are new: if a mount waits for the old ones, mount it again with 'systemctl restart FOLDER'")
+	}
+	if !machine.Chunk.Runs(ctx) {
+		return nil
+	}
+	settings, err := machine.ReadVariables(machine.Chunk.Settings)
+	if err != nil {
+		return err
+	}
+	asker := *g
+	asker.masters = mastersText(nil, masters)
+	daemon, err := asker.asDaemon(machine.Chunk, settings)
+	if err != nil {
+		return err
+	}
+	return reviveUnheard(ctx, machine.Chunk, settings["DFS_NAME"], daemon.fetchStatus, unheardWait, out)
+}
+
+// unheardWait is how long a chunk server may take to find a new leader by itself.
+const unheardWait = 10 * time.Second
+
+// reviveUnheard restarts a chunk server that the leader hears nothing from. The cluster does without it, so it needs no turn.
+func reviveUnheard(ctx context.Context, service machine.Service, name string, status func(context.Context) (statusView, error), patience time.Duration, out io.Writer) error {
+	for deadline := time.Now().Add(patience); ; {
+		st, err := status(ctx)
+		if err != nil {
+			fmt.Fprintf(out, "no leader answers now: if 'dfs status' later misses %s, run 'dfs setup addresses' here\n", cli.Printable(name))
+			return ctx.Err()
+		}
+		if !slices.ContainsFunc(st.Servers, func(s serverView) bool { return s.Name == name && !s.Alive }) {
+			return nil
+		}
+		if !time.Now().Before(deadline) || !wait.For(ctx, time.Second) {
+			break
+		}
+	}
+	if err := cmp.Or(ctx.Err(), checkSettings(ctx, service)); err != nil {
+		return err
+	}
+	if err := service.Revive(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "%s had not found the leader, and has restarted\n", service.Unit)
+	return nil
 }
 
 // warnOfSilent names the addresses at which nothing listens. That is no error: a master may get its address later.
@@ -97,8 +152,10 @@ func noteMasters(ctx context.Context, masters []string, same bool) error {
 			return err
 		}
 	}
+	changed := false
 	err := machine.ChangeMounts(machine.Table, func(m machine.Mount) string {
 		if same && ofThisCluster(m) {
+			changed = changed || m.Masters != list
 			return list
 		}
 		return m.Masters
@@ -106,7 +163,7 @@ func noteMasters(ctx context.Context, masters []string, same bool) error {
 	if err == nil {
 		err = machine.Replace(filepath.Join(enroll.Dirs()[0], machine.MastersFile), list+"\n", 0o644)
 	}
-	if err == nil {
+	if err == nil && changed { // systemd reads the other files at each start
 		_, err = machine.Systemctl(ctx, "daemon-reload")
 	}
 	return err
@@ -236,7 +293,7 @@ Then run 'dfs setup join' on the other masters, with a token for the role master
 		if err := s.startMaster(ctx); err != nil {
 			return err
 		}
-		return noteMasters(ctx, s.masters, true)
+		return g.followMasters(ctx, s.masters, s.out)
 	}
 	return cmd
 }

@@ -66,7 +66,7 @@ var Codes = []Code{
 	},
 	{
 		Name: "SERVER_DOWN", Severity: Warning, AlertAfter: 3 * time.Minute, StopsRestarts: true,
-		Meaning: "A chunk server does not answer. Programs use the other copies of its data.",
+		Meaning: "A chunk server does not answer, or does not find the leader. Programs use the other copies of its data.",
 		Next:    "start dfs-chunk there again with its own folders",
 	},
 	{

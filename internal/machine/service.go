@@ -43,11 +43,19 @@ func (s Service) Below(root string) Service {
 // joinTimeout is how long a daemon may take to join its cluster.
 const joinTimeout = 90 * time.Second
 
+// reloadUsual is how long a reload of systemd takes without a word.
+const reloadUsual = 5 * time.Second
+
 // Systemctl runs systemctl, and returns its output.
 func Systemctl(ctx context.Context, args ...string) (string, error) {
 	program, err := exec.LookPath("systemctl")
 	if err != nil {
 		program = "/bin/systemctl" // mount(8) gives its helpers no PATH
+	}
+	if args[0] == "daemon-reload" || args[0] == "enable" { // systemd then looks at each mount point of /etc/fstab
+		defer time.AfterFunc(reloadUsual, func() {
+			fmt.Fprintln(os.Stderr, "systemd reloads its units; beside a mount of dfs without masters that takes up to 90 s")
+		}).Stop()
 	}
 	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
 	text := strings.TrimSpace(string(out))
@@ -123,7 +131,9 @@ func (s Service) Start(ctx context.Context, first Variables) (err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), joinTimeout)
 	defer cancel()
 	if err == nil {
-		_, err = Systemctl(ctx, "enable", s.Unit)
+		if state, _ := Systemctl(ctx, "is-enabled", s.Unit); state != "enabled" { // it fails for other states
+			_, err = Systemctl(ctx, "enable", s.Unit)
+		}
 		return err
 	}
 	log := s.lastWords(ctx, since)

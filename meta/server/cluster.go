@@ -130,6 +130,9 @@ func (s *Server) ReportChunks(ctx context.Context, req *metapb.ReportChunksReque
 	if err := s.fromServer(ctx, req.Server); err != nil {
 		return nil, err
 	}
+	if l := s.leading.Load(); l != nil {
+		l.silent.heard(dfs.NodeID(req.Server))
+	}
 	chunks := make([]dfs.ChunkID, len(req.Chunks))
 	for i, c := range req.Chunks {
 		chunks[i] = dfs.ChunkID(c)

@@ -135,6 +135,9 @@ func (l *leadership) lookAtServers(complete bool) error {
 	if err := l.s.node.Read(l.ctx, func(v meta.View) (err error) { m, err = v.Map(); return err }); err != nil {
 		return err
 	}
+	if l.s.gossipNode() != nil {
+		l.silent.look(m, alive, time.Now())
+	}
 	states := l.observe(m, alive, complete)
 	if l.ctx.Err() != nil {
 		return l.ctx.Err()

@@ -46,6 +46,7 @@ type leadership struct {
 	room      yielding
 	quotas    quotas
 	restarts  restarts
+	silent    silent
 	watchers  watchers
 
 	mu       sync.Mutex

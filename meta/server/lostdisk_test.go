@@ -3,7 +3,9 @@ package server
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"dfs"
 	"dfs/proto/adminpb"
 )
 
@@ -13,5 +15,21 @@ func TestLostChunksNameADiskWhenNoServerIsDown(t *testing.T) {
 		if d.repair(); len(d.Reasons) != 2 || !strings.Contains(d.Reasons[0].Next, want) || !strings.Contains(d.Reasons[1].Next, want) {
 			t.Errorf("got %v, want %q", d.Reasons, want)
 		}
+	}
+}
+
+func TestServerThatHasNotFoundTheLeaderIsDown(t *testing.T) {
+	l, s := &leadership{}, &Server{}
+	s.leading.Store(l)
+	m, d := &dfs.ClusterMap{}, diagnosis{&adminpb.StatusReply{}, s}
+	for i, name := range []string{"gossips", "reports", "silent", "new"} {
+		m.Servers = append(m.Servers, dfs.Server{ID: dfs.NodeID(i + 1), State: dfs.ServerUp})
+		d.Servers = append(d.Servers, &adminpb.Server{Id: uint64(i + 1), Name: name, State: dfs.ServerUp.String()})
+	}
+	l.silent.look(&dfs.ClusterMap{Servers: m.Servers[:3]}, nil, time.Now().Add(-2*silentMost))
+	l.silent.heard(2)
+	l.silent.look(m, map[dfs.NodeID]bool{1: true}, time.Now())
+	if d.servers(); len(d.Reasons) != 1 || d.Reasons[0].Code != "SERVER_DOWN" || !strings.Contains(d.Reasons[0].Message, "server silent") {
+		t.Errorf("got %v", d.Reasons)
 	}
 }
