@@ -15,7 +15,7 @@ const roomAsked = 64 << 20
 
 // Fallocate is fallocate(2) with the modes dfs.FallocKeepSize, dfs.FallocPunchHole and
 // dfs.FallocZeroRange. It reserves no room: a later write can fail with ENOSPC. It fails itself if
-// there is no room at all.
+// there is no room at all, and with EDQUOT if a quota has none.
 func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 	if f.flags&flagAccess == flagRead {
 		return dfs.EBADF
@@ -24,6 +24,11 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 		return dfs.EINVAL
 	}
 	in := f.in
+	if mode&dfs.FallocPunchHole == 0 && in.fs.Rules()&dfs.RuleQuotas != 0 && off <= dfs.FileMax-n {
+		if err := in.fitsQuotas(ctx, span{off, off + n}); err != nil {
+			return err
+		}
+	}
 	if mode&(dfs.FallocPunchHole|dfs.FallocZeroRange) == 0 && n >= roomAsked {
 		st, err := in.fs.StatFS(ctx)
 		if err != nil {
@@ -65,6 +70,33 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 		}
 	}
 }
+
+// fitsQuotas fails with EDQUOT if the holes of a span could not be filled now.
+func (in *inode) fitsQuotas(ctx context.Context, s span) error {
+	in.mu.Lock()
+	holes, unknown := in.holesLocked(s)
+	need, account := lengthOf(holes), in.attr.Account()
+	if unknown >= 0 {
+		need -= int64(in.attr.Alloc) // so that it refuses nothing that fits
+	}
+	in.mu.Unlock()
+	l := in.fs.leases
+	l.mu.Lock()
+	h := l.grants.of[account]
+	fits := need <= 0 || h != nil && h.left.Bytes >= need
+	l.mu.Unlock()
+	if fits {
+		return nil
+	}
+	got, err := in.fs.askGrant(ctx, account, dfs.Use{Bytes: min(need, askedMax)})
+	if err == nil && !got.all {
+		err = dfs.EDQUOT
+	}
+	return err
+}
+
+// askedMax is the most bytes that the leader grants at once.
+const askedMax = 1 << 40
 
 // changed caches the attributes after the leader has changed bytes of a file.
 func (in *inode) changed(reply *metapb.MutationReply) {

@@ -19,6 +19,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/text"
+	"dfs/meta"
 	"dfs/proto/adminpb"
 )
 
@@ -241,6 +242,9 @@ one when nothing has changed. When space is short, the oldest go at any age.`,
 					set["snapshot-every"] = "0s"
 				}
 			}
+			if err := g.checkSchedule(cmd, set); err != nil {
+				return err
+			}
 			if err := g.setAll(cmd.Context(), set); err != nil {
 				return err
 			}
@@ -253,13 +257,48 @@ one when nothing has changed. When space is short, the oldest go at any age.`,
 	return cmd
 }
 
-// setAll changes settings, if all values are valid.
-func (g *global) setAll(ctx context.Context, set map[string]string) error {
+// checkSchedule refuses invalid values, and times to keep for which there cannot be enough snapshots. A new interval alone
+// gets a warning.
+func (g *global) checkSchedule(cmd *cobra.Command, set map[string]string) error {
+	spans := map[string]time.Duration{}
 	for name, value := range set {
-		if _, err := dfs.FindSetting(name).Parse(value); err != nil {
+		n, err := dfs.FindSetting(name).Parse(value)
+		if spans[name] = time.Duration(n); err != nil {
 			return cli.Usagef("%w", err)
 		}
 	}
+	if len(set) == 0 {
+		return nil
+	}
+	config, err := g.fetchConfig(cmd.Context(), "")
+	if err != nil {
+		return err
+	}
+	for _, s := range config.Settings {
+		if _, given := set[s.Name]; !given {
+			spans[s.Name], _ = input.Duration(s.Value) // other settings are no durations
+		}
+	}
+	every, covered, needed := spans["snapshot-every"], time.Duration(0), 0
+	for i, name := range []string{"all", "hourly", "daily"} {
+		if keep := spans["snapshot-keep-"+name]; every > 0 && keep > covered {
+			needed += int((keep - covered) / max(every, []time.Duration{time.Second, time.Hour, 24 * time.Hour}[i]))
+			covered = keep
+		}
+	}
+	if needed <= meta.SnapshotsMax {
+		return nil
+	}
+	problem := fmt.Sprintf("this schedule needs %d snapshots, and there can be %d", needed, meta.SnapshotsMax)
+	if _, given := set["snapshot-every"]; len(set) > 1 || !given {
+		return cli.Usagef("%s: create them less often, or keep them for less time", problem)
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s: old ones go earlier than it says\n", problem)
+	return nil
+}
+
+// setAll changes settings.
+func (g *global) setAll(ctx context.Context, set map[string]string) error {
 	return g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 		for name, value := range set {
 			if _, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: value}); err != nil {

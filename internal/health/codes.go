@@ -141,8 +141,13 @@ var Codes = []Code{
 	},
 	{
 		Name: "HISTORY_SHORTENED", Severity: Note, AlertAfter: 3 * time.Minute,
-		Meaning: "A chunk server has less than a sixteenth of its space free, or the masters' disks are full. The leader has freed scheduled snapshots and trash early, and creates no snapshots meanwhile. Lost files may not come back.",
+		Meaning: "A chunk server has less than a sixteenth of its space free, or the masters' disks are full. The leader frees scheduled snapshots and trash early where that helps, and creates no snapshots meanwhile. Lost files may not come back.",
 		Next:    "delete files, remove snapshots that users have made, or add servers or disks",
+	},
+	{
+		Name: "SNAPSHOT_OLD", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "Files have changed, and the schedule has missed three snapshots or more in a row. Space may be short. What programs have written since the newest snapshot cannot come back.",
+		Next:    "free some space if it is short; else read the leader's log",
 	},
 	{
 		Name: "BACKUP_OLD", Severity: Warning, AlertAfter: 3 * time.Minute,

@@ -211,14 +211,16 @@ func showQuotas(out *metapb.StatFSReply, quotas []*meta.Quota) {
 type keepingMetrics struct{ s *Server }
 
 var (
-	snapshotsMetric = prometheus.NewDesc("dfs_master_snapshots", "Snapshots; only the leader has this.", nil, nil)
-	quotaUsedMetric = prometheus.NewDesc("dfs_master_quota_used", "Use of a quota; only the leader has this.", []string{"kind", "id", "unit"}, nil)
-	quotasMetric    = prometheus.NewDesc("dfs_master_quotas", "Quotas, also those without series of their own; only the leader has this.", nil, nil)
-	quotaMaxMetric  = prometheus.NewDesc("dfs_master_quota_limit", "Limit of a quota, or 0; only the leader has this.", []string{"kind", "id", "unit"}, nil)
+	snapshotsMetric   = prometheus.NewDesc("dfs_master_snapshots", "Snapshots; only the leader has this.", nil, nil)
+	snapshotAgeMetric = prometheus.NewDesc("dfs_master_snapshot_age_seconds", "Age of the newest snapshot; only the leader has this.", nil, nil)
+	quotaUsedMetric   = prometheus.NewDesc("dfs_master_quota_used", "Use of a quota; only the leader has this.", []string{"kind", "id", "unit"}, nil)
+	quotasMetric      = prometheus.NewDesc("dfs_master_quotas", "Quotas, also those without series of their own; only the leader has this.", nil, nil)
+	quotaMaxMetric    = prometheus.NewDesc("dfs_master_quota_limit", "Limit of a quota, or 0; only the leader has this.", []string{"kind", "id", "unit"}, nil)
 )
 
 func (keepingMetrics) Describe(out chan<- *prometheus.Desc) {
 	out <- snapshotsMetric
+	out <- snapshotAgeMetric
 	out <- quotaUsedMetric
 	out <- quotaMaxMetric
 	out <- quotasMetric
@@ -236,6 +238,9 @@ func (m keepingMetrics) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	out <- prometheus.MustNewConstMetric(snapshotsMetric, prometheus.GaugeValue, float64(len(snapshots)))
+	if n := len(snapshots); n > 0 {
+		out <- prometheus.MustNewConstMetric(snapshotAgeMetric, prometheus.GaugeValue, m.s.cfg.Now().Sub(snapshots[n-1].Time.Time()).Seconds())
+	}
 	out <- prometheus.MustNewConstMetric(quotasMetric, prometheus.GaugeValue, float64(len(quotas)))
 	for _, q := range fullest(quotas, quotasExported) {
 		for desc, use := range map[*prometheus.Desc]dfs.Use{quotaUsedMetric: q.Used, quotaMaxMetric: q.Max} {

@@ -38,6 +38,9 @@ func TestMetricsShowSnapshotsAndQuotas(t *testing.T) {
 			got[name] = m.GetGauge().GetValue()
 		}
 	}
+	if age, there := got["dfs_master_snapshot_age_seconds"]; !there || age < 0 || age > 600 {
+		t.Errorf("the age of the snapshot: %v (listed: %v)", age, there)
+	}
 	for name, want := range map[string]float64{
 		"dfs_master_snapshots":                  1,
 		"dfs_master_quota_limit 1 folder bytes": 5000,

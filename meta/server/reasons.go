@@ -113,6 +113,9 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 	if l := d.s.leading.Load(); l != nil && l.room.yieldedWithin(yieldShown) {
 		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short: scheduled snapshots and trash go early, and the schedule pauses")
 	}
+	if l := d.s.leading.Load(); l != nil && l.snapshots.missed.Load() >= scheduleMissed {
+		d.say("SNAPSHOT_OLD", note, "free some space if it is short; else read the leader's log", "the schedule has missed its last %d snapshots", l.snapshots.missed.Load())
+	}
 }
 
 // groups looks for placement groups with too few servers.

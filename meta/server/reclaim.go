@@ -138,16 +138,7 @@ func (l *leadership) reclaimWorth() (bool, error) {
 
 // shortOfSpace reports whether a chunk server has little free space.
 func (l *leadership) shortOfSpace() bool {
-	g := l.s.gossipNode()
-	if g == nil {
-		return false
-	}
-	for _, m := range g.Members() {
-		if m.Alive && m.Total > 0 && m.Free < m.Total/reclaimShort {
-			return true
-		}
-	}
-	return false
+	return len(shortServers(l.s.gossipNode())) > 0
 }
 
 // dying is a chunk with many dead bytes.

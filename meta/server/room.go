@@ -27,6 +27,7 @@ const (
 type yielding struct {
 	kick                    wait.Kick
 	asked, yielded, hurried atomic.Int64
+	relief                  relief
 }
 
 func within(at *atomic.Int64, d time.Duration) bool {
@@ -62,7 +63,9 @@ func (l *leadership) yieldSpace() {
 			more, err = l.yieldOnce()
 			l.log("cannot free old snapshots and trash", err)
 		}
-		if l.room.hurries() && l.spaceIsShort() {
+		if !l.spaceIsShort() {
+			l.room.relief.useless.Store(false)
+		} else if l.room.hurries() {
 			l.reclaims.kick.Wake() // mounts seal their chunks when the servers are full
 		}
 	}
@@ -81,7 +84,7 @@ func (l *leadership) oldest() (snapshot uint64, trash []dfs.Ino, err error) {
 	return snapshot, trash, err
 }
 
-// yieldOnce frees the oldest history, unless enough space is on its way. It reports whether it has freed some.
+// yieldOnce frees the oldest history, unless that would not help, or enough space is on its way. It reports whether it has freed some.
 func (l *leadership) yieldOnce() (freed bool, err error) {
 	snapshot, trash, err := l.oldest()
 	if err != nil || snapshot == 0 && len(trash) == 0 {
@@ -93,6 +96,11 @@ func (l *leadership) yieldOnce() (freed bool, err error) {
 	st := l.chunks.repairState()
 	if total, _ := l.s.capacity(); !l.s.space.full.Load() && st.deadRaw > total/yieldEnough {
 		return false, l.hurry()
+	}
+	if !l.s.space.full.Load() {
+		if err := l.room.relief.look(l.s.node.Frozen, l.s.mapNow()); err != nil || !l.room.relief.helps(shortServers(l.s.gossipNode()), within(&l.room.asked, roomAsked)) {
+			return false, err
+		}
 	}
 	if snapshot != 0 {
 		err = l.removeSnapshot(l.ctx, snapshot)
@@ -126,7 +134,7 @@ func (s *Server) MakeRoom(context.Context, *metapb.MakeRoomRequest) (*metapb.Mak
 		l.room.asked.Store(time.Now().UnixNano())
 		l.room.kick.Wake()
 	}
-	return &metapb.MakeRoomReply{Coming: left || l.room.hurries()}, s.failure(err)
+	return &metapb.MakeRoomReply{Coming: left && !l.room.relief.useless.Load() || l.room.hurries()}, s.failure(err)
 }
 
 // FreeSpace removes scheduled snapshots and empties the trash. It returns when their rows are free.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -14,6 +15,12 @@ import (
 const (
 	scheduleLook = time.Second      // between looks at the clock
 	thinEvery    = 20 * time.Second // between removals, unless snapshots come more often
+)
+
+// Bounds of the schedule.
+const (
+	scheduleSpare  = 10 // places that it keeps free, because a removal may have to wait
+	scheduleMissed = 3  // snapshots in a row, from which on the status says so
 )
 
 // schedule says which snapshots the leader creates and keeps.
@@ -44,6 +51,16 @@ func (s schedule) name(now time.Time) string {
 // for it. A snapshot ages from the time of the next one, because it shows the files as they were until then. So after
 // idle months the first change does not take the last good state away.
 func (s schedule) expired(list []meta.Snapshot, now time.Time) uint64 {
+	// A schedule that keeps more than there can be loses old snapshots, so that it never stops.
+	for _, shorter := range []schedule{s, {hourly: s.hourly, daily: s.daily}, {daily: s.daily}, {all: math.MinInt64, hourly: math.MinInt64, daily: math.MinInt64}} {
+		if number := shorter.firstExpired(list, now); number != 0 || len(list) < meta.SnapshotsMax-scheduleSpare {
+			return number
+		}
+	}
+	return 0
+}
+
+func (s schedule) firstExpired(list []meta.Snapshot, now time.Time) uint64 {
 	for i := 0; i+1 < len(list); i++ {
 		this, next := list[i].Time.Time(), list[i+1].Time.Time()
 		last := func(span time.Duration) bool { // the snapshot at the full hour ends that hour
@@ -72,6 +89,8 @@ func (l *leadership) followSchedule() {
 		s, now := scheduleOf(l.s.mapNow()), l.s.cfg.Now()
 		if s.every > 0 && !now.Truncate(s.every).Equal(looked.Truncate(s.every)) {
 			l.log("cannot create a scheduled snapshot", l.createScheduled(s.name(now)))
+		} else if s.every == 0 {
+			l.snapshots.missed.Store(0)
 		}
 		looked = now
 		if l.rules()&dfs.RuleSnapshots != 0 && (time.Since(thinned) >= thinEvery || s.every > 0 && time.Since(thinned) >= s.every/2) {
@@ -85,6 +104,7 @@ func (l *leadership) createScheduled(name string) error {
 	if l.snapshots.current.Load() {
 		return nil
 	}
+	l.snapshots.missed.Add(1)
 	if l.spaceIsShort() {
 		l.room.noteYield()
 		return nil
@@ -94,7 +114,10 @@ func (l *leadership) createScheduled(name string) error {
 	}
 	_, err := l.createSnapshot(l.ctx, &meta.PutSnapshot{Name: name})
 	if errors.Is(err, dfs.EEXIST) { // of the last leader, or the clock was set back
-		return nil
+		err = nil
+	}
+	if err == nil {
+		l.snapshots.missed.Store(0)
 	}
 	return err
 }

@@ -43,3 +43,19 @@ func TestLastStateOutlivesIdleMonths(t *testing.T) {
 		t.Errorf("left: %v", left)
 	}
 }
+
+func TestScheduleThatKeepsTooManyGoesOn(t *testing.T) {
+	s, begin := schedule{time.Minute, 7 * 24 * time.Hour, 7 * 24 * time.Hour, 30 * 24 * time.Hour}, time.Unix(1_800_000_000, 0)
+	var list []meta.Snapshot
+	for i := range uint64(meta.SnapshotsMax + 200) {
+		now := begin.Add(time.Duration(i) * time.Minute)
+		list = append(list, meta.Snapshot{Number: i + 1, Time: dfs.TimeOf(now)})
+		if i >= meta.SnapshotsMax-100 {
+			gone := s.expired(list, now)
+			list = slices.DeleteFunc(list, func(x meta.Snapshot) bool { return x.Number == gone })
+		}
+	}
+	if len(list) >= meta.SnapshotsMax || len(list) < meta.SnapshotsMax-2*scheduleSpare || list[0].Number > 61 {
+		t.Errorf("%d snapshots, the oldest is %d", len(list), list[0].Number)
+	}
+}

@@ -32,6 +32,7 @@ const (
 // snapshots is what the leader knows of snapshots beside the state.
 type snapshots struct {
 	current   atomic.Bool  // nothing has changed since the last scheduled one
+	missed    atomic.Int32 // scheduled ones that were due since the last, and were not created
 	restoring atomic.Int32 // restores under way: the schedule removes no snapshot meanwhile
 	sweep     wait.Kick    // there may be old rows to free
 

@@ -231,3 +231,16 @@ func TestQuotasAndOlderMountsExcludeEachOther(t *testing.T) {
 		}
 	})
 }
+
+func TestFallocateBeyondAQuotaFails(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		c.setQuota(adminpb.Quota_FOLDER, uint64(dfs.RootIno), dfs.Use{Bytes: 10_000})
+		f := a.file(dfs.RootIno, "f")
+		a.syncs(f, content(1, 6000), 0)
+		a.want("one byte too many", f.Fallocate(t.Context(), 0, 0, 10_001), dfs.EDQUOT)
+		a.ok("all that fits", f.Fallocate(t.Context(), 0, 0, 10_000))
+		a.ok("a hole", f.Fallocate(t.Context(), dfs.FallocPunchHole|dfs.FallocKeepSize, 6000, 1<<30))
+		user{t, "B", c.Client()}.writeFile("/other", content(2, 4000))
+	})
+}

@@ -279,6 +279,38 @@ func TestScheduleAndTrashCauseNoENOSPC(t *testing.T) {
 	})
 }
 
+func TestHistoryStaysWhereItsEndWouldNotHelp(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "writer", c.Client()}
+		c.setTrash(dfs.RootIno, time.Hour)
+		c.setSetting("snapshot-every", "1s")
+		for i := range uint64(4) {
+			u.writeFile("/next", content(i, 5000))
+			u.rename(dfs.RootIno, "next", dfs.RootIno, "f", 0)
+			time.Sleep(2 * time.Second)
+		}
+		before, s := len(c.snapshots()), c.chunks[0]
+		total, free, err := s.fs.Usage(s.dir)
+		c.ok(err)
+		s.fs.(*disk.Mem).SetCapacity(total - free + 1<<30 + 1<<20) // as if another program had filled the disk
+		time.Sleep(20 * time.Second)
+		u.mkdir(dfs.RootIno, "changed")
+		time.Sleep(20 * time.Second)
+		is(u, "snapshots", len(c.snapshots()), before)
+		u.reads("/.dfs-trash/f", content(2, 5000))
+		status := func() string {
+			st, err := c.Status()
+			c.ok(err)
+			return reasons(st)
+		}
+		u.mentions(status(), "SNAPSHOT_OLD")
+		s.fs.(*disk.Mem).SetCapacity(total)
+		if time.Sleep(30 * time.Second); strings.Contains(status(), "SNAPSHOT_OLD") {
+			t.Errorf("with space again: %s", status())
+		}
+	})
+}
+
 // A program that encrypts all files has the rights of root on a mount.
 func TestMountCannotRemoveASnapshot(t *testing.T) {
 	t.Parallel()

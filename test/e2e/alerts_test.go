@@ -25,7 +25,7 @@ var firedBy = map[string][]string{
 	"TestPrometheusFiresAlertsAndFillsTheBoards": {"QUOTA_NEAR", "OPEN_TO_ALL", "SERVER_DOWN", "MASTER_DOWN", "PG_DEGRADED", "REPAIRING", "PG_UNWRITABLE", "CHUNKS_UNREADABLE", "NO_LEADER"},
 	"TestAlertsOfAClusterThatIsHalfSetUp":        {"MASTER_FEW", "NO_CHUNK_SERVERS", "POLICY_UNSATISFIED", "OLD_AUTHORITY", "BACKUP_OLD"},
 	"TestAlertsOfAnAdminsWork":                   {"SERVER_MAINTENANCE", "SERVER_DRAINING", "SERVER_DRAINED", "WAITING_FOR_CLIENTS"},
-	"TestAlertsOfFullDisks":                      {"DfsSpaceLow", "SERVER_FULL", "HISTORY_SHORTENED", "MASTER_FULL"},
+	"TestAlertsOfFullDisks":                      {"DfsSpaceLow", "SERVER_FULL", "HISTORY_SHORTENED", "SNAPSHOT_OLD", "MASTER_FULL"},
 	"TestAlertsOfFailingDisks":                   {"DfsBadReads", "SERVER_SLOW", "DISK_HUNG", "DISK_UNREADABLE"},
 }
 
@@ -117,7 +117,10 @@ func TestAlertsOfFullDisks(t *testing.T) {
 	fillUpTo(t, chunkDirs[2], 40<<20)
 	p.await(t, `ALERTS{alertstate="firing", alertname="DfsSpaceLow"}`, "server", "chunk-3")
 	fillUpTo(t, chunkDirs[2], 8<<20)
-	p.fires(t, "SERVER_FULL", "HISTORY_SHORTENED")
+	p.fires(t, "SERVER_FULL")
+	mkdir(t, m.dir+"/changed")
+	c.says(t, 0, "", "config", "set", "snapshot-every=1s")
+	p.fires(t, "HISTORY_SHORTENED", "SNAPSHOT_OLD")
 	fillUpTo(t, masterDirs[2], 4<<20)
 	p.fires(t, "MASTER_FULL")
 }

@@ -124,6 +124,7 @@ func TestCommandsTakeThePathOfThen(t *testing.T) {
 		"rm x; mkdir x; touch x/y; dfs snapshot restore x --at s --yes; grep -q file x",
 		`echo new >app/k; mv app/k app/key; rm -r app; mkdir app; dfs purge app/key --yes; test "$(ls .dfs-trash/app)" = work
 		dfs trash restore app/work; grep -q w app/work/f`,
+		"dfs snapshot schedule 1m --keep-all 7d 2>&1 | grep 'needs 10103 snapshots'; dfs snapshot schedule | grep 'for 1 day'",
 		// A listed time names its snapshot in any zone.
 		`at=$(TZ=Asia/Tokyo dfs snapshot list | awk '$1 == "s" {print $2 "T" $3}'); test -d .dfs-snapshots/@$at/; dfs snapshot diff . --since $at >/dev/null
 		test ! -e .dfs-snapshots/@2999-01-01T00:00:00Z; dfs snapshot restore . --at 2999-01-01 2>&1 | grep -q future`,
