@@ -4,8 +4,10 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"dfs"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -26,7 +28,7 @@ type rooms map[meta.QuotaID]dfs.Use
 // findRoom calls take when the quotas have room for need, or when they have no more to give. With patient it has mounts
 // return their grants for that. No other caller takes room meanwhile.
 func (l *leadership) findRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use, patient bool, take func(r rooms, enough bool) error) error {
-	for settled := false; ; settled = true {
+	for settled := false; ; {
 		l.quotas.taking.Lock()
 		// The promises come first: a mount ends one only after the state counts its use.
 		promised, known := l.leases.promises(slices.Collect(maps.Keys(need)))
@@ -55,10 +57,33 @@ func (l *leadership) findRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use
 		if done {
 			return err
 		}
+		settled = !orphansWait(l)
 		if err := l.settle(ctx, short, false); err != nil {
 			return err
 		}
+		if !settled && len(short) > 0 {
+			wait.For(ctx, orphansPause)
+		}
 	}
+}
+
+// orphansPause is the time between two looks for room while orphansWait.
+const orphansPause = 250 * time.Millisecond
+
+// orphansWait reports whether removed files count for quotas only because some session has not told a new leader what it has
+// open. That ends with the session at the latest.
+func orphansWait(l *leadership) bool {
+	_, done, known := l.claim(nil)
+	if known {
+		done()
+		return false
+	}
+	var some []dfs.Ino
+	err := l.s.node.LocalRead(func(v meta.View) (err error) {
+		some, err = v.Orphans(0, 1)
+		return err
+	})
+	return err == nil && len(some) > 0
 }
 
 // Grant lets a session add bytes or files to an account.

@@ -244,3 +244,17 @@ func TestFallocateBeyondAQuotaFails(t *testing.T) {
 		user{t, "B", c.Client()}.writeFile("/other", content(2, 4000))
 	})
 }
+
+func TestWriterWaitsUntilANewLeaderCanFreeRemovedFiles(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		a, _ := c.away(t, "A")
+		_, wire := c.away(t, "idle")
+		c.setQuota(adminpb.Quota_FOLDER, uint64(dfs.RootIno), dfs.Use{Bytes: 4000})
+		a.writeFile("/old", content(1, 3000))
+		wire.cut(true)
+		c.replaceLeader()
+		a.unlink(dfs.RootIno, "old")
+		a.writeFile("/new", content(2, 3000))
+		wire.mend()
+	})
+}
