@@ -26,8 +26,9 @@ import (
 
 // Bounds of a restore from the trash.
 const (
-	removalGap  = 2 * time.Second // a pause of this length ends a removal
-	untrashPage = 20              // inodes in one question, which is the name of an extended attribute
+	removalGap  = 2 * time.Second  // a pause of this length ends a removal
+	treeGap     = 10 * time.Second // within a removed folder: rm -r may have waited for a new leader
+	untrashPage = 20               // inodes in one question, which is the name of an extended attribute
 	namesShown  = 20
 )
 
@@ -41,8 +42,8 @@ func newTrashRestore(g *global) *cobra.Command {
 		Long: `Puts a removed file or folder back, with its owner, mode and inode number. PATH is the
 name that it had. For a folder that exists, the command undoes the last removal below it.
 
-A removal is the names that one user has removed without a pause of 2 seconds. Older
-names stay in the trash, and so do the journals and locks of programs.`,
+A removal is the names that one user has removed without a pause of 2 seconds, or of
+10 within a removed folder. Older names stay in the trash, and so do journals and locks.`,
 		Example: `  dfs trash restore /mnt/dfs/site/notes.txt
   dfs trash restore /mnt/dfs/site --since 10m --dry-run`,
 		Args: cobra.ExactArgs(1),
@@ -104,6 +105,7 @@ type removed struct {
 	name      string // that it had
 	at        time.Time
 	temporary bool // a program has made and removed it for its own use
+	inTree    bool // its folder was removed too
 	chosen    bool
 	below     []*removed
 }
@@ -160,6 +162,9 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 func (u *untrashing) fill(ctx context.Context, e *removed, path, entry string) (err error) {
 	if e.below, err = u.missing(ctx, path, entry); errors.Is(err, fs.ErrPermission) {
 		return nil
+	}
+	for _, b := range e.below {
+		b.inTree = true
 	}
 	return err
 }
@@ -342,11 +347,15 @@ func (u *untrashing) choose(last *removed, since time.Time) {
 	})
 	slices.SortFunc(list, func(a, b *removed) int { return b.at.Compare(a.at) })
 	for _, e := range list {
+		gap := removalGap
+		if e.inTree {
+			gap = treeGap
+		}
 		switch {
 		case e.temporary && !u.all:
 		case u.all || !since.IsZero():
 			e.chosen = !e.at.Before(since)
-		case last == nil || e.Uid == last.Uid && last.at.Sub(e.at) < removalGap:
+		case last == nil || e.Uid == last.Uid && last.at.Sub(e.at) < gap:
 			e.chosen, last = true, e
 		}
 	}

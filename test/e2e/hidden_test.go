@@ -134,9 +134,10 @@ func TestCommandsTakeThePathOfThen(t *testing.T) {
 func TestTrashRestoreUndoesOneRemoval(t *testing.T) {
 	h := newHistory(t)
 	tool(t, "sqlite3", "sqlite3")
-	h.run(0, `mkdir -p app/sub tree; touch app/notes app/sent app/sub/a app/sub/b tree/sent tree/kept; rm app/sent tree/sent; sleep 2.1
+	h.run(0, `mkdir -p app/sub tree; touch app/notes app/sent app/sub/a app/sub/b tree/sent tree/kept; rm app/sent; sleep 2.1
+		chmod 777 tree; setpriv --reuid 1000 rm -f tree/sent
 		sqlite3 app/db 'create table t(x); insert into t values (1); insert into t values (2)'
-		rm -r app/notes app/sub; rm -r tree
+		rm -r app/sub app/notes; rm -r tree
 		test $(dfs trash restore app --dry-run | wc -l) = 4; test ! -e app/notes
 		dfs trash restore app; test "$(ls app app/sub | xargs)" = "app: db notes sub app/sub: a b"; test $(sqlite3 app/db 'select count(*) from t') = 2
 		dfs trash restore tree; test "$(ls tree)" = kept
