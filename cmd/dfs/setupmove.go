@@ -48,7 +48,7 @@ So does a chunk server that has not found the leader.`,
 			if exists(machine.Master.Settings) {
 				own, err := machine.OwnAddress(ctx, masters)
 				if err != nil || own == "" {
-					return cli.Usagef("masters: %w", cmp.Or(err, errors.New("this machine has a master: name its address too")))
+					return cli.Usagef("masters: %w", cmp.Or(err, errors.New("this machine has a master: name its address too, or run 'dfs setup leave --master' if that master is gone")))
 				}
 				if _, err := machine.Master.Configure(machine.Variables{"DFS_EXPECTED": strconv.Itoa(len(masters))}, machine.Variables{}); err != nil {
 					return err

@@ -35,7 +35,7 @@ func (p *Program) checkGuess(list []found, keys *auth.Keys) error {
 	for _, f := range mounts {
 		// Root of a master's machine needs no token, also beside a limited mount that is still in its place.
 		if differs(f) && (lender >= 0 || !inUse(f.mountpoint)) {
-			return fmt.Errorf("%s has no certificate, and those of this machine differ in their rights: mount it once with a token of 'dfs auth token'. If the mount at %s is gone, you can also remove %s",
+			return fmt.Errorf("%s has no certificate, and those of this machine differ in their rights: mount it once with a token of 'dfs auth token'. If it is not meant to have the rights of %s, and that mount is gone, you can also remove %s",
 				p.Mountpoint, cmp.Or(f.mountpoint, "another place"), f.file)
 		}
 	}
