@@ -173,7 +173,12 @@ func TestAlertsOfFailingDisks(t *testing.T) {
 	defer answer()
 	heal = bad.Fail(disk.Rule{Path: "*", Do: func() { <-answers }})
 	p.fires(t, "DISK_HUNG")
-	c.says(t, 0, "hung", "disks", "list")
+	must(t, eventually(time.Minute, "the hung disk in the list", func() error { // a server that answers late is "unknown"
+		if out, code := c.admin(t, "disks", "list"); code != 0 || !strings.Contains(out, "hung") {
+			return errors.New(out)
+		}
+		return nil
+	}))
 	heal()
 	answer()
 

@@ -129,6 +129,7 @@ func TestPrometheusFiresAlertsAndFillsTheBoards(t *testing.T) {
 	t.Parallel()
 	hook := filepath.Join(t.TempDir(), "hook")
 	must(t, os.WriteFile(hook, []byte("#!/bin/sh\ncat >>\"$0.log\"\n"), 0o755))
+	must(t, giveToDaemon(filepath.Dir(hook)))
 	c, p := newWatchedCluster(t, options{masterArgs: []string{"--on-health", hook}})
 	m := c.mount(t, p.mount)
 	must(t, os.Mkdir(m.dir+"/full", 0o755))
