@@ -50,8 +50,10 @@ Any user can run this for a folder that the user may read.`,
 				return err
 			}
 			t := table{columns: []string{"PATH", "MODIFIED", "SIZE"}}
-			for _, v := range list {
+			short := shortPaths{}
+			for i, v := range list {
 				row := []string{v.Path, "missing", "-"}
+				list[i].Path, list[i].Exact = short.of(v.Path)
 				if v.Modified != nil {
 					row[1], row[2] = timeText(*v.Modified), text.Bytes(uint64(v.Size))
 				}

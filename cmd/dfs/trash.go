@@ -183,8 +183,10 @@ func newTrashList(g *global) *cobra.Command {
 				return err
 			}
 			t := table{columns: []string{"PATH", "TYPE", "SIZE", "REMOVED", "BY", "STAYS UNTIL"}}
-			for _, e := range v.Entries {
+			short := shortPaths{}
+			for i, e := range v.Entries {
 				t.rows = append(t.rows, []string{e.Path, e.Type, text.Bytes(e.Size), timeText(e.Removed), userText(e.UID), timeText(e.Due)})
+				v.Entries[i].Path, v.Entries[i].Exact = short.of(e.Path)
 			}
 			return g.emit(cmd, v, t, func(w io.Writer) {
 				switch {

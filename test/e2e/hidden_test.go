@@ -58,7 +58,8 @@ func TestHiddenFoldersGiveWay(t *testing.T) {
 		`cd old/.snapshots; test -d s; echo 5 >f; mkdir d; mv f d/g; test "$(ls)" = d; cd ..; test "$(cat .snapshots/d/g)" = 5; test -d .dfs-snapshots/s`,
 		// The trash stays, also if the source has the mode and the times of the target.
 		"mkdir -p source/.trash source/sub/.trash; touch -r vault source/.trash; rsync -a --delete source/ vault; test -f vault/.dfs-trash/gone -a -f vault/sub/.dfs-trash/gone -a ! -e vault/.trash/gone",
-		"mkdir mine; cd mine; touch f; rm f; rm .trash/f; test -z \"$(ls -A . .dfs-trash | grep -v :)\"; mkdir d; ! mv -T d .dfs-trash",
+		"dfs trash list vault -o json | grep -q /.dfs-trash/gone",
+		"mkdir mine; cd mine; touch f; rm f; dfs trash list -o json | grep -q /.trash/f; rm .trash/f; test -z \"$(ls -A . .dfs-trash | grep -v :)\"; mkdir d; ! mv -T d .dfs-trash",
 	)
 	h.run(0, "cd ..; mkdir -p .snapshots/short; mkdir .dfs-snapshots/long; test $(ls -A) = home")
 	contains(t, h.do(t, "snapshot", "list"), "short", "long")
