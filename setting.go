@@ -49,7 +49,7 @@ const DefaultRepairAfter = 10 * time.Minute
 const DefaultSnapshotEvery = 5 * time.Minute
 
 // FormatLevel is the highest format level of the metadata that this version knows. A new cluster has it.
-const FormatLevel = 8
+const FormatLevel = 9
 
 const keepMax = int64(20 * 365 * 24 * time.Hour)
 
