@@ -45,11 +45,11 @@ func (v View) sheds(in *inode, size uint64, level uint32) (bool, error) {
 	if size > 0 && level < 8 {
 		return false, nil
 	}
-	going, err := v.stepStarts(in, size, in.Size, cutMax/StepMax)
+	going, err := v.stepStarts(in, size, in.Size, StepMax, cutMax/StepMax)
 	if err != nil || len(going) < cutMax/StepMax {
 		return false, err
 	}
-	staying, err := v.stepStarts(in, 0, size, 1)
+	staying, err := v.stepStarts(in, 0, size, StepMax, 1)
 	return len(staying) == 0, err
 }
 

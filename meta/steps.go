@@ -9,8 +9,12 @@ import (
 // All changes wait while the masters apply one command. So the leader divides a command that would replace many extents,
 // before it proposes it. The steps are ordinary commands, so this works at each level.
 
-// StepMax is about how many extents one step replaces.
+// StepMax is about how many extents one command replaces at most.
 const StepMax = 256
+
+// stepExtents is how many extents a step of a truncation or a hole removes. The garbage collector can triple the time of a
+// step, and the longest of thousands must stay below 10 ms.
+const stepExtents = StepMax / 4
 
 // cutsMax is how many cuts Cuts returns at most.
 const cutsMax = 4096
@@ -68,7 +72,7 @@ func (o *SetAttr) steps(v View, cred *dfs.Cred) (steps []Op, err error) {
 	if err := o.check(v, in, cred); err != nil {
 		return nil, err
 	}
-	starts, err := v.stepStarts(in, *o.Size, in.Size, 1)
+	starts, err := v.stepStarts(in, *o.Size, in.Size, StepMax, 1)
 	if len(starts) == 0 {
 		return nil, err
 	}
@@ -79,7 +83,7 @@ func (o *SetAttr) steps(v View, cred *dfs.Cred) (steps []Op, err error) {
 	if sheds, err := v.sheds(in, *o.Size, level); sheds || err != nil {
 		return nil, err
 	}
-	starts, err = v.stepStarts(in, *o.Size, in.Size, math.MaxInt)
+	starts, err = v.stepStarts(in, *o.Size, in.Size, stepExtents, math.MaxInt)
 	for i := range starts {
 		steps = append(steps, &SetAttr{Ino: o.Ino, Size: &starts[len(starts)-1-i], Handle: true, KillSuid: o.KillSuid})
 	}
@@ -95,8 +99,8 @@ func (o *Fallocate) steps(v View) (steps []Op, err error) {
 		return nil, err
 	}
 	end := o.Off + o.Len
-	starts, err := v.stepStarts(in, o.Off, end, math.MaxInt)
-	if len(starts) == 0 {
+	starts, err := v.stepStarts(in, o.Off, end, stepExtents, math.MaxInt)
+	if len(starts) < StepMax/stepExtents {
 		return nil, err
 	}
 	for i := len(starts); i >= 0; i-- {
@@ -109,15 +113,15 @@ func (o *Fallocate) steps(v View) (steps []Op, err error) {
 	return steps, err
 }
 
-// stepStarts returns the offset that follows each StepMax extents in [off, end), unless no extent is left there. It returns
-// up to most offsets.
-func (v View) stepStarts(in *inode, off, end uint64, most int) (starts []uint64, err error) {
+// stepStarts returns the offset that follows each run of so many extents in [off, end), unless no extent is left there. It
+// returns up to most offsets.
+func (v View) stepStarts(in *inode, off, end uint64, run, most int) (starts []uint64, err error) {
 	if end = min(end, in.Size); in.Alloc == 0 || off >= end {
 		return nil, nil
 	}
 	n := 0
 	err = v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, _ []byte) (bool, error) {
-		if n++; n > StepMax {
+		if n++; n > run {
 			starts, n = append(starts, number(k, 1)), 1
 		}
 		return len(starts) < most, nil

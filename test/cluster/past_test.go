@@ -281,8 +281,8 @@ func TestManyExtentsAreReplacedInSteps(t *testing.T) {
 			f, ino, data := a.sieve(name, steps*meta.StepMax)
 			before := c.logIndex()
 			want := change(f, ino, data)
-			if n := c.logIndex() - before; n < steps || n > 3*steps {
-				t.Errorf("%s took %d entries of the log, want about %d", name, n, steps)
+			if n := c.logIndex() - before; n < steps || n > 5*steps {
+				t.Errorf("%s took %d entries of the log, want %d to %d", name, n, steps, 5*steps)
 			}
 			b.contents(ino, want)
 		}
