@@ -164,13 +164,7 @@ func TestKernelKeepsWhatItsMountHasWritten(t *testing.T) {
 	if !after.ModTime().After(before.ModTime()) || after.Size() != int64(len(data)) {
 		t.Errorf("%v with %d bytes after %v", after.ModTime(), after.Size(), before.ModTime())
 	}
-	reads := m.requests(t, "read")
-	got, err := os.ReadFile(name)
-	must(t, err)
-	if !bytes.Equal(got, data) {
-		t.Error("other bytes")
-	}
-	if n := m.requests(t, "read") - reads; n != 0 {
+	if n := m.readsOf(t, func() { hasBytes(t, name, data) }); n != 0 {
 		t.Errorf("%d requests for bytes that the kernel had", n)
 	}
 }
