@@ -115,7 +115,7 @@ authority, and so all rights.`,
 				if uses > 0 {
 					programs = count(int(uses), "program")
 				}
-				fmt.Fprintf(cmd.ErrOrStderr(), "admits: %s; valid until %s, for %s\n", strings.ToLower(strings.Join(roles, ", ")), time.Unix(v.Ends, 0).Format("2 January 15:04"), programs)
+				fmt.Fprintf(cmd.ErrOrStderr(), "admits: %s; valid until %s, for %s\n", strings.ToLower(strings.Join(roles, ", ")), time.Unix(v.Ends, 0).Format("2 January 15:04 MST"), programs)
 			})
 		},
 	}
@@ -245,7 +245,7 @@ func newAuthList(g *global) *cobra.Command {
 				return err
 			}
 			t := table{columns: []string{"NAME", "ROLE", "RIGHTS", "MACHINE", "SINCE", "STATE", "ID"}, narrow: 6}
-			day := func(at int64) string { return time.Unix(at, 0).Format("2006-01-02 15:04") }
+			day := func(at int64) string { return time.Unix(at, 0).Format("2006-01-02 15:04Z07:00") }
 			for _, c := range v.Certificates {
 				state := "valid"
 				if c.Revoked != 0 {
@@ -507,7 +507,7 @@ func newAuthLog(g *global) *cobra.Command {
 			t := table{columns: []string{"TIME", "BY", "WHAT"}}
 			for _, e := range slices.Backward(r.GetEvents()) {
 				v.Events = append(v.Events, eventView{At: e.At, Who: string(e.Who), What: string(e.What)})
-				t.rows = append(t.rows, []string{time.Unix(e.At, 0).Format("2006-01-02 15:04:05"), string(e.Who), string(e.What)})
+				t.rows = append(t.rows, []string{timeText(time.Unix(e.At, 0)), string(e.Who), string(e.What)})
 			}
 			return g.emit(cmd, v, t, nil)
 		},

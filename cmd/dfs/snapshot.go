@@ -50,7 +50,8 @@ folder shows its old versions in the hidden folder .dfs-snapshots. A name such a
 func timeOf(s *adminpb.Snapshot) time.Time { return time.Unix(0, s.TimeNanos) }
 
 // timeText is a time for people, in the zone of this machine.
-func timeText(t time.Time) string { return t.Local().Format(time.DateTime) }
+// timeText shows the zone, because a mount may have another one, and Go takes UTC for a TZ that it cannot read.
+func timeText(t time.Time) string { return t.Local().Format(time.DateTime + "Z07:00") }
 
 // createSnapshot waits until the mounts have flushed, which the leader bounds.
 func (g *global) createSnapshot(ctx context.Context, name string) (s *adminpb.Snapshot, err error) {
