@@ -274,6 +274,17 @@ func (e *Enroll) describePlain(ctx context.Context, addr string) (*authpb.Descri
 	return nil, errPlain // an older version does not know the question
 }
 
+// ClusterAt returns the cluster that the master at an address claims to be of. It is 0 if none answers, or if that master
+// has not joined its cluster yet. The caller needs no certificate. A nil dialer means TCP.
+func ClusterAt(ctx context.Context, dialer Dialer, addr string) dfs.ClusterID {
+	e := &Enroll{Dialer: dialer}
+	about, err := e.describe(ctx, addr, auth.Unverified, describeTimeout)
+	if errors.Is(err, errPlain) {
+		about, _ = e.describe(ctx, addr, nil, describeTimeout) // an error leaves it nil
+	}
+	return dfs.ClusterID(about.GetCluster())
+}
+
 // localAdmin returns the keys of the admin and their file, if this machine has a master of the cluster.
 func (e *Enroll) localAdmin(ctx context.Context, about *authpb.DescribeReply) (*auth.Keys, string) {
 	if e.ReadFile == nil || e.Dialer != nil {

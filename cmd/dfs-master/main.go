@@ -103,7 +103,7 @@ func newCommand() *cobra.Command {
 			if err != nil {
 				return cli.Usagef("--on-health: %w", err)
 			}
-			if err = run(cmd, cfg, logLevel, hook); errors.Is(err, server.ErrShutOut) {
+			if err = run(cmd, cfg, logLevel, hook); errors.Is(err, server.ErrShutOut) || errors.Is(err, server.ErrClusterLives) {
 				return cli.Refusedf("%w", err) // systemd does not restart it
 			}
 			return err

@@ -210,7 +210,7 @@ func newMetaRestore(g *global) *cobra.Command {
 		Short: "Restore the metadata when the disks of all masters are lost",
 		Long: `Restores the metadata into DIR, the empty folder of the first master. Use FILE, or
 --from-chunk-servers for the newest copy that the masters left on the chunk servers.
-Never do this while a master of the old cluster still runs.
+The restored master refuses to start while a master of the old cluster still answers.
 
 Give both if the cluster was restored or recovered after FILE was made. The chunk servers
 then say which numbers of files and chunks the cluster has used since.
@@ -238,11 +238,11 @@ their disks.`,
 				return cli.Usagef("--keep=%v: want 0 or more, for example 168h", o.Keep)
 			}
 			// A restore into a spare folder tests a backup, so it is no error that the cluster runs.
-			if addrs, err := g.addresses(cmd.Context(), ""); err == nil {
-				if live := listening(cmd.Context(), addrs); len(live) > 0 {
-					fmt.Fprintf(cmd.ErrOrStderr(), "warning: a master still answers at %s: do not start the restored one beside it, or the cluster loses files\n", strings.Join(live, ", "))
-				}
+			known, _ := g.addresses(cmd.Context(), "") // a new machine knows no master
+			if live := listening(cmd.Context(), known); len(live) > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: a master still answers at %s: the restored one will not start beside a master of its cluster\n", strings.Join(live, ", "))
 			}
+			o.Masters = placesOfMasters(known, from)
 			o.Version = cli.Version()
 			if authority != "" {
 				b, err := os.ReadFile(authority)

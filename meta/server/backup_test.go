@@ -2,8 +2,11 @@ package server
 
 import (
 	"bytes"
+	"errors"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -61,6 +64,37 @@ func TestEveryRowOfABackupCanBeRead(t *testing.T) {
 	})
 	if err != nil || kinds["inode"] != 4 || kinds["dentry"] != 3 || kinds["cluster"] != 1 || kinds["session"] != 1 {
 		t.Errorf("%v, %v", kinds, err)
+	}
+}
+
+// A restored master would be a second leader. It starts only when the first has ended, and revokes that one.
+func TestRestoredMasterDoesNotStartBesideItsCluster(t *testing.T) {
+	old, _, b := backedUp(t)
+	stranger := startMaster(t, func(*Config) {})
+	leads(t, stranger)
+	o := RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Masters: []string{stranger.Addr()}}
+	if _, err := RestoreBackup(bytes.NewReader(b), o); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		s, err := Start(t.Context(), Config{Dir: o.Dir, Name: o.Name, Listen: "127.0.0.1:0"})
+		if err == nil {
+			err = s.Close()
+		}
+		if !errors.Is(err, ErrClusterLives) || !strings.Contains(err.Error(), "at "+old.Addr()+":") {
+			t.Fatalf("got %v", err)
+		}
+	}
+	if err := old.Close(); err != nil {
+		t.Fatal(err)
+	}
+	s := startMaster(t, func(c *Config) { c.Dir, c.Name, c.Bootstrap = o.Dir, o.Name, false })
+	leads(t, s)
+	if s.mapNow().Settings[dfs.RevokedSetting(uint64(old.id.Node))] == "" {
+		t.Error("the old master may come back")
+	}
+	if _, err := os.Stat(filepath.Join(o.Dir, restoredFile)); err == nil {
+		t.Error("a later start would take the masters that join for the old ones")
 	}
 }
 
@@ -176,7 +210,10 @@ func TestCopiesGoToDifferentHostsFirst(t *testing.T) {
 }
 
 func TestSecondRestoreOfABackupUsesOtherNumbers(t *testing.T) {
-	_, _, b := backedUp(t)
+	old, _, b := backedUp(t)
+	if err := old.Close(); err != nil {
+		t.Fatal(err)
+	}
 	for restores := range uint32(3) {
 		o := RestoreOptions{Dir: t.TempDir(), Name: "again", Restores: restores}
 		if c, err := RestoreBackup(bytes.NewReader(b), o); err != nil || len(c.Problems) > 0 {

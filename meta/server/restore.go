@@ -35,6 +35,7 @@ type Checked struct {
 	// NewAuthority says that all certificates end: each program needs a token once.
 	NewAuthority bool
 	authority    *auth.Authority // nil: the cluster has no certificates
+	masters      []string        // addresses of those in the backup
 }
 
 // VerifyBackup reads a backup to its end, and checks its rows against each other in a scratch folder. The folder
@@ -106,6 +107,8 @@ type RestoreOptions struct {
 	Authority *auth.Authority
 	// Restores is how many restores and recoveries the chunk servers know of. It counts if one has come after the backup.
 	Restores uint32
+	// Masters are addresses at which the cluster may have masters, beside those in the backup.
+	Masters []string
 }
 
 // RestoreBackup makes the folder of a master from a backup. That master is the first of the cluster, and the only
@@ -134,6 +137,9 @@ func RestoreBackup(in io.Reader, o RestoreOptions) (c Checked, err error) {
 		if err != nil {
 			return c, err
 		}
+	}
+	if err := noteRestored(o.Dir, slices.Concat(c.masters, o.Masters)); err != nil {
+		return c, err
 	}
 	if err := writeIdentity(disk.OS(), o.Dir, id); err != nil {
 		return c, err
@@ -185,7 +191,27 @@ func (c *Checked) restoreAuthority(t meta.Table, o RestoreOptions, at dfs.Time) 
 	if err != nil {
 		return err
 	}
-	ops = append(ops, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()})
+	return applyAll(t, at, append(ops, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}))
+}
+
+// shutOut revokes the masters of the backup, and notes their addresses.
+func (c *Checked) shutOut(t meta.Table, at time.Time) error {
+	masters, err := meta.NewView(t).Masters()
+	if err != nil {
+		return err
+	}
+	var ids []dfs.NodeID
+	for _, m := range masters {
+		ids, c.masters = append(ids, m.ID), append(c.masters, m.Addr)
+	}
+	ops, err := revokeMasters(meta.NewView(t), ids, at)
+	if err != nil {
+		return err
+	}
+	return applyAll(t, dfs.TimeOf(at), ops)
+}
+
+func applyAll(t meta.Table, at dfs.Time, ops []meta.Op) error {
 	for _, op := range ops {
 		r, err := meta.Apply(t, meta.Command{Time: at, Op: op})
 		if err = errors.Join(err, r.Errno.Err()); err != nil {
@@ -216,6 +242,9 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 	batch := rows.Batch()
 	at := time.Now()
 	jumps, err := meta.CatchUp(batch, o.Restores)
+	if err == nil {
+		err = c.shutOut(batch, at)
+	}
 	if err == nil {
 		err = meta.Restored(batch, dfs.TimeOf(at), dfs.TimeOf(at.Add(o.Keep)), o.Version)
 	}

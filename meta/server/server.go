@@ -184,13 +184,13 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	s := &Server{Life: daemon.Begin(), cfg: cfg, logger: cfg.Logger}
 	s.ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	if err := s.start(); err != nil {
+	if err := s.start(ctx); err != nil {
 		return nil, errors.Join(err, s.release(false))
 	}
 	return s, nil
 }
 
-func (s *Server) start() (err error) {
+func (s *Server) start(ctx context.Context) (err error) {
 	// Find the addresses first, because a master that cannot be reached must not make a cluster.
 	if err := s.listen(); err != nil {
 		return err
@@ -205,6 +205,9 @@ func (s *Server) start() (err error) {
 		return err
 	}
 	if s.id, err = identify(s.cfg.FS, &s.cfg); err != nil {
+		return err
+	}
+	if err := checkAlone(ctx, &s.cfg, s.id.Cluster, s.Addr()); err != nil {
 		return err
 	}
 	// A killed process may have left the name of its identity unsynced.

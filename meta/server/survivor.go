@@ -124,11 +124,14 @@ func (s *Survivor) shutOut(now time.Time) ([]meta.Op, error) {
 	for _, m := range s.Others {
 		ids = append(ids, m.ID)
 	}
+	revocations, err := revokeMasters(v, slices.DeleteFunc(ids, func(id dfs.NodeID) bool { return id == s.id.Node }), now)
+	return append(ops, revocations...), err
+}
+
+// revokeMasters returns the changes that end lost masters, in case they come back.
+func revokeMasters(v meta.View, ids []dfs.NodeID, now time.Time) (ops []meta.Op, err error) {
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
-		if id == s.id.Node {
-			continue
-		}
 		ops = append(ops, &meta.SetConfig{Name: dfs.RevokedSetting(uint64(id)), Value: "1"})
 		marked, err := revokedEntry(v, uint64(id), now.Unix())
 		if err != nil {
