@@ -205,21 +205,8 @@ func (fs *FS) Gather(ctx context.Context, list []dfs.FileExtent) error {
 // Rewrite is Gather for runs of extents, each of which becomes one extent. The extents of a run follow each other in one
 // file, and have one layout and at most dfs.RecordBytes. Rewrite may leave out a run in which a program writes.
 func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
-	for _, run := range runs {
-		if !isRun(run) {
-			return fmt.Errorf("%d extents that cannot become one: %w", len(run), dfs.EINVAL)
-		}
-	}
-	data := make([][]byte, len(runs))
-	g, read := errgroup.WithContext(ctx)
-	g.SetLimit(gatherAtOnce)
-	for i := range runs {
-		g.Go(func() (err error) {
-			data[i], err = fs.readRun(read, runs[i])
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
+	data, err := fs.readRuns(ctx, runs)
+	if err != nil {
 		return err
 	}
 	// Submit everything before sending anything, so that it is packed in few records.
@@ -238,7 +225,6 @@ func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
 		m.submit(e.Chunk.Layout(), run, data[i])
 	}
 	fs.app.Push()
-	var err error
 	for _, m := range files {
 		// A file that was removed meanwhile needs nothing.
 		if werr := m.wait(ctx, m.file.Last()); !errors.Is(werr, appender.ErrGone) {
@@ -246,4 +232,23 @@ func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
 		}
 	}
 	return err
+}
+
+// readRuns is readRun for many runs.
+func (fs *FS) readRuns(ctx context.Context, runs [][]dfs.FileExtent) ([][]byte, error) {
+	for _, run := range runs {
+		if !isRun(run) {
+			return nil, fmt.Errorf("%d extents that cannot become one: %w", len(run), dfs.EINVAL)
+		}
+	}
+	data := make([][]byte, len(runs))
+	g, read := errgroup.WithContext(ctx)
+	g.SetLimit(gatherAtOnce)
+	for i := range runs {
+		g.Go(func() (err error) {
+			data[i], err = fs.readRun(read, runs[i])
+			return err
+		})
+	}
+	return data, g.Wait()
 }

@@ -104,6 +104,9 @@ func (tx *tx) cut(in *inode, off, end uint64) error {
 		return nil
 	}
 	old, err := tx.v.overlapping(in, off, end)
+	if err == nil {
+		err = tx.splitKept(in, old, off, end)
+	}
 	if err != nil {
 		return err
 	}

@@ -201,7 +201,9 @@ func (h *history) leader() {
 		for op := (&Reap{Inodes: []dfs.Ino{h.ino(), h.ino(), h.ino()}, ExtentsMax: 2}); h.own(op).More; {
 			h.compare()
 		}
-	case 6, 7:
+	case 6:
+		h.pack()
+	case 7:
 		if a, err := v.GetAttr(h.of(dfs.TypeFile)); err == nil && a.IsFile() && a.Size > 0 {
 			off := h.rng.Uint64N(a.Size)
 			was, _, _ := v.Extents(a.Ino, 0, 1000)
@@ -275,6 +277,9 @@ func TestSnapshotsStayAsTheTreeWas(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed)
 			for step := range 500 {
+				if seed%3 != 0 && step == int(seed%2)*200 {
+					h.own(&SetLevel{Level: Level})
+				}
 				if h.rng.IntN(4) == 0 {
 					h.leader()
 				} else {

@@ -37,6 +37,8 @@ func LevelOf(op Op) uint32 {
 		return 6
 	case *PutSnapshot, *RemoveSnapshot, *Sweep, *Purge, *Recover, *PutTrashRule, *Untrash, *FreeTrash, *PutQuota, *CountQuota, *Refuse:
 		return 7
+	case *Repoint:
+		return ExactLevel
 	case *Unlink:
 		return hiddenLevel(op.Parent)
 	case *Rmdir:

@@ -32,7 +32,11 @@ func (tx *tx) moveFile(f *FileCommit, in *inode) error {
 		}
 		if tx.keeper != nil {
 			err = tx.moveInPlace(in, now, e)
-			if err == nil && len(now) > 1 && tx.memo.level >= joinLevel {
+			switch {
+			case err != nil || len(now) == 1:
+			case tx.memo.level >= ExactLevel: // old rows would keep this copy after the next move
+				err = tx.joinInPlace(in, e.Off, e.End())
+			case tx.memo.level >= joinLevel:
 				err = tx.write(in, e) // the snapshots get old rows, which name the new place too
 			}
 		} else {

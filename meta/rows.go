@@ -280,6 +280,9 @@ type chunk struct {
 	committed uint32
 	live      uint64
 	sealed    bool
+	shared    bool // several extents may name the same bytes
+
+	liveBefore uint64 // live, when the row was read
 
 	dirty     bool
 	isNew     bool   // it has no row yet
@@ -293,6 +296,9 @@ func (c *chunk) encode(b []byte) []byte {
 	if c.sealed {
 		flags = 1
 	}
+	if c.shared {
+		flags |= 2
+	}
 	b = append(b, rowVersion, flags)
 	b = binary.AppendUvarint(b, uint64(c.owner))
 	b = binary.AppendUvarint(b, uint64(c.present))
@@ -304,14 +310,14 @@ func (c *chunk) encode(b []byte) []byte {
 func decodeChunk(b []byte) (*chunk, error) {
 	d := decode("chunk", b)
 	flags := d.byte()
-	if flags > 1 {
+	if flags > 3 {
 		d.fail(fmt.Errorf("unknown flags %#x", flags))
 	}
 	c := &chunk{
-		sealed: flags == 1, owner: dfs.SessionID(d.uvarint()), present: d.uvarint32(),
+		sealed: flags&1 != 0, shared: flags&2 != 0, owner: dfs.SessionID(d.uvarint()), present: d.uvarint32(),
 		epoch: dfs.Epoch(d.uvarint()), committed: d.uvarint32(), live: d.uvarint(),
 	}
-	c.before = c.committed
+	c.before, c.liveBefore = c.committed, c.live
 	c.droppable = c.sealed && c.live == 0
 	c.unsealed = !c.sealed
 	return c, d.done()

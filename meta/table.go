@@ -244,6 +244,7 @@ func (tx *tx) flushChunks() error {
 	slices.Sort(ids)
 	for _, id := range ids {
 		c := tx.chunks[id]
+		tx.noteShared(c)
 		if err := tx.t.Set(key1(kindChunk, uint64(id)), c.encode(tx.value[:0])); err != nil {
 			return err
 		}

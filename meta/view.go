@@ -57,6 +57,7 @@ type Chunk struct {
 	Committed uint32 // bytes of each fragment file
 	Live      uint64 // bytes that extents refer to
 	Sealed    bool
+	Shared    bool          // Live may count bytes more than once
 	Owner     dfs.SessionID // the session that writes it, or has written it
 }
 
@@ -395,7 +396,7 @@ func (v View) export(id dfs.ChunkID, c *chunk) (Chunk, error) {
 	}
 	home, err := v.home(id.PG(cl.buckets))
 	return Chunk{
-		ID: id, Present: c.presentNow(home), Committed: c.committed, Live: c.live, Sealed: c.sealed, Owner: c.owner,
+		ID: id, Present: c.presentNow(home), Committed: c.committed, Live: c.live, Sealed: c.sealed, Shared: c.shared, Owner: c.owner,
 	}, err
 }
 

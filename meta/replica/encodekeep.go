@@ -35,7 +35,7 @@ func keepingToProto(p *logpb.Command, op meta.Op) bool {
 	case *meta.Refuse:
 		p.Op = &logpb.Command_Refuse{Refuse: &logpb.Refuse{Errno: uint32(op.Errno)}}
 	default:
-		return false
+		return spaceToProto(p, op)
 	}
 	return true
 }
@@ -72,5 +72,5 @@ func keepingFromProto(p *logpb.Command) meta.Op {
 	case *logpb.Command_Refuse:
 		return &meta.Refuse{Errno: dfs.Errno(op.Refuse.Errno)}
 	}
-	return nil
+	return spaceFromProto(p)
 }

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -213,22 +212,6 @@ func (l *leadership) unpackArea(folder dfs.Ino) (err error) {
 		return err
 	}
 	return gather()
-}
-
-// sortAreas notes the area of each extent, and brings those of one area together. They are packed in the same records then.
-func (l *leadership) sortAreas(list []dfs.FileExtent) error {
-	err := l.s.node.LocalRead(func(v meta.View) error {
-		for i := range list {
-			attr, err := v.GetAttr(list[i].Ino)
-			if _, err := verdict(err); err != nil {
-				return err
-			}
-			list[i].Area = attr.Area
-		}
-		return nil
-	})
-	slices.SortStableFunc(list, func(a, b dfs.FileExtent) int { return cmp.Compare(a.Area, b.Area) })
-	return err
 }
 
 // namesInode is a request about an inode.

@@ -43,9 +43,11 @@ type chunkIndex struct {
 // chunkRecord is what the index keeps of a chunk's record.
 type chunkRecord struct {
 	live      uint64
+	repeated  uint64 // of live, at most: bytes that count again, because extents share them
 	present   uint32
 	committed uint32
 	reclaimed uint32 // dead bytes of each fragment that were reclaimed, as far as this leader knows
+	left      uint32 // dead bytes of each fragment that the last look left in live records
 	sealed    bool
 }
 
@@ -66,20 +68,21 @@ func (k *chunkRecord) isReclaimable(id dfs.ChunkID) bool {
 		return false
 	}
 	dead, part := k.dead(id), reclaimPart
-	if k.reclaimed > 0 {
+	if k.reclaimed+k.left > 0 {
 		part = reclaimAgain
 	}
-	return dead >= max(reclaimMin, int64(k.committed)/int64(part)) || dead >= reclaimLeast && k.reclaimed == 0 && k.nearlyDead(id)
+	wasteful := dead > 0 && dead+int64(k.left) >= max(reclaimLeast, k.distinct(id))
+	return wasteful || dead >= max(reclaimMin, int64(k.committed)/int64(part))
 }
 
-// nearlyDead reports whether so little of a chunk is live that the rest is rewritten elsewhere.
-func (k *chunkRecord) nearlyDead(id dfs.ChunkID) bool {
-	return k.live/uint64(id.Layout().Data()) <= uint64(k.committed)/gatherPart
+// distinct returns the bytes of each fragment that extents name, at least.
+func (k *chunkRecord) distinct(id dfs.ChunkID) int64 {
+	return int64(k.live-k.repeated) / int64(id.Layout().Data())
 }
 
-// dead returns the bytes of each fragment that belong to no file and were not reclaimed yet, with record headers.
+// dead returns the bytes of each fragment that may have died since the last look, with record headers.
 func (k *chunkRecord) dead(id dfs.ChunkID) int64 {
-	return int64(k.committed) - dfs.FirstRecord - int64(k.live)/int64(id.Layout().Data()) - int64(k.reclaimed)
+	return int64(k.committed) - dfs.FirstRecord - k.distinct(id) - int64(k.reclaimed) - int64(k.left)
 }
 
 // recordOf summarizes a record.
@@ -252,7 +255,12 @@ func (x *chunkIndex) putLocked(m *dfs.ClusterMap, c *meta.Chunk) {
 		x.groups[pg] = map[dfs.ChunkID]chunkRecord{}
 	}
 	k := recordOf(c)
-	k.reclaimed = x.groups[pg][c.ID].reclaimed
+	was := x.groups[pg][c.ID]
+	k.reclaimed, k.left = was.reclaimed, was.left
+	// Until a look counts them, new live bytes may be repeats, and lost ones may have been the last of their kind.
+	if c.Shared || was.repeated > 0 || c.Live > uint64(c.Committed)*uint64(c.ID.Layout().Data()) {
+		k.repeated = min(k.live, was.repeated+k.live-min(was.live, k.live))
+	}
 	x.keepLocked(pg, c.ID, k)
 	x.judgeLocked(m, pg, c.ID, k)
 }
@@ -291,7 +299,7 @@ func (x *chunkIndex) freeLocked(id dfs.ChunkID, k chunkRecord, n int) {
 		x.state.dead += uint64(n)
 		x.state.deadRaw += uint64(n * width * int(k.committed))
 	case k.isReclaimable(id):
-		x.state.dyingRaw += uint64(n * width * int(k.dead(id)))
+		x.state.dyingRaw += uint64(n * width * int(k.dead(id)+int64(k.left)))
 	}
 }
 
@@ -343,6 +351,16 @@ func (x *chunkIndex) mostDead() []dfs.ChunkID {
 	return slices.SortedFunc(maps.Keys(x.reclaimable), func(a, b dfs.ChunkID) int { return cmp.Or(cmp.Compare(dead[b], dead[a]), cmp.Compare(a, b)) })
 }
 
+// record returns the summary of a chunk.
+func (x *chunkIndex) record(id dfs.ChunkID) chunkRecord {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.m == nil {
+		return chunkRecord{}
+	}
+	return x.groups[id.PG(x.m.Buckets)][id]
+}
+
 // rewritten notes that fragments were restored. The restored ones may have dead bytes again that were reclaimed
 // before.
 func (x *chunkIndex) rewritten(chunks []uint64) {
@@ -354,27 +372,32 @@ func (x *chunkIndex) rewritten(chunks []uint64) {
 	for _, n := range chunks {
 		id := dfs.ChunkID(n)
 		pg := id.PG(x.m.Buckets)
-		if k, ok := x.groups[pg][id]; ok && k.reclaimed > 0 {
-			k.reclaimed = 0
+		if k, ok := x.groups[pg][id]; ok && k.reclaimed+k.left > 0 {
+			k.reclaimed, k.left = 0, 0
 			x.keepLocked(pg, id, k)
 		}
 	}
 }
 
-// reclaimed notes that the dead bytes of chunks are being reclaimed. live is how much of each was live when they
-// were found.
-func (x *chunkIndex) reclaimed(live map[dfs.ChunkID]uint64) {
+// looked is what a look has found in a chunk.
+type looked struct {
+	live, distinct uint64 // bytes that extents name: each time, and once
+	holes          uint32 // bytes of each fragment in dead records
+}
+
+// reclaimed notes that the dead bytes of chunks are being reclaimed.
+func (x *chunkIndex) reclaimed(found map[dfs.ChunkID]looked) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.m == nil {
 		return // the next update reads everything
 	}
-	for id, then := range live {
+	for id, then := range found {
 		pg := id.PG(x.m.Buckets)
 		if k, ok := x.groups[pg][id]; ok {
-			was := k
-			was.live, was.reclaimed = then, 0
-			k.reclaimed = uint32(max(was.dead(id), 0))
+			was := chunkRecord{committed: k.committed, live: then.distinct, reclaimed: then.holes}
+			k.reclaimed, k.left = then.holes, uint32(max(was.dead(id), 0))
+			k.repeated = min(k.live, max(k.live, then.live)-then.distinct)
 			x.keepLocked(pg, id, k)
 		}
 	}

@@ -1,11 +1,14 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"dfs"
 	"dfs/internal/wait"
@@ -27,7 +30,7 @@ const (
 	reclaimStep         = 1 << 14  // extents read before a pause of the same length
 
 	gatherPart    = 16        // a chunk is rewritten when only this part is live
-	gatherExtents = 512 << 10 // found in one look: 20 MiB of memory
+	gatherExtents = 512 << 10 // found in one look: 100 MiB of memory
 	gatherBytes   = 1 << 30   // rewritten after one look
 	gatherBatch   = 4 << 20   // bytes rewritten together
 	gatherPieces  = 4096      // pieces rewritten together
@@ -43,6 +46,7 @@ type reclaims struct {
 	extents   uint64        // at the last look; only reclaimDead uses it
 	gathering atomic.Uint64 // bytes still to rewrite
 	kick      wait.Kick     // space is needed now
+	cramped   []uint64      // chunks that there was no room to pack; only reclaimDead uses it
 
 	mu     sync.Mutex
 	orders map[dfs.ChunkID]*reclaim
@@ -81,6 +85,10 @@ func (l *leadership) reclaimOnce() (more bool, err error) {
 	if err := l.chunks.update(l.ctx); err != nil {
 		return false, err
 	}
+	if !l.spaceIsShort() {
+		l.chunks.rewritten(l.reclaims.cramped)
+		l.reclaims.cramped = nil
+	}
 	pays, err := l.reclaimWorth()
 	if err != nil || !pays {
 		return false, err
@@ -88,10 +96,6 @@ func (l *leadership) reclaimOnce() (more bool, err error) {
 	list, gathered, err := l.findLive()
 	if err != nil || len(list) == 0 {
 		return false, err
-	}
-	// A reader may still use older extents. A reader that takes longer than this begins again.
-	if !wait.For(l.ctx, l.dropWait()) {
-		return false, l.ctx.Err()
 	}
 	var holes, sparse []*dying
 	for _, d := range list {
@@ -104,12 +108,16 @@ func (l *leadership) reclaimOnce() (more bool, err error) {
 			more = true
 		}
 	}
-	l.orderHoles(holes)
-	if len(sparse) == 0 {
-		return more, nil
+	var packing errgroup.Group
+	if len(sparse) > 0 {
+		packing.Go(func() error { return l.gather(gathered) })
 	}
-	err = l.gather(gathered)
-	// What could not be rewritten, for instance of a file that changes all the time, stays where it is.
+	// A reader may still use older extents. A reader that takes longer than this begins again.
+	if wait.For(l.ctx, l.dropWait()) {
+		l.orderHoles(holes)
+	}
+	err = cmp.Or(packing.Wait(), l.ctx.Err())
+	// What could not be rewritten, for instance of a file that changes all the time, stays until the next look.
 	l.orderHoles(l.stillLive(sparse))
 	return more && err == nil, err
 }
@@ -144,9 +152,11 @@ func (l *leadership) shortOfSpace() bool {
 // dying is a chunk with many dead bytes.
 type dying struct {
 	chunk  meta.Chunk
-	rank   int                                         // in the list, which begins with the most dead bytes
 	pages  [dfs.ChunkBytes / dfs.PageBytes / 64]uint64 // of each fragment's file, with live records
 	gather gathering
+
+	distinct uint64           // bytes that extents name, at least
+	rows     []meta.ExtentRow // with gatherMaybe
 }
 
 // gathering is what happens to the live bytes of a chunk.
@@ -160,73 +170,84 @@ const (
 )
 
 // findLive finds the live bytes of the chunks that can be reclaimed, in one frozen state. It also returns the
-// extents to rewrite.
-func (l *leadership) findLive() (list []*dying, gathered []dfs.FileExtent, err error) {
+// pieces to rewrite.
+func (l *leadership) findLive() (list []*dying, gathered []piece, err error) {
 	mayMove := l.s.cfg.Mover != nil && l.s.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}})
-	if l.room.hurries() && l.spaceIsShort() {
-		mayMove = false // the copies would wait for the room that the holes are to make
-	}
-	found := map[dfs.ChunkID]*dying{}
-	extents := uint64(0)
-	noted := gatherable{rankMax: reclaimChunks}
 	err = l.s.node.Frozen(func(v meta.View) error {
 		if list, err = l.dyingChunks(v); err != nil || len(list) == 0 {
 			return err
 		}
-		for i, d := range list {
-			found[d.chunk.ID], d.rank = d, i
+		found := map[dfs.ChunkID]*dying{}
+		for _, d := range list {
+			found[d.chunk.ID] = d
 			// Half-dead records are only in chunks that are half dead.
-			if layout := d.chunk.ID.Layout(); mayMove && d.chunk.Live/uint64(layout.Data()) <= uint64(d.chunk.Committed)/2 {
+			if mayMove && d.distinct/uint64(d.chunk.ID.Layout().Data()) <= uint64(d.chunk.Committed)/2 {
 				d.gather = gatherMaybe
 			}
 		}
-		err := v.EachOldExtent(func(_ dfs.Ino, e dfs.Extent) error {
-			if d := found[e.Chunk]; d != nil {
-				d.mark(&e)
-				d.gather = gatherNot // extents of snapshots do not move, so the chunk would stay
+		extents, began, noted := uint64(0), time.Now(), gatherable{list: list}
+		err := v.EachExtentRow(func(r meta.ExtentRow) error {
+			if extents++; extents%reclaimStep == 0 {
+				wait.For(l.ctx, time.Since(began))
+				began = time.Now()
+			}
+			if d := found[r.Chunk]; d != nil {
+				d.mark(&r.Extent)
+				noted.add(d, r)
 			}
 			return l.ctx.Err()
 		})
 		if err != nil {
 			return err
 		}
-		began := time.Now()
-		return v.EachExtent(func(ino dfs.Ino, e dfs.Extent) error {
-			if extents++; extents%reclaimStep == 0 {
-				wait.For(l.ctx, time.Since(began))
-				began = time.Now()
-			}
-			if d := found[e.Chunk]; d != nil {
-				d.mark(&e)
-				if d.gather == gatherMaybe {
-					noted.add(d, dfs.FileExtent{Ino: ino, Extent: e})
-				}
-			}
-			return l.ctx.Err()
-		})
+		l.reclaims.extents = extents
+		gathered, err = l.reclaims.choose(v, list, l.s.node.Level() >= meta.ExactLevel, roomToPack(l))
+		return err
 	})
-	if err != nil || len(list) == 0 {
-		return nil, nil, err
+	return list, gathered, err
+}
+
+// roomToPack returns how many bytes the leader may copy after one look. Copies must not take the room that writers wait for.
+func roomToPack(l *leadership) uint64 {
+	room := uint64(gatherBytes)
+	if l.spaceIsShort() {
+		for _, m := range shortServers(l.s.gossipNode()) {
+			room = min(room, m.Free/2)
+		}
 	}
-	l.reclaims.extents = extents
-	bytes := uint64(0)
+	return room
+}
+
+// choose decides which chunks are rewritten now, and returns their pieces. exact says that old extents can move.
+func (r *reclaims) choose(v meta.View, list []*dying, exact bool, room uint64) (gathered []piece, err error) {
+	left := room
 	for _, d := range list {
-		switch {
-		case d.gather == gatherMaybe && !d.scattered():
+		if d.gather != gatherMaybe {
+			continue
+		}
+		pieces, whole := piecesOf(d.rows), true
+		if d.distinct = bytesOfPieces(pieces); !exact {
+			pieces = presentPieces(d.rows)
+			whole = len(pieces) == len(d.rows)
+		}
+		if err := findReaders(v, pieces); err != nil {
+			return nil, err
+		}
+		switch bytes := bytesOfPieces(pieces); {
+		case !packingPays(&d.chunk, pieces, whole):
 			d.gather = gatherNot
-		case d.gather == gatherMaybe && d.rank < noted.rankMax && (bytes == 0 || bytes+d.chunk.Live <= gatherBytes):
-			d.gather = gatherNow
-			bytes += d.chunk.Live
-		case d.gather == gatherMaybe:
+		case bytes > room:
+			if d.gather = gatherNot; len(r.cramped) < reclaimChunks {
+				r.cramped = append(r.cramped, uint64(d.chunk.ID))
+			}
+		case bytes > left:
 			d.gather = gatherLater
+		default:
+			d.gather, left, gathered = gatherNow, left-bytes, append(gathered, pieces...)
 		}
 	}
-	for _, x := range noted.list {
-		if found[x.Chunk].gather == gatherNow {
-			gathered = append(gathered, x)
-		}
-	}
-	return list, gathered, nil
+	sortPieces(gathered)
+	return gathered, nil
 }
 
 // dyingChunks lists the chunks with enough dead bytes to reclaim.
@@ -245,7 +266,7 @@ func (l *leadership) dyingChunks(v meta.View) ([]*dying, error) {
 			return nil, err
 		}
 		if ok && c.Sealed && c.Live > 0 {
-			list = append(list, &dying{chunk: c})
+			list = append(list, &dying{chunk: c, distinct: c.Live - min(c.Live, l.chunks.record(id).repeated)})
 		}
 	}
 	return list, nil
@@ -278,39 +299,36 @@ func (d *dying) spans() (out []uint32) {
 	return out
 }
 
-// scattered reports whether rewriting the live bytes frees more than it takes, even after holes are punched.
-func (d *dying) scattered() bool {
-	k := recordOf(&d.chunk)
-	taken := uint64(0)
+// holes returns the bytes of each fragment in dead records.
+func (d *dying) holes() uint32 {
+	dead := d.chunk.Committed - min(d.chunk.Committed, dfs.FirstRecord)
 	for spans := d.spans(); len(spans) > 0; spans = spans[2:] {
-		taken += uint64(spans[1] - spans[0])
+		dead -= spans[1] - spans[0]
 	}
-	return k.nearlyDead(d.chunk.ID) || 2*d.chunk.Live/uint64(d.chunk.ID.Layout().Data()) <= taken
+	return dead
 }
 
-// gatherable has the extents that may be rewritten. When there are too many, it keeps those of the chunks with the
+// gatherable notes the rows that may be rewritten. When there are too many, it keeps those of the chunks with the
 // most dead bytes.
 type gatherable struct {
-	list    []dfs.FileExtent
-	ranks   []int // of their chunks
-	rankMax int   // only chunks before this one
+	list []*dying // that may still note rows, the most dead bytes first
+	rows int
 }
 
-func (g *gatherable) add(d *dying, e dfs.FileExtent) {
-	if d.rank >= g.rankMax {
+func (g *gatherable) add(d *dying, r meta.ExtentRow) {
+	if d.gather != gatherMaybe {
 		return
 	}
-	g.list, g.ranks = append(g.list, e), append(g.ranks, d.rank)
-	for len(g.list) >= gatherExtents && g.rankMax > 1 {
-		g.rankMax /= 2
-		n := 0
-		for i, rank := range g.ranks {
-			if rank < g.rankMax {
-				g.list[n], g.ranks[n] = g.list[i], rank
-				n++
-			}
+	d.rows = append(d.rows, r)
+	for g.rows++; g.rows > gatherExtents; g.list = g.list[:len(g.list)-1] {
+		last := g.list[len(g.list)-1]
+		switch {
+		case len(last.rows) > gatherExtents: // no look could note them
+			last.gather = gatherNot
+		case last.gather == gatherMaybe:
+			last.gather = gatherLater
 		}
-		g.list, g.ranks = g.list[:n], g.ranks[:n]
+		g.rows, last.rows = g.rows-len(last.rows), nil
 	}
 }
 
@@ -320,31 +338,29 @@ func (l *leadership) orderHoles(list []*dying) {
 		return
 	}
 	r := &l.reclaims
-	live := map[dfs.ChunkID]uint64{}
+	found := map[dfs.ChunkID]looked{}
 	r.mu.Lock()
 	if r.orders == nil {
 		r.orders = map[dfs.ChunkID]*reclaim{}
 	}
 	for _, d := range list {
-		r.orders[d.chunk.ID] = &reclaim{end: d.chunk.Committed, live: d.spans(), todo: 1<<d.chunk.ID.Layout().Width() - 1}
-		live[d.chunk.ID] = d.chunk.Live
+		if found[d.chunk.ID] = (looked{d.chunk.Live, d.distinct, d.holes()}); d.holes() > 0 {
+			r.orders[d.chunk.ID] = &reclaim{end: d.chunk.Committed, live: d.spans(), todo: 1<<d.chunk.ID.Layout().Width() - 1}
+		}
 	}
 	r.mu.Unlock()
-	l.chunks.reclaimed(live)
+	l.chunks.reclaimed(found)
 	l.s.logger.Info("dead bytes are being reclaimed", "chunks", len(list))
 }
 
 // gather rewrites bytes of files, so that nothing needs their old chunks.
-func (l *leadership) gather(list []dfs.FileExtent) (err error) {
+func (l *leadership) gather(list []piece) (err error) {
 	mover, err := l.s.openMover(l.ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, mover.Close()) }()
-	left, bytes := uint64(0), uint64(0)
-	for _, e := range list {
-		left += uint64(e.Len)
-	}
+	left, bytes := bytesOfPieces(list), uint64(0)
 	defer l.reclaims.gathering.Store(0)
 	for began, fails := time.Now(), 0; len(list) > 0; {
 		l.reclaims.gathering.Store(left - bytes)
@@ -353,10 +369,7 @@ func (l *leadership) gather(list []dfs.FileExtent) (err error) {
 			size += uint64(list[n].Len)
 			n++
 		}
-		if err := l.sortAreas(list[:n]); err != nil {
-			return err
-		}
-		if err := mover.Gather(l.ctx, list[:n]); err != nil {
+		if err := movePieces(l, mover, list[:n]); err != nil {
 			if fails++; fails == gatherFails || l.ctx.Err() != nil {
 				return err
 			}
@@ -370,6 +383,21 @@ func (l *leadership) gather(list []dfs.FileExtent) (err error) {
 	}
 	l.s.logger.Info("rewrote the rest of nearly dead chunks", "bytes", bytes)
 	return nil
+}
+
+// movePieces copies pieces, and gives their rows the new place.
+func movePieces(l *leadership, mover Mover, pieces []piece) error {
+	if l.s.node.Level() < meta.ExactLevel {
+		return mover.Gather(l.ctx, extentsOf(pieces))
+	}
+	return mover.CopyBytes(l.ctx, extentsOf(pieces), func(holder dfs.Ino) error {
+		for _, op := range repointsOf(holder, pieces) {
+			if _, err := l.keep(l.ctx, op); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // stillLive returns those of the chunks that are still needed.

@@ -20,6 +20,8 @@ type Mover interface {
 	Gather(ctx context.Context, list []dfs.FileExtent) error
 	// Rewrite is Gather for runs of extents that follow each other in a file. Each run becomes one extent.
 	Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error
+	// CopyBytes writes bytes one after the other into a file without a name, which exists while use runs.
+	CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error
 	// Close ends the client. No other method may be called after it.
 	Close() error
 }

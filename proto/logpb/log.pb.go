@@ -333,6 +333,9 @@ type Command struct {
 	//	*Command_PutSnapshot
 	//	*Command_RemoveSnapshot
 	//	*Command_Sweep
+	//	*Command_PutHistoryLimit
+	//	*Command_HoldSnapshot
+	//	*Command_Repoint
 	//	*Command_Purge
 	//	*Command_Recover
 	//	*Command_PutTrashRule
@@ -733,6 +736,33 @@ func (x *Command) GetSweep() *Sweep {
 	return nil
 }
 
+func (x *Command) GetPutHistoryLimit() *PutHistoryLimit {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutHistoryLimit); ok {
+			return x.PutHistoryLimit
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetHoldSnapshot() *HoldSnapshot {
+	if x != nil {
+		if x, ok := x.Op.(*Command_HoldSnapshot); ok {
+			return x.HoldSnapshot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRepoint() *Repoint {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Repoint); ok {
+			return x.Repoint
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPurge() *Purge {
 	if x != nil {
 		if x, ok := x.Op.(*Command_Purge); ok {
@@ -949,6 +979,18 @@ type Command_Sweep struct {
 	Sweep *Sweep `protobuf:"bytes,48,opt,name=sweep,proto3,oneof"`
 }
 
+type Command_PutHistoryLimit struct {
+	PutHistoryLimit *PutHistoryLimit `protobuf:"bytes,63,opt,name=put_history_limit,json=putHistoryLimit,proto3,oneof"`
+}
+
+type Command_HoldSnapshot struct {
+	HoldSnapshot *HoldSnapshot `protobuf:"bytes,64,opt,name=hold_snapshot,json=holdSnapshot,proto3,oneof"`
+}
+
+type Command_Repoint struct {
+	Repoint *Repoint `protobuf:"bytes,65,opt,name=repoint,proto3,oneof"`
+}
+
 type Command_Purge struct {
 	Purge *Purge `protobuf:"bytes,49,opt,name=purge,proto3,oneof"`
 }
@@ -1050,6 +1092,12 @@ func (*Command_PutSnapshot) isCommand_Op() {}
 func (*Command_RemoveSnapshot) isCommand_Op() {}
 
 func (*Command_Sweep) isCommand_Op() {}
+
+func (*Command_PutHistoryLimit) isCommand_Op() {}
+
+func (*Command_HoldSnapshot) isCommand_Op() {}
+
+func (*Command_Repoint) isCommand_Op() {}
 
 func (*Command_Purge) isCommand_Op() {}
 
@@ -3952,6 +4000,170 @@ func (*Sweep) Descriptor() ([]byte, []int) {
 	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
+type PutHistoryLimit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Area          uint64                 `protobuf:"varint,1,opt,name=area,proto3" json:"area,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutHistoryLimit) Reset() {
+	*x = PutHistoryLimit{}
+	mi := &file_log_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutHistoryLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutHistoryLimit) ProtoMessage() {}
+
+func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutHistoryLimit.ProtoReflect.Descriptor instead.
+func (*PutHistoryLimit) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *PutHistoryLimit) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
+func (x *PutHistoryLimit) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+type HoldSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Release       bool                   `protobuf:"varint,2,opt,name=release,proto3" json:"release,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldSnapshot) Reset() {
+	*x = HoldSnapshot{}
+	mi := &file_log_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldSnapshot) ProtoMessage() {}
+
+func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldSnapshot.ProtoReflect.Descriptor instead.
+func (*HoldSnapshot) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *HoldSnapshot) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *HoldSnapshot) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
+}
+
+type Repoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Holder        uint64                 `protobuf:"varint,1,opt,name=holder,proto3" json:"holder,omitempty"`
+	Rows          []*Repoint_Row         `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
+	Shared        bool                   `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Repoint) Reset() {
+	*x = Repoint{}
+	mi := &file_log_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Repoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Repoint) ProtoMessage() {}
+
+func (x *Repoint) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Repoint.ProtoReflect.Descriptor instead.
+func (*Repoint) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Repoint) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
+func (x *Repoint) GetRows() []*Repoint_Row {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *Repoint) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
 type Purge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -3961,7 +4173,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4185,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4198,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Purge) GetIno() uint64 {
@@ -4008,7 +4220,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4020,7 +4232,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4033,7 +4245,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Recover) GetFrom() uint64 {
@@ -4076,7 +4288,7 @@ type PutTrashRule struct {
 
 func (x *PutTrashRule) Reset() {
 	*x = PutTrashRule{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4300,7 @@ func (x *PutTrashRule) String() string {
 func (*PutTrashRule) ProtoMessage() {}
 
 func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4313,7 @@ func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
 func (*PutTrashRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutTrashRule) GetIno() uint64 {
@@ -4143,7 +4355,7 @@ type Untrash struct {
 
 func (x *Untrash) Reset() {
 	*x = Untrash{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4155,7 +4367,7 @@ func (x *Untrash) String() string {
 func (*Untrash) ProtoMessage() {}
 
 func (x *Untrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4168,7 +4380,7 @@ func (x *Untrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
 func (*Untrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Untrash) GetIno() uint64 {
@@ -4201,7 +4413,7 @@ type FreeTrash struct {
 
 func (x *FreeTrash) Reset() {
 	*x = FreeTrash{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4213,7 +4425,7 @@ func (x *FreeTrash) String() string {
 func (*FreeTrash) ProtoMessage() {}
 
 func (x *FreeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4226,7 +4438,7 @@ func (x *FreeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
 func (*FreeTrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FreeTrash) GetInodes() []uint64 {
@@ -4246,7 +4458,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4258,7 +4470,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4271,7 +4483,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -4299,7 +4511,7 @@ type PutQuota struct {
 
 func (x *PutQuota) Reset() {
 	*x = PutQuota{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +4523,7 @@ func (x *PutQuota) String() string {
 func (*PutQuota) ProtoMessage() {}
 
 func (x *PutQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +4536,7 @@ func (x *PutQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
 func (*PutQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PutQuota) GetId() *QuotaID {
@@ -4360,7 +4572,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4372,7 +4584,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4385,7 +4597,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -4425,7 +4637,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4437,7 +4649,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4450,12 +4662,80 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Refuse) GetErrno() uint32 {
 	if x != nil {
 		return x.Errno
+	}
+	return 0
+}
+
+type Repoint_Row struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Body          uint64                 `protobuf:"varint,1,opt,name=body,proto3" json:"body,omitempty"`
+	Last          uint64                 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	Was           *Extent                `protobuf:"bytes,3,opt,name=was,proto3" json:"was,omitempty"`
+	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Repoint_Row) Reset() {
+	*x = Repoint_Row{}
+	mi := &file_log_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Repoint_Row) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Repoint_Row) ProtoMessage() {}
+
+func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Repoint_Row.ProtoReflect.Descriptor instead.
+func (*Repoint_Row) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{50, 0}
+}
+
+func (x *Repoint_Row) GetBody() uint64 {
+	if x != nil {
+		return x.Body
+	}
+	return 0
+}
+
+func (x *Repoint_Row) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *Repoint_Row) GetWas() *Extent {
+	if x != nil {
+		return x.Was
+	}
+	return nil
+}
+
+func (x *Repoint_Row) GetAt() uint64 {
+	if x != nil {
+		return x.At
 	}
 	return 0
 }
@@ -4485,7 +4765,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\x81\x13\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xbe\x14\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -4535,7 +4815,10 @@ const file_log_proto_rawDesc = "" +
 	"\bput_area\x18- \x01(\v2\x13.dfs.log.v1.PutAreaH\x00R\aputArea\x12<\n" +
 	"\fput_snapshot\x18. \x01(\v2\x17.dfs.log.v1.PutSnapshotH\x00R\vputSnapshot\x12E\n" +
 	"\x0fremove_snapshot\x18/ \x01(\v2\x1a.dfs.log.v1.RemoveSnapshotH\x00R\x0eremoveSnapshot\x12)\n" +
-	"\x05sweep\x180 \x01(\v2\x11.dfs.log.v1.SweepH\x00R\x05sweep\x12)\n" +
+	"\x05sweep\x180 \x01(\v2\x11.dfs.log.v1.SweepH\x00R\x05sweep\x12I\n" +
+	"\x11put_history_limit\x18? \x01(\v2\x1b.dfs.log.v1.PutHistoryLimitH\x00R\x0fputHistoryLimit\x12?\n" +
+	"\rhold_snapshot\x18@ \x01(\v2\x18.dfs.log.v1.HoldSnapshotH\x00R\fholdSnapshot\x12/\n" +
+	"\arepoint\x18A \x01(\v2\x13.dfs.log.v1.RepointH\x00R\arepoint\x12)\n" +
 	"\x05purge\x181 \x01(\v2\x11.dfs.log.v1.PurgeH\x00R\x05purge\x12/\n" +
 	"\arecover\x182 \x01(\v2\x13.dfs.log.v1.RecoverH\x00R\arecover\x12@\n" +
 	"\x0eput_trash_rule\x183 \x01(\v2\x18.dfs.log.v1.PutTrashRuleH\x00R\fputTrashRule\x12/\n" +
@@ -4774,7 +5057,22 @@ const file_log_proto_rawDesc = "" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"(\n" +
 	"\x0eRemoveSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\"\a\n" +
-	"\x05Sweep\"\x19\n" +
+	"\x05Sweep\";\n" +
+	"\x0fPutHistoryLimit\x12\x12\n" +
+	"\x04area\x18\x01 \x01(\x04R\x04area\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"@\n" +
+	"\fHoldSnapshot\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
+	"\arelease\x18\x02 \x01(\bR\arelease\"\xcb\x01\n" +
+	"\aRepoint\x12\x16\n" +
+	"\x06holder\x18\x01 \x01(\x04R\x06holder\x12+\n" +
+	"\x04rows\x18\x02 \x03(\v2\x17.dfs.log.v1.Repoint.RowR\x04rows\x12\x16\n" +
+	"\x06shared\x18\x03 \x01(\bR\x06shared\x1ac\n" +
+	"\x03Row\x12\x12\n" +
+	"\x04body\x18\x01 \x01(\x04R\x04body\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\x12$\n" +
+	"\x03was\x18\x03 \x01(\v2\x12.dfs.log.v1.ExtentR\x03was\x12\x0e\n" +
+	"\x02at\x18\x04 \x01(\x04R\x02at\"\x19\n" +
 	"\x05Purge\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\"]\n" +
 	"\aRecover\x12\x12\n" +
@@ -4821,65 +5119,69 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_log_proto_goTypes = []any{
-	(*Batch)(nil),          // 0: dfs.log.v1.Batch
-	(*Time)(nil),           // 1: dfs.log.v1.Time
-	(*Cred)(nil),           // 2: dfs.log.v1.Cred
-	(*Extent)(nil),         // 3: dfs.log.v1.Extent
-	(*Command)(nil),        // 4: dfs.log.v1.Command
-	(*Create)(nil),         // 5: dfs.log.v1.Create
-	(*Link)(nil),           // 6: dfs.log.v1.Link
-	(*Unlink)(nil),         // 7: dfs.log.v1.Unlink
-	(*Rmdir)(nil),          // 8: dfs.log.v1.Rmdir
-	(*Rename)(nil),         // 9: dfs.log.v1.Rename
-	(*SetAttr)(nil),        // 10: dfs.log.v1.SetAttr
-	(*SetXattr)(nil),       // 11: dfs.log.v1.SetXattr
-	(*RemoveXattr)(nil),    // 12: dfs.log.v1.RemoveXattr
-	(*Commit)(nil),         // 13: dfs.log.v1.Commit
-	(*Replay)(nil),         // 14: dfs.log.v1.Replay
-	(*FileCommit)(nil),     // 15: dfs.log.v1.FileCommit
-	(*ChunkCommit)(nil),    // 16: dfs.log.v1.ChunkCommit
-	(*Lock)(nil),           // 17: dfs.log.v1.Lock
-	(*SetLock)(nil),        // 18: dfs.log.v1.SetLock
-	(*PutLocks)(nil),       // 19: dfs.log.v1.PutLocks
-	(*Fallocate)(nil),      // 20: dfs.log.v1.Fallocate
-	(*CopyRange)(nil),      // 21: dfs.log.v1.CopyRange
-	(*SetPresent)(nil),     // 22: dfs.log.v1.SetPresent
-	(*Access)(nil),         // 23: dfs.log.v1.Access
-	(*SetPolicy)(nil),      // 24: dfs.log.v1.SetPolicy
-	(*GrantIDs)(nil),       // 25: dfs.log.v1.GrantIDs
-	(*OpenSession)(nil),    // 26: dfs.log.v1.OpenSession
-	(*CloseSession)(nil),   // 27: dfs.log.v1.CloseSession
-	(*Reap)(nil),           // 28: dfs.log.v1.Reap
-	(*DropChunks)(nil),     // 29: dfs.log.v1.DropChunks
-	(*Bootstrap)(nil),      // 30: dfs.log.v1.Bootstrap
-	(*Server)(nil),         // 31: dfs.log.v1.Server
-	(*Acting)(nil),         // 32: dfs.log.v1.Acting
-	(*PutMap)(nil),         // 33: dfs.log.v1.PutMap
-	(*PutMaster)(nil),      // 34: dfs.log.v1.PutMaster
-	(*RemoveMaster)(nil),   // 35: dfs.log.v1.RemoveMaster
-	(*SetConfig)(nil),      // 36: dfs.log.v1.SetConfig
-	(*SetLevel)(nil),       // 37: dfs.log.v1.SetLevel
-	(*VoidLeases)(nil),     // 38: dfs.log.v1.VoidLeases
-	(*PutEntries)(nil),     // 39: dfs.log.v1.PutEntries
-	(*PutArea)(nil),        // 40: dfs.log.v1.PutArea
-	(*Entrance)(nil),       // 41: dfs.log.v1.Entrance
-	(*Entry)(nil),          // 42: dfs.log.v1.Entry
-	(*PutJob)(nil),         // 43: dfs.log.v1.PutJob
-	(*Place)(nil),          // 44: dfs.log.v1.Place
-	(*PutSnapshot)(nil),    // 45: dfs.log.v1.PutSnapshot
-	(*RemoveSnapshot)(nil), // 46: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),          // 47: dfs.log.v1.Sweep
-	(*Purge)(nil),          // 48: dfs.log.v1.Purge
-	(*Recover)(nil),        // 49: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),   // 50: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),        // 51: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),      // 52: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),        // 53: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),       // 54: dfs.log.v1.PutQuota
-	(*CountQuota)(nil),     // 55: dfs.log.v1.CountQuota
-	(*Refuse)(nil),         // 56: dfs.log.v1.Refuse
+	(*Batch)(nil),           // 0: dfs.log.v1.Batch
+	(*Time)(nil),            // 1: dfs.log.v1.Time
+	(*Cred)(nil),            // 2: dfs.log.v1.Cred
+	(*Extent)(nil),          // 3: dfs.log.v1.Extent
+	(*Command)(nil),         // 4: dfs.log.v1.Command
+	(*Create)(nil),          // 5: dfs.log.v1.Create
+	(*Link)(nil),            // 6: dfs.log.v1.Link
+	(*Unlink)(nil),          // 7: dfs.log.v1.Unlink
+	(*Rmdir)(nil),           // 8: dfs.log.v1.Rmdir
+	(*Rename)(nil),          // 9: dfs.log.v1.Rename
+	(*SetAttr)(nil),         // 10: dfs.log.v1.SetAttr
+	(*SetXattr)(nil),        // 11: dfs.log.v1.SetXattr
+	(*RemoveXattr)(nil),     // 12: dfs.log.v1.RemoveXattr
+	(*Commit)(nil),          // 13: dfs.log.v1.Commit
+	(*Replay)(nil),          // 14: dfs.log.v1.Replay
+	(*FileCommit)(nil),      // 15: dfs.log.v1.FileCommit
+	(*ChunkCommit)(nil),     // 16: dfs.log.v1.ChunkCommit
+	(*Lock)(nil),            // 17: dfs.log.v1.Lock
+	(*SetLock)(nil),         // 18: dfs.log.v1.SetLock
+	(*PutLocks)(nil),        // 19: dfs.log.v1.PutLocks
+	(*Fallocate)(nil),       // 20: dfs.log.v1.Fallocate
+	(*CopyRange)(nil),       // 21: dfs.log.v1.CopyRange
+	(*SetPresent)(nil),      // 22: dfs.log.v1.SetPresent
+	(*Access)(nil),          // 23: dfs.log.v1.Access
+	(*SetPolicy)(nil),       // 24: dfs.log.v1.SetPolicy
+	(*GrantIDs)(nil),        // 25: dfs.log.v1.GrantIDs
+	(*OpenSession)(nil),     // 26: dfs.log.v1.OpenSession
+	(*CloseSession)(nil),    // 27: dfs.log.v1.CloseSession
+	(*Reap)(nil),            // 28: dfs.log.v1.Reap
+	(*DropChunks)(nil),      // 29: dfs.log.v1.DropChunks
+	(*Bootstrap)(nil),       // 30: dfs.log.v1.Bootstrap
+	(*Server)(nil),          // 31: dfs.log.v1.Server
+	(*Acting)(nil),          // 32: dfs.log.v1.Acting
+	(*PutMap)(nil),          // 33: dfs.log.v1.PutMap
+	(*PutMaster)(nil),       // 34: dfs.log.v1.PutMaster
+	(*RemoveMaster)(nil),    // 35: dfs.log.v1.RemoveMaster
+	(*SetConfig)(nil),       // 36: dfs.log.v1.SetConfig
+	(*SetLevel)(nil),        // 37: dfs.log.v1.SetLevel
+	(*VoidLeases)(nil),      // 38: dfs.log.v1.VoidLeases
+	(*PutEntries)(nil),      // 39: dfs.log.v1.PutEntries
+	(*PutArea)(nil),         // 40: dfs.log.v1.PutArea
+	(*Entrance)(nil),        // 41: dfs.log.v1.Entrance
+	(*Entry)(nil),           // 42: dfs.log.v1.Entry
+	(*PutJob)(nil),          // 43: dfs.log.v1.PutJob
+	(*Place)(nil),           // 44: dfs.log.v1.Place
+	(*PutSnapshot)(nil),     // 45: dfs.log.v1.PutSnapshot
+	(*RemoveSnapshot)(nil),  // 46: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),           // 47: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil), // 48: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),    // 49: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),         // 50: dfs.log.v1.Repoint
+	(*Purge)(nil),           // 51: dfs.log.v1.Purge
+	(*Recover)(nil),         // 52: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),    // 53: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),         // 54: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),       // 55: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),         // 56: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),        // 57: dfs.log.v1.PutQuota
+	(*CountQuota)(nil),      // 58: dfs.log.v1.CountQuota
+	(*Refuse)(nil),          // 59: dfs.log.v1.Refuse
+	(*Repoint_Row)(nil),     // 60: dfs.log.v1.Repoint.Row
 }
 var file_log_proto_depIdxs = []int32{
 	4,  // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -4920,41 +5222,46 @@ var file_log_proto_depIdxs = []int32{
 	45, // 35: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
 	46, // 36: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
 	47, // 37: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	48, // 38: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	49, // 39: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	50, // 40: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	51, // 41: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	52, // 42: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	54, // 43: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	55, // 44: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	56, // 45: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	1,  // 46: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,  // 47: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15, // 48: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16, // 49: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13, // 50: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,  // 51: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,  // 52: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,  // 53: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,  // 54: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17, // 55: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17, // 56: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,  // 57: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31, // 58: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32, // 59: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	42, // 60: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	41, // 61: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,  // 62: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,  // 63: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	44, // 64: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	53, // 65: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	53, // 66: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,  // 67: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	68, // [68:68] is the sub-list for method output_type
-	68, // [68:68] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	48, // 38: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	49, // 39: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	50, // 40: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	51, // 41: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	52, // 42: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	53, // 43: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	54, // 44: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	55, // 45: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	57, // 46: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	58, // 47: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	59, // 48: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	1,  // 49: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,  // 50: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15, // 51: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16, // 52: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13, // 53: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,  // 54: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,  // 55: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,  // 56: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,  // 57: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17, // 58: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17, // 59: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,  // 60: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31, // 61: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32, // 62: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	42, // 63: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	41, // 64: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,  // 65: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,  // 66: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	44, // 67: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	60, // 68: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	56, // 69: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	56, // 70: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,  // 71: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,  // 72: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -4998,6 +5305,9 @@ func file_log_proto_init() {
 		(*Command_PutSnapshot)(nil),
 		(*Command_RemoveSnapshot)(nil),
 		(*Command_Sweep)(nil),
+		(*Command_PutHistoryLimit)(nil),
+		(*Command_HoldSnapshot)(nil),
+		(*Command_Repoint)(nil),
 		(*Command_Purge)(nil),
 		(*Command_Recover)(nil),
 		(*Command_PutTrashRule)(nil),
@@ -5014,7 +5324,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   57,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,40 @@
+package client
+
+import (
+	"context"
+
+	"dfs"
+	appender "dfs/client/append"
+)
+
+// CopyBytes writes the bytes of extents one after the other into a file without a name, and calls use while that file
+// exists. Each copy keeps its layout, and shares its record only with copies of the same Area. Bytes that are gone leave
+// a hole. The bytes are held in memory.
+func (fs *FS) CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error {
+	runs := make([][]dfs.FileExtent, len(list))
+	for i := range list {
+		runs[i] = list[i : i+1]
+	}
+	data, err := fs.readRuns(ctx, runs)
+	if err != nil {
+		return err
+	}
+	f, attr, err := fs.Tmpfile(ctx, dfs.Cred{Checked: true}, dfs.RootIno, 0, flagExcl)
+	if err != nil {
+		return err
+	}
+	defer f.Release()
+	m, at := &mover{fs: fs}, int64(0)
+	m.file = fs.app.NewFile(attr.Ino, m)
+	for i, e := range list {
+		if data[i] != nil {
+			m.file.Submit(&appender.Piece{Off: at, Data: data[i], Buffer: appender.NewBuffer(data[i], func(*appender.Buffer) {}), Layout: e.Chunk.Layout(), Area: e.Area})
+		}
+		at += int64(e.Len)
+	}
+	fs.app.Push()
+	if err := m.wait(ctx, m.file.Last()); err != nil {
+		return err
+	}
+	return use(attr.Ino)
+}
