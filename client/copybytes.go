@@ -7,15 +7,18 @@ import (
 	appender "dfs/client/append"
 )
 
+// Packer is a client by which a master moves bytes, also those that only snapshots have.
+type Packer struct{ *FS }
+
 // CopyBytes writes the bytes of extents one after the other into a file without a name, and calls use while that file
 // exists. Each copy keeps its layout, and shares its record only with copies of the same Area. Bytes that are gone leave
 // a hole. The bytes are held in memory.
-func (fs *FS) CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error {
-	runs := make([][]dfs.FileExtent, len(list))
+func (p Packer) CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error {
+	fs, runs := p.FS, make([][]dfs.FileExtent, len(list))
 	for i := range list {
 		runs[i] = list[i : i+1]
 	}
-	data, err := fs.readRuns(ctx, runs)
+	data, err := readRuns(ctx, fs, runs)
 	if err != nil {
 		return err
 	}

@@ -205,7 +205,7 @@ func (fs *FS) Gather(ctx context.Context, list []dfs.FileExtent) error {
 // Rewrite is Gather for runs of extents, each of which becomes one extent. The extents of a run follow each other in one
 // file, and have one layout and at most dfs.RecordBytes. Rewrite may leave out a run in which a program writes.
 func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
-	data, err := fs.readRuns(ctx, runs)
+	data, err := readRuns(ctx, fs, runs)
 	if err != nil {
 		return err
 	}
@@ -235,7 +235,7 @@ func (fs *FS) Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error {
 }
 
 // readRuns is readRun for many runs.
-func (fs *FS) readRuns(ctx context.Context, runs [][]dfs.FileExtent) ([][]byte, error) {
+func readRuns(ctx context.Context, fs *FS, runs [][]dfs.FileExtent) ([][]byte, error) {
 	for _, run := range runs {
 		if !isRun(run) {
 			return nil, fmt.Errorf("%d extents that cannot become one: %w", len(run), dfs.EINVAL)

@@ -216,7 +216,8 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Ho
 	}
 	cfg.Logger, cfg.Version, cfg.ReadFile = logger, cli.Version(), os.ReadFile
 	cfg.Mover = func(ctx context.Context, masters []string) (server.Mover, error) {
-		return client.Dial(ctx, client.Config{Masters: masters, Host: cfg.Host, Mountpoint: "jobs of " + cfg.Name, Version: cfg.Version, CacheBytes: moverCache, Logger: logger})
+		fs, err := client.Dial(ctx, client.Config{Masters: masters, Host: cfg.Host, Mountpoint: "jobs of " + cfg.Name, Version: cfg.Version, CacheBytes: moverCache, Logger: logger})
+		return client.Packer{FS: fs}, err
 	}
 	defer context.AfterFunc(cmd.Context(), func() { cli.MustEnd(logger, os.Exit) })()
 	s, err := server.Start(cmd.Context(), cfg)

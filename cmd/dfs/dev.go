@@ -178,7 +178,8 @@ func (d *dev) startServers(ctx context.Context) error {
 			Security: metaserver.SecurityRequired, ReadFile: os.ReadFile,
 		}
 		cfg.Mover = func(ctx context.Context, masters []string) (metaserver.Mover, error) {
-			return client.Dial(ctx, client.Config{Masters: masters, Mountpoint: "jobs of " + name, Version: cfg.Version, Logger: cfg.Logger})
+			fs, err := client.Dial(ctx, client.Config{Masters: masters, Mountpoint: "jobs of " + name, Version: cfg.Version, Logger: cfg.Logger})
+			return client.Packer{FS: fs}, err
 		}
 		if i > 0 {
 			cfg.Join = addrs[:1]

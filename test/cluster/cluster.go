@@ -262,7 +262,7 @@ func (c *Cluster) startMaster(m *master) {
 		Name: m.name, Dir: m.dir, FS: m.fs, Listen: m.addr, Listener: l, Dialer: c.dialer(m.name), Clock: c.clock(),
 		Mover: func(ctx context.Context, masters []string) (metaserver.Mover, error) {
 			fs, err := client.Dial(ctx, client.Config{Masters: masters, Host: m.name, Dialer: c.dialer(m.name), Clock: c.clock(), Logger: c.logger.With("node", m.name)})
-			return mover{fs, c.o.Moving}, err
+			return mover{client.Packer{FS: fs}, c.o.Moving}, err
 		},
 		Security: c.o.Security, ReadFile: os.ReadFile, Now: func() time.Time { return time.Now().Add(c.o.Clocks[m.name]) },
 		GossipListen: "127.0.0.1:0", GossipTransport: transport, Expected: c.o.Masters,
@@ -291,7 +291,7 @@ func (c *Cluster) startMaster(m *master) {
 
 // mover returns the client by which a master moves bytes.
 type mover struct {
-	*client.FS
+	client.Packer
 	moving func(ctx context.Context, ino dfs.Ino) error
 }
 

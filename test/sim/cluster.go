@@ -195,7 +195,7 @@ func (c *cluster) startMaster(d *daemon, l net.Listener, t memberlist.Transport)
 				Masters: masters, Host: d.name, Mountpoint: "jobs", Dialer: c.net.dialer(d.name), Clock: clocks.boot, Now: clocks.wall,
 				CacheBytes: 4 << 20, DirtyBytes: 8 << 20, Keys: keys, Logger: c.logger.With("node", d.name),
 			})
-			return mover{fs, &c.rewritten}, err
+			return mover{client.Packer{FS: fs}, &c.rewritten}, err
 		},
 		GossipListen: "127.0.0.1:0", GossipTransport: t, Expected: len(c.masters), SessionTTL: c.ttl, DropWait: dropWait, ReclaimEvery: reclaimEvery, RestAfter: restAfter,
 		Segment: segmentBytes, Version: "test", Logger: c.logger.With("node", d.name),

@@ -10,7 +10,7 @@ import (
 
 // mover is the client by which a master moves bytes. It counts the scattered runs that it has rewritten.
 type mover struct {
-	*client.FS
+	client.Packer
 	rewritten *atomic.Int64
 }
 
