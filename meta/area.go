@@ -8,7 +8,7 @@ import (
 	"dfs"
 )
 
-// An area is a folder, with all that is below it, that has a quota or to which certificates can be limited.
+// An area is a folder, with all that is below it, that has a quota or its own history, or to which certificates can be limited.
 // Each inode has the number of the
 // nearest area above it, so one comparison decides whether a session may see the inode. Areas may contain other areas.
 //
@@ -104,6 +104,11 @@ func (o *PutArea) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 	}
+	if a.open && o.Done {
+		if err := tx.noteReady(o.Ino); err != nil {
+			return Reply{}, err
+		}
+	}
 	a.open = a.open && !o.Done
 	return tx.attr(top), tx.t.Set(key1(kindArea, uint64(o.Ino)), a.encode(nil))
 }
@@ -114,7 +119,10 @@ func (tx *tx) endArea(folder *inode) error {
 		return nil
 	}
 	k := key1(kindArea, uint64(folder.Ino))
-	if tx.memo.rules&dfs.RuleQuotas == 0 {
+	if err := tx.dropAreaRows(folder.Ino); err != nil {
+		return err
+	}
+	if tx.memo.rules&dfs.RuleQuotas == 0 && tx.memo.level < areaLevel {
 		return tx.t.Delete(k)
 	}
 	a, err := tx.v.area(folder.Ino)
@@ -157,7 +165,7 @@ func (tx *tx) number(folder dfs.Ino, a *area, e Entrance) error {
 			return err
 		}
 		inner.above = folder
-		return tx.t.Set(key1(kindArea, uint64(in.Ino)), inner.encode(nil))
+		return errors.Join(tx.nestArea(in.Ino, folder), tx.t.Set(key1(kindArea, uint64(in.Ino)), inner.encode(nil)))
 	}
 	if in.Area == a.above {
 		in.enter(folder)

@@ -3,7 +3,54 @@ package meta
 import (
 	"bytes"
 	"math"
+
+	"dfs"
 )
+
+// At returns a view of a snapshot, with the permissions of its time. If the snapshot is gone, its reads fail with ESTALE.
+// One goroutine at a time may use the view.
+func (v View) At(number uint64) View {
+	s, err := v.Snapshot(number)
+	if err != nil {
+		v.r = failing{err}
+		return v
+	}
+	return v.of(&s)
+}
+
+// of is At for a snapshot that the caller has read.
+func (v View) of(s *Snapshot) View {
+	if v = v.asOf(s.Number); s.Area != 0 || s.partial {
+		v.scope = &scope{*s, map[dfs.Ino]bool{}}
+	}
+	return v
+}
+
+// asOf returns a view of the rows as of a number. It is right only for the inodes that a snapshot with this number has.
+func (v View) asOf(number uint64) View {
+	v.r, v.snapshot = at{v.r, number}, number
+	return v
+}
+
+// present returns the view of today's rows.
+func (v View) present() View {
+	if a, is := v.r.(at); is {
+		v.r, v.snapshot, v.scope, v.today = a.now, 0, nil, nil
+	}
+	return v
+}
+
+// isTop reports whether the view has nothing above a folder.
+func (v View) isTop(folder dfs.Ino) bool {
+	return folder == v.root() || v.scope != nil && folder == v.scope.Area
+}
+
+// failing is a Reader that has only an error.
+type failing struct{ err error }
+
+func (f failing) Get([]byte) ([]byte, error)                                { return nil, f.err }
+func (f failing) Scan(_, _ []byte, _ func(k, v []byte) (bool, error)) error { return f.err }
+func (f failing) Last(_, _ []byte) (k, v []byte, err error)                 { return nil, nil, f.err }
 
 // at is a Reader of the rows as one snapshot has them. Rows of other kinds than the kept ones are those of today.
 type at struct {
@@ -33,30 +80,23 @@ func (a at) Get(k []byte) ([]byte, error) {
 	return found, err
 }
 
-// oldPage is how many old rows a scan reads ahead.
-const oldPage = 256
+// Bounds of a scan.
+const (
+	oldPageFirst = 16  // keys of old rows that it reads ahead at first. Each further page is twice as long,
+	oldPage      = 256 // up to this
+	oldVersions  = 8   // old rows of one key that it passes before it seeks
+)
 
 type keyed struct{ k, row []byte }
 
-// Scan implements Reader. It merges present rows with a page of old ones at a time.
+// Scan implements Reader. It merges present rows with a page of old ones at a time. Its work grows with the keys that the caller
+// passes, and not with later keys, or with the versions that other snapshots have.
 func (a at) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error {
 	if !keptKind(lo[0]) {
 		return a.now.Scan(lo, hi, fn)
 	}
-	for more := true; more && bytes.Compare(lo, hi) < 0; {
-		var old []keyed
-		end := hi
-		err := eachOld(a.now, lo, hi, func(k []byte, born, last uint64, row []byte) (bool, error) {
-			switch {
-			case born >= a.snapshot || last < a.snapshot:
-			case len(old) == oldPage:
-				end = bytes.Clone(k)
-				return false, nil
-			default:
-				old = append(old, keyed{bytes.Clone(k), bytes.Clone(row)})
-			}
-			return true, nil
-		})
+	for more, keys := true, oldPageFirst; more && bytes.Compare(lo, hi) < 0; keys = min(2*keys, oldPage) {
+		old, end, err := a.page(lo, hi, keys)
 		if err == nil {
 			more, err = a.merge(lo, end, old, fn)
 		}
@@ -66,6 +106,41 @@ func (a at) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error {
 		lo = end
 	}
 	return nil
+}
+
+// page returns the snapshot's old rows among so many keys from lo on, and the key after these.
+func (a at) page(lo, hi []byte, keys int) (old []keyed, end []byte, err error) {
+	var key []byte
+	end, versions := hi, 0
+	for from := oldBound(lo); from != nil && err == nil; {
+		start := from
+		from = nil
+		err = a.now.Scan(start, oldBound(hi), func(oldK, row []byte) (bool, error) {
+			k, last, ok := cutOldKey(oldK)
+			if !ok {
+				return false, errOldKey
+			}
+			if !bytes.Equal(k, key) {
+				if keys--; keys < 0 {
+					end = bytes.Clone(k)
+					return false, nil
+				}
+				key, versions = bytes.Clone(k), 0
+			}
+			if last >= a.snapshot && a.has(row) {
+				old = append(old, keyed{key, bytes.Clone(row)})
+			}
+			switch versions++; {
+			case versions < oldVersions:
+			case last < a.snapshot:
+				from = oldKey(key, a.snapshot)
+			default:
+				from = oldKey(key, math.MaxUint64)
+			}
+			return from == nil, nil
+		})
+	}
+	return old, end, err
 }
 
 // merge calls fn for old rows and for the snapshot's present rows in [lo, hi), in the order of their keys.

@@ -228,7 +228,8 @@ func (c *checker) span(lo, hi []byte, numbers int, fn func(k, b []byte) error) {
 
 // namedKind reports whether keys of a kind differ in length.
 func namedKind(kind byte) bool {
-	return kind == kindXattr || kind == kindSetting || kind == kindOld || kind == kindOldIndex || kind == kindPurge
+	return kind == kindXattr || kind == kindSetting || kind == kindOld || kind == kindOldIndex || kind == kindPurge ||
+		kind == kindAreaIndex || kind == kindAreaHistory
 }
 
 // errEnough ends a scan of rows.
@@ -262,7 +263,7 @@ func (c *checker) rest() {
 
 // strangers finds rows of no known kind.
 func (c *checker) strangers() {
-	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZfpqrstuwyz"
+	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcfpqrstuwyz"
 	lo := []byte{0}
 	for i := range len(kinds) + 1 {
 		hi := []byte{0xff, 0xff}
@@ -760,7 +761,7 @@ func (c *checker) judgeCounters() {
 		c.other("%v", err)
 		return
 	}
-	got := counts{int64(cnt.Inodes), int64(cnt.Orphans), int64(cnt.Chunks), int64(cnt.Bytes)}
+	got := counts{files: int64(cnt.Inodes), orphans: int64(cnt.Orphans), records: int64(cnt.Chunks), bytes: int64(cnt.Bytes)}
 	if got != c.sum {
 		c.other("counters say %+v, there are %+v", got, c.sum)
 	}

@@ -15,7 +15,8 @@ type Difference struct {
 	Path     string
 	Old, New *dfs.Attr // nil: that state lacks the name
 
-	area dfs.Ino // of the nearest folder above that both states have
+	area    dfs.Ino // of the nearest folder above that both states have
+	leftOut bool    // one state is a snapshot that says nothing about the name
 }
 
 func (d *Difference) folders() bool {
@@ -98,8 +99,15 @@ func Diff(from, to View, top Difference, fn func(Difference) error) error {
 
 // compare is Diff for all names.
 func compare(from, to View, top Difference, fn func(d Difference, same bool) error) error {
+	oldOut, oldErr := to.LeavesOut(top.Old)
+	newOut, err := from.LeavesOut(top.New)
+	if err = cmp.Or(err, oldErr); err != nil {
+		return err
+	}
+	if top.leftOut = top.leftOut || oldOut || newOut; top.leftOut {
+		return fn(top, true)
+	}
 	var same bool
-	var err error
 	if top.Old != nil && top.New != nil {
 		same, err = Unchanged(from, to, top.Old, top.New)
 	}
@@ -114,28 +122,34 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 	}
 	err = from.eachEntry(top.Old, func(e *dfs.Entry) error {
 		now, err := to.entry(top.New, e.Name)
-		if err != nil {
+		leftOut := errors.Is(err, ErrLeftOut)
+		if err != nil && !leftOut {
 			return err
 		}
-		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area}, fn)
+		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut}, fn)
 	})
 	if err != nil {
 		return err
 	}
 	return to.eachEntry(top.New, func(e *dfs.Entry) error {
-		if old, err := from.entry(top.Old, e.Name); err != nil || old != nil {
+		old, err := from.entry(top.Old, e.Name)
+		leftOut := errors.Is(err, ErrLeftOut)
+		if err != nil && !leftOut || old != nil {
 			return err
 		}
-		return compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area}, fn)
+		return compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut}, fn)
 	})
 }
 
-// entry finds a name in what may be a folder; nil when there is none.
+// entry finds a name in what may be a folder; nil when there is none. It fails with ErrLeftOut.
 func (v View) entry(dir *dfs.Attr, name string) (*dfs.Attr, error) {
 	if dir == nil || !dir.IsDir() {
 		return nil, nil
 	}
 	a, err := v.Lookup(dfs.Cred{Checked: true}, dir.Ino, name)
+	if errors.Is(err, ErrLeftOut) {
+		return nil, err
+	}
 	if errors.Is(err, dfs.ENOENT) {
 		return nil, nil
 	}

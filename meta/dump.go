@@ -41,9 +41,13 @@ var rowKinds = map[byte]struct {
 	kindJob:       {"job", func(k, b []byte) (any, error) { return decodeJob(number(k, 0), b) }},
 	kindXattr:     {"xattr", func(_, b []byte) (any, error) { return decodeXattr(b) }},
 
-	kindFeatures:  {"features", func(_, b []byte) (any, error) { return decodeFeatures(b) }},
-	kindSnapshot:  {"snapshot", func(_, b []byte) (any, error) { return decodeSnapshot(b) }},
-	kindOldIndex:  {"old-index", decodeAny("old index")},
+	kindFeatures:     {"features", func(_, b []byte) (any, error) { return decodeFeatures(b) }},
+	kindSnapshot:     {"snapshot", func(_, b []byte) (any, error) { return decodeSnapshot(b) }},
+	kindOldIndex:     {"old-index", decodeAny("old index")},
+	kindAreaIndex:    {"area-index", decodeAny("old index")},
+	kindHistoryBytes: {"history-bytes", decodeAny("history")},
+	kindAreaHistory:  {"area-history", decodeAreaHistory},
+
 	kindPurge:     {"purge", func(_, b []byte) (any, error) { return decodePurging(b) }},
 	kindTrashRule: {"trash-rule", func(_, b []byte) (any, error) { return decodeTrashRule(b) }},
 	kindTrash:     {"trash", func(_, b []byte) (any, error) { return decodeTrashed(0, 0, b) }},
@@ -66,6 +70,7 @@ type DumpedRow struct {
 	Value   any      `json:"value,omitempty"`
 	Born    uint64   `json:"born,omitempty"` // only later snapshots have the row
 	Last    uint64   `json:"last,omitempty"` // of an old row: no later snapshot has it
+	Area    uint64   `json:"area,omitempty"` // of an old row: whose history it is
 
 	NameBytes []byte `json:"name_bytes,omitempty"` // of a name that is not UTF-8
 }
@@ -74,7 +79,7 @@ type DumpedRow struct {
 func Dump(k, b []byte) (DumpedRow, error) {
 	if key, last, ok := cutOldKey(k); ok {
 		r, err := Dump(key, b)
-		r.Kind, r.Last = "old-"+r.Kind, last
+		r.Kind, r.Last, r.Area = "old-"+r.Kind, last, uint64(oldArea(b))
 		return r, err
 	}
 	kind, known := rowKinds[k[0]]
@@ -86,6 +91,9 @@ func Dump(k, b []byte) (DumpedRow, error) {
 		r.Born, _ = cutBorn(b)
 	}
 	rest := k[1:]
+	for ; k[0] == kindAreaHistory && len(rest) >= 8; rest = rest[8:] {
+		r.Numbers = append(r.Numbers, number(k, len(r.Numbers)))
+	}
 	if k[0] != kindSetting {
 		for limit := 2; len(rest) >= 8 && limit > 0 && (k[0] != kindXattr || limit == 2); limit-- {
 			r.Numbers = append(r.Numbers, number(append([]byte{0}, rest...), 0))

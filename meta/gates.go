@@ -55,7 +55,7 @@ func (v View) latest(folder dfs.Ino) (version, error) {
 	k := key1(kindInode, uint64(folder))
 	old, _, err := v.r.Last(oldKey(k, 0), oldKey(k, math.MaxUint64))
 	if _, last, ok := cutOldKey(old); ok {
-		v = v.At(last)
+		v = v.asOf(last)
 		in, err = v.inode(folder)
 	}
 	return version{in, v}, err
@@ -88,10 +88,7 @@ func (v View) gatesOf(folder *inode) (g gates, err error) {
 	if g.now, err = today.latest(folder.Ino); g.now.inode == nil {
 		g.now = g.then
 	}
-	then, thenErr := g.then.ancestors(top, func(ino dfs.Ino) (version, error) {
-		in, err := v.inode(ino)
-		return version{in, v}, err
-	})
+	then, thenErr := g.then.ancestors(top, v.framed)
 	now, nowErr := g.now.ancestors(top, today.latest)
 	n := 0
 	for n < min(len(then), len(now)) && then[n].Ino == now[n].Ino {
@@ -180,7 +177,7 @@ func (v View) Reapable(ino dfs.Ino) (bool, error) {
 		err = eachOld(v.r, key1(kindInode, uint64(ino)), after(kindInode, uint64(ino)), func(_ []byte, _, last uint64, row []byte) (bool, error) {
 			old, err := decodeInode(ino, row)
 			if err == nil && old.Nlink > 0 {
-				closed, err = version{old, v.At(last)}.closes(version{in, v})
+				closed, err = version{old, v.asOf(last)}.closes(version{in, v})
 			}
 			if isVerdict(err) { // the sweep has freed its ACL
 				err = nil

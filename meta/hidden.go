@@ -2,6 +2,7 @@ package meta
 
 import (
 	"errors"
+	"strings"
 
 	"dfs"
 )
@@ -16,16 +17,19 @@ func isVerdict(err error) bool {
 // behind reads the inode that a number shows, and returns the view that has its rows. It fails with ESTALE.
 func (v View) behind(ino dfs.Ino) (View, *inode, error) {
 	if ino.InSnapshot() {
-		s, err := v.inSlot(ino.Slot())
+		s, err := v.showing(ino)
 		if err != nil || s.Number == 0 || s.removed {
 			return v, nil, orVerdict(err, dfs.ESTALE)
 		}
-		if ino.Real() == 0 {
-			return v.At(s.Number), s.symlink(), nil
+		if isLink(ino) {
+			if ino&linkAlias != 0 {
+				s.Name = s.alias()
+			}
+			return v.of(&s), s.symlink(), nil
 		}
 		today := v
 		today.within = 0
-		v = v.At(s.Number)
+		v = v.of(&s)
 		v.today = &today
 	}
 	in, err := v.stale(ino.Real())
@@ -33,6 +37,48 @@ func (v View) behind(ino dfs.Ino) (View, *inode, error) {
 		err = dfs.ESTALE
 	}
 	return v, in, err
+}
+
+// Bits of the real number of a symlink to a snapshot. The bits below them are the snapshot's area. The symlink to the name
+// of a snapshot of the whole file system has the number 0.
+const (
+	linkBit   dfs.Ino = 1 << 47
+	linkAlias dfs.Ino = 1 << 46 // it leads to the alias
+)
+
+func isLink(ino dfs.Ino) bool { return ino.Real() == 0 || ino&linkBit != 0 }
+
+// link returns the number of the symlink to a snapshot of a list.
+func (s *Snapshot) link() dfs.Ino {
+	switch {
+	case s.Name == s.alias():
+		return (linkBit | linkAlias | s.Area).In(s.Slot())
+	case s.Area != 0:
+		return (linkBit | s.Area).In(s.Slot())
+	}
+	return dfs.Ino(0).In(s.Slot())
+}
+
+// showing is inSlot for the snapshot of an inode's number. Areas share slots, so the area of the inode decides.
+func (v View) showing(ino dfs.Ino) (Snapshot, error) {
+	s, err := v.inSlot(ino.Slot())
+	if err != nil || s.Number != 0 || ino.Slot() < bandFirst {
+		return s, err
+	}
+	if !isLink(ino) {
+		area, _, err := v.areaOf(ino.Real())
+		if err != nil {
+			return s, err
+		}
+		return v.aboveInSlot(area, ino.Slot())
+	}
+	area := ino & (linkAlias - 1)
+	below, belowErr := v.Inside(v.within, &dfs.Attr{Area: area})
+	above, err := v.Inside(area, &dfs.Attr{Area: v.within})
+	if err = errors.Join(err, belowErr); err != nil || !below && !above {
+		return s, orVerdict(err, dfs.EACCES)
+	}
+	return v.ownInSlot(area, ino.Slot())
 }
 
 // symlink is what a time is in a folder .snapshots. As a folder it would have two names, which Linux does not allow.
@@ -111,7 +157,11 @@ func (v View) lookupHidden(cred *dfs.Cred, parent dfs.Ino, name string) (dfs.Att
 		}
 		return a, err
 	}
-	s, err := v.SnapshotNamed(name)
+	list, err := v.SnapshotsOf(dir.Area)
+	if err != nil {
+		return dfs.Attr{}, err
+	}
+	s, err := pick(list, name)
 	if err != nil {
 		return dfs.Attr{}, err
 	}
@@ -120,7 +170,7 @@ func (v View) lookupHidden(cred *dfs.Cred, parent dfs.Ino, name string) (dfs.Att
 		return dfs.Attr{}, dfs.ENOENT // the folder is younger
 	}
 	if err == nil && s.Name != name {
-		return v.GetAttr(dfs.Ino(0).In(s.Slot()))
+		return v.GetAttr(s.link())
 	}
 	return a, err
 }
@@ -142,7 +192,7 @@ func (v View) listHidden(cred *dfs.Cred, ino dfs.Ino, cookie uint64, limit int) 
 	switch {
 	case ino.InSnapshot():
 		l, err = rows.ReadDir(*cred, dir.Ino, cookie, limit, false)
-		if all, l.Entries, l.Parent = l.Entries, nil, l.Parent.In(ino.Slot()); dir.Ino == v.root() {
+		if all, l.Entries, l.Parent = l.Entries, nil, l.Parent.In(ino.Slot()); rows.isTop(dir.Ino) {
 			l.Parent = dir.Ino.In(dfs.SlotSnapshots)
 		}
 		for i := range all {
@@ -151,7 +201,7 @@ func (v View) listHidden(cred *dfs.Cred, ino dfs.Ino, cookie uint64, limit int) 
 	case ino.InTrash():
 		all, err = v.trashEntries(cred, dir.Ino, cookie, limit+1)
 	default:
-		all, err = v.snapshotEntries(dir.Ino, cookie)
+		all, err = v.snapshotEntries(dir, cookie)
 	}
 	for _, e := range all {
 		if err != nil || len(l.Entries) == limit {
@@ -168,12 +218,45 @@ func (v View) listHidden(cred *dfs.Cred, ino dfs.Ino, cookie uint64, limit int) 
 }
 
 // snapshotEntries lists the entries that a folder .snapshots may have.
-func (v View) snapshotEntries(folder dfs.Ino, cookie uint64) (all []dfs.Entry, err error) {
-	list, err := v.Snapshots()
+func (v View) snapshotEntries(folder *inode, cookie uint64) (all []dfs.Entry, err error) {
+	list, err := v.SnapshotsOf(folder.Area)
 	for _, s := range list {
 		if place := s.Number << slotBits; place > cookie {
-			all = append(all, dfs.Entry{Name: s.Name, Ino: folder.In(s.Slot()), Type: dfs.TypeDir, Cookie: place})
+			all = append(all, dfs.Entry{Name: s.Name, Ino: folder.Ino.In(s.Slot()), Type: dfs.TypeDir, Cookie: place})
 		}
 	}
 	return all, err
+}
+
+// SnapshotWith finds a snapshot by its name or a time, among those that may have a path below a folder. It returns the first
+// folder on that path that the snapshot has, and the rest of the path. So it also finds the snapshots of a removed folder.
+func (v View) SnapshotWith(folder dfs.Ino, name, below string) (top dfs.Attr, rest string, err error) {
+	if _, err := v.stale(folder); err != nil {
+		return top, "", err
+	}
+	all := v.Within(0)
+	p, err := all.TargetOf(folder, below)
+	if err != nil {
+		return top, "", err
+	}
+	list, err := all.SnapshotsFor(p)
+	if err != nil {
+		return top, "", err
+	}
+	s, err := pick(list, name)
+	if err != nil {
+		return top, "", err
+	}
+	if s.Area == 0 {
+		top, err = v.GetAttr(folder.In(s.Slot()))
+		return top, below, err
+	}
+	names := p.Names()
+	for i := range len(names) + 1 {
+		if top, err = all.Then(s.Number, p.Prefix(i)); err == nil {
+			top, err = v.GetAttr(top.Ino.In(s.Slot()))
+			return top, "/" + strings.Join(names[i:], "/"), err
+		}
+	}
+	return top, "", err
 }

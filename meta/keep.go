@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"dfs"
 )
@@ -19,16 +20,56 @@ func keptKind(kind byte) bool {
 // bornVersion begins a row whose born is not 0. Then come born and the plain row.
 const bornVersion = 2
 
+// areaVersion begins an old row that has its area. Then come the area, born and the plain row.
+const areaVersion = 3
+
 // cutBorn returns born and the plain row.
 func cutBorn(b []byte) (born uint64, plain []byte) {
-	if len(b) == 0 || b[0] != bornVersion {
+	if len(b) == 0 || b[0] != bornVersion && b[0] != areaVersion {
 		return 0, b
+	}
+	if b[0] == areaVersion {
+		_, n := binary.Uvarint(b[1:])
+		if n <= 0 {
+			return 0, nil
+		}
+		b = b[n:]
 	}
 	born, n := binary.Uvarint(b[1:])
 	if n <= 0 {
 		return 0, nil
 	}
 	return born, b[1+n:]
+}
+
+// oldArea returns the area whose history an old row is.
+func oldArea(row []byte) dfs.Ino {
+	if len(row) == 0 || row[0] != areaVersion {
+		return 0
+	}
+	area, _ := binary.Uvarint(row[1:])
+	return dfs.Ino(area)
+}
+
+// withArea makes an old row that has its area.
+func withArea(area dfs.Ino, born uint64, plain []byte) []byte {
+	b := binary.AppendUvarint(append(make([]byte, 0, 12+len(plain)), areaVersion), uint64(area))
+	return append(binary.AppendUvarint(b, born), plain...)
+}
+
+// sameHeader returns an old row with other content.
+func sameHeader(old, plain []byte) []byte {
+	_, was := cutBorn(old)
+	return slices.Concat(old[:len(old)-len(was)], plain)
+}
+
+// reborn returns an old row with another born.
+func reborn(old []byte, born uint64) []byte {
+	_, plain := cutBorn(old)
+	if old[0] == areaVersion {
+		return withArea(oldArea(old), born, plain)
+	}
+	return withBorn(nil, born, plain)
 }
 
 // withBorn is the opposite of cutBorn.
@@ -72,13 +113,20 @@ func cutOldKey(old []byte) (k []byte, last uint64, ok bool) {
 // oldBound returns the bound of old rows for a bound of keys.
 func oldBound(k []byte) []byte { return append([]byte{kindOld}, k...) }
 
-func indexKey(k []byte, last uint64) []byte { return append(key1(kindOldIndex, last), k...) }
+// indexKey returns the key of an old row in its index.
+func indexKey(k []byte, last uint64, row []byte) []byte {
+	if oldArea(row) != 0 {
+		return append(key1(kindAreaIndex, last), k...)
+	}
+	return append(key1(kindOldIndex, last), k...)
+}
 
 // keeper is the table of a command while there are snapshots. Operations do not know of it, so none can forget to keep a row.
 type keeper struct {
 	Table
 	tx       *tx
-	nameless map[[9]byte]uint64 // by the first bytes of keys: the newest snapshot that contains their inode
+	nameless map[[9]byte]*inode // by the first bytes of the keys of their rows
+	last     *inode             // that areaOf has found
 	value    []byte
 }
 
@@ -93,10 +141,10 @@ func (kp *keeper) noteNameless(in *inode) {
 		return
 	}
 	if kp.nameless == nil {
-		kp.nameless = map[[9]byte]uint64{}
+		kp.nameless = map[[9]byte]*inode{}
 	}
 	for _, p := range in.prefixes() {
-		kp.nameless[p] = kp.tx.memo.upTo(in.lastIn)
+		kp.nameless[p] = in
 	}
 }
 
@@ -147,41 +195,80 @@ func (kp *keeper) put(k []byte, born uint64, plain []byte) error {
 	return kp.Table.Set(k, kp.value)
 }
 
+// ownsRow reports whether a key is of one of the inode's rows.
+func (in *inode) ownsRow(k []byte) bool {
+	if k[0] == kindExtent {
+		return in.bodyOf() == number(k, 0)
+	}
+	return uint64(in.Ino) == number(k, 0)
+}
+
+// areaOf returns the area of a row. The command has nearly always read its inode.
+func (kp *keeper) areaOf(k []byte) (dfs.Ino, error) {
+	tx, ino := kp.tx, dfs.Ino(number(k, 0))
+	if tx.memo.level < areaLevel && tx.memo.rules&ruleAreaHistory == 0 {
+		return 0, nil
+	}
+	for _, in := range [...]*inode{kp.nameless[[9]byte(k)], kp.last, tx.byIno[ino]} {
+		if in != nil && in.ownsRow(k) {
+			return in.Area, nil
+		}
+	}
+	if i := slices.IndexFunc(tx.inodes, func(in *inode) bool { return in.ownsRow(k) }); i >= 0 {
+		kp.last = tx.inodes[i]
+		return kp.last.Area, nil
+	}
+	area, _, err := tx.v.areaOf(ino)
+	return area, err
+}
+
 // keepOld keeps the present row aside if a snapshot has it. It returns the born of the next row.
 func (kp *keeper) keepOld(k []byte) (newest uint64, err error) {
-	newest, nameless := kp.nameless[[9]byte(k)]
-	if !nameless {
-		newest = kp.tx.memo.newest()
+	tx := kp.tx
+	area, err := kp.areaOf(k)
+	if in := kp.nameless[[9]byte(k)]; in != nil {
+		newest = in.lastIn
+	} else if newest = anySnapshot; err == nil {
+		err = tx.noteChange(area)
+	}
+	if err == nil {
+		newest, err = tx.memo.holder(tx.v, area, newest)
+	}
+	if err != nil {
+		return 0, err
 	}
 	row, err := kp.Get(k)
-	if born, _ := cutBorn(row); err != nil || row == nil || born >= newest {
+	born, plain := cutBorn(row)
+	switch {
+	case err != nil || row == nil || born >= newest:
 		return max(born, newest), err
+	case area != 0 || k[0] == kindExtent && tx.memo.level >= areaLevel:
+		return newest, tx.putOld(k, newest, withArea(area, born, plain))
 	}
-	return newest, kp.tx.putOld(k, newest, bytes.Clone(row))
+	return newest, tx.putOld(k, newest, bytes.Clone(row))
 }
 
 // putOld adds an old row.
 func (tx *tx) putOld(k []byte, last uint64, row []byte) error {
 	born, _ := cutBorn(row)
-	return errors.Join(tx.t.Set(oldKey(k, last), row), tx.t.Set(indexKey(k, last), encodeNumber(nil, born)), tx.liveOld(k, row, 1))
+	return errors.Join(tx.t.Set(oldKey(k, last), row), tx.t.Set(indexKey(k, last, row), encodeNumber(nil, born)), tx.liveOld(k, row, 1))
 }
 
 // dropOld removes an old row.
 func (tx *tx) dropOld(k []byte, last uint64) error {
 	old := oldKey(k, last)
-	if k[0] == kindExtent {
-		row, err := tx.t.Get(old)
-		if err == nil {
-			err = tx.liveOld(k, row, -1)
-		}
-		if err != nil {
-			return err
-		}
+	row, err := tx.t.Get(old)
+	index := indexKey(k, last, row)
+	if err == nil {
+		err = tx.liveOld(k, row, -1)
 	}
-	return errors.Join(tx.t.Delete(old), tx.t.Delete(indexKey(k, last)))
+	if err != nil {
+		return err
+	}
+	return errors.Join(tx.t.Delete(old), tx.t.Delete(index))
 }
 
-// liveOld adds an old extent to the live bytes of its chunk, or takes it off.
+// liveOld adds an old extent to the live bytes of its chunk and to the history of its area, or takes it off.
 func (tx *tx) liveOld(k, row []byte, sign int64) error {
 	if k[0] != kindExtent {
 		return nil
@@ -190,15 +277,20 @@ func (tx *tx) liveOld(k, row []byte, sign int64) error {
 	if err != nil {
 		return err
 	}
+	if row[0] == areaVersion {
+		tx.countOld(oldArea(row), sign*int64(e.Len))
+	}
 	return tx.live(e.Chunk, sign*int64(e.Len))
 }
+
+var errOldKey = errors.New("meta: an old row has an impossible key")
 
 // eachOld calls fn for the old rows with keys in [lo, hi), until it returns false or an error.
 func eachOld(r Reader, lo, hi []byte, fn func(k []byte, born, last uint64, row []byte) (bool, error)) error {
 	return r.Scan(oldBound(lo), oldBound(hi), func(old, row []byte) (bool, error) {
 		k, last, ok := cutOldKey(old)
 		if !ok {
-			return false, errors.New("meta: an old row has an impossible key")
+			return false, errOldKey
 		}
 		born, _ := cutBorn(row)
 		return fn(k, born, last, row)

@@ -26,7 +26,8 @@ type history struct {
 	record  uint32
 	bytes   map[uint32][]int // by record
 	written int
-	copies  map[uint64]string // of the whole tree, by snapshot
+	copies  map[uint64]string // of the tree, by snapshot
+	areas   *areaModel        // nil: there are only snapshots of the whole file system
 }
 
 const (
@@ -91,6 +92,9 @@ func (h *history) tree(v View, dir dfs.Ino, identity bool) string {
 	}
 	slices.SortFunc(list.Entries, func(a, b dfs.Entry) int { return strings.Compare(a.Name, b.Name) })
 	for _, e := range list.Entries {
+		if h.areas.hides(&e.Attr) {
+			continue
+		}
 		a, err := v.Lookup(dfs.Cred{}, dir, e.Name)
 		if err != nil || a != e.Attr {
 			h.t.Fatalf("%s: lookup %+v, %v; listing %+v", e.Name, a, err, e.Attr)
@@ -158,9 +162,14 @@ func (h *history) program() {
 // hidden returns an inode in some snapshot, or as it is.
 func (h *history) hidden(ino dfs.Ino) dfs.Ino {
 	if s := h.snapshot(); s != 0 && h.rng.IntN(2) == 0 {
-		return ino.In(slotOf(s))
+		return ino.In(h.slot(s))
 	}
 	return ino
+}
+
+func (h *history) slot(number uint64) dfs.Slot {
+	s, _ := h.view().Snapshot(number)
+	return s.Slot()
 }
 
 func (h *history) snapshot() uint64 {
@@ -190,6 +199,10 @@ func (h *history) leader() {
 	v, dir := h.view(), h.of(dfs.TypeDir)
 	switch h.rng.IntN(14) {
 	case 0, 1:
+		if h.areas != nil {
+			h.snapshotOfArea()
+			break
+		}
 		h.copies[h.own(&PutSnapshot{Name: fmt.Sprint(h.now)}).Token] = h.tree(v, dfs.RootIno, true)
 	case 2:
 		s := h.snapshot()
@@ -222,7 +235,7 @@ func (h *history) leader() {
 		}
 		h.grows(&Rename{Parent: dir.In(dfs.SlotTrash), Name: h.name(), NewParent: h.of(dfs.TypeDir), NewName: h.name()})
 	case 11:
-		h.grows(&Recover{From: h.ino().In(slotOf(h.snapshot())), Folder: dir, Name: h.name()})
+		h.grows(&Recover{From: h.ino().In(h.slot(h.snapshot())), Folder: dir, Name: h.name()})
 	case 12:
 		id := QuotaID{QuotaKind(1 + h.rng.IntN(3)), h.rng.Uint64N(3)}
 		if id.Kind == FolderQuota {
@@ -247,7 +260,7 @@ func (h *history) leader() {
 func (h *history) compare() {
 	h.t.Helper()
 	for s, want := range h.copies {
-		if got := h.tree(h.view().At(s), dfs.RootIno, true); got != want {
+		if got := h.tree(h.view().At(s), h.areas.top(s), true); got != want {
 			h.t.Fatalf("snapshot %d has\n%s\nthe tree was\n%s", s, got, want)
 		}
 	}
@@ -273,15 +286,17 @@ func (b *bench) rows(kinds ...byte) (n int) {
 }
 
 func TestSnapshotsStayAsTheTreeWas(t *testing.T) {
-	for seed := range *keepingSeeds {
+	for seed := range 3 * *keepingSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed)
 			for step := range 500 {
-				if seed%3 != 0 && step == int(seed%2)*200 {
-					h.own(&SetLevel{Level: Level})
+				if step == [...]int{-1, 0, 150}[seed%3] { // never, in a new cluster, after an upgrade
+					h.beginAreas()
 				}
 				if h.rng.IntN(4) == 0 {
 					h.leader()
+				} else if h.areas != nil && h.rng.IntN(5) == 0 {
+					h.admin()
 				} else {
 					h.program()
 				}
@@ -297,7 +312,7 @@ func TestSnapshotsStayAsTheTreeWas(t *testing.T) {
 				h.compare()
 			}
 			h.sweep()
-			if n := h.rows(kindOld, kindOldIndex, kindSnapshot); n > 0 {
+			if n := h.rows(kindOld, kindOldIndex, kindSnapshot, kindAreaIndex, kindHistoryBytes) + h.areaRowsLeft(); n > 0 {
 				t.Errorf("%d rows are left without a snapshot", n)
 			}
 		})

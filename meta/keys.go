@@ -48,6 +48,13 @@ const (
 	kindOldIndex  = 'z' // last, key of a row -> born: it has a row of kind Z
 )
 
+// The kinds of the history of areas.
+const (
+	kindAreaIndex    = 'a' // as kindOldIndex, for the old rows of areas
+	kindHistoryBytes = 'b' // area -> bytes of its old extents
+	kindAreaHistory  = 'c' // table, numbers -> snapshots and schedules of areas, see tableSnapshot
+)
+
 func key0(kind byte) []byte { return []byte{kind} }
 
 func appendKey1(b []byte, kind byte, a uint64) []byte {

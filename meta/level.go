@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -35,7 +36,19 @@ func LevelOf(op Op) uint32 {
 		return 5
 	case *PutEntries, *PutArea:
 		return 6
-	case *PutSnapshot, *RemoveSnapshot, *Sweep, *Purge, *Recover, *PutTrashRule, *Untrash, *FreeTrash, *PutQuota, *CountQuota, *Refuse:
+	case *PutSchedule, *TrimSnapshot:
+		return areaLevel
+	case *PutSnapshot:
+		if op.Area != 0 {
+			return areaLevel
+		}
+		return 7
+	case *Recover:
+		if op.Above != 0 {
+			return areaLevel
+		}
+		return 7
+	case *RemoveSnapshot, *Sweep, *Purge, *PutTrashRule, *Untrash, *FreeTrash, *PutQuota, *CountQuota, *Refuse:
 		return 7
 	case *Repoint:
 		return ExactLevel
@@ -122,8 +135,12 @@ func (o *SetLevel) apply(tx *tx) (Reply, error) {
 	if len(o.Program) > hostMax {
 		return Reply{}, dfs.EINVAL
 	}
+	if tx.memo.level = o.Level; cl.level < areaLevel && o.Level >= areaLevel {
+		if err := cmp.Or(tx.beginRecount(), tx.noteReady(0)); err != nil {
+			return Reply{}, err
+		}
+	}
 	cl.level, cl.program = o.Level, o.Program
-	tx.memo.level = o.Level
 	return Reply{}, tx.t.Set(key0(kindCluster), cl.encode(nil))
 }
 

@@ -36,7 +36,7 @@ func (v View) lookup(cred *dfs.Cred, parent dfs.Ino, name string) (*inode, error
 	switch {
 	case name == ".":
 		return dir, nil
-	case name == ".." && dir.Ino == v.root():
+	case name == ".." && v.isTop(dir.Ino):
 		return dir, nil
 	case name == "..":
 		return v.stale(dir.parent)
@@ -55,7 +55,7 @@ func (v View) lookup(cred *dfs.Cred, parent dfs.Ino, name string) (*inode, error
 	}
 	in, err := v.stale(b.list[i].ino)
 	if v.snapshot != 0 && errors.Is(err, dfs.ESTALE) {
-		err = dfs.ENOENT // purged
+		err = v.whyAbsent(b.list[i])
 	}
 	return in, err
 }

@@ -2,7 +2,6 @@ package meta
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"dfs"
 )
@@ -13,7 +12,9 @@ type Memo struct {
 	loaded bool
 	level  uint32 // of the state
 	features
-	snapshots  []uint64 // numbers of those that are not removed, in order
+	snapshots  []uint64              // numbers of those of the whole file system that are not removed, in order
+	whole      series                // the same, by kind
+	areas      map[dfs.Ino]*areaMemo // those that commands have needed
 	trashRules map[dfs.Ino]TrashRule
 	quotas     map[QuotaID]bool
 	reaped     reapMark
@@ -75,6 +76,7 @@ func (m *Memo) load(v View) (err error) {
 	}
 	for _, s := range snapshots {
 		m.snapshots = append(m.snapshots, s.Number)
+		m.whole.add(&s)
 	}
 	quotas, err := v.Quotas()
 	if err != nil {
@@ -91,18 +93,13 @@ func (m *Memo) load(v View) (err error) {
 	return err
 }
 
-// newest returns the number of the newest snapshot; 0 when there is none.
+// newest returns a number that no snapshot exceeds and each later one does; 0 when no row has to be kept.
 func (m *Memo) newest() uint64 {
-	if len(m.snapshots) == 0 {
-		return 0
+	if m.rules&ruleAreaHistory != 0 {
+		return m.lastSnapshot
 	}
-	return m.snapshots[len(m.snapshots)-1]
+	return m.upTo(anySnapshot)
 }
 
-// upTo returns the newest snapshot whose number is not above n; 0 when there is none.
-func (m *Memo) upTo(n uint64) uint64 {
-	if i, _ := slices.BinarySearch(m.snapshots, n+1); i > 0 {
-		return m.snapshots[i-1]
-	}
-	return 0
-}
+// upTo returns the newest snapshot of the whole file system whose number is not above n; 0 when there is none.
+func (m *Memo) upTo(n uint64) uint64 { return newestUpTo(m.snapshots, n) }

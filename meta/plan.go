@@ -106,11 +106,13 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 		return d, err
 	}
 	d.New, d.area = &folder, folder.Area
+	way, err := p.now.Way(snapshot, at)
+	if err != nil {
+		return d, err
+	}
 	for i, names := 0, at.Names(); ; i++ {
-		old, err := p.now.Then(snapshot, Target{at.Folder, at.Top, path.Join(names[:i]...)})
-		if d.Old = &old; err != nil {
-			return d, err
-		}
+		old := way[i].Attr
+		d.Old = &old
 		if was, _ := p.then.Path(at.Folder); i == 0 && was != "" && was != at.Top { // without it, the restore says less
 			if old.Ino == at.Folder {
 				p.note("the snapshot has nothing at %s, so it stands for that folder's old path %s", at.Top, was)
@@ -142,6 +144,10 @@ func chargeIn(a *dfs.Attr, area dfs.Ino) charge {
 // add plans one name.
 func (p *planner) add(d Difference, same bool) error {
 	name := path.Join(p.top, d.Path)
+	if d.leftOut {
+		p.note("%s stays as it is: the snapshot leaves it out", name)
+		return nil
+	}
 	if d.folders() {
 		if d.Old.Layout != d.New.Layout {
 			p.policies++
@@ -176,7 +182,7 @@ func (p *planner) lostBy(old *dfs.Attr, name string) error {
 		return nil
 	}
 	if old.Area == old.Ino {
-		p.note("%s comes back without its quota, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)
+		p.note("%s comes back without its quota and its own schedule, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)
 	}
 	if p.rules&dfs.RuleTrash == 0 {
 		return nil

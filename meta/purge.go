@@ -112,12 +112,13 @@ func (tx *tx) purgeRows(prefix, from []byte, upTo uint64) (next []byte, err erro
 	}))
 	for _, v := range found {
 		_, plain := cutBorn(v.row)
-		switch {
+		holder, holderErr := tx.memo.holder(tx.v, oldArea(v.row), v.last)
+		switch err = cmp.Or(err, holderErr); {
 		case err != nil:
 		case v.last == math.MaxUint64:
 			err = tx.plain().Set(v.k, withBorn(nil, upTo, plain))
-		case tx.memo.upTo(v.last) > upTo:
-			err = cmp.Or(tx.dropOld(v.k, v.last), tx.putOld(v.k, v.last, withBorn(nil, upTo, plain)))
+		case holder > upTo:
+			err = cmp.Or(tx.dropOld(v.k, v.last), tx.putOld(v.k, v.last, reborn(v.row, upTo)))
 		default:
 			err = tx.dropOld(v.k, v.last)
 		}
@@ -135,6 +136,10 @@ func (tx *tx) plain() Table {
 
 // purged reports whether a snapshot lacks the inode of one of its names. The next read reports a broken store.
 func (v View) purged(ino dfs.Ino) bool {
+	if v.scope != nil {
+		in, err := v.inode(ino)
+		return err == nil && in == nil
+	}
 	row, err := v.r.Get(key1(kindInode, uint64(ino)))
 	return err == nil && row == nil
 }
@@ -149,7 +154,7 @@ type Copies struct {
 // CopiesOf finds the files that were at a target. A snapshot counts with the target's folder, and with the folder that had its
 // path then. The trash of each folder counts that was on the way. It fails with EISDIR if there were only folders.
 func (v View) CopiesOf(p Target) (c Copies, err error) {
-	snapshots, err := v.Snapshots()
+	snapshots, err := v.SnapshotsFor(p)
 	if err != nil {
 		return c, err
 	}
@@ -178,7 +183,14 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 	}
 	for _, s := range snapshots {
 		has := false
-		for _, top := range tops {
+		starts := tops
+		if s.Area != 0 {
+			starts = tops[:1:1]
+			for _, rest := range v.belowArea(&s, p) {
+				starts = append(starts, start{s.Area, rest})
+			}
+		}
+		for _, top := range starts {
 			a, err := follow(v.At(s.Number), top)
 			if err != nil {
 				return c, err

@@ -14,18 +14,22 @@ type Recover struct {
 	Folder dfs.Ino
 	Name   string
 	Into   dfs.Ino
+	Above  uint32 // copy instead the folder that was so many steps above the area of From's snapshot
 }
 
 // source reads the old inode, with the permissions of its time.
 func (o *Recover) source(v View) (View, *inode, error) {
-	if !o.From.InSnapshot() || o.From.Real() == 0 {
+	if !o.From.InSnapshot() || isLink(o.From) {
 		return v, nil, dfs.EINVAL
 	}
 	old, _, err := v.behind(o.From)
 	if err != nil {
 		return v, nil, err
 	}
-	old.today = nil
+	if old.today = nil; o.Above != 0 {
+		folder, err := old.aboveTop(o.Above)
+		return folder.rows, folder.inode, err
+	}
 	from, err := old.stale(o.From.Real())
 	return old, from, err
 }

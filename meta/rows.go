@@ -344,6 +344,7 @@ func decodeSession(id dfs.SessionID, b []byte) (*Session, error) {
 // counts is what commands add to the counters.
 type counts struct {
 	files, orphans, records, bytes int64 // inodes, inodes without a name, chunk records, bytes in extents
+	old                            int64 // bytes in old extents outside all areas. Rows have it at their end
 }
 
 func (c *counts) add(d counts) {
@@ -351,6 +352,7 @@ func (c *counts) add(d counts) {
 	c.orphans += d.orphans
 	c.records += d.records
 	c.bytes += d.bytes
+	c.old += d.old
 }
 
 func (c *counts) append(b []byte) []byte {
@@ -384,6 +386,7 @@ const (
 	tallyIntents = 1 << iota
 	tallyVoid    // a term follows
 	tallyArea    // an inode follows
+	tallyOld     // counts.old follows
 )
 
 func (t *tally) encode(b []byte) []byte {
@@ -403,6 +406,9 @@ func (t *tally) encode(b []byte) []byte {
 	if t.area != 0 {
 		flags |= tallyArea
 	}
+	if t.old != 0 {
+		flags |= tallyOld
+	}
 	if t.restrict != 0 || flags != 0 {
 		b = binary.AppendUvarint(b, uint64(t.restrict))
 	}
@@ -414,6 +420,9 @@ func (t *tally) encode(b []byte) []byte {
 	}
 	if t.area != 0 {
 		b = binary.AppendUvarint(b, uint64(t.area))
+	}
+	if t.old != 0 {
+		b = binary.AppendVarint(b, t.old)
 	}
 	return b
 }
@@ -429,7 +438,7 @@ func decodeTally(b []byte) (*tally, error) {
 	}
 	if len(d.b) > 0 {
 		flags := d.byte()
-		if flags == 0 || flags&^(tallyIntents|tallyVoid|tallyArea) != 0 {
+		if flags == 0 || flags&^(tallyIntents|tallyVoid|tallyArea|tallyOld) != 0 {
 			d.fail(errors.New("unknown flag"))
 		}
 		t.intents = flags&tallyIntents != 0
@@ -438,6 +447,9 @@ func decodeTally(b []byte) (*tally, error) {
 		}
 		if flags&tallyArea != 0 {
 			t.area = dfs.Ino(d.uvarint())
+		}
+		if flags&tallyOld != 0 {
+			t.old = d.varint()
 		}
 	}
 	return t, d.done()
@@ -454,13 +466,20 @@ func (c *counters) encode(b []byte) []byte {
 	for _, v := range [...]uint64{c.nextIno, c.nextChunk, c.nextSession, c.sessions} {
 		b = binary.AppendUvarint(b, v)
 	}
-	return c.counts.append(b)
+	if b = c.counts.append(b); c.old != 0 {
+		b = binary.AppendVarint(b, c.old)
+	}
+	return b
 }
 
 func decodeCounters(b []byte) (counters, error) {
 	d := decode("counters", b)
 	c := counters{nextIno: d.uvarint(), nextChunk: d.uvarint(), nextSession: d.uvarint(), sessions: d.uvarint()}
-	c.counts.read(&d)
+	if c.counts.read(&d); len(d.b) > 0 {
+		if c.old = d.varint(); c.old == 0 {
+			d.fail(errors.New("a zero at the end"))
+		}
+	}
 	return c, d.done()
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -14,16 +15,21 @@ import (
 	"dfs"
 )
 
-// Snapshot is the whole file system as of one moment.
+// Snapshot is the whole file system or one area as of one moment.
 type Snapshot struct {
 	Number uint64 // never used again
 	Name   string
 	Time   dfs.Time
 	By     string // empty: the schedule
 	Nonce  uint64
+	Area   dfs.Ino // 0: the whole file system
+	Path   string  // of the area's folder then
+	Held   bool    // a scheduled snapshot that stays until an admin releases it
 
-	removed bool   // its old rows are being freed
-	swept   []byte // the key of the index at which that continues; nil: at the beginning
+	slot    dfs.Slot // of a snapshot of an area
+	partial bool     // it is scheduled, and may leave out areas
+	removed bool     // its old rows are being freed
+	swept   []byte   // the key of the index at which that continues; nil: at the beginning
 }
 
 // SnapshotsMax is how many named snapshots there can be, and how many scheduled ones. Each needs a slot. The kinds count
@@ -34,35 +40,74 @@ const SnapshotsMax = 5_000
 func (s *Snapshot) Scheduled() bool { return s.By == "" }
 
 // Slot returns the slot of the snapshot's inodes.
-func (s *Snapshot) Slot() dfs.Slot { return slotOf(s.Number) }
+func (s *Snapshot) Slot() dfs.Slot {
+	if s.Area != 0 {
+		return s.slot
+	}
+	return slotOf(s.Number)
+}
 
 func slotOf(number uint64) dfs.Slot {
 	return dfs.SlotFirst + dfs.Slot(number%uint64(dfs.SlotEnd-dfs.SlotFirst))
 }
 
+// Flags of the row of a snapshot.
+const (
+	snapshotRemoved = 1 << iota // the key at which the sweep continues ends the row
+	snapshotHeld
+	snapshotPartial
+	snapshotArea // area, slot and path follow
+	snapshotEnd
+)
+
 func (s *Snapshot) encode(b []byte) []byte {
 	b = appendTime(appendString(encodeNumber(b, s.Number), s.Name), s.Time)
 	b = binary.AppendUvarint(appendString(b, s.By), s.Nonce)
-	if s.removed {
-		b = append(append(b, 1), s.swept...)
+	var flags byte
+	for i, set := range [...]bool{s.removed, s.Held, s.partial, s.Area != 0} {
+		if set {
+			flags |= 1 << i
+		}
 	}
-	return b
+	if flags != 0 {
+		b = append(b, flags)
+	}
+	if s.Area != 0 {
+		b = appendString(binary.AppendUvarint(binary.AppendUvarint(b, uint64(s.Area)), uint64(s.slot)), s.Path)
+	}
+	return append(b, s.swept...)
 }
 
 func decodeSnapshot(b []byte) (Snapshot, error) {
 	d := decode("snapshot", b)
 	s := Snapshot{Number: d.uvarint(), Name: d.string(dfs.NameMax), Time: d.time(), By: d.string(dfs.NameMax), Nonce: d.uvarint()}
+	var flags byte
 	if len(d.b) > 0 {
-		s.removed, s.swept = d.byte() == 1, d.rest()
+		flags = d.byte()
+	}
+	if flags >= snapshotEnd {
+		d.fail(errors.New("unknown flag"))
+	}
+	s.removed, s.Held, s.partial = flags&snapshotRemoved != 0, flags&snapshotHeld != 0, flags&snapshotPartial != 0
+	if flags&snapshotArea != 0 {
+		s.Area, s.slot, s.Path = dfs.Ino(d.uvarint()), dfs.Slot(d.uvarint32()), d.string(dfs.PathMax)
+	}
+	if s.removed {
+		s.swept = d.rest()
 	}
 	return s, d.done()
 }
 
-func (tx *tx) putSnapshot(s *Snapshot) error {
-	return tx.t.Set(key1(kindSnapshot, uint64(s.Slot())), s.encode(nil))
+func (s *Snapshot) key() []byte {
+	if s.Area != 0 {
+		return areaKey(tableSnapshot, uint64(s.Area), uint64(s.slot))
+	}
+	return key1(kindSnapshot, uint64(s.Slot()))
 }
 
-// inSlot reads the snapshot in a slot, also a removed one. Its number is 0 when there is none.
+func (tx *tx) putSnapshot(s *Snapshot) error { return tx.t.Set(s.key(), s.encode(nil)) }
+
+// inSlot reads the snapshot of the whole file system in a slot, also a removed one. Its number is 0 when there is none.
 func (v View) inSlot(slot dfs.Slot) (Snapshot, error) {
 	b, err := v.r.Get(key1(kindSnapshot, uint64(slot)))
 	if err != nil || b == nil {
@@ -74,35 +119,50 @@ func (v View) inSlot(slot dfs.Slot) (Snapshot, error) {
 // Snapshot returns the snapshot with a number; ESTALE when there is none.
 func (v View) Snapshot(number uint64) (Snapshot, error) {
 	s, err := v.inSlot(slotOf(number))
+	if err == nil && s.Number != number {
+		s, err = v.areaSnapshot(number)
+	}
 	if err == nil && (number == 0 || s.Number != number || s.removed) {
 		err = dfs.ESTALE
 	}
 	return s, err
 }
 
-// Snapshots lists the snapshots, the oldest first.
+// Snapshots lists the snapshots of the whole file system, the oldest first.
 func (v View) Snapshots() ([]Snapshot, error) { return v.snapshots(false) }
 
 // snapshots lists the removed snapshots, or the rest.
-func (v View) snapshots(removed bool) (list []Snapshot, err error) {
-	err = v.r.Scan(key0(kindSnapshot), key0(kindSnapshot+1), func(_, b []byte) (bool, error) {
+func (v View) snapshots(removed bool) ([]Snapshot, error) {
+	return v.snapshotsIn(key0(kindSnapshot), key0(kindSnapshot+1), removed)
+}
+
+func byNumber(a, b Snapshot) int { return cmp.Compare(a.Number, b.Number) }
+
+// snapshotsIn is snapshots for the rows in [lo, hi).
+func (v View) snapshotsIn(lo, hi []byte, removed bool) (list []Snapshot, err error) {
+	err = v.r.Scan(lo, hi, func(_, b []byte) (bool, error) {
 		s, err := decodeSnapshot(b)
 		if s.removed == removed {
 			list = append(list, s)
 		}
 		return true, err
 	})
-	slices.SortFunc(list, func(a, b Snapshot) int { return cmp.Compare(a.Number, b.Number) })
+	slices.SortFunc(list, byNumber)
 	return list, err
 }
 
-// SnapshotNamed finds a snapshot by its name. "@" and a time of RFC 3339 means the newest one that is not later. It fails
-// with ENOENT.
+// SnapshotNamed finds a snapshot of the whole file system by its name. "@" and a time of RFC 3339 means the newest one that
+// is not later. It fails with ENOENT.
 func (v View) SnapshotNamed(name string) (Snapshot, error) {
 	list, err := v.Snapshots()
 	if err != nil {
 		return Snapshot{}, err
 	}
+	return pick(list, name)
+}
+
+// pick is SnapshotNamed for a list.
+func pick(list []Snapshot, name string) (Snapshot, error) {
 	if i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == name }); i >= 0 {
 		return list[i], nil
 	}
@@ -119,24 +179,20 @@ func (v View) SnapshotNamed(name string) (Snapshot, error) {
 	return Snapshot{}, dfs.ENOENT
 }
 
-// At returns a view of a snapshot, with the permissions of its time.
-func (v View) At(snapshot uint64) View {
-	v.r, v.snapshot = at{v.r, snapshot}, snapshot
-	return v
-}
-
 // ValidSnapshotName reports whether a user may give a snapshot this name. Names that begin with "@" are times.
 func ValidSnapshotName(name string) bool {
 	return checkName(name) == nil && !isDot(name) && len(name) <= dfs.NameMax && name[0] != '@' &&
 		utf8.ValidString(name) && !strings.ContainsFunc(name, unicode.IsControl)
 }
 
-// PutSnapshot creates a snapshot. The same nonce gets the same snapshot again. It fails with EEXIST for a name in use, and
-// with EMLINK when there are too many.
+// PutSnapshot creates a snapshot. The same nonce gets the same snapshot again. It fails with EEXIST for a name that the
+// area uses, and with EMLINK when the area has too many. For an area it fails with EAGAIN if Path leads elsewhere by now.
 type PutSnapshot struct {
 	Name  string
 	By    string // empty: the schedule
 	Nonce uint64
+	Area  dfs.Ino // 0: the whole file system
+	Path  string  // of the area. Without one, the schedule says that the folder is removed, and gets no snapshot
 }
 
 func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
@@ -146,7 +202,10 @@ func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
 	if !ValidSnapshotName(strings.TrimPrefix(o.Name, "@")) || len(o.Name) > dfs.NameMax || len(o.By) > dfs.NameMax {
 		return Reply{}, dfs.EINVAL
 	}
-	list, err := tx.v.Snapshots()
+	if o.Area != 0 && o.Path == "" && o.By == "" {
+		return Reply{}, tx.markChanged(o.Area, false)
+	}
+	list, err := tx.v.AreaSnapshots(o.Area)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -156,39 +215,60 @@ func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
 		}
 		return Reply{Token: list[i].Number}, nil
 	}
-	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce}
-	if alike := slices.DeleteFunc(list, func(x Snapshot) bool { return x.Scheduled() != s.Scheduled() }); len(alike) >= SnapshotsMax {
+	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce, partial: o.By == "" && tx.memo.rules&ruleAreaHistory != 0}
+	most, put := SnapshotsMax, tx.putWholeSnapshot
+	if o.Area != 0 {
+		s.Area, s.Path, most, put = o.Area, o.Path, AreaSnapshotsMax, tx.putAreaSnapshot
+	}
+	if alike := slices.DeleteFunc(list, func(x Snapshot) bool { return x.Scheduled() != s.Scheduled() }); len(alike) >= most {
 		return Reply{}, dfs.EMLINK
 	}
+	if err := put(&s); err != nil {
+		return Reply{}, err
+	}
+	return Reply{Token: s.Number}, nil
+}
+
+// putWholeSnapshot is the end of PutSnapshot for the whole file system. The number decides the slot.
+func (tx *tx) putWholeSnapshot(s *Snapshot) error {
 	for skip := range uint64(dfs.SlotEnd) {
-		s.Number = tx.memo.lastSnapshot + 1 + skip
+		if s.Number = tx.memo.lastSnapshot + 1 + skip; s.Slot() >= bandFirst && tx.memo.level >= areaLevel {
+			continue
+		}
 		there, err := tx.v.inSlot(s.Slot())
 		if err != nil {
-			return Reply{}, err
+			return err
 		}
 		if there.Number != 0 {
 			continue
 		}
 		tx.memo.lastSnapshot, tx.memo.snapshots = s.Number, append(tx.memo.snapshots, s.Number)
-		return Reply{Token: s.Number}, cmp.Or(tx.putSnapshot(&s), tx.use(dfs.RuleSnapshots))
+		tx.memo.whole.add(s)
+		return cmp.Or(tx.putSnapshot(s), tx.use(dfs.RuleSnapshots))
 	}
-	return Reply{}, dfs.EMLINK
+	return dfs.EMLINK
 }
 
 // RemoveSnapshot hides a snapshot. Sweep then frees its old rows. It succeeds for one that is gone already.
 type RemoveSnapshot struct{ Number uint64 }
 
 func (o *RemoveSnapshot) apply(tx *tx) (Reply, error) {
-	i := slices.Index(tx.memo.snapshots, o.Number)
-	if err := tx.needOwn(); err != nil || i < 0 {
+	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
 	s, err := tx.v.Snapshot(o.Number)
+	if errors.Is(err, dfs.ESTALE) {
+		return Reply{}, nil
+	}
 	if err != nil {
 		return Reply{}, err
 	}
-	s.removed = true
-	tx.memo.snapshots = slices.Delete(tx.memo.snapshots, i, i+1)
+	if s.removed = true; s.Area != 0 {
+		delete(tx.memo.areas, s.Area)
+		return Reply{}, cmp.Or(tx.putSnapshot(&s), tx.t.Set(areaKey(tableRemoved, s.Number), markerRow))
+	}
+	tx.memo.snapshots = slices.DeleteFunc(tx.memo.snapshots, func(n uint64) bool { return n == s.Number })
+	tx.memo.whole.remove(&s)
 	return Reply{}, tx.putSnapshot(&s)
 }
 
@@ -205,14 +285,83 @@ func (*Sweep) apply(tx *tx) (Reply, error) {
 	if swept, err := tx.sweepPurged(); swept || err != nil {
 		return Reply{More: true}, err
 	}
+	if tx.memo.rules&ruleAreaHistory != 0 {
+		if swept, err := tx.sweepTrimmed(); swept || err != nil {
+			return Reply{More: true}, err
+		}
+		if s, err := tx.v.nextRemoved(); err != nil {
+			return Reply{}, err
+		} else if s.Number != 0 {
+			return Reply{More: true}, tx.sweepAreas(&s)
+		}
+	}
 	removed, err := tx.v.snapshots(true)
-	if err != nil || len(removed) == 0 {
+	switch {
+	case err != nil:
 		return Reply{}, err
+	case len(removed) == 0:
+		more, err := tx.recount()
+		return Reply{More: more}, err
+	case bytes.HasPrefix(removed[0].swept, key0(kindAreaIndex)):
+		return Reply{More: true}, tx.sweepAreas(&removed[0])
 	}
 	return Reply{More: true}, tx.sweepRemoved(&removed[0])
 }
 
-// sweepRemoved goes through the old rows whose newest snapshot was s. Those stay that the snapshot before has too.
+// sweepAreas goes through the old rows of areas whose newest snapshot was s, and ends s after the last. A row that an earlier
+// snapshot has too becomes that one's. So each sweep reads only the rows of its own snapshot.
+func (tx *tx) sweepAreas(s *Snapshot) (err error) {
+	if len(s.swept) == 0 {
+		s.swept = key1(kindAreaIndex, s.Number)
+	}
+	s.swept, err = tx.passOnSome(s.Number, s.swept)
+	switch {
+	case err != nil:
+		return err
+	case s.swept != nil:
+		return tx.putSnapshot(s)
+	case s.Area != 0:
+		err = errors.Join(tx.t.Delete(s.pathKey()), tx.t.Delete(areaKey(tableNumber, s.Number)), tx.t.Delete(areaKey(tableRemoved, s.Number)))
+	}
+	return cmp.Or(err, tx.t.Delete(s.key()))
+}
+
+// passOnSome is passOn for some rows of a snapshot, from a key of the index on. It returns the key at which it continues; nil: it is done.
+func (tx *tx) passOnSome(last uint64, from []byte) (next []byte, err error) {
+	var keys [][]byte
+	err = tx.t.Scan(from, after(kindAreaIndex, last), func(k, _ []byte) (bool, error) {
+		if len(keys) == sweepMax/2 { // such a row may take twice the writes
+			next = bytes.Clone(k)
+			return false, nil
+		}
+		keys = append(keys, bytes.Clone(k[9:]))
+		return true, nil
+	})
+	for _, k := range keys {
+		err = cmp.Or(err, tx.passOn(k, last))
+	}
+	return next, err
+}
+
+// passOn gives an old row to the newest snapshot that still has it, or frees it.
+func (tx *tx) passOn(k []byte, last uint64) error {
+	row, err := tx.t.Get(oldKey(k, last))
+	if err != nil {
+		return err
+	}
+	row = bytes.Clone(row)
+	holder, err := tx.memo.holder(tx.v, oldArea(row), last)
+	if err != nil || holder == last {
+		return err
+	}
+	err = tx.dropOld(k, last)
+	if born, _ := cutBorn(row); err != nil || holder <= born {
+		return err
+	}
+	return tx.putOld(k, holder, row)
+}
+
+// sweepRemoved goes through the old rows outside areas whose newest snapshot was s. Those stay that the snapshot before has too.
 func (tx *tx) sweepRemoved(s *Snapshot) error {
 	lo, hi := key1(kindOldIndex, s.Number), key1(kindOldIndex, math.MaxUint64)
 	if len(s.swept) > 0 {
@@ -241,16 +390,18 @@ func (tx *tx) sweepRemoved(s *Snapshot) error {
 	if s.swept != nil {
 		return cmp.Or(err, tx.putSnapshot(s))
 	}
-	return cmp.Or(err, tx.t.Delete(key1(kindSnapshot, uint64(s.Slot()))))
+	return cmp.Or(err, tx.sweepAreas(s))
 }
 
-// Unswept returns how many removed snapshots and parts of purged files still have old rows.
+// Unswept returns how many removed snapshots and parts of purged files still have old rows. Trimmed snapshots count too, and a count of history that is due.
 func (v View) Unswept() (n int, err error) {
 	removed, err := v.snapshots(true)
 	if err != nil {
 		return 0, err
 	}
-	err = v.r.Scan(key0(kindPurge), key0(kindPurge+1), func(_, _ []byte) (bool, error) { n++; return true, nil })
+	count := func(_, _ []byte) (bool, error) { n++; return true, nil }
+	err = cmp.Or(v.r.Scan(key0(kindPurge), key0(kindPurge+1), count), v.r.Scan(areaKey(tableRemoved), areaKey(tableRemoved+1), count),
+		v.r.Scan(areaKey(tableTrimmed), areaKey(tableRecount+1), count))
 	return n + len(removed), err
 }
 
@@ -261,14 +412,41 @@ func (v View) OnlyIn() (map[uint64]uint64, error) {
 		return nil, err
 	}
 	sums := map[uint64]uint64{}
-	err := eachOld(v.r, key0(kindExtent), key0(kindExtent+1), func(k []byte, born, last uint64, row []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), row)
-		if s := m.upTo(last); s > born && m.upTo(s-1) <= born {
-			sums[s] += uint64(e.Len)
-		}
-		return true, err
+	err := eachOld(v.r, key0(kindExtent), key0(kindExtent+1), func(k []byte, _, last uint64, row []byte) (bool, error) {
+		return true, m.addIfOnly(v, sums, k, last, row)
 	})
 	return sums, err
+}
+
+// OnlyInAreas is OnlyIn for some snapshots of areas. It reads only their own old extents.
+func (v View) OnlyInAreas(list []Snapshot) (map[uint64]uint64, error) {
+	var m Memo
+	err, sums := m.load(v), map[uint64]uint64{}
+	for i := 0; err == nil && i < len(list); i++ {
+		last := list[i].Number
+		err = v.r.Scan(append(key1(kindAreaIndex, last), kindExtent), append(key1(kindAreaIndex, last), kindExtent+1), func(index, _ []byte) (bool, error) {
+			k := bytes.Clone(index[9:])
+			row, err := v.r.Get(oldKey(k, last))
+			return true, cmp.Or(err, m.addIfOnly(v, sums, k, last, row))
+		})
+	}
+	return sums, err
+}
+
+// addIfOnly adds an old extent to the sum of its snapshot, if it has only one.
+func (m *Memo) addIfOnly(v View, sums map[uint64]uint64, k []byte, last uint64, row []byte) error {
+	born, _ := cutBorn(row)
+	area := oldArea(row)
+	e, err := decodeExtent(number(k, 1), row)
+	s, holderErr := m.holder(v, area, last)
+	if err = cmp.Or(err, holderErr); err != nil || s <= born {
+		return err
+	}
+	before, err := m.holder(v, area, s-1)
+	if before <= born {
+		sums[s] += uint64(e.Len)
+	}
+	return err
 }
 
 // readSnapshots checks the old rows, and counts their extents as live.
@@ -282,29 +460,39 @@ func (c *checker) readSnapshots() {
 	if m.newest() > m.lastSnapshot {
 		c.other("snapshot %d is of the future", m.newest())
 	}
-	rows := 0
+	c.readAreaSnapshots(&m)
+	rows, histories := 0, map[dfs.Ino]uint64{}
 	c.each(kindOld, 0, func(old, row []byte) error {
 		k, last, ok := cutOldKey(old)
 		if !ok {
 			c.other("key %x is of no old row", old)
 			return nil
 		}
+		row = bytes.Clone(row)
 		born, _ := cutBorn(row)
 		if _, err := Dump(k, row); err != nil {
 			return err
 		}
 		if e, err := decodeExtent(0, row); k[0] == kindExtent && err == nil {
-			c.live[e.Chunk] += uint64(e.Len)
+			if c.live[e.Chunk] += uint64(e.Len); row[0] == areaVersion {
+				histories[oldArea(row)] += uint64(e.Len)
+			}
 		}
-		if m.upTo(last) <= born && unswept == 0 {
+		holder, err := m.holder(c.v, oldArea(row), last)
+		if err != nil {
+			return err
+		}
+		if (holder <= born || holder != last && oldArea(row) != 0) && unswept == 0 {
 			c.other("no snapshot has the old row %x", old)
 		}
-		index, err := c.v.r.Get(indexKey(k, last))
+		index, err := c.v.r.Get(indexKey(k, last, row))
 		if rows++; !bytes.Equal(index, encodeNumber(nil, born)) {
 			c.other("the index lacks the old row %x", old)
 		}
 		return err
 	})
+	c.judgeHistories(histories)
+	c.each(kindAreaIndex, 1, func(_, _ []byte) error { rows--; return nil })
 	if c.each(kindOldIndex, 1, func(_, _ []byte) error { rows--; return nil }); rows < 0 {
 		c.other("the index has %d old rows that are gone", -rows)
 	}

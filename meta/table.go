@@ -45,8 +45,9 @@ type tx struct {
 	inodes  []*inode // read so far, in order
 	byIno   map[dfs.Ino]*inode
 	chunks  map[dfs.ChunkID]*chunk
-	orphans []dfs.Ino // inodes that lost their last link
-	growth  growth    // what the command adds to quotas
+	orphans []dfs.Ino         // inodes that lost their last link
+	growth  growth            // what the command adds to quotas
+	history map[dfs.Ino]int64 // what it adds to the bytes of old extents, by area
 
 	key   [32]byte
 	value [512]byte
@@ -222,6 +223,9 @@ func (tx *tx) flush() error {
 		if err := tx.recharge(in, in.charge()); err != nil {
 			return err
 		}
+	}
+	if err := tx.flushHistory(); err != nil {
+		return err
 	}
 	if err := tx.flushQuotas(); err != nil {
 		return err

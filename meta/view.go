@@ -16,6 +16,7 @@ type View struct {
 	joined *joinMarks // nil: none
 
 	snapshot uint64 // number of the snapshot that r shows; 0: the present
+	scope    *scope // of that snapshot; nil: it has everything
 	today    *View  // the present, if it has a say in permissions: see gates
 }
 
@@ -536,6 +537,9 @@ func (v View) inode(ino dfs.Ino) (*inode, error) {
 	}
 	in, err := decodeInode(ino, b)
 	if err != nil || v.snapshot != 0 && in.Nlink == 0 {
+		return nil, err
+	}
+	if has, err := v.covers(in.Area); !has {
 		return nil, err
 	}
 	return in, v.visible(in)

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"time"
+
 	"dfs"
 	"dfs/meta"
 	"dfs/proto/logpb"
@@ -13,7 +15,13 @@ func keepingToProto(p *logpb.Command, op meta.Op) bool {
 	quota := func(id meta.QuotaID) *logpb.QuotaID { return &logpb.QuotaID{Kind: uint32(id.Kind), Number: id.Number} }
 	switch op := op.(type) {
 	case *meta.PutSnapshot:
-		p.Op = &logpb.Command_PutSnapshot{PutSnapshot: &logpb.PutSnapshot{Name: op.Name, By: op.By, Nonce: op.Nonce}}
+		p.Op = &logpb.Command_PutSnapshot{PutSnapshot: &logpb.PutSnapshot{Name: op.Name, By: op.By, Nonce: op.Nonce, Area: uint64(op.Area), Path: []byte(op.Path)}}
+	case *meta.PutSchedule:
+		p.Op = &logpb.Command_PutSchedule{PutSchedule: &logpb.PutSchedule{
+			Area: uint64(op.Area), Own: op.Own, EveryNanos: int64(op.Every), AllNanos: int64(op.All), HourlyNanos: int64(op.Hourly), DailyNanos: int64(op.Daily),
+		}}
+	case *meta.TrimSnapshot:
+		p.Op = &logpb.Command_TrimSnapshot{TrimSnapshot: &logpb.TrimSnapshot{Number: op.Number, Area: uint64(op.Area)}}
 	case *meta.RemoveSnapshot:
 		p.Op = &logpb.Command_RemoveSnapshot{RemoveSnapshot: &logpb.RemoveSnapshot{Number: op.Number}}
 	case *meta.Sweep:
@@ -21,7 +29,7 @@ func keepingToProto(p *logpb.Command, op meta.Op) bool {
 	case *meta.Purge:
 		p.Op = &logpb.Command_Purge{Purge: &logpb.Purge{Ino: uint64(op.Ino)}}
 	case *meta.Recover:
-		p.Op = &logpb.Command_Recover{Recover: &logpb.Recover{From: uint64(op.From), Folder: uint64(op.Folder), Name: []byte(op.Name), Into: uint64(op.Into)}}
+		p.Op = &logpb.Command_Recover{Recover: &logpb.Recover{From: uint64(op.From), Folder: uint64(op.Folder), Name: []byte(op.Name), Into: uint64(op.Into), Above: op.Above}}
 	case *meta.PutTrashRule:
 		p.Op = &logpb.Command_PutTrashRule{PutTrashRule: &logpb.PutTrashRule{Ino: uint64(op.Ino), KeepSeconds: op.Rule.Keep, All: op.Rule.All, Inherit: op.Inherit}}
 	case *meta.Untrash:
@@ -47,7 +55,15 @@ func keepingFromProto(p *logpb.Command) meta.Op {
 	}
 	switch op := p.GetOp().(type) {
 	case *logpb.Command_PutSnapshot:
-		return &meta.PutSnapshot{Name: op.PutSnapshot.Name, By: op.PutSnapshot.By, Nonce: op.PutSnapshot.Nonce}
+		o := op.PutSnapshot
+		return &meta.PutSnapshot{Name: o.Name, By: o.By, Nonce: o.Nonce, Area: dfs.Ino(o.Area), Path: string(o.Path)}
+	case *logpb.Command_PutSchedule:
+		o := op.PutSchedule
+		return &meta.PutSchedule{Area: dfs.Ino(o.Area), Own: o.Own, Schedule: meta.Schedule{
+			Every: time.Duration(o.EveryNanos), All: time.Duration(o.AllNanos), Hourly: time.Duration(o.HourlyNanos), Daily: time.Duration(o.DailyNanos),
+		}}
+	case *logpb.Command_TrimSnapshot:
+		return &meta.TrimSnapshot{Number: op.TrimSnapshot.Number, Area: dfs.Ino(op.TrimSnapshot.Area)}
 	case *logpb.Command_RemoveSnapshot:
 		return &meta.RemoveSnapshot{Number: op.RemoveSnapshot.Number}
 	case *logpb.Command_Sweep:
@@ -56,7 +72,7 @@ func keepingFromProto(p *logpb.Command) meta.Op {
 		return &meta.Purge{Ino: dfs.Ino(op.Purge.Ino)}
 	case *logpb.Command_Recover:
 		o := op.Recover
-		return &meta.Recover{From: dfs.Ino(o.From), Folder: dfs.Ino(o.Folder), Name: string(o.Name), Into: dfs.Ino(o.Into)}
+		return &meta.Recover{From: dfs.Ino(o.From), Folder: dfs.Ino(o.Folder), Name: string(o.Name), Into: dfs.Ino(o.Into), Above: o.Above}
 	case *logpb.Command_PutTrashRule:
 		o := op.PutTrashRule
 		return &meta.PutTrashRule{Ino: dfs.Ino(o.Ino), Rule: meta.TrashRule{Keep: o.KeepSeconds, All: o.All}, Inherit: o.Inherit}

@@ -185,7 +185,7 @@ func (x Quota_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Quota_Kind.Descriptor instead.
 func (Quota_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{84, 0}
+	return file_admin_proto_rawDescGZIP(), []int{90, 0}
 }
 
 type EvictRequest struct {
@@ -4350,6 +4350,9 @@ type Snapshot struct {
 	TimeNanos     int64                  `protobuf:"varint,3,opt,name=time_nanos,json=timeNanos,proto3" json:"time_nanos,omitempty"` // since 1970
 	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`                                 // empty: the schedule
 	Frees         uint64                 `protobuf:"varint,5,opt,name=frees,proto3" json:"frees,omitempty"`                          // bytes of extents that only this snapshot has
+	Area          uint64                 `protobuf:"varint,6,opt,name=area,proto3" json:"area,omitempty"`                            // the folder that it has; 0: the whole file system
+	Path          []byte                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                             // of that folder then
+	Held          bool                   `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4419,10 +4422,34 @@ func (x *Snapshot) GetFrees() uint64 {
 	return 0
 }
 
+func (x *Snapshot) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
+func (x *Snapshot) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *Snapshot) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
 type SnapshotsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // number of the last snapshot of the page before
 	Sizes         bool                   `protobuf:"varint,2,opt,name=sizes,proto3" json:"sizes,omitempty"`
+	Target        *Target                `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`    // those that have this path; missing: those of the whole file system
+	Own           bool                   `protobuf:"varint,4,opt,name=own,proto3" json:"own,omitempty"`         // of those, only the snapshots of that very folder
+	Folders       bool                   `protobuf:"varint,5,opt,name=folders,proto3" json:"folders,omitempty"` // instead a page of the snapshots of all folders
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4471,10 +4498,32 @@ func (x *SnapshotsRequest) GetSizes() bool {
 	return false
 }
 
+func (x *SnapshotsRequest) GetTarget() *Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *SnapshotsRequest) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
+func (x *SnapshotsRequest) GetFolders() bool {
+	if x != nil {
+		return x.Folders
+	}
+	return false
+}
+
 type SnapshotsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Snapshots     []*Snapshot            `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"` // the oldest first
 	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	Area          uint64                 `protobuf:"varint,3,opt,name=area,proto3" json:"area,omitempty"` // that has the target today
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4523,11 +4572,19 @@ func (x *SnapshotsReply) GetMore() bool {
 	return false
 }
 
+func (x *SnapshotsReply) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
 type CreateSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
-	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"` // random; a request with the same nonce returns the same snapshot
+	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`                                // random; a request with the same nonce returns the same snapshot
+	WithoutLate   bool                   `protobuf:"varint,4,opt,name=without_late,json=withoutLate,proto3" json:"without_late,omitempty"` // wait briefly, and do without the last changes of mounts that have not flushed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4583,6 +4640,349 @@ func (x *CreateSnapshotRequest) GetNonce() uint64 {
 	return 0
 }
 
+func (x *CreateSnapshotRequest) GetWithoutLate() bool {
+	if x != nil {
+		return x.WithoutLate
+	}
+	return false
+}
+
+type CreateFolderSnapshotRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Snapshot      *CreateSnapshotRequest `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateFolderSnapshotRequest) Reset() {
+	*x = CreateFolderSnapshotRequest{}
+	mi := &file_admin_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateFolderSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateFolderSnapshotRequest) ProtoMessage() {}
+
+func (x *CreateFolderSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateFolderSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*CreateFolderSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *CreateFolderSnapshotRequest) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *CreateFolderSnapshotRequest) GetSnapshot() *CreateSnapshotRequest {
+	if x != nil {
+		return x.Snapshot
+	}
+	return nil
+}
+
+type Schedule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"` // whose schedule this is; 0: that of the whole file system
+	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	EveryNanos    int64                  `protobuf:"varint,3,opt,name=every_nanos,json=everyNanos,proto3" json:"every_nanos,omitempty"` // 0: off
+	AllNanos      int64                  `protobuf:"varint,4,opt,name=all_nanos,json=allNanos,proto3" json:"all_nanos,omitempty"`
+	HourlyNanos   int64                  `protobuf:"varint,5,opt,name=hourly_nanos,json=hourlyNanos,proto3" json:"hourly_nanos,omitempty"`
+	DailyNanos    int64                  `protobuf:"varint,6,opt,name=daily_nanos,json=dailyNanos,proto3" json:"daily_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Schedule) Reset() {
+	*x = Schedule{}
+	mi := &file_admin_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Schedule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Schedule) ProtoMessage() {}
+
+func (x *Schedule) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
+func (*Schedule) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *Schedule) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *Schedule) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *Schedule) GetEveryNanos() int64 {
+	if x != nil {
+		return x.EveryNanos
+	}
+	return 0
+}
+
+func (x *Schedule) GetAllNanos() int64 {
+	if x != nil {
+		return x.AllNanos
+	}
+	return 0
+}
+
+func (x *Schedule) GetHourlyNanos() int64 {
+	if x != nil {
+		return x.HourlyNanos
+	}
+	return 0
+}
+
+func (x *Schedule) GetDailyNanos() int64 {
+	if x != nil {
+		return x.DailyNanos
+	}
+	return 0
+}
+
+type FolderScheduleRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Set           *Schedule              `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	Inherit       bool                   `protobuf:"varint,3,opt,name=inherit,proto3" json:"inherit,omitempty"` // follow the schedule above again
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FolderScheduleRequest) Reset() {
+	*x = FolderScheduleRequest{}
+	mi := &file_admin_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FolderScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FolderScheduleRequest) ProtoMessage() {}
+
+func (x *FolderScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FolderScheduleRequest.ProtoReflect.Descriptor instead.
+func (*FolderScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *FolderScheduleRequest) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *FolderScheduleRequest) GetSet() *Schedule {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *FolderScheduleRequest) GetInherit() bool {
+	if x != nil {
+		return x.Inherit
+	}
+	return false
+}
+
+type FolderScheduleReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schedule      *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"` // that counts in the folder
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FolderScheduleReply) Reset() {
+	*x = FolderScheduleReply{}
+	mi := &file_admin_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FolderScheduleReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FolderScheduleReply) ProtoMessage() {}
+
+func (x *FolderScheduleReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FolderScheduleReply.ProtoReflect.Descriptor instead.
+func (*FolderScheduleReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *FolderScheduleReply) GetSchedule() *Schedule {
+	if x != nil {
+		return x.Schedule
+	}
+	return nil
+}
+
+type FolderSchedulesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FolderSchedulesRequest) Reset() {
+	*x = FolderSchedulesRequest{}
+	mi := &file_admin_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FolderSchedulesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FolderSchedulesRequest) ProtoMessage() {}
+
+func (x *FolderSchedulesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FolderSchedulesRequest.ProtoReflect.Descriptor instead.
+func (*FolderSchedulesRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *FolderSchedulesRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+type FolderSchedulesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Schedules     []*Schedule            `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"`
+	Next          uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"` // for the next request; 0: that is all
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FolderSchedulesReply) Reset() {
+	*x = FolderSchedulesReply{}
+	mi := &file_admin_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FolderSchedulesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FolderSchedulesReply) ProtoMessage() {}
+
+func (x *FolderSchedulesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FolderSchedulesReply.ProtoReflect.Descriptor instead.
+func (*FolderSchedulesReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *FolderSchedulesReply) GetSchedules() []*Schedule {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *FolderSchedulesReply) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
 type RemoveSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
@@ -4592,7 +4992,7 @@ type RemoveSnapshotRequest struct {
 
 func (x *RemoveSnapshotRequest) Reset() {
 	*x = RemoveSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4604,7 +5004,7 @@ func (x *RemoveSnapshotRequest) String() string {
 func (*RemoveSnapshotRequest) ProtoMessage() {}
 
 func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4617,7 +5017,7 @@ func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RemoveSnapshotRequest) GetNumber() uint64 {
@@ -4635,7 +5035,7 @@ type RemoveSnapshotReply struct {
 
 func (x *RemoveSnapshotReply) Reset() {
 	*x = RemoveSnapshotReply{}
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4647,7 +5047,7 @@ func (x *RemoveSnapshotReply) String() string {
 func (*RemoveSnapshotReply) ProtoMessage() {}
 
 func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4660,7 +5060,7 @@ func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotReply.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_proto_rawDescGZIP(), []int{72}
 }
 
 type DiffRequest struct {
@@ -4675,7 +5075,7 @@ type DiffRequest struct {
 
 func (x *DiffRequest) Reset() {
 	*x = DiffRequest{}
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4687,7 +5087,7 @@ func (x *DiffRequest) String() string {
 func (*DiffRequest) ProtoMessage() {}
 
 func (x *DiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4700,7 +5100,7 @@ func (x *DiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRequest.ProtoReflect.Descriptor instead.
 func (*DiffRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DiffRequest) GetTarget() *Target {
@@ -4741,7 +5141,7 @@ type DiffReply struct {
 
 func (x *DiffReply) Reset() {
 	*x = DiffReply{}
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4753,7 +5153,7 @@ func (x *DiffReply) String() string {
 func (*DiffReply) ProtoMessage() {}
 
 func (x *DiffReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4766,7 +5166,7 @@ func (x *DiffReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffReply.ProtoReflect.Descriptor instead.
 func (*DiffReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DiffReply) GetDifferences() []*Difference {
@@ -4794,7 +5194,7 @@ type Difference struct {
 
 func (x *Difference) Reset() {
 	*x = Difference{}
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4806,7 +5206,7 @@ func (x *Difference) String() string {
 func (*Difference) ProtoMessage() {}
 
 func (x *Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4819,7 +5219,7 @@ func (x *Difference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Difference.ProtoReflect.Descriptor instead.
 func (*Difference) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Difference) GetKind() string {
@@ -4853,7 +5253,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4865,7 +5265,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4878,7 +5278,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RestoreRequest) GetTarget() *Target {
@@ -4906,7 +5306,7 @@ type RestoreReply struct {
 
 func (x *RestoreReply) Reset() {
 	*x = RestoreReply{}
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4918,7 +5318,7 @@ func (x *RestoreReply) String() string {
 func (*RestoreReply) ProtoMessage() {}
 
 func (x *RestoreReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4931,7 +5331,7 @@ func (x *RestoreReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
 func (*RestoreReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RestoreReply) GetRestored() uint64 {
@@ -4965,7 +5365,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4977,7 +5377,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4990,7 +5390,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *PurgeRequest) GetTarget() *Target {
@@ -5018,7 +5418,7 @@ type PurgeReply struct {
 
 func (x *PurgeReply) Reset() {
 	*x = PurgeReply{}
-	mi := &file_admin_proto_msgTypes[73]
+	mi := &file_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5030,7 +5430,7 @@ func (x *PurgeReply) String() string {
 func (*PurgeReply) ProtoMessage() {}
 
 func (x *PurgeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[73]
+	mi := &file_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5043,7 +5443,7 @@ func (x *PurgeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeReply.ProtoReflect.Descriptor instead.
 func (*PurgeReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{73}
+	return file_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *PurgeReply) GetSnapshots() uint64 {
@@ -5077,7 +5477,7 @@ type FreeSpaceRequest struct {
 
 func (x *FreeSpaceRequest) Reset() {
 	*x = FreeSpaceRequest{}
-	mi := &file_admin_proto_msgTypes[74]
+	mi := &file_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5089,7 +5489,7 @@ func (x *FreeSpaceRequest) String() string {
 func (*FreeSpaceRequest) ProtoMessage() {}
 
 func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[74]
+	mi := &file_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5102,7 +5502,7 @@ func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceRequest.ProtoReflect.Descriptor instead.
 func (*FreeSpaceRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{74}
+	return file_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FreeSpaceRequest) GetKeepNanos() int64 {
@@ -5130,7 +5530,7 @@ type FreeSpaceReply struct {
 
 func (x *FreeSpaceReply) Reset() {
 	*x = FreeSpaceReply{}
-	mi := &file_admin_proto_msgTypes[75]
+	mi := &file_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5142,7 +5542,7 @@ func (x *FreeSpaceReply) String() string {
 func (*FreeSpaceReply) ProtoMessage() {}
 
 func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[75]
+	mi := &file_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5155,7 +5555,7 @@ func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceReply.ProtoReflect.Descriptor instead.
 func (*FreeSpaceReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{75}
+	return file_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FreeSpaceReply) GetSnapshots() uint64 {
@@ -5189,7 +5589,7 @@ type TrashRule struct {
 
 func (x *TrashRule) Reset() {
 	*x = TrashRule{}
-	mi := &file_admin_proto_msgTypes[76]
+	mi := &file_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5201,7 +5601,7 @@ func (x *TrashRule) String() string {
 func (*TrashRule) ProtoMessage() {}
 
 func (x *TrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[76]
+	mi := &file_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5214,7 +5614,7 @@ func (x *TrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRule.ProtoReflect.Descriptor instead.
 func (*TrashRule) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{76}
+	return file_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TrashRule) GetKeepSeconds() int64 {
@@ -5241,7 +5641,7 @@ type SetTrashRequest struct {
 
 func (x *SetTrashRequest) Reset() {
 	*x = SetTrashRequest{}
-	mi := &file_admin_proto_msgTypes[77]
+	mi := &file_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5253,7 +5653,7 @@ func (x *SetTrashRequest) String() string {
 func (*SetTrashRequest) ProtoMessage() {}
 
 func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[77]
+	mi := &file_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5266,7 +5666,7 @@ func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashRequest.ProtoReflect.Descriptor instead.
 func (*SetTrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{77}
+	return file_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetTrashRequest) GetIno() uint64 {
@@ -5291,7 +5691,7 @@ type SetTrashReply struct {
 
 func (x *SetTrashReply) Reset() {
 	*x = SetTrashReply{}
-	mi := &file_admin_proto_msgTypes[78]
+	mi := &file_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5303,7 +5703,7 @@ func (x *SetTrashReply) String() string {
 func (*SetTrashReply) ProtoMessage() {}
 
 func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[78]
+	mi := &file_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5316,7 +5716,7 @@ func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashReply.ProtoReflect.Descriptor instead.
 func (*SetTrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_proto_rawDescGZIP(), []int{84}
 }
 
 type TrashRequest struct {
@@ -5328,7 +5728,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_admin_proto_msgTypes[79]
+	mi := &file_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5340,7 +5740,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[79]
+	mi := &file_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5353,7 +5753,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TrashRequest) GetCookie() uint64 {
@@ -5374,7 +5774,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_admin_proto_msgTypes[80]
+	mi := &file_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5386,7 +5786,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[80]
+	mi := &file_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5399,7 +5799,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TrashReply) GetRule() *TrashRule {
@@ -5441,7 +5841,7 @@ type Trashed struct {
 
 func (x *Trashed) Reset() {
 	*x = Trashed{}
-	mi := &file_admin_proto_msgTypes[81]
+	mi := &file_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5453,7 +5853,7 @@ func (x *Trashed) String() string {
 func (*Trashed) ProtoMessage() {}
 
 func (x *Trashed) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[81]
+	mi := &file_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5466,7 +5866,7 @@ func (x *Trashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trashed.ProtoReflect.Descriptor instead.
 func (*Trashed) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Trashed) GetName() []byte {
@@ -5552,7 +5952,7 @@ type UntrashRequest struct {
 
 func (x *UntrashRequest) Reset() {
 	*x = UntrashRequest{}
-	mi := &file_admin_proto_msgTypes[82]
+	mi := &file_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5564,7 +5964,7 @@ func (x *UntrashRequest) String() string {
 func (*UntrashRequest) ProtoMessage() {}
 
 func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[82]
+	mi := &file_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5577,7 +5977,7 @@ func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashRequest.ProtoReflect.Descriptor instead.
 func (*UntrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *UntrashRequest) GetCookie() uint64 {
@@ -5613,7 +6013,7 @@ type UntrashReply struct {
 
 func (x *UntrashReply) Reset() {
 	*x = UntrashReply{}
-	mi := &file_admin_proto_msgTypes[83]
+	mi := &file_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5625,7 +6025,7 @@ func (x *UntrashReply) String() string {
 func (*UntrashReply) ProtoMessage() {}
 
 func (x *UntrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[83]
+	mi := &file_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5638,7 +6038,7 @@ func (x *UntrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashReply.ProtoReflect.Descriptor instead.
 func (*UntrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{83}
+	return file_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *UntrashReply) GetRestored() uint64 {
@@ -5685,7 +6085,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_admin_proto_msgTypes[84]
+	mi := &file_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5697,7 +6097,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[84]
+	mi := &file_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5710,7 +6110,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{84}
+	return file_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Quota) GetKind() Quota_Kind {
@@ -5781,7 +6181,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_admin_proto_msgTypes[85]
+	mi := &file_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5793,7 +6193,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[85]
+	mi := &file_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5806,7 +6206,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{85}
+	return file_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetQuotaRequest) GetKind() Quota_Kind {
@@ -5847,7 +6247,7 @@ type SetQuotaReply struct {
 
 func (x *SetQuotaReply) Reset() {
 	*x = SetQuotaReply{}
-	mi := &file_admin_proto_msgTypes[86]
+	mi := &file_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5859,7 +6259,7 @@ func (x *SetQuotaReply) String() string {
 func (*SetQuotaReply) ProtoMessage() {}
 
 func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[86]
+	mi := &file_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5872,7 +6272,7 @@ func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaReply.ProtoReflect.Descriptor instead.
 func (*SetQuotaReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SetQuotaReply) GetReady() bool {
@@ -5898,7 +6298,7 @@ type QuotasRequest struct {
 
 func (x *QuotasRequest) Reset() {
 	*x = QuotasRequest{}
-	mi := &file_admin_proto_msgTypes[87]
+	mi := &file_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6310,7 @@ func (x *QuotasRequest) String() string {
 func (*QuotasRequest) ProtoMessage() {}
 
 func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[87]
+	mi := &file_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6323,7 @@ func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasRequest.ProtoReflect.Descriptor instead.
 func (*QuotasRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *QuotasRequest) GetCommitted() bool {
@@ -5942,7 +6342,7 @@ type QuotasReply struct {
 
 func (x *QuotasReply) Reset() {
 	*x = QuotasReply{}
-	mi := &file_admin_proto_msgTypes[88]
+	mi := &file_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5954,7 +6354,7 @@ func (x *QuotasReply) String() string {
 func (*QuotasReply) ProtoMessage() {}
 
 func (x *QuotasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[88]
+	mi := &file_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5967,7 +6367,7 @@ func (x *QuotasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasReply.ProtoReflect.Descriptor instead.
 func (*QuotasReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *QuotasReply) GetQuotas() []*Quota {
@@ -5989,7 +6389,7 @@ type WatchReply_Row struct {
 
 func (x *WatchReply_Row) Reset() {
 	*x = WatchReply_Row{}
-	mi := &file_admin_proto_msgTypes[89]
+	mi := &file_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6401,7 @@ func (x *WatchReply_Row) String() string {
 func (*WatchReply_Row) ProtoMessage() {}
 
 func (x *WatchReply_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[89]
+	mi := &file_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6065,7 +6465,7 @@ type WatchReply_Operation struct {
 
 func (x *WatchReply_Operation) Reset() {
 	*x = WatchReply_Operation{}
-	mi := &file_admin_proto_msgTypes[90]
+	mi := &file_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6077,7 +6477,7 @@ func (x *WatchReply_Operation) String() string {
 func (*WatchReply_Operation) ProtoMessage() {}
 
 func (x *WatchReply_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[90]
+	mi := &file_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6565,24 +6965,55 @@ const file_admin_proto_rawDesc = "" +
 	"\x0fControlJobReply\"4\n" +
 	"\x06Target\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\fR\x04path\"{\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\"\xb7\x01\n" +
 	"\bSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"time_nanos\x18\x03 \x01(\x03R\ttimeNanos\x12\x0e\n" +
 	"\x02by\x18\x04 \x01(\tR\x02by\x12\x14\n" +
-	"\x05frees\x18\x05 \x01(\x04R\x05frees\">\n" +
+	"\x05frees\x18\x05 \x01(\x04R\x05frees\x12\x12\n" +
+	"\x04area\x18\x06 \x01(\x04R\x04area\x12\x12\n" +
+	"\x04path\x18\a \x01(\fR\x04path\x12\x12\n" +
+	"\x04held\x18\b \x01(\bR\x04held\"\x98\x01\n" +
 	"\x10SnapshotsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
-	"\x05sizes\x18\x02 \x01(\bR\x05sizes\"Z\n" +
+	"\x05sizes\x18\x02 \x01(\bR\x05sizes\x12,\n" +
+	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x10\n" +
+	"\x03own\x18\x04 \x01(\bR\x03own\x12\x18\n" +
+	"\afolders\x18\x05 \x01(\bR\afolders\"n\n" +
 	"\x0eSnapshotsReply\x124\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x16.dfs.admin.v1.SnapshotR\tsnapshots\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"Q\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
+	"\x04area\x18\x03 \x01(\x04R\x04area\"t\n" +
 	"\x15CreateSnapshotRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
-	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"/\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12!\n" +
+	"\fwithout_late\x18\x04 \x01(\bR\vwithoutLate\"v\n" +
+	"\x1bCreateFolderSnapshotRequest\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12?\n" +
+	"\bsnapshot\x18\x02 \x01(\v2#.dfs.admin.v1.CreateSnapshotRequestR\bsnapshot\"\xb8\x01\n" +
+	"\bSchedule\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\x12\x1f\n" +
+	"\vevery_nanos\x18\x03 \x01(\x03R\n" +
+	"everyNanos\x12\x1b\n" +
+	"\tall_nanos\x18\x04 \x01(\x03R\ballNanos\x12!\n" +
+	"\fhourly_nanos\x18\x05 \x01(\x03R\vhourlyNanos\x12\x1f\n" +
+	"\vdaily_nanos\x18\x06 \x01(\x03R\n" +
+	"dailyNanos\"s\n" +
+	"\x15FolderScheduleRequest\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12(\n" +
+	"\x03set\x18\x02 \x01(\v2\x16.dfs.admin.v1.ScheduleR\x03set\x12\x18\n" +
+	"\ainherit\x18\x03 \x01(\bR\ainherit\"I\n" +
+	"\x13FolderScheduleReply\x122\n" +
+	"\bschedule\x18\x01 \x01(\v2\x16.dfs.admin.v1.ScheduleR\bschedule\".\n" +
+	"\x16FolderSchedulesRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x04R\x05after\"`\n" +
+	"\x14FolderSchedulesReply\x124\n" +
+	"\tschedules\x18\x01 \x03(\v2\x16.dfs.admin.v1.ScheduleR\tschedules\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"/\n" +
 	"\x15RemoveSnapshotRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\"\x15\n" +
 	"\x13RemoveSnapshotReply\"s\n" +
@@ -6688,7 +7119,7 @@ const file_admin_proto_rawDesc = "" +
 	"\rQuotasRequest\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\":\n" +
 	"\vQuotasReply\x12+\n" +
-	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\x96\x11\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\xa8\x13\n" +
 	"\x05Admin\x12@\n" +
 	"\x06Status\x12\x1b.dfs.admin.v1.StatusRequest\x1a\x19.dfs.admin.v1.StatusReply\x12=\n" +
 	"\x05Where\x12\x1a.dfs.admin.v1.WhereRequest\x1a\x18.dfs.admin.v1.WhereReply\x12=\n" +
@@ -6707,7 +7138,10 @@ const file_admin_proto_rawDesc = "" +
 	"\x05Drill\x12\x1a.dfs.admin.v1.DrillRequest\x1a\x18.dfs.admin.v1.DrillReply\x12?\n" +
 	"\x05Check\x12\x1a.dfs.admin.v1.CheckRequest\x1a\x18.dfs.admin.v1.CheckReply0\x01\x12I\n" +
 	"\tSnapshots\x12\x1e.dfs.admin.v1.SnapshotsRequest\x1a\x1c.dfs.admin.v1.SnapshotsReply\x12M\n" +
-	"\x0eCreateSnapshot\x12#.dfs.admin.v1.CreateSnapshotRequest\x1a\x16.dfs.admin.v1.Snapshot\x12X\n" +
+	"\x0eCreateSnapshot\x12#.dfs.admin.v1.CreateSnapshotRequest\x1a\x16.dfs.admin.v1.Snapshot\x12Y\n" +
+	"\x14CreateFolderSnapshot\x12).dfs.admin.v1.CreateFolderSnapshotRequest\x1a\x16.dfs.admin.v1.Snapshot\x12X\n" +
+	"\x0eFolderSchedule\x12#.dfs.admin.v1.FolderScheduleRequest\x1a!.dfs.admin.v1.FolderScheduleReply\x12[\n" +
+	"\x0fFolderSchedules\x12$.dfs.admin.v1.FolderSchedulesRequest\x1a\".dfs.admin.v1.FolderSchedulesReply\x12X\n" +
 	"\x0eRemoveSnapshot\x12#.dfs.admin.v1.RemoveSnapshotRequest\x1a!.dfs.admin.v1.RemoveSnapshotReply\x12<\n" +
 	"\x04Diff\x12\x19.dfs.admin.v1.DiffRequest\x1a\x17.dfs.admin.v1.DiffReply0\x01\x12E\n" +
 	"\aRestore\x12\x1c.dfs.admin.v1.RestoreRequest\x1a\x1a.dfs.admin.v1.RestoreReply0\x01\x12=\n" +
@@ -6736,110 +7170,116 @@ func file_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
+var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_admin_proto_goTypes = []any{
-	(SetServerRequest_Change)(0),  // 0: dfs.admin.v1.SetServerRequest.Change
-	(ControlJobRequest_Change)(0), // 1: dfs.admin.v1.ControlJobRequest.Change
-	(Quota_Kind)(0),               // 2: dfs.admin.v1.Quota.Kind
-	(*EvictRequest)(nil),          // 3: dfs.admin.v1.EvictRequest
-	(*EvictReply)(nil),            // 4: dfs.admin.v1.EvictReply
-	(*MuteRequest)(nil),           // 5: dfs.admin.v1.MuteRequest
-	(*MuteReply)(nil),             // 6: dfs.admin.v1.MuteReply
-	(*Mute)(nil),                  // 7: dfs.admin.v1.Mute
-	(*Space)(nil),                 // 8: dfs.admin.v1.Space
-	(*DisksRequest)(nil),          // 9: dfs.admin.v1.DisksRequest
-	(*DisksReply)(nil),            // 10: dfs.admin.v1.DisksReply
-	(*Disk)(nil),                  // 11: dfs.admin.v1.Disk
-	(*Work)(nil),                  // 12: dfs.admin.v1.Work
-	(*WatchRequest)(nil),          // 13: dfs.admin.v1.WatchRequest
-	(*WatchReply)(nil),            // 14: dfs.admin.v1.WatchReply
-	(*PageLinkRequest)(nil),       // 15: dfs.admin.v1.PageLinkRequest
-	(*PageLinkReply)(nil),         // 16: dfs.admin.v1.PageLinkReply
-	(*RestartTurnRequest)(nil),    // 17: dfs.admin.v1.RestartTurnRequest
-	(*RestartTurnReply)(nil),      // 18: dfs.admin.v1.RestartTurnReply
-	(*LocksRequest)(nil),          // 19: dfs.admin.v1.LocksRequest
-	(*LocksReply)(nil),            // 20: dfs.admin.v1.LocksReply
-	(*Lock)(nil),                  // 21: dfs.admin.v1.Lock
-	(*StatusRequest)(nil),         // 22: dfs.admin.v1.StatusRequest
-	(*StatusReply)(nil),           // 23: dfs.admin.v1.StatusReply
-	(*Backlog)(nil),               // 24: dfs.admin.v1.Backlog
-	(*Repair)(nil),                // 25: dfs.admin.v1.Repair
-	(*HealthReason)(nil),          // 26: dfs.admin.v1.HealthReason
-	(*Master)(nil),                // 27: dfs.admin.v1.Master
-	(*Server)(nil),                // 28: dfs.admin.v1.Server
-	(*Group)(nil),                 // 29: dfs.admin.v1.Group
-	(*Session)(nil),               // 30: dfs.admin.v1.Session
-	(*WhereRequest)(nil),          // 31: dfs.admin.v1.WhereRequest
-	(*WhereReply)(nil),            // 32: dfs.admin.v1.WhereReply
-	(*WhereExtent)(nil),           // 33: dfs.admin.v1.WhereExtent
-	(*WhereFragment)(nil),         // 34: dfs.admin.v1.WhereFragment
-	(*Question)(nil),              // 35: dfs.admin.v1.Question
-	(*AddMasterRequest)(nil),      // 36: dfs.admin.v1.AddMasterRequest
-	(*AddMasterReply)(nil),        // 37: dfs.admin.v1.AddMasterReply
-	(*RemoveMasterRequest)(nil),   // 38: dfs.admin.v1.RemoveMasterRequest
-	(*RemoveMasterReply)(nil),     // 39: dfs.admin.v1.RemoveMasterReply
-	(*SetServerRequest)(nil),      // 40: dfs.admin.v1.SetServerRequest
-	(*SetServerReply)(nil),        // 41: dfs.admin.v1.SetServerReply
-	(*TransferLeaderRequest)(nil), // 42: dfs.admin.v1.TransferLeaderRequest
-	(*TransferLeaderReply)(nil),   // 43: dfs.admin.v1.TransferLeaderReply
-	(*ConfigRequest)(nil),         // 44: dfs.admin.v1.ConfigRequest
-	(*ConfigReply)(nil),           // 45: dfs.admin.v1.ConfigReply
-	(*Setting)(nil),               // 46: dfs.admin.v1.Setting
-	(*SetConfigRequest)(nil),      // 47: dfs.admin.v1.SetConfigRequest
-	(*SetConfigReply)(nil),        // 48: dfs.admin.v1.SetConfigReply
-	(*BackupRequest)(nil),         // 49: dfs.admin.v1.BackupRequest
-	(*BackupPart)(nil),            // 50: dfs.admin.v1.BackupPart
-	(*CheckRequest)(nil),          // 51: dfs.admin.v1.CheckRequest
-	(*CheckReply)(nil),            // 52: dfs.admin.v1.CheckReply
-	(*Finding)(nil),               // 53: dfs.admin.v1.Finding
-	(*DrillRequest)(nil),          // 54: dfs.admin.v1.DrillRequest
-	(*DrillReply)(nil),            // 55: dfs.admin.v1.DrillReply
-	(*JobsRequest)(nil),           // 56: dfs.admin.v1.JobsRequest
-	(*JobsReply)(nil),             // 57: dfs.admin.v1.JobsReply
-	(*Job)(nil),                   // 58: dfs.admin.v1.Job
-	(*StartJobRequest)(nil),       // 59: dfs.admin.v1.StartJobRequest
-	(*StartJobReply)(nil),         // 60: dfs.admin.v1.StartJobReply
-	(*ControlJobRequest)(nil),     // 61: dfs.admin.v1.ControlJobRequest
-	(*ControlJobReply)(nil),       // 62: dfs.admin.v1.ControlJobReply
-	(*Target)(nil),                // 63: dfs.admin.v1.Target
-	(*Snapshot)(nil),              // 64: dfs.admin.v1.Snapshot
-	(*SnapshotsRequest)(nil),      // 65: dfs.admin.v1.SnapshotsRequest
-	(*SnapshotsReply)(nil),        // 66: dfs.admin.v1.SnapshotsReply
-	(*CreateSnapshotRequest)(nil), // 67: dfs.admin.v1.CreateSnapshotRequest
-	(*RemoveSnapshotRequest)(nil), // 68: dfs.admin.v1.RemoveSnapshotRequest
-	(*RemoveSnapshotReply)(nil),   // 69: dfs.admin.v1.RemoveSnapshotReply
-	(*DiffRequest)(nil),           // 70: dfs.admin.v1.DiffRequest
-	(*DiffReply)(nil),             // 71: dfs.admin.v1.DiffReply
-	(*Difference)(nil),            // 72: dfs.admin.v1.Difference
-	(*RestoreRequest)(nil),        // 73: dfs.admin.v1.RestoreRequest
-	(*RestoreReply)(nil),          // 74: dfs.admin.v1.RestoreReply
-	(*PurgeRequest)(nil),          // 75: dfs.admin.v1.PurgeRequest
-	(*PurgeReply)(nil),            // 76: dfs.admin.v1.PurgeReply
-	(*FreeSpaceRequest)(nil),      // 77: dfs.admin.v1.FreeSpaceRequest
-	(*FreeSpaceReply)(nil),        // 78: dfs.admin.v1.FreeSpaceReply
-	(*TrashRule)(nil),             // 79: dfs.admin.v1.TrashRule
-	(*SetTrashRequest)(nil),       // 80: dfs.admin.v1.SetTrashRequest
-	(*SetTrashReply)(nil),         // 81: dfs.admin.v1.SetTrashReply
-	(*TrashRequest)(nil),          // 82: dfs.admin.v1.TrashRequest
-	(*TrashReply)(nil),            // 83: dfs.admin.v1.TrashReply
-	(*Trashed)(nil),               // 84: dfs.admin.v1.Trashed
-	(*UntrashRequest)(nil),        // 85: dfs.admin.v1.UntrashRequest
-	(*UntrashReply)(nil),          // 86: dfs.admin.v1.UntrashReply
-	(*Quota)(nil),                 // 87: dfs.admin.v1.Quota
-	(*SetQuotaRequest)(nil),       // 88: dfs.admin.v1.SetQuotaRequest
-	(*SetQuotaReply)(nil),         // 89: dfs.admin.v1.SetQuotaReply
-	(*QuotasRequest)(nil),         // 90: dfs.admin.v1.QuotasRequest
-	(*QuotasReply)(nil),           // 91: dfs.admin.v1.QuotasReply
-	(*WatchReply_Row)(nil),        // 92: dfs.admin.v1.WatchReply.Row
-	(*WatchReply_Operation)(nil),  // 93: dfs.admin.v1.WatchReply.Operation
+	(SetServerRequest_Change)(0),        // 0: dfs.admin.v1.SetServerRequest.Change
+	(ControlJobRequest_Change)(0),       // 1: dfs.admin.v1.ControlJobRequest.Change
+	(Quota_Kind)(0),                     // 2: dfs.admin.v1.Quota.Kind
+	(*EvictRequest)(nil),                // 3: dfs.admin.v1.EvictRequest
+	(*EvictReply)(nil),                  // 4: dfs.admin.v1.EvictReply
+	(*MuteRequest)(nil),                 // 5: dfs.admin.v1.MuteRequest
+	(*MuteReply)(nil),                   // 6: dfs.admin.v1.MuteReply
+	(*Mute)(nil),                        // 7: dfs.admin.v1.Mute
+	(*Space)(nil),                       // 8: dfs.admin.v1.Space
+	(*DisksRequest)(nil),                // 9: dfs.admin.v1.DisksRequest
+	(*DisksReply)(nil),                  // 10: dfs.admin.v1.DisksReply
+	(*Disk)(nil),                        // 11: dfs.admin.v1.Disk
+	(*Work)(nil),                        // 12: dfs.admin.v1.Work
+	(*WatchRequest)(nil),                // 13: dfs.admin.v1.WatchRequest
+	(*WatchReply)(nil),                  // 14: dfs.admin.v1.WatchReply
+	(*PageLinkRequest)(nil),             // 15: dfs.admin.v1.PageLinkRequest
+	(*PageLinkReply)(nil),               // 16: dfs.admin.v1.PageLinkReply
+	(*RestartTurnRequest)(nil),          // 17: dfs.admin.v1.RestartTurnRequest
+	(*RestartTurnReply)(nil),            // 18: dfs.admin.v1.RestartTurnReply
+	(*LocksRequest)(nil),                // 19: dfs.admin.v1.LocksRequest
+	(*LocksReply)(nil),                  // 20: dfs.admin.v1.LocksReply
+	(*Lock)(nil),                        // 21: dfs.admin.v1.Lock
+	(*StatusRequest)(nil),               // 22: dfs.admin.v1.StatusRequest
+	(*StatusReply)(nil),                 // 23: dfs.admin.v1.StatusReply
+	(*Backlog)(nil),                     // 24: dfs.admin.v1.Backlog
+	(*Repair)(nil),                      // 25: dfs.admin.v1.Repair
+	(*HealthReason)(nil),                // 26: dfs.admin.v1.HealthReason
+	(*Master)(nil),                      // 27: dfs.admin.v1.Master
+	(*Server)(nil),                      // 28: dfs.admin.v1.Server
+	(*Group)(nil),                       // 29: dfs.admin.v1.Group
+	(*Session)(nil),                     // 30: dfs.admin.v1.Session
+	(*WhereRequest)(nil),                // 31: dfs.admin.v1.WhereRequest
+	(*WhereReply)(nil),                  // 32: dfs.admin.v1.WhereReply
+	(*WhereExtent)(nil),                 // 33: dfs.admin.v1.WhereExtent
+	(*WhereFragment)(nil),               // 34: dfs.admin.v1.WhereFragment
+	(*Question)(nil),                    // 35: dfs.admin.v1.Question
+	(*AddMasterRequest)(nil),            // 36: dfs.admin.v1.AddMasterRequest
+	(*AddMasterReply)(nil),              // 37: dfs.admin.v1.AddMasterReply
+	(*RemoveMasterRequest)(nil),         // 38: dfs.admin.v1.RemoveMasterRequest
+	(*RemoveMasterReply)(nil),           // 39: dfs.admin.v1.RemoveMasterReply
+	(*SetServerRequest)(nil),            // 40: dfs.admin.v1.SetServerRequest
+	(*SetServerReply)(nil),              // 41: dfs.admin.v1.SetServerReply
+	(*TransferLeaderRequest)(nil),       // 42: dfs.admin.v1.TransferLeaderRequest
+	(*TransferLeaderReply)(nil),         // 43: dfs.admin.v1.TransferLeaderReply
+	(*ConfigRequest)(nil),               // 44: dfs.admin.v1.ConfigRequest
+	(*ConfigReply)(nil),                 // 45: dfs.admin.v1.ConfigReply
+	(*Setting)(nil),                     // 46: dfs.admin.v1.Setting
+	(*SetConfigRequest)(nil),            // 47: dfs.admin.v1.SetConfigRequest
+	(*SetConfigReply)(nil),              // 48: dfs.admin.v1.SetConfigReply
+	(*BackupRequest)(nil),               // 49: dfs.admin.v1.BackupRequest
+	(*BackupPart)(nil),                  // 50: dfs.admin.v1.BackupPart
+	(*CheckRequest)(nil),                // 51: dfs.admin.v1.CheckRequest
+	(*CheckReply)(nil),                  // 52: dfs.admin.v1.CheckReply
+	(*Finding)(nil),                     // 53: dfs.admin.v1.Finding
+	(*DrillRequest)(nil),                // 54: dfs.admin.v1.DrillRequest
+	(*DrillReply)(nil),                  // 55: dfs.admin.v1.DrillReply
+	(*JobsRequest)(nil),                 // 56: dfs.admin.v1.JobsRequest
+	(*JobsReply)(nil),                   // 57: dfs.admin.v1.JobsReply
+	(*Job)(nil),                         // 58: dfs.admin.v1.Job
+	(*StartJobRequest)(nil),             // 59: dfs.admin.v1.StartJobRequest
+	(*StartJobReply)(nil),               // 60: dfs.admin.v1.StartJobReply
+	(*ControlJobRequest)(nil),           // 61: dfs.admin.v1.ControlJobRequest
+	(*ControlJobReply)(nil),             // 62: dfs.admin.v1.ControlJobReply
+	(*Target)(nil),                      // 63: dfs.admin.v1.Target
+	(*Snapshot)(nil),                    // 64: dfs.admin.v1.Snapshot
+	(*SnapshotsRequest)(nil),            // 65: dfs.admin.v1.SnapshotsRequest
+	(*SnapshotsReply)(nil),              // 66: dfs.admin.v1.SnapshotsReply
+	(*CreateSnapshotRequest)(nil),       // 67: dfs.admin.v1.CreateSnapshotRequest
+	(*CreateFolderSnapshotRequest)(nil), // 68: dfs.admin.v1.CreateFolderSnapshotRequest
+	(*Schedule)(nil),                    // 69: dfs.admin.v1.Schedule
+	(*FolderScheduleRequest)(nil),       // 70: dfs.admin.v1.FolderScheduleRequest
+	(*FolderScheduleReply)(nil),         // 71: dfs.admin.v1.FolderScheduleReply
+	(*FolderSchedulesRequest)(nil),      // 72: dfs.admin.v1.FolderSchedulesRequest
+	(*FolderSchedulesReply)(nil),        // 73: dfs.admin.v1.FolderSchedulesReply
+	(*RemoveSnapshotRequest)(nil),       // 74: dfs.admin.v1.RemoveSnapshotRequest
+	(*RemoveSnapshotReply)(nil),         // 75: dfs.admin.v1.RemoveSnapshotReply
+	(*DiffRequest)(nil),                 // 76: dfs.admin.v1.DiffRequest
+	(*DiffReply)(nil),                   // 77: dfs.admin.v1.DiffReply
+	(*Difference)(nil),                  // 78: dfs.admin.v1.Difference
+	(*RestoreRequest)(nil),              // 79: dfs.admin.v1.RestoreRequest
+	(*RestoreReply)(nil),                // 80: dfs.admin.v1.RestoreReply
+	(*PurgeRequest)(nil),                // 81: dfs.admin.v1.PurgeRequest
+	(*PurgeReply)(nil),                  // 82: dfs.admin.v1.PurgeReply
+	(*FreeSpaceRequest)(nil),            // 83: dfs.admin.v1.FreeSpaceRequest
+	(*FreeSpaceReply)(nil),              // 84: dfs.admin.v1.FreeSpaceReply
+	(*TrashRule)(nil),                   // 85: dfs.admin.v1.TrashRule
+	(*SetTrashRequest)(nil),             // 86: dfs.admin.v1.SetTrashRequest
+	(*SetTrashReply)(nil),               // 87: dfs.admin.v1.SetTrashReply
+	(*TrashRequest)(nil),                // 88: dfs.admin.v1.TrashRequest
+	(*TrashReply)(nil),                  // 89: dfs.admin.v1.TrashReply
+	(*Trashed)(nil),                     // 90: dfs.admin.v1.Trashed
+	(*UntrashRequest)(nil),              // 91: dfs.admin.v1.UntrashRequest
+	(*UntrashReply)(nil),                // 92: dfs.admin.v1.UntrashReply
+	(*Quota)(nil),                       // 93: dfs.admin.v1.Quota
+	(*SetQuotaRequest)(nil),             // 94: dfs.admin.v1.SetQuotaRequest
+	(*SetQuotaReply)(nil),               // 95: dfs.admin.v1.SetQuotaReply
+	(*QuotasRequest)(nil),               // 96: dfs.admin.v1.QuotasRequest
+	(*QuotasReply)(nil),                 // 97: dfs.admin.v1.QuotasReply
+	(*WatchReply_Row)(nil),              // 98: dfs.admin.v1.WatchReply.Row
+	(*WatchReply_Operation)(nil),        // 99: dfs.admin.v1.WatchReply.Operation
 }
 var file_admin_proto_depIdxs = []int32{
 	26, // 0: dfs.admin.v1.Mute.reasons:type_name -> dfs.admin.v1.HealthReason
 	11, // 1: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
 	63, // 2: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
 	30, // 3: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
-	92, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
-	93, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
+	98, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
+	99, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
 	21, // 6: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
 	26, // 7: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
 	27, // 8: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
@@ -6856,94 +7296,105 @@ var file_admin_proto_depIdxs = []int32{
 	34, // 19: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
 	31, // 20: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
 	65, // 21: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
-	82, // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
-	85, // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
-	90, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
+	88, // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
+	91, // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
+	96, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
 	0,  // 25: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
 	46, // 26: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
 	53, // 27: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
 	58, // 28: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
 	1,  // 29: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
-	64, // 30: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
-	63, // 31: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
-	72, // 32: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
-	63, // 33: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
-	63, // 34: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
-	79, // 35: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
-	79, // 36: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
-	84, // 37: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
-	2,  // 38: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
-	2,  // 39: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
-	87, // 40: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
-	87, // 41: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
-	12, // 42: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
-	22, // 43: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	31, // 44: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	19, // 45: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	36, // 46: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	38, // 47: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	40, // 48: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	42, // 49: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	44, // 50: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	47, // 51: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	49, // 52: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	56, // 53: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	59, // 54: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	61, // 55: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	54, // 56: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	51, // 57: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	65, // 58: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
-	67, // 59: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
-	68, // 60: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
-	70, // 61: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
-	73, // 62: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
-	75, // 63: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
-	77, // 64: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
-	80, // 65: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
-	88, // 66: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
-	90, // 67: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
-	17, // 68: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
-	9,  // 69: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
-	13, // 70: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
-	15, // 71: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
-	3,  // 72: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
-	5,  // 73: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
-	23, // 74: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	32, // 75: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	20, // 76: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	37, // 77: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	39, // 78: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	41, // 79: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	43, // 80: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	45, // 81: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	48, // 82: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	50, // 83: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	57, // 84: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	60, // 85: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	62, // 86: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	55, // 87: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	52, // 88: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	66, // 89: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
-	64, // 90: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
-	69, // 91: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
-	71, // 92: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
-	74, // 93: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
-	76, // 94: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
-	78, // 95: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
-	81, // 96: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
-	89, // 97: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
-	91, // 98: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
-	18, // 99: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
-	10, // 100: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
-	14, // 101: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
-	16, // 102: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
-	4,  // 103: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
-	6,  // 104: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
-	74, // [74:105] is the sub-list for method output_type
-	43, // [43:74] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	63, // 30: dfs.admin.v1.SnapshotsRequest.target:type_name -> dfs.admin.v1.Target
+	64, // 31: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
+	67, // 32: dfs.admin.v1.CreateFolderSnapshotRequest.snapshot:type_name -> dfs.admin.v1.CreateSnapshotRequest
+	69, // 33: dfs.admin.v1.FolderScheduleRequest.set:type_name -> dfs.admin.v1.Schedule
+	69, // 34: dfs.admin.v1.FolderScheduleReply.schedule:type_name -> dfs.admin.v1.Schedule
+	69, // 35: dfs.admin.v1.FolderSchedulesReply.schedules:type_name -> dfs.admin.v1.Schedule
+	63, // 36: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
+	78, // 37: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
+	63, // 38: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
+	63, // 39: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
+	85, // 40: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
+	85, // 41: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
+	90, // 42: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
+	2,  // 43: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	2,  // 44: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	93, // 45: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	93, // 46: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	12, // 47: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
+	22, // 48: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	31, // 49: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	19, // 50: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	36, // 51: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	38, // 52: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	40, // 53: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	42, // 54: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	44, // 55: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	47, // 56: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	49, // 57: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	56, // 58: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	59, // 59: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	61, // 60: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	54, // 61: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	51, // 62: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	65, // 63: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	67, // 64: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	68, // 65: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
+	70, // 66: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
+	72, // 67: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
+	74, // 68: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	76, // 69: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	79, // 70: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	81, // 71: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	83, // 72: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	86, // 73: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	94, // 74: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	96, // 75: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	17, // 76: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
+	9,  // 77: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
+	13, // 78: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
+	15, // 79: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
+	3,  // 80: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
+	5,  // 81: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
+	23, // 82: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	32, // 83: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	20, // 84: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	37, // 85: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	39, // 86: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	41, // 87: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	43, // 88: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	45, // 89: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	48, // 90: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	50, // 91: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	57, // 92: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	60, // 93: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	62, // 94: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	55, // 95: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	52, // 96: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	66, // 97: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	64, // 98: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	64, // 99: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
+	71, // 100: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
+	73, // 101: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
+	75, // 102: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	77, // 103: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	80, // 104: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	82, // 105: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	84, // 106: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	87, // 107: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	95, // 108: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	97, // 109: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	18, // 110: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
+	10, // 111: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
+	14, // 112: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
+	16, // 113: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
+	4,  // 114: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
+	6,  // 115: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
+	82, // [82:116] is the sub-list for method output_type
+	48, // [48:82] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
@@ -6958,16 +7409,16 @@ func file_admin_proto_init() {
 		(*Question_Untrash)(nil),
 		(*Question_Quotas)(nil),
 	}
-	file_admin_proto_msgTypes[85].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[89].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[90].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[91].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[95].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[96].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_proto_rawDesc), len(file_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   91,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,37 +21,40 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Admin_Status_FullMethodName         = "/dfs.admin.v1.Admin/Status"
-	Admin_Where_FullMethodName          = "/dfs.admin.v1.Admin/Where"
-	Admin_Locks_FullMethodName          = "/dfs.admin.v1.Admin/Locks"
-	Admin_AddMaster_FullMethodName      = "/dfs.admin.v1.Admin/AddMaster"
-	Admin_RemoveMaster_FullMethodName   = "/dfs.admin.v1.Admin/RemoveMaster"
-	Admin_SetServer_FullMethodName      = "/dfs.admin.v1.Admin/SetServer"
-	Admin_TransferLeader_FullMethodName = "/dfs.admin.v1.Admin/TransferLeader"
-	Admin_Config_FullMethodName         = "/dfs.admin.v1.Admin/Config"
-	Admin_SetConfig_FullMethodName      = "/dfs.admin.v1.Admin/SetConfig"
-	Admin_Backup_FullMethodName         = "/dfs.admin.v1.Admin/Backup"
-	Admin_Jobs_FullMethodName           = "/dfs.admin.v1.Admin/Jobs"
-	Admin_StartJob_FullMethodName       = "/dfs.admin.v1.Admin/StartJob"
-	Admin_ControlJob_FullMethodName     = "/dfs.admin.v1.Admin/ControlJob"
-	Admin_Drill_FullMethodName          = "/dfs.admin.v1.Admin/Drill"
-	Admin_Check_FullMethodName          = "/dfs.admin.v1.Admin/Check"
-	Admin_Snapshots_FullMethodName      = "/dfs.admin.v1.Admin/Snapshots"
-	Admin_CreateSnapshot_FullMethodName = "/dfs.admin.v1.Admin/CreateSnapshot"
-	Admin_RemoveSnapshot_FullMethodName = "/dfs.admin.v1.Admin/RemoveSnapshot"
-	Admin_Diff_FullMethodName           = "/dfs.admin.v1.Admin/Diff"
-	Admin_Restore_FullMethodName        = "/dfs.admin.v1.Admin/Restore"
-	Admin_Purge_FullMethodName          = "/dfs.admin.v1.Admin/Purge"
-	Admin_FreeSpace_FullMethodName      = "/dfs.admin.v1.Admin/FreeSpace"
-	Admin_SetTrash_FullMethodName       = "/dfs.admin.v1.Admin/SetTrash"
-	Admin_SetQuota_FullMethodName       = "/dfs.admin.v1.Admin/SetQuota"
-	Admin_Quotas_FullMethodName         = "/dfs.admin.v1.Admin/Quotas"
-	Admin_RestartTurn_FullMethodName    = "/dfs.admin.v1.Admin/RestartTurn"
-	Admin_Disks_FullMethodName          = "/dfs.admin.v1.Admin/Disks"
-	Admin_Watch_FullMethodName          = "/dfs.admin.v1.Admin/Watch"
-	Admin_PageLink_FullMethodName       = "/dfs.admin.v1.Admin/PageLink"
-	Admin_Evict_FullMethodName          = "/dfs.admin.v1.Admin/Evict"
-	Admin_Mute_FullMethodName           = "/dfs.admin.v1.Admin/Mute"
+	Admin_Status_FullMethodName               = "/dfs.admin.v1.Admin/Status"
+	Admin_Where_FullMethodName                = "/dfs.admin.v1.Admin/Where"
+	Admin_Locks_FullMethodName                = "/dfs.admin.v1.Admin/Locks"
+	Admin_AddMaster_FullMethodName            = "/dfs.admin.v1.Admin/AddMaster"
+	Admin_RemoveMaster_FullMethodName         = "/dfs.admin.v1.Admin/RemoveMaster"
+	Admin_SetServer_FullMethodName            = "/dfs.admin.v1.Admin/SetServer"
+	Admin_TransferLeader_FullMethodName       = "/dfs.admin.v1.Admin/TransferLeader"
+	Admin_Config_FullMethodName               = "/dfs.admin.v1.Admin/Config"
+	Admin_SetConfig_FullMethodName            = "/dfs.admin.v1.Admin/SetConfig"
+	Admin_Backup_FullMethodName               = "/dfs.admin.v1.Admin/Backup"
+	Admin_Jobs_FullMethodName                 = "/dfs.admin.v1.Admin/Jobs"
+	Admin_StartJob_FullMethodName             = "/dfs.admin.v1.Admin/StartJob"
+	Admin_ControlJob_FullMethodName           = "/dfs.admin.v1.Admin/ControlJob"
+	Admin_Drill_FullMethodName                = "/dfs.admin.v1.Admin/Drill"
+	Admin_Check_FullMethodName                = "/dfs.admin.v1.Admin/Check"
+	Admin_Snapshots_FullMethodName            = "/dfs.admin.v1.Admin/Snapshots"
+	Admin_CreateSnapshot_FullMethodName       = "/dfs.admin.v1.Admin/CreateSnapshot"
+	Admin_CreateFolderSnapshot_FullMethodName = "/dfs.admin.v1.Admin/CreateFolderSnapshot"
+	Admin_FolderSchedule_FullMethodName       = "/dfs.admin.v1.Admin/FolderSchedule"
+	Admin_FolderSchedules_FullMethodName      = "/dfs.admin.v1.Admin/FolderSchedules"
+	Admin_RemoveSnapshot_FullMethodName       = "/dfs.admin.v1.Admin/RemoveSnapshot"
+	Admin_Diff_FullMethodName                 = "/dfs.admin.v1.Admin/Diff"
+	Admin_Restore_FullMethodName              = "/dfs.admin.v1.Admin/Restore"
+	Admin_Purge_FullMethodName                = "/dfs.admin.v1.Admin/Purge"
+	Admin_FreeSpace_FullMethodName            = "/dfs.admin.v1.Admin/FreeSpace"
+	Admin_SetTrash_FullMethodName             = "/dfs.admin.v1.Admin/SetTrash"
+	Admin_SetQuota_FullMethodName             = "/dfs.admin.v1.Admin/SetQuota"
+	Admin_Quotas_FullMethodName               = "/dfs.admin.v1.Admin/Quotas"
+	Admin_RestartTurn_FullMethodName          = "/dfs.admin.v1.Admin/RestartTurn"
+	Admin_Disks_FullMethodName                = "/dfs.admin.v1.Admin/Disks"
+	Admin_Watch_FullMethodName                = "/dfs.admin.v1.Admin/Watch"
+	Admin_PageLink_FullMethodName             = "/dfs.admin.v1.Admin/PageLink"
+	Admin_Evict_FullMethodName                = "/dfs.admin.v1.Admin/Evict"
+	Admin_Mute_FullMethodName                 = "/dfs.admin.v1.Admin/Mute"
 )
 
 // AdminClient is the client API for Admin service.
@@ -85,6 +88,12 @@ type AdminClient interface {
 	Snapshots(ctx context.Context, in *SnapshotsRequest, opts ...grpc.CallOption) (*SnapshotsReply, error)
 	// CreateSnapshot waits until all mounts have flushed.
 	CreateSnapshot(ctx context.Context, in *CreateSnapshotRequest, opts ...grpc.CallOption) (*Snapshot, error)
+	// CreateFolderSnapshot makes the folder an area if it is none, and waits for the mounts that see it.
+	CreateFolderSnapshot(ctx context.Context, in *CreateFolderSnapshotRequest, opts ...grpc.CallOption) (*Snapshot, error)
+	// FolderSchedule shows the schedule of a folder, and changes it if the request says so.
+	FolderSchedule(ctx context.Context, in *FolderScheduleRequest, opts ...grpc.CallOption) (*FolderScheduleReply, error)
+	// FolderSchedules lists a page of the folders with schedules of their own.
+	FolderSchedules(ctx context.Context, in *FolderSchedulesRequest, opts ...grpc.CallOption) (*FolderSchedulesReply, error)
 	RemoveSnapshot(ctx context.Context, in *RemoveSnapshotRequest, opts ...grpc.CallOption) (*RemoveSnapshotReply, error)
 	// Diff lists what has changed below a path between two snapshots, or since one.
 	Diff(ctx context.Context, in *DiffRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiffReply], error)
@@ -308,6 +317,36 @@ func (c *adminClient) CreateSnapshot(ctx context.Context, in *CreateSnapshotRequ
 	return out, nil
 }
 
+func (c *adminClient) CreateFolderSnapshot(ctx context.Context, in *CreateFolderSnapshotRequest, opts ...grpc.CallOption) (*Snapshot, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Snapshot)
+	err := c.cc.Invoke(ctx, Admin_CreateFolderSnapshot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) FolderSchedule(ctx context.Context, in *FolderScheduleRequest, opts ...grpc.CallOption) (*FolderScheduleReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FolderScheduleReply)
+	err := c.cc.Invoke(ctx, Admin_FolderSchedule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) FolderSchedules(ctx context.Context, in *FolderSchedulesRequest, opts ...grpc.CallOption) (*FolderSchedulesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FolderSchedulesReply)
+	err := c.cc.Invoke(ctx, Admin_FolderSchedules_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) RemoveSnapshot(ctx context.Context, in *RemoveSnapshotRequest, opts ...grpc.CallOption) (*RemoveSnapshotReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RemoveSnapshotReply)
@@ -506,6 +545,12 @@ type AdminServer interface {
 	Snapshots(context.Context, *SnapshotsRequest) (*SnapshotsReply, error)
 	// CreateSnapshot waits until all mounts have flushed.
 	CreateSnapshot(context.Context, *CreateSnapshotRequest) (*Snapshot, error)
+	// CreateFolderSnapshot makes the folder an area if it is none, and waits for the mounts that see it.
+	CreateFolderSnapshot(context.Context, *CreateFolderSnapshotRequest) (*Snapshot, error)
+	// FolderSchedule shows the schedule of a folder, and changes it if the request says so.
+	FolderSchedule(context.Context, *FolderScheduleRequest) (*FolderScheduleReply, error)
+	// FolderSchedules lists a page of the folders with schedules of their own.
+	FolderSchedules(context.Context, *FolderSchedulesRequest) (*FolderSchedulesReply, error)
 	RemoveSnapshot(context.Context, *RemoveSnapshotRequest) (*RemoveSnapshotReply, error)
 	// Diff lists what has changed below a path between two snapshots, or since one.
 	Diff(*DiffRequest, grpc.ServerStreamingServer[DiffReply]) error
@@ -591,6 +636,15 @@ func (UnimplementedAdminServer) Snapshots(context.Context, *SnapshotsRequest) (*
 }
 func (UnimplementedAdminServer) CreateSnapshot(context.Context, *CreateSnapshotRequest) (*Snapshot, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateSnapshot not implemented")
+}
+func (UnimplementedAdminServer) CreateFolderSnapshot(context.Context, *CreateFolderSnapshotRequest) (*Snapshot, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateFolderSnapshot not implemented")
+}
+func (UnimplementedAdminServer) FolderSchedule(context.Context, *FolderScheduleRequest) (*FolderScheduleReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method FolderSchedule not implemented")
+}
+func (UnimplementedAdminServer) FolderSchedules(context.Context, *FolderSchedulesRequest) (*FolderSchedulesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method FolderSchedules not implemented")
 }
 func (UnimplementedAdminServer) RemoveSnapshot(context.Context, *RemoveSnapshotRequest) (*RemoveSnapshotReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveSnapshot not implemented")
@@ -947,6 +1001,60 @@ func _Admin_CreateSnapshot_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_CreateFolderSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateFolderSnapshotRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).CreateFolderSnapshot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_CreateFolderSnapshot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).CreateFolderSnapshot(ctx, req.(*CreateFolderSnapshotRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_FolderSchedule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FolderScheduleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).FolderSchedule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_FolderSchedule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).FolderSchedule(ctx, req.(*FolderScheduleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_FolderSchedules_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FolderSchedulesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).FolderSchedules(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_FolderSchedules_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).FolderSchedules(ctx, req.(*FolderSchedulesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_RemoveSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RemoveSnapshotRequest)
 	if err := dec(in); err != nil {
@@ -1244,6 +1352,18 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CreateSnapshot",
 			Handler:    _Admin_CreateSnapshot_Handler,
+		},
+		{
+			MethodName: "CreateFolderSnapshot",
+			Handler:    _Admin_CreateFolderSnapshot_Handler,
+		},
+		{
+			MethodName: "FolderSchedule",
+			Handler:    _Admin_FolderSchedule_Handler,
+		},
+		{
+			MethodName: "FolderSchedules",
+			Handler:    _Admin_FolderSchedules_Handler,
 		},
 		{
 			MethodName: "RemoveSnapshot",

@@ -344,6 +344,8 @@ type Command struct {
 	//	*Command_PutQuota
 	//	*Command_CountQuota
 	//	*Command_Refuse
+	//	*Command_PutSchedule
+	//	*Command_TrimSnapshot
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -835,6 +837,24 @@ func (x *Command) GetRefuse() *Refuse {
 	return nil
 }
 
+func (x *Command) GetPutSchedule() *PutSchedule {
+	if x != nil {
+		if x, ok := x.Op.(*Command_PutSchedule); ok {
+			return x.PutSchedule
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetTrimSnapshot() *TrimSnapshot {
+	if x != nil {
+		if x, ok := x.Op.(*Command_TrimSnapshot); ok {
+			return x.TrimSnapshot
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1023,6 +1043,14 @@ type Command_Refuse struct {
 	Refuse *Refuse `protobuf:"bytes,56,opt,name=refuse,proto3,oneof"`
 }
 
+type Command_PutSchedule struct {
+	PutSchedule *PutSchedule `protobuf:"bytes,57,opt,name=put_schedule,json=putSchedule,proto3,oneof"`
+}
+
+type Command_TrimSnapshot struct {
+	TrimSnapshot *TrimSnapshot `protobuf:"bytes,58,opt,name=trim_snapshot,json=trimSnapshot,proto3,oneof"`
+}
+
 func (*Command_Create) isCommand_Op() {}
 
 func (*Command_Link) isCommand_Op() {}
@@ -1114,6 +1142,10 @@ func (*Command_PutQuota) isCommand_Op() {}
 func (*Command_CountQuota) isCommand_Op() {}
 
 func (*Command_Refuse) isCommand_Op() {}
+
+func (*Command_PutSchedule) isCommand_Op() {}
+
+func (*Command_TrimSnapshot) isCommand_Op() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3865,6 +3897,8 @@ type PutSnapshot struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // empty: the schedule
 	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Area          uint64                 `protobuf:"varint,4,opt,name=area,proto3" json:"area,omitempty"` // level 9
+	Path          []byte                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3920,6 +3954,156 @@ func (x *PutSnapshot) GetNonce() uint64 {
 	return 0
 }
 
+func (x *PutSnapshot) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
+func (x *PutSnapshot) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+type PutSchedule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Area          uint64                 `protobuf:"varint,1,opt,name=area,proto3" json:"area,omitempty"`
+	Own           bool                   `protobuf:"varint,2,opt,name=own,proto3" json:"own,omitempty"`
+	EveryNanos    int64                  `protobuf:"varint,3,opt,name=every_nanos,json=everyNanos,proto3" json:"every_nanos,omitempty"`
+	AllNanos      int64                  `protobuf:"varint,4,opt,name=all_nanos,json=allNanos,proto3" json:"all_nanos,omitempty"`
+	HourlyNanos   int64                  `protobuf:"varint,5,opt,name=hourly_nanos,json=hourlyNanos,proto3" json:"hourly_nanos,omitempty"`
+	DailyNanos    int64                  `protobuf:"varint,6,opt,name=daily_nanos,json=dailyNanos,proto3" json:"daily_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutSchedule) Reset() {
+	*x = PutSchedule{}
+	mi := &file_log_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutSchedule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutSchedule) ProtoMessage() {}
+
+func (x *PutSchedule) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutSchedule.ProtoReflect.Descriptor instead.
+func (*PutSchedule) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *PutSchedule) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
+func (x *PutSchedule) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
+func (x *PutSchedule) GetEveryNanos() int64 {
+	if x != nil {
+		return x.EveryNanos
+	}
+	return 0
+}
+
+func (x *PutSchedule) GetAllNanos() int64 {
+	if x != nil {
+		return x.AllNanos
+	}
+	return 0
+}
+
+func (x *PutSchedule) GetHourlyNanos() int64 {
+	if x != nil {
+		return x.HourlyNanos
+	}
+	return 0
+}
+
+func (x *PutSchedule) GetDailyNanos() int64 {
+	if x != nil {
+		return x.DailyNanos
+	}
+	return 0
+}
+
+type TrimSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Area          uint64                 `protobuf:"varint,2,opt,name=area,proto3" json:"area,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrimSnapshot) Reset() {
+	*x = TrimSnapshot{}
+	mi := &file_log_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrimSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrimSnapshot) ProtoMessage() {}
+
+func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrimSnapshot.ProtoReflect.Descriptor instead.
+func (*TrimSnapshot) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *TrimSnapshot) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *TrimSnapshot) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
 type RemoveSnapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
@@ -3929,7 +4113,7 @@ type RemoveSnapshot struct {
 
 func (x *RemoveSnapshot) Reset() {
 	*x = RemoveSnapshot{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4125,7 @@ func (x *RemoveSnapshot) String() string {
 func (*RemoveSnapshot) ProtoMessage() {}
 
 func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4138,7 @@ func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshot.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveSnapshot) GetNumber() uint64 {
@@ -3972,7 +4156,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3984,7 +4168,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3997,7 +4181,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 type PutHistoryLimit struct {
@@ -4010,7 +4194,7 @@ type PutHistoryLimit struct {
 
 func (x *PutHistoryLimit) Reset() {
 	*x = PutHistoryLimit{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4022,7 +4206,7 @@ func (x *PutHistoryLimit) String() string {
 func (*PutHistoryLimit) ProtoMessage() {}
 
 func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4035,7 +4219,7 @@ func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutHistoryLimit.ProtoReflect.Descriptor instead.
 func (*PutHistoryLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PutHistoryLimit) GetArea() uint64 {
@@ -4062,7 +4246,7 @@ type HoldSnapshot struct {
 
 func (x *HoldSnapshot) Reset() {
 	*x = HoldSnapshot{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4074,7 +4258,7 @@ func (x *HoldSnapshot) String() string {
 func (*HoldSnapshot) ProtoMessage() {}
 
 func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4087,7 +4271,7 @@ func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshot.ProtoReflect.Descriptor instead.
 func (*HoldSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *HoldSnapshot) GetNumber() uint64 {
@@ -4115,7 +4299,7 @@ type Repoint struct {
 
 func (x *Repoint) Reset() {
 	*x = Repoint{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4311,7 @@ func (x *Repoint) String() string {
 func (*Repoint) ProtoMessage() {}
 
 func (x *Repoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4324,7 @@ func (x *Repoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint.ProtoReflect.Descriptor instead.
 func (*Repoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Repoint) GetHolder() uint64 {
@@ -4173,7 +4357,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4185,7 +4369,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4198,7 +4382,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Purge) GetIno() uint64 {
@@ -4214,13 +4398,14 @@ type Recover struct {
 	Folder        uint64                 `protobuf:"varint,2,opt,name=folder,proto3" json:"folder,omitempty"`
 	Name          []byte                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Into          uint64                 `protobuf:"varint,4,opt,name=into,proto3" json:"into,omitempty"`
+	Above         uint32                 `protobuf:"varint,5,opt,name=above,proto3" json:"above,omitempty"` // level 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4232,7 +4417,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4245,7 +4430,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Recover) GetFrom() uint64 {
@@ -4276,6 +4461,13 @@ func (x *Recover) GetInto() uint64 {
 	return 0
 }
 
+func (x *Recover) GetAbove() uint32 {
+	if x != nil {
+		return x.Above
+	}
+	return 0
+}
+
 type PutTrashRule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -4288,7 +4480,7 @@ type PutTrashRule struct {
 
 func (x *PutTrashRule) Reset() {
 	*x = PutTrashRule{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4300,7 +4492,7 @@ func (x *PutTrashRule) String() string {
 func (*PutTrashRule) ProtoMessage() {}
 
 func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4313,7 +4505,7 @@ func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
 func (*PutTrashRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PutTrashRule) GetIno() uint64 {
@@ -4355,7 +4547,7 @@ type Untrash struct {
 
 func (x *Untrash) Reset() {
 	*x = Untrash{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4367,7 +4559,7 @@ func (x *Untrash) String() string {
 func (*Untrash) ProtoMessage() {}
 
 func (x *Untrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4380,7 +4572,7 @@ func (x *Untrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
 func (*Untrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Untrash) GetIno() uint64 {
@@ -4413,7 +4605,7 @@ type FreeTrash struct {
 
 func (x *FreeTrash) Reset() {
 	*x = FreeTrash{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4617,7 @@ func (x *FreeTrash) String() string {
 func (*FreeTrash) ProtoMessage() {}
 
 func (x *FreeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4630,7 @@ func (x *FreeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
 func (*FreeTrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FreeTrash) GetInodes() []uint64 {
@@ -4458,7 +4650,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4662,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4675,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -4511,7 +4703,7 @@ type PutQuota struct {
 
 func (x *PutQuota) Reset() {
 	*x = PutQuota{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4715,7 @@ func (x *PutQuota) String() string {
 func (*PutQuota) ProtoMessage() {}
 
 func (x *PutQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4728,7 @@ func (x *PutQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
 func (*PutQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PutQuota) GetId() *QuotaID {
@@ -4572,7 +4764,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4584,7 +4776,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4597,7 +4789,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -4637,7 +4829,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4649,7 +4841,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4662,7 +4854,7 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Refuse) GetErrno() uint32 {
@@ -4684,7 +4876,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4696,7 +4888,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4709,7 +4901,7 @@ func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint_Row.ProtoReflect.Descriptor instead.
 func (*Repoint_Row) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50, 0}
+	return file_log_proto_rawDescGZIP(), []int{52, 0}
 }
 
 func (x *Repoint_Row) GetBody() uint64 {
@@ -4765,7 +4957,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xbe\x14\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xbd\x15\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -4828,7 +5020,9 @@ const file_log_proto_rawDesc = "" +
 	"\tput_quota\x186 \x01(\v2\x14.dfs.log.v1.PutQuotaH\x00R\bputQuota\x129\n" +
 	"\vcount_quota\x187 \x01(\v2\x16.dfs.log.v1.CountQuotaH\x00R\n" +
 	"countQuota\x12,\n" +
-	"\x06refuse\x188 \x01(\v2\x12.dfs.log.v1.RefuseH\x00R\x06refuseB\x04\n" +
+	"\x06refuse\x188 \x01(\v2\x12.dfs.log.v1.RefuseH\x00R\x06refuse\x12<\n" +
+	"\fput_schedule\x189 \x01(\v2\x17.dfs.log.v1.PutScheduleH\x00R\vputSchedule\x12?\n" +
+	"\rtrim_snapshot\x18: \x01(\v2\x18.dfs.log.v1.TrimSnapshotH\x00R\ftrimSnapshotB\x04\n" +
 	"\x02op\"\xca\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -5050,11 +5244,25 @@ const file_log_proto_rawDesc = "" +
 	"\x05error\x18\x13 \x01(\fR\x05error\"1\n" +
 	"\x05Place\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
-	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\"G\n" +
+	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\"o\n" +
 	"\vPutSnapshot\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
-	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"(\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12\x12\n" +
+	"\x04area\x18\x04 \x01(\x04R\x04area\x12\x12\n" +
+	"\x04path\x18\x05 \x01(\fR\x04path\"\xb5\x01\n" +
+	"\vPutSchedule\x12\x12\n" +
+	"\x04area\x18\x01 \x01(\x04R\x04area\x12\x10\n" +
+	"\x03own\x18\x02 \x01(\bR\x03own\x12\x1f\n" +
+	"\vevery_nanos\x18\x03 \x01(\x03R\n" +
+	"everyNanos\x12\x1b\n" +
+	"\tall_nanos\x18\x04 \x01(\x03R\ballNanos\x12!\n" +
+	"\fhourly_nanos\x18\x05 \x01(\x03R\vhourlyNanos\x12\x1f\n" +
+	"\vdaily_nanos\x18\x06 \x01(\x03R\n" +
+	"dailyNanos\":\n" +
+	"\fTrimSnapshot\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04area\x18\x02 \x01(\x04R\x04area\"(\n" +
 	"\x0eRemoveSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\"\a\n" +
 	"\x05Sweep\";\n" +
@@ -5074,12 +5282,13 @@ const file_log_proto_rawDesc = "" +
 	"\x03was\x18\x03 \x01(\v2\x12.dfs.log.v1.ExtentR\x03was\x12\x0e\n" +
 	"\x02at\x18\x04 \x01(\x04R\x02at\"\x19\n" +
 	"\x05Purge\x12\x10\n" +
-	"\x03ino\x18\x01 \x01(\x04R\x03ino\"]\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\"s\n" +
 	"\aRecover\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x06R\x04from\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\fR\x04name\x12\x12\n" +
-	"\x04into\x18\x04 \x01(\x04R\x04into\"o\n" +
+	"\x04into\x18\x04 \x01(\x04R\x04into\x12\x14\n" +
+	"\x05above\x18\x05 \x01(\rR\x05above\"o\n" +
 	"\fPutTrashRule\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12!\n" +
 	"\fkeep_seconds\x18\x02 \x01(\x03R\vkeepSeconds\x12\x10\n" +
@@ -5119,7 +5328,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),           // 0: dfs.log.v1.Batch
 	(*Time)(nil),            // 1: dfs.log.v1.Time
@@ -5167,21 +5376,23 @@ var file_log_proto_goTypes = []any{
 	(*PutJob)(nil),          // 43: dfs.log.v1.PutJob
 	(*Place)(nil),           // 44: dfs.log.v1.Place
 	(*PutSnapshot)(nil),     // 45: dfs.log.v1.PutSnapshot
-	(*RemoveSnapshot)(nil),  // 46: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),           // 47: dfs.log.v1.Sweep
-	(*PutHistoryLimit)(nil), // 48: dfs.log.v1.PutHistoryLimit
-	(*HoldSnapshot)(nil),    // 49: dfs.log.v1.HoldSnapshot
-	(*Repoint)(nil),         // 50: dfs.log.v1.Repoint
-	(*Purge)(nil),           // 51: dfs.log.v1.Purge
-	(*Recover)(nil),         // 52: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),    // 53: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),         // 54: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),       // 55: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),         // 56: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),        // 57: dfs.log.v1.PutQuota
-	(*CountQuota)(nil),      // 58: dfs.log.v1.CountQuota
-	(*Refuse)(nil),          // 59: dfs.log.v1.Refuse
-	(*Repoint_Row)(nil),     // 60: dfs.log.v1.Repoint.Row
+	(*PutSchedule)(nil),     // 46: dfs.log.v1.PutSchedule
+	(*TrimSnapshot)(nil),    // 47: dfs.log.v1.TrimSnapshot
+	(*RemoveSnapshot)(nil),  // 48: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),           // 49: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil), // 50: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),    // 51: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),         // 52: dfs.log.v1.Repoint
+	(*Purge)(nil),           // 53: dfs.log.v1.Purge
+	(*Recover)(nil),         // 54: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),    // 55: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),         // 56: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),       // 57: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),         // 58: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),        // 59: dfs.log.v1.PutQuota
+	(*CountQuota)(nil),      // 60: dfs.log.v1.CountQuota
+	(*Refuse)(nil),          // 61: dfs.log.v1.Refuse
+	(*Repoint_Row)(nil),     // 62: dfs.log.v1.Repoint.Row
 }
 var file_log_proto_depIdxs = []int32{
 	4,  // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -5220,48 +5431,50 @@ var file_log_proto_depIdxs = []int32{
 	39, // 33: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
 	40, // 34: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
 	45, // 35: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	46, // 36: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	47, // 37: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	48, // 38: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	49, // 39: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	50, // 40: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	51, // 41: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	52, // 42: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	53, // 43: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	54, // 44: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	55, // 45: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	57, // 46: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	58, // 47: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	59, // 48: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	1,  // 49: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,  // 50: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15, // 51: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16, // 52: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13, // 53: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,  // 54: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,  // 55: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,  // 56: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,  // 57: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17, // 58: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17, // 59: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,  // 60: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31, // 61: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32, // 62: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	42, // 63: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	41, // 64: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,  // 65: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,  // 66: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	44, // 67: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	60, // 68: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	56, // 69: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	56, // 70: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,  // 71: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,  // 72: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	73, // [73:73] is the sub-list for method output_type
-	73, // [73:73] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	48, // 36: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	49, // 37: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	50, // 38: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	51, // 39: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	52, // 40: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	53, // 41: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	54, // 42: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	55, // 43: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	56, // 44: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	57, // 45: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	59, // 46: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	60, // 47: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	61, // 48: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	46, // 49: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	47, // 50: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	1,  // 51: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,  // 52: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15, // 53: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16, // 54: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13, // 55: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,  // 56: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,  // 57: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,  // 58: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,  // 59: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17, // 60: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17, // 61: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,  // 62: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31, // 63: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32, // 64: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	42, // 65: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	41, // 66: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,  // 67: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,  // 68: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	44, // 69: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	62, // 70: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	58, // 71: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	58, // 72: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,  // 73: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,  // 74: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	75, // [75:75] is the sub-list for method output_type
+	75, // [75:75] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -5316,6 +5529,8 @@ func file_log_proto_init() {
 		(*Command_PutQuota)(nil),
 		(*Command_CountQuota)(nil),
 		(*Command_Refuse)(nil),
+		(*Command_PutSchedule)(nil),
+		(*Command_TrimSnapshot)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
@@ -5324,7 +5539,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   61,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1798,6 +1798,7 @@ type HeartbeatRequest struct {
 	Named         []uint64               `protobuf:"varint,9,rep,packed,name=named,proto3" json:"named,omitempty"`                            // folders of which the client's kernel caches names: the session keeps shared leases on them
 	Understands   uint32                 `protobuf:"varint,10,opt,name=understands,proto3" json:"understands,omitempty"`                      // as in OpenSessionRequest, for a new leader
 	Work          *Work                  `protobuf:"bytes,11,opt,name=work,proto3" json:"work,omitempty"`                                     // since the start of the client's process
+	Top           uint64                 `protobuf:"fixed64,12,opt,name=top,proto3" json:"top,omitempty"`                                     // programs reach only what is below this folder; 0: the client does not say
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1907,6 +1908,13 @@ func (x *HeartbeatRequest) GetWork() *Work {
 		return x.Work
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetTop() uint64 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
 }
 
 type HeartbeatReply struct {
@@ -4403,6 +4411,7 @@ type LookupRequest struct {
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Cred          *Cred                  `protobuf:"bytes,3,opt,name=cred,proto3" json:"cred,omitempty"`
 	Hidden        bool                   `protobuf:"varint,4,opt,name=hidden,proto3" json:"hidden,omitempty"`    // the name is that of a hidden folder, and the folder has no real entry of it
+	Path          []byte                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`         // in a folder .snapshots: choose among the snapshots that have this path below the folder
 	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"` // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4466,6 +4475,13 @@ func (x *LookupRequest) GetHidden() bool {
 	return false
 }
 
+func (x *LookupRequest) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
 func (x *LookupRequest) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -4480,6 +4496,7 @@ type LookupReply struct {
 	Leases        []*Lease               `protobuf:"bytes,15,rep,name=leases,proto3" json:"leases,omitempty"`
 	Extents       []*Extent              `protobuf:"bytes,3,rep,name=extents,proto3" json:"extents,omitempty"` // all those of a small file that another session has just used; else none
 	Cookie        uint64                 `protobuf:"varint,4,opt,name=cookie,proto3" json:"cookie,omitempty"`  // about where the name is in a listing; 0: the leader does not say
+	Rest          []byte                 `protobuf:"bytes,5,opt,name=rest,proto3" json:"rest,omitempty"`       // after a request with a path: attr is a folder on that path, and this is the path below it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4547,6 +4564,13 @@ func (x *LookupReply) GetCookie() uint64 {
 		return x.Cookie
 	}
 	return 0
+}
+
+func (x *LookupReply) GetRest() []byte {
+	if x != nil {
+		return x.Rest
+	}
+	return nil
 }
 
 type GetAttrRequest struct {
@@ -8515,7 +8539,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x02at\x18\x05 \x01(\x04R\x02at\"?\n" +
 	"\vMayUseReply\x12\x16\n" +
 	"\x06writes\x18\x01 \x01(\bR\x06writes\x12\x18\n" +
-	"\arecords\x18\x02 \x03(\rR\arecords\"\xd9\x02\n" +
+	"\arecords\x18\x02 \x03(\rR\arecords\"\xeb\x02\n" +
 	"\x10HeartbeatRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -8530,7 +8554,8 @@ const file_meta_proto_rawDesc = "" +
 	"\x05named\x18\t \x03(\x04R\x05named\x12 \n" +
 	"\vunderstands\x18\n" +
 	" \x01(\rR\vunderstands\x12%\n" +
-	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\"\xd3\x03\n" +
+	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x10\n" +
+	"\x03top\x18\f \x01(\x06R\x03top\"\xd3\x03\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -8766,19 +8791,21 @@ const file_meta_proto_rawDesc = "" +
 	"keep_times\x18\x03 \x01(\bR\tkeepTimes\":\n" +
 	"\bGrantIDs\x12\x16\n" +
 	"\x06inodes\x18\x01 \x01(\bR\x06inodes\x12\x16\n" +
-	"\x06chunks\x18\x02 \x01(\bR\x06chunks\"\x94\x01\n" +
+	"\x06chunks\x18\x02 \x01(\bR\x06chunks\"\xa8\x01\n" +
 	"\rLookupRequest\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12%\n" +
 	"\x04cred\x18\x03 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x16\n" +
-	"\x06hidden\x18\x04 \x01(\bR\x06hidden\x12\x18\n" +
-	"\asession\x18\x0f \x01(\x04R\asession\"\xbd\x01\n" +
+	"\x06hidden\x18\x04 \x01(\bR\x06hidden\x12\x12\n" +
+	"\x04path\x18\x05 \x01(\fR\x04path\x12\x18\n" +
+	"\asession\x18\x0f \x01(\x04R\asession\"\xd1\x01\n" +
 	"\vLookupReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12*\n" +
 	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12-\n" +
 	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\x12\x16\n" +
-	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\"k\n" +
+	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\x12\x12\n" +
+	"\x04rest\x18\x05 \x01(\fR\x04rest\"k\n" +
 	"\x0eGetAttrRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x19\n" +
 	"\bnames_of\x18\x02 \x01(\x04R\anamesOf\x12\x12\n" +

@@ -1,0 +1,236 @@
+package meta
+
+import (
+	"math"
+	"slices"
+
+	"dfs"
+)
+
+// This file says which snapshots have the inodes of an area: its own, and those of the areas above. A scheduled snapshot
+// leaves out each area below it that had a schedule of its own then.
+//
+// The area of an inode changes only to a new area below it. So the answer for a snapshot never changes.
+
+// areaLevel is the level of snapshots and schedules of areas, and of the count of history.
+const areaLevel = 9
+
+// ruleAreaHistory says that some area has had a snapshot or a schedule of its own. Mounts need not know it.
+const ruleAreaHistory dfs.Rules = 32
+
+// series has the numbers of the snapshots of one area, in order.
+type series struct{ named, scheduled []uint64 }
+
+func (s *series) of(snapshot *Snapshot) *[]uint64 {
+	if snapshot.Scheduled() {
+		return &s.scheduled
+	}
+	return &s.named
+}
+
+func (s *series) add(snapshot *Snapshot) {
+	list := s.of(snapshot)
+	*list = append(*list, snapshot.Number)
+}
+
+func (s *series) remove(snapshot *Snapshot) {
+	list := s.of(snapshot)
+	*list = slices.DeleteFunc(*list, func(n uint64) bool { return n == snapshot.Number })
+}
+
+// newestUpTo returns the greatest number of a sorted list that is not above n; 0 when there is none.
+func newestUpTo(list []uint64, n uint64) uint64 {
+	i, found := slices.BinarySearch(list, n)
+	switch {
+	case found:
+		return n
+	case i > 0:
+		return list[i-1]
+	}
+	return 0
+}
+
+// upTo returns the newest snapshot that is not above n, and no scheduled one in a gap.
+func (s *series) upTo(n uint64, gaps []gap) uint64 {
+	scheduled := newestUpTo(s.scheduled, n)
+	for i := gapOf(gaps, scheduled); i >= 0; i = gapOf(gaps, scheduled) {
+		scheduled = newestUpTo(s.scheduled, gaps[i].after)
+	}
+	return max(scheduled, newestUpTo(s.named, n))
+}
+
+// areaMemo is what commands need of one area. A command that changes any of it has the Memo forget the area.
+type areaMemo struct {
+	series
+	above    dfs.Ino
+	schedule AreaSchedule
+	changed  bool // it has its row in tableChanged
+}
+
+// areasKept is how many areas a Memo has at most.
+const areasKept = 1 << 16
+
+// area reads an area, once.
+func (m *Memo) area(v View, area dfs.Ino) (*areaMemo, error) {
+	if a := m.areas[area]; a != nil {
+		return a, nil
+	}
+	list, err := v.AreaSnapshots(area)
+	if err != nil {
+		return nil, err
+	}
+	a := &areaMemo{}
+	for i := range list {
+		a.add(&list[i])
+	}
+	if a.above, err = v.areaAbove(area); err != nil {
+		return nil, err
+	}
+	if a.schedule, err = v.Schedule(area); err != nil {
+		return nil, err
+	}
+	marker, err := v.r.Get(areaKey(tableChanged, uint64(area)))
+	if err != nil {
+		return nil, err
+	}
+	if m.areas == nil || len(m.areas) >= areasKept {
+		m.areas = map[dfs.Ino]*areaMemo{}
+	}
+	a.changed, m.areas[area] = marker != nil, a
+	return a, nil
+}
+
+// holder returns the newest snapshot that has the inodes of an area and whose number is not above n; 0 when there is none.
+func (m *Memo) holder(v View, area dfs.Ino, n uint64) (newest uint64, err error) {
+	if area == 0 || m.rules&ruleAreaHistory == 0 {
+		return m.upTo(n), nil
+	}
+	var gaps []gap
+	for area != 0 {
+		a, err := m.area(v, area)
+		if err != nil {
+			return 0, err
+		}
+		newest = max(newest, a.upTo(n, gaps))
+		area, gaps = a.above, append(gaps, a.schedule.gaps...)
+	}
+	return max(newest, m.whole.upTo(n, gaps)), nil
+}
+
+// anySnapshot is a bound that leaves out no snapshot.
+const anySnapshot = math.MaxUint64
+
+// areaAbove returns the next area above an area, also above one whose folder is gone.
+func (v View) areaAbove(area dfs.Ino) (dfs.Ino, error) {
+	a, err := v.area(area)
+	if err != nil || a == nil {
+		return 0, err
+	}
+	return a.above, nil
+}
+
+// eachAbove calls fn for an area and for those above it, without area 0, until fn returns false or an error.
+func (v View) eachAbove(area dfs.Ino, fn func(dfs.Ino) (bool, error)) error {
+	for area != 0 {
+		more, err := fn(area)
+		if err != nil || !more {
+			return err
+		}
+		if area, err = v.areaAbove(area); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// areaOf returns the latest area of an inode of today or of some snapshot. known is false if no row has the inode.
+func (v View) areaOf(ino dfs.Ino) (area dfs.Ino, known bool, err error) {
+	k := key1(kindInode, uint64(ino))
+	row, err := v.r.Get(k)
+	if err == nil && row == nil {
+		_, row, err = v.r.Last(oldKey(k, 0), oldKey(k, anySnapshot))
+	}
+	if err != nil || row == nil {
+		return 0, false, err
+	}
+	in, err := decodeInode(ino, row)
+	return in.Area, true, err
+}
+
+// scope is the part of the file system that a snapshot has, if that may not be all.
+type scope struct {
+	Snapshot
+	has map[dfs.Ino]bool // the answers of covers so far
+}
+
+// relation says whether an area is in the folder of a snapshot, and whether a schedule has kept it out all the same.
+func (v View) relation(s *Snapshot, area dfs.Ino) (inside, leftOut bool, err error) {
+	inside = s.Area == 0
+	err = v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+		if at == s.Area {
+			inside = true
+			return false, nil
+		}
+		if !s.partial || leftOut {
+			return true, nil
+		}
+		schedule, err := v.Schedule(at)
+		leftOut = gapOf(schedule.gaps, s.Number) >= 0
+		return true, err
+	})
+	return inside, inside && leftOut, err
+}
+
+// covers reports whether the view has the inodes of an area.
+func (v View) covers(area dfs.Ino) (bool, error) {
+	if v.scope == nil || area == v.scope.Area {
+		return true, nil
+	}
+	if has, known := v.scope.has[area]; known {
+		return has, nil
+	}
+	has, err := v.Covers(&v.scope.Snapshot, area)
+	if err == nil {
+		v.scope.has[area] = has
+	}
+	return has, err
+}
+
+// LeavesOut reports whether the view is of a scheduled snapshot that has left out the area of an inode of another view.
+// The attributes may be nil.
+func (v View) LeavesOut(a *dfs.Attr) (bool, error) {
+	if a == nil || v.scope == nil || !v.scope.partial {
+		return false, nil
+	}
+	_, leftOut, err := v.relation(&v.scope.Snapshot, a.Area)
+	return leftOut, err
+}
+
+// leftOutError is an ENOENT.
+type leftOutError struct{}
+
+func (leftOutError) Error() string {
+	return "the snapshot leaves this out: it had a schedule of its own, or is a hard link into another area"
+}
+func (leftOutError) Unwrap() error { return dfs.ENOENT }
+
+// ErrLeftOut is the ENOENT of a name that was there, and that its snapshot does not have.
+var ErrLeftOut error = leftOutError{}
+
+// whyAbsent explains a name of a snapshot that leads to no inode: it is purged, or left out.
+func (v View) whyAbsent(e dentry) error {
+	if v.scope == nil {
+		return dfs.ENOENT
+	}
+	if e.mode == dfs.TypeDir { // a purge takes only files
+		return ErrLeftOut
+	}
+	area, known, err := v.present().areaOf(e.ino)
+	if err != nil || !known {
+		return orVerdict(err, dfs.ENOENT)
+	}
+	if has, err := v.covers(area); err != nil || has {
+		return orVerdict(err, dfs.ENOENT)
+	}
+	return ErrLeftOut
+}
