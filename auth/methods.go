@@ -91,6 +91,11 @@ var methods = map[string][]Role{
 	"/dfs.admin.v1.Admin/Check":          {Admin},
 	"/dfs.admin.v1.Admin/Snapshots":      {Viewer, Admin},
 	"/dfs.admin.v1.Admin/Quotas":         {Viewer, Admin},
+
+	"/dfs.admin.v1.Admin/CreateFolderSnapshot": {Admin},
+	"/dfs.admin.v1.Admin/FolderSchedule":       {Admin},
+	"/dfs.admin.v1.Admin/FolderSchedules":      {Viewer, Admin},
+
 	"/dfs.admin.v1.Admin/CreateSnapshot": {Admin},
 	"/dfs.admin.v1.Admin/RemoveSnapshot": {Admin},
 	"/dfs.admin.v1.Admin/Diff":           {Admin},
