@@ -42,6 +42,7 @@ type FS struct {
 	cluster     atomic.Pointer[dfs.ClusterMap] // nil before the first
 	session     atomic.Pointer[session]
 	root        atomic.Uint64 // see Root; 0: the root of the file system
+	top         atomic.Uint64 // see ServeOnly
 	leases      *leases
 	changes     *changeQueue
 	atimes      atimes

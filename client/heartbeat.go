@@ -112,7 +112,7 @@ type heartbeat struct {
 
 // beat sends one heartbeat. When it fails, the next one lists the closed files again.
 func (fs *FS) beat(ctx context.Context, s *session, b beat) (*metapb.HeartbeatReply, error) {
-	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Understands: features, Work: fs.activity.Total()}}
+	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Understands: features, Top: fs.top.Load(), Work: fs.activity.Total()}}
 	if err := fs.listOpen(ctx, h); err != nil {
 		return nil, err
 	}

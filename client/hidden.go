@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -84,20 +85,32 @@ func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino,
 		case errors.Is(terr, input.ErrFuture):
 			return dfs.Attr{}, dfs.ENOENT
 		case terr == nil && err != nil:
-			req.Name = []byte(t.UTC().Format("@2006-01-02T15:04:05.000000000Z"))
+			req.Name = []byte(t.UTC().Format(timeName))
 			return fs.askHidden(ctx, about, req)
 		}
 	}
 	return attr, err
 }
 
-// InSnapshot returns what an absolute path named in a snapshot. when is the name of the snapshot, or a time: then the
-// newest snapshot counts that is not later. It fails with ENOENT.
+// InSnapshot returns what an absolute path named in a snapshot: of the whole file system, or of a folder on that path. when is
+// the name of the snapshot, or a time: then the newest snapshot counts that is not later. It fails with ENOENT.
 func (fs *FS) InSnapshot(ctx context.Context, when, path string) (dfs.Attr, error) {
-	cred, folder := dfs.Cred{Checked: true}, fs.Root().In(dfs.SlotSnapshots)
-	root, err := fs.Lookup(ctx, cred, folder, when)
-	if errors.Is(err, dfs.ENOENT) && !strings.HasPrefix(when, "@") {
-		root, err = fs.Lookup(ctx, cred, folder, "@"+when)
+	names := []string{when}
+	text, isTime := strings.CutPrefix(when, "@")
+	switch t, err := input.Moment(text, fs.cfg.Now()); { // only this machine knows its zone
+	case errors.Is(err, input.ErrFuture) && isTime:
+		names = nil
+	case errors.Is(err, input.ErrFuture):
+	case err == nil:
+		names = append(names, "@"+text, t.UTC().Format(timeName))
+	default:
+		names = append(names, "@"+text)
+	}
+	top, rest, err := dfs.Ino(0), "", error(dfs.ENOENT)
+	for _, name := range slices.Compact(names) {
+		if errors.Is(err, dfs.ENOENT) {
+			top, rest, err = snapshotWith(ctx, fs, name, path)
+		}
 	}
 	if errors.Is(err, dfs.ESTALE) { // the masters are of an older version
 		err = dfs.ENOENT
@@ -105,8 +118,26 @@ func (fs *FS) InSnapshot(ctx context.Context, when, path string) (dfs.Attr, erro
 	if err != nil {
 		return dfs.Attr{}, pathError("find snapshot", when, err)
 	}
-	w := walker{fs: fs, root: fs.Root().In(root.Ino.Slot())}
-	return w.walk(ctx, path, true)
+	w := walker{fs: fs, root: top}
+	return w.walk(ctx, rest, true)
+}
+
+// timeName is the form in which the leader takes a time for the name of a snapshot.
+const timeName = "@2006-01-02T15:04:05.000000000Z"
+
+// snapshotWith asks the leader for a snapshot that may have a path. It returns a folder in it, and the rest of the path.
+func snapshotWith(ctx context.Context, fs *FS, name, path string) (top dfs.Ino, rest string, err error) {
+	folder := fs.Root().In(dfs.SlotSnapshots)
+	_, reply, err := askFlushed(ctx, fs, subject{ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+		return &metapb.LookupRequest{Session: session, Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Path: []byte(path)}
+	})
+	if err != nil {
+		return 0, "", err
+	}
+	if top = rpc.AttrFromProto(reply.Attr).Ino; len(reply.Rest) == 0 { // an older leader knows only snapshots of the root
+		return fs.Root().In(top.Slot()), path, nil
+	}
+	return top, string(reply.Rest), nil
 }
 
 // changeSnapshots is Mkdir and Rmdir in a hidden folder that is no trash.

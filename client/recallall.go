@@ -48,3 +48,10 @@ func (l *leases) unused() (inos []dfs.Ino) {
 	}
 	return inos
 }
+
+// ServeOnly promises that the caller changes nothing outside a folder from now on. The leader then leaves the client alone when
+// it creates snapshots of other folders.
+func ServeOnly(fs *FS, folder dfs.Ino) {
+	fs.top.Store(uint64(folder))
+	fs.beating.Wake()
+}

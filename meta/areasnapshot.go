@@ -91,7 +91,7 @@ func (tx *tx) noteBelow(area dfs.Ino, bands byte) error {
 
 // nestArea notes that a new area has come between an area and the one above it.
 func (tx *tx) nestArea(inner, outer dfs.Ino) error {
-	if tx.memo.rules&ruleAreaHistory == 0 {
+	if tx.memo.rules&RuleAreaHistory == 0 {
 		return nil
 	}
 	delete(tx.memo.areas, inner)
@@ -102,23 +102,30 @@ func (tx *tx) nestArea(inner, outer dfs.Ino) error {
 	return tx.noteBelow(outer, b.own|b.below)
 }
 
-// takeSlot gives a new snapshot a slot. It fails with ELOOP when no band is left, and with EMLINK when no slot is.
+// takeBand returns the band of an area, and gives it one if it has none. It fails with ELOOP when none is left.
+func (tx *tx) takeBand(area dfs.Ino) (band, error) {
+	b, err := tx.v.band(area)
+	if err != nil || b.own != 0 {
+		return b, err
+	}
+	used := b.below
+	err = tx.v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+		other, err := tx.v.band(at)
+		used |= other.own
+		return true, err
+	})
+	if b.own = (used + 1) &^ used; err != nil || b.own >= 1<<AreasNestedMax {
+		return b, orVerdict(err, dfs.ELOOP)
+	}
+	above, err := tx.v.areaAbove(area)
+	return b, cmp.Or(err, tx.noteBelow(above, b.own), tx.putBand(area, b))
+}
+
+// takeSlot gives a new snapshot a slot. It fails with EMLINK when none is left.
 func (tx *tx) takeSlot(s *Snapshot) error {
-	b, err := tx.v.band(s.Area)
+	b, err := tx.takeBand(s.Area)
 	if err != nil {
 		return err
-	}
-	first := b.own == 0
-	if first {
-		used := b.below
-		err := tx.v.eachAbove(s.Area, func(at dfs.Ino) (bool, error) {
-			other, err := tx.v.band(at)
-			used |= other.own
-			return true, err
-		})
-		if b.own = (used + 1) &^ used; err != nil || b.own >= 1<<AreasNestedMax {
-			return orVerdict(err, dfs.ELOOP)
-		}
 	}
 	for range bandSlots {
 		s.slot = bandFirst + dfs.Slot(bits.TrailingZeros8(b.own)*bandSlots) + dfs.Slot(b.next)
@@ -128,14 +135,9 @@ func (tx *tx) takeSlot(s *Snapshot) error {
 		if err = cmp.Or(err, wholeErr); err != nil {
 			return err
 		}
-		if whole.Number != 0 || own.Number != 0 {
-			continue
+		if whole.Number == 0 && own.Number == 0 {
+			return tx.putBand(s.Area, b)
 		}
-		above, err := tx.v.areaAbove(s.Area)
-		if err == nil && first {
-			err = tx.noteBelow(above, b.own)
-		}
-		return cmp.Or(err, tx.putBand(s.Area, b))
 	}
 	return dfs.EMLINK
 }
@@ -249,7 +251,7 @@ func (v View) SnapshotsOf(area dfs.Ino) (list []Snapshot, err error) {
 func (v View) SnapshotsFor(p Target) ([]Snapshot, error) {
 	list, err := v.Snapshots()
 	rules, rulesErr := v.Rules()
-	if err = cmp.Or(err, rulesErr); err != nil || rules&ruleAreaHistory == 0 {
+	if err = cmp.Or(err, rulesErr); err != nil || rules&RuleAreaHistory == 0 {
 		return list, err
 	}
 	deepest, _, err := v.Deepest(p)
@@ -358,7 +360,7 @@ func (tx *tx) putAreaSnapshot(s *Snapshot) error {
 		err = tx.markChanged(s.Area, false)
 	}
 	return errors.Join(err, tx.putSnapshot(s), tx.t.Set(areaKey(tableNumber, s.Number), n.encode(nil)), tx.t.Set(s.pathKey(), markerRow),
-		tx.use(dfs.RuleSnapshots|ruleAreaHistory))
+		tx.use(dfs.RuleSnapshots|RuleAreaHistory))
 }
 
 func (s *Snapshot) pathKey() []byte { return areaKey(tablePath, hashName(s.Path), s.Number) }
@@ -444,7 +446,7 @@ func (c *checker) readAreaSnapshots(m *Memo) {
 
 // dropAreaRows ends the schedule of an area whose folder is being freed. Its snapshots stay.
 func (tx *tx) dropAreaRows(area dfs.Ino) error {
-	if tx.memo.rules&ruleAreaHistory == 0 {
+	if tx.memo.rules&RuleAreaHistory == 0 {
 		return nil
 	}
 	return errors.Join(tx.t.Delete(areaKey(tableBand, uint64(area))), tx.endSchedule(area))

@@ -206,7 +206,7 @@ func (in *inode) ownsRow(k []byte) bool {
 // areaOf returns the area of a row. The command has nearly always read its inode.
 func (kp *keeper) areaOf(k []byte) (dfs.Ino, error) {
 	tx, ino := kp.tx, dfs.Ino(number(k, 0))
-	if tx.memo.level < areaLevel && tx.memo.rules&ruleAreaHistory == 0 {
+	if tx.memo.level < areaLevel && tx.memo.rules&RuleAreaHistory == 0 {
 		return 0, nil
 	}
 	for _, in := range [...]*inode{kp.nameless[[9]byte(k)], kp.last, tx.byIno[ino]} {

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -15,8 +16,8 @@ import (
 // areaLevel is the level of snapshots and schedules of areas, and of the count of history.
 const areaLevel = 9
 
-// ruleAreaHistory says that some area has had a snapshot or a schedule of its own. Mounts need not know it.
-const ruleAreaHistory dfs.Rules = 32
+// RuleAreaHistory says that some area has had a snapshot or a schedule of its own. Mounts need not know it.
+const RuleAreaHistory dfs.Rules = 32
 
 // series has the numbers of the snapshots of one area, in order.
 type series struct{ named, scheduled []uint64 }
@@ -102,7 +103,7 @@ func (m *Memo) area(v View, area dfs.Ino) (*areaMemo, error) {
 
 // holder returns the newest snapshot that has the inodes of an area and whose number is not above n; 0 when there is none.
 func (m *Memo) holder(v View, area dfs.Ino, n uint64) (newest uint64, err error) {
-	if area == 0 || m.rules&ruleAreaHistory == 0 {
+	if area == 0 || m.rules&RuleAreaHistory == 0 {
 		return m.upTo(n), nil
 	}
 	var gaps []gap
@@ -233,4 +234,32 @@ func (v View) whyAbsent(e dentry) error {
 		return orVerdict(err, dfs.ENOENT)
 	}
 	return ErrLeftOut
+}
+
+// Apart returns those of some folders that are neither in nor above one of some areas. Folders of snapshots are among them.
+func (v View) Apart(areas, folders []dfs.Ino) (map[dfs.Ino]bool, error) {
+	wanted, above, apart := map[dfs.Ino]bool{}, map[dfs.Ino]bool{dfs.RootIno: true}, map[dfs.Ino]bool{}
+	for _, at := range areas {
+		for wanted[at] = true; !above[at]; {
+			in, err := v.inode(at)
+			if err != nil {
+				return nil, err
+			}
+			if above[at] = true; in != nil {
+				at = in.parent
+			}
+		}
+	}
+	for _, folder := range folders {
+		area, _, err := v.areaOf(folder)
+		apart[folder] = !above[folder] && (!folder.IsHidden() || folder.InSnapshot())
+		err = cmp.Or(err, v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+			apart[folder] = apart[folder] && !wanted[at]
+			return apart[folder], nil
+		}))
+		if err != nil {
+			return nil, err
+		}
+	}
+	return apart, nil
 }

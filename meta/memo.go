@@ -95,7 +95,7 @@ func (m *Memo) load(v View) (err error) {
 
 // newest returns a number that no snapshot exceeds and each later one does; 0 when no row has to be kept.
 func (m *Memo) newest() uint64 {
-	if m.rules&ruleAreaHistory != 0 {
+	if m.rules&RuleAreaHistory != 0 {
 		return m.lastSnapshot
 	}
 	return m.upTo(anySnapshot)

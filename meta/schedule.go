@@ -94,15 +94,20 @@ func (v View) Changed(above dfs.Ino, limit int) (list []AreaSchedule, err error)
 }
 
 // PutSchedule gives an area a schedule of its own, or without Own ends that. The row of an ended schedule goes when this
-// command finds that no snapshot needs it. It fails with EBUSY while the leader numbers the area.
+// command finds that no snapshot needs it. It fails with EBUSY while the leader numbers the area, and with ELOOP if it can have no snapshots.
 type PutSchedule struct {
 	Area dfs.Ino
 	Own  bool
 	Schedule
+	IfEnded bool // it changes nothing if the area has its own schedule
 }
 
 func (o *PutSchedule) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
+		return Reply{}, err
+	}
+	s, err := tx.v.Schedule(o.Area)
+	if err != nil || o.IfEnded && s.Own {
 		return Reply{}, err
 	}
 	if !o.Own {
@@ -111,8 +116,10 @@ func (o *PutSchedule) apply(tx *tx) (Reply, error) {
 	if min(o.Every, o.All, o.Hourly, o.Daily) < 0 {
 		return Reply{}, dfs.EINVAL
 	}
-	s, err := tx.v.Schedule(o.Area)
-	if err = cmp.Or(err, tx.v.readyArea(o.Area)); err != nil {
+	if err = tx.v.readyArea(o.Area); err == nil && o.Every > 0 {
+		_, err = tx.takeBand(o.Area)
+	}
+	if err != nil {
 		return Reply{}, err
 	}
 	if s.gaps, err = tx.memo.neededGaps(tx.v, &s); err != nil {
@@ -122,12 +129,12 @@ func (o *PutSchedule) apply(tx *tx) (Reply, error) {
 		s.gaps = append(s.gaps, gap{tx.memo.lastSnapshot, anySnapshot})
 	}
 	s.Schedule, s.Ended = o.Schedule, dfs.Time{}
-	return Reply{}, cmp.Or(tx.use(ruleAreaHistory), tx.t.Set(areaKey(tableSchedule, uint64(o.Area)), s.encode(nil)), tx.markChanged(o.Area, o.Every > 0))
+	return Reply{}, cmp.Or(tx.use(RuleAreaHistory), tx.t.Set(areaKey(tableSchedule, uint64(o.Area)), s.encode(nil)), tx.markChanged(o.Area, o.Every > 0))
 }
 
 // endSchedule lets an area follow the schedule above it again.
 func (tx *tx) endSchedule(area dfs.Ino) error {
-	if tx.memo.rules&ruleAreaHistory == 0 {
+	if tx.memo.rules&RuleAreaHistory == 0 {
 		return nil
 	}
 	s, err := tx.v.Schedule(area)
@@ -212,7 +219,7 @@ func (tx *tx) markChanged(area dfs.Ino, changed bool) error {
 
 // noteChange tells the schedule that counts in an area of a change. Only the first change after a snapshot writes a row.
 func (tx *tx) noteChange(area dfs.Ino) error {
-	for area != 0 && tx.memo.rules&ruleAreaHistory != 0 {
+	for area != 0 && tx.memo.rules&RuleAreaHistory != 0 {
 		a, err := tx.memo.area(tx.v, area)
 		switch {
 		case err != nil:

@@ -215,7 +215,7 @@ func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
 		}
 		return Reply{Token: list[i].Number}, nil
 	}
-	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce, partial: o.By == "" && tx.memo.rules&ruleAreaHistory != 0}
+	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce, partial: o.By == "" && tx.memo.rules&RuleAreaHistory != 0}
 	most, put := SnapshotsMax, tx.putWholeSnapshot
 	if o.Area != 0 {
 		s.Area, s.Path, most, put = o.Area, o.Path, AreaSnapshotsMax, tx.putAreaSnapshot
@@ -285,7 +285,7 @@ func (*Sweep) apply(tx *tx) (Reply, error) {
 	if swept, err := tx.sweepPurged(); swept || err != nil {
 		return Reply{More: true}, err
 	}
-	if tx.memo.rules&ruleAreaHistory != 0 {
+	if tx.memo.rules&RuleAreaHistory != 0 {
 		if swept, err := tx.sweepTrimmed(); swept || err != nil {
 			return Reply{More: true}, err
 		}

@@ -43,7 +43,7 @@ func (o *TrimSnapshot) apply(tx *tx) (Reply, error) {
 	gaps, err := tx.memo.neededGaps(tx.v, &schedule)
 	schedule.gaps, s.partial = joinGaps(append(gaps, added)), true
 	delete(tx.memo.areas, o.Area)
-	return Reply{}, errors.Join(err, tx.use(ruleAreaHistory), tx.putSnapshot(&s), tx.t.Set(areaKey(tableSchedule, uint64(o.Area)), schedule.encode(nil)),
+	return Reply{}, errors.Join(err, tx.use(RuleAreaHistory), tx.putSnapshot(&s), tx.t.Set(areaKey(tableSchedule, uint64(o.Area)), schedule.encode(nil)),
 		tx.t.Set(areaKey(tableTrimmed, s.Number), (&purging{from: key1(kindAreaIndex, s.Number)}).encode(nil)))
 }
 

@@ -78,6 +78,7 @@ func serve(ctx context.Context, opts *options, w *worker, stderr io.Writer, read
 	if err != nil {
 		return err
 	}
+	client.ServeOnly(fs, root)
 	registry := admin.NewRegistry()
 	if opts.adminListen != "" {
 		// A mount that serves is healthy. `dfs status` reports the health of the cluster.
@@ -285,7 +286,8 @@ func resolve(ctx context.Context, fs *client.FS, opts *options, w *worker) (dfs.
 	}
 	stat := fs.Stat
 	if opts.at != "" {
-		if _, err := fs.InSnapshot(ctx, opts.at, "/"); errors.Is(err, dfs.ENOENT) {
+		var failed *os.PathError
+		if _, err := fs.InSnapshot(ctx, opts.at, opts.path); errors.Is(err, dfs.ENOENT) && errors.As(err, &failed) && failed.Op == "find snapshot" {
 			return 0, fmt.Errorf("at=%s: no snapshot has this name or is as old as this time: see 'dfs snapshot list'", opts.at)
 		}
 		stat = func(ctx context.Context, path string) (dfs.Attr, error) { return fs.InSnapshot(ctx, opts.at, path) }

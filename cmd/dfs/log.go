@@ -80,8 +80,12 @@ func (g *global) versions(ctx context.Context, path string, hints io.Writer) ([]
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, err
 		}
+		old := filepath.Join(snapshotsIn(folder), s.Name, rest) // a snapshot above may have the same name
+		if s.Area == 0 {
+			old = pathIn(s.Name, folder, rest, g.mount.Point)
+		}
 		var v fileVersion
-		v, err = versionAt(pathIn(s.Name, folder, rest, g.mount.Point), s.Name)
+		v, err = versionAt(old, s.Name)
 		if errors.Is(err, fs.ErrPermission) {
 			closed, err = closed+1, nil
 			continue

@@ -69,7 +69,7 @@ func (g *global) past(ctx context.Context, path string, fromRoot bool, since, un
 	if err != nil {
 		return nil, nil, err
 	}
-	list, err := g.snapshots(ctx, false)
+	list, err := g.snapshotsFor(ctx, target)
 	picked := make([]*adminpb.Snapshot, 2)
 	for i, when := range []string{since, until} {
 		if err == nil && when != "" {
@@ -136,17 +136,16 @@ After an interruption, run the command again.`,
 			if err != nil {
 				return err
 			}
-			if needed, err := g.planRestore(cmd, path, target, picked[1]); err != nil || !needed || dryRun {
+			needed, loses, err := g.planRestore(cmd, path, target, picked[1])
+			if err != nil || !needed || dryRun {
 				return err
 			}
 			if err := confirm(cmd, yes); err != nil {
 				return err
 			}
-			before, err := g.createSnapshot(ctx, time.Now().UTC().Format("before-restore-2006-01-02T15:04:05.000Z"))
-			if err != nil {
+			if err := g.keepPresent(cmd, target, picked[1], loses); err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s until you remove it\n", before.Name)
 			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[1].Number})
 		},
 	}
@@ -157,11 +156,29 @@ After an interruption, run the command again.`,
 	return cmd
 }
 
-// planRestore says what a restore would change, and reports whether that is something.
-func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot) (needed bool, err error) {
+// keepPresent creates the snapshot that undoes a restore. After a snapshot of a folder it keeps only the area of the target. A
+// mount that cannot flush does not stop it: full servers are a reason to restore.
+func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *adminpb.Snapshot, loses bool) error {
+	var area uint64
+	if from.Area != 0 {
+		reply, err := g.askSnapshots(cmd.Context(), &adminpb.SnapshotsRequest{Target: target, Own: true})
+		if area = reply.Area; err != nil || area != from.Area && !loses { // the folder is gone
+			return err
+		}
+	}
+	req := &adminpb.CreateSnapshotRequest{Name: time.Now().UTC().Format("before-restore-2006-01-02T15:04:05.000Z"), WithoutLate: true}
+	before, err := g.createSnapshot(cmd.Context(), req, area)
+	if err == nil {
+		fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s until you remove it\n", snapshotText(before))
+	}
+	return err
+}
+
+// planRestore says what a restore would change. It reports whether that is something, and whether something of today goes.
+func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot) (needed, loses bool, err error) {
 	list, notes, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
 	if err != nil {
-		return false, err
+		return false, false, err
 	}
 	for _, note := range notes {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s\n", cli.Printable(note))
@@ -169,10 +186,10 @@ func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Ta
 	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
 	if len(list) == 0 {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s is as in %s\n", cli.Printable(path), name)
-		return false, nil
+		return false, false, nil
 	}
 	if list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
-		return false, fmt.Errorf("%s: %w in %s: see 'dfs log'", path, dfs.ENOENT, name)
+		return false, false, fmt.Errorf("%s: %w in %s: see 'dfs log'", path, dfs.ENOENT, name)
 	}
 	kinds := map[string]int{}
 	for _, d := range list {
@@ -180,7 +197,7 @@ func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Ta
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "This makes %s as in %s: it brings back %s, replaces %d and removes %d.\n",
 		cli.Printable(path), name, count(kinds["removed"], "name"), kinds["changed"], kinds["added"])
-	return true, nil
+	return true, kinds["removed"] < len(list), nil
 }
 
 // restoreReport is the time between two lines of progress.

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/user"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,17 +33,19 @@ type snapshotsView struct {
 type snapshotView struct {
 	Name  string    `json:"name"`
 	Time  time.Time `json:"time"`
-	By    string    `json:"by"`              // "schedule", or a user
-	Frees *uint64   `json:"frees,omitempty"` // bytes; only with --size
+	By    string    `json:"by"`                   // "schedule", or a user
+	Frees *uint64   `json:"frees,omitempty"`      // bytes; only with --size
+	Path  string    `json:"path,omitempty"`       // of its folder then; missing: it has the whole file system
+	Exact []byte    `json:"path_bytes,omitempty"` // when it is not UTF-8
 }
 
 func newSnapshot(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:     "snapshot",
 		Aliases: []string{"snapshots"},
-		Short:   "Keep the whole file system as of one moment, and get files back",
-		Long: `A snapshot keeps the whole file system as of one moment, while programs go on. Each
-folder shows its old versions in the hidden folder .dfs-snapshots. A name such as
+		Short:   "Keep the file system or a folder as of one moment, and get files back",
+		Long: `A snapshot keeps the whole file system or one folder as of one moment, while programs go
+on. Each folder shows its old versions in the hidden folder .dfs-snapshots. A name such as
 .dfs-snapshots/@14:05/ leads to the newest snapshot that is not later.`,
 	}, newSnapshotCreate(g), newSnapshotList(g), newSnapshotDiff(g), newSnapshotRestore(g), newSnapshotRemove(g), newSnapshotSchedule(g))
 }
@@ -53,14 +56,26 @@ func timeOf(s *adminpb.Snapshot) time.Time { return time.Unix(0, s.TimeNanos) }
 // timeText shows the zone, because a mount may have another one, and Go takes UTC for a TZ that it cannot read.
 func timeText(t time.Time) string { return t.Local().Format(time.DateTime + "Z07:00") }
 
-// createSnapshot waits until the mounts have flushed, which the leader bounds.
-func (g *global) createSnapshot(ctx context.Context, name string) (s *adminpb.Snapshot, err error) {
-	req := &adminpb.CreateSnapshotRequest{Name: name, By: userText(uint32(os.Getuid())), Nonce: rand.Uint64() | 1}
+// createSnapshot waits until the mounts have flushed, which the leader bounds. Folder 0 is the whole file system.
+func (g *global) createSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder uint64) (s *adminpb.Snapshot, err error) {
+	req.By, req.Nonce = userText(uint32(os.Getuid())), rand.Uint64()|1
 	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-		s, err = c.CreateSnapshot(ctx, req)
+		if folder != 0 {
+			s, err = c.CreateFolderSnapshot(ctx, &adminpb.CreateFolderSnapshotRequest{Folder: folder, Snapshot: req})
+		} else {
+			s, err = c.CreateSnapshot(ctx, req)
+		}
 		return err
 	})
-	return s, err
+	return s, ofFolders(err)
+}
+
+// snapshotText names a snapshot for people.
+func snapshotText(s *adminpb.Snapshot) string {
+	if len(s.Path) == 0 {
+		return cli.Printable(s.Name)
+	}
+	return cli.Printable(s.Name) + " of " + cli.Printable(string(s.Path))
 }
 
 // userText is the name of a user on this machine, or the number.
@@ -73,35 +88,63 @@ func userText(uid uint32) string {
 }
 
 func newSnapshotCreate(g *global) *cobra.Command {
-	return &cobra.Command{
+	var where folderFlags
+	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a snapshot, which stays until an admin removes it",
-		Long: `Creates a snapshot of the whole file system. It has each change that a program has
-finished before, on any mount. The time does not depend on the number of files.`,
-		Example: "  dfs snapshot create before-upgrade",
-		Args:    cobra.ExactArgs(1),
+		Long: `Creates a snapshot of the whole file system, or of one folder. It has each change that a
+program has finished before, on any mount. The time does not depend on the number of files.
+
+Before its first snapshot, a folder gets a border, as for a quota. That takes time once.
+From then on, mv copies what crosses the border.`,
+		Example: `  dfs snapshot create before-upgrade
+  dfs snapshot create release-3 --path /mnt/dfs/site`,
+		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := g.createSnapshot(cmd.Context(), strings.ToValidUTF8(strings.TrimSpace(args[0]), "\x00"))
+			folder, err := where.folder(g, cmd)
+			if err != nil {
+				return err
+			}
+			s, err := g.createSnapshot(cmd.Context(), &adminpb.CreateSnapshotRequest{Name: strings.ToValidUTF8(strings.TrimSpace(args[0]), "\x00")}, folder)
 			if err == nil {
-				fmt.Fprintf(cmd.OutOrStdout(), "created snapshot %s\n", cli.Printable(s.Name))
+				fmt.Fprintf(cmd.OutOrStdout(), "created snapshot %s\n", snapshotText(s))
 			}
 			return err
 		},
 	}
+	where.add(cmd, "keep only this folder")
+	return cmd
 }
 
-// snapshots lists all snapshots, the oldest first.
-func (g *global) snapshots(ctx context.Context, sizes bool) (list []*adminpb.Snapshot, err error) {
+// snapshots lists the snapshots of the whole file system, the oldest first.
+func (g *global) snapshots(ctx context.Context, sizes bool) ([]*adminpb.Snapshot, error) {
+	reply, err := g.askSnapshots(ctx, &adminpb.SnapshotsRequest{Sizes: sizes})
+	return reply.Snapshots, err
+}
+
+// snapshotsFor lists the snapshots that may have a target, the oldest first.
+func (g *global) snapshotsFor(ctx context.Context, target *adminpb.Target) ([]*adminpb.Snapshot, error) {
+	reply, err := g.askSnapshots(ctx, &adminpb.SnapshotsRequest{Target: target})
+	return reply.Snapshots, err
+}
+
+// askSnapshots joins all pages of a reply.
+func (g *global) askSnapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (all *adminpb.SnapshotsReply, err error) {
 	call := g.admin
-	if sizes {
+	if req.Sizes {
 		call = g.adminStream
 	}
-	err = call(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
-		reply, err := c.Snapshots(ctx, &adminpb.SnapshotsRequest{Sizes: sizes})
-		list = reply.GetSnapshots()
-		return err
-	})
-	return list, err
+	for all = (&adminpb.SnapshotsReply{More: true}); all.More && err == nil; {
+		err = call(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+			reply, err := c.Snapshots(ctx, req)
+			all.Snapshots, all.More, all.Area = append(all.Snapshots, reply.GetSnapshots()...), reply.GetMore(), reply.GetArea()
+			return err
+		})
+		if all.More {
+			req.After = all.Snapshots[len(all.Snapshots)-1].Number
+		}
+	}
+	return all, err
 }
 
 // snapshotsByMount is snapshots for a user that may read a folder.
@@ -142,27 +185,44 @@ func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.S
 }
 
 func newSnapshotList(g *global) *cobra.Command {
-	var sizes bool
+	var sizes, folders bool
+	var where folderFlags
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the snapshots, the oldest first",
-		Args:  cobra.NoArgs,
+		Long: `Lists the snapshots of the whole file system. With --path it lists all that have a path,
+also those of a folder that is gone.`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			list, err := g.snapshots(cmd.Context(), sizes)
-			if _, notHere := mountOf("."); notAllowed(err) && !sizes && notHere == nil {
-				list, err = g.snapshotsByMount(cmd.Context(), ".")
+			target, err := where.target(g, cmd)
+			if err != nil {
+				return err
 			}
+			reply, err := g.askSnapshots(cmd.Context(), &adminpb.SnapshotsRequest{Sizes: sizes, Target: target, Folders: folders})
+			list, here := reply.Snapshots, cmp.Or(where.path, ".")
+			if _, notHere := mountOf(here); notAllowed(err) && !sizes && !folders && !where.fromRoot && notHere == nil {
+				list, err = g.snapshotsByMount(cmd.Context(), here)
+			}
+			list = slices.DeleteFunc(list, func(s *adminpb.Snapshot) bool {
+				return folders && s.Area == 0 || !folders && target == nil && s.Area != 0
+			})
 			if err != nil {
 				return err
 			}
 			v, t := snapshotsView{Schema: "dfs.snapshots/v1", Snapshots: []snapshotView{}}, table{columns: []string{"NAME", "TIME", "BY"}}
 			for _, s := range list {
-				x := snapshotView{Name: s.Name, Time: timeOf(s).UTC(), By: cmp.Or(s.By, "schedule")}
+				x := snapshotView{Name: s.Name, Time: timeOf(s).UTC(), By: cmp.Or(s.By, "schedule"), Path: string(s.Path), Exact: cli.Bytes(string(s.Path))}
 				row := []string{x.Name, x.Time.Local().Format(time.DateTime + "Z07:00"), x.By} // a mount may have another zone
+				if folders || target != nil {
+					row = append(row, cmp.Or(x.Path, map[bool]string{true: "/", false: "-"}[s.Area == 0]))
+				}
 				if sizes {
 					x.Frees, row = &s.Frees, append(row, text.Bytes(s.Frees))
 				}
 				v.Snapshots, t.rows = append(v.Snapshots, x), append(t.rows, row)
+			}
+			if folders || target != nil {
+				t.columns = append(t.columns, "FOLDER")
 			}
 			if sizes {
 				t.columns = append(t.columns, "REMOVING FREES")
@@ -171,23 +231,27 @@ func newSnapshotList(g *global) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&sizes, "size", false, "add the most bytes that removing each frees; the leader reads all old extents for that")
+	cmd.Flags().BoolVar(&folders, "folders", false, "list the snapshots of all single folders")
+	where.add(cmd, "list those that have this path")
+	cmd.MarkFlagsMutuallyExclusive("folders", "path")
 	return cmd
 }
 
 func newSnapshotRemove(g *global) *cobra.Command {
 	var yes bool
+	var where folderFlags
 	cmd := &cobra.Command{
 		Use:   "remove NAME...",
 		Short: "Remove snapshots",
 		Args:  cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			list, err := g.snapshots(cmd.Context(), false)
+			list, none, err := g.ownSnapshots(cmd, &where)
 			if err != nil {
 				return err
 			}
 			for _, name := range names {
 				if !slices.ContainsFunc(list, func(s *adminpb.Snapshot) bool { return s.Name == name }) {
-					return fmt.Errorf("no snapshot is named %s: see 'dfs snapshot list'", name)
+					return none(name)
 				}
 			}
 			list = slices.DeleteFunc(list, func(s *adminpb.Snapshot) bool { return !slices.Contains(names, s.Name) })
@@ -199,14 +263,32 @@ func newSnapshotRemove(g *global) *cobra.Command {
 					return err
 				})
 				if err == nil {
-					fmt.Fprintf(cmd.OutOrStdout(), "removed snapshot %s\n", cli.Printable(list[i].Name))
+					fmt.Fprintf(cmd.OutOrStdout(), "removed snapshot %s\n", snapshotText(list[i]))
 				}
 			}
 			return err
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	where.add(cmd, "they are snapshots of this folder, which may be gone")
 	return cmd
+}
+
+// ownSnapshots lists the snapshots of exactly one folder, or of the whole file system. none is the error for a name that they lack.
+func (g *global) ownSnapshots(cmd *cobra.Command, where *folderFlags) (list []*adminpb.Snapshot, none func(name string) error, err error) {
+	target, err := where.target(g, cmd)
+	if err != nil {
+		return nil, nil, err
+	}
+	if target == nil || dfs.Ino(target.Folder) <= dfs.RootIno && filepath.Join("/", string(target.Path)) == "/" {
+		list, err = g.snapshots(cmd.Context(), false)
+		return list, func(name string) error { return fmt.Errorf("no snapshot is named %s: see 'dfs snapshot list'", name) }, err
+	}
+	reply, err := g.askSnapshots(cmd.Context(), &adminpb.SnapshotsRequest{Target: target, Own: true})
+	list = slices.DeleteFunc(reply.Snapshots, func(s *adminpb.Snapshot) bool { return s.Area == 0 }) // also those of older masters
+	return list, func(name string) error {
+		return fmt.Errorf("%s has no snapshot of its own that is named %s: see 'dfs snapshot list --folders'", where.path, name)
+	}, err
 }
 
 // scheduleView is the schema of `dfs snapshot schedule -o json`. The values are those of the settings snapshot-*.
@@ -216,17 +298,26 @@ type scheduleView struct {
 	KeepAll    string `json:"keep_all"`
 	KeepHourly string `json:"keep_hourly"`
 	KeepDaily  string `json:"keep_daily"`
+	Path       string `json:"path,omitempty"`       // with --path or --folders: the folder whose schedule this is
+	Exact      []byte `json:"path_bytes,omitempty"` // when it is not UTF-8
 }
 
 func newSnapshotSchedule(g *global) *cobra.Command {
 	keep := map[string]*string{"keep-all": new(string), "keep-hourly": new(string), "keep-daily": new(string)}
+	var where folderFlags
+	var folders bool
 	cmd := &cobra.Command{
-		Use:   "schedule [EVERY | on | off]",
+		Use:   "schedule [EVERY | on | off | inherit]",
 		Short: "Show or change how often the leader creates a snapshot",
 		Long: `The leader creates snapshots by this schedule, and removes them as they age. It skips
-one when nothing has changed. When space is short, the oldest go at any age.`,
+one when nothing has changed. When space is short, the oldest go at any age.
+
+With --path, a folder gets its own schedule, or none. New scheduled snapshots of the
+folders above then leave it out, until "inherit". The folder gets a border, as for a quota.`,
 		Example: `  dfs snapshot schedule on
-  dfs snapshot schedule 1h --keep-daily 90d`,
+  dfs snapshot schedule 1h --keep-daily 90d
+  dfs snapshot schedule off --path /mnt/dfs/scratch
+  dfs snapshot schedule inherit --path /mnt/dfs/scratch`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			set := map[string]string{}
@@ -235,13 +326,26 @@ one when nothing has changed. When space is short, the oldest go at any age.`,
 					set["snapshot-"+name] = *value
 				}
 			}
-			if len(args) > 0 {
+			inherit := len(args) > 0 && strings.EqualFold(args[0], "inherit")
+			if len(args) > 0 && !inherit {
 				set["snapshot-every"] = args[0]
 				if on, err := input.Bool(args[0]); err == nil && on {
 					set["snapshot-every"] = dfs.DefaultSnapshotEvery.String()
 				} else if err == nil {
 					set["snapshot-every"] = "0s"
 				}
+			}
+			switch folder, err := where.folder(g, cmd); {
+			case err != nil:
+				return err
+			case folders && (len(args) > 0 || len(set) > 0 || where.path != ""):
+				return cli.Usagef("--folders only lists: change one folder with --path")
+			case folders:
+				return g.listSchedules(cmd)
+			case inherit && (folder == 0 || len(set) > 0):
+				return cli.Usagef("inherit needs --path with a folder below the root, and takes no times")
+			case folder != 0:
+				return g.folderSchedule(cmd, folder, set, inherit)
 			}
 			if err := g.checkSchedule(cmd, set); err != nil {
 				return err
@@ -252,6 +356,8 @@ one when nothing has changed. When space is short, the oldest go at any age.`,
 			return g.showSchedule(cmd)
 		},
 	}
+	where.add(cmd, "the schedule of this folder")
+	cmd.Flags().BoolVar(&folders, "folders", false, "list the folders with schedules of their own")
 	for name, value := range keep {
 		cmd.Flags().StringVar(value, name, "", dfs.FindSetting("snapshot-"+name).Text)
 	}
@@ -280,6 +386,11 @@ func (g *global) checkSchedule(cmd *cobra.Command, set map[string]string) error 
 			spans[s.Name], _ = input.Duration(s.Value) // other settings are no durations
 		}
 	}
+	return checkSpans(cmd, set, spans, meta.SnapshotsMax)
+}
+
+// checkSpans is checkSchedule for all values of a schedule.
+func checkSpans(cmd *cobra.Command, set map[string]string, spans map[string]time.Duration, most int) error {
 	every, covered, needed := spans["snapshot-every"], time.Duration(0), 0
 	for i, name := range []string{"all", "hourly", "daily"} {
 		if keep := spans["snapshot-keep-"+name]; every > 0 && keep > covered {
@@ -287,10 +398,10 @@ func (g *global) checkSchedule(cmd *cobra.Command, set map[string]string) error 
 			covered = keep
 		}
 	}
-	if needed <= meta.SnapshotsMax {
+	if needed <= most {
 		return nil
 	}
-	problem := fmt.Sprintf("this schedule needs %d snapshots, and there can be %d", needed, meta.SnapshotsMax)
+	problem := fmt.Sprintf("this schedule needs %d snapshots, and there can be %d", needed, most)
 	if _, given := set["snapshot-every"]; len(set) > 1 || !given {
 		return cli.Usagef("%s: create them less often, or keep them for less time", problem)
 	}
@@ -323,12 +434,11 @@ func (g *global) showSchedule(cmd *cobra.Command) error {
 		d, _ := input.Duration(values[name]) // older masters have no schedule
 		return d
 	}
-	v := scheduleView{"dfs.schedule/v1", values["every"], values["keep-all"], values["keep-hourly"], values["keep-daily"]}
+	v := scheduleView{Schema: "dfs.schedule/v1", Every: values["every"], KeepAll: values["keep-all"], KeepHourly: values["keep-hourly"], KeepDaily: values["keep-daily"]}
 	return g.emit(cmd, v, table{}, func(w io.Writer) {
-		stay := fmt.Sprintf("all stay for %s, one of each hour for %s, one of each day for %s",
-			spanText(span("keep-all")), spanText(span("keep-hourly")), spanText(span("keep-daily")))
+		stay := stayText(span("keep-all"), span("keep-hourly"), span("keep-daily"))
 		if span("every") != 0 {
-			fmt.Fprintf(w, "a snapshot every %s; %s\n", strings.TrimPrefix(spanText(span("every")), "1 "), stay)
+			fmt.Fprintf(w, "%s; %s\n", everyText(span("every")), stay)
 			return
 		}
 		fmt.Fprintln(w, "the schedule is off: 'dfs snapshot schedule on' starts it")
@@ -336,6 +446,14 @@ func (g *global) showSchedule(cmd *cobra.Command) error {
 			fmt.Fprintf(w, "its earlier snapshots still expire: %s\n", stay)
 		}
 	})
+}
+
+func everyText(d time.Duration) string {
+	return "a snapshot every " + strings.TrimPrefix(spanText(d), "1 ")
+}
+
+func stayText(all, hourly, daily time.Duration) string {
+	return fmt.Sprintf("all stay for %s, one of each hour for %s, one of each day for %s", spanText(all), spanText(hourly), spanText(daily))
 }
 
 // spanText is a duration in its largest whole unit.

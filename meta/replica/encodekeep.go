@@ -18,7 +18,8 @@ func keepingToProto(p *logpb.Command, op meta.Op) bool {
 		p.Op = &logpb.Command_PutSnapshot{PutSnapshot: &logpb.PutSnapshot{Name: op.Name, By: op.By, Nonce: op.Nonce, Area: uint64(op.Area), Path: []byte(op.Path)}}
 	case *meta.PutSchedule:
 		p.Op = &logpb.Command_PutSchedule{PutSchedule: &logpb.PutSchedule{
-			Area: uint64(op.Area), Own: op.Own, EveryNanos: int64(op.Every), AllNanos: int64(op.All), HourlyNanos: int64(op.Hourly), DailyNanos: int64(op.Daily),
+			Area: uint64(op.Area), Own: op.Own, IfEnded: op.IfEnded,
+			EveryNanos: int64(op.Every), AllNanos: int64(op.All), HourlyNanos: int64(op.Hourly), DailyNanos: int64(op.Daily),
 		}}
 	case *meta.TrimSnapshot:
 		p.Op = &logpb.Command_TrimSnapshot{TrimSnapshot: &logpb.TrimSnapshot{Number: op.Number, Area: uint64(op.Area)}}
@@ -59,7 +60,7 @@ func keepingFromProto(p *logpb.Command) meta.Op {
 		return &meta.PutSnapshot{Name: o.Name, By: o.By, Nonce: o.Nonce, Area: dfs.Ino(o.Area), Path: string(o.Path)}
 	case *logpb.Command_PutSchedule:
 		o := op.PutSchedule
-		return &meta.PutSchedule{Area: dfs.Ino(o.Area), Own: o.Own, Schedule: meta.Schedule{
+		return &meta.PutSchedule{Area: dfs.Ino(o.Area), Own: o.Own, IfEnded: o.IfEnded, Schedule: meta.Schedule{
 			Every: time.Duration(o.EveryNanos), All: time.Duration(o.AllNanos), Hourly: time.Duration(o.HourlyNanos), Daily: time.Duration(o.DailyNanos),
 		}}
 	case *logpb.Command_TrimSnapshot:

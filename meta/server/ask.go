@@ -59,7 +59,7 @@ func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred d
 			}
 			return err
 		case *adminpb.Question_Snapshots:
-			answer, err = listSnapshots(v, about.Snapshots.After)
+			answer, err = listSnapshots(v, ino, about.Snapshots.After)
 		case *adminpb.Question_Trash:
 			answer, err = listTrash(v, &cred, ino.Real(), about.Trash.Cookie)
 		case *adminpb.Question_Quotas:

@@ -23,6 +23,5 @@
 //	leadership.checks > checking.mu, mapWatch.mu, transport.mu
 //	conversion.mu > jobs.mu
 //	leadership.reaper > leadership.mu
-//	snapshots.creating > leaseTable.mu, leadership.levelMu, leadership.mu, mapWatch.mu, stepper.mu, transport.mu
 //	quotas.taking > leaseTable.mu, transport.mu
 package server

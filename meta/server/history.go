@@ -32,8 +32,8 @@ func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 	reply := &adminpb.DiffReply{}
 	if req.Plan {
 		notes, done, err := planRestore(ctx, l, req.From, req.Target)
-		if errno, failure := verdict(err); failure != nil {
-			return failure
+		if errno, failure := verdict(err); failure != nil || errors.Is(err, meta.ErrLeftOut) {
+			return refusedFor(err)
 		} else if errno == 0 { // else the differences say what is missing
 			reply.Notes = notes
 			done()
@@ -73,6 +73,9 @@ func viewOfTarget(v meta.View, snapshot uint64, t *adminpb.Target) (meta.View, *
 		}
 		attr, err = v.Then(snapshot, place)
 		v = v.At(snapshot)
+	}
+	if errors.Is(err, meta.ErrLeftOut) {
+		return v, nil, err
 	}
 	if err != nil {
 		_, failure := verdict(err)

@@ -152,7 +152,7 @@ func (s *Server) serveTerm(term uint64) {
 	for _, duty := range []func(){
 		l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.raiseLevel, l.keepCopies, l.findRepairs, l.rebalance,
 		l.reclaimDead, l.defrag.run, l.runJobs, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
-		l.followSchedule, l.sweepOld, l.expireTrash, l.yieldSpace, l.countQuotas, l.settleGrants,
+		l.followSchedule, (&folderSchedules{l: l}).run, l.sweepOld, l.expireTrash, l.yieldSpace, l.countQuotas, l.settleGrants,
 	} {
 		l.wg.Go(duty)
 	}

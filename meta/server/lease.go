@@ -55,7 +55,7 @@ type leaseTable struct {
 	flushes   uint64    // number of the last FLUSH_ALL, with the term as in serial
 	returned  wait.News // a session has returned leases, flushed, or ended
 	unusedAt  time.Time // of the last RETURN_UNUSED
-	holding   bool      // a snapshot is being created: see metapb.Recall.hold
+	cuts      []*cut    // of the snapshots that are being created: see metapb.Recall.hold
 	grants    grantTable
 }
 

@@ -103,6 +103,9 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 	if req.Hidden {
 		return s.lookupHiddenFolder(ctx, req)
 	}
+	if len(req.Path) > 0 && parent.IsHidden() && parent.Slot() == dfs.SlotSnapshots {
+		return lookupSnapshotWith(ctx, s, req)
+	}
 	// The inode under the name is known only after the first read, and the second may find another one.
 	for under, contested := dfs.Ino(0), false; ; {
 		var attr dfs.Attr
@@ -140,6 +143,24 @@ func (s *Server) lookupHiddenFolder(ctx context.Context, req *metapb.LookupReque
 	})
 	if err == nil {
 		return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr)}, nil
+	}
+	errno, err := verdict(err)
+	return &metapb.LookupReply{Errno: errno}, err
+}
+
+// lookupSnapshotWith finds a snapshot that has a path, for a mount with at=.
+func lookupSnapshotWith(ctx context.Context, s *Server, req *metapb.LookupRequest) (*metapb.LookupReply, error) {
+	var attr dfs.Attr
+	var rest string
+	err := s.readLong(ctx, func(v meta.View) (err error) {
+		if len(req.Path) >= dfs.PathMax {
+			return dfs.ENAMETOOLONG
+		}
+		attr, rest, err = v.Within(rpc.Identity(ctx).Area).SnapshotWith(dfs.Ino(req.Parent).Real(), name(req.Name), string(req.Path))
+		return err
+	})
+	if err == nil {
+		return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Rest: []byte(rest)}, nil
 	}
 	errno, err := verdict(err)
 	return &metapb.LookupReply{Errno: errno}, err

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"dfs"
@@ -58,14 +60,17 @@ func (t *leaseTable) noteFeatures(id dfs.SessionID, features uint32) {
 
 // flushAll waits until the leader has every change and every byte that a program has finished before. An older client
 // flushes by downgrading its exclusive leases. When ctx ends first, flushAll returns the sessions that have not flushed.
-func (t *leaseTable) flushAll(ctx context.Context) (late []dfs.SessionID) {
+func (t *leaseTable) flushAll(ctx context.Context) (late []dfs.SessionID) { return t.flush(ctx, nil) }
+
+// flush is flushAll for the sessions that take part in a cut.
+func (t *leaseTable) flush(ctx context.Context, c *cut) (late []dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.flushes++
 	number := t.flushes
 	asked := map[*session]map[dfs.Ino]*lease{} // with the recalled leases of an older client
 	for _, s := range t.sessions {
-		if s.state == sessionAttached {
+		if s.state == sessionAttached && c.sees(s) {
 			asked[s] = t.askFlushLocked(s, number)
 		}
 	}
@@ -96,7 +101,7 @@ func (t *leaseTable) flushAll(ctx context.Context) (late []dfs.SessionID) {
 // +checklocks:t.mu
 func (t *leaseTable) askFlushLocked(s *session, number uint64) map[dfs.Ino]*lease {
 	if s.understands(metapb.Feature_FEATURE_RECALL_KINDS) {
-		s.all.flushAsked, s.all.hold = number, t.holding
+		s.all.flushAsked, s.all.hold = number, t.holdsLocked(s)
 		s.wake.Wake()
 		return nil
 	}
@@ -111,17 +116,45 @@ func (t *leaseTable) askFlushLocked(s *session, number uint64) map[dfs.Ino]*leas
 	return recalled
 }
 
-// hold makes each FLUSH_ALL hold, until resume.
-func (t *leaseTable) hold() (resume func()) {
+// noteTop notes the folder below which the programs of a session work. 0 says nothing.
+func (t *leaseTable) noteTop(id dfs.SessionID, top dfs.Ino) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.holding = true
+	if s := t.sessions[id]; s != nil && top != 0 {
+		s.top = top
+	}
+}
+
+// tops lists the tops of the sessions that have one.
+func (t *leaseTable) tops() []dfs.Ino {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	tops := map[dfs.Ino]bool{}
+	for _, s := range t.sessions {
+		tops[s.top] = true
+	}
+	delete(tops, 0)
+	return slices.Collect(maps.Keys(tops))
+}
+
+// holdsLocked reports whether a session takes part in some cut.
+//
+// +checklocks:t.mu
+func (t *leaseTable) holdsLocked(s *session) bool {
+	return slices.ContainsFunc(t.cuts, func(c *cut) bool { return c.sees(s) })
+}
+
+// hold makes each FLUSH_ALL to the sessions of a cut hold, until resume.
+func (t *leaseTable) hold(c *cut) (resume func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cuts = append(t.cuts, c)
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.holding = false
+		t.cuts = slices.DeleteFunc(t.cuts, func(other *cut) bool { return other == c })
 		for _, s := range t.sessions {
-			if s.all.hold {
+			if s.all.hold && !t.holdsLocked(s) {
 				s.all.hold, s.all.resume = false, true
 				s.wake.Wake()
 			}

@@ -35,6 +35,7 @@ type recovery struct {
 	snapshot meta.Snapshot
 	links    map[dfs.Ino]dfs.Ino // the files of today for old ones with several names
 	packed   map[dfs.Ino]bool    // areas that have got extents from before they were areas
+	spared   int                 // names that stay, because the snapshot leaves them out
 	progress *adminpb.RestoreReply
 	report   func(*adminpb.RestoreReply) error
 	reported time.Time
@@ -44,7 +45,7 @@ type recovery struct {
 type namePair struct {
 	name     string
 	old, now dfs.Attr
-	same     bool       // meta.Unchanged
+	same     bool       // meta.Unchanged; without old: the snapshot leaves it out
 	taken    bool       // a file of today has the name, so the copy gets another one first
 	layout   dfs.Layout // of the old file's bytes, which a conversion may have moved; 0: it has none
 }
@@ -96,7 +97,7 @@ func refusedFor(err error) error {
 // run makes the folders above the target that are missing, then the target.
 func (r *recovery) run(req *adminpb.RestoreRequest) error {
 	var names []string
-	var olds []dfs.Attr
+	var olds []meta.Step
 	var top dfs.Attr
 	err := r.l.s.read(r.ctx, func(v meta.View) (err error) {
 		if r.snapshot, err = v.Snapshot(req.From); err != nil {
@@ -107,15 +108,11 @@ func (r *recovery) run(req *adminpb.RestoreRequest) error {
 			return err
 		}
 		names = place.Names()
-		olds = make([]dfs.Attr, len(names)+1)
-		for i := range olds {
-			place.Below = path.Join(names[:i]...)
-			if olds[i], err = v.Then(req.From, place); err != nil {
-				return fmt.Errorf("snapshot %s: %w", r.snapshot.Name, orAbsent(err))
-			}
+		if olds, err = v.Way(req.From, place); err != nil {
+			return fmt.Errorf("snapshot %s: %w", r.snapshot.Name, orAbsent(err))
 		}
 		if top, err = v.GetAttr(place.Folder); err == nil && !olds[0].IsDir() { // a file had the name of today's folder
-			names, olds = []string{path.Base(place.Top)}, []dfs.Attr{{}, olds[0]}
+			names, olds = []string{path.Base(place.Top)}, []meta.Step{{}, olds[0]}
 			top, err = v.Lookup(unchecked, place.Folder, "..")
 		}
 		return err
@@ -123,16 +120,22 @@ func (r *recovery) run(req *adminpb.RestoreRequest) error {
 	if err != nil {
 		return err
 	}
-	at := namePair{old: olds[0], now: top}
+	at := namePair{old: olds[0].Attr, now: top}
 	for i := 0; err == nil && i < len(names); i++ {
-		parent, page := at.now, []namePair{{name: names[i], old: olds[i+1]}}
+		if olds[i+1].Outside {
+			at.now, err = r.outside(at.now.Ino, names[i], &olds[i+1])
+			continue
+		}
+		parent, page := at.now, []namePair{{name: names[i], old: olds[i+1].Attr}}
 		if !page[0].old.IsDir() {
 			_, err = r.change(&meta.Unlink{Parent: parent.Ino, Name: page[0].spare()})
 		}
 		if err = cmp.Or(err, r.find(parent.Ino, page)); err == nil {
 			err = r.replace(&parent, page)
 		}
-		at = page[0]
+		if at = page[0]; err == nil && at.old.Ino == 0 {
+			err = meta.ErrLeftOut
+		}
 	}
 	if err != nil || !at.old.IsDir() {
 		return err
@@ -141,6 +144,22 @@ func (r *recovery) run(req *adminpb.RestoreRequest) error {
 		return dfs.ENOTDIR
 	}
 	return r.folder(&at)
+}
+
+// outside returns a folder above the area of the snapshot. If it is gone, it comes back with its old permissions.
+func (r *recovery) outside(parent dfs.Ino, name string, step *meta.Step) (dfs.Attr, error) {
+	if step.Above == 0 {
+		return step.Attr, nil
+	}
+	replies, err := r.propose([]meta.Op{&meta.Recover{From: r.snapshot.Area.In(r.snapshot.Slot()), Above: step.Above, Folder: parent, Name: name}})
+	if err != nil {
+		return dfs.Attr{}, err
+	}
+	if errno := replies[0].Errno; errno != dfs.OK {
+		return dfs.Attr{}, fmt.Errorf("%q: %w", name, errno)
+	}
+	r.progress.Restored++
+	return *replies[0].Attr, nil
 }
 
 // orAbsent says ENOENT for an inode that a snapshot lacks.
@@ -170,6 +189,10 @@ func (r *recovery) find(folder dfs.Ino, page []namePair) error {
 // compare finds out whether a name differs, and what its copy needs.
 func (r *recovery) compare(v meta.View, p *namePair) (err error) {
 	then := v.At(r.snapshot.Number)
+	if leftOut, err := then.LeavesOut(&p.now); err != nil || leftOut {
+		p.old, p.same = dfs.Attr{}, true
+		return err
+	}
 	if p.same, err = meta.Unchanged(then, v, &p.old, &p.now); err != nil || p.same || p.old.IsDir() {
 		return err
 	}
@@ -225,10 +248,11 @@ func (r *recovery) page(v meta.View, dir *namePair, today bool, cookie uint64) (
 		if next = e.Cookie; !today {
 			page = append(page, namePair{name: e.Name, old: e.Attr})
 		} else if _, err := old.Lookup(unchecked, dir.old.Ino, e.Name); err != nil {
-			if _, failure := verdict(err); failure != nil {
-				return nil, 0, false, failure
+			leftOut, leftErr := old.LeavesOut(&e.Attr)
+			if _, failure := verdict(err); failure != nil || leftErr != nil {
+				return nil, 0, false, cmp.Or(failure, leftErr)
 			}
-			page = append(page, namePair{name: e.Name, now: e.Attr})
+			page = append(page, namePair{name: e.Name, now: e.Attr, same: leftOut || errors.Is(err, meta.ErrLeftOut)})
 		}
 	}
 	return page, next, list.End, err
@@ -266,6 +290,19 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 	for i := range page {
 		p := &page[i]
 		linked := r.links[p.old.Ino]
+		if p.same && p.old.Ino == 0 {
+			r.spared++
+			continue
+		}
+		if p.now.IsDir() && !p.old.IsDir() {
+			spared := r.spared
+			if err := r.folder(&namePair{now: p.now}); err != nil {
+				return err
+			}
+			if r.spared > spared { // the folder has to stay for what it contains
+				continue
+			}
+		}
 		if p.old.IsDir() && p.now.IsDir() || p.same && (linked == 0 || linked == p.now.Ino) {
 			if r.progress.Unchanged++; !p.old.IsDir() && p.old.Nlink > 1 {
 				r.links[p.old.Ino] = p.now.Ino
@@ -279,9 +316,6 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 		}
 		switch {
 		case p.now.IsDir():
-			if err := r.folder(&namePair{now: p.now}); err != nil {
-				return err
-			}
 			remove = append(remove, &meta.Rmdir{Parent: dir.Ino, Name: p.name})
 		case p.now.Ino == 0:
 		case p.old.Ino == 0 || p.old.IsDir():

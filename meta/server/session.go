@@ -42,7 +42,8 @@ type session struct {
 	wake        wait.Kick          // there are recalls to send
 	all         sessionRecalls
 	grants      map[dfs.Account]*grant
-	features    uint32 // of its client: see metapb.Feature
+	features    uint32  // of its client: see metapb.Feature
+	top         dfs.Ino // its programs reach only what is below this folder; 0: all
 
 	intents bool   // it may have acknowledged an fsync that only chunk servers know of: see meta.Session
 	revoked uint64 // its leases from leaders of terms before this one are revoked: see meta.Session
@@ -172,7 +173,7 @@ func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (valid time.
 			}
 		}
 		t.setStateLocked(s, sessionAttached)
-		if t.holding {
+		if t.holdsLocked(s) {
 			t.askFlushLocked(s, t.flushes)
 		}
 	}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -32,6 +33,9 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 	}
 	if l.rules()&dfs.RuleQuotas != 0 && req.Understands&uint32(metapb.Feature_FEATURE_QUOTAS) == 0 {
 		return nil, status.Error(codes.FailedPrecondition, "this cluster has quotas, which this version of the client would exceed: update dfs-mount")
+	}
+	if l.rules()&meta.RuleAreaHistory != 0 && req.Understands&uint32(metapb.Feature_FEATURE_QUOTAS) == 0 {
+		return nil, status.Error(codes.FailedPrecondition, "this cluster has folders with a history of their own, which this version of the client does not know: update dfs-mount")
 	}
 	restrict := dfs.Restrictions(req.Restrict) | rpc.Identity(ctx).Restrict // a mount can only do without more
 	area := rpc.Identity(ctx).Area
@@ -102,6 +106,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	}
 	l.leases.heard(id)
 	l.leases.noteFeatures(id, req.Understands)
+	l.leases.noteTop(id, cmp.Or(dfs.Ino(req.Top), rpc.Identity(ctx).Area))
 	if req.AttachedTerm == l.term {
 		valid, kept := l.leases.attach(id, req.Keep, req.Named)
 		if out.LeaseNanos, out.Leases = int64(valid), kept; valid == 0 {

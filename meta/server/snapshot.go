@@ -3,19 +3,15 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/auth"
-	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/adminpb"
@@ -25,8 +21,9 @@ import (
 
 // Times of snapshots.
 const (
-	flushMax   = time.Minute // for the mounts to flush
-	sweepEvery = time.Minute // between looks for old rows to free, without a wake-up
+	flushMax   = time.Minute      // for the mounts to flush
+	flushBrief = 10 * time.Second // the same, for a caller that can do without late ones
+	sweepEvery = time.Minute      // between looks for old rows to free, without a wake-up
 )
 
 // snapshots is what the leader knows of snapshots beside the state.
@@ -36,7 +33,7 @@ type snapshots struct {
 	restoring atomic.Int32 // restores under way: the schedule removes no snapshot meanwhile
 	sweep     wait.Kick    // there may be old rows to free
 
-	creating turn.Mutex // held while mounts flush for a snapshot
+	rescheduled atomic.Bool // the schedule of some area has changed
 }
 
 // keep proposes a command of snapshots, trash or quotas, and raises the level for it. A refusal is a dfs.Errno.
@@ -44,54 +41,16 @@ func (l *leadership) keep(ctx context.Context, op meta.Op) (meta.Reply, error) {
 	if err := l.need(ctx, meta.LevelOf(op)); err != nil {
 		return meta.Reply{}, l.s.failure(err)
 	}
-	// The leader must learn the result, even if the caller gives up.
-	replies, err := l.s.node.ProposeIn(l.ctx, l.term, []meta.Command{{Time: l.s.now(), Op: op}})
-	if err != nil {
-		return meta.Reply{}, l.s.failure(err)
+	replies, err := keepAll(l, []meta.Op{op})
+	if len(replies) == 0 {
+		return meta.Reply{}, err
 	}
-	l.suspect(replies[0].Orphaned...)
-	err = l.s.node.LocalRead(func(v meta.View) error {
-		rules, err := v.Rules()
-		l.ruleBits.Or(uint32(rules))
-		return err
-	})
-	return replies[0], cmp.Or(l.s.failure(err), replies[0].Errno.Err())
+	return replies[0], cmp.Or(err, replies[0].Errno.Err())
 }
 
-// createSnapshot has all mounts flush, and creates a snapshot. The schedule does without mounts that take too long.
-func (l *leadership) createSnapshot(ctx context.Context, op *meta.PutSnapshot) (s meta.Snapshot, err error) {
-	if err := l.need(ctx, meta.LevelOf(op)); err != nil {
-		return s, l.s.failure(err)
-	}
-	l.snapshots.creating.Lock()
-	defer l.snapshots.creating.Unlock()
-	defer l.leases.hold()()
-	flush, cancel := context.WithTimeout(ctx, flushMax)
-	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)()
-	switch late := l.leases.flushAll(flush); {
-	case len(late) == 0:
-	case ctx.Err() != nil || l.ctx.Err() != nil:
-		return s, rpc.Unavailable("waiting for mounts to flush")
-	case op.By != "":
-		return s, status.Errorf(codes.FailedPrecondition, "no snapshot was created: %s has not flushed within %v; its log says why", l.mountsText(late), flushMax)
-	default:
-		l.s.logger.Warn("a scheduled snapshot lacks the last changes of mounts that have not flushed", "mounts", l.mountsText(late))
-	}
-	if op.By == "" {
-		l.snapshots.current.Store(true)
-	}
-	resume := l.stepper.hold(ctx)
-	r, err := l.keep(ctx, op)
-	resume()
-	if err != nil {
-		l.snapshots.current.Store(false)
-		return s, err
-	}
-	return s, l.s.read(ctx, func(v meta.View) (err error) {
-		s, err = v.Snapshot(r.Token)
-		return err
-	})
+// createSnapshot has the mounts flush, and creates a snapshot. The schedule does without mounts that take too long.
+func (l *leadership) createSnapshot(ctx context.Context, op *meta.PutSnapshot) (meta.Snapshot, error) {
+	return snapshotter{l, flushMax, op.By == ""}.one(ctx, op)
 }
 
 // mountsText names sessions for people.
@@ -144,27 +103,37 @@ func (l *leadership) sweepAll() error {
 }
 
 func snapshotToProto(s *meta.Snapshot) *adminpb.Snapshot {
-	return &adminpb.Snapshot{Number: s.Number, Name: s.Name, TimeNanos: s.Time.Time().UnixNano(), By: s.By}
+	return &adminpb.Snapshot{Number: s.Number, Name: s.Name, TimeNanos: s.Time.Time().UnixNano(), By: s.By,
+		Area: uint64(s.Area), Path: []byte(s.Path), Held: s.Held}
 }
 
-// listSnapshots lists a page of snapshots.
-func listSnapshots(v meta.View, after uint64) (*adminpb.SnapshotsReply, error) {
-	list, err := v.Snapshots()
+// listSnapshots lists a page of the snapshots of an inode's area, for a user. It leaves out the paths of then.
+func listSnapshots(v meta.View, ino dfs.Ino, after uint64) (*adminpb.SnapshotsReply, error) {
+	a, err := v.GetAttr(ino)
+	if err != nil {
+		return nil, err
+	}
+	list, err := v.SnapshotsOf(a.Area)
 	list = slices.DeleteFunc(list, func(s meta.Snapshot) bool { return s.Number <= after })
 	out := &adminpb.SnapshotsReply{More: len(list) > answerEntries}
 	for i := range min(len(list), answerEntries) {
+		list[i].Path = ""
 		out.Snapshots = append(out.Snapshots, snapshotToProto(&list[i]))
 	}
 	return out, err
 }
 
-// Snapshots lists all snapshots.
+// Snapshots lists snapshots.
 func (s *Server) Snapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (*adminpb.SnapshotsReply, error) {
 	out := &adminpb.SnapshotsReply{}
 	err := s.readLong(ctx, func(v meta.View) error {
-		list, err := v.Snapshots()
+		list, err := selectSnapshots(v, req, out)
 		var sizes map[uint64]uint64
-		if err == nil && req.Sizes {
+		switch {
+		case err != nil || !req.Sizes:
+		case req.Folders || !slices.ContainsFunc(list, func(s meta.Snapshot) bool { return s.Area == 0 }):
+			sizes, err = v.OnlyInAreas(list)
+		default:
 			sizes, err = v.OnlyIn()
 		}
 		for i := range list {
@@ -174,7 +143,7 @@ func (s *Server) Snapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (
 		}
 		return err
 	})
-	return out, err
+	return out, refusedFor(err)
 }
 
 // readLong is read for work that must not hold up changes.
@@ -191,17 +160,7 @@ func (s *Server) CreateSnapshot(ctx context.Context, req *adminpb.CreateSnapshot
 	if err != nil {
 		return nil, err
 	}
-	if !meta.ValidSnapshotName(req.Name) || len(req.By) > dfs.NameMax {
-		return nil, status.Errorf(codes.InvalidArgument, "%.300q cannot name a snapshot: want up to %d bytes of text without \"/\" that do not begin with \"@\"", req.Name, dfs.NameMax)
-	}
-	made, err := l.createSnapshot(ctx, &meta.PutSnapshot{Name: req.Name, By: cmp.Or(req.By, "admin"), Nonce: req.Nonce})
-	switch {
-	case errors.Is(err, dfs.EEXIST):
-		return nil, status.Errorf(codes.AlreadyExists, "there is a snapshot %q already: choose another name, or remove it first", req.Name)
-	case errors.Is(err, dfs.EMLINK):
-		return nil, status.Errorf(codes.FailedPrecondition, "there are %d named snapshots already: remove some", meta.SnapshotsMax)
-	}
-	return snapshotToProto(&made), err
+	return createNamed(ctx, l, req, 0)
 }
 
 // RemoveSnapshot removes a snapshot for an admin.

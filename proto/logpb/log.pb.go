@@ -3976,6 +3976,7 @@ type PutSchedule struct {
 	AllNanos      int64                  `protobuf:"varint,4,opt,name=all_nanos,json=allNanos,proto3" json:"all_nanos,omitempty"`
 	HourlyNanos   int64                  `protobuf:"varint,5,opt,name=hourly_nanos,json=hourlyNanos,proto3" json:"hourly_nanos,omitempty"`
 	DailyNanos    int64                  `protobuf:"varint,6,opt,name=daily_nanos,json=dailyNanos,proto3" json:"daily_nanos,omitempty"`
+	IfEnded       bool                   `protobuf:"varint,7,opt,name=if_ended,json=ifEnded,proto3" json:"if_ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4050,6 +4051,13 @@ func (x *PutSchedule) GetDailyNanos() int64 {
 		return x.DailyNanos
 	}
 	return 0
+}
+
+func (x *PutSchedule) GetIfEnded() bool {
+	if x != nil {
+		return x.IfEnded
+	}
+	return false
 }
 
 type TrimSnapshot struct {
@@ -5250,7 +5258,7 @@ const file_log_proto_rawDesc = "" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04area\x18\x04 \x01(\x04R\x04area\x12\x12\n" +
-	"\x04path\x18\x05 \x01(\fR\x04path\"\xb5\x01\n" +
+	"\x04path\x18\x05 \x01(\fR\x04path\"\xd0\x01\n" +
 	"\vPutSchedule\x12\x12\n" +
 	"\x04area\x18\x01 \x01(\x04R\x04area\x12\x10\n" +
 	"\x03own\x18\x02 \x01(\bR\x03own\x12\x1f\n" +
@@ -5259,7 +5267,8 @@ const file_log_proto_rawDesc = "" +
 	"\tall_nanos\x18\x04 \x01(\x03R\ballNanos\x12!\n" +
 	"\fhourly_nanos\x18\x05 \x01(\x03R\vhourlyNanos\x12\x1f\n" +
 	"\vdaily_nanos\x18\x06 \x01(\x03R\n" +
-	"dailyNanos\":\n" +
+	"dailyNanos\x12\x19\n" +
+	"\bif_ended\x18\a \x01(\bR\aifEnded\":\n" +
 	"\fTrimSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04area\x18\x02 \x01(\x04R\x04area\"(\n" +

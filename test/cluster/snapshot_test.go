@@ -120,7 +120,7 @@ func (c *Cluster) noOldRows() {
 	c.Eventually("no old rows", func() error {
 		_, err := c.Master(c.Leader()).Inspect(func(v meta.View) error {
 			return v.EachRow(func(k, _ []byte) error {
-				if strings.ContainsRune("Zzsp", rune(k[0])) {
+				if strings.ContainsRune("Zzspab", rune(k[0])) {
 					return fmt.Errorf("row %x", k)
 				}
 				return nil

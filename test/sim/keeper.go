@@ -86,7 +86,7 @@ func (k *keeper) work(until time.Time) {
 	}
 }
 
-// take replaces the file, and takes a snapshot.
+// take replaces the file, and takes a snapshot of the folder or of the whole file system.
 func (k *keeper) take(name string) {
 	ctx, data := context.Background(), bytes.Repeat([]byte(name), 1+k.rng.IntN(5000))
 	for i := range 3 {
@@ -95,8 +95,12 @@ func (k *keeper) take(name string) {
 	if k.fs.WriteFile(ctx, root, keptFile, data, 0o644) != nil {
 		return
 	}
+	req := &adminpb.CreateFolderSnapshotRequest{Folder: uint64(dfs.RootIno), Snapshot: &adminpb.CreateSnapshotRequest{Name: name, Nonce: 1}}
+	if len(data)/len(name)%2 == 0 {
+		req.Folder = uint64(k.folder)
+	}
 	if k.cluster.ask(func(ctx context.Context, a adminpb.AdminClient) error {
-		_, err := a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: name, Nonce: 1})
+		_, err := a.CreateFolderSnapshot(ctx, req)
 		return err
 	}) == nil {
 		k.kept[name] = data
@@ -106,7 +110,7 @@ func (k *keeper) take(name string) {
 // remove tries to remove a snapshot.
 func (k *keeper) remove(name string) {
 	_ = k.cluster.ask(func(ctx context.Context, a adminpb.AdminClient) error {
-		list, err := a.Snapshots(ctx, &adminpb.SnapshotsRequest{})
+		list, err := a.Snapshots(ctx, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: uint64(k.folder)}})
 		if i := slices.IndexFunc(list.GetSnapshots(), func(s *adminpb.Snapshot) bool { return s.Name == name }); i >= 0 {
 			_, err = a.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: list.Snapshots[i].Number})
 		}
@@ -142,7 +146,7 @@ func (k *keeper) end() {
 	if !k.failed() && k.cluster.until("readable snapshots", healTimeout, askEvery, k.compare) {
 		k.cluster.until("removal of all snapshots", healTimeout, askEvery, func() error {
 			return k.cluster.ask(func(ctx context.Context, a adminpb.AdminClient) error {
-				list, err := a.Snapshots(ctx, &adminpb.SnapshotsRequest{})
+				list, err := a.Snapshots(ctx, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: uint64(k.folder)}})
 				for _, s := range list.GetSnapshots() {
 					_, rerr := a.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: s.Number})
 					err = errors.Join(err, rerr)

@@ -1,0 +1,223 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+// This file answers admins about the snapshots and schedules of folders.
+
+// Times and bounds of that.
+const (
+	areaPoll    = 20 * time.Millisecond // between looks whether a folder has become an area, at first
+	foldersPage = 1000                  // snapshots or schedules of one reply
+)
+
+// awaitArea makes a folder an area, and waits until the leader has numbered what it contains.
+func awaitArea(ctx context.Context, l *leadership, folder dfs.Ino) error {
+	if old := l.leases.withoutQuotas(); len(old) > 0 {
+		return status.Errorf(codes.FailedPrecondition, "%s runs a version of dfs that does not know the borders of folders: update dfs-mount there", l.mountsText(old))
+	}
+	if err := l.need(ctx, meta.LevelOf(&meta.PutSchedule{})); err != nil {
+		return l.s.failure(err)
+	}
+	l.snapshots.sweep.Wake() // a new level has earlier history to count
+	if _, err := areaOfFolder(ctx, l, folder); status.Code(err) == codes.InvalidArgument {
+		l.leases.flushAll(ctx) // a mount may just have made it
+	}
+	for pause := areaPoll; ; pause = min(2*pause, time.Second) {
+		if _, numbered, err := l.beginArea(ctx, folder); err != nil || numbered {
+			return err
+		}
+		if !wait.For(ctx, pause) {
+			return l.s.failure(ctx.Err())
+		}
+	}
+}
+
+// areaOfFolder returns the area that has a folder.
+func areaOfFolder(ctx context.Context, l *leadership, folder dfs.Ino) (dfs.Ino, error) {
+	var a dfs.Attr
+	err := l.s.read(ctx, func(v meta.View) (err error) {
+		a, err = v.GetAttr(folder)
+		return err
+	})
+	if errno, failure := verdict(err); failure == nil && (errno != 0 || !a.IsDir() || folder.IsHidden()) {
+		err = status.Errorf(codes.InvalidArgument, "inode %d is no folder of today", folder)
+	}
+	return a.Area, err
+}
+
+// CreateFolderSnapshot creates a snapshot of one folder.
+func (a audited) CreateFolderSnapshot(ctx context.Context, req *adminpb.CreateFolderSnapshotRequest) (*adminpb.Snapshot, error) {
+	l, err := a.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	area := dfs.Ino(req.Folder)
+	if area == dfs.RootIno {
+		area = 0
+	}
+	made, err := createNamed(ctx, l, cmp.Or(req.Snapshot, &adminpb.CreateSnapshotRequest{}), area)
+	a.audit(ctx, err, "snapshot %d of inode %d: create as %s", made.GetNumber(), req.Folder, made.GetName())
+	return made, err
+}
+
+// createNamed creates a snapshot of a folder for an admin, or with 0 of the whole file system.
+func createNamed(ctx context.Context, l *leadership, req *adminpb.CreateSnapshotRequest, folder dfs.Ino) (*adminpb.Snapshot, error) {
+	if !meta.ValidSnapshotName(req.Name) || len(req.By) > dfs.NameMax {
+		return nil, status.Errorf(codes.InvalidArgument, "%.300q cannot name a snapshot: want up to %d bytes of text without \"/\" that do not begin with \"@\"", req.Name, dfs.NameMax)
+	}
+	sn, most := snapshotter{l: l, patience: flushMax}, meta.SnapshotsMax
+	if req.WithoutLate {
+		sn.patience, sn.withoutLate = flushBrief, true
+	}
+	if folder != 0 {
+		if err := awaitArea(ctx, l, folder); err != nil {
+			return nil, err
+		}
+		most = meta.AreaSnapshotsMax
+	}
+	made, err := sn.one(ctx, &meta.PutSnapshot{Name: req.Name, By: cmp.Or(req.By, "admin"), Nonce: req.Nonce, Area: folder})
+	switch {
+	case errors.Is(err, dfs.EEXIST):
+		return nil, status.Errorf(codes.AlreadyExists, "there is a snapshot %q already: choose another name, or remove it first", req.Name)
+	case errors.Is(err, dfs.EMLINK):
+		return nil, status.Errorf(codes.FailedPrecondition, "there are %d named snapshots already: remove some", most)
+	}
+	return snapshotToProto(&made), refusedForFolder(err)
+}
+
+// refusedForFolder explains why the state has refused a snapshot or a schedule of a folder.
+func refusedForFolder(err error) error {
+	switch {
+	case errors.Is(err, dfs.ELOOP):
+		return status.Errorf(codes.FailedPrecondition, "%d folders above and below this one have snapshots of their own already: use one of those", meta.AreasNestedMax)
+	case errors.Is(err, dfs.EAGAIN), errors.Is(err, dfs.EINVAL):
+		return status.Error(codes.FailedPrecondition, "the folder was removed, or a program keeps moving it")
+	}
+	return refusedFor(err)
+}
+
+// FolderSchedule shows and changes the schedule of one folder.
+func (a audited) FolderSchedule(ctx context.Context, req *adminpb.FolderScheduleRequest) (*adminpb.FolderScheduleReply, error) {
+	l, err := a.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	folder := dfs.Ino(req.Folder)
+	if req.Set != nil || req.Inherit {
+		op := &meta.PutSchedule{Area: folder, Own: !req.Inherit, Schedule: meta.Schedule{
+			Every: time.Duration(req.Set.GetEveryNanos()), All: time.Duration(req.Set.GetAllNanos()),
+			Hourly: time.Duration(req.Set.GetHourlyNanos()), Daily: time.Duration(req.Set.GetDailyNanos()),
+		}}
+		err := putSchedule(ctx, l, op)
+		if a.audit(ctx, err, "schedule of inode %d: own %v, %+v", folder, op.Own, op.Schedule); err != nil {
+			return nil, err
+		}
+	}
+	area, err := areaOfFolder(ctx, l, folder)
+	if err != nil {
+		return nil, err
+	}
+	out := &adminpb.FolderScheduleReply{}
+	return out, a.readLong(ctx, func(v meta.View) error {
+		s, err := v.ScheduleIn(area)
+		if whole := scheduleOf(a.mapNow()); s.Area == 0 {
+			s.Schedule = meta.Schedule{Every: whole.every, All: whole.all, Hourly: whole.hourly, Daily: whole.daily}
+		}
+		path, pathErr := v.AreaPath(max(s.Area, dfs.RootIno))
+		out.Schedule = scheduleToProto(&s, path)
+		return cmp.Or(err, pathErr)
+	})
+}
+
+func putSchedule(ctx context.Context, l *leadership, op *meta.PutSchedule) error {
+	switch {
+	case op.Area == dfs.RootIno:
+		return status.Error(codes.InvalidArgument, "the settings snapshot-* are the schedule of the root")
+	case min(op.Every, op.All, op.Hourly, op.Daily) < 0 || op.Every != 0 && op.Every < time.Second:
+		return status.Error(codes.InvalidArgument, "a schedule needs times that are not negative, and a second or more between snapshots")
+	case op.Own:
+		if err := awaitArea(ctx, l, op.Area); err != nil {
+			return err
+		}
+	case l.rules()&meta.RuleAreaHistory == 0: // no folder has a schedule, so this raises no level
+		return nil
+	}
+	_, err := l.keep(ctx, op)
+	l.snapshots.current.Store(false)
+	l.snapshots.rescheduled.Store(true)
+	return refusedForFolder(err)
+}
+
+func scheduleToProto(s *meta.AreaSchedule, path string) *adminpb.Schedule {
+	return &adminpb.Schedule{
+		Folder: uint64(s.Area), Path: []byte(path), EveryNanos: int64(s.Every), AllNanos: int64(s.All), HourlyNanos: int64(s.Hourly), DailyNanos: int64(s.Daily),
+	}
+}
+
+// FolderSchedules lists the folders with schedules of their own.
+func (a audited) FolderSchedules(ctx context.Context, req *adminpb.FolderSchedulesRequest) (*adminpb.FolderSchedulesReply, error) {
+	out := &adminpb.FolderSchedulesReply{}
+	return out, a.readLong(ctx, func(v meta.View) error {
+		list, err := v.Schedules(dfs.Ino(req.After), foldersPage)
+		var folders []dfs.Ino
+		for _, s := range list {
+			folders = append(folders, s.Area)
+		}
+		paths, pathsErr := v.FolderPaths(folders)
+		for _, s := range list {
+			if s.Own && paths[s.Area] != "" {
+				out.Schedules = append(out.Schedules, scheduleToProto(&s, paths[s.Area]))
+			}
+		}
+		if len(list) == foldersPage {
+			out.Next = uint64(folders[len(folders)-1])
+		}
+		return cmp.Or(err, pathsErr)
+	})
+}
+
+// selectSnapshots lists the snapshots that a request asks for, and fills in the rest of the reply.
+func selectSnapshots(v meta.View, req *adminpb.SnapshotsRequest, out *adminpb.SnapshotsReply) ([]meta.Snapshot, error) {
+	if req.Folders {
+		list, err := v.AllAreaSnapshots(req.After, foldersPage)
+		out.More = len(list) == foldersPage
+		return list, err
+	}
+	if req.Target == nil {
+		return v.Snapshots()
+	}
+	place, err := placeOf(v, req.Target)
+	if err != nil {
+		return nil, err
+	}
+	deepest, n, err := v.Deepest(place)
+	if err != nil {
+		return nil, err
+	}
+	out.Area = uint64(deepest.Area)
+	list, err := v.SnapshotsFor(place)
+	if !req.Own {
+		return list, err
+	}
+	var own []meta.Snapshot
+	for _, s := range list {
+		if n == len(place.Names()) && max(s.Area, dfs.RootIno) == deepest.Ino || s.Path == strings.TrimSuffix(place.Top, "/")+"/"+place.Below || place.Below == "" && s.Area != 0 && s.Path == place.Top {
+			own = append(own, s)
+		}
+	}
+	return own, err
+}

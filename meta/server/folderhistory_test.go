@@ -1,0 +1,66 @@
+package server
+
+import (
+	"bytes"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+func TestBackupHasTheHistoryOfFolders(t *testing.T) {
+	old, session, _ := backedUp(t)
+	folder := dfs.Ino(session.Inodes.From) + 10
+	change := func(seq uint64, op meta.Op) {
+		t.Helper()
+		if r, err := old.node.Propose(t.Context(), meta.Command{Session: dfs.SessionID(session.Session), Seq: seq, Time: old.now(), Op: op}); err != nil || r.Errno != dfs.OK {
+			t.Fatal(r.Errno, err)
+		}
+	}
+	change(4, &meta.Create{Parent: dfs.RootIno, Name: "d", Ino: folder, Mode: dfs.TypeDir | 0o755})
+	change(5, &meta.Create{Parent: folder, Name: "f", Ino: folder + 1, Mode: dfs.TypeFile | 0o644})
+	leads(t, old).leases.noteFeatures(dfs.SessionID(session.Session), features)
+	create := func(s *Server, name string) *adminpb.Snapshot {
+		t.Helper()
+		made, err := audited{s}.CreateFolderSnapshot(t.Context(), &adminpb.CreateFolderSnapshotRequest{Folder: uint64(folder), Snapshot: &adminpb.CreateSnapshotRequest{Name: name}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return made
+	}
+	first := create(old, "s")
+	if _, err := (audited{old}).FolderSchedule(t.Context(), &adminpb.FolderScheduleRequest{Folder: uint64(folder), Set: &adminpb.Schedule{DailyNanos: 7}}); err != nil {
+		t.Fatal(err)
+	}
+	change(6, &meta.Unlink{Parent: folder, Name: "f"})
+	var b bytes.Buffer
+	if _, _, err := old.writeBackup(&b); err != nil {
+		t.Fatal(err)
+	}
+	addr := old.Addr()
+	if err := old.Close(); err != nil {
+		t.Fatal(err)
+	}
+	o := RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Keep: time.Hour, Version: "v2"}
+	if c, err := RestoreBackup(&b, o); err != nil || len(c.Problems) > 0 {
+		t.Fatalf("%+v, %v", c, err)
+	}
+	s := startMaster(t, func(c *Config) { c.Dir, c.Name, c.Bootstrap, c.Listen = o.Dir, o.Name, false, addr })
+	leads(t, s)
+	err := s.read(t.Context(), func(v meta.View) error {
+		if schedule, err := v.Schedule(folder); err != nil || !schedule.Own || schedule.Daily != 7 {
+			t.Errorf("the schedule is %+v: %v", schedule, err)
+		}
+		_, err := v.Then(first.Number, meta.Target{Folder: dfs.RootIno, Top: "/", Below: "d/f"})
+		return err
+	})
+	if err != nil {
+		t.Error(err)
+	}
+	if next := create(s, "t"); next.Number <= first.Number+dfs.RestoreJump {
+		t.Errorf("snapshot %d after %d", next.Number, first.Number)
+	}
+}
