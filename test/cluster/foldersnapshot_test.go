@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,6 +56,14 @@ func (c *Cluster) scheduledSnapshot() *adminpb.Snapshot {
 	return c.snapshots()[before]
 }
 
+// shows is lists for a hidden folder, whose size need not be the number of its names.
+func (u user) shows(dir dfs.Ino, names ...string) {
+	u.t.Helper()
+	if got := slices.Sorted(maps.Keys(u.list(dir))); !slices.Equal(got, names) {
+		u.t.Errorf("the folder has %q, want %q", got, names)
+	}
+}
+
 func TestSnapshotOfAFolderFlushesOnlyMountsThatSeeIt(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -84,7 +94,7 @@ func TestSnapshotOfAFolderFlushesOnlyMountsThatSeeIt(t *testing.T) {
 		whole.reads("/mine/sub/.dfs-snapshots/s/g", content(2, 5000))
 		below.reads("/mine/.dfs-snapshots/@now/f", content(1, 5000))
 		<-all
-		whole.lists(whole.find(foreign, dfs.SnapshotsLongName), "all")
+		whole.shows(whole.find(foreign, dfs.SnapshotsLongName), "all")
 		c.sound()
 	})
 }
@@ -153,8 +163,8 @@ func TestRestoreLeavesAFolderThatTheSnapshotLeavesOut(t *testing.T) {
 		a.writeFile("/top/place/old", []byte("old"))
 		a.writeFile("/top/f", []byte("good"))
 		s := c.scheduledSnapshot()
-		a.lists(a.find(a.find(top, dfs.SnapshotsLongName), s.Name), "f", "place")
-		a.lists(a.find(a.find(top, "stays"), dfs.SnapshotsLongName))
+		a.shows(a.find(a.find(top, dfs.SnapshotsLongName), s.Name), "f", "place")
+		a.shows(a.find(a.find(top, "stays"), dfs.SnapshotsLongName))
 
 		a.writeFile("/top/f", []byte("bad"))
 		young := a.mkdir(top, "young")
@@ -223,7 +233,7 @@ func TestFolderFollowsItsOwnSchedule(t *testing.T) {
 func TestOnlyTheHistoryOfAFolderRaisesTheLevel(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
-		c := Start(t, Options{Masters: 1, Mem: true, Level: 8})
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true, Level: 8})
 		u := user{t, "user", c.Client()}
 		folder := u.mkdir(dfs.RootIno, "a")
 		u.writeFile("/a/f", content(1, 1000))

@@ -19,7 +19,7 @@ func TestHistoryOfAFolder(t *testing.T) {
 		"dfs snapshot schedule --path site/sub | grep -q 'schedule of /site: a snapshot every hour'; dfs snapshot schedule --folders | grep -q '^/scratch *off'",
 		"! dfs snapshot schedule 1m --keep-all 7d --path site", "! dfs snapshot schedule inherit",
 		"dfs snapshot schedule inherit --path scratch | grep -q 'whole file system'")
-	h.run(bob, "cat home/project/env; ! cat home/project/.dfs-snapshots/p/env", "dfs log site/sub/f | grep -q snapshots/daily")
+	h.run(siteOwner, "cat home/project/env; ! cat home/project/.dfs-snapshots/p/env", "dfs log site/sub/f | grep -q snapshots/daily")
 	h.run(0, "rm -r site")
 	live := h.dir
 	h.dir = h.mount(t, "at=daily", "path=/site").dir
