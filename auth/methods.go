@@ -87,6 +87,8 @@ var methods = map[string][]Role{
 	"/dfs.admin.v1.Admin/Backup":         {Admin},
 	"/dfs.admin.v1.Admin/StartJob":       {Admin},
 	"/dfs.admin.v1.Admin/ControlJob":     {Admin},
+	"/dfs.admin.v1.Admin/StartTreeJob":   {Admin},
+	"/dfs.admin.v1.Admin/Usage":          {Admin},
 	"/dfs.admin.v1.Admin/Drill":          {Admin},
 	"/dfs.admin.v1.Admin/Check":          {Admin},
 	"/dfs.admin.v1.Admin/Snapshots":      {Viewer, Admin},

@@ -62,6 +62,7 @@ type fileSystem struct {
 	failed   failedLookups
 	last     lastLookups
 	callers  callers
+	orders   orders
 	yielding atomic.Bool  // no further write may begin
 	gate     sync.RWMutex // each request holds it; a process that yields the mount keeps it for good
 

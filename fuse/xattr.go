@@ -35,6 +35,13 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 		}
 		return fitXattr(dest, answer)
 	}
+	if word, ok := strings.CutPrefix(name, dfs.XattrOrder); ok {
+		answer, err := fs.order(r, header, word)
+		if err != nil {
+			return 0, r.status(err)
+		}
+		return fitXattr(dest, answer)
+	}
 	if !isACL(name) {
 		value, err := fs.client.GetXattr(r, fs.permitted(header), ino, name)
 		if err != nil {
@@ -62,11 +69,7 @@ func (fs *fileSystem) ask(ctx context.Context, header *gofuse.InHeader, question
 	if err != nil {
 		return nil, dfs.EINVAL
 	}
-	cred := fs.cred(header)
-	if cred.Checked {
-		cred = fs.callerOf(header)
-	}
-	return fs.client.Ask(ctx, cred, fs.ino(header.NodeId), b)
+	return fs.client.Ask(ctx, fs.asker(header), fs.ino(header.NodeId), b)
 }
 
 // ListXAttr returns the names, each with a NUL behind it.
@@ -106,6 +109,9 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 		flags |= dfs.XattrKillSetgid
 	}
 	value := append([]byte(nil), data...) // data is go-fuse's
+	if word, ok := strings.CutPrefix(name, dfs.XattrOrder); ok {
+		return r.status(fs.orders.put(order{word: word, uid: fs.asker(&input.InHeader).UID, folder: fs.ino(input.NodeId), question: value}))
+	}
 	return r.status(fs.durableAttr(r, fs.client.SetXattr(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), name, value, flags)))
 }
 

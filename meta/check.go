@@ -257,13 +257,14 @@ func (c *checker) rest() {
 	c.readTrash()
 	c.readQuotas()
 	c.readChunks()
+	c.readTreeJobs()
 	c.readMap()
 	c.judgeCounters()
 }
 
 // strangers finds rows of no known kind.
 func (c *checker) strangers() {
-	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcfpqrstuwyz"
+	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcfghipqrstuwyz"
 	lo := []byte{0}
 	for i := range len(kinds) + 1 {
 		hi := []byte{0xff, 0xff}
@@ -496,6 +497,7 @@ func (c *checker) judgeInodes() {
 		root.names, root.reached = 1, true // it stays without a name
 	}
 	c.below = map[dfs.Ino]bool{dfs.RootIno: true}
+	c.heldTops()
 	c.inodes.each(c.judgeInode)
 }
 

@@ -48,6 +48,10 @@ var rowKinds = map[byte]struct {
 	kindHistoryBytes: {"history-bytes", decodeAny("history")},
 	kindAreaHistory:  {"area-history", decodeAreaHistory},
 
+	kindTreeJob:   {"tree-job", func(k, b []byte) (any, error) { return decodeTreeJob(k, b) }},
+	kindCloning:   {"cloning", func(_, b []byte) (any, error) { return decodeCloning(b) }},
+	kindCloneLink: {"clone-link", decodeAny("clone link")},
+
 	kindPurge:     {"purge", func(_, b []byte) (any, error) { return decodePurging(b) }},
 	kindTrashRule: {"trash-rule", func(_, b []byte) (any, error) { return decodeTrashRule(b) }},
 	kindTrash:     {"trash", func(_, b []byte) (any, error) { return decodeTrashed(0, 0, b) }},

@@ -37,6 +37,9 @@ const (
 	kindJob       = 'Y' // job -> its definition and progress
 	kindOld       = 'Z' // key of a row, last snapshot that may have it -> the row as it was
 	kindFeatures  = 'f' // the rules in use, and the last number of a snapshot
+	kindTreeJob   = 'g' // job -> a clone or a removal, and its progress
+	kindCloning   = 'h' // job, inode of its clone -> the source, and what the inode still lacks
+	kindCloneLink = 'i' // job, inode of its source with several names -> the copy
 	kindPurge     = 'p' // first bytes of keys -> their rows are being removed from snapshots
 	kindArea      = 'q' // folder -> the next area above it
 	kindTrashRule = 'r' // folder -> how long removed files stay below it

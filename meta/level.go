@@ -52,6 +52,8 @@ func LevelOf(op Op) uint32 {
 		return 7
 	case *Repoint:
 		return ExactLevel
+	case *StartTreeJob, *BeginClone, *ContinueClone, *Prune, *StopTreeJob, *EndTreeJob:
+		return TreeJobLevel
 	case *Unlink:
 		return hiddenLevel(op.Parent)
 	case *Rmdir:

@@ -213,7 +213,7 @@ func (g *global) awaitJob(cmd *cobra.Command, path string, v *applyView) error {
 			}
 			j := list[i]
 			v.State, v.Folders, v.Files, v.Changed, v.Bytes, v.Left, v.Skipped, v.Error = j.State, j.Folders, j.Files, j.Changed, j.Done, j.Unmoved, j.Skipped, j.Error
-			if slices.ContainsFunc([]meta.JobState{meta.JobDone, meta.JobFailed, meta.JobCancelled}, func(s meta.JobState) bool { return s.String() == j.State }) {
+			if jobEnded(j) {
 				return nil
 			}
 			if time.Since(reported) >= progressEvery {

@@ -22,12 +22,12 @@ type jobsView struct {
 
 type jobView struct {
 	ID      string  `json:"id"`     // for pause, resume and cancel
-	Kind    string  `json:"kind"`   // repair, drain, rebalance, reclaim, defrag, scrub, check, convert
+	Kind    string  `json:"kind"`   // repair, drain, rebalance, reclaim, defrag, scrub, check, convert, clone, remove
 	Target  string  `json:"target"` // name of a server, or a path; empty: the cluster
 	State   string  `json:"state"`  // runs, waits, paused, done, failed, cancelled
 	Left    uint64  `json:"left"`
 	Done    uint64  `json:"done"`
-	Unit    string  `json:"unit"` // bytes, groups, chunks, ranges
+	Unit    string  `json:"unit"` // bytes, groups, chunks, ranges, files
 	Rate    uint64  `json:"per_second"`
 	Time    float64 `json:"seconds_left"` // 0: not known
 	Text    string  `json:"text"`
@@ -38,15 +38,18 @@ type jobView struct {
 }
 
 func newJobs(g *global) *cobra.Command {
+	var mount string
 	list := &cobra.Command{
 		Use:   "list",
 		Short: "List running jobs, and those that ended lately",
 		Long: `Lists the long work of the cluster. It does some by itself: repair, drain, rebalance,
-reclaim, defrag, scrub and check. Jobs that a command has started ("dfs policy apply")
-have a number, and stay in the list for a while after their end.`,
+reclaim, defrag, scrub and check. Jobs that a command has started ("dfs policy apply",
+"dfs clone", "dfs remove") have a number, and stay in the list for a while after their end.
+
+A user without a certificate sees only that user's own clones and removals.`,
 		Example: "  dfs jobs list -o json",
 		Args:    cobra.NoArgs,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return g.jobs(cmd) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return g.jobs(cmd, mount) },
 	}
 	watch := &cobra.Command{
 		Use:     "watch",
@@ -56,7 +59,7 @@ have a number, and stay in the list for a while after their end.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for {
 				fmt.Fprint(cli.Raw(cmd.OutOrStdout()), clearScreen)
-				if err := g.jobs(cmd); err != nil {
+				if err := g.jobs(cmd, mount); err != nil {
 					fmt.Fprintln(cmd.OutOrStdout(), err)
 				}
 				if sleep(cmd.Context(), 2*time.Second) != nil {
@@ -65,28 +68,34 @@ have a number, and stay in the list for a while after their end.`,
 			}
 		},
 	}
-	return cli.Group(&cobra.Command{Use: "jobs", Short: "Show and control the long work of the cluster"}, list, watch,
-		newJobsControl(g, "pause", "is paused", "Pause a job until it is resumed", adminpb.ControlJobRequest_PAUSE),
-		newJobsControl(g, "resume", "continues", "Continue a paused job", adminpb.ControlJobRequest_RESUME),
-		newJobsControl(g, "cancel", "is cancelled", "End a job, and keep what it has done", adminpb.ControlJobRequest_CANCEL))
+	group := &cobra.Command{Use: "jobs", Short: "Show and control the long work of the cluster"}
+	group.PersistentFlags().StringVar(&mount, "through", "", "ask through the mount that this path is on, about this user's clones and removals")
+	return cli.Group(group, list, watch,
+		newJobsControl(g, &mount, "pause", "is paused", "Pause a job until it is resumed", adminpb.ControlJobRequest_PAUSE),
+		newJobsControl(g, &mount, "resume", "continues", "Continue a paused job", adminpb.ControlJobRequest_RESUME),
+		newJobsControl(g, &mount, "cancel", "is cancelled", "End a job, and keep what it has done", adminpb.ControlJobRequest_CANCEL))
 }
 
 // newJobsControl makes a command that changes a job.
-func newJobsControl(g *global, verb, done, short string, change adminpb.ControlJobRequest_Change) *cobra.Command {
+func newJobsControl(g *global, mount *string, verb, done, short string, change adminpb.ControlJobRequest_Change) *cobra.Command {
 	return &cobra.Command{
 		Use:   verb + " JOB",
 		Short: short,
 		Long: short + `. "dfs jobs list" shows the number of each job.
+A cancelled clone leaves nothing. What a cancelled removal has not removed comes back.
 
 Exit code 5: the cluster does this work by itself. The error names the command or
 setting that controls it.`,
 		Example: "  dfs jobs " + verb + " 3",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
-				_, err := c.ControlJob(ctx, &adminpb.ControlJobRequest{Id: args[0], Change: change})
-				return err
-			})
+			req := &adminpb.ControlJobRequest{Id: args[0], Change: change}
+			err := g.adminOrOwn(*mount, func() error {
+				return g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+					_, err := c.ControlJob(ctx, req)
+					return err
+				})
+			}, func(path string) error { return g.cancelOwnJob(cmd.Context(), path, req) })
 			switch {
 			case status.Code(err) == codes.FailedPrecondition:
 				return cli.Refusedf("%s", status.Convert(err).Message())
@@ -126,8 +135,15 @@ func jobViewOf(j *adminpb.Job) (x jobView, left, end string) {
 	return x, left, end
 }
 
-func (g *global) jobs(cmd *cobra.Command) error {
-	list, err := g.fetchJobs(cmd.Context(), "")
+func (g *global) jobs(cmd *cobra.Command, mount string) error {
+	var list []*adminpb.Job
+	err := g.adminOrOwn(mount, func() (err error) {
+		list, err = g.fetchJobs(cmd.Context(), "")
+		return err
+	}, func(path string) (err error) {
+		list, err = g.ownJobs(cmd.Context(), path, "")
+		return byMount(path, err)
+	})
 	if err != nil {
 		return err
 	}

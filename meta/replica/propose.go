@@ -101,6 +101,16 @@ func weight(commands []meta.Command) int {
 			n += len(op.Name)
 		case *meta.Recover:
 			n += len(op.Name)
+		case *meta.StartTreeJob:
+			n += len(op.Name) + len(op.Path)
+		case *meta.Prune:
+			for _, e := range op.Entries {
+				n += 24 + len(e.Name)
+			}
+		case *meta.StopTreeJob:
+			n += len(op.Error)
+		case *meta.EndTreeJob:
+			n += len(op.Name) + len(op.Error)
 		case *meta.PutJob:
 			n += len(op.Job.Path) + len(op.Job.Error) + 20*len(op.Job.Places)
 		case *meta.PutEntries:

@@ -297,8 +297,8 @@ func (s *Server) MayUse(_ context.Context, req *metapb.MayUseRequest) (*metapb.M
 				return err
 			}
 		}
-		if req.Ino == 0 {
-			return nil
+		if unfinished, err := v.Unfinished(dfs.Ino(req.Ino)); err != nil || unfinished || req.Ino == 0 {
+			return err
 		}
 		list, _, err := v.Within(dfs.Ino(req.Area)).Extents(dfs.Ino(req.Ino), req.At, extentsMax)
 		if _, err := verdict(err); err != nil {

@@ -28,7 +28,11 @@ func (s *Server) Ask(ctx context.Context, req *metapb.AskRequest) (*metapb.AskRe
 	if err := l.recallUnsent(ctx, dfs.SessionID(req.Session), ino); err != nil {
 		return nil, err
 	}
-	answer, err := l.answerTo(ctx, dfs.SessionID(req.Session), s.credOf(req.Session, req.Cred), ino, q)
+	cred := s.credOf(req.Session, req.Cred)
+	answer, err := answerAboutTree(ctx, l, req, cred, q)
+	if answer == nil && err == nil {
+		answer, err = l.answerTo(ctx, dfs.SessionID(req.Session), cred, ino, q)
+	}
 	if err != nil {
 		errno, err := verdict(err)
 		return &metapb.AskReply{Errno: errno}, err
@@ -37,7 +41,28 @@ func (s *Server) Ask(ctx context.Context, req *metapb.AskRequest) (*metapb.AskRe
 	return &metapb.AskReply{Answer: b}, err
 }
 
-// answerTo has a case for each question.
+// answerAboutTree answers the questions of dfs clone, remove, du and jobs. It returns nil for the rest.
+func answerAboutTree(ctx context.Context, l *leadership, req *metapb.AskRequest, cred dfs.Cred, q *adminpb.Question) (proto.Message, error) {
+	session, ino := dfs.SessionID(req.Session), dfs.Ino(req.Ino)
+	switch about := q.About.(type) {
+	case *adminpb.Question_TreeJob:
+		return l.trees.order(ctx, session, cred, ino, dfs.Ino(req.Folder), about.TreeJob)
+	case *adminpb.Question_Usage:
+		return l.usages.answer(ctx, l, cred, ino, about.Usage)
+	case *adminpb.Question_OwnJobs:
+		list, err := l.trees.list(ctx, cred.UID, about.OwnJobs.Id)
+		return &adminpb.JobsReply{Jobs: list[max(len(list)-treeJobsAsked, 0):]}, err
+	case *adminpb.Question_ControlJob:
+		err := l.trees.mayChange(ctx, session)
+		if err == nil {
+			err = l.trees.cancel(ctx, cred.UID, about.ControlJob)
+		}
+		return refusedJob(err)
+	}
+	return nil, nil
+}
+
+// answerTo has a case for each other question.
 func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred dfs.Cred, ino dfs.Ino, q *adminpb.Question) (answer proto.Message, err error) {
 	if q.GetUntrash() != nil || q.GetTrash() != nil {
 		if err := l.leases.awaitDowngrade(ctx, session, ino.Real()); err != nil {

@@ -117,6 +117,7 @@ func sameBytes(commands []meta.Command, inos []dfs.Ino) []dfs.Ino {
 	for i := range commands {
 		switch op := commands[i].Op.(type) {
 		case *meta.Create, *meta.Link, *meta.Unlink, *meta.Rmdir, *meta.Rename, *meta.SetXattr, *meta.RemoveXattr, *meta.SetPolicy, *meta.Untrash:
+		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob:
 		case *meta.SetAttr:
 			if op.Size != nil {
 				written[present(op.Ino)] = true
@@ -172,6 +173,9 @@ func footprint(commands []meta.Command) (names, victims []entryName, inos []dfs.
 		case *meta.Untrash:
 			names = append(names, entryName{op.Folder, op.Name})
 			inos = append(inos, op.Folder, op.Ino)
+		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob:
+			n, v, i := treeFootprint(op)
+			names, victims, inos = append(names, n...), append(victims, v...), append(inos, i...)
 		case *meta.Commit:
 			for _, f := range op.Files {
 				if !f.Move { // a move changes nothing that a program sees

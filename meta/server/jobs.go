@@ -50,7 +50,9 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	for i := range kept {
 		out.Jobs = append(out.Jobs, l.jobs.describe(&kept[i]))
 	}
-	return out, nil
+	trees, err := l.trees.list(ctx, 0, "")
+	out.Jobs = append(out.Jobs, trees...)
+	return out, err
 }
 
 // repairJobs describes the repair, if there is one.
@@ -242,6 +244,9 @@ func (s *Server) ControlJob(ctx context.Context, req *adminpb.ControlJobRequest)
 	l := s.leading.Load()
 	if l == nil {
 		return nil, s.notReady()
+	}
+	if isTreeJob(req.Id) {
+		return &adminpb.ControlJobReply{}, l.trees.control(ctx, req)
 	}
 	kind, _, _ := strings.Cut(req.Id, ":")
 	if why := builtin[kind]; why != "" {

@@ -33,6 +33,8 @@ type leadership struct {
 	repairs  repairs
 	moves    moves
 	jobs     jobs
+	trees    *treeJobs
+	usages   usages
 	areas    areas
 	began    time.Time
 	copies   copies
@@ -138,6 +140,7 @@ func (s *Server) serveTerm(term uint64) {
 	l.reclaims.kick, l.snapshots.sweep, l.room.kick = wait.NewKick(), wait.NewKick(), wait.NewKick()
 	l.quotas.count, l.quotas.settle = wait.NewKick(), wait.NewKick()
 	l.defrag.l = l
+	l.trees = newTreeJobs(l)
 	l.chunks = newChunkIndex(s.node)
 	defer l.chunks.close()
 	if err := l.takeOver(); err != nil {
@@ -151,7 +154,7 @@ func (s *Server) serveTerm(term uint64) {
 	s.logger.Info("leading", "term", term)
 	for _, duty := range []func(){
 		l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.raiseLevel, l.keepCopies, l.findRepairs, l.rebalance,
-		l.reclaimDead, l.defrag.run, l.runJobs, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
+		l.reclaimDead, l.defrag.run, l.runJobs, l.trees.run, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
 		l.followSchedule, (&folderSchedules{l: l}).run, l.sweepOld, l.expireTrash, l.yieldSpace, l.countQuotas, l.settleGrants,
 	} {
 		l.wg.Go(duty)

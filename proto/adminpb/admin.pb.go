@@ -23,6 +23,55 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type TreeJobRequest_Kind int32
+
+const (
+	TreeJobRequest_NONE   TreeJobRequest_Kind = 0
+	TreeJobRequest_CLONE  TreeJobRequest_Kind = 1
+	TreeJobRequest_REMOVE TreeJobRequest_Kind = 2
+)
+
+// Enum value maps for TreeJobRequest_Kind.
+var (
+	TreeJobRequest_Kind_name = map[int32]string{
+		0: "NONE",
+		1: "CLONE",
+		2: "REMOVE",
+	}
+	TreeJobRequest_Kind_value = map[string]int32{
+		"NONE":   0,
+		"CLONE":  1,
+		"REMOVE": 2,
+	}
+)
+
+func (x TreeJobRequest_Kind) Enum() *TreeJobRequest_Kind {
+	p := new(TreeJobRequest_Kind)
+	*p = x
+	return p
+}
+
+func (x TreeJobRequest_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TreeJobRequest_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_admin_proto_enumTypes[0].Descriptor()
+}
+
+func (TreeJobRequest_Kind) Type() protoreflect.EnumType {
+	return &file_admin_proto_enumTypes[0]
+}
+
+func (x TreeJobRequest_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TreeJobRequest_Kind.Descriptor instead.
+func (TreeJobRequest_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{33, 0}
+}
+
 type SetServerRequest_Change int32
 
 const (
@@ -68,11 +117,11 @@ func (x SetServerRequest_Change) String() string {
 }
 
 func (SetServerRequest_Change) Descriptor() protoreflect.EnumDescriptor {
-	return file_admin_proto_enumTypes[0].Descriptor()
+	return file_admin_proto_enumTypes[1].Descriptor()
 }
 
 func (SetServerRequest_Change) Type() protoreflect.EnumType {
-	return &file_admin_proto_enumTypes[0]
+	return &file_admin_proto_enumTypes[1]
 }
 
 func (x SetServerRequest_Change) Number() protoreflect.EnumNumber {
@@ -81,7 +130,7 @@ func (x SetServerRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetServerRequest_Change.Descriptor instead.
 func (SetServerRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{37, 0}
+	return file_admin_proto_rawDescGZIP(), []int{42, 0}
 }
 
 type ControlJobRequest_Change int32
@@ -120,11 +169,11 @@ func (x ControlJobRequest_Change) String() string {
 }
 
 func (ControlJobRequest_Change) Descriptor() protoreflect.EnumDescriptor {
-	return file_admin_proto_enumTypes[1].Descriptor()
+	return file_admin_proto_enumTypes[2].Descriptor()
 }
 
 func (ControlJobRequest_Change) Type() protoreflect.EnumType {
-	return &file_admin_proto_enumTypes[1]
+	return &file_admin_proto_enumTypes[2]
 }
 
 func (x ControlJobRequest_Change) Number() protoreflect.EnumNumber {
@@ -133,7 +182,7 @@ func (x ControlJobRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlJobRequest_Change.Descriptor instead.
 func (ControlJobRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{58, 0}
+	return file_admin_proto_rawDescGZIP(), []int{63, 0}
 }
 
 type Quota_Kind int32
@@ -172,11 +221,11 @@ func (x Quota_Kind) String() string {
 }
 
 func (Quota_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_admin_proto_enumTypes[2].Descriptor()
+	return file_admin_proto_enumTypes[3].Descriptor()
 }
 
 func (Quota_Kind) Type() protoreflect.EnumType {
-	return &file_admin_proto_enumTypes[2]
+	return &file_admin_proto_enumTypes[3]
 }
 
 func (x Quota_Kind) Number() protoreflect.EnumNumber {
@@ -185,7 +234,7 @@ func (x Quota_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Quota_Kind.Descriptor instead.
 func (Quota_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{90, 0}
+	return file_admin_proto_rawDescGZIP(), []int{95, 0}
 }
 
 type EvictRequest struct {
@@ -2572,6 +2621,10 @@ type Question struct {
 	//	*Question_Trash
 	//	*Question_Untrash
 	//	*Question_Quotas
+	//	*Question_TreeJob
+	//	*Question_Usage
+	//	*Question_OwnJobs
+	//	*Question_ControlJob
 	About         isQuestion_About `protobuf_oneof:"about"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2659,6 +2712,42 @@ func (x *Question) GetQuotas() *QuotasRequest {
 	return nil
 }
 
+func (x *Question) GetTreeJob() *TreeJobRequest {
+	if x != nil {
+		if x, ok := x.About.(*Question_TreeJob); ok {
+			return x.TreeJob
+		}
+	}
+	return nil
+}
+
+func (x *Question) GetUsage() *UsageRequest {
+	if x != nil {
+		if x, ok := x.About.(*Question_Usage); ok {
+			return x.Usage
+		}
+	}
+	return nil
+}
+
+func (x *Question) GetOwnJobs() *OwnJobsRequest {
+	if x != nil {
+		if x, ok := x.About.(*Question_OwnJobs); ok {
+			return x.OwnJobs
+		}
+	}
+	return nil
+}
+
+func (x *Question) GetControlJob() *ControlJobRequest {
+	if x != nil {
+		if x, ok := x.About.(*Question_ControlJob); ok {
+			return x.ControlJob
+		}
+	}
+	return nil
+}
+
 type isQuestion_About interface {
 	isQuestion_About()
 }
@@ -2683,6 +2772,22 @@ type Question_Quotas struct {
 	Quotas *QuotasRequest `protobuf:"bytes,5,opt,name=quotas,proto3,oneof"` // QuotasReply: those of the inode's folders, and of the user and the user's groups
 }
 
+type Question_TreeJob struct {
+	TreeJob *TreeJobRequest `protobuf:"bytes,10,opt,name=tree_job,json=treeJob,proto3,oneof"` // TreeJobReply; the inode is the source of a clone, and the mount names the folder too
+}
+
+type Question_Usage struct {
+	Usage *UsageRequest `protobuf:"bytes,11,opt,name=usage,proto3,oneof"` // UsageReply
+}
+
+type Question_OwnJobs struct {
+	OwnJobs *OwnJobsRequest `protobuf:"bytes,12,opt,name=own_jobs,json=ownJobs,proto3,oneof"` // JobsReply
+}
+
+type Question_ControlJob struct {
+	ControlJob *ControlJobRequest `protobuf:"bytes,13,opt,name=control_job,json=controlJob,proto3,oneof"` // TreeJobReply
+}
+
 func (*Question_Where) isQuestion_About() {}
 
 func (*Question_Snapshots) isQuestion_About() {}
@@ -2693,6 +2798,387 @@ func (*Question_Untrash) isQuestion_About() {}
 
 func (*Question_Quotas) isQuestion_About() {}
 
+func (*Question_TreeJob) isQuestion_About() {}
+
+func (*Question_Usage) isQuestion_About() {}
+
+func (*Question_OwnJobs) isQuestion_About() {}
+
+func (*Question_ControlJob) isQuestion_About() {}
+
+type TreeJobRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          TreeJobRequest_Kind    `protobuf:"varint,1,opt,name=kind,proto3,enum=dfs.admin.v1.TreeJobRequest_Kind" json:"kind,omitempty"`
+	Nonce         uint64                 `protobuf:"fixed64,2,opt,name=nonce,proto3" json:"nonce,omitempty"`                // random, not 0: a repeated request gets the same job
+	Source        []byte                 `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`                // of a clone: a path from the root. A question has none
+	Folder        []byte                 `protobuf:"bytes,4,opt,name=folder,proto3" json:"folder,omitempty"`                // a path from the root. A question has none
+	Name          []byte                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`                    // in the folder: the new name, or the one to remove
+	Ino           uint64                 `protobuf:"varint,6,opt,name=ino,proto3" json:"ino,omitempty"`                     // of a removal: the name must lead to this inode; 0: to any
+	Path          []byte                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                    // of the name, for people
+	DryRun        bool                   `protobuf:"varint,8,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only check what can be checked at once
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeJobRequest) Reset() {
+	*x = TreeJobRequest{}
+	mi := &file_admin_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeJobRequest) ProtoMessage() {}
+
+func (x *TreeJobRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeJobRequest.ProtoReflect.Descriptor instead.
+func (*TreeJobRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *TreeJobRequest) GetKind() TreeJobRequest_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return TreeJobRequest_NONE
+}
+
+func (x *TreeJobRequest) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *TreeJobRequest) GetSource() []byte {
+	if x != nil {
+		return x.Source
+	}
+	return nil
+}
+
+func (x *TreeJobRequest) GetFolder() []byte {
+	if x != nil {
+		return x.Folder
+	}
+	return nil
+}
+
+func (x *TreeJobRequest) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *TreeJobRequest) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *TreeJobRequest) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *TreeJobRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type TreeJobReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // missing after a refusal or a dry run
+	Errno         uint32                 `protobuf:"varint,2,opt,name=errno,proto3" json:"errno,omitempty"`
+	Refusal       string                 `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"` // with errno: what to do, for people
+	Ino           uint64                 `protobuf:"varint,4,opt,name=ino,proto3" json:"ino,omitempty"`        // of a dry run: the inode to remove or to clone
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeJobReply) Reset() {
+	*x = TreeJobReply{}
+	mi := &file_admin_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeJobReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeJobReply) ProtoMessage() {}
+
+func (x *TreeJobReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeJobReply.ProtoReflect.Descriptor instead.
+func (*TreeJobReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *TreeJobReply) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *TreeJobReply) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
+}
+
+func (x *TreeJobReply) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *TreeJobReply) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+type OwnJobsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // only this one; empty: all
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OwnJobsRequest) Reset() {
+	*x = OwnJobsRequest{}
+	mi := &file_admin_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OwnJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OwnJobsRequest) ProtoMessage() {}
+
+func (x *OwnJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OwnJobsRequest.ProtoReflect.Descriptor instead.
+func (*OwnJobsRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *OwnJobsRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+// UsageRequest begins a count, or asks for more of its result. The leader forgets a count that nobody asks for.
+type UsageRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nonce         uint64                 `protobuf:"fixed64,1,opt,name=nonce,proto3" json:"nonce,omitempty"` // random: names the count
+	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`     // from the root. A question has none
+	Depth         uint32                 `protobuf:"varint,3,opt,name=depth,proto3" json:"depth,omitempty"`  // of the folders that get a line
+	Skip          uint32                 `protobuf:"varint,4,opt,name=skip,proto3" json:"skip,omitempty"`    // lines that the caller has
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageRequest) Reset() {
+	*x = UsageRequest{}
+	mi := &file_admin_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageRequest) ProtoMessage() {}
+
+func (x *UsageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
+func (*UsageRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *UsageRequest) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *UsageRequest) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *UsageRequest) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *UsageRequest) GetSkip() uint32 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
+type UsageReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lines         []*UsageReply_Line     `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`           // ask again
+	Forgotten     bool                   `protobuf:"varint,3,opt,name=forgotten,proto3" json:"forgotten,omitempty"` // begin again, without lines
+	Errno         uint32                 `protobuf:"varint,4,opt,name=errno,proto3" json:"errno,omitempty"`
+	Closed        uint64                 `protobuf:"varint,5,opt,name=closed,proto3" json:"closed,omitempty"`                                    // folders that the user may not list: they count as empty
+	Fixed         uint64                 `protobuf:"varint,6,opt,name=fixed,proto3" json:"fixed,omitempty"`                                      // names that the user may not remove
+	AreaHistory   *uint64                `protobuf:"varint,7,opt,name=area_history,json=areaHistory,proto3,oneof" json:"area_history,omitempty"` // of an area: the bytes of history that count for its limit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageReply) Reset() {
+	*x = UsageReply{}
+	mi := &file_admin_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageReply) ProtoMessage() {}
+
+func (x *UsageReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageReply.ProtoReflect.Descriptor instead.
+func (*UsageReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *UsageReply) GetLines() []*UsageReply_Line {
+	if x != nil {
+		return x.Lines
+	}
+	return nil
+}
+
+func (x *UsageReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *UsageReply) GetForgotten() bool {
+	if x != nil {
+		return x.Forgotten
+	}
+	return false
+}
+
+func (x *UsageReply) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
+}
+
+func (x *UsageReply) GetClosed() uint64 {
+	if x != nil {
+		return x.Closed
+	}
+	return 0
+}
+
+func (x *UsageReply) GetFixed() uint64 {
+	if x != nil {
+		return x.Fixed
+	}
+	return 0
+}
+
+func (x *UsageReply) GetAreaHistory() uint64 {
+	if x != nil && x.AreaHistory != nil {
+		return *x.AreaHistory
+	}
+	return 0
+}
+
 type AddMasterRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Addr          string                 `protobuf:"bytes,1,opt,name=addr,proto3" json:"addr,omitempty"` // an empty master that was started with --join
@@ -2702,7 +3188,7 @@ type AddMasterRequest struct {
 
 func (x *AddMasterRequest) Reset() {
 	*x = AddMasterRequest{}
-	mi := &file_admin_proto_msgTypes[33]
+	mi := &file_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +3200,7 @@ func (x *AddMasterRequest) String() string {
 func (*AddMasterRequest) ProtoMessage() {}
 
 func (x *AddMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[33]
+	mi := &file_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +3213,7 @@ func (x *AddMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMasterRequest.ProtoReflect.Descriptor instead.
 func (*AddMasterRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{33}
+	return file_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AddMasterRequest) GetAddr() string {
@@ -2746,7 +3232,7 @@ type AddMasterReply struct {
 
 func (x *AddMasterReply) Reset() {
 	*x = AddMasterReply{}
-	mi := &file_admin_proto_msgTypes[34]
+	mi := &file_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +3244,7 @@ func (x *AddMasterReply) String() string {
 func (*AddMasterReply) ProtoMessage() {}
 
 func (x *AddMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[34]
+	mi := &file_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +3257,7 @@ func (x *AddMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMasterReply.ProtoReflect.Descriptor instead.
 func (*AddMasterReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{34}
+	return file_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AddMasterReply) GetName() string {
@@ -2791,7 +3277,7 @@ type RemoveMasterRequest struct {
 
 func (x *RemoveMasterRequest) Reset() {
 	*x = RemoveMasterRequest{}
-	mi := &file_admin_proto_msgTypes[35]
+	mi := &file_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2803,7 +3289,7 @@ func (x *RemoveMasterRequest) String() string {
 func (*RemoveMasterRequest) ProtoMessage() {}
 
 func (x *RemoveMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[35]
+	mi := &file_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2816,7 +3302,7 @@ func (x *RemoveMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMasterRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMasterRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{35}
+	return file_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RemoveMasterRequest) GetName() string {
@@ -2841,7 +3327,7 @@ type RemoveMasterReply struct {
 
 func (x *RemoveMasterReply) Reset() {
 	*x = RemoveMasterReply{}
-	mi := &file_admin_proto_msgTypes[36]
+	mi := &file_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +3339,7 @@ func (x *RemoveMasterReply) String() string {
 func (*RemoveMasterReply) ProtoMessage() {}
 
 func (x *RemoveMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[36]
+	mi := &file_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +3352,7 @@ func (x *RemoveMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMasterReply.ProtoReflect.Descriptor instead.
 func (*RemoveMasterReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{36}
+	return file_admin_proto_rawDescGZIP(), []int{41}
 }
 
 type SetServerRequest struct {
@@ -2883,7 +3369,7 @@ type SetServerRequest struct {
 
 func (x *SetServerRequest) Reset() {
 	*x = SetServerRequest{}
-	mi := &file_admin_proto_msgTypes[37]
+	mi := &file_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3381,7 @@ func (x *SetServerRequest) String() string {
 func (*SetServerRequest) ProtoMessage() {}
 
 func (x *SetServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[37]
+	mi := &file_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3394,7 @@ func (x *SetServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServerRequest.ProtoReflect.Descriptor instead.
 func (*SetServerRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{37}
+	return file_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetServerRequest) GetName() string {
@@ -2961,7 +3447,7 @@ type SetServerReply struct {
 
 func (x *SetServerReply) Reset() {
 	*x = SetServerReply{}
-	mi := &file_admin_proto_msgTypes[38]
+	mi := &file_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3459,7 @@ func (x *SetServerReply) String() string {
 func (*SetServerReply) ProtoMessage() {}
 
 func (x *SetServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[38]
+	mi := &file_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3472,7 @@ func (x *SetServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServerReply.ProtoReflect.Descriptor instead.
 func (*SetServerReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{38}
+	return file_admin_proto_rawDescGZIP(), []int{43}
 }
 
 type TransferLeaderRequest struct {
@@ -2998,7 +3484,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_admin_proto_msgTypes[39]
+	mi := &file_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3496,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[39]
+	mi := &file_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3509,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{39}
+	return file_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TransferLeaderRequest) GetName() string {
@@ -3042,7 +3528,7 @@ type TransferLeaderReply struct {
 
 func (x *TransferLeaderReply) Reset() {
 	*x = TransferLeaderReply{}
-	mi := &file_admin_proto_msgTypes[40]
+	mi := &file_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3540,7 @@ func (x *TransferLeaderReply) String() string {
 func (*TransferLeaderReply) ProtoMessage() {}
 
 func (x *TransferLeaderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[40]
+	mi := &file_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3553,7 @@ func (x *TransferLeaderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderReply.ProtoReflect.Descriptor instead.
 func (*TransferLeaderReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{40}
+	return file_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TransferLeaderReply) GetLeader() string {
@@ -3085,7 +3571,7 @@ type ConfigRequest struct {
 
 func (x *ConfigRequest) Reset() {
 	*x = ConfigRequest{}
-	mi := &file_admin_proto_msgTypes[41]
+	mi := &file_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3097,7 +3583,7 @@ func (x *ConfigRequest) String() string {
 func (*ConfigRequest) ProtoMessage() {}
 
 func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[41]
+	mi := &file_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3110,7 +3596,7 @@ func (x *ConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigRequest.ProtoReflect.Descriptor instead.
 func (*ConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{41}
+	return file_admin_proto_rawDescGZIP(), []int{46}
 }
 
 type ConfigReply struct {
@@ -3122,7 +3608,7 @@ type ConfigReply struct {
 
 func (x *ConfigReply) Reset() {
 	*x = ConfigReply{}
-	mi := &file_admin_proto_msgTypes[42]
+	mi := &file_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3134,7 +3620,7 @@ func (x *ConfigReply) String() string {
 func (*ConfigReply) ProtoMessage() {}
 
 func (x *ConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[42]
+	mi := &file_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3147,7 +3633,7 @@ func (x *ConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigReply.ProtoReflect.Descriptor instead.
 func (*ConfigReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{42}
+	return file_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ConfigReply) GetSettings() []*Setting {
@@ -3171,7 +3657,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_admin_proto_msgTypes[43]
+	mi := &file_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3183,7 +3669,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[43]
+	mi := &file_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3682,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{43}
+	return file_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Setting) GetName() string {
@@ -3251,7 +3737,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_admin_proto_msgTypes[44]
+	mi := &file_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +3749,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[44]
+	mi := &file_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +3762,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{44}
+	return file_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetConfigRequest) GetName() string {
@@ -3301,7 +3787,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_admin_proto_msgTypes[45]
+	mi := &file_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3313,7 +3799,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[45]
+	mi := &file_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3326,7 +3812,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{45}
+	return file_admin_proto_rawDescGZIP(), []int{50}
 }
 
 type BackupRequest struct {
@@ -3337,7 +3823,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_admin_proto_msgTypes[46]
+	mi := &file_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3349,7 +3835,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[46]
+	mi := &file_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3362,7 +3848,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{46}
+	return file_admin_proto_rawDescGZIP(), []int{51}
 }
 
 type BackupPart struct {
@@ -3374,7 +3860,7 @@ type BackupPart struct {
 
 func (x *BackupPart) Reset() {
 	*x = BackupPart{}
-	mi := &file_admin_proto_msgTypes[47]
+	mi := &file_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3872,7 @@ func (x *BackupPart) String() string {
 func (*BackupPart) ProtoMessage() {}
 
 func (x *BackupPart) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[47]
+	mi := &file_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3885,7 @@ func (x *BackupPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPart.ProtoReflect.Descriptor instead.
 func (*BackupPart) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{47}
+	return file_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BackupPart) GetData() []byte {
@@ -3424,7 +3910,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_admin_proto_msgTypes[48]
+	mi := &file_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3922,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[48]
+	mi := &file_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3935,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{48}
+	return file_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CheckRequest) GetPath() string {
@@ -3520,7 +4006,7 @@ type CheckReply struct {
 
 func (x *CheckReply) Reset() {
 	*x = CheckReply{}
-	mi := &file_admin_proto_msgTypes[49]
+	mi := &file_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3532,7 +4018,7 @@ func (x *CheckReply) String() string {
 func (*CheckReply) ProtoMessage() {}
 
 func (x *CheckReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[49]
+	mi := &file_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3545,7 +4031,7 @@ func (x *CheckReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReply.ProtoReflect.Descriptor instead.
 func (*CheckReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{49}
+	return file_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckReply) GetChunks() uint64 {
@@ -3642,7 +4128,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_admin_proto_msgTypes[50]
+	mi := &file_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3654,7 +4140,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[50]
+	mi := &file_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3667,7 +4153,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{50}
+	return file_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Finding) GetId() uint32 {
@@ -3746,7 +4232,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_admin_proto_msgTypes[51]
+	mi := &file_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +4244,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[51]
+	mi := &file_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +4257,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{51}
+	return file_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DrillRequest) GetServer() string {
@@ -3818,7 +4304,7 @@ type DrillReply struct {
 
 func (x *DrillReply) Reset() {
 	*x = DrillReply{}
-	mi := &file_admin_proto_msgTypes[52]
+	mi := &file_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +4316,7 @@ func (x *DrillReply) String() string {
 func (*DrillReply) ProtoMessage() {}
 
 func (x *DrillReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[52]
+	mi := &file_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +4329,7 @@ func (x *DrillReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillReply.ProtoReflect.Descriptor instead.
 func (*DrillReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{52}
+	return file_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DrillReply) GetGone() []string {
@@ -3861,7 +4347,7 @@ type JobsRequest struct {
 
 func (x *JobsRequest) Reset() {
 	*x = JobsRequest{}
-	mi := &file_admin_proto_msgTypes[53]
+	mi := &file_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3873,7 +4359,7 @@ func (x *JobsRequest) String() string {
 func (*JobsRequest) ProtoMessage() {}
 
 func (x *JobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[53]
+	mi := &file_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3886,7 +4372,7 @@ func (x *JobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsRequest.ProtoReflect.Descriptor instead.
 func (*JobsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{53}
+	return file_admin_proto_rawDescGZIP(), []int{58}
 }
 
 type JobsReply struct {
@@ -3898,7 +4384,7 @@ type JobsReply struct {
 
 func (x *JobsReply) Reset() {
 	*x = JobsReply{}
-	mi := &file_admin_proto_msgTypes[54]
+	mi := &file_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3910,7 +4396,7 @@ func (x *JobsReply) String() string {
 func (*JobsReply) ProtoMessage() {}
 
 func (x *JobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[54]
+	mi := &file_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3923,7 +4409,7 @@ func (x *JobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsReply.ProtoReflect.Descriptor instead.
 func (*JobsReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{54}
+	return file_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *JobsReply) GetJobs() []*Job {
@@ -3957,7 +4443,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_admin_proto_msgTypes[55]
+	mi := &file_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3969,7 +4455,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[55]
+	mi := &file_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3982,7 +4468,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{55}
+	return file_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Job) GetKind() string {
@@ -4102,7 +4588,7 @@ type StartJobRequest struct {
 
 func (x *StartJobRequest) Reset() {
 	*x = StartJobRequest{}
-	mi := &file_admin_proto_msgTypes[56]
+	mi := &file_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4114,7 +4600,7 @@ func (x *StartJobRequest) String() string {
 func (*StartJobRequest) ProtoMessage() {}
 
 func (x *StartJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[56]
+	mi := &file_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4127,7 +4613,7 @@ func (x *StartJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJobRequest.ProtoReflect.Descriptor instead.
 func (*StartJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{56}
+	return file_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *StartJobRequest) GetKind() string {
@@ -4167,7 +4653,7 @@ type StartJobReply struct {
 
 func (x *StartJobReply) Reset() {
 	*x = StartJobReply{}
-	mi := &file_admin_proto_msgTypes[57]
+	mi := &file_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4179,7 +4665,7 @@ func (x *StartJobReply) String() string {
 func (*StartJobReply) ProtoMessage() {}
 
 func (x *StartJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[57]
+	mi := &file_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4192,7 +4678,7 @@ func (x *StartJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartJobReply.ProtoReflect.Descriptor instead.
 func (*StartJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{57}
+	return file_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *StartJobReply) GetId() string {
@@ -4212,7 +4698,7 @@ type ControlJobRequest struct {
 
 func (x *ControlJobRequest) Reset() {
 	*x = ControlJobRequest{}
-	mi := &file_admin_proto_msgTypes[58]
+	mi := &file_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4710,7 @@ func (x *ControlJobRequest) String() string {
 func (*ControlJobRequest) ProtoMessage() {}
 
 func (x *ControlJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[58]
+	mi := &file_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4723,7 @@ func (x *ControlJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlJobRequest.ProtoReflect.Descriptor instead.
 func (*ControlJobRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{58}
+	return file_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ControlJobRequest) GetId() string {
@@ -4262,7 +4748,7 @@ type ControlJobReply struct {
 
 func (x *ControlJobReply) Reset() {
 	*x = ControlJobReply{}
-	mi := &file_admin_proto_msgTypes[59]
+	mi := &file_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4274,7 +4760,7 @@ func (x *ControlJobReply) String() string {
 func (*ControlJobReply) ProtoMessage() {}
 
 func (x *ControlJobReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[59]
+	mi := &file_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4287,7 +4773,7 @@ func (x *ControlJobReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlJobReply.ProtoReflect.Descriptor instead.
 func (*ControlJobReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{59}
+	return file_admin_proto_rawDescGZIP(), []int{64}
 }
 
 // Target is a path below a folder. It need not exist today.
@@ -4301,7 +4787,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_admin_proto_msgTypes[60]
+	mi := &file_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4313,7 +4799,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[60]
+	mi := &file_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4326,7 +4812,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{60}
+	return file_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Target) GetFolder() uint64 {
@@ -4359,7 +4845,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_admin_proto_msgTypes[61]
+	mi := &file_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4371,7 +4857,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[61]
+	mi := &file_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4384,7 +4870,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{61}
+	return file_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Snapshot) GetNumber() uint64 {
@@ -4456,7 +4942,7 @@ type SnapshotsRequest struct {
 
 func (x *SnapshotsRequest) Reset() {
 	*x = SnapshotsRequest{}
-	mi := &file_admin_proto_msgTypes[62]
+	mi := &file_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4954,7 @@ func (x *SnapshotsRequest) String() string {
 func (*SnapshotsRequest) ProtoMessage() {}
 
 func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[62]
+	mi := &file_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4967,7 @@ func (x *SnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{62}
+	return file_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SnapshotsRequest) GetAfter() uint64 {
@@ -4530,7 +5016,7 @@ type SnapshotsReply struct {
 
 func (x *SnapshotsReply) Reset() {
 	*x = SnapshotsReply{}
-	mi := &file_admin_proto_msgTypes[63]
+	mi := &file_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4542,7 +5028,7 @@ func (x *SnapshotsReply) String() string {
 func (*SnapshotsReply) ProtoMessage() {}
 
 func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[63]
+	mi := &file_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4555,7 +5041,7 @@ func (x *SnapshotsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotsReply.ProtoReflect.Descriptor instead.
 func (*SnapshotsReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{63}
+	return file_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SnapshotsReply) GetSnapshots() []*Snapshot {
@@ -4591,7 +5077,7 @@ type CreateSnapshotRequest struct {
 
 func (x *CreateSnapshotRequest) Reset() {
 	*x = CreateSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[64]
+	mi := &file_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +5089,7 @@ func (x *CreateSnapshotRequest) String() string {
 func (*CreateSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[64]
+	mi := &file_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +5102,7 @@ func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{64}
+	return file_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CreateSnapshotRequest) GetName() string {
@@ -4657,7 +5143,7 @@ type CreateFolderSnapshotRequest struct {
 
 func (x *CreateFolderSnapshotRequest) Reset() {
 	*x = CreateFolderSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4669,7 +5155,7 @@ func (x *CreateFolderSnapshotRequest) String() string {
 func (*CreateFolderSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateFolderSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[65]
+	mi := &file_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4682,7 +5168,7 @@ func (x *CreateFolderSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateFolderSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateFolderSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CreateFolderSnapshotRequest) GetFolder() uint64 {
@@ -4713,7 +5199,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4725,7 +5211,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[66]
+	mi := &file_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4738,7 +5224,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Schedule) GetFolder() uint64 {
@@ -4794,7 +5280,7 @@ type FolderScheduleRequest struct {
 
 func (x *FolderScheduleRequest) Reset() {
 	*x = FolderScheduleRequest{}
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4806,7 +5292,7 @@ func (x *FolderScheduleRequest) String() string {
 func (*FolderScheduleRequest) ProtoMessage() {}
 
 func (x *FolderScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[67]
+	mi := &file_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4819,7 +5305,7 @@ func (x *FolderScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FolderScheduleRequest.ProtoReflect.Descriptor instead.
 func (*FolderScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FolderScheduleRequest) GetFolder() uint64 {
@@ -4852,7 +5338,7 @@ type FolderScheduleReply struct {
 
 func (x *FolderScheduleReply) Reset() {
 	*x = FolderScheduleReply{}
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4864,7 +5350,7 @@ func (x *FolderScheduleReply) String() string {
 func (*FolderScheduleReply) ProtoMessage() {}
 
 func (x *FolderScheduleReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[68]
+	mi := &file_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4877,7 +5363,7 @@ func (x *FolderScheduleReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FolderScheduleReply.ProtoReflect.Descriptor instead.
 func (*FolderScheduleReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FolderScheduleReply) GetSchedule() *Schedule {
@@ -4896,7 +5382,7 @@ type FolderSchedulesRequest struct {
 
 func (x *FolderSchedulesRequest) Reset() {
 	*x = FolderSchedulesRequest{}
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4908,7 +5394,7 @@ func (x *FolderSchedulesRequest) String() string {
 func (*FolderSchedulesRequest) ProtoMessage() {}
 
 func (x *FolderSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[69]
+	mi := &file_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4921,7 +5407,7 @@ func (x *FolderSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FolderSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*FolderSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FolderSchedulesRequest) GetAfter() uint64 {
@@ -4941,7 +5427,7 @@ type FolderSchedulesReply struct {
 
 func (x *FolderSchedulesReply) Reset() {
 	*x = FolderSchedulesReply{}
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4953,7 +5439,7 @@ func (x *FolderSchedulesReply) String() string {
 func (*FolderSchedulesReply) ProtoMessage() {}
 
 func (x *FolderSchedulesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[70]
+	mi := &file_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4966,7 +5452,7 @@ func (x *FolderSchedulesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FolderSchedulesReply.ProtoReflect.Descriptor instead.
 func (*FolderSchedulesReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FolderSchedulesReply) GetSchedules() []*Schedule {
@@ -4992,7 +5478,7 @@ type RemoveSnapshotRequest struct {
 
 func (x *RemoveSnapshotRequest) Reset() {
 	*x = RemoveSnapshotRequest{}
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5004,7 +5490,7 @@ func (x *RemoveSnapshotRequest) String() string {
 func (*RemoveSnapshotRequest) ProtoMessage() {}
 
 func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[71]
+	mi := &file_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5017,7 +5503,7 @@ func (x *RemoveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RemoveSnapshotRequest) GetNumber() uint64 {
@@ -5035,7 +5521,7 @@ type RemoveSnapshotReply struct {
 
 func (x *RemoveSnapshotReply) Reset() {
 	*x = RemoveSnapshotReply{}
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5047,7 +5533,7 @@ func (x *RemoveSnapshotReply) String() string {
 func (*RemoveSnapshotReply) ProtoMessage() {}
 
 func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[72]
+	mi := &file_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5060,7 +5546,7 @@ func (x *RemoveSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshotReply.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_proto_rawDescGZIP(), []int{77}
 }
 
 type DiffRequest struct {
@@ -5075,7 +5561,7 @@ type DiffRequest struct {
 
 func (x *DiffRequest) Reset() {
 	*x = DiffRequest{}
-	mi := &file_admin_proto_msgTypes[73]
+	mi := &file_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5087,7 +5573,7 @@ func (x *DiffRequest) String() string {
 func (*DiffRequest) ProtoMessage() {}
 
 func (x *DiffRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[73]
+	mi := &file_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5100,7 +5586,7 @@ func (x *DiffRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffRequest.ProtoReflect.Descriptor instead.
 func (*DiffRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{73}
+	return file_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DiffRequest) GetTarget() *Target {
@@ -5141,7 +5627,7 @@ type DiffReply struct {
 
 func (x *DiffReply) Reset() {
 	*x = DiffReply{}
-	mi := &file_admin_proto_msgTypes[74]
+	mi := &file_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5153,7 +5639,7 @@ func (x *DiffReply) String() string {
 func (*DiffReply) ProtoMessage() {}
 
 func (x *DiffReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[74]
+	mi := &file_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5166,7 +5652,7 @@ func (x *DiffReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffReply.ProtoReflect.Descriptor instead.
 func (*DiffReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{74}
+	return file_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DiffReply) GetDifferences() []*Difference {
@@ -5194,7 +5680,7 @@ type Difference struct {
 
 func (x *Difference) Reset() {
 	*x = Difference{}
-	mi := &file_admin_proto_msgTypes[75]
+	mi := &file_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5206,7 +5692,7 @@ func (x *Difference) String() string {
 func (*Difference) ProtoMessage() {}
 
 func (x *Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[75]
+	mi := &file_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5219,7 +5705,7 @@ func (x *Difference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Difference.ProtoReflect.Descriptor instead.
 func (*Difference) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{75}
+	return file_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Difference) GetKind() string {
@@ -5253,7 +5739,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_admin_proto_msgTypes[76]
+	mi := &file_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5265,7 +5751,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[76]
+	mi := &file_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5278,7 +5764,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{76}
+	return file_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RestoreRequest) GetTarget() *Target {
@@ -5306,7 +5792,7 @@ type RestoreReply struct {
 
 func (x *RestoreReply) Reset() {
 	*x = RestoreReply{}
-	mi := &file_admin_proto_msgTypes[77]
+	mi := &file_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5318,7 +5804,7 @@ func (x *RestoreReply) String() string {
 func (*RestoreReply) ProtoMessage() {}
 
 func (x *RestoreReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[77]
+	mi := &file_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5331,7 +5817,7 @@ func (x *RestoreReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
 func (*RestoreReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{77}
+	return file_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RestoreReply) GetRestored() uint64 {
@@ -5365,7 +5851,7 @@ type PurgeRequest struct {
 
 func (x *PurgeRequest) Reset() {
 	*x = PurgeRequest{}
-	mi := &file_admin_proto_msgTypes[78]
+	mi := &file_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5377,7 +5863,7 @@ func (x *PurgeRequest) String() string {
 func (*PurgeRequest) ProtoMessage() {}
 
 func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[78]
+	mi := &file_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5390,7 +5876,7 @@ func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
 func (*PurgeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PurgeRequest) GetTarget() *Target {
@@ -5418,7 +5904,7 @@ type PurgeReply struct {
 
 func (x *PurgeReply) Reset() {
 	*x = PurgeReply{}
-	mi := &file_admin_proto_msgTypes[79]
+	mi := &file_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5430,7 +5916,7 @@ func (x *PurgeReply) String() string {
 func (*PurgeReply) ProtoMessage() {}
 
 func (x *PurgeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[79]
+	mi := &file_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5443,7 +5929,7 @@ func (x *PurgeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeReply.ProtoReflect.Descriptor instead.
 func (*PurgeReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PurgeReply) GetSnapshots() uint64 {
@@ -5477,7 +5963,7 @@ type FreeSpaceRequest struct {
 
 func (x *FreeSpaceRequest) Reset() {
 	*x = FreeSpaceRequest{}
-	mi := &file_admin_proto_msgTypes[80]
+	mi := &file_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5489,7 +5975,7 @@ func (x *FreeSpaceRequest) String() string {
 func (*FreeSpaceRequest) ProtoMessage() {}
 
 func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[80]
+	mi := &file_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5502,7 +5988,7 @@ func (x *FreeSpaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceRequest.ProtoReflect.Descriptor instead.
 func (*FreeSpaceRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FreeSpaceRequest) GetKeepNanos() int64 {
@@ -5530,7 +6016,7 @@ type FreeSpaceReply struct {
 
 func (x *FreeSpaceReply) Reset() {
 	*x = FreeSpaceReply{}
-	mi := &file_admin_proto_msgTypes[81]
+	mi := &file_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5542,7 +6028,7 @@ func (x *FreeSpaceReply) String() string {
 func (*FreeSpaceReply) ProtoMessage() {}
 
 func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[81]
+	mi := &file_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5555,7 +6041,7 @@ func (x *FreeSpaceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeSpaceReply.ProtoReflect.Descriptor instead.
 func (*FreeSpaceReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FreeSpaceReply) GetSnapshots() uint64 {
@@ -5589,7 +6075,7 @@ type TrashRule struct {
 
 func (x *TrashRule) Reset() {
 	*x = TrashRule{}
-	mi := &file_admin_proto_msgTypes[82]
+	mi := &file_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +6087,7 @@ func (x *TrashRule) String() string {
 func (*TrashRule) ProtoMessage() {}
 
 func (x *TrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[82]
+	mi := &file_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +6100,7 @@ func (x *TrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRule.ProtoReflect.Descriptor instead.
 func (*TrashRule) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TrashRule) GetKeepSeconds() int64 {
@@ -5641,7 +6127,7 @@ type SetTrashRequest struct {
 
 func (x *SetTrashRequest) Reset() {
 	*x = SetTrashRequest{}
-	mi := &file_admin_proto_msgTypes[83]
+	mi := &file_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5653,7 +6139,7 @@ func (x *SetTrashRequest) String() string {
 func (*SetTrashRequest) ProtoMessage() {}
 
 func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[83]
+	mi := &file_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5666,7 +6152,7 @@ func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashRequest.ProtoReflect.Descriptor instead.
 func (*SetTrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{83}
+	return file_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SetTrashRequest) GetIno() uint64 {
@@ -5691,7 +6177,7 @@ type SetTrashReply struct {
 
 func (x *SetTrashReply) Reset() {
 	*x = SetTrashReply{}
-	mi := &file_admin_proto_msgTypes[84]
+	mi := &file_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +6189,7 @@ func (x *SetTrashReply) String() string {
 func (*SetTrashReply) ProtoMessage() {}
 
 func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[84]
+	mi := &file_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +6202,7 @@ func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashReply.ProtoReflect.Descriptor instead.
 func (*SetTrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{84}
+	return file_admin_proto_rawDescGZIP(), []int{89}
 }
 
 type TrashRequest struct {
@@ -5728,7 +6214,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_admin_proto_msgTypes[85]
+	mi := &file_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5740,7 +6226,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[85]
+	mi := &file_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5753,7 +6239,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{85}
+	return file_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *TrashRequest) GetCookie() uint64 {
@@ -5774,7 +6260,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_admin_proto_msgTypes[86]
+	mi := &file_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5786,7 +6272,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[86]
+	mi := &file_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5799,7 +6285,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *TrashReply) GetRule() *TrashRule {
@@ -5841,7 +6327,7 @@ type Trashed struct {
 
 func (x *Trashed) Reset() {
 	*x = Trashed{}
-	mi := &file_admin_proto_msgTypes[87]
+	mi := &file_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5853,7 +6339,7 @@ func (x *Trashed) String() string {
 func (*Trashed) ProtoMessage() {}
 
 func (x *Trashed) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[87]
+	mi := &file_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5866,7 +6352,7 @@ func (x *Trashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trashed.ProtoReflect.Descriptor instead.
 func (*Trashed) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Trashed) GetName() []byte {
@@ -5952,7 +6438,7 @@ type UntrashRequest struct {
 
 func (x *UntrashRequest) Reset() {
 	*x = UntrashRequest{}
-	mi := &file_admin_proto_msgTypes[88]
+	mi := &file_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6450,7 @@ func (x *UntrashRequest) String() string {
 func (*UntrashRequest) ProtoMessage() {}
 
 func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[88]
+	mi := &file_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6463,7 @@ func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashRequest.ProtoReflect.Descriptor instead.
 func (*UntrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *UntrashRequest) GetCookie() uint64 {
@@ -6013,7 +6499,7 @@ type UntrashReply struct {
 
 func (x *UntrashReply) Reset() {
 	*x = UntrashReply{}
-	mi := &file_admin_proto_msgTypes[89]
+	mi := &file_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6025,7 +6511,7 @@ func (x *UntrashReply) String() string {
 func (*UntrashReply) ProtoMessage() {}
 
 func (x *UntrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[89]
+	mi := &file_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6038,7 +6524,7 @@ func (x *UntrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashReply.ProtoReflect.Descriptor instead.
 func (*UntrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *UntrashReply) GetRestored() uint64 {
@@ -6085,7 +6571,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_admin_proto_msgTypes[90]
+	mi := &file_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6097,7 +6583,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[90]
+	mi := &file_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6110,7 +6596,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Quota) GetKind() Quota_Kind {
@@ -6181,7 +6667,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_admin_proto_msgTypes[91]
+	mi := &file_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6679,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[91]
+	mi := &file_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6692,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SetQuotaRequest) GetKind() Quota_Kind {
@@ -6247,7 +6733,7 @@ type SetQuotaReply struct {
 
 func (x *SetQuotaReply) Reset() {
 	*x = SetQuotaReply{}
-	mi := &file_admin_proto_msgTypes[92]
+	mi := &file_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6259,7 +6745,7 @@ func (x *SetQuotaReply) String() string {
 func (*SetQuotaReply) ProtoMessage() {}
 
 func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[92]
+	mi := &file_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6272,7 +6758,7 @@ func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaReply.ProtoReflect.Descriptor instead.
 func (*SetQuotaReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SetQuotaReply) GetReady() bool {
@@ -6298,7 +6784,7 @@ type QuotasRequest struct {
 
 func (x *QuotasRequest) Reset() {
 	*x = QuotasRequest{}
-	mi := &file_admin_proto_msgTypes[93]
+	mi := &file_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6310,7 +6796,7 @@ func (x *QuotasRequest) String() string {
 func (*QuotasRequest) ProtoMessage() {}
 
 func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[93]
+	mi := &file_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6323,7 +6809,7 @@ func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasRequest.ProtoReflect.Descriptor instead.
 func (*QuotasRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *QuotasRequest) GetCommitted() bool {
@@ -6342,7 +6828,7 @@ type QuotasReply struct {
 
 func (x *QuotasReply) Reset() {
 	*x = QuotasReply{}
-	mi := &file_admin_proto_msgTypes[94]
+	mi := &file_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6354,7 +6840,7 @@ func (x *QuotasReply) String() string {
 func (*QuotasReply) ProtoMessage() {}
 
 func (x *QuotasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[94]
+	mi := &file_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6367,7 +6853,7 @@ func (x *QuotasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasReply.ProtoReflect.Descriptor instead.
 func (*QuotasReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *QuotasReply) GetQuotas() []*Quota {
@@ -6389,7 +6875,7 @@ type WatchReply_Row struct {
 
 func (x *WatchReply_Row) Reset() {
 	*x = WatchReply_Row{}
-	mi := &file_admin_proto_msgTypes[95]
+	mi := &file_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6401,7 +6887,7 @@ func (x *WatchReply_Row) String() string {
 func (*WatchReply_Row) ProtoMessage() {}
 
 func (x *WatchReply_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[95]
+	mi := &file_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6465,7 +6951,7 @@ type WatchReply_Operation struct {
 
 func (x *WatchReply_Operation) Reset() {
 	*x = WatchReply_Operation{}
-	mi := &file_admin_proto_msgTypes[96]
+	mi := &file_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6477,7 +6963,7 @@ func (x *WatchReply_Operation) String() string {
 func (*WatchReply_Operation) ProtoMessage() {}
 
 func (x *WatchReply_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[96]
+	mi := &file_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6573,6 +7059,82 @@ func (x *WatchReply_Operation) GetKernelNanos() int64 {
 func (x *WatchReply_Operation) GetDiskNanos() int64 {
 	if x != nil {
 		return x.DiskNanos
+	}
+	return 0
+}
+
+type UsageReply_Line struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Parent        uint32                 `protobuf:"varint,1,opt,name=parent,proto3" json:"parent,omitempty"` // an earlier line. The first line is the tree itself
+	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`     // with all that is below
+	Files         uint64                 `protobuf:"varint,4,opt,name=files,proto3" json:"files,omitempty"`     // inodes, also folders
+	History       uint64                 `protobuf:"varint,5,opt,name=history,proto3" json:"history,omitempty"` // bytes in snapshots and in the trash
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsageReply_Line) Reset() {
+	*x = UsageReply_Line{}
+	mi := &file_admin_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsageReply_Line) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsageReply_Line) ProtoMessage() {}
+
+func (x *UsageReply_Line) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsageReply_Line.ProtoReflect.Descriptor instead.
+func (*UsageReply_Line) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{37, 0}
+}
+
+func (x *UsageReply_Line) GetParent() uint32 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
+func (x *UsageReply_Line) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *UsageReply_Line) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *UsageReply_Line) GetFiles() uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *UsageReply_Line) GetHistory() uint64 {
+	if x != nil {
+		return x.History
 	}
 	return 0
 }
@@ -6824,14 +7386,62 @@ const file_admin_proto_rawDesc = "" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x12\x14\n" +
-	"\x05state\x18\x04 \x01(\tR\x05state\"\xac\x02\n" +
+	"\x05state\x18\x04 \x01(\tR\x05state\"\x9a\x04\n" +
 	"\bQuestion\x122\n" +
 	"\x05where\x18\x01 \x01(\v2\x1a.dfs.admin.v1.WhereRequestH\x00R\x05where\x12>\n" +
 	"\tsnapshots\x18\x02 \x01(\v2\x1e.dfs.admin.v1.SnapshotsRequestH\x00R\tsnapshots\x122\n" +
 	"\x05trash\x18\x03 \x01(\v2\x1a.dfs.admin.v1.TrashRequestH\x00R\x05trash\x128\n" +
 	"\auntrash\x18\x04 \x01(\v2\x1c.dfs.admin.v1.UntrashRequestH\x00R\auntrash\x125\n" +
-	"\x06quotas\x18\x05 \x01(\v2\x1b.dfs.admin.v1.QuotasRequestH\x00R\x06quotasB\a\n" +
-	"\x05about\"&\n" +
+	"\x06quotas\x18\x05 \x01(\v2\x1b.dfs.admin.v1.QuotasRequestH\x00R\x06quotas\x129\n" +
+	"\btree_job\x18\n" +
+	" \x01(\v2\x1c.dfs.admin.v1.TreeJobRequestH\x00R\atreeJob\x122\n" +
+	"\x05usage\x18\v \x01(\v2\x1a.dfs.admin.v1.UsageRequestH\x00R\x05usage\x129\n" +
+	"\bown_jobs\x18\f \x01(\v2\x1c.dfs.admin.v1.OwnJobsRequestH\x00R\aownJobs\x12B\n" +
+	"\vcontrol_job\x18\r \x01(\v2\x1f.dfs.admin.v1.ControlJobRequestH\x00R\n" +
+	"controlJobB\a\n" +
+	"\x05about\"\x89\x02\n" +
+	"\x0eTreeJobRequest\x125\n" +
+	"\x04kind\x18\x01 \x01(\x0e2!.dfs.admin.v1.TreeJobRequest.KindR\x04kind\x12\x14\n" +
+	"\x05nonce\x18\x02 \x01(\x06R\x05nonce\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\fR\x06source\x12\x16\n" +
+	"\x06folder\x18\x04 \x01(\fR\x06folder\x12\x12\n" +
+	"\x04name\x18\x05 \x01(\fR\x04name\x12\x10\n" +
+	"\x03ino\x18\x06 \x01(\x04R\x03ino\x12\x12\n" +
+	"\x04path\x18\a \x01(\fR\x04path\x12\x17\n" +
+	"\adry_run\x18\b \x01(\bR\x06dryRun\"'\n" +
+	"\x04Kind\x12\b\n" +
+	"\x04NONE\x10\x00\x12\t\n" +
+	"\x05CLONE\x10\x01\x12\n" +
+	"\n" +
+	"\x06REMOVE\x10\x02\"u\n" +
+	"\fTreeJobReply\x12#\n" +
+	"\x03job\x18\x01 \x01(\v2\x11.dfs.admin.v1.JobR\x03job\x12\x14\n" +
+	"\x05errno\x18\x02 \x01(\rR\x05errno\x12\x18\n" +
+	"\arefusal\x18\x03 \x01(\tR\arefusal\x12\x10\n" +
+	"\x03ino\x18\x04 \x01(\x04R\x03ino\" \n" +
+	"\x0eOwnJobsRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"b\n" +
+	"\fUsageRequest\x12\x14\n" +
+	"\x05nonce\x18\x01 \x01(\x06R\x05nonce\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\x12\x14\n" +
+	"\x05depth\x18\x03 \x01(\rR\x05depth\x12\x12\n" +
+	"\x04skip\x18\x04 \x01(\rR\x04skip\"\xea\x02\n" +
+	"\n" +
+	"UsageReply\x123\n" +
+	"\x05lines\x18\x01 \x03(\v2\x1d.dfs.admin.v1.UsageReply.LineR\x05lines\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1c\n" +
+	"\tforgotten\x18\x03 \x01(\bR\tforgotten\x12\x14\n" +
+	"\x05errno\x18\x04 \x01(\rR\x05errno\x12\x16\n" +
+	"\x06closed\x18\x05 \x01(\x04R\x06closed\x12\x14\n" +
+	"\x05fixed\x18\x06 \x01(\x04R\x05fixed\x12&\n" +
+	"\farea_history\x18\a \x01(\x04H\x00R\vareaHistory\x88\x01\x01\x1ax\n" +
+	"\x04Line\x12\x16\n" +
+	"\x06parent\x18\x01 \x01(\rR\x06parent\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\fR\x04name\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x14\n" +
+	"\x05files\x18\x04 \x01(\x04R\x05files\x12\x18\n" +
+	"\ahistory\x18\x05 \x01(\x04R\ahistoryB\x0f\n" +
+	"\r_area_history\"&\n" +
 	"\x10AddMasterRequest\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\"$\n" +
 	"\x0eAddMasterReply\x12\x12\n" +
@@ -7119,7 +7729,7 @@ const file_admin_proto_rawDesc = "" +
 	"\rQuotasRequest\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\":\n" +
 	"\vQuotasReply\x12+\n" +
-	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\xa8\x13\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\xb1\x14\n" +
 	"\x05Admin\x12@\n" +
 	"\x06Status\x12\x1b.dfs.admin.v1.StatusRequest\x1a\x19.dfs.admin.v1.StatusReply\x12=\n" +
 	"\x05Where\x12\x1a.dfs.admin.v1.WhereRequest\x1a\x18.dfs.admin.v1.WhereReply\x12=\n" +
@@ -7134,7 +7744,9 @@ const file_admin_proto_rawDesc = "" +
 	"\x04Jobs\x12\x19.dfs.admin.v1.JobsRequest\x1a\x17.dfs.admin.v1.JobsReply\x12F\n" +
 	"\bStartJob\x12\x1d.dfs.admin.v1.StartJobRequest\x1a\x1b.dfs.admin.v1.StartJobReply\x12L\n" +
 	"\n" +
-	"ControlJob\x12\x1f.dfs.admin.v1.ControlJobRequest\x1a\x1d.dfs.admin.v1.ControlJobReply\x12=\n" +
+	"ControlJob\x12\x1f.dfs.admin.v1.ControlJobRequest\x1a\x1d.dfs.admin.v1.ControlJobReply\x12H\n" +
+	"\fStartTreeJob\x12\x1c.dfs.admin.v1.TreeJobRequest\x1a\x1a.dfs.admin.v1.TreeJobReply\x12=\n" +
+	"\x05Usage\x12\x1a.dfs.admin.v1.UsageRequest\x1a\x18.dfs.admin.v1.UsageReply\x12=\n" +
 	"\x05Drill\x12\x1a.dfs.admin.v1.DrillRequest\x1a\x18.dfs.admin.v1.DrillReply\x12?\n" +
 	"\x05Check\x12\x1a.dfs.admin.v1.CheckRequest\x1a\x18.dfs.admin.v1.CheckReply0\x01\x12I\n" +
 	"\tSnapshots\x12\x1e.dfs.admin.v1.SnapshotsRequest\x1a\x1c.dfs.admin.v1.SnapshotsReply\x12M\n" +
@@ -7169,232 +7781,250 @@ func file_admin_proto_rawDescGZIP() []byte {
 	return file_admin_proto_rawDescData
 }
 
-var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_admin_proto_goTypes = []any{
-	(SetServerRequest_Change)(0),        // 0: dfs.admin.v1.SetServerRequest.Change
-	(ControlJobRequest_Change)(0),       // 1: dfs.admin.v1.ControlJobRequest.Change
-	(Quota_Kind)(0),                     // 2: dfs.admin.v1.Quota.Kind
-	(*EvictRequest)(nil),                // 3: dfs.admin.v1.EvictRequest
-	(*EvictReply)(nil),                  // 4: dfs.admin.v1.EvictReply
-	(*MuteRequest)(nil),                 // 5: dfs.admin.v1.MuteRequest
-	(*MuteReply)(nil),                   // 6: dfs.admin.v1.MuteReply
-	(*Mute)(nil),                        // 7: dfs.admin.v1.Mute
-	(*Space)(nil),                       // 8: dfs.admin.v1.Space
-	(*DisksRequest)(nil),                // 9: dfs.admin.v1.DisksRequest
-	(*DisksReply)(nil),                  // 10: dfs.admin.v1.DisksReply
-	(*Disk)(nil),                        // 11: dfs.admin.v1.Disk
-	(*Work)(nil),                        // 12: dfs.admin.v1.Work
-	(*WatchRequest)(nil),                // 13: dfs.admin.v1.WatchRequest
-	(*WatchReply)(nil),                  // 14: dfs.admin.v1.WatchReply
-	(*PageLinkRequest)(nil),             // 15: dfs.admin.v1.PageLinkRequest
-	(*PageLinkReply)(nil),               // 16: dfs.admin.v1.PageLinkReply
-	(*RestartTurnRequest)(nil),          // 17: dfs.admin.v1.RestartTurnRequest
-	(*RestartTurnReply)(nil),            // 18: dfs.admin.v1.RestartTurnReply
-	(*LocksRequest)(nil),                // 19: dfs.admin.v1.LocksRequest
-	(*LocksReply)(nil),                  // 20: dfs.admin.v1.LocksReply
-	(*Lock)(nil),                        // 21: dfs.admin.v1.Lock
-	(*StatusRequest)(nil),               // 22: dfs.admin.v1.StatusRequest
-	(*StatusReply)(nil),                 // 23: dfs.admin.v1.StatusReply
-	(*Backlog)(nil),                     // 24: dfs.admin.v1.Backlog
-	(*Repair)(nil),                      // 25: dfs.admin.v1.Repair
-	(*HealthReason)(nil),                // 26: dfs.admin.v1.HealthReason
-	(*Master)(nil),                      // 27: dfs.admin.v1.Master
-	(*Server)(nil),                      // 28: dfs.admin.v1.Server
-	(*Group)(nil),                       // 29: dfs.admin.v1.Group
-	(*Session)(nil),                     // 30: dfs.admin.v1.Session
-	(*WhereRequest)(nil),                // 31: dfs.admin.v1.WhereRequest
-	(*WhereReply)(nil),                  // 32: dfs.admin.v1.WhereReply
-	(*WhereExtent)(nil),                 // 33: dfs.admin.v1.WhereExtent
-	(*WhereFragment)(nil),               // 34: dfs.admin.v1.WhereFragment
-	(*Question)(nil),                    // 35: dfs.admin.v1.Question
-	(*AddMasterRequest)(nil),            // 36: dfs.admin.v1.AddMasterRequest
-	(*AddMasterReply)(nil),              // 37: dfs.admin.v1.AddMasterReply
-	(*RemoveMasterRequest)(nil),         // 38: dfs.admin.v1.RemoveMasterRequest
-	(*RemoveMasterReply)(nil),           // 39: dfs.admin.v1.RemoveMasterReply
-	(*SetServerRequest)(nil),            // 40: dfs.admin.v1.SetServerRequest
-	(*SetServerReply)(nil),              // 41: dfs.admin.v1.SetServerReply
-	(*TransferLeaderRequest)(nil),       // 42: dfs.admin.v1.TransferLeaderRequest
-	(*TransferLeaderReply)(nil),         // 43: dfs.admin.v1.TransferLeaderReply
-	(*ConfigRequest)(nil),               // 44: dfs.admin.v1.ConfigRequest
-	(*ConfigReply)(nil),                 // 45: dfs.admin.v1.ConfigReply
-	(*Setting)(nil),                     // 46: dfs.admin.v1.Setting
-	(*SetConfigRequest)(nil),            // 47: dfs.admin.v1.SetConfigRequest
-	(*SetConfigReply)(nil),              // 48: dfs.admin.v1.SetConfigReply
-	(*BackupRequest)(nil),               // 49: dfs.admin.v1.BackupRequest
-	(*BackupPart)(nil),                  // 50: dfs.admin.v1.BackupPart
-	(*CheckRequest)(nil),                // 51: dfs.admin.v1.CheckRequest
-	(*CheckReply)(nil),                  // 52: dfs.admin.v1.CheckReply
-	(*Finding)(nil),                     // 53: dfs.admin.v1.Finding
-	(*DrillRequest)(nil),                // 54: dfs.admin.v1.DrillRequest
-	(*DrillReply)(nil),                  // 55: dfs.admin.v1.DrillReply
-	(*JobsRequest)(nil),                 // 56: dfs.admin.v1.JobsRequest
-	(*JobsReply)(nil),                   // 57: dfs.admin.v1.JobsReply
-	(*Job)(nil),                         // 58: dfs.admin.v1.Job
-	(*StartJobRequest)(nil),             // 59: dfs.admin.v1.StartJobRequest
-	(*StartJobReply)(nil),               // 60: dfs.admin.v1.StartJobReply
-	(*ControlJobRequest)(nil),           // 61: dfs.admin.v1.ControlJobRequest
-	(*ControlJobReply)(nil),             // 62: dfs.admin.v1.ControlJobReply
-	(*Target)(nil),                      // 63: dfs.admin.v1.Target
-	(*Snapshot)(nil),                    // 64: dfs.admin.v1.Snapshot
-	(*SnapshotsRequest)(nil),            // 65: dfs.admin.v1.SnapshotsRequest
-	(*SnapshotsReply)(nil),              // 66: dfs.admin.v1.SnapshotsReply
-	(*CreateSnapshotRequest)(nil),       // 67: dfs.admin.v1.CreateSnapshotRequest
-	(*CreateFolderSnapshotRequest)(nil), // 68: dfs.admin.v1.CreateFolderSnapshotRequest
-	(*Schedule)(nil),                    // 69: dfs.admin.v1.Schedule
-	(*FolderScheduleRequest)(nil),       // 70: dfs.admin.v1.FolderScheduleRequest
-	(*FolderScheduleReply)(nil),         // 71: dfs.admin.v1.FolderScheduleReply
-	(*FolderSchedulesRequest)(nil),      // 72: dfs.admin.v1.FolderSchedulesRequest
-	(*FolderSchedulesReply)(nil),        // 73: dfs.admin.v1.FolderSchedulesReply
-	(*RemoveSnapshotRequest)(nil),       // 74: dfs.admin.v1.RemoveSnapshotRequest
-	(*RemoveSnapshotReply)(nil),         // 75: dfs.admin.v1.RemoveSnapshotReply
-	(*DiffRequest)(nil),                 // 76: dfs.admin.v1.DiffRequest
-	(*DiffReply)(nil),                   // 77: dfs.admin.v1.DiffReply
-	(*Difference)(nil),                  // 78: dfs.admin.v1.Difference
-	(*RestoreRequest)(nil),              // 79: dfs.admin.v1.RestoreRequest
-	(*RestoreReply)(nil),                // 80: dfs.admin.v1.RestoreReply
-	(*PurgeRequest)(nil),                // 81: dfs.admin.v1.PurgeRequest
-	(*PurgeReply)(nil),                  // 82: dfs.admin.v1.PurgeReply
-	(*FreeSpaceRequest)(nil),            // 83: dfs.admin.v1.FreeSpaceRequest
-	(*FreeSpaceReply)(nil),              // 84: dfs.admin.v1.FreeSpaceReply
-	(*TrashRule)(nil),                   // 85: dfs.admin.v1.TrashRule
-	(*SetTrashRequest)(nil),             // 86: dfs.admin.v1.SetTrashRequest
-	(*SetTrashReply)(nil),               // 87: dfs.admin.v1.SetTrashReply
-	(*TrashRequest)(nil),                // 88: dfs.admin.v1.TrashRequest
-	(*TrashReply)(nil),                  // 89: dfs.admin.v1.TrashReply
-	(*Trashed)(nil),                     // 90: dfs.admin.v1.Trashed
-	(*UntrashRequest)(nil),              // 91: dfs.admin.v1.UntrashRequest
-	(*UntrashReply)(nil),                // 92: dfs.admin.v1.UntrashReply
-	(*Quota)(nil),                       // 93: dfs.admin.v1.Quota
-	(*SetQuotaRequest)(nil),             // 94: dfs.admin.v1.SetQuotaRequest
-	(*SetQuotaReply)(nil),               // 95: dfs.admin.v1.SetQuotaReply
-	(*QuotasRequest)(nil),               // 96: dfs.admin.v1.QuotasRequest
-	(*QuotasReply)(nil),                 // 97: dfs.admin.v1.QuotasReply
-	(*WatchReply_Row)(nil),              // 98: dfs.admin.v1.WatchReply.Row
-	(*WatchReply_Operation)(nil),        // 99: dfs.admin.v1.WatchReply.Operation
+	(TreeJobRequest_Kind)(0),            // 0: dfs.admin.v1.TreeJobRequest.Kind
+	(SetServerRequest_Change)(0),        // 1: dfs.admin.v1.SetServerRequest.Change
+	(ControlJobRequest_Change)(0),       // 2: dfs.admin.v1.ControlJobRequest.Change
+	(Quota_Kind)(0),                     // 3: dfs.admin.v1.Quota.Kind
+	(*EvictRequest)(nil),                // 4: dfs.admin.v1.EvictRequest
+	(*EvictReply)(nil),                  // 5: dfs.admin.v1.EvictReply
+	(*MuteRequest)(nil),                 // 6: dfs.admin.v1.MuteRequest
+	(*MuteReply)(nil),                   // 7: dfs.admin.v1.MuteReply
+	(*Mute)(nil),                        // 8: dfs.admin.v1.Mute
+	(*Space)(nil),                       // 9: dfs.admin.v1.Space
+	(*DisksRequest)(nil),                // 10: dfs.admin.v1.DisksRequest
+	(*DisksReply)(nil),                  // 11: dfs.admin.v1.DisksReply
+	(*Disk)(nil),                        // 12: dfs.admin.v1.Disk
+	(*Work)(nil),                        // 13: dfs.admin.v1.Work
+	(*WatchRequest)(nil),                // 14: dfs.admin.v1.WatchRequest
+	(*WatchReply)(nil),                  // 15: dfs.admin.v1.WatchReply
+	(*PageLinkRequest)(nil),             // 16: dfs.admin.v1.PageLinkRequest
+	(*PageLinkReply)(nil),               // 17: dfs.admin.v1.PageLinkReply
+	(*RestartTurnRequest)(nil),          // 18: dfs.admin.v1.RestartTurnRequest
+	(*RestartTurnReply)(nil),            // 19: dfs.admin.v1.RestartTurnReply
+	(*LocksRequest)(nil),                // 20: dfs.admin.v1.LocksRequest
+	(*LocksReply)(nil),                  // 21: dfs.admin.v1.LocksReply
+	(*Lock)(nil),                        // 22: dfs.admin.v1.Lock
+	(*StatusRequest)(nil),               // 23: dfs.admin.v1.StatusRequest
+	(*StatusReply)(nil),                 // 24: dfs.admin.v1.StatusReply
+	(*Backlog)(nil),                     // 25: dfs.admin.v1.Backlog
+	(*Repair)(nil),                      // 26: dfs.admin.v1.Repair
+	(*HealthReason)(nil),                // 27: dfs.admin.v1.HealthReason
+	(*Master)(nil),                      // 28: dfs.admin.v1.Master
+	(*Server)(nil),                      // 29: dfs.admin.v1.Server
+	(*Group)(nil),                       // 30: dfs.admin.v1.Group
+	(*Session)(nil),                     // 31: dfs.admin.v1.Session
+	(*WhereRequest)(nil),                // 32: dfs.admin.v1.WhereRequest
+	(*WhereReply)(nil),                  // 33: dfs.admin.v1.WhereReply
+	(*WhereExtent)(nil),                 // 34: dfs.admin.v1.WhereExtent
+	(*WhereFragment)(nil),               // 35: dfs.admin.v1.WhereFragment
+	(*Question)(nil),                    // 36: dfs.admin.v1.Question
+	(*TreeJobRequest)(nil),              // 37: dfs.admin.v1.TreeJobRequest
+	(*TreeJobReply)(nil),                // 38: dfs.admin.v1.TreeJobReply
+	(*OwnJobsRequest)(nil),              // 39: dfs.admin.v1.OwnJobsRequest
+	(*UsageRequest)(nil),                // 40: dfs.admin.v1.UsageRequest
+	(*UsageReply)(nil),                  // 41: dfs.admin.v1.UsageReply
+	(*AddMasterRequest)(nil),            // 42: dfs.admin.v1.AddMasterRequest
+	(*AddMasterReply)(nil),              // 43: dfs.admin.v1.AddMasterReply
+	(*RemoveMasterRequest)(nil),         // 44: dfs.admin.v1.RemoveMasterRequest
+	(*RemoveMasterReply)(nil),           // 45: dfs.admin.v1.RemoveMasterReply
+	(*SetServerRequest)(nil),            // 46: dfs.admin.v1.SetServerRequest
+	(*SetServerReply)(nil),              // 47: dfs.admin.v1.SetServerReply
+	(*TransferLeaderRequest)(nil),       // 48: dfs.admin.v1.TransferLeaderRequest
+	(*TransferLeaderReply)(nil),         // 49: dfs.admin.v1.TransferLeaderReply
+	(*ConfigRequest)(nil),               // 50: dfs.admin.v1.ConfigRequest
+	(*ConfigReply)(nil),                 // 51: dfs.admin.v1.ConfigReply
+	(*Setting)(nil),                     // 52: dfs.admin.v1.Setting
+	(*SetConfigRequest)(nil),            // 53: dfs.admin.v1.SetConfigRequest
+	(*SetConfigReply)(nil),              // 54: dfs.admin.v1.SetConfigReply
+	(*BackupRequest)(nil),               // 55: dfs.admin.v1.BackupRequest
+	(*BackupPart)(nil),                  // 56: dfs.admin.v1.BackupPart
+	(*CheckRequest)(nil),                // 57: dfs.admin.v1.CheckRequest
+	(*CheckReply)(nil),                  // 58: dfs.admin.v1.CheckReply
+	(*Finding)(nil),                     // 59: dfs.admin.v1.Finding
+	(*DrillRequest)(nil),                // 60: dfs.admin.v1.DrillRequest
+	(*DrillReply)(nil),                  // 61: dfs.admin.v1.DrillReply
+	(*JobsRequest)(nil),                 // 62: dfs.admin.v1.JobsRequest
+	(*JobsReply)(nil),                   // 63: dfs.admin.v1.JobsReply
+	(*Job)(nil),                         // 64: dfs.admin.v1.Job
+	(*StartJobRequest)(nil),             // 65: dfs.admin.v1.StartJobRequest
+	(*StartJobReply)(nil),               // 66: dfs.admin.v1.StartJobReply
+	(*ControlJobRequest)(nil),           // 67: dfs.admin.v1.ControlJobRequest
+	(*ControlJobReply)(nil),             // 68: dfs.admin.v1.ControlJobReply
+	(*Target)(nil),                      // 69: dfs.admin.v1.Target
+	(*Snapshot)(nil),                    // 70: dfs.admin.v1.Snapshot
+	(*SnapshotsRequest)(nil),            // 71: dfs.admin.v1.SnapshotsRequest
+	(*SnapshotsReply)(nil),              // 72: dfs.admin.v1.SnapshotsReply
+	(*CreateSnapshotRequest)(nil),       // 73: dfs.admin.v1.CreateSnapshotRequest
+	(*CreateFolderSnapshotRequest)(nil), // 74: dfs.admin.v1.CreateFolderSnapshotRequest
+	(*Schedule)(nil),                    // 75: dfs.admin.v1.Schedule
+	(*FolderScheduleRequest)(nil),       // 76: dfs.admin.v1.FolderScheduleRequest
+	(*FolderScheduleReply)(nil),         // 77: dfs.admin.v1.FolderScheduleReply
+	(*FolderSchedulesRequest)(nil),      // 78: dfs.admin.v1.FolderSchedulesRequest
+	(*FolderSchedulesReply)(nil),        // 79: dfs.admin.v1.FolderSchedulesReply
+	(*RemoveSnapshotRequest)(nil),       // 80: dfs.admin.v1.RemoveSnapshotRequest
+	(*RemoveSnapshotReply)(nil),         // 81: dfs.admin.v1.RemoveSnapshotReply
+	(*DiffRequest)(nil),                 // 82: dfs.admin.v1.DiffRequest
+	(*DiffReply)(nil),                   // 83: dfs.admin.v1.DiffReply
+	(*Difference)(nil),                  // 84: dfs.admin.v1.Difference
+	(*RestoreRequest)(nil),              // 85: dfs.admin.v1.RestoreRequest
+	(*RestoreReply)(nil),                // 86: dfs.admin.v1.RestoreReply
+	(*PurgeRequest)(nil),                // 87: dfs.admin.v1.PurgeRequest
+	(*PurgeReply)(nil),                  // 88: dfs.admin.v1.PurgeReply
+	(*FreeSpaceRequest)(nil),            // 89: dfs.admin.v1.FreeSpaceRequest
+	(*FreeSpaceReply)(nil),              // 90: dfs.admin.v1.FreeSpaceReply
+	(*TrashRule)(nil),                   // 91: dfs.admin.v1.TrashRule
+	(*SetTrashRequest)(nil),             // 92: dfs.admin.v1.SetTrashRequest
+	(*SetTrashReply)(nil),               // 93: dfs.admin.v1.SetTrashReply
+	(*TrashRequest)(nil),                // 94: dfs.admin.v1.TrashRequest
+	(*TrashReply)(nil),                  // 95: dfs.admin.v1.TrashReply
+	(*Trashed)(nil),                     // 96: dfs.admin.v1.Trashed
+	(*UntrashRequest)(nil),              // 97: dfs.admin.v1.UntrashRequest
+	(*UntrashReply)(nil),                // 98: dfs.admin.v1.UntrashReply
+	(*Quota)(nil),                       // 99: dfs.admin.v1.Quota
+	(*SetQuotaRequest)(nil),             // 100: dfs.admin.v1.SetQuotaRequest
+	(*SetQuotaReply)(nil),               // 101: dfs.admin.v1.SetQuotaReply
+	(*QuotasRequest)(nil),               // 102: dfs.admin.v1.QuotasRequest
+	(*QuotasReply)(nil),                 // 103: dfs.admin.v1.QuotasReply
+	(*WatchReply_Row)(nil),              // 104: dfs.admin.v1.WatchReply.Row
+	(*WatchReply_Operation)(nil),        // 105: dfs.admin.v1.WatchReply.Operation
+	(*UsageReply_Line)(nil),             // 106: dfs.admin.v1.UsageReply.Line
 }
 var file_admin_proto_depIdxs = []int32{
-	26, // 0: dfs.admin.v1.Mute.reasons:type_name -> dfs.admin.v1.HealthReason
-	11, // 1: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
-	63, // 2: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
-	30, // 3: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
-	98, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
-	99, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
-	21, // 6: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
-	26, // 7: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
-	27, // 8: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
-	28, // 9: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
-	29, // 10: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
-	30, // 11: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
-	25, // 12: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
-	24, // 13: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
-	12, // 14: dfs.admin.v1.StatusReply.work:type_name -> dfs.admin.v1.Work
-	8,  // 15: dfs.admin.v1.StatusReply.space:type_name -> dfs.admin.v1.Space
-	7,  // 16: dfs.admin.v1.StatusReply.mutes:type_name -> dfs.admin.v1.Mute
-	12, // 17: dfs.admin.v1.Session.work:type_name -> dfs.admin.v1.Work
-	33, // 18: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
-	34, // 19: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
-	31, // 20: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
-	65, // 21: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
-	88, // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
-	91, // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
-	96, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
-	0,  // 25: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
-	46, // 26: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
-	53, // 27: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
-	58, // 28: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
-	1,  // 29: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
-	63, // 30: dfs.admin.v1.SnapshotsRequest.target:type_name -> dfs.admin.v1.Target
-	64, // 31: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
-	67, // 32: dfs.admin.v1.CreateFolderSnapshotRequest.snapshot:type_name -> dfs.admin.v1.CreateSnapshotRequest
-	69, // 33: dfs.admin.v1.FolderScheduleRequest.set:type_name -> dfs.admin.v1.Schedule
-	69, // 34: dfs.admin.v1.FolderScheduleReply.schedule:type_name -> dfs.admin.v1.Schedule
-	69, // 35: dfs.admin.v1.FolderSchedulesReply.schedules:type_name -> dfs.admin.v1.Schedule
-	63, // 36: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
-	78, // 37: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
-	63, // 38: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
-	63, // 39: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
-	85, // 40: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
-	85, // 41: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
-	90, // 42: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
-	2,  // 43: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
-	2,  // 44: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
-	93, // 45: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
-	93, // 46: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
-	12, // 47: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
-	22, // 48: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	31, // 49: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	19, // 50: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	36, // 51: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	38, // 52: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	40, // 53: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	42, // 54: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	44, // 55: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	47, // 56: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	49, // 57: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	56, // 58: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	59, // 59: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	61, // 60: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	54, // 61: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	51, // 62: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	65, // 63: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
-	67, // 64: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
-	68, // 65: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
-	70, // 66: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
-	72, // 67: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
-	74, // 68: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
-	76, // 69: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
-	79, // 70: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
-	81, // 71: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
-	83, // 72: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
-	86, // 73: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
-	94, // 74: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
-	96, // 75: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
-	17, // 76: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
-	9,  // 77: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
-	13, // 78: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
-	15, // 79: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
-	3,  // 80: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
-	5,  // 81: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
-	23, // 82: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	32, // 83: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	20, // 84: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	37, // 85: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	39, // 86: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	41, // 87: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	43, // 88: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	45, // 89: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	48, // 90: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	50, // 91: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	57, // 92: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	60, // 93: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	62, // 94: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	55, // 95: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	52, // 96: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	66, // 97: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
-	64, // 98: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
-	64, // 99: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
-	71, // 100: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
-	73, // 101: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
-	75, // 102: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
-	77, // 103: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
-	80, // 104: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
-	82, // 105: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
-	84, // 106: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
-	87, // 107: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
-	95, // 108: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
-	97, // 109: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
-	18, // 110: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
-	10, // 111: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
-	14, // 112: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
-	16, // 113: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
-	4,  // 114: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
-	6,  // 115: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
-	82, // [82:116] is the sub-list for method output_type
-	48, // [48:82] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	27,  // 0: dfs.admin.v1.Mute.reasons:type_name -> dfs.admin.v1.HealthReason
+	12,  // 1: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
+	69,  // 2: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
+	31,  // 3: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
+	104, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
+	105, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
+	22,  // 6: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
+	27,  // 7: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
+	28,  // 8: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
+	29,  // 9: dfs.admin.v1.StatusReply.servers:type_name -> dfs.admin.v1.Server
+	30,  // 10: dfs.admin.v1.StatusReply.groups:type_name -> dfs.admin.v1.Group
+	31,  // 11: dfs.admin.v1.StatusReply.sessions:type_name -> dfs.admin.v1.Session
+	26,  // 12: dfs.admin.v1.StatusReply.repair:type_name -> dfs.admin.v1.Repair
+	25,  // 13: dfs.admin.v1.StatusReply.backlog:type_name -> dfs.admin.v1.Backlog
+	13,  // 14: dfs.admin.v1.StatusReply.work:type_name -> dfs.admin.v1.Work
+	9,   // 15: dfs.admin.v1.StatusReply.space:type_name -> dfs.admin.v1.Space
+	8,   // 16: dfs.admin.v1.StatusReply.mutes:type_name -> dfs.admin.v1.Mute
+	13,  // 17: dfs.admin.v1.Session.work:type_name -> dfs.admin.v1.Work
+	34,  // 18: dfs.admin.v1.WhereReply.extents:type_name -> dfs.admin.v1.WhereExtent
+	35,  // 19: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
+	32,  // 20: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
+	71,  // 21: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
+	94,  // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
+	97,  // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
+	102, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
+	37,  // 25: dfs.admin.v1.Question.tree_job:type_name -> dfs.admin.v1.TreeJobRequest
+	40,  // 26: dfs.admin.v1.Question.usage:type_name -> dfs.admin.v1.UsageRequest
+	39,  // 27: dfs.admin.v1.Question.own_jobs:type_name -> dfs.admin.v1.OwnJobsRequest
+	67,  // 28: dfs.admin.v1.Question.control_job:type_name -> dfs.admin.v1.ControlJobRequest
+	0,   // 29: dfs.admin.v1.TreeJobRequest.kind:type_name -> dfs.admin.v1.TreeJobRequest.Kind
+	64,  // 30: dfs.admin.v1.TreeJobReply.job:type_name -> dfs.admin.v1.Job
+	106, // 31: dfs.admin.v1.UsageReply.lines:type_name -> dfs.admin.v1.UsageReply.Line
+	1,   // 32: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
+	52,  // 33: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
+	59,  // 34: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
+	64,  // 35: dfs.admin.v1.JobsReply.jobs:type_name -> dfs.admin.v1.Job
+	2,   // 36: dfs.admin.v1.ControlJobRequest.change:type_name -> dfs.admin.v1.ControlJobRequest.Change
+	69,  // 37: dfs.admin.v1.SnapshotsRequest.target:type_name -> dfs.admin.v1.Target
+	70,  // 38: dfs.admin.v1.SnapshotsReply.snapshots:type_name -> dfs.admin.v1.Snapshot
+	73,  // 39: dfs.admin.v1.CreateFolderSnapshotRequest.snapshot:type_name -> dfs.admin.v1.CreateSnapshotRequest
+	75,  // 40: dfs.admin.v1.FolderScheduleRequest.set:type_name -> dfs.admin.v1.Schedule
+	75,  // 41: dfs.admin.v1.FolderScheduleReply.schedule:type_name -> dfs.admin.v1.Schedule
+	75,  // 42: dfs.admin.v1.FolderSchedulesReply.schedules:type_name -> dfs.admin.v1.Schedule
+	69,  // 43: dfs.admin.v1.DiffRequest.target:type_name -> dfs.admin.v1.Target
+	84,  // 44: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
+	69,  // 45: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
+	69,  // 46: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
+	91,  // 47: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
+	91,  // 48: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
+	96,  // 49: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
+	3,   // 50: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	3,   // 51: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	99,  // 52: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	99,  // 53: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	13,  // 54: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
+	23,  // 55: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	32,  // 56: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	20,  // 57: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	42,  // 58: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	44,  // 59: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	46,  // 60: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	48,  // 61: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	50,  // 62: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	53,  // 63: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	55,  // 64: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	62,  // 65: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	65,  // 66: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	67,  // 67: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	37,  // 68: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
+	40,  // 69: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
+	60,  // 70: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	57,  // 71: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	71,  // 72: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	73,  // 73: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	74,  // 74: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
+	76,  // 75: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
+	78,  // 76: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
+	80,  // 77: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	82,  // 78: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	85,  // 79: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	87,  // 80: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	89,  // 81: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	92,  // 82: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	100, // 83: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	102, // 84: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	18,  // 85: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
+	10,  // 86: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
+	14,  // 87: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
+	16,  // 88: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
+	4,   // 89: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
+	6,   // 90: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
+	24,  // 91: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	33,  // 92: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	21,  // 93: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	43,  // 94: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	45,  // 95: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	47,  // 96: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	49,  // 97: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	51,  // 98: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	54,  // 99: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	56,  // 100: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	63,  // 101: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	66,  // 102: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	68,  // 103: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	38,  // 104: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
+	41,  // 105: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
+	61,  // 106: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	58,  // 107: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	72,  // 108: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	70,  // 109: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	70,  // 110: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
+	77,  // 111: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
+	79,  // 112: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
+	81,  // 113: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	83,  // 114: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	86,  // 115: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	88,  // 116: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	90,  // 117: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	93,  // 118: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	101, // 119: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	103, // 120: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	19,  // 121: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
+	11,  // 122: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
+	15,  // 123: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
+	17,  // 124: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
+	5,   // 125: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
+	7,   // 126: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
+	91,  // [91:127] is the sub-list for method output_type
+	55,  // [55:91] is the sub-list for method input_type
+	55,  // [55:55] is the sub-list for extension type_name
+	55,  // [55:55] is the sub-list for extension extendee
+	0,   // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
@@ -7408,17 +8038,22 @@ func file_admin_proto_init() {
 		(*Question_Trash)(nil),
 		(*Question_Untrash)(nil),
 		(*Question_Quotas)(nil),
+		(*Question_TreeJob)(nil),
+		(*Question_Usage)(nil),
+		(*Question_OwnJobs)(nil),
+		(*Question_ControlJob)(nil),
 	}
-	file_admin_proto_msgTypes[91].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[95].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[37].OneofWrappers = []any{}
 	file_admin_proto_msgTypes[96].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[100].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[101].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_proto_rawDesc), len(file_admin_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   97,
+			NumEnums:      4,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

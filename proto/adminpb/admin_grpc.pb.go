@@ -34,6 +34,8 @@ const (
 	Admin_Jobs_FullMethodName                 = "/dfs.admin.v1.Admin/Jobs"
 	Admin_StartJob_FullMethodName             = "/dfs.admin.v1.Admin/StartJob"
 	Admin_ControlJob_FullMethodName           = "/dfs.admin.v1.Admin/ControlJob"
+	Admin_StartTreeJob_FullMethodName         = "/dfs.admin.v1.Admin/StartTreeJob"
+	Admin_Usage_FullMethodName                = "/dfs.admin.v1.Admin/Usage"
 	Admin_Drill_FullMethodName                = "/dfs.admin.v1.Admin/Drill"
 	Admin_Check_FullMethodName                = "/dfs.admin.v1.Admin/Check"
 	Admin_Snapshots_FullMethodName            = "/dfs.admin.v1.Admin/Snapshots"
@@ -80,6 +82,10 @@ type AdminClient interface {
 	StartJob(ctx context.Context, in *StartJobRequest, opts ...grpc.CallOption) (*StartJobReply, error)
 	// ControlJob pauses, resumes or cancels a job.
 	ControlJob(ctx context.Context, in *ControlJobRequest, opts ...grpc.CallOption) (*ControlJobReply, error)
+	// StartTreeJob starts to clone or to remove a tree, with the rights of root.
+	StartTreeJob(ctx context.Context, in *TreeJobRequest, opts ...grpc.CallOption) (*TreeJobReply, error)
+	// Usage sums up a tree.
+	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageReply, error)
 	// Drill makes servers or a master unreachable for a while. The leader refuses it when data or
 	// writes depend on them.
 	Drill(ctx context.Context, in *DrillRequest, opts ...grpc.CallOption) (*DrillReply, error)
@@ -262,6 +268,26 @@ func (c *adminClient) ControlJob(ctx context.Context, in *ControlJobRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ControlJobReply)
 	err := c.cc.Invoke(ctx, Admin_ControlJob_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) StartTreeJob(ctx context.Context, in *TreeJobRequest, opts ...grpc.CallOption) (*TreeJobReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TreeJobReply)
+	err := c.cc.Invoke(ctx, Admin_StartTreeJob_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UsageReply)
+	err := c.cc.Invoke(ctx, Admin_Usage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -537,6 +563,10 @@ type AdminServer interface {
 	StartJob(context.Context, *StartJobRequest) (*StartJobReply, error)
 	// ControlJob pauses, resumes or cancels a job.
 	ControlJob(context.Context, *ControlJobRequest) (*ControlJobReply, error)
+	// StartTreeJob starts to clone or to remove a tree, with the rights of root.
+	StartTreeJob(context.Context, *TreeJobRequest) (*TreeJobReply, error)
+	// Usage sums up a tree.
+	Usage(context.Context, *UsageRequest) (*UsageReply, error)
 	// Drill makes servers or a master unreachable for a while. The leader refuses it when data or
 	// writes depend on them.
 	Drill(context.Context, *DrillRequest) (*DrillReply, error)
@@ -624,6 +654,12 @@ func (UnimplementedAdminServer) StartJob(context.Context, *StartJobRequest) (*St
 }
 func (UnimplementedAdminServer) ControlJob(context.Context, *ControlJobRequest) (*ControlJobReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ControlJob not implemented")
+}
+func (UnimplementedAdminServer) StartTreeJob(context.Context, *TreeJobRequest) (*TreeJobReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartTreeJob not implemented")
+}
+func (UnimplementedAdminServer) Usage(context.Context, *UsageRequest) (*UsageReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
 }
 func (UnimplementedAdminServer) Drill(context.Context, *DrillRequest) (*DrillReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drill not implemented")
@@ -932,6 +968,42 @@ func _Admin_ControlJob_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).ControlJob(ctx, req.(*ControlJobRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_StartTreeJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TreeJobRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).StartTreeJob(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_StartTreeJob_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).StartTreeJob(ctx, req.(*TreeJobRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Usage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Usage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Usage(ctx, req.(*UsageRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1340,6 +1412,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ControlJob",
 			Handler:    _Admin_ControlJob_Handler,
+		},
+		{
+			MethodName: "StartTreeJob",
+			Handler:    _Admin_StartTreeJob_Handler,
+		},
+		{
+			MethodName: "Usage",
+			Handler:    _Admin_Usage_Handler,
 		},
 		{
 			MethodName: "Drill",

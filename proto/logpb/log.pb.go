@@ -346,6 +346,12 @@ type Command struct {
 	//	*Command_Refuse
 	//	*Command_PutSchedule
 	//	*Command_TrimSnapshot
+	//	*Command_StartTreeJob
+	//	*Command_BeginClone
+	//	*Command_ContinueClone
+	//	*Command_Prune
+	//	*Command_StopTreeJob
+	//	*Command_EndTreeJob
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -855,6 +861,60 @@ func (x *Command) GetTrimSnapshot() *TrimSnapshot {
 	return nil
 }
 
+func (x *Command) GetStartTreeJob() *StartTreeJob {
+	if x != nil {
+		if x, ok := x.Op.(*Command_StartTreeJob); ok {
+			return x.StartTreeJob
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetBeginClone() *BeginClone {
+	if x != nil {
+		if x, ok := x.Op.(*Command_BeginClone); ok {
+			return x.BeginClone
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetContinueClone() *ContinueClone {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ContinueClone); ok {
+			return x.ContinueClone
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPrune() *Prune {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Prune); ok {
+			return x.Prune
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetStopTreeJob() *StopTreeJob {
+	if x != nil {
+		if x, ok := x.Op.(*Command_StopTreeJob); ok {
+			return x.StopTreeJob
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEndTreeJob() *EndTreeJob {
+	if x != nil {
+		if x, ok := x.Op.(*Command_EndTreeJob); ok {
+			return x.EndTreeJob
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1051,6 +1111,30 @@ type Command_TrimSnapshot struct {
 	TrimSnapshot *TrimSnapshot `protobuf:"bytes,58,opt,name=trim_snapshot,json=trimSnapshot,proto3,oneof"`
 }
 
+type Command_StartTreeJob struct {
+	StartTreeJob *StartTreeJob `protobuf:"bytes,67,opt,name=start_tree_job,json=startTreeJob,proto3,oneof"`
+}
+
+type Command_BeginClone struct {
+	BeginClone *BeginClone `protobuf:"bytes,68,opt,name=begin_clone,json=beginClone,proto3,oneof"`
+}
+
+type Command_ContinueClone struct {
+	ContinueClone *ContinueClone `protobuf:"bytes,69,opt,name=continue_clone,json=continueClone,proto3,oneof"`
+}
+
+type Command_Prune struct {
+	Prune *Prune `protobuf:"bytes,70,opt,name=prune,proto3,oneof"`
+}
+
+type Command_StopTreeJob struct {
+	StopTreeJob *StopTreeJob `protobuf:"bytes,71,opt,name=stop_tree_job,json=stopTreeJob,proto3,oneof"`
+}
+
+type Command_EndTreeJob struct {
+	EndTreeJob *EndTreeJob `protobuf:"bytes,72,opt,name=end_tree_job,json=endTreeJob,proto3,oneof"`
+}
+
 func (*Command_Create) isCommand_Op() {}
 
 func (*Command_Link) isCommand_Op() {}
@@ -1146,6 +1230,18 @@ func (*Command_Refuse) isCommand_Op() {}
 func (*Command_PutSchedule) isCommand_Op() {}
 
 func (*Command_TrimSnapshot) isCommand_Op() {}
+
+func (*Command_StartTreeJob) isCommand_Op() {}
+
+func (*Command_BeginClone) isCommand_Op() {}
+
+func (*Command_ContinueClone) isCommand_Op() {}
+
+func (*Command_Prune) isCommand_Op() {}
+
+func (*Command_StopTreeJob) isCommand_Op() {}
+
+func (*Command_EndTreeJob) isCommand_Op() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3891,6 +3987,415 @@ func (x *Place) GetCookie() uint64 {
 	return 0
 }
 
+// Clones and removals of trees are of level 9.
+type StartTreeJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Nonce         uint64                 `protobuf:"fixed64,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Source        uint64                 `protobuf:"fixed64,3,opt,name=source,proto3" json:"source,omitempty"`
+	Folder        uint64                 `protobuf:"varint,4,opt,name=folder,proto3" json:"folder,omitempty"`
+	Name          []byte                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Within        uint64                 `protobuf:"varint,6,opt,name=within,proto3" json:"within,omitempty"`
+	Path          []byte                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartTreeJob) Reset() {
+	*x = StartTreeJob{}
+	mi := &file_log_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartTreeJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartTreeJob) ProtoMessage() {}
+
+func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartTreeJob.ProtoReflect.Descriptor instead.
+func (*StartTreeJob) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *StartTreeJob) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *StartTreeJob) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+func (x *StartTreeJob) GetSource() uint64 {
+	if x != nil {
+		return x.Source
+	}
+	return 0
+}
+
+func (x *StartTreeJob) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *StartTreeJob) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *StartTreeJob) GetWithin() uint64 {
+	if x != nil {
+		return x.Within
+	}
+	return 0
+}
+
+func (x *StartTreeJob) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+type BeginClone struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	Snapshot      uint64                 `protobuf:"varint,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Files         int64                  `protobuf:"varint,4,opt,name=files,proto3" json:"files,omitempty"`
+	Foreign       bool                   `protobuf:"varint,5,opt,name=foreign,proto3" json:"foreign,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginClone) Reset() {
+	*x = BeginClone{}
+	mi := &file_log_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginClone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginClone) ProtoMessage() {}
+
+func (x *BeginClone) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginClone.ProtoReflect.Descriptor instead.
+func (*BeginClone) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *BeginClone) GetJob() uint64 {
+	if x != nil {
+		return x.Job
+	}
+	return 0
+}
+
+func (x *BeginClone) GetSnapshot() uint64 {
+	if x != nil {
+		return x.Snapshot
+	}
+	return 0
+}
+
+func (x *BeginClone) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *BeginClone) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *BeginClone) GetForeign() bool {
+	if x != nil {
+		return x.Foreign
+	}
+	return false
+}
+
+type ContinueClone struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContinueClone) Reset() {
+	*x = ContinueClone{}
+	mi := &file_log_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContinueClone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContinueClone) ProtoMessage() {}
+
+func (x *ContinueClone) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContinueClone.ProtoReflect.Descriptor instead.
+func (*ContinueClone) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ContinueClone) GetJob() uint64 {
+	if x != nil {
+		return x.Job
+	}
+	return 0
+}
+
+type Prune struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	Entries       []*Entrance            `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Prune) Reset() {
+	*x = Prune{}
+	mi := &file_log_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Prune) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Prune) ProtoMessage() {}
+
+func (x *Prune) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Prune.ProtoReflect.Descriptor instead.
+func (*Prune) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *Prune) GetJob() uint64 {
+	if x != nil {
+		return x.Job
+	}
+	return 0
+}
+
+func (x *Prune) GetEntries() []*Entrance {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+type StopTreeJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	State         uint32                 `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
+	Error         []byte                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StopTreeJob) Reset() {
+	*x = StopTreeJob{}
+	mi := &file_log_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StopTreeJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StopTreeJob) ProtoMessage() {}
+
+func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StopTreeJob.ProtoReflect.Descriptor instead.
+func (*StopTreeJob) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *StopTreeJob) GetJob() uint64 {
+	if x != nil {
+		return x.Job
+	}
+	return 0
+}
+
+func (x *StopTreeJob) GetState() uint32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
+func (x *StopTreeJob) GetError() []byte {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+type EndTreeJob struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	Top           uint64                 `protobuf:"varint,2,opt,name=top,proto3" json:"top,omitempty"`
+	Folder        uint64                 `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
+	Name          []byte                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	Shelter       bool                   `protobuf:"varint,5,opt,name=shelter,proto3" json:"shelter,omitempty"`
+	Error         []byte                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndTreeJob) Reset() {
+	*x = EndTreeJob{}
+	mi := &file_log_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndTreeJob) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndTreeJob) ProtoMessage() {}
+
+func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndTreeJob.ProtoReflect.Descriptor instead.
+func (*EndTreeJob) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *EndTreeJob) GetJob() uint64 {
+	if x != nil {
+		return x.Job
+	}
+	return 0
+}
+
+func (x *EndTreeJob) GetTop() uint64 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
+}
+
+func (x *EndTreeJob) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *EndTreeJob) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *EndTreeJob) GetShelter() bool {
+	if x != nil {
+		return x.Shelter
+	}
+	return false
+}
+
+func (x *EndTreeJob) GetError() []byte {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
 // The rest is of level 7.
 type PutSnapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3905,7 +4410,7 @@ type PutSnapshot struct {
 
 func (x *PutSnapshot) Reset() {
 	*x = PutSnapshot{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3917,7 +4422,7 @@ func (x *PutSnapshot) String() string {
 func (*PutSnapshot) ProtoMessage() {}
 
 func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3930,7 +4435,7 @@ func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSnapshot.ProtoReflect.Descriptor instead.
 func (*PutSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PutSnapshot) GetName() string {
@@ -3983,7 +4488,7 @@ type PutSchedule struct {
 
 func (x *PutSchedule) Reset() {
 	*x = PutSchedule{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3995,7 +4500,7 @@ func (x *PutSchedule) String() string {
 func (*PutSchedule) ProtoMessage() {}
 
 func (x *PutSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4008,7 +4513,7 @@ func (x *PutSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSchedule.ProtoReflect.Descriptor instead.
 func (*PutSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PutSchedule) GetArea() uint64 {
@@ -4070,7 +4575,7 @@ type TrimSnapshot struct {
 
 func (x *TrimSnapshot) Reset() {
 	*x = TrimSnapshot{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4082,7 +4587,7 @@ func (x *TrimSnapshot) String() string {
 func (*TrimSnapshot) ProtoMessage() {}
 
 func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4095,7 +4600,7 @@ func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimSnapshot.ProtoReflect.Descriptor instead.
 func (*TrimSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TrimSnapshot) GetNumber() uint64 {
@@ -4121,7 +4626,7 @@ type RemoveSnapshot struct {
 
 func (x *RemoveSnapshot) Reset() {
 	*x = RemoveSnapshot{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4133,7 +4638,7 @@ func (x *RemoveSnapshot) String() string {
 func (*RemoveSnapshot) ProtoMessage() {}
 
 func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4146,7 +4651,7 @@ func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshot.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RemoveSnapshot) GetNumber() uint64 {
@@ -4164,7 +4669,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4176,7 +4681,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4189,7 +4694,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 type PutHistoryLimit struct {
@@ -4202,7 +4707,7 @@ type PutHistoryLimit struct {
 
 func (x *PutHistoryLimit) Reset() {
 	*x = PutHistoryLimit{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4214,7 +4719,7 @@ func (x *PutHistoryLimit) String() string {
 func (*PutHistoryLimit) ProtoMessage() {}
 
 func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4227,7 +4732,7 @@ func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutHistoryLimit.ProtoReflect.Descriptor instead.
 func (*PutHistoryLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PutHistoryLimit) GetArea() uint64 {
@@ -4254,7 +4759,7 @@ type HoldSnapshot struct {
 
 func (x *HoldSnapshot) Reset() {
 	*x = HoldSnapshot{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4771,7 @@ func (x *HoldSnapshot) String() string {
 func (*HoldSnapshot) ProtoMessage() {}
 
 func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4784,7 @@ func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshot.ProtoReflect.Descriptor instead.
 func (*HoldSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *HoldSnapshot) GetNumber() uint64 {
@@ -4307,7 +4812,7 @@ type Repoint struct {
 
 func (x *Repoint) Reset() {
 	*x = Repoint{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4319,7 +4824,7 @@ func (x *Repoint) String() string {
 func (*Repoint) ProtoMessage() {}
 
 func (x *Repoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4332,7 +4837,7 @@ func (x *Repoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint.ProtoReflect.Descriptor instead.
 func (*Repoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Repoint) GetHolder() uint64 {
@@ -4365,7 +4870,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4377,7 +4882,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4390,7 +4895,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Purge) GetIno() uint64 {
@@ -4413,7 +4918,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4930,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4943,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Recover) GetFrom() uint64 {
@@ -4488,7 +4993,7 @@ type PutTrashRule struct {
 
 func (x *PutTrashRule) Reset() {
 	*x = PutTrashRule{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +5005,7 @@ func (x *PutTrashRule) String() string {
 func (*PutTrashRule) ProtoMessage() {}
 
 func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +5018,7 @@ func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
 func (*PutTrashRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PutTrashRule) GetIno() uint64 {
@@ -4555,7 +5060,7 @@ type Untrash struct {
 
 func (x *Untrash) Reset() {
 	*x = Untrash{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4567,7 +5072,7 @@ func (x *Untrash) String() string {
 func (*Untrash) ProtoMessage() {}
 
 func (x *Untrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4580,7 +5085,7 @@ func (x *Untrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
 func (*Untrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Untrash) GetIno() uint64 {
@@ -4613,7 +5118,7 @@ type FreeTrash struct {
 
 func (x *FreeTrash) Reset() {
 	*x = FreeTrash{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4625,7 +5130,7 @@ func (x *FreeTrash) String() string {
 func (*FreeTrash) ProtoMessage() {}
 
 func (x *FreeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4638,7 +5143,7 @@ func (x *FreeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
 func (*FreeTrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *FreeTrash) GetInodes() []uint64 {
@@ -4658,7 +5163,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4670,7 +5175,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4683,7 +5188,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -4711,7 +5216,7 @@ type PutQuota struct {
 
 func (x *PutQuota) Reset() {
 	*x = PutQuota{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +5228,7 @@ func (x *PutQuota) String() string {
 func (*PutQuota) ProtoMessage() {}
 
 func (x *PutQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +5241,7 @@ func (x *PutQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
 func (*PutQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PutQuota) GetId() *QuotaID {
@@ -4772,7 +5277,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4784,7 +5289,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4797,7 +5302,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -4837,7 +5342,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4849,7 +5354,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4862,7 +5367,7 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Refuse) GetErrno() uint32 {
@@ -4884,7 +5389,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +5401,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +5414,7 @@ func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint_Row.ProtoReflect.Descriptor instead.
 func (*Repoint_Row) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52, 0}
+	return file_log_proto_rawDescGZIP(), []int{58, 0}
 }
 
 func (x *Repoint_Row) GetBody() uint64 {
@@ -4965,7 +5470,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xbd\x15\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xa4\x18\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -5030,7 +5535,15 @@ const file_log_proto_rawDesc = "" +
 	"countQuota\x12,\n" +
 	"\x06refuse\x188 \x01(\v2\x12.dfs.log.v1.RefuseH\x00R\x06refuse\x12<\n" +
 	"\fput_schedule\x189 \x01(\v2\x17.dfs.log.v1.PutScheduleH\x00R\vputSchedule\x12?\n" +
-	"\rtrim_snapshot\x18: \x01(\v2\x18.dfs.log.v1.TrimSnapshotH\x00R\ftrimSnapshotB\x04\n" +
+	"\rtrim_snapshot\x18: \x01(\v2\x18.dfs.log.v1.TrimSnapshotH\x00R\ftrimSnapshot\x12@\n" +
+	"\x0estart_tree_job\x18C \x01(\v2\x18.dfs.log.v1.StartTreeJobH\x00R\fstartTreeJob\x129\n" +
+	"\vbegin_clone\x18D \x01(\v2\x16.dfs.log.v1.BeginCloneH\x00R\n" +
+	"beginClone\x12B\n" +
+	"\x0econtinue_clone\x18E \x01(\v2\x19.dfs.log.v1.ContinueCloneH\x00R\rcontinueClone\x12)\n" +
+	"\x05prune\x18F \x01(\v2\x11.dfs.log.v1.PruneH\x00R\x05prune\x12=\n" +
+	"\rstop_tree_job\x18G \x01(\v2\x17.dfs.log.v1.StopTreeJobH\x00R\vstopTreeJob\x12:\n" +
+	"\fend_tree_job\x18H \x01(\v2\x16.dfs.log.v1.EndTreeJobH\x00R\n" +
+	"endTreeJobB\x04\n" +
 	"\x02op\"\xca\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -5252,7 +5765,39 @@ const file_log_proto_rawDesc = "" +
 	"\x05error\x18\x13 \x01(\fR\x05error\"1\n" +
 	"\x05Place\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
-	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\"o\n" +
+	"\x06cookie\x18\x02 \x01(\x04R\x06cookie\"\xa8\x01\n" +
+	"\fStartTreeJob\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x14\n" +
+	"\x05nonce\x18\x02 \x01(\x06R\x05nonce\x12\x16\n" +
+	"\x06source\x18\x03 \x01(\x06R\x06source\x12\x16\n" +
+	"\x06folder\x18\x04 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04name\x18\x05 \x01(\fR\x04name\x12\x16\n" +
+	"\x06within\x18\x06 \x01(\x04R\x06within\x12\x12\n" +
+	"\x04path\x18\a \x01(\fR\x04path\"\x80\x01\n" +
+	"\n" +
+	"BeginClone\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x1a\n" +
+	"\bsnapshot\x18\x02 \x01(\x04R\bsnapshot\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x14\n" +
+	"\x05files\x18\x04 \x01(\x03R\x05files\x12\x18\n" +
+	"\aforeign\x18\x05 \x01(\bR\aforeign\"!\n" +
+	"\rContinueClone\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\x04R\x03job\"I\n" +
+	"\x05Prune\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\x04R\x03job\x12.\n" +
+	"\aentries\x18\x02 \x03(\v2\x14.dfs.log.v1.EntranceR\aentries\"K\n" +
+	"\vStopTreeJob\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\rR\x05state\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\fR\x05error\"\x8c\x01\n" +
+	"\n" +
+	"EndTreeJob\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x10\n" +
+	"\x03top\x18\x02 \x01(\x04R\x03top\x12\x16\n" +
+	"\x06folder\x18\x03 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\fR\x04name\x12\x18\n" +
+	"\ashelter\x18\x05 \x01(\bR\ashelter\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\fR\x05error\"o\n" +
 	"\vPutSnapshot\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
@@ -5337,7 +5882,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),           // 0: dfs.log.v1.Batch
 	(*Time)(nil),            // 1: dfs.log.v1.Time
@@ -5384,24 +5929,30 @@ var file_log_proto_goTypes = []any{
 	(*Entry)(nil),           // 42: dfs.log.v1.Entry
 	(*PutJob)(nil),          // 43: dfs.log.v1.PutJob
 	(*Place)(nil),           // 44: dfs.log.v1.Place
-	(*PutSnapshot)(nil),     // 45: dfs.log.v1.PutSnapshot
-	(*PutSchedule)(nil),     // 46: dfs.log.v1.PutSchedule
-	(*TrimSnapshot)(nil),    // 47: dfs.log.v1.TrimSnapshot
-	(*RemoveSnapshot)(nil),  // 48: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),           // 49: dfs.log.v1.Sweep
-	(*PutHistoryLimit)(nil), // 50: dfs.log.v1.PutHistoryLimit
-	(*HoldSnapshot)(nil),    // 51: dfs.log.v1.HoldSnapshot
-	(*Repoint)(nil),         // 52: dfs.log.v1.Repoint
-	(*Purge)(nil),           // 53: dfs.log.v1.Purge
-	(*Recover)(nil),         // 54: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),    // 55: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),         // 56: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),       // 57: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),         // 58: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),        // 59: dfs.log.v1.PutQuota
-	(*CountQuota)(nil),      // 60: dfs.log.v1.CountQuota
-	(*Refuse)(nil),          // 61: dfs.log.v1.Refuse
-	(*Repoint_Row)(nil),     // 62: dfs.log.v1.Repoint.Row
+	(*StartTreeJob)(nil),    // 45: dfs.log.v1.StartTreeJob
+	(*BeginClone)(nil),      // 46: dfs.log.v1.BeginClone
+	(*ContinueClone)(nil),   // 47: dfs.log.v1.ContinueClone
+	(*Prune)(nil),           // 48: dfs.log.v1.Prune
+	(*StopTreeJob)(nil),     // 49: dfs.log.v1.StopTreeJob
+	(*EndTreeJob)(nil),      // 50: dfs.log.v1.EndTreeJob
+	(*PutSnapshot)(nil),     // 51: dfs.log.v1.PutSnapshot
+	(*PutSchedule)(nil),     // 52: dfs.log.v1.PutSchedule
+	(*TrimSnapshot)(nil),    // 53: dfs.log.v1.TrimSnapshot
+	(*RemoveSnapshot)(nil),  // 54: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),           // 55: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil), // 56: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),    // 57: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),         // 58: dfs.log.v1.Repoint
+	(*Purge)(nil),           // 59: dfs.log.v1.Purge
+	(*Recover)(nil),         // 60: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),    // 61: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),         // 62: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),       // 63: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),         // 64: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),        // 65: dfs.log.v1.PutQuota
+	(*CountQuota)(nil),      // 66: dfs.log.v1.CountQuota
+	(*Refuse)(nil),          // 67: dfs.log.v1.Refuse
+	(*Repoint_Row)(nil),     // 68: dfs.log.v1.Repoint.Row
 }
 var file_log_proto_depIdxs = []int32{
 	4,  // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -5439,51 +5990,58 @@ var file_log_proto_depIdxs = []int32{
 	38, // 32: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
 	39, // 33: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
 	40, // 34: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	45, // 35: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	48, // 36: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	49, // 37: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	50, // 38: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	51, // 39: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	52, // 40: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	53, // 41: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	54, // 42: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	55, // 43: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	56, // 44: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	57, // 45: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	59, // 46: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	60, // 47: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	61, // 48: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	46, // 49: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
-	47, // 50: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
-	1,  // 51: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,  // 52: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15, // 53: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16, // 54: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13, // 55: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,  // 56: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,  // 57: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,  // 58: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,  // 59: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17, // 60: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17, // 61: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,  // 62: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31, // 63: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32, // 64: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	42, // 65: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	41, // 66: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,  // 67: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,  // 68: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	44, // 69: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	62, // 70: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	58, // 71: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	58, // 72: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,  // 73: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,  // 74: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	75, // [75:75] is the sub-list for method output_type
-	75, // [75:75] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	51, // 35: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	54, // 36: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	55, // 37: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	56, // 38: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	57, // 39: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	58, // 40: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	59, // 41: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	60, // 42: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	61, // 43: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	62, // 44: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	63, // 45: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	65, // 46: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	66, // 47: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	67, // 48: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	52, // 49: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	53, // 50: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	45, // 51: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
+	46, // 52: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
+	47, // 53: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
+	48, // 54: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
+	49, // 55: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
+	50, // 56: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
+	1,  // 57: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,  // 58: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15, // 59: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16, // 60: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13, // 61: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,  // 62: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,  // 63: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,  // 64: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,  // 65: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17, // 66: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17, // 67: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,  // 68: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31, // 69: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32, // 70: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	42, // 71: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	41, // 72: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,  // 73: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,  // 74: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	44, // 75: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	41, // 76: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	68, // 77: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	64, // 78: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	64, // 79: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,  // 80: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,  // 81: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -5540,6 +6098,12 @@ func file_log_proto_init() {
 		(*Command_Refuse)(nil),
 		(*Command_PutSchedule)(nil),
 		(*Command_TrimSnapshot)(nil),
+		(*Command_StartTreeJob)(nil),
+		(*Command_BeginClone)(nil),
+		(*Command_ContinueClone)(nil),
+		(*Command_Prune)(nil),
+		(*Command_StopTreeJob)(nil),
+		(*Command_EndTreeJob)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
@@ -5548,7 +6112,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   63,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

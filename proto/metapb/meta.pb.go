@@ -5826,6 +5826,7 @@ type AskRequest struct {
 	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
 	Cred          *Cred                  `protobuf:"bytes,3,opt,name=cred,proto3" json:"cred,omitempty"`
 	Question      []byte                 `protobuf:"bytes,4,opt,name=question,proto3" json:"question,omitempty"` // dfs.admin.v1.Question, which clients pass on as it is
+	Folder        uint64                 `protobuf:"varint,5,opt,name=folder,proto3" json:"folder,omitempty"`    // the user has reached it on a writable mount; 0: none. See dfs.XattrOrder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5886,6 +5887,13 @@ func (x *AskRequest) GetQuestion() []byte {
 		return x.Question
 	}
 	return nil
+}
+
+func (x *AskRequest) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
 }
 
 type AskReply struct {
@@ -8897,13 +8905,14 @@ const file_meta_proto_rawDesc = "" +
 	"\asession\x18\x0f \x01(\x04R\asession\"<\n" +
 	"\x0eListXattrReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x14\n" +
-	"\x05names\x18\x02 \x03(\fR\x05names\"{\n" +
+	"\x05names\x18\x02 \x03(\fR\x05names\"\x93\x01\n" +
 	"\n" +
 	"AskRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12%\n" +
 	"\x04cred\x18\x03 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x1a\n" +
-	"\bquestion\x18\x04 \x01(\fR\bquestion\"8\n" +
+	"\bquestion\x18\x04 \x01(\fR\bquestion\x12\x16\n" +
+	"\x06folder\x18\x05 \x01(\x04R\x06folder\"8\n" +
 	"\bAskReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\fR\x06answer\"d\n" +

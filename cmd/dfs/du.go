@@ -1,0 +1,129 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dfs"
+	"dfs/internal/cli"
+	"dfs/internal/text"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+// duView is the schema of `dfs du -o json`.
+type duView struct {
+	Schema      string   `json:"schema"`                       // dfs.du/v1
+	Folders     []duLine `json:"folders"`                      // the first one is PATH
+	Closed      uint64   `json:"closed"`                       // folders that the user may not list: they count as empty
+	AreaHistory *uint64  `json:"area_history_bytes,omitempty"` // of an area: what snapshots keep of it
+}
+
+type duLine struct {
+	Path    string `json:"path"`
+	Exact   []byte `json:"path_bytes,omitempty"` // when it is not UTF-8
+	Bytes   uint64 `json:"bytes"`                // as quotas count them
+	Files   uint64 `json:"files"`                // and folders, with this one
+	History uint64 `json:"history_bytes"`        // in snapshots and in the trash
+}
+
+func newDu(g *global) *cobra.Command {
+	var fromRoot bool
+	var depth uint32
+	cmd := &cobra.Command{
+		Use:   "du [PATH]",
+		Short: "Show the bytes, the files and the history of a folder",
+		Long: `Sums up a tree at the masters. BYTES and FILES are what a quota would count: holes take
+nothing, folders are files, and a file with several names counts once. HISTORY is the bytes
+that snapshots and the trash keep of files that are or were there.
+
+Any user can run this on a mount. A folder that the user may not list counts as empty.
+
+Exit code 1: there is such a folder.`,
+		Example: "  dfs du /mnt/dfs/projects --depth 1",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			given := append(args, ".")[0]
+			path := given
+			if !fromRoot {
+				if path, err = treePath(given); err != nil {
+					return err
+				}
+			}
+			u, err := g.usage(cmd.Context(), path, fromRoot, depth)
+			if err != nil {
+				return err
+			}
+			return g.emitUsage(cmd, given, u)
+		},
+	}
+	rootFlag(cmd, &fromRoot)
+	cmd.Flags().Uint32VarP(&depth, "depth", "d", 0, "also show the folders down to this depth")
+	return cmd
+}
+
+func (g *global) emitUsage(cmd *cobra.Command, path string, u *adminpb.UsageReply) error {
+	v := duView{Schema: "dfs.du/v1", Closed: u.Closed, AreaHistory: u.AreaHistory}
+	for i, x := range u.Lines {
+		if i > 0 {
+			path = filepath.Join(v.Folders[x.Parent].Path, string(x.Name))
+		}
+		v.Folders = append(v.Folders, duLine{Path: path, Exact: cli.Bytes(path), Bytes: x.Bytes, Files: x.Files, History: x.History})
+	}
+	slices.SortFunc(v.Folders[1:], func(a, b duLine) int { return strings.Compare(a.Path, b.Path) })
+	t := table{columns: []string{"PATH", "BYTES", "FILES", "HISTORY"}}
+	for _, x := range v.Folders {
+		t.rows = append(t.rows, []string{x.Path, text.Bytes(x.Bytes), fmt.Sprint(x.Files), text.Bytes(x.History)})
+	}
+	if err := g.emit(cmd, v, t, nil); err != nil {
+		return err
+	}
+	if u.AreaHistory != nil && (g.output == "table" || g.output == "wide") {
+		fmt.Fprintf(cmd.OutOrStdout(), "The folder is an area. Snapshots keep %s of it.\n", text.Bytes(*u.AreaHistory))
+	}
+	if u.Closed > 0 {
+		return fmt.Errorf("the sums lack %s that you may not list", count(int(u.Closed), "folder"))
+	}
+	return nil
+}
+
+// usage has the leader sum up a tree, and collects all lines.
+func (g *global) usage(ctx context.Context, path string, fromRoot bool, depth uint32) (*adminpb.UsageReply, error) {
+	req := &adminpb.UsageRequest{Nonce: rand.Uint64(), Depth: depth}
+	var lines []*adminpb.UsageReply_Line
+	for {
+		var err error
+		reply := &adminpb.UsageReply{}
+		if req.Skip = uint32(len(lines)); fromRoot {
+			req.Path = []byte(path)
+			err = g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
+				reply, err = c.Usage(ctx, req)
+				return err
+			})
+		} else {
+			err = byMount(path, g.ask(ctx, path, &adminpb.Question{About: &adminpb.Question_Usage{Usage: req}}, reply))
+		}
+		switch errno := dfs.Errno(reply.GetErrno()); {
+		case err != nil:
+			return nil, err
+		case errno == dfs.E2BIG:
+			return nil, cli.Usagef("%s has more than %d folders down to this depth: use a smaller --depth", path, meta.UsageLinesMax)
+		case errno == dfs.EINVAL:
+			return nil, cli.Usagef("%s: want a tree of today or of one snapshot", path)
+		case errno != dfs.OK:
+			return nil, fmt.Errorf("%s: %w", path, errno)
+		case reply.Forgotten:
+			lines = nil
+		}
+		if lines = append(lines, reply.Lines...); !reply.More {
+			reply.Lines = lines
+			return reply, nil
+		}
+	}
+}

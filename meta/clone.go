@@ -1,0 +1,429 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"math"
+	"strings"
+
+	"dfs"
+)
+
+// This file copies a tree of a snapshot, a bounded part with each command. The state reads the source itself, because the
+// leader may move its bytes at any time.
+
+// Bounds of one ContinueClone.
+const (
+	cloneRows    = 2048 // that it writes, about
+	cloneFolders = 128  // unfinished inodes that it continues
+	cloneRowSize = 256  // bytes of xattrs that count as a row
+)
+
+// cloning is the row of a copy that lacks xattrs, extents or entries.
+type cloning struct {
+	source dfs.Ino
+	at     uint64 // the next offset in a file, or the next hash of a folder
+	xattrs bool   // some are missing, from the name xattr on
+	xattr  string
+}
+
+func (c *cloning) encode(b []byte) []byte {
+	b = binary.AppendUvarint(encodeNumber(b, uint64(c.source)), c.at)
+	if c.xattrs {
+		b = appendString(b, c.xattr)
+	}
+	return b
+}
+
+func decodeCloning(b []byte) (cloning, error) {
+	d := decode("cloning", b)
+	c := cloning{source: dfs.Ino(d.uvarint()), at: d.uvarint()}
+	if c.xattrs = len(d.b) > 0; c.xattrs {
+		c.xattr = d.string(dfs.XattrNameMax)
+	}
+	return c, d.done()
+}
+
+// copied is an inode of a clone that a command writes.
+type copied struct {
+	cloning
+	in, from *inode
+	lacks    bool // extents or entries
+	queued   bool // it has a row of kindCloning
+}
+
+// cloner is one command of a clone. It collects its rows, because it may be refused until its last read.
+type cloner struct {
+	tx     *tx
+	job    *TreeJob
+	old    View
+	left   int // rows
+	copies []*copied
+	byIno  map[dfs.Ino]*copied
+	links  map[dfs.Ino]dfs.Ino // new rows of kindCloneLink
+	names  []*clonedName
+	rows   []keyed
+}
+
+// clonedName is an entry of the source, on its way into a folder of the clone.
+type clonedName struct {
+	dentry
+	dir   *copied
+	hash  uint64
+	found bool // its inode is not purged
+}
+
+func (tx *tx) cloner(j *TreeJob) (*cloner, *inode, error) {
+	old, top, err := j.sourceIn(tx.v, j.Snapshot)
+	return &cloner{tx: tx, job: j, old: old, left: cloneRows, byIno: map[dfs.Ino]*copied{}, links: map[dfs.Ino]dfs.Ino{}}, top, err
+}
+
+// BeginClone takes the numbers of a clone's inodes, and makes its top. The leader has checked the rights: see PlanClone.
+type BeginClone struct {
+	Job      uint64
+	Snapshot uint64
+	Total    dfs.Use
+	Foreign  bool
+}
+
+func (o *BeginClone) apply(tx *tx) (Reply, error) {
+	j, err := tx.treeJob(o.Job)
+	if err != nil {
+		return Reply{}, err
+	}
+	if j.Kind != JobClone || j.Top != 0 || j.Stop != 0 || o.Total.Files < 1 {
+		return Reply{}, dfs.EAGAIN
+	}
+	dir, err := tx.dir(j.Folder)
+	if err != nil {
+		return Reply{}, err
+	}
+	counters, err := tx.v.counters()
+	if err != nil || counters.nextIno+uint64(o.Total.Files) > inodesEnd {
+		return Reply{}, orVerdict(err, dfs.ENOSPC)
+	}
+	j.settle(dir)
+	j.Top, j.Snapshot, j.Total, j.Foreign = dfs.Ino(counters.nextIno), o.Snapshot, o.Total, o.Foreign
+	c, top, err := tx.cloner(j)
+	if err == nil {
+		_, err = c.create(top, j.Folder)
+	}
+	if err != nil {
+		return Reply{}, err
+	}
+	counters.nextIno += uint64(o.Total.Files)
+	return Reply{}, cmp.Or(tx.t.Set(key0(kindCounters), counters.encode(nil)), c.write())
+}
+
+// ContinueClone copies the next rows. Of a clone that has them all or is stopped, it deletes the rows that only the job
+// needs. Reply.More says that there is more to do. It fails with ESTALE if a part of the source is gone, and with EBUSY if
+// a client has changed the clone.
+type ContinueClone struct{ Job uint64 }
+
+func (o *ContinueClone) apply(tx *tx) (Reply, error) {
+	j, err := tx.treeJob(o.Job)
+	if err != nil || j.Inodes().Len() == 0 {
+		return Reply{}, orVerdict(err, dfs.EAGAIN)
+	}
+	if j.Copied || j.Stop != 0 {
+		return tx.tidyClone(j)
+	}
+	c, _, err := tx.cloner(j)
+	if err == nil {
+		err = c.resume()
+	}
+	if err == nil {
+		err = c.copyNamed()
+	}
+	if j.Copied = len(c.copies) == 0; err != nil || j.Copied && j.Done != j.Total {
+		return Reply{}, orVerdict(err, dfs.ESTALE)
+	}
+	return Reply{More: true}, c.write()
+}
+
+// tidyClone deletes some rows of kindCloning and kindCloneLink.
+func (tx *tx) tidyClone(j *TreeJob) (Reply, error) {
+	var keys [][]byte
+	for _, rows := range j.cloneRows() {
+		err := tx.t.Scan(key2(rows.kind, j.ID, *rows.from), after(rows.kind, j.ID), func(k, _ []byte) (bool, error) {
+			keys, *rows.from = append(keys, bytes.Clone(k)), number(k, 1)
+			return len(keys) < cloneRows, nil
+		})
+		if err != nil {
+			return Reply{}, err
+		}
+	}
+	for _, k := range keys {
+		if err := tx.t.Delete(k); err != nil {
+			return Reply{}, err
+		}
+	}
+	return Reply{More: len(keys) >= cloneRows}, tx.putTreeJob(j)
+}
+
+// jobRows is a kind of rows of a job, with the number at which they begin. The store passes deleted rows one by one.
+type jobRows struct {
+	kind byte
+	from *uint64
+}
+
+func (j *TreeJob) cloneRows() []jobRows {
+	return []jobRows{{kindCloning, &j.next}, {kindCloneLink, &j.linked}}
+}
+
+func (v View) hasCloneRows(j *TreeJob) (has bool, err error) {
+	for _, rows := range j.cloneRows() {
+		err = cmp.Or(err, v.r.Scan(key2(rows.kind, j.ID, *rows.from), after(rows.kind, j.ID), func(_, _ []byte) (bool, error) {
+			has = true
+			return false, nil
+		}))
+	}
+	return has, err
+}
+
+// resume continues the first unfinished copies.
+func (c *cloner) resume() error {
+	j := c.job
+	return c.tx.t.Scan(key2(kindCloning, j.ID, j.next), after(kindCloning, j.ID), func(k, b []byte) (bool, error) {
+		x, err := c.again(dfs.Ino(number(k, 1)))
+		if err != nil {
+			return false, err
+		}
+		if len(c.copies) == 1 {
+			j.next = number(k, 1)
+		}
+		if x.cloning, err = decodeCloning(b); err != nil {
+			return false, err
+		}
+		if x.from, err = c.old.stale(x.source); err != nil {
+			return false, err
+		}
+		x.queued, x.lacks = true, x.from.IsDir() || x.in.Alloc < x.from.Alloc
+		switch err = c.copyXattrs(x); {
+		case err != nil || x.xattrs || !x.lacks:
+		case x.from.IsDir():
+			err = c.readNames(x)
+		default:
+			err = c.copyExtents(x)
+		}
+		return c.left > 0 && len(c.copies) < cloneFolders, err
+	})
+}
+
+// again reads a copy that an earlier command has made.
+func (c *cloner) again(ino dfs.Ino) (*copied, error) {
+	if x := c.byIno[ino]; x != nil {
+		return x, nil
+	}
+	in, err := c.tx.v.inode(ino)
+	if err != nil || in == nil || in.Change != 1 { // a client has guessed its number
+		return nil, orVerdict(err, dfs.EBUSY)
+	}
+	in.charged = in.charge()
+	return c.note(&copied{in: in}), nil
+}
+
+func (c *cloner) note(x *copied) *copied {
+	c.copies, c.byIno[x.in.Ino] = append(c.copies, x), x
+	return x
+}
+
+// create makes the copy of an inode, with one name.
+func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
+	j, now := c.job, c.tx.c.Time
+	if j.Done.Files == j.Total.Files {
+		return nil, dfs.ESTALE
+	}
+	a, mode := j.owners(from)
+	in := &inode{target: from.target, Attr: dfs.Attr{
+		Ino: j.Top + dfs.Ino(j.Done.Files), Mode: mode, Nlink: 1, UID: a.UID, GID: a.GID, Area: a.Area, Rdev: from.Rdev, Layout: from.Layout,
+		Size: from.Size, Atime: from.Atime, Mtime: from.Mtime, Ctime: now, Btime: now, Change: 1,
+	}}
+	if in.IsDir() {
+		in.Nlink, in.Size, in.parent = 2, 0, parent
+	}
+	j.Done.Files++
+	c.tx.counts.files++
+	x := c.note(&copied{in: in, from: from, lacks: from.Alloc > 0 || from.IsDir() && from.Size > 0})
+	x.source, x.xattrs = from.Ino, from.XattrBytes > 0
+	return x, c.copyXattrs(x)
+}
+
+// copyXattrs copies the xattrs that the user could read and set, while the command has rows left.
+func (c *cloner) copyXattrs(x *copied) error {
+	if !x.xattrs || c.left <= -cloneRows {
+		return nil
+	}
+	x.xattrs = false
+	return c.old.r.Scan(xattrKey(x.source, x.xattr), after(kindXattr, uint64(x.source)), func(k, b []byte) (bool, error) {
+		name := string(k[9:])
+		if c.left <= -cloneRows {
+			x.xattrs, x.xattr = true, name
+			return false, nil
+		}
+		if root(&c.job.Cred) || aclFlag(name) != 0 || strings.HasPrefix(name, dfs.XattrUser) {
+			_, plain := cutBorn(b)
+			c.rows = append(c.rows, keyed{xattrKey(x.in.Ino, name), bytes.Clone(plain)})
+			x.in.XattrBytes += uint32(len(name)) + 1
+			x.in.Flags |= xattrFlag(name)
+		}
+		c.left -= 1 + len(b)/cloneRowSize
+		return true, nil
+	})
+}
+
+// readNames reads the next entries of a folder.
+func (c *cloner) readNames(x *copied) error {
+	x.lacks = false
+	return c.old.r.Scan(key2(kindDentry, uint64(x.source), x.at), after(kindDentry, uint64(x.source)), func(k, b []byte) (bool, error) {
+		if c.left <= 0 {
+			x.lacks, x.at = true, number(k, 1)
+			return false, nil
+		}
+		list, err := decodeDentries(b)
+		for _, e := range list {
+			c.names = append(c.names, &clonedName{dentry: e, dir: x, hash: number(k, 1)})
+			c.left -= 2
+		}
+		return true, err
+	})
+}
+
+// copyExtents copies the next extents of a large file.
+func (c *cloner) copyExtents(x *copied) error {
+	// A scan of a snapshot passes all old rows up to its end. So it ends where the file of today has enough.
+	body, end, n := x.from.bodyOf(), uint64(math.MaxUint64), 0
+	err := c.tx.t.Scan(key2(kindExtent, body, x.at), after(kindExtent, body), func(k, _ []byte) (bool, error) {
+		if n++; n > max(c.left, 1) {
+			end = number(k, 1)
+		}
+		return end == math.MaxUint64, nil
+	})
+	if err != nil {
+		return err
+	}
+	more := true
+	err = c.old.r.Scan(key2(kindExtent, body, x.at), key2(kindExtent, body, end), func(k, b []byte) (_ bool, err error) {
+		more, err = c.copyExtent(x, k, b)
+		return more, err
+	})
+	if more && x.lacks {
+		if x.at, c.left = end, c.left-n; end == math.MaxUint64 {
+			return orVerdict(err, dfs.ESTALE) // purged
+		}
+	}
+	return err
+}
+
+// copyExtent shares an extent, and reports whether the command has rows left.
+func (c *cloner) copyExtent(x *copied, k, row []byte) (bool, error) {
+	e, err := decodeExtent(number(k, 1), row)
+	if err != nil {
+		return false, err
+	}
+	c.rows = append(c.rows, keyed{key2(kindExtent, uint64(x.in.Ino), e.Off), encodeExtent(make([]byte, 0, 24), e)})
+	x.in.Alloc += uint64(e.Len)
+	x.at, x.lacks = e.End(), x.in.Alloc < x.from.Alloc
+	c.job.Done.Bytes += int64(e.Len)
+	c.tx.counts.bytes += int64(e.Len)
+	c.left--
+	return c.left > -cloneRows, c.tx.live(e.Chunk, int64(e.Len))
+}
+
+// copyNamed copies the inodes of the entries that were read, and the extents of the small files among them.
+func (c *cloner) copyNamed() error {
+	var small []*copied
+	sorted := append([]*clonedName(nil), c.names...)
+	sources := map[*clonedName]*inode{}
+	err := eachOf(c.old.r.Scan, kindInode, sorted, func(n *clonedName) uint64 { return uint64(n.ino) }, func(same []*clonedName, _, row []byte) (bool, error) {
+		from, err := decodeInode(same[0].ino, row)
+		for _, n := range same {
+			sources[n] = from
+		}
+		return true, err
+	})
+	for _, n := range sorted {
+		from := sources[n]
+		if err != nil || from == nil || from.Nlink == 0 {
+			continue
+		}
+		var x *copied
+		if x, err = c.link(from); x == nil && err == nil {
+			if x, err = c.create(from, n.dir.in.Ino); from.Alloc > 0 && from.Size <= smallBytes {
+				small = append(small, x)
+			}
+		}
+		if err == nil {
+			n.ino, n.found = x.in.Ino, true
+			n.dir.in.Size++
+			n.dir.in.Nlink += uint32(isDir(from))
+		}
+	}
+	if err != nil || c.left <= -cloneRows {
+		return err
+	}
+	return eachOf(c.old.r.Scan, kindExtent, small, func(x *copied) uint64 { return x.from.bodyOf() }, func(x []*copied, k, row []byte) (bool, error) {
+		return c.copyExtent(x[0], k, row)
+	})
+}
+
+// link gives the copy of an inode a further name. It returns nil if there is no copy yet, and the caller then makes it.
+func (c *cloner) link(from *inode) (*copied, error) {
+	if from.IsDir() || from.Nlink == 1 {
+		return nil, nil
+	}
+	ino, known := c.links[from.Ino]
+	if !known {
+		b, err := c.tx.t.Get(key2(kindCloneLink, c.job.ID, uint64(from.Ino)))
+		if err != nil || b == nil {
+			c.links[from.Ino] = c.job.Top + dfs.Ino(c.job.Done.Files)
+			return nil, err
+		}
+		n, err := decodeNumber("clone link", b)
+		if ino = dfs.Ino(n); err != nil {
+			return nil, err
+		}
+	}
+	x, err := c.again(ino)
+	if err == nil {
+		x.in.Nlink++
+	}
+	return x, err
+}
+
+// write writes what the command has collected. No snapshot that exists has a row of the clone, so it keeps no old rows.
+func (c *cloner) write() (err error) {
+	tx, id := c.tx, c.job.ID
+	var buf []byte
+	put := func(k, plain []byte) {
+		buf = withBorn(buf[:0], tx.memo.lastSnapshot, plain)
+		err = cmp.Or(err, tx.plain().Set(k, buf))
+	}
+	for _, r := range c.rows {
+		put(r.k, r.row)
+	}
+	var list []dentry
+	for i, n := range c.names {
+		if n.found {
+			list = append(list, n.dentry)
+		}
+		if len(list) > 0 && (i+1 == len(c.names) || c.names[i+1].hash != n.hash || c.names[i+1].dir != n.dir) {
+			put(appendKey2(tx.key[:0], kindDentry, uint64(n.dir.in.Ino), n.hash), encodeDentries(tx.value[:0], list))
+			list = list[:0]
+		}
+	}
+	for _, x := range c.copies {
+		put(appendKey1(tx.key[:0], kindInode, uint64(x.in.Ino)), x.in.encode(tx.value[:0]))
+		err = cmp.Or(err, tx.recharge(x.in, x.in.charge()))
+		if x.lacks || x.xattrs {
+			err = cmp.Or(err, tx.t.Set(key2(kindCloning, id, uint64(x.in.Ino)), x.cloning.encode(nil)))
+		} else if x.queued {
+			err = cmp.Or(err, tx.t.Delete(key2(kindCloning, id, uint64(x.in.Ino))))
+		}
+		if x.from != nil && c.links[x.source] == x.in.Ino {
+			err = cmp.Or(err, tx.t.Set(key2(kindCloneLink, id, uint64(x.source)), encodeNumber(nil, uint64(x.in.Ino))))
+		}
+	}
+	return cmp.Or(err, tx.putTreeJob(c.job))
+}

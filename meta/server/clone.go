@@ -1,0 +1,231 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"dfs"
+	"dfs/meta"
+)
+
+// cloneLook is how many extents of a clone the leader sorts at once, to find the records that it shares with other files.
+const cloneLook = 1 << 18
+
+// cloning is one attempt of a clone.
+type cloning struct {
+	t       *treeJobs
+	job     *meta.TreeJob
+	growth  map[meta.QuotaID]dfs.Use // of the whole clone
+	release func()                   // ends the reservation in the quotas; nil: there is none
+}
+
+func (c *cloning) run(ctx context.Context) (err error) {
+	defer c.reserve(nil)
+	j := c.job
+	if !j.Copied && j.Stop == 0 {
+		if err := c.copy(ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.dropSnapshot(ctx); err != nil {
+		return err
+	}
+	for r := (meta.Reply{More: c.job.Top != 0}); r.More; {
+		if r, err = c.t.step(ctx, &meta.ContinueClone{Job: j.ID}); err != nil {
+			return err
+		}
+	}
+	if j.Stop != 0 {
+		return (&pruning{t: c.t, job: j}).run(ctx)
+	}
+	if c.job.Foreign {
+		if err := c.unpack(ctx); err != nil {
+			return err
+		}
+	}
+	return c.name(ctx)
+}
+
+// snapshotName is the name of the snapshot that keeps the present for the job.
+func (c *cloning) snapshotName() string {
+	return fmt.Sprintf("dfs-clone-%d-%016x", c.job.ID, c.job.Nonce)
+}
+
+// copy gives the clone all its rows.
+func (c *cloning) copy(ctx context.Context) (err error) {
+	l := c.t.l
+	if l.s.space.full.Load() {
+		return fmt.Errorf("the disks of the masters are full: %w", dfs.ENOSPC)
+	}
+	if c.job.Top == 0 || l.rules()&dfs.RuleQuotas != 0 {
+		err = c.plan(ctx)
+	}
+	for err == nil && !c.job.Copied {
+		if l.s.space.full.Load() {
+			return fmt.Errorf("the disks of the masters are full: %w", dfs.ENOSPC)
+		}
+		err = c.step(ctx, &meta.ContinueClone{Job: c.job.ID})
+	}
+	if errors.Is(err, dfs.ESTALE) {
+		return fmt.Errorf("the source, its snapshot or the target's folder was removed or purged meanwhile: %w", dfs.ENOENT)
+	}
+	return err
+}
+
+// step proposes a command, and reads the job again.
+func (c *cloning) step(ctx context.Context, op meta.Op) error {
+	if _, err := c.t.step(ctx, op); err != nil {
+		return err
+	}
+	j, err := c.t.job(ctx, c.job.ID)
+	if err != nil {
+		return err
+	}
+	if c.job = j; j.Stop != 0 {
+		return dfs.EINTR
+	}
+	c.reserve(c.missing())
+	return nil
+}
+
+// plan fixes the moment, checks rights and room, and begins the clone. The next leader only reserves the room again.
+func (c *cloning) plan(ctx context.Context) error {
+	l, j := c.t.l, c.job
+	op := &meta.BeginClone{Job: j.ID, Snapshot: j.Snapshot}
+	if op.Snapshot == 0 {
+		s, err := l.createSnapshot(ctx, &meta.PutSnapshot{Name: c.snapshotName(), By: "dfs clone", Nonce: j.Nonce})
+		if err != nil {
+			return fmt.Errorf("a snapshot of the source: %w", err)
+		}
+		op.Snapshot = s.Number
+	}
+	err := c.t.walk(ctx, func(v meta.View) error {
+		plan, err := v.PlanClone(*j, op.Snapshot, ctx.Err)
+		op.Total, op.Foreign, c.growth = plan.Total, plan.Foreign, plan.Growth
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	need := c.growth
+	if j.Top != 0 {
+		need = c.missing()
+	}
+	err = l.findRoom(ctx, need, true, func(left rooms, _ bool) error {
+		for id, room := range left {
+			// Of a quota for some of the files, the next leader does not know what is still missing.
+			if exact := j.Top == 0 || c.growth[id] == j.Total; exact && !room.Covers(need[id]) {
+				return fmt.Errorf("%w: the clone needs %s, and a %v's quota has room for %s: see 'dfs quota list'",
+					dfs.EDQUOT, useText(need[id], need[id], room), id.Kind, useText(room, need[id], room))
+			}
+		}
+		c.reserve(need)
+		return nil
+	})
+	if err != nil || j.Top != 0 {
+		return err
+	}
+	return c.step(ctx, op)
+}
+
+// missing returns the most that the clone may still add to each quota.
+func (c *cloning) missing() map[meta.QuotaID]dfs.Use {
+	rest, need := c.job.Total.Minus(c.job.Done), map[meta.QuotaID]dfs.Use{}
+	for id, use := range c.growth {
+		need[id] = dfs.Use{Bytes: min(use.Bytes, rest.Bytes), Files: min(use.Files, rest.Files)}
+	}
+	return need
+}
+
+// reserve replaces the reservation.
+func (c *cloning) reserve(need map[meta.QuotaID]dfs.Use) {
+	if c.release != nil {
+		defer c.release()
+	}
+	if c.release = nil; need != nil {
+		c.release = c.t.l.leases.reserve(need)
+	}
+}
+
+// dropSnapshot removes the job's own snapshot, if there is one.
+func (c *cloning) dropSnapshot(ctx context.Context) error {
+	var s meta.Snapshot
+	err := c.t.l.s.read(ctx, func(v meta.View) (err error) {
+		s, err = v.SnapshotNamed(c.snapshotName())
+		return err
+	})
+	if _, failure := verdict(err); err != nil || s.Nonce != c.job.Nonce {
+		return failure
+	}
+	return c.t.l.removeSnapshot(ctx, s.Number)
+}
+
+// unpack writes those bytes of the clone again that share a record with other files.
+func (c *cloning) unpack(ctx context.Context) (err error) {
+	l := c.t.l
+	var mover Mover
+	defer func() {
+		if mover != nil {
+			err = cmp.Or(err, mover.Close())
+		}
+	}()
+	for at := (dfs.FileExtent{Ino: c.job.Top}); at.Ino != 0; {
+		var list []dfs.FileExtent
+		err := c.t.walk(ctx, func(v meta.View) (err error) {
+			list, at, err = v.ForeignExtents(c.job, at, cloneLook)
+			return err
+		})
+		if err == nil && len(list) > 0 && mover == nil {
+			mover, err = l.s.openMover(ctx)
+		}
+		for err == nil && len(list) > 0 {
+			n := 0
+			for size := 0; n < min(len(list), gatherPieces) && size < areaBytes; n++ {
+				size += int(list[n].Len)
+			}
+			err, list = mover.Gather(ctx, list[:n]), list[n:]
+		}
+		if errors.Is(err, dfs.ENOSPC) {
+			return fmt.Errorf("small files of another area need bytes of their own: %w", dfs.ENOSPC)
+		} else if err != nil {
+			return fmt.Errorf("cannot write the bytes of small files yet: %s", err.Error()) // no verdict: a chunk server may come back
+		}
+	}
+	return nil
+}
+
+// name gives the whole clone its name.
+func (c *cloning) name(ctx context.Context) error {
+	l, j := c.t.l, c.job
+	// Mounts prefetch small files by their numbers, so they may have seen an unfinished one.
+	seen := leasedIn(l.leases, j.Inodes())
+	if err := l.leases.change(ctx, 0, seen, false); err != nil {
+		return err
+	}
+	l.leases.done(seen, false)
+	_, err := c.t.change(ctx, dfs.Cred{}, &meta.EndTreeJob{Job: j.ID, Top: j.Top, Folder: j.Folder, Name: j.Name})
+	if errors.Is(err, dfs.EXDEV) {
+		return fmt.Errorf("the target's folder has got a quota or certificates meanwhile, so clone it again: %w", dfs.EXDEV)
+	} else if err != nil {
+		return fmt.Errorf("the target: %w", err)
+	}
+	return nil
+}
+
+// leasedIn lists the inodes of a range on which sessions have leases.
+func leasedIn(t *leaseTable, r meta.Range) (inos []dfs.Ino) {
+	const page = 4096
+	for from := r.From; from < r.To; from += page {
+		t.mu.Lock()
+		for ino := dfs.Ino(from); ino < dfs.Ino(min(from+page, r.To)); ino++ {
+			if t.inodes[ino] != nil {
+				inos = append(inos, ino)
+			}
+		}
+		t.mu.Unlock()
+	}
+	return slices.Clip(inos)
+}

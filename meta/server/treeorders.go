@@ -1,0 +1,293 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+	"dfs/rpc"
+)
+
+// This file starts, lists and cancels clones and removals, for admins and for the users of mounts.
+
+var treeKinds = map[meta.JobKind]string{meta.JobClone: "clone", meta.JobRemove: "remove"}
+
+// treeJobID returns the name of a job for people.
+func treeJobID(j *meta.TreeJob) string { return fmt.Sprintf("%s:%d", treeKinds[j.Kind], j.ID) }
+
+// isTreeJob reports whether an id has the form of treeJobID.
+func isTreeJob(id string) bool {
+	return strings.HasPrefix(id, "clone:") || strings.HasPrefix(id, "remove:")
+}
+
+// StartTreeJob starts a clone or a removal with the rights of root.
+func (a audited) StartTreeJob(ctx context.Context, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
+	l, err := a.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !req.DryRun {
+		if err := l.need(ctx, meta.TreeJobLevel); err != nil {
+			return nil, a.failure(err)
+		}
+	}
+	var source dfs.Ino
+	folder, err := resolveTree(ctx, l, string(req.Folder)+"/.")
+	if err == nil && req.Kind == adminpb.TreeJobRequest_CLONE {
+		source, err = resolveTree(ctx, l, string(req.Source))
+	}
+	if err != nil {
+		return refusedJob(err)
+	}
+	r, err := l.trees.start(ctx, dfs.Cred{}, source, folder, req)
+	if r.GetJob() != nil {
+		a.audit(ctx, err, "job %s: %.200q", r.Job.Id, req.Path)
+	}
+	return r, err
+}
+
+// resolveTree finds a path from the root, also in a snapshot. It follows no symlink, except for the time of a snapshot.
+func resolveTree(ctx context.Context, l *leadership, p string) (dfs.Ino, error) {
+	at := dfs.RootIno
+	for name := range strings.SplitSeq(path.Clean("/" + p)[1:], "/") {
+		if name == "" {
+			continue
+		}
+		if err := l.leases.awaitDowngrade(ctx, 0, at); err != nil {
+			return 0, err
+		}
+		err := l.s.read(ctx, func(v meta.View) error {
+			a, err := v.Lookup(dfs.Cred{}, at, name)
+			if !at.IsHidden() && (name == dfs.SnapshotsLongName || name == dfs.SnapshotsName && errors.Is(err, dfs.ENOENT)) {
+				a, err = v.HiddenFolder(dfs.Cred{}, at, dfs.SnapshotsName)
+			} else if err == nil && a.Ino.Real() == 0 {
+				if name, err = v.Readlink(a.Ino); err == nil {
+					a, err = v.Lookup(dfs.Cred{}, at, name)
+				}
+			}
+			at = a.Ino
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return at, nil
+}
+
+// refusedJob puts a verdict into a reply.
+func refusedJob(err error) (*adminpb.TreeJobReply, error) {
+	errno, failure := verdict(err)
+	if failure != nil {
+		return nil, failure
+	}
+	out := &adminpb.TreeJobReply{Errno: errno}
+	switch dfs.Errno(errno) {
+	case dfs.EBUSY:
+		out.Refusal = fmt.Sprintf("too many jobs are running, and a user may have %d: see 'dfs jobs list'", meta.UserJobsMax)
+	case dfs.EOPNOTSUPP:
+		out.Refusal = fmt.Sprintf("the cluster was upgraded, and does not allow this yet: an admin runs 'dfs config set format-level=%d'", meta.TreeJobLevel)
+	case dfs.EAGAIN:
+		out.Refusal = "the job has ended"
+	}
+	return out, nil
+}
+
+// order starts a job for the user of a mount. Such a user never raises the level.
+func (t *treeJobs) order(ctx context.Context, session dfs.SessionID, cred dfs.Cred, source, folder dfs.Ino, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
+	err := cmp.Or(t.mayChange(ctx, session), t.l.recallUnsent(ctx, session, folder))
+	switch {
+	case err != nil:
+	case folder == 0:
+		err = dfs.EINVAL
+	case t.l.s.node.Level() < meta.TreeJobLevel:
+		err = dfs.EOPNOTSUPP
+	}
+	if err != nil {
+		return refusedJob(err)
+	}
+	return t.start(ctx, cred, source, folder, req)
+}
+
+// mayChange refuses a session that is read-only.
+func (t *treeJobs) mayChange(ctx context.Context, session dfs.SessionID) error {
+	return t.l.s.read(ctx, func(v meta.View) error {
+		if s, is, err := v.Session(session); err != nil || !is || s.Restrict&dfs.ReadOnly != 0 {
+			return orErrno(err, dfs.EROFS)
+		}
+		return nil
+	})
+}
+
+// start starts a job, or finds the one with the request's nonce.
+func (t *treeJobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.Ino, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
+	l := t.l
+	cred.Checked = false
+	op := &meta.StartTreeJob{
+		Nonce: req.Nonce, Source: source, Folder: folder, Name: name(req.Name), Within: rpc.Identity(ctx).Area, Path: string(req.Path[:min(len(req.Path), dfs.PathMax)]),
+	}
+	switch req.Kind {
+	case adminpb.TreeJobRequest_CLONE:
+		op.Kind = meta.JobClone
+	case adminpb.TreeJobRequest_REMOVE:
+		op.Kind, op.Source = meta.JobRemove, dfs.Ino(req.Ino)
+	}
+	// The checks come before any recall that a change needs, and must see what other mounts have changed in memory.
+	err := cmp.Or(l.s.inside(op.Within, []dfs.Ino{folder}), l.leases.awaitDowngrade(ctx, 0, folder), l.leases.awaitDowngrade(ctx, 0, source))
+	if err != nil {
+		return nil, err
+	}
+	out, id := &adminpb.TreeJobReply{}, uint64(0)
+	err = l.s.read(ctx, func(v meta.View) error {
+		all, err := v.TreeJobs()
+		if i := slices.IndexFunc(all, func(j *meta.TreeJob) bool { return j.Nonce == op.Nonce && j.Cred.UID == cred.UID }); i >= 0 {
+			id = all[i].ID
+			return nil
+		}
+		ino, refused := op.Check(v, cred)
+		out.Ino = uint64(ino)
+		return cmp.Or(err, refused)
+	})
+	if err == nil && id == 0 && !req.DryRun {
+		var r meta.Reply
+		r, err = t.change(ctx, cred, op)
+		id = r.Token
+		t.kick.Wake()
+	}
+	if err == nil && id != 0 {
+		var j *meta.TreeJob
+		if j, err = t.job(ctx, id); err == nil {
+			out.Job = t.describe(j)
+		}
+	}
+	if err != nil {
+		return refusedJob(err)
+	}
+	return out, nil
+}
+
+// visible lists the jobs of a user, or all for root. A mount that is limited to an area sees those that began in it.
+func (t *treeJobs) visible(ctx context.Context, uid uint32, id string) (list []*meta.TreeJob, err error) {
+	err = t.l.s.read(ctx, func(v meta.View) error {
+		var all []*meta.TreeJob
+		var err error
+		if _, text, one := strings.Cut(id, ":"); one {
+			n, _ := strconv.ParseUint(text, 10, 64) // 0 is no job
+			var j *meta.TreeJob
+			if j, err = v.TreeJob(n); err == nil {
+				all = append(all, j)
+			}
+		} else {
+			all, err = v.TreeJobs()
+		}
+		_, err = verdict(err)
+		list = nil
+		for _, j := range all {
+			inside, failure := v.Inside(rpc.Identity(ctx).Area, &dfs.Attr{Area: j.Within})
+			if err = cmp.Or(err, failure); inside && (uid == 0 || uid == j.Cred.UID) && (id == "" || id == treeJobID(j)) {
+				list = append(list, j)
+			}
+		}
+		return err
+	})
+	return list, err
+}
+
+// treeJobsShown is how many ended jobs a list has, and how many jobs fit in the answer to a user.
+const (
+	treeJobsShown = 16
+	treeJobsAsked = 40
+)
+
+// list describes the running jobs of a user, and the last ones that have ended.
+func (t *treeJobs) list(ctx context.Context, uid uint32, id string) (list []*adminpb.Job, err error) {
+	all, err := t.visible(ctx, uid, id)
+	ended := 0
+	for _, j := range slices.Backward(all) {
+		if j.State.Ended() {
+			if ended++; ended > treeJobsShown {
+				continue
+			}
+		}
+		list = append(list, t.describe(j))
+	}
+	slices.Reverse(list)
+	return list, err
+}
+
+// describe returns the progress of a job.
+func (t *treeJobs) describe(j *meta.TreeJob) *adminpb.Job {
+	done := uint64(j.Done.Files)
+	out := &adminpb.Job{
+		Id: treeJobID(j), Kind: treeKinds[j.Kind], Target: strings.ToValidUTF8(j.Path[:min(len(j.Path), 400)], "?"), State: j.State.String(),
+		Unit: "files", Done: done, Files: done, Error: strings.ToValidUTF8(j.Error, "?"),
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.running[j.ID]
+	if r != nil && !j.State.Ended() && j.Stop == 0 {
+		out.Left = uint64(max(j.Total.Files-j.Done.Files, 0))
+		if since := time.Since(r.began); since > time.Second && !r.began.IsZero() {
+			out.PerSecond = uint64(float64(max(j.Done.Files-r.before, 0)) / since.Seconds())
+		}
+	}
+	switch {
+	case j.State.Ended() && j.State != meta.JobDone:
+		out.Text = cmp.Or(out.Error, "nothing is left of it")
+	case r != nil && r.trouble != "" && !j.State.Ended():
+		out.State, out.Text = "waits", r.trouble
+	case j.Stop != 0:
+		out.Text = "has stopped, and cleans up"
+	case j.Kind == meta.JobRemove:
+		out.Text = fmt.Sprintf("%d names removed", done)
+	case j.State.Ended():
+		out.Text = fmt.Sprintf("%d files and folders cloned", done)
+	case j.Top == 0:
+		out.Text = "checks the rights and the room"
+	case j.Copied && j.Foreign:
+		out.Text = "writes small files again, because the target is in another area"
+	default:
+		out.Text = fmt.Sprintf("%d of %d files and folders cloned", done, j.Total.Files)
+	}
+	return out
+}
+
+// cancel cancels a job of a user. It fails with ENOENT, and with EAGAIN if the job has ended in another way.
+func (t *treeJobs) cancel(ctx context.Context, uid uint32, req *adminpb.ControlJobRequest) error {
+	list, err := t.visible(ctx, uid, req.Id)
+	switch {
+	case err != nil || len(list) == 0 || req.Id == "":
+		return orErrno(err, dfs.ENOENT)
+	case req.Change != adminpb.ControlJobRequest_CANCEL:
+		return dfs.EINVAL
+	case list[0].State == meta.JobCancelled:
+		return nil
+	}
+	return t.stop(ctx, &meta.StopTreeJob{Job: list[0].ID, State: meta.JobCancelled})
+}
+
+// control is cancel for an admin.
+func (t *treeJobs) control(ctx context.Context, req *adminpb.ControlJobRequest) error {
+	switch err := t.cancel(ctx, 0, req); {
+	case errors.Is(err, dfs.ENOENT):
+		return status.Errorf(codes.NotFound, "there is no job %.64q: dfs jobs list", req.Id)
+	case errors.Is(err, dfs.EINVAL):
+		return status.Errorf(codes.FailedPrecondition, "%s cannot be paused, because its tree has no name meanwhile: 'dfs jobs cancel' ends it", req.Id)
+	case errors.Is(err, dfs.EAGAIN):
+		return status.Errorf(codes.FailedPrecondition, "job %s has ended", req.Id)
+	default:
+		return err
+	}
+}
