@@ -59,7 +59,7 @@ func (j *TreeJob) settle(dir *inode) {
 func (j *TreeJob) owners(from *inode) (dfs.Account, uint32) {
 	a := dfs.Account{Area: j.Area, UID: from.UID, GID: from.GID}
 	if !root(&j.Cred) {
-		if a.UID = j.Cred.UID; !inGroup(&j.Cred, a.GID) {
+		if a.UID = j.Cred.UID; !inGroup(&j.Cred, a.GID) || from.Type() == dfs.TypeLink && from.UID != a.UID {
 			a.GID = j.group
 		}
 	}

@@ -302,7 +302,7 @@ func (o *treeOrder) run(wait bool) error {
 	o.view.Job, o.view.State, o.view.Files, o.view.Error = j.Id, j.State, j.Done, j.Error
 	switch {
 	case j.State == meta.JobDone.String() && clone:
-		return o.emit(fmt.Sprintf("cloned %s: %d files and folders\n", path, j.Done))
+		return o.emit(fmt.Sprintf("cloned %s: %s\n", path, count(int(j.Done), "file")))
 	case j.State == meta.JobDone.String():
 		return o.emit(fmt.Sprintf("removed %s: %s\n", path, count(int(j.Done), "name")))
 	case jobEnded(j):

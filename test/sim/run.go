@@ -37,6 +37,7 @@ type run struct {
 	model   *model
 	writers []*writer
 	keeper  *keeper // nil: the run has no snapshots, trash and quotas
+	cloner  *cloner // nil: the run has no clones and removals
 	cluster *cluster
 	over    atomic.Bool
 	skewed  atomic.Bool    // the wall clock of a master was wrong
@@ -209,7 +210,7 @@ func (r *run) do(t *testing.T) {
 		return
 	}
 	if !r.switches && r.seed%2 == 1 {
-		r.keeper = r.newKeeper()
+		r.keeper, r.cloner = r.newKeeper(), r.newCloner()
 	}
 	r.faults = r.plan(rng)
 	r.began = time.Now()
@@ -218,6 +219,10 @@ func (r *run) do(t *testing.T) {
 	if r.keeper != nil {
 		defer r.endKeeper()
 		wg.Go(func() { r.keeper.work(r.began.Add(r.length)) })
+	}
+	if k := r.cloner; k != nil {
+		defer r.endKeeper()
+		wg.Go(func() { k.work(r.began.Add(r.length)) })
 	}
 	for _, f := range r.faults {
 		wg.Go(func() {
@@ -314,6 +319,10 @@ func (r *run) end(rng *rand.Rand) {
 }
 
 func (r *run) endKeeper() {
+	if k := r.cloner; k != nil {
+		r.cloner = nil
+		k.end()
+	}
 	if k := r.keeper; k != nil {
 		r.keeper = nil
 		k.end()
