@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"math"
 	"strings"
 
 	"dfs"
@@ -69,9 +68,9 @@ type cloner struct {
 // clonedName is an entry of the source, on its way into a folder of the clone.
 type clonedName struct {
 	dentry
-	dir   *copied
-	hash  uint64
-	found bool // its inode is not purged
+	dir  *copied
+	hash uint64
+	from *inode // nil: the snapshot lacks it
 }
 
 func (tx *tx) cloner(j *TreeJob) (*cloner, *inode, error) {
@@ -292,60 +291,41 @@ func (c *cloner) readNames(x *copied) error {
 
 // copyExtents copies the next extents of a large file.
 func (c *cloner) copyExtents(x *copied) error {
-	// A scan of a snapshot passes all old rows up to its end. So it ends where the file of today has enough.
-	body, end, n := x.from.bodyOf(), uint64(math.MaxUint64), 0
-	err := c.tx.t.Scan(key2(kindExtent, body, x.at), after(kindExtent, body), func(k, _ []byte) (bool, error) {
-		if n++; n > max(c.left, 1) {
-			end = number(k, 1)
-		}
-		return end == math.MaxUint64, nil
-	})
-	if err != nil {
-		return err
+	list, _, err := c.old.extents(x.from, x.at, max(c.left, 1))
+	if len(list) == 0 {
+		return orVerdict(err, dfs.ESTALE) // purged
 	}
-	more := true
-	err = c.old.r.Scan(key2(kindExtent, body, x.at), key2(kindExtent, body, end), func(k, b []byte) (_ bool, err error) {
-		more, err = c.copyExtent(x, k, b)
-		return more, err
-	})
-	if more && x.lacks {
-		if x.at, c.left = end, c.left-n; end == math.MaxUint64 {
-			return orVerdict(err, dfs.ESTALE) // purged
-		}
+	for _, e := range list {
+		err = cmp.Or(err, c.share(x, tail(e, max(e.Off, x.at)))) // a move may have joined it with the last one
 	}
 	return err
 }
 
-// copyExtent shares an extent, and reports whether the command has rows left.
-func (c *cloner) copyExtent(x *copied, k, row []byte) (bool, error) {
-	e, err := decodeExtent(number(k, 1), row)
-	if err != nil {
-		return false, err
-	}
+// share gives a copy its next extent.
+func (c *cloner) share(x *copied, e dfs.Extent) error {
 	c.rows = append(c.rows, keyed{key2(kindExtent, uint64(x.in.Ino), e.Off), encodeExtent(make([]byte, 0, 24), e)})
 	x.in.Alloc += uint64(e.Len)
 	x.at, x.lacks = e.End(), x.in.Alloc < x.from.Alloc
 	c.job.Done.Bytes += int64(e.Len)
 	c.tx.counts.bytes += int64(e.Len)
 	c.left--
-	return c.left > -cloneRows, c.tx.live(e.Chunk, int64(e.Len))
+	return c.tx.live(e.Chunk, int64(e.Len))
 }
 
 // copyNamed copies the inodes of the entries that were read, and the extents of the small files among them.
 func (c *cloner) copyNamed() error {
 	var small []*copied
 	sorted := append([]*clonedName(nil), c.names...)
-	sources := map[*clonedName]*inode{}
 	err := eachOf(c.old.r.Scan, kindInode, sorted, func(n *clonedName) uint64 { return uint64(n.ino) }, func(same []*clonedName, _, row []byte) (bool, error) {
-		from, err := decodeInode(same[0].ino, row)
+		from, err := c.old.named(same[0].ino, row)
 		for _, n := range same {
-			sources[n] = from
+			n.from = from
 		}
 		return true, err
 	})
 	for _, n := range sorted {
-		from := sources[n]
-		if err != nil || from == nil || from.Nlink == 0 {
+		from := n.from
+		if err != nil || from == nil {
 			continue
 		}
 		var x *copied
@@ -355,7 +335,7 @@ func (c *cloner) copyNamed() error {
 			}
 		}
 		if err == nil {
-			n.ino, n.found = x.in.Ino, true
+			n.ino = x.in.Ino
 			n.dir.in.Size++
 			n.dir.in.Nlink += uint32(isDir(from))
 		}
@@ -364,7 +344,11 @@ func (c *cloner) copyNamed() error {
 		return err
 	}
 	return eachOf(c.old.r.Scan, kindExtent, small, func(x *copied) uint64 { return x.from.bodyOf() }, func(x []*copied, k, row []byte) (bool, error) {
-		return c.copyExtent(x[0], k, row)
+		e, err := decodeExtent(number(k, 1), row)
+		if err == nil {
+			err = c.share(x[0], e)
+		}
+		return c.left > -cloneRows, err
 	})
 }
 
@@ -405,7 +389,7 @@ func (c *cloner) write() (err error) {
 	}
 	var list []dentry
 	for i, n := range c.names {
-		if n.found {
+		if n.from != nil {
 			list = append(list, n.dentry)
 		}
 		if len(list) > 0 && (i+1 == len(c.names) || c.names[i+1].hash != n.hash || c.names[i+1].dir != n.dir) {

@@ -12,7 +12,7 @@ import (
 
 // checkSource refuses the top of a clone.
 func (v View) checkSource(source dfs.Ino, cred *dfs.Cred) error {
-	if source.IsHidden() && (!source.InSnapshot() || source.Real() == 0) {
+	if source.IsHidden() && (!source.InSnapshot() || isLink(source)) {
 		return dfs.EINVAL
 	}
 	rows, in, err := v.behind(source)

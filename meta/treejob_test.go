@@ -180,13 +180,13 @@ func (x *trees) large() (top dfs.Ino) {
 	return top
 }
 
-// counting counts the rows that commands write.
-type counting struct {
+// rowCounter counts the rows that commands write.
+type rowCounter struct {
 	Table
 	rows *int
 }
 
-func (c counting) Set(k, v []byte) error {
+func (c rowCounter) Set(k, v []byte) error {
 	*c.rows += 1 + len(v)/cloneRowSize
 	return c.Table.Set(k, v)
 }
@@ -194,7 +194,7 @@ func (c counting) Set(k, v []byte) error {
 func TestCloneWritesABoundedPartWithEachCommand(t *testing.T) {
 	x := newTrees(t, 1)
 	top, rows, most := x.large(), 0, 0
-	x.through, x.between = counting{x.table, &rows}, func() { most, rows = max(most, rows), 0 }
+	x.through, x.between = rowCounter{x.table, &rows}, func() { most, rows = max(most, rows), 0 }
 	if _, err := x.clone(dfs.Cred{}, top, dfs.RootIno, "copy", -1); err != nil || most > 5*cloneRows/2 {
 		t.Fatalf("%v; one command wrote %d rows", err, most)
 	}
@@ -368,8 +368,8 @@ func TestUsageHasBytesFilesAndHistory(t *testing.T) {
 	file(top, "trashed", 16)
 	x.do(&Unlink{Parent: top, Name: "trashed"})
 	for uid, want := range map[uint32]string{
-		0: "{[{0  {5 6} 27} {0 a {1 2} 3} {0 closed {4 3} 8} {2 inner {4 2} 0}] 0 0}",
-		1: "{[{0  {1 4} 19} {0 a {1 2} 3} {0 closed {0 1} 0}] 1 0}",
+		0: "{[{0  {5 6} 27} {0 a {1 2} 3} {0 closed {4 3} 8} {2 inner {4 2} 0}] 0 0 <nil>}",
+		1: "{[{0  {1 4} 19} {0 a {1 2} 3} {0 closed {0 1} 0}] 1 0 <nil>}",
 	} {
 		if u, err := x.view().Usage(dfs.Cred{UID: uid}, top, 2, never); err != nil || fmt.Sprint(*u) != want {
 			t.Errorf("user %d: %v, %v\nwant %s", uid, u, err, want)
@@ -377,5 +377,13 @@ func TestUsageHasBytesFilesAndHistory(t *testing.T) {
 	}
 	if _, err := x.view().Usage(dfs.Cred{UID: 1}, closed, 0, never); err != dfs.EACCES {
 		t.Errorf("a closed folder: %v", err)
+	}
+	for x.own(&PutArea{Ino: a}); !areaStep(x.bench, a, 100); {
+	}
+	x.own(&PutSnapshot{Name: "area"})
+	x.commit(FileCommit{Ino: over}, 1000, []int{2})
+	want, _ := x.view().HistoryBytes(a)
+	if u, err := x.view().Usage(dfs.Cred{UID: 1}, a, 0, never); err != nil || u.AreaHistory == nil || *u.AreaHistory != want || want == 0 {
+		t.Errorf("an area with %d bytes of history: %+v, %v", want, u, err)
 	}
 }

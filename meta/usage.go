@@ -16,6 +16,9 @@ type Usage struct {
 	Lines  []UsageLine // the first one is the tree
 	Closed uint64      // folders that the user may not list
 	Fixed  uint64      // names that the user may not remove
+
+	// AreaHistory is HistoryBytes of an area with the areas in it. It is nil for other trees, and if a folder is closed.
+	AreaHistory *uint64
 }
 
 // UsageLine is a folder with all that is below it. An inode with several names counts once.
@@ -63,11 +66,30 @@ func (v View) Usage(cred dfs.Cred, top dfs.Ino, depth uint32, stop func() error)
 	if err == nil && s.past != nil {
 		err = s.past.sum()
 	}
+	if err == nil && in.Area == top && s.Closed == 0 {
+		s.AreaHistory, err = v.nestedHistory(top)
+	}
 	for i := len(s.Lines) - 1; i > 0; i-- {
 		line, above := &s.Lines[i], &s.Lines[s.Lines[i].Parent]
 		above.Use, above.History = above.Use.Plus(line.Use), above.History+line.History
 	}
 	return &s.Usage, err
+}
+
+// nestedHistory sums up the history of an area and of those in it. It returns nil while that is not counted.
+func (v View) nestedHistory(area dfs.Ino) (*uint64, error) {
+	if counted, err := v.HistoryCounted(); !counted {
+		return nil, err
+	}
+	all, err := v.Histories()
+	sum := uint64(0)
+	for inner, n := range all {
+		inside, failure := v.Inside(area, &dfs.Attr{Area: inner})
+		if err = cmp.Or(err, failure); inside {
+			sum += n
+		}
+	}
+	return &sum, err
 }
 
 // visit counts an inode. dir is nil for the top.

@@ -7,7 +7,7 @@ import (
 	"dfs"
 )
 
-// This file reads the rows of many inodes at once. A scan passes a row some twenty times as fast as a search finds one,
+// This file reads the rows of many inodes at once. A scan passes a row much faster than a search finds one,
 // and the inodes of a tree mostly have neighbouring numbers.
 
 // scanner is Reader.Scan.
@@ -56,6 +56,18 @@ func eachOf[T any](scan scanner, kind byte, items []T, numberOf func(T) uint64, 
 	return nil
 }
 
+// named decodes the row of an inode that an entry leads to. It returns nil if the snapshot lacks the inode.
+func (v View) named(ino dfs.Ino, row []byte) (*inode, error) {
+	in, err := decodeInode(ino, row)
+	if err != nil || in.Nlink == 0 {
+		return nil, err
+	}
+	if has, err := v.covers(in.Area); !has {
+		return nil, err
+	}
+	return in, nil
+}
+
 // walked is a folder of a walk.
 type walked struct {
 	*inode
@@ -86,8 +98,8 @@ func (v View) walk(top *walked, visit func(dir *walked, name string, in *inode) 
 	var names []found
 	readInodes := func() error {
 		err := eachOf(v.r.Scan, kindInode, names, func(f found) uint64 { return uint64(f.ino) }, func(same []found, _, row []byte) (bool, error) {
-			in, err := decodeInode(same[0].ino, row)
-			for i := 0; i < len(same) && err == nil && in.Nlink > 0; i++ {
+			in, err := v.named(same[0].ino, row)
+			for i := 0; i < len(same) && err == nil && in != nil; i++ {
 				var dir *walked
 				if dir, err = visit(same[i].dir, same[i].name, in); dir != nil {
 					todo = append(todo, dir)

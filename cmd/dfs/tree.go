@@ -182,10 +182,13 @@ func realPath(path string) (string, error) {
 // treePath is realPath, but a final symlink means itself, as for cp -a and du. The time of a snapshot means that snapshot.
 func treePath(path string) (string, error) {
 	var st unix.Stat_t
-	if unix.Lstat(path, &st) != nil || st.Mode&dfs.TypeMask != dfs.TypeLink || dfs.Ino(st.Ino).Real() == 0 {
+	folder, name := splitName(path)
+	if unix.Lstat(path, &st) != nil || st.Mode&dfs.TypeMask != dfs.TypeLink {
 		return realPath(path)
 	}
-	folder, name := splitName(path)
+	if unix.Stat(folder, &st) == nil && dfs.Ino(st.Ino).IsHidden() && dfs.Ino(st.Ino).Slot() == dfs.SlotSnapshots {
+		return realPath(path)
+	}
 	folder, err := realPath(folder)
 	return filepath.Join(folder, name), err
 }

@@ -72,7 +72,7 @@ func resolveTree(ctx context.Context, l *leadership, p string) (dfs.Ino, error) 
 			a, err := v.Lookup(dfs.Cred{}, at, name)
 			if !at.IsHidden() && (name == dfs.SnapshotsLongName || name == dfs.SnapshotsName && errors.Is(err, dfs.ENOENT)) {
 				a, err = v.HiddenFolder(dfs.Cred{}, at, dfs.SnapshotsName)
-			} else if err == nil && a.Ino.Real() == 0 {
+			} else if err == nil && at.IsHidden() && at.Slot() == dfs.SlotSnapshots && !a.IsDir() {
 				if name, err = v.Readlink(a.Ino); err == nil {
 					a, err = v.Lookup(dfs.Cred{}, at, name)
 				}

@@ -40,7 +40,6 @@ type usageCount struct {
 	done   chan struct{} // the rest is set
 
 	result *meta.Usage
-	area   *uint64 // see adminpb.UsageReply
 	err    error
 }
 
@@ -147,7 +146,7 @@ func (c *usageCount) count(ctx context.Context, l *leadership, cred dfs.Cred, wi
 // page adds the lines that fit in the answer to a user.
 func (c *usageCount) page(out *adminpb.UsageReply, skip int) {
 	const around = 64 // the other fields
-	out.Closed, out.Fixed, out.AreaHistory = c.result.Closed, c.result.Fixed, c.area
+	out.Closed, out.Fixed, out.AreaHistory = c.result.Closed, c.result.Fixed, c.result.AreaHistory
 	size := around
 	for _, x := range c.result.Lines[min(skip, len(c.result.Lines)):] {
 		line := &adminpb.UsageReply_Line{Parent: uint32(x.Parent), Name: []byte(x.Name), Bytes: uint64(x.Use.Bytes), Files: uint64(x.Use.Files), History: x.History}
