@@ -74,7 +74,7 @@ func TestUsersCloneRemoveAndSumUpTrees(t *testing.T) {
 	if strings.Contains(out, "secret") || len(du.Folders) != 19 || du.Folders[0].Files != len(monday)+1 {
 		t.Errorf("dfs du for a user, of %d names: %s", len(monday), out)
 	}
-	c.says(t, 0, "/home/old/d0/closed", "du", "--root", "/home/old", "-d", "2")
+	c.says(t, 0, "home/old/d0/closed", "du", "--root", "home/old", "-d", "2")
 
 	c.as(t, ann, there, 1, "not permitted", "dfs", "remove", "bobs", "--yes")
 	c.as(t, ann, there, 5, "the rest comes back", "dfs", "remove", "old")
