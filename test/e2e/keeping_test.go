@@ -136,6 +136,7 @@ func TestTreeComesBackFromASnapshot(t *testing.T) {
 
 // The snapshots come while a program moves money between rows. SQLite recovers a copy as after a power cut.
 func TestSQLiteIsWholeInASnapshot(t *testing.T) {
+	slowProgram(t, 12)
 	t.Parallel()
 	c := newCluster(t, options{masters: 1})
 	a, b := c.mount(t), c.mount(t)
