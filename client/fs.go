@@ -55,7 +55,8 @@ type FS struct {
 	mismatches  atomic.Uint64        // changes that the leader has not made as expected
 	invalidator atomic.Pointer[Invalidator]
 	names       kernelNames
-	keepsNamed  atomic.Bool           // the leader grants leases again on folders whose names the kernel has
+	keepsNamed  atomic.Bool // the leader grants leases again on folders whose names the kernel has
+	trashes     trashes
 	ruleBits    atomic.Uint32         // dfs.Rules
 	holdUntil   atomic.Int64          // Config.Clock until which a snapshot may be under way: see metapb.Recall.hold
 	full        atomic.Bool           // the masters have no room for new names: the client asks for each

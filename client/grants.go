@@ -19,6 +19,8 @@ type grants struct {
 	of     map[dfs.Account]*grant
 	number uint64 // of the last RETURN_GRANTS
 	writes int    // that are spending a grant which is dropped
+
+	overdrafts map[dfs.Account]*overdraft
 }
 
 // grant is what is left for one account.
@@ -26,6 +28,7 @@ type grant struct {
 	left    dfs.Use
 	writes  int // that are spending it
 	dropped bool
+	free    bool // neither its user nor its group has a quota
 }
 
 // grantsMax bounds the accounts with grants.
@@ -60,9 +63,43 @@ func (l *leases) spendFile(account dfs.Account) bool {
 	return true
 }
 
+// newAccount returns the account after a change. moves says that it is another one, and that some owner has a quota.
+func newAccount(fs *FS, set *SetAttr, attr *dfs.Attr) (account dfs.Account, moves bool) {
+	if account = attr.Account(); set.UID != nil {
+		account.UID = *set.UID
+	}
+	if set.GID != nil {
+		account.GID = *set.GID
+	}
+	return account, fs.Rules()&dfs.RuleOwnerQuotas != 0 && account != attr.Account()
+}
+
 // movesUse reports whether a change gives an inode to an owner that may have a quota. The leader makes such a change.
+//
+// +checklocks:fs.leases.mu
 func (fs *FS) movesUse(set *SetAttr, attr *dfs.Attr) bool {
-	return fs.Rules()&dfs.RuleOwnerQuotas != 0 && (set.UID != nil && *set.UID != attr.UID || set.GID != nil && *set.GID != attr.GID)
+	account, moves := newAccount(fs, set, attr)
+	h := fs.leases.grants.of[account]
+	return moves && (h == nil || !h.free)
+}
+
+// learnOwner asks whether the new owner of an inode has a quota, if the client could otherwise make the change in memory.
+func learnOwner(ctx context.Context, fs *FS, ino dfs.Ino, set *SetAttr) {
+	if set.UID == nil && set.GID == nil || fs.Rules()&dfs.RuleOwnerQuotas == 0 {
+		return
+	}
+	l := fs.leases
+	l.mu.Lock()
+	var account dfs.Account
+	unknown := false
+	if n := l.inodes[ino]; n != nil && n.changeable() {
+		account, unknown = newAccount(fs, set, &n.attr)
+		unknown = unknown && l.grants.of[account] == nil
+	}
+	l.mu.Unlock()
+	if unknown {
+		_, _ = fs.askGrant(ctx, account, dfs.Use{}) // without an answer the leader makes the change
+	}
 }
 
 // lack says that a write needs a larger grant. The client must not wait for that under a pin, because other mounts may need
@@ -221,6 +258,7 @@ func (fs *FS) askGrant(ctx context.Context, account dfs.Account, need dfs.Use) (
 		g.of[account] = &grant{}
 	}
 	h := g.of[account]
+	h.free = reply.NoOwnerQuota
 	h.left = dfs.Use{Bytes: min(h.left.Bytes+got.Bytes, grantMax), Files: min(h.left.Files+got.Files, grantMax)}
 	return granted{got.Covers(need), h.left}, nil
 }

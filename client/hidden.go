@@ -169,36 +169,3 @@ func (fs *FS) changeTrash(ctx context.Context, cred dfs.Cred, m *metapb.Mutation
 	}
 	return err
 }
-
-// flushForTrash writes back the file at a name that is about to go, if the trash may take the file.
-func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) error {
-	if fs.Rules()&dfs.RuleTrash == 0 {
-		return nil
-	}
-	in := fs.named(parent, name)
-	if in == nil {
-		return nil
-	}
-	defer in.release()
-	in.mu.Lock()
-	young := fs.leaderTime().Unix()-in.attr.Btime.Sec < dfs.TrashAge-trashSlack
-	in.mu.Unlock()
-	if young && fs.Rules()&dfs.RuleTrashAll == 0 {
-		return nil
-	}
-	ctx, cancel := fs.bound(ctx)
-	defer cancel()
-	seq, err := in.submit(ctx)
-	if err == nil && seq > 0 {
-		fs.app.Push()
-		fs.changes.hurry()
-		err = in.file.Wait(ctx, seq)
-	}
-	if rpc.IsVerdict(err) {
-		return nil // a program must be able to remove files from full servers
-	}
-	return err
-}
-
-// trashSlack allows for the time until a removal reaches the leader, in seconds.
-const trashSlack = 10

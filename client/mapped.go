@@ -62,11 +62,29 @@ func differences(p, base []byte) (out []gap) {
 // If no other client can have changed the file since the kernel read a page, WriteMapped writes the
 // whole page. Under a shared lease, it writes the bytes that differ. It does not wait for other
 // clients that need the lease: their recall waits for these bytes.
+//
+// It fails with EDQUOT if the holes that it fills are more than MappedMargin beyond a quota. It has written the rest then.
 func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error) {
-	in, l := f.in, f.in.fs.leases
+	in := f.in
 	if in.fs.invalidator.Load() == nil || f.flags&flagAccess == flagRead || in.fs.cfg.Restrict&dfs.ReadOnly != 0 || len(p) == 0 {
 		return f.WriteWith(ctx, p, off, WriteOptions{})
 	}
+	bounded, cancel := in.fs.bound(ctx)
+	defer cancel()
+	spent, holes, err := in.spendStored(bounded, span{off, off + int64(len(p))})
+	switch {
+	case err != nil:
+		return 0, err
+	case holes != nil:
+		return 0, f.writeAround(ctx, p, off, holes)
+	}
+	return f.writeStored(ctx, p, off, spent)
+}
+
+// writeStored is WriteMapped for bytes that have room. It ends the spending of the grant, which may be nil.
+func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *grant) (int, error) {
+	in, l := f.in, f.in.fs.leases
+	defer func() { l.endSpending(spent) }()
 	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageStore}
 	l.enterPages(in, u)
 	defer l.leavePages(in, u)
@@ -91,6 +109,8 @@ func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error
 			return 0, err
 		}
 	}
+	l.endSpending(spent)
+	spent = nil
 	return f.WriteWith(ctx, p, off, WriteOptions{})
 }
 

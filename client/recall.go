@@ -52,6 +52,7 @@ func (fs *FS) answer(r *metapb.Recall) {
 			fs.wg.Go(func() { fs.answerRecall(lease) })
 		}
 	case metapb.Recall_FLUSH_ALL:
+		fs.trashes.forgetRules()
 		if r.Hold {
 			fs.holdUntil.Store(fs.cfg.Clock() + int64(holdMax))
 		}

@@ -39,6 +39,9 @@ func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		return err
 	}
 	attr := rpc.AttrFromProto(reply.Attr)
+	if attr.IsDir() || flags&dfs.RenameExchange != 0 {
+		fs.trashes.forgetRules()
+	}
 	if flags&dfs.RenameExchange == 0 {
 		fs.leases.cacheName(alone, newParent, newName, attr.Ino) // the old name stays if both names lead to one inode
 	}

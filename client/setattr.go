@@ -31,6 +31,7 @@ func (s *SetAttr) owner() bool { return s.Mode != nil || s.UID != nil || s.GID !
 
 // SetAttr changes attributes, and returns all of them.
 func (fs *FS) SetAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAttr) (dfs.Attr, error) {
+	learnOwner(ctx, fs, ino, &set)
 	in := fs.find(ino)
 	if in == nil {
 		return fs.setAttr(ctx, cred, ino, set)
@@ -111,7 +112,15 @@ func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
 func (in *inode) loses(set *SetAttr) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return set.owner() && (in.data.killSuid || in.attr.Mode&0o6000 != 0) || in.fs.movesUse(set, &in.attr)
+	if set.owner() && (in.data.killSuid || in.attr.Mode&0o6000 != 0) {
+		return true
+	}
+	if _, moves := newAccount(in.fs, set, &in.attr); !moves {
+		return false
+	}
+	in.fs.leases.mu.Lock()
+	defer in.fs.leases.mu.Unlock()
+	return in.fs.movesUse(set, &in.attr)
 }
 
 // overwrites reports whether uncommitted bytes lie before the end of the committed ones. After a

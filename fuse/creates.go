@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"os"
 	"runtime"
 	"strings"
@@ -54,9 +55,8 @@ func createsName(thread uint32, name string) (creates, known bool) {
 		time.Sleep(sleepPoll)
 		text, err = readProc(thread, "syscall")
 	}
-	var call int
-	var args [4]uint64
-	if _, scanErr := fmt.Sscan(string(text), &call, &args[0], &args[1], &args[2], &args[3]); err != nil || scanErr != nil {
+	call, args, known := parseCall(string(text))
+	if err != nil || !known {
 		return false, false
 	}
 	c, is := creationOf(call)
@@ -79,6 +79,14 @@ func createsName(thread uint32, name string) (creates, known bool) {
 		path = strings.TrimRight(path, "/")
 	}
 	return strings.HasSuffix("/"+path, "/"+name), known
+}
+
+// parseCall reads /proc/PID/syscall. known is false if that line does not say what the request is for. The calls of a 32-bit
+// program have other numbers, and its stack lies low. Workers of io_uring and threads of the kernel show no stack.
+func parseCall(text string) (call int, args [6]uint64, known bool) {
+	var stack uint64
+	_, err := fmt.Sscan(text, &call, &args[0], &args[1], &args[2], &args[3], &args[4], &args[5], &stack)
+	return call, args, err == nil && call != unix.SYS_IO_URING_ENTER && stack > math.MaxUint32
 }
 
 // textAt reads a path in a program's memory. It touches only pages that the kernel has just read: another page may be of a

@@ -19,11 +19,20 @@ type shortNames struct {
 
 	// Hidden folders that programs have removed, to make room for a file. They have no short name while they are empty.
 	removed [1021]atomic.Uint64
+	// When a copier has removed one that is not empty, in seconds. It has no short name for sparedFor.
+	spared [1021]atomic.Int64
 }
 
 func (s *shortNames) removedAs(hidden dfs.Ino) *atomic.Uint64 {
 	return &s.removed[int(hidden%dfs.Ino(len(s.removed)))]
 }
+
+func (s *shortNames) sparedAt(hidden dfs.Ino) *atomic.Int64 {
+	return &s.spared[int(hidden%dfs.Ino(len(s.spared)))]
+}
+
+// sparedFor is the time in which a copier puts its file in the place of a hidden folder, in seconds.
+const sparedFor = 60
 
 // shortMtime is the mtime of these folders. No source has it, so rsync sets it before it deletes what the source lacks.
 const shortMtime = 24*60*60 + 1
@@ -122,6 +131,9 @@ func (s *shortNames) isFree(cancel <-chan struct{}, h *gofuse.InHeader, hidden d
 	if creates {
 		return !createsSnapshots(hidden, s.callerOf(h).UID) // mkdir -p .snapshots/NAME
 	}
+	if removed && time.Now().Unix() < s.sparedAt(hidden).Load()+sparedFor {
+		return true
+	}
 	if known && !removed || hidden == dfs.RootIno.In(dfs.SlotSnapshots) {
 		return false
 	}
@@ -143,6 +155,9 @@ func (s *shortNames) Lookup(cancel <-chan struct{}, h *gofuse.InHeader, name str
 		if status := s.follow(cancel, h, &h.NodeId, false); !status.Ok() {
 			return status
 		}
+	}
+	if movesWithTheClock(h.NodeId, name) {
+		return gofuse.ENOENT
 	}
 	status := s.fileSystem.Lookup(cancel, h, name, out)
 	if !isShortFolder(out.NodeId) || !status.Ok() {
@@ -233,23 +248,37 @@ func (s *shortNames) Link(cancel <-chan struct{}, in *gofuse.LinkIn, name string
 	return s.change(cancel, &in.InHeader, &in.NodeId, name, true, func() gofuse.Status { return s.fileSystem.Link(cancel, in, name, out) })
 }
 
-func (s *shortNames) Unlink(cancel <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
-	return s.change(cancel, h, &h.NodeId, name, false, func() gofuse.Status { return s.fileSystem.Unlink(cancel, h, name) })
+// remove is change for a request that takes a name out of a folder.
+func (s *shortNames) remove(cancel <-chan struct{}, h *gofuse.InHeader, node *uint64, name string, do func() gofuse.Status) gofuse.Status {
+	return s.change(cancel, h, node, name, false, func() gofuse.Status {
+		if status, decided := spares(h.Pid, *node); decided {
+			return status
+		}
+		return do()
+	})
 }
 
-// Rmdir of an empty hidden folder succeeds, because git and rsync remove it to make room for a file.
+func (s *shortNames) Unlink(cancel <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
+	return s.remove(cancel, h, &h.NodeId, name, func() gofuse.Status { return s.fileSystem.Unlink(cancel, h, name) })
+}
+
+// Rmdir of a hidden folder succeeds if the caller has emptied it, because git and rsync remove it to make room for a file.
 func (s *shortNames) Rmdir(cancel <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
-	status := s.change(cancel, h, &h.NodeId, name, false, func() gofuse.Status { return s.fileSystem.Rmdir(cancel, h, name) })
-	if status != gofuse.ENOENT {
+	status := s.remove(cancel, h, &h.NodeId, name, func() gofuse.Status { return s.fileSystem.Rmdir(cancel, h, name) })
+	node := s.places.nodeAt(entry{h.NodeId, name})
+	if status != gofuse.ENOENT || !isShortFolder(node) {
 		return status
 	}
-	if node := s.places.nodeAt(entry{h.NodeId, name}); isShortFolder(node) {
-		if _, empty := s.isEmpty(cancel, h, s.ino(node)); empty {
-			s.removedAs(s.ino(node)).Store(uint64(s.ino(node)))
-			return gofuse.OK
+	hidden, when := s.ino(node), int64(0)
+	if _, empty := s.isEmpty(cancel, h, hidden); !empty {
+		if is, _ := isCopier(h.Pid); !is {
+			return status
 		}
+		when = time.Now().Unix()
 	}
-	return status
+	s.removedAs(hidden).Store(uint64(hidden))
+	s.sparedAt(hidden).Store(when)
+	return gofuse.OK
 }
 
 func (s *shortNames) Rename(cancel <-chan struct{}, in *gofuse.RenameIn, name, newName string) gofuse.Status {

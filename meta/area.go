@@ -19,12 +19,14 @@ type area struct {
 	above dfs.Ino // the next area above; 0: there is none
 	open  bool    // the leader has not numbered yet all that it contains
 	gone  bool    // the folder is gone. Files without a name may still count for the quotas above it
+	whole bool    // each inode that has a name and counts for it has a name in its tree. Only level 9 knows that
 }
 
 // Flags of the row of an area.
 const (
 	areaOpen = 1 << iota
 	areaGone
+	areaWhole
 )
 
 func (a *area) encode(b []byte) []byte {
@@ -35,16 +37,19 @@ func (a *area) encode(b []byte) []byte {
 	if a.gone {
 		flags |= areaGone
 	}
+	if a.whole {
+		flags |= areaWhole
+	}
 	return binary.AppendUvarint(append(b, rowVersion, flags), uint64(a.above))
 }
 
 func decodeArea(b []byte) (*area, error) {
 	d := decode("area", b)
 	flags := d.byte()
-	if flags&^(areaOpen|areaGone) != 0 {
+	if flags&^(areaOpen|areaGone|areaWhole) != 0 {
 		d.fail(fmt.Errorf("unknown flags %#x", flags))
 	}
-	return &area{open: flags&areaOpen != 0, gone: flags&areaGone != 0, above: dfs.Ino(d.uvarint())}, d.done()
+	return &area{open: flags&areaOpen != 0, gone: flags&areaGone != 0, whole: flags&areaWhole != 0, above: dfs.Ino(d.uvarint())}, d.done()
 }
 
 func (v View) area(folder dfs.Ino) (*area, error) {
@@ -89,16 +94,14 @@ func (o *PutArea) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	if a == nil {
-		open, err := tx.v.OpenAreas()
-		if err != nil {
-			return Reply{}, err
+		if busy, err := tx.memo.opened.any(tx.v); err != nil || busy {
+			return Reply{}, orVerdict(err, dfs.EBUSY) // what is above or below may get its number just now
 		}
-		if len(open) > 0 {
-			return Reply{}, dfs.EBUSY // what is above or below may get its number just now
-		}
-		a = &area{above: top.Area, open: true}
+		a = &area{above: top.Area, open: true, whole: tx.memo.level >= 9}
+		tx.memo.opened.list = append(tx.memo.opened.list, o.Ino)
 		top.enter(o.Ino)
 	}
+	whole := a.whole
 	for _, e := range o.Entries {
 		if err := tx.number(o.Ino, a, e); err != nil {
 			return Reply{}, err
@@ -109,8 +112,49 @@ func (o *PutArea) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 	}
+	if whole && !a.whole {
+		if err := tx.breach(a.above); err != nil {
+			return Reply{}, err
+		}
+	}
 	a.open = a.open && !o.Done
 	return tx.attr(top), tx.t.Set(key1(kindArea, uint64(o.Ino)), a.encode(nil))
+}
+
+// openedAreas has all areas that are open, and some that were. So a new area does not read the rows of all others.
+type openedAreas struct {
+	loaded bool
+	list   []dfs.Ino
+}
+
+// any reports whether an area is open.
+func (o *openedAreas) any(v View) (open bool, err error) {
+	if !o.loaded {
+		o.list, err = v.OpenAreas()
+		o.loaded = err == nil
+	}
+	for ; err == nil && len(o.list) > 0; o.list = o.list[1:] {
+		if a, err := v.area(o.list[0]); err != nil || a != nil && a.open {
+			return true, err
+		}
+	}
+	return false, err
+}
+
+// breach notes that an inode of an area may come to have names only outside of it, and of the areas above.
+func (tx *tx) breach(folder dfs.Ino) error {
+	for folder != 0 {
+		a, err := tx.v.area(folder)
+		if err != nil || a == nil || !a.whole {
+			return err
+		}
+		a.whole = false
+		if err := tx.t.Set(key1(kindArea, uint64(folder)), a.encode(nil)); err != nil {
+			return err
+		}
+		folder = a.above
+	}
+	return nil
 }
 
 // endArea removes the area and the quota of a folder that is being freed.
@@ -164,10 +208,11 @@ func (tx *tx) number(folder dfs.Ino, a *area, e Entrance) error {
 		if err != nil || inner == nil || inner.above != a.above {
 			return err
 		}
-		inner.above = folder
+		inner.above, a.whole = folder, a.whole && inner.whole
 		return errors.Join(tx.nestArea(in.Ino, folder), tx.t.Set(key1(kindArea, uint64(in.Ino)), inner.encode(nil)))
 	}
 	if in.Area == a.above {
+		a.whole = a.whole && (in.IsDir() || in.Nlink == 1)
 		in.enter(folder)
 	}
 	return nil
@@ -190,6 +235,12 @@ func (v View) outer(in *inode) (dfs.Ino, error) {
 func (tx *tx) mayMove(in, from, to *inode) error {
 	if from == to {
 		return nil
+	}
+	if tx.memo.level >= 9 && !in.IsDir() && from.Area == to.Area && in.Area != to.Area {
+		// A hard link from before the border has given the file to another area.
+		if a, err := tx.v.area(in.Area); err != nil || a == nil || !a.open {
+			return err
+		}
 	}
 	own, err := tx.v.outer(in)
 	if err != nil || own == to.Area {
@@ -216,6 +267,9 @@ func (tx *tx) mayCross(one, other dfs.Ino, folders ...*inode) error {
 				return err
 			}
 			all = all && above
+		}
+		if all && inner == one { // a program may move the folder out before it has its number
+			return tx.breach(inner)
 		}
 		if all {
 			return nil

@@ -163,6 +163,7 @@ type checker struct {
 	sessions map[dfs.SessionID]*Session
 	sum      counts
 	trashed  int // inodes
+	held     int
 	problems []Problem
 }
 
@@ -256,6 +257,7 @@ func (c *checker) rest() {
 	c.readSnapshots()
 	c.readTrash()
 	c.readQuotas()
+	c.readHeld()
 	c.readChunks()
 	c.readTreeJobs()
 	c.readMap()
@@ -264,7 +266,7 @@ func (c *checker) rest() {
 
 // strangers finds rows of no known kind.
 func (c *checker) strangers() {
-	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcfghipqrstuwyz"
+	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcfghijpqrstuwyz"
 	lo := []byte{0}
 	for i := range len(kinds) + 1 {
 		hi := []byte{0xff, 0xff}
@@ -447,6 +449,9 @@ func (c *checker) sumUp() {
 	c.eachInode(func(in *inode) {
 		if c.sum.files++; in.trashed != 0 {
 			c.trashed++
+		}
+		if in.held {
+			c.held++
 		}
 		c.sum.bytes += int64(in.Alloc)
 		if in.body == 0 {

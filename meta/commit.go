@@ -193,6 +193,9 @@ func (tx *tx) commitFile(f *FileCommit, in *inode, owner dfs.SessionID) error {
 	if len(f.Extents) > 0 || f.SizeMin > in.Size {
 		in.newBytes()
 	}
+	if err := tx.grows(in); err != nil {
+		return err
+	}
 	for i := 0; i < len(f.Extents); {
 		e := f.Extents[i]
 		for i++; i < len(f.Extents) && joins(e, f.Extents[i]); i++ {

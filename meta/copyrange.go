@@ -1,6 +1,10 @@
 package meta
 
-import "dfs"
+import (
+	"cmp"
+
+	"dfs"
+)
 
 // copying is the part of a CopyRange that one command covers: as much as extentsEach extents of each file allow.
 type copying struct {
@@ -94,7 +98,7 @@ func (o *CopyRange) apply(tx *tx) (Reply, error) {
 	}
 	c.to.Size = max(c.to.Size, o.ToOff+c.bytes)
 	c.to.newBytes()
-	if err := tx.written(c.to); err != nil {
+	if err := cmp.Or(tx.written(c.to), tx.grows(c.to)); err != nil {
 		return Reply{}, err
 	}
 	return Reply{Attr: tx.attr(c.to).Attr, Copied: c.bytes}, nil

@@ -57,6 +57,7 @@ var rowKinds = map[byte]struct {
 	kindTrash:     {"trash", func(_, b []byte) (any, error) { return decodeTrashed(0, 0, b) }},
 	kindTrashName: {"trash-name", decodeMarker},
 	kindTrashDue:  {"trash-due", decodeMarker},
+	kindHeld:      {"held", decodeMarker},
 	kindQuota:     {"quota", func(_, b []byte) (any, error) { return decodeQuota(QuotaID{}, b) }},
 }
 

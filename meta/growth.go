@@ -53,14 +53,14 @@ func (v View) charges(c *Command) (from, to charge, err error) {
 	case *Recover:
 		return v.chargesOfRecover(op)
 	case *Untrash:
-		to, err = v.chargeOfUntrash(op.Ino, op.Folder)
+		return v.chargesOfUntrash(op.Ino, op.Folder)
 	case *Rename:
 		if !op.Parent.InTrash() {
 			break
 		}
 		t, err := v.trashedAs(op.Parent.Real(), op.Name)
 		if err == nil {
-			to, err = v.chargeOfUntrash(t.Ino, op.NewParent)
+			return v.chargesOfUntrash(t.Ino, op.NewParent)
 		}
 		return from, to, err
 	case *SetAttr:
@@ -105,20 +105,21 @@ func (v View) chargesOfRecover(op *Recover) (from, to charge, err error) {
 	return from, old.charge(), nil
 }
 
-// chargeOfUntrash is for an inode that comes back into a folder.
-func (v View) chargeOfUntrash(ino, folder dfs.Ino) (charge, error) {
+// chargesOfUntrash is for an inode that comes back into a folder.
+func (v View) chargesOfUntrash(ino, folder dfs.Ino) (from, to charge, err error) {
 	in, err := v.stale(ino)
 	if err != nil {
-		return charge{}, err
+		return from, to, err
 	}
 	parent, err := v.stale(folder)
 	if err != nil {
-		return charge{}, err
+		return from, to, err
 	}
+	from = in.charge()
 	if in.trashed = 0; in.Area != in.Ino {
 		in.Area = parent.Area
 	}
-	return in.charge(), nil
+	return from, in.charge(), nil
 }
 
 func (v View) chargesOfCopy(op *CopyRange) (from, to charge, err error) {
@@ -128,6 +129,7 @@ func (v View) chargesOfCopy(op *CopyRange) (from, to charge, err error) {
 	}
 	replaced, err := v.clipped(c.to, op.ToOff, op.ToOff+c.bytes)
 	from = c.to.charge()
+	c.to.held, c.to.expired = true, false // a removed file counts again when it grows
 	for _, e := range c.extents {
 		c.to.Alloc += uint64(e.Len)
 	}

@@ -244,13 +244,21 @@ func (h *history) leader() {
 				}
 			}
 		}
-		h.masters(&PutQuota{ID: id, Max: dfs.Use{Bytes: h.rng.Int64N(4)}})
-	case 13:
-		ops, err := v.Uncounted(func() error { return nil })
-		if h.program(); err != nil {
-			h.t.Fatal(err)
+		op := &PutQuota{ID: id, Max: dfs.Use{Bytes: h.rng.Int64N(4)}}
+		if level, _, _ := v.Level(); level >= 9 {
+			if op.Soft.Files = h.rng.Int64N(2); id.Kind != FolderQuota && h.rng.IntN(2) == 0 {
+				op.ID.Number = Everybody
+			}
+			h.own(&ReleaseTrashed{Inodes: []dfs.Ino{h.ino(), h.ino()}})
 		}
-		for _, op := range ops {
+		h.masters(op)
+	case 13:
+		ids, err := v.Uncounted()
+		count, countErr := v.Count(ids, func(dfs.Ino) bool { return false }, func() error { return nil })
+		if h.program(); err != nil || countErr != nil {
+			h.t.Fatal(err, countErr)
+		}
+		for _, op := range count.Ops {
 			h.own(op)
 		}
 	}

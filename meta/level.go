@@ -48,12 +48,19 @@ func LevelOf(op Op) uint32 {
 			return areaLevel
 		}
 		return 7
-	case *RemoveSnapshot, *Sweep, *Purge, *PutTrashRule, *Untrash, *FreeTrash, *PutQuota, *CountQuota, *Refuse:
+	case *RemoveSnapshot, *Sweep, *Purge, *PutTrashRule, *Untrash, *FreeTrash, *CountQuota, *Refuse:
 		return 7
 	case *Repoint:
 		return ExactLevel
 	case *StartTreeJob, *BeginClone, *ContinueClone, *Prune, *StopTreeJob, *EndTreeJob:
 		return TreeJobLevel
+	case *PutQuota:
+		if op.Soft != (dfs.Use{}) || op.Grace != 0 || op.ID.IsDefault() {
+			return 9
+		}
+		return 7
+	case *ReleaseTrashed:
+		return 9
 	case *Unlink:
 		return hiddenLevel(op.Parent)
 	case *Rmdir:

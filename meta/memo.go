@@ -17,6 +17,7 @@ type Memo struct {
 	areas      map[dfs.Ino]*areaMemo // those that commands have needed
 	trashRules map[dfs.Ino]TrashRule
 	quotas     map[QuotaID]bool
+	opened     openedAreas
 	reaped     reapMark
 	joined     joinMarks
 }

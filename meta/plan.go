@@ -152,6 +152,9 @@ func (p *planner) add(d Difference, same bool) error {
 		if d.Old.Layout != d.New.Layout {
 			p.policies++
 		}
+		if err := p.lacks(d.Old, d.New, name); err != nil {
+			return err
+		}
 		return p.growth.move(p.now, chargeIn(d.New, d.New.Area), chargeIn(d.Old, d.New.Area))
 	}
 	var from, to charge
@@ -165,6 +168,9 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 	}
 	if d.New != nil && !same {
+		if err := p.removes(d.New, name); err != nil {
+			return err
+		}
 		l := count(p.gone, d.New, name)
 		if l.replaced = l.replaced || d.Old != nil; l.seen == l.of {
 			from = chargeIn(d.New, d.New.Area)
@@ -195,6 +201,40 @@ func (p *planner) lostBy(old *dfs.Attr, name string) error {
 	rule, err := p.now.r.Get(key1(kindTrashRule, uint64(old.Ino)))
 	if rule != nil {
 		p.note("%s comes back without its trash rule: see 'dfs trash set'", name)
+	}
+	return err
+}
+
+// removes notes what goes with a folder of today. It may be a renamed one, which has got that after the snapshot.
+func (p *planner) removes(now *dfs.Attr, name string) error {
+	if !now.IsDir() {
+		return nil
+	}
+	if now.Area == now.Ino {
+		p.note("%s is removed with its quota, and certificates that are limited to it reach nothing any more", name)
+	}
+	rule, err := p.now.r.Get(key1(kindTrashRule, uint64(now.Ino)))
+	if rule != nil {
+		p.note("%s is removed with its trash rule", name)
+	}
+	return err
+}
+
+// lacks notes what another folder had at a path. The restore fills today's folder.
+func (p *planner) lacks(old, now *dfs.Attr, name string) error {
+	if old.Ino == now.Ino {
+		return nil
+	}
+	if old.Area == old.Ino && now.Area != now.Ino {
+		p.note("%s is another folder today, without the quota of then, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)
+	}
+	had, err := p.now.r.Get(key1(kindTrashRule, uint64(old.Ino)))
+	if had == nil {
+		return err
+	}
+	has, err := p.now.r.Get(key1(kindTrashRule, uint64(now.Ino)))
+	if has == nil {
+		p.note("%s is another folder today, without the trash rule of then: see 'dfs trash set'", name)
 	}
 	return err
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 
@@ -36,6 +35,10 @@ type QuotaID struct {
 
 func (id QuotaID) key() []byte { return key2(kindQuota, uint64(id.Kind), id.Number) }
 
+func (id QuotaID) compare(o QuotaID) int {
+	return cmp.Or(cmp.Compare(id.Kind, o.Kind), cmp.Compare(id.Number, o.Number))
+}
+
 // Quota is limits with their use.
 type Quota struct {
 	ID      QuotaID
@@ -43,21 +46,11 @@ type Quota struct {
 	Used    dfs.Use
 	Counted bool     // else Used has only the changes since the quota began, and the limits do not hold
 	Since   dfs.Time // when it began
-}
 
-// Unlimited is the room where there is no limit. Sums of it do not overflow.
-const Unlimited = math.MaxInt64 >> 4
-
-// Room returns what may be added. It is negative above a limit.
-func (q *Quota) Room() dfs.Use {
-	room := dfs.Use{Bytes: Unlimited, Files: Unlimited}
-	if q.Counted && q.Max.Bytes > 0 {
-		room.Bytes = q.Max.Bytes - q.Used.Bytes
-	}
-	if q.Counted && q.Max.Files > 0 {
-		room.Files = q.Max.Files - q.Used.Files
-	}
-	return room
+	Soft     dfs.Use // limits that hold once the use has been above them for Grace seconds; 0: none
+	Grace    int64
+	Passed   Overdue
+	Inherits bool // its limits are those of the default quota
 }
 
 func (q *Quota) encode(b []byte) []byte {
@@ -67,28 +60,45 @@ func (q *Quota) encode(b []byte) []byte {
 	for _, n := range [...]int64{q.Max.Bytes, q.Max.Files, q.Used.Bytes, q.Used.Files} {
 		b = binary.AppendVarint(b, n)
 	}
-	return appendTime(b, q.Since)
+	if b = appendTime(b, q.Since); q.Soft == (dfs.Use{}) && !q.Inherits {
+		return b
+	}
+	for _, n := range [...]int64{q.Soft.Bytes, q.Soft.Files, q.Grace, q.Passed.Bytes, q.Passed.Files} {
+		b = binary.AppendVarint(b, n)
+	}
+	if q.Inherits {
+		return append(b, 1)
+	}
+	return append(b, 0)
 }
 
 func decodeQuota(id QuotaID, b []byte) (*Quota, error) {
 	d := decode("quota", b)
 	q := &Quota{ID: id, Counted: d.byte() == 1}
 	q.Max, q.Used, q.Since = dfs.Use{Bytes: d.varint(), Files: d.varint()}, dfs.Use{Bytes: d.varint(), Files: d.varint()}, d.time()
+	if len(d.b) > 0 {
+		q.Soft, q.Grace, q.Passed, q.Inherits = dfs.Use{Bytes: d.varint(), Files: d.varint()}, d.varint(), Overdue{d.varint(), d.varint()}, d.byte() == 1
+	}
 	return q, d.done()
 }
 
 // Quota finds a quota; nil when there is none.
 func (v View) Quota(id QuotaID) (*Quota, error) {
 	b, err := v.r.Get(id.key())
-	if err != nil || b == nil {
+	switch {
+	case err != nil:
 		return nil, err
+	case b == nil:
+		return v.inherited(id)
 	}
 	return decodeQuota(id, b)
 }
 
-// Quotas lists all quotas.
-func (v View) Quotas() (list []*Quota, err error) {
-	err = v.r.Scan(key0(kindQuota), key0(kindQuota+1), func(k, b []byte) (bool, error) {
+// Quotas lists all quotas. It leaves out users and groups that inherit a default quota and use nothing.
+func (v View) Quotas() ([]*Quota, error) { return v.quotasIn(key0(kindQuota), key0(kindQuota+1)) }
+
+func (v View) quotasIn(lo, hi []byte) (list []*Quota, err error) {
+	err = v.r.Scan(lo, hi, func(k, b []byte) (bool, error) {
 		if len(k) != 17 {
 			return false, fmt.Errorf("meta: key %x has the wrong length", k)
 		}
@@ -99,8 +109,8 @@ func (v View) Quotas() (list []*Quota, err error) {
 	return list, err
 }
 
-// quotaIDs lists the quotas that an account may count for, the nearest folder first.
-func (v View) quotaIDs(a dfs.Account) (ids []QuotaID, err error) {
+// QuotaIDs lists the quotas that an account may count for, the nearest folder first.
+func (v View) QuotaIDs(a dfs.Account) (ids []QuotaID, err error) {
 	for at := a.Area; at != 0; {
 		row, err := v.area(at)
 		if err != nil {
@@ -115,7 +125,7 @@ func (v View) quotaIDs(a dfs.Account) (ids []QuotaID, err error) {
 
 // QuotasOf lists the quotas of an account, the nearest folder first.
 func (v View) QuotasOf(a dfs.Account) (list []*Quota, err error) {
-	ids, err := v.quotaIDs(a)
+	ids, err := v.QuotaIDs(a)
 	for _, id := range ids {
 		q, err := v.Quota(id)
 		if err != nil {
@@ -135,7 +145,7 @@ type charge struct {
 }
 
 func (in *inode) charge() charge {
-	if in.trashed != 0 || in.expired {
+	if in.trashed != 0 && !in.held || in.expired {
 		return charge{}
 	}
 	return charge{in.Account(), dfs.Use{Bytes: int64(in.Alloc), Files: 1}}
@@ -154,7 +164,7 @@ func (g growth) move(v View, from, to charge) error {
 		if c.use == (dfs.Use{}) {
 			continue
 		}
-		ids, err := v.quotaIDs(c.account)
+		ids, err := v.QuotaIDs(c.account)
 		if err != nil {
 			return err
 		}
@@ -183,36 +193,64 @@ func (tx *tx) flushQuotas() error {
 	if tx.growth == nil {
 		return nil
 	}
-	maps.DeleteFunc(tx.growth, func(id QuotaID, u dfs.Use) bool { return !tx.memo.quotas[id] || u == dfs.Use{} })
-	for _, id := range slices.SortedFunc(maps.Keys(tx.growth), func(a, b QuotaID) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Number, b.Number)) }) {
+	maps.DeleteFunc(tx.growth, func(id QuotaID, u dfs.Use) bool { return !tx.memo.counts(id) || u == dfs.Use{} })
+	for _, id := range slices.SortedFunc(maps.Keys(tx.growth), QuotaID.compare) {
 		q, err := tx.v.Quota(id)
 		if err != nil {
 			return err
 		}
 		q.Used = q.Used.Plus(tx.growth[id])
-		if err := tx.t.Set(id.key(), q.encode(tx.value[:0])); err != nil {
+		if err := tx.putQuota(q); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// PutQuota sets the limits of a quota. Without limits it removes the quota. A folder must be the root or a numbered area,
-// else the command fails with EAGAIN.
+// putQuota writes the row of a quota, if the default quota does not say as much.
+func (tx *tx) putQuota(q *Quota) error {
+	if q.notePassing(tx.c.Time); q.Inherits && q.Used == (dfs.Use{}) {
+		bare, err := tx.v.inherited(q.ID)
+		if err != nil || bare.Counted && q.Counted {
+			return cmp.Or(err, tx.dropQuota(q.ID))
+		}
+	}
+	tx.memo.quotas[q.ID] = true
+	return tx.t.Set(q.ID.key(), q.encode(tx.value[:0]))
+}
+
+// PutQuota sets the limits of a quota. Without limits it removes the quota, and a user or a group inherits the default one
+// again. A folder must be the root or a numbered area, else the command fails with EAGAIN.
 type PutQuota struct {
-	ID  QuotaID
-	Max dfs.Use
+	ID    QuotaID
+	Max   dfs.Use
+	Soft  dfs.Use
+	Grace int64 // seconds
+}
+
+// Removes reports whether the command sets no limit.
+func (o *PutQuota) Removes() bool { return o.Max == dfs.Use{} && o.Soft == dfs.Use{} }
+
+func (o *PutQuota) valid() bool {
+	above := func(soft, hard int64) bool { return hard > 0 && soft > hard }
+	return o.ID.Kind >= FolderQuota && o.ID.Kind <= GroupQuota && o.Grace <= GraceMax &&
+		min(o.Max.Bytes, o.Max.Files, o.Soft.Bytes, o.Soft.Files, o.Grace) >= 0 && max(o.Max.Bytes, o.Max.Files, o.Soft.Bytes, o.Soft.Files) <= Unlimited &&
+		!above(o.Soft.Bytes, o.Max.Bytes) && !above(o.Soft.Files, o.Max.Files)
 }
 
 func (o *PutQuota) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
-	if o.ID.Kind < FolderQuota || o.ID.Kind > GroupQuota || min(o.Max.Bytes, o.Max.Files) < 0 || max(o.Max.Bytes, o.Max.Files) > Unlimited {
+	if !o.valid() {
 		return Reply{}, dfs.EINVAL
 	}
-	if o.Max == (dfs.Use{}) {
-		return Reply{}, tx.dropQuota(o.ID)
+	q, err := tx.v.Quota(o.ID)
+	if err != nil {
+		return Reply{}, err
+	}
+	if o.Removes() {
+		return Reply{}, tx.endQuota(o.ID, q)
 	}
 	rules := dfs.RuleQuotas
 	if o.ID.Kind != FolderQuota {
@@ -220,15 +258,27 @@ func (o *PutQuota) apply(tx *tx) (Reply, error) {
 	} else if _, numbered, err := tx.v.Area(dfs.Ino(o.ID.Number)); err != nil || !numbered && o.ID.Number != uint64(dfs.RootIno) {
 		return Reply{}, orVerdict(err, dfs.EAGAIN)
 	}
-	q, err := tx.v.Quota(o.ID)
-	if err != nil {
-		return Reply{}, err
-	}
 	if q == nil {
 		q = &Quota{ID: o.ID, Since: tx.c.Time}
 	}
-	q.Max, tx.memo.quotas[o.ID] = o.Max, true
-	return Reply{}, cmp.Or(tx.use(rules), tx.t.Set(o.ID.key(), q.encode(nil)))
+	q.Max, q.Soft, q.Grace, q.Inherits = o.Max, o.Soft, o.Grace, false
+	if err = cmp.Or(tx.use(rules), tx.putQuota(q)); err == nil && o.ID.IsDefault() {
+		err = tx.bequeath(q)
+	}
+	return Reply{}, err
+}
+
+// endQuota removes the limits that an admin has set. q may be nil.
+func (tx *tx) endQuota(id QuotaID, q *Quota) error {
+	if id.IsDefault() {
+		return cmp.Or(tx.bequeath(&Quota{ID: id}), tx.dropQuota(id))
+	}
+	heir, err := tx.v.inherited(id)
+	if err != nil || heir == nil {
+		return cmp.Or(err, tx.dropQuota(id))
+	}
+	q.Max, q.Soft, q.Grace, q.Inherits = heir.Max, heir.Soft, heir.Grace, true
+	return tx.putQuota(q)
 }
 
 func (tx *tx) dropQuota(id QuotaID) error {
@@ -252,36 +302,10 @@ func (o *CountQuota) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	q.Used, q.Counted = q.Used.Plus(o.Before), true
-	return Reply{}, tx.t.Set(o.ID.key(), q.encode(nil))
-}
-
-// sumUse sums up all inodes for the quotas that they may count for. It stops when stop fails.
-func (v View) sumUse(stop func() error) (growth, error) {
-	accounts := map[dfs.Account]dfs.Use{}
-	err := v.r.Scan(key0(kindInode), key0(kindInode+1), func(k, b []byte) (bool, error) {
-		in, err := decodeInode(dfs.Ino(number(k, 0)), b)
-		c := in.charge()
-		accounts[c.account] = accounts[c.account].Plus(c.use)
-		return true, cmp.Or(err, stop())
-	})
-	sums := growth{}
-	for account, use := range accounts {
-		err = cmp.Or(err, sums.move(v, charge{}, charge{account, use}))
+	if err = tx.putQuota(q); err == nil && o.ID.IsDefault() {
+		err = tx.bequeath(q) // the rest had no inode before
 	}
-	return sums, err
-}
-
-// Uncounted returns the commands that finish new quotas. If there are any, it reads all inodes, until stop fails.
-func (v View) Uncounted(stop func() error) (ops []*CountQuota, err error) {
-	list, err := v.Quotas()
-	if list = slices.DeleteFunc(list, func(q *Quota) bool { return q.Counted }); err != nil || len(list) == 0 {
-		return nil, err
-	}
-	sums, err := v.sumUse(stop)
-	for _, q := range list {
-		ops = append(ops, &CountQuota{ID: q.ID, Since: q.Since, Before: sums[q.ID].Minus(q.Used)})
-	}
-	return ops, err
+	return Reply{}, err
 }
 
 // readQuotas compares each quota with the inodes that count for it.
@@ -298,6 +322,12 @@ func (c *checker) readQuotas() {
 	for _, q := range list {
 		if q.Counted && q.Used != sums[q.ID] {
 			c.other("the quota of %s %d counts %+v, the inodes have %+v", q.ID.Kind, q.ID.Number, q.Used, sums[q.ID])
+		}
+		delete(sums, q.ID)
+	}
+	for id, use := range sums {
+		if q, _ := c.v.inherited(id); q != nil && q.Counted && use != (dfs.Use{}) {
+			c.other("the default quota does not count %s %d, whose inodes have %+v", id.Kind, id.Number, use)
 		}
 	}
 }

@@ -25,6 +25,7 @@ type inode struct {
 	lastIn  uint64  // of an inode without a name: no later snapshot contains it
 	trashed dfs.Ino // the folder whose trash has it; 0: none
 	expired bool    // the trash has given it up. It counts for no quota, because other files may have its room by now
+	held    bool    // it is in the trash, and counts for quotas because a program may have it open
 
 	dirty   bool
 	inPlace bool   // the change is nothing that a snapshot has to keep
@@ -53,6 +54,7 @@ const (
 	inodeTrashed
 	inodeExpired
 	inodeWritten // a file has changed since its bytes did
+	inodeHeld
 	inodeEnd
 )
 
@@ -77,6 +79,7 @@ func (in *inode) encode(b []byte) []byte {
 	set(inodeLastIn, in.lastIn != 0)
 	set(inodeTrashed, in.trashed != 0)
 	set(inodeExpired, in.expired)
+	set(inodeHeld, in.held)
 	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
 
 	b = append(b, rowVersion)
@@ -188,7 +191,7 @@ func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 	if has&inodeTrashed != 0 {
 		in.trashed = dfs.Ino(d.uvarint())
 	}
-	in.expired = has&inodeExpired != 0
+	in.expired, in.held = has&inodeExpired != 0, has&inodeHeld != 0
 	if in.IsFile() {
 		in.Written = in.Change
 	}

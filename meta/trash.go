@@ -116,13 +116,41 @@ func (tx *tx) trash(in, dir *inode, name string) (trashed bool, err error) {
 		rule, has := tx.memo.trashRules[ino]
 		return rule, has, nil
 	})
-	now := tx.c.Time
-	if young := now.Sec-in.Btime.Sec < dfs.TrashAge && !rule.All; err != nil || !needed && (young || rule.Keep == 0) {
+	if err != nil || !needed && rule.Keep == 0 {
 		return false, err
 	}
+	if !needed && !rule.All {
+		if old, err := tx.oldEnough(in, dir.Ino, name); err != nil || !old {
+			return false, err
+		}
+	}
+	now := tx.c.Time
 	in.trashed = dir.Ino
 	tx.orphans = append(tx.orphans, in.Ino) // the session may have it open
-	return true, tx.putTrashed(&Trashed{Folder: dir.Ino, Ino: in.Ino, Name: name, Mode: in.Type(), UID: tx.c.Cred.UID, Time: now, Due: max(now.Sec+rule.Keep, 0)})
+	return true, cmp.Or(tx.hold(in),
+		tx.putTrashed(&Trashed{Folder: dir.Ino, Ino: in.Ino, Name: name, Mode: in.Type(), UID: tx.c.Cred.UID, Time: now, Due: max(now.Sec+rule.Keep, 0)}))
+}
+
+// replacedWithin is how many seconds before the birth of a file the one may have gone that it replaces.
+const replacedWithin = 2
+
+// oldEnough reports whether an inode is no temporary one. From level 9 on, a file is also as old as its mtime, which mv and
+// restores keep, and as the file that it has replaced. Editors give that one the name with a tilde.
+func (tx *tx) oldEnough(in *inode, folder dfs.Ino, name string) (old bool, err error) {
+	now := tx.c.Time.Sec
+	if old = now-in.Btime.Sec >= dfs.TrashAge; old || tx.memo.level < 9 || in.IsDir() || in.Size == 0 {
+		return old, nil
+	}
+	old = in.Mtime.Sec <= now-dfs.TrashAge
+	for _, name := range [...]string{name, name + "~"} {
+		if !old && err == nil {
+			err = tx.v.eachTrashedAs(folder, name, func(t Trashed) bool {
+				old = t.Mode != dfs.TypeDir && t.Time.Sec >= in.Btime.Sec-replacedWithin
+				return false
+			})
+		}
+	}
+	return old, err
 }
 
 // Trashed is an entry of the trash.
@@ -173,8 +201,10 @@ func (tx *tx) freeTrashed(in *inode) error {
 	if _, err := tx.takeTrashed(in); err != nil {
 		return err
 	}
-	in.trashed, in.expired, in.dirty = 0, true, true
-	return tx.orphan(in.Ino)
+	// A user who frees a file gets no room by keeping it open.
+	counts := in.held || tx.memo.level >= 9 && tx.tally != nil && in.IsFile()
+	in.trashed, in.expired, in.dirty = 0, !counts, true
+	return cmp.Or(tx.unhold(in), tx.orphan(in.Ino))
 }
 
 // FreeTrash frees entries of the trash, due or not. It skips inodes that are not there. A folder whose own trash has
@@ -321,6 +351,9 @@ func (tx *tx) untrash(in *inode, folder dfs.Ino, name string, home bool) (Reply,
 		in.Area = parent.Area
 	}
 	if _, err := tx.takeTrashed(in); err != nil {
+		return Reply{}, err
+	}
+	if err := tx.unhold(in); err != nil {
 		return Reply{}, err
 	}
 	in.trashed = 0

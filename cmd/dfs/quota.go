@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os/user"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -26,7 +27,7 @@ type quotasView struct {
 }
 
 type quotaView struct {
-	Kind     string `json:"kind"` // folder, user, group
+	Kind     string `json:"kind"` // folder, user, group, default_user, default_group
 	ID       uint64 `json:"id"`   // inode, user or group
 	Name     string `json:"name"` // path from the root of the file system, or the name on this machine
 	Exact    []byte `json:"name_bytes,omitempty"`
@@ -35,6 +36,13 @@ type quotaView struct {
 	Files    int64  `json:"files"`
 	FilesMax int64  `json:"files_limit"`
 	Counted  bool   `json:"counted"` // else the leader is still counting the use
+
+	BytesSoft     int64     `json:"bytes_soft_limit"` // 0: none
+	FilesSoft     int64     `json:"files_soft_limit"`
+	Grace         int64     `json:"grace_seconds"`
+	BytesGraceEnd time.Time `json:"bytes_grace_end,omitzero"` // missing: the use is not above the soft limit
+	FilesGraceEnd time.Time `json:"files_grace_end,omitzero"`
+	Inherited     bool      `json:"inherited"` // it has the limits of the default quota
 }
 
 func newQuota(g *global) *cobra.Command {
@@ -42,20 +50,25 @@ func newQuota(g *global) *cobra.Command {
 		Use:     "quota",
 		Aliases: []string{"quotas"},
 		Short:   "Limit the bytes and files of a folder, a user or a group",
-		Long: `A quota limits the bytes and files of a folder, a user or a group, exactly. Copies,
+		Long: `A quota limits the bytes and files of a folder, a user or a group. Copies,
 parity, snapshots and trash do not count. At the limit, programs get "Disk quota exceeded".`,
 	}, newQuotaSet(g), newQuotaRemove(g), newQuotaList(g))
 }
 
 // quotaOf is the flags that say whose quota a command means.
 type quotaOf struct {
-	user, group string
-	fromRoot    bool
+	user, group         string
+	fromRoot            bool
+	eachUser, eachGroup bool
 }
+
+const quotaOfUsage = "name one folder, or one --user, --group, --each-user or --each-group"
 
 func (o *quotaOf) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.user, "user", "", "name or number of a user, instead of FOLDER")
 	cmd.Flags().StringVar(&o.group, "group", "", "name or number of a group, instead of FOLDER")
+	cmd.Flags().BoolVar(&o.eachUser, "each-user", false, "the default quota of each user without a quota, except root")
+	cmd.Flags().BoolVar(&o.eachGroup, "each-group", false, "the default quota of each group without a quota, except root's")
 	rootFlag(cmd, &o.fromRoot)
 }
 
@@ -63,8 +76,12 @@ func (o *quotaOf) register(cmd *cobra.Command) {
 func (o *quotaOf) request(ctx context.Context, g *global, args []string) (req *adminpb.SetQuotaRequest, rest []string, err error) {
 	req, id := &adminpb.SetQuotaRequest{Kind: adminpb.Quota_USER}, strings.TrimSpace(o.user+o.group)
 	switch {
-	case o.user != "" && o.group != "", id == "" && len(args) == 0:
-		return nil, nil, cli.Usagef("name one folder, or one --user, or one --group")
+	case o.eachUser && !o.eachGroup && id == "":
+		return &adminpb.SetQuotaRequest{Kind: adminpb.Quota_DEFAULT_USER}, args, nil
+	case o.eachGroup && !o.eachUser && id == "":
+		return &adminpb.SetQuotaRequest{Kind: adminpb.Quota_DEFAULT_GROUP}, args, nil
+	case o.eachUser, o.eachGroup, o.user != "" && o.group != "", id == "" && len(args) == 0:
+		return nil, nil, cli.Usagef(quotaOfUsage)
 	case id == "":
 		req.Kind = adminpb.Quota_FOLDER
 		req.Number, err = g.realFolder(ctx, args[0], o.fromRoot)
@@ -99,28 +116,44 @@ func limitOf(text string, parse func(string) (int64, error)) (*int64, error) {
 
 func newQuotaSet(g *global) *cobra.Command {
 	var of quotaOf
-	var files string
+	var files, soft, softFiles, grace string
 	cmd := &cobra.Command{
-		Use:   "set {FOLDER | --user USER | --group GROUP} [BYTES] [--files N]",
+		Use:   "set {FOLDER | --user USER | --group GROUP | --each-user | --each-group} [BYTES] [--files N]",
 		Short: "Set a quota, or change its limits",
 		Long: `Sets a quota, or changes its limits. A limit below the present use stops growth, and
 removes nothing. For a new quota the leader first counts the files that exist.
 
+The use may be above a soft limit for the grace time. After that the soft limit holds,
+until the use is within it again.
+
 A name cannot move or lead into a folder with a quota, or out of it. mv copies then.
 This border stays when the quota is removed.`,
 		Example: `  dfs quota set /mnt/dfs/site 100G --files 1M
-  dfs quota set --user alice 20G`,
+  dfs quota set --user alice 20G
+  dfs quota set --each-user 12G --soft 10G --grace 3d`,
 		Args: cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req, rest, err := of.request(cmd.Context(), g, args)
-			if err == nil && (len(rest) > 1 || len(rest) == 0 && files == "") {
-				err = cli.Usagef("want one limit of bytes such as 100G, or --files, or both")
+			if err == nil && (len(rest) > 1 || len(rest) == 0 && files+soft+softFiles+grace == "") {
+				err = cli.Usagef("want one limit of bytes such as 100G, or --files, --soft or --soft-files")
 			}
 			if err == nil && len(rest) == 1 {
 				req.BytesMax, err = limitOf(rest[0], input.Size)
 			}
 			if err == nil && files != "" {
 				req.FilesMax, err = limitOf(files, input.Count)
+			}
+			if err == nil && soft != "" {
+				req.BytesSoft, err = limitOf(soft, input.Size)
+			}
+			if err == nil && softFiles != "" {
+				req.FilesSoft, err = limitOf(softFiles, input.Count)
+			}
+			if err == nil && grace != "" {
+				d, parseErr := input.Duration(grace)
+				if req.GraceSeconds = new(int64(d / time.Second)); parseErr != nil {
+					err = cli.Usagef("--grace=%s: %w", grace, parseErr)
+				}
 			}
 			if err != nil {
 				return err
@@ -129,6 +162,9 @@ This border stays when the quota is removed.`,
 		},
 	}
 	cmd.Flags().StringVar(&files, "files", "", "most files, folders and other inodes, such as 500k; none: no limit")
+	cmd.Flags().StringVar(&soft, "soft", "", "soft limit of bytes, such as 80G; none: no soft limit")
+	cmd.Flags().StringVar(&softFiles, "soft-files", "", "soft limit of files, such as 400k; none: no soft limit")
+	cmd.Flags().StringVar(&grace, "grace", "", "how long the use may be above a soft limit (at first 7d)")
 	of.register(cmd)
 	return cmd
 }
@@ -136,18 +172,18 @@ This border stays when the quota is removed.`,
 func newQuotaRemove(g *global) *cobra.Command {
 	var of quotaOf
 	cmd := &cobra.Command{
-		Use:   "remove {FOLDER | --user USER | --group GROUP}",
+		Use:   "remove {FOLDER | --user USER | --group GROUP | --each-user | --each-group}",
 		Short: "Remove a quota",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req, rest, err := of.request(cmd.Context(), g, args)
 			if err == nil && len(rest) > 0 {
-				err = cli.Usagef("name one folder, or one --user, or one --group")
+				err = cli.Usagef(quotaOfUsage)
 			}
 			if err != nil {
 				return err
 			}
-			req.BytesMax, req.FilesMax = new(int64), new(int64)
+			req.BytesMax, req.FilesMax, req.BytesSoft, req.FilesSoft = new(int64), new(int64), new(int64), new(int64)
 			return g.setQuota(cmd, req, args)
 		},
 	}
@@ -174,13 +210,32 @@ func (g *global) setQuota(cmd *cobra.Command, req *adminpb.SetQuotaRequest, args
 			fmt.Fprintln(cmd.ErrOrStderr(), "counting the files that exist; programs can use them meanwhile")
 		}
 	}
+	if !reply.KnowsSoft && (req.GetBytesSoft() > 0 || req.GetFilesSoft() > 0) {
+		return errors.New("no soft limit was set, because the masters are of an older version: update them")
+	}
 	if reply.Quota == nil {
 		return g.showQuotas(cmd, nil, "there is no such quota any more")
 	}
 	if req.Kind == adminpb.Quota_FOLDER {
 		reply.Quota.Path = []byte(args[0])
+		noteLinked(cmd.ErrOrStderr(), args[0], reply)
 	}
 	return g.showQuotas(cmd, []*adminpb.Quota{reply.Quota}, "")
+}
+
+// noteLinked names the files that have names on both sides of the border of a folder.
+func noteLinked(w io.Writer, folder string, reply *adminpb.SetQuotaReply) {
+	if reply.Linked == 0 {
+		return
+	}
+	fmt.Fprintf(w, "note: files with hard links outside of %s: %d. Each counts for one folder only, and %d count for another one. Replace them by copies:\n",
+		cli.Printable(folder), reply.Linked, reply.Uncounted)
+	for _, path := range reply.LinkedPaths {
+		fmt.Fprintln(w, " ", cli.Printable(filepath.Join(folder, string(path))))
+	}
+	if more := int(reply.Linked) - len(reply.LinkedPaths); more > 0 {
+		fmt.Fprintf(w, "  and %d more: 'find -type f -links +1' lists all files with several names\n", more)
+	}
 }
 
 func newQuotaList(g *global) *cobra.Command {
@@ -214,18 +269,39 @@ count there: those of the folders above, of the user, and of the user's groups.`
 func (g *global) showQuotas(cmd *cobra.Command, list []*adminpb.Quota, none string) error {
 	v, t := quotasView{Schema: "dfs.quotas/v1", Quotas: []quotaView{}}, table{columns: []string{"NAME", "KIND", "BYTES", "FILES"}}
 	for _, q := range list {
-		x := quotaView{strings.ToLower(q.Kind.String()), q.Number, quotaName(q), cli.Bytes(string(q.Path)), q.Bytes, q.BytesMax, q.Files, q.FilesMax, q.Counted}
-		bytes, files := text.Bytes(uint64(max(x.Bytes, 0))), strconv.FormatInt(x.Files, 10)
-		if !x.Counted {
-			bytes, files = "counting", "counting"
+		x := quotaView{
+			Kind: strings.ToLower(q.Kind.String()), ID: q.Number, Name: quotaName(q), Exact: cli.Bytes(string(q.Path)), Counted: q.Counted, Inherited: q.Inherited,
+			Bytes: q.Bytes, BytesMax: q.BytesMax, BytesSoft: q.BytesSoft, Files: q.Files, FilesMax: q.FilesMax, FilesSoft: q.FilesSoft, Grace: q.GraceSeconds,
 		}
-		if x.BytesMax > 0 {
-			bytes += " of " + text.Bytes(uint64(x.BytesMax))
+		if q.BytesGraceEnd != 0 {
+			x.BytesGraceEnd = time.Unix(q.BytesGraceEnd, 0).UTC()
 		}
-		if x.FilesMax > 0 {
-			files += " of " + strconv.FormatInt(x.FilesMax, 10)
+		if q.FilesGraceEnd != 0 {
+			x.FilesGraceEnd = time.Unix(q.FilesGraceEnd, 0).UTC()
 		}
-		v.Quotas, t.rows = append(v.Quotas, x), append(t.rows, []string{x.Name, x.Kind, bytes, files})
+		kind, isDefault := strings.CutPrefix(x.Kind, "default_")
+		if q.Inherited {
+			kind += " (default)"
+		}
+		cell := func(format func(int64) string, used, most, soft int64, graceEnd time.Time) string {
+			cell := format(used)
+			switch {
+			case !q.Counted:
+				cell = "counting"
+			case isDefault:
+				cell = "-"
+			}
+			if most > 0 {
+				cell = strings.TrimPrefix(cell+" of "+format(most), "- of ")
+			}
+			if soft > 0 {
+				cell = strings.TrimPrefix(cell+", soft "+format(soft)+graceText(q.GraceSeconds, graceEnd), "-, ")
+			}
+			return cell
+		}
+		v.Quotas, t.rows = append(v.Quotas, x), append(t.rows, []string{x.Name, kind,
+			cell(func(n int64) string { return text.Bytes(uint64(max(n, 0))) }, q.Bytes, q.BytesMax, q.BytesSoft, x.BytesGraceEnd),
+			cell(func(n int64) string { return strconv.FormatInt(n, 10) }, q.Files, q.FilesMax, q.FilesSoft, x.FilesGraceEnd)})
 	}
 	if len(list) == 0 {
 		return g.emit(cmd, v, t, func(w io.Writer) { fmt.Fprintln(w, none) })
@@ -233,9 +309,32 @@ func (g *global) showQuotas(cmd *cobra.Command, list []*adminpb.Quota, none stri
 	return g.emit(cmd, v, t, nil)
 }
 
+// graceText says how long a use may be above a soft limit. end is zero while it is not above it.
+func graceText(seconds int64, end time.Time) string {
+	switch left := time.Until(end); {
+	case end.IsZero():
+		return " (grace " + spanText(time.Duration(seconds)*time.Second) + ")"
+	case left > 0:
+		return " (" + spanText(roughly(left)) + " left)"
+	}
+	return " (grace is over)"
+}
+
+// roughly rounds a time to its largest unit, or to hours.
+func roughly(d time.Duration) time.Duration {
+	for _, unit := range []time.Duration{time.Hour, time.Minute} {
+		if d > unit {
+			return d.Round(unit)
+		}
+	}
+	return max(d.Round(time.Second), time.Second)
+}
+
 func quotaName(q *adminpb.Quota) string {
 	id := strconv.FormatUint(q.Number, 10)
 	switch {
+	case q.Kind == adminpb.Quota_DEFAULT_USER, q.Kind == adminpb.Quota_DEFAULT_GROUP:
+		return "(default)"
 	case q.Kind == adminpb.Quota_USER:
 		return userText(uint32(q.Number))
 	case q.Kind == adminpb.Quota_FOLDER && len(q.Path) > 0:

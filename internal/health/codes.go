@@ -140,6 +140,11 @@ var Codes = []Code{
 		Next:    "run 'dfs quota list'; remove files, or raise the limit with 'dfs quota set'",
 	},
 	{
+		Name: "QUOTA_SOFT", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "Some use is above the soft limit of its quota. When the grace time is over, programs get \"Disk quota exceeded\".",
+		Next:    "run 'dfs quota list'; remove files, or raise the limit with 'dfs quota set --soft'",
+	},
+	{
 		Name: "HISTORY_SHORTENED", Severity: Note, AlertAfter: 3 * time.Minute,
 		Meaning: "A chunk server has less than a sixteenth of its space free, or the masters' disks are full. The leader frees scheduled snapshots and trash early where that helps, and creates no snapshots meanwhile. Lost files may not come back.",
 		Next:    "delete files, remove snapshots that users have made, or add servers or disks",

@@ -141,7 +141,7 @@ func percent[N int64 | uint64](used, whole N) int {
 
 // filled returns the percentage of a quota's nearer limit.
 func filled(q *adminpb.Quota) int {
-	return max(percent(q.Bytes, q.BytesMax), percent(q.Files, q.FilesMax))
+	return max(percent(q.Bytes, cmp.Or(q.BytesMax, q.BytesSoft)), percent(q.Files, cmp.Or(q.FilesMax, q.FilesSoft)))
 }
 
 // grouped writes a number with commas.
@@ -174,6 +174,9 @@ var functions = template.FuncMap{
 	"owner": func(q *adminpb.Quota) string {
 		if len(q.Path) > 0 {
 			return string(q.Path)
+		}
+		if kind, isDefault := strings.CutPrefix(q.Kind.String(), "DEFAULT_"); isDefault {
+			return "each " + strings.ToLower(kind)
 		}
 		return fmt.Sprint(strings.ToLower(q.Kind.String()), " ", q.Number)
 	},

@@ -15,6 +15,7 @@ var operations = []meta.Op{
 	&meta.Commit{}, &meta.SetPolicy{}, &meta.GrantIDs{}, &meta.OpenSession{}, &meta.CloseSession{}, &meta.Reap{}, &meta.DropChunks{}, &meta.Replay{},
 	&meta.Access{}, &meta.SetPresent{}, &meta.Fallocate{}, &meta.CopyRange{},
 	&meta.Bootstrap{}, &meta.PutMap{}, &meta.PutMaster{}, &meta.RemoveMaster{}, &meta.SetLevel{}, &meta.SetConfig{}, &meta.PutJob{}, &meta.VoidLeases{}, &meta.PutEntries{}, &meta.PutArea{},
+	&meta.PutQuota{}, &meta.ReleaseTrashed{},
 }
 
 // fill sets each field to a value of its own, so that one which is forgotten or

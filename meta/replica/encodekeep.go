@@ -38,7 +38,10 @@ func keepingToProto(p *logpb.Command, op meta.Op) bool {
 	case *meta.FreeTrash:
 		p.Op = &logpb.Command_FreeTrash{FreeTrash: &logpb.FreeTrash{Inodes: slice(op.Inodes, func(i dfs.Ino) uint64 { return uint64(i) })}}
 	case *meta.PutQuota:
-		p.Op = &logpb.Command_PutQuota{PutQuota: &logpb.PutQuota{Id: quota(op.ID), Bytes: op.Max.Bytes, Files: op.Max.Files}}
+		p.Op = &logpb.Command_PutQuota{PutQuota: &logpb.PutQuota{Id: quota(op.ID), Bytes: op.Max.Bytes, Files: op.Max.Files,
+			SoftBytes: op.Soft.Bytes, SoftFiles: op.Soft.Files, GraceSeconds: op.Grace}}
+	case *meta.ReleaseTrashed:
+		p.Op = &logpb.Command_ReleaseTrashed{ReleaseTrashed: &logpb.ReleaseTrashed{Inodes: slice(op.Inodes, func(i dfs.Ino) uint64 { return uint64(i) })}}
 	case *meta.CountQuota:
 		p.Op = &logpb.Command_CountQuota{CountQuota: &logpb.CountQuota{Id: quota(op.ID), Since: timeToProto(op.Since), Bytes: op.Before.Bytes, Files: op.Before.Files}}
 	case *meta.Refuse:
@@ -82,7 +85,10 @@ func keepingFromProto(p *logpb.Command) meta.Op {
 	case *logpb.Command_FreeTrash:
 		return &meta.FreeTrash{Inodes: slice(op.FreeTrash.Inodes, func(i uint64) dfs.Ino { return dfs.Ino(i) })}
 	case *logpb.Command_PutQuota:
-		return &meta.PutQuota{ID: quota(op.PutQuota.Id), Max: dfs.Use{Bytes: op.PutQuota.Bytes, Files: op.PutQuota.Files}}
+		o := op.PutQuota
+		return &meta.PutQuota{ID: quota(o.Id), Max: dfs.Use{Bytes: o.Bytes, Files: o.Files}, Soft: dfs.Use{Bytes: o.SoftBytes, Files: o.SoftFiles}, Grace: o.GraceSeconds}
+	case *logpb.Command_ReleaseTrashed:
+		return &meta.ReleaseTrashed{Inodes: slice(op.ReleaseTrashed.Inodes, func(i uint64) dfs.Ino { return dfs.Ino(i) })}
 	case *logpb.Command_CountQuota:
 		o := op.CountQuota
 		return &meta.CountQuota{ID: quota(o.Id), Since: timeFromProto(o.Since), Before: dfs.Use{Bytes: o.Bytes, Files: o.Files}}

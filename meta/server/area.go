@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,7 +28,7 @@ import (
 const (
 	areaLook  = 1 << 16          // names that one look finds
 	areaBatch = 256              // inodes in one command
-	areaEvery = 10 * time.Second // between looks without a wake-up
+	areaEvery = 10 * time.Second // between looks at all areas
 	areaRetry = time.Second      // after an error
 	areaBytes = 4 << 20          // that are rewritten at once
 )
@@ -36,6 +37,8 @@ const (
 type areas struct {
 	kick     wait.Kick
 	numbered atomic.Uint64 // inodes, since this master leads
+	open     worklist[dfs.Ino]
+	empty    sync.Map // areas that had no entry when this leader made them, until their first count
 }
 
 // PrepareArea makes a folder an area.
@@ -59,7 +62,12 @@ func (a authService) PrepareArea(ctx context.Context, req *authpb.PrepareAreaReq
 
 // beginArea makes a folder an area, unless it was one. numbered says that the area is ready.
 func (l *leadership) beginArea(ctx context.Context, folder dfs.Ino) (was, numbered bool, err error) {
-	defer l.areas.kick.Wake()
+	defer func() {
+		if !numbered && err == nil {
+			l.areas.open.add(folder)
+			l.areas.kick.Wake()
+		}
+	}()
 	err = l.s.read(ctx, func(v meta.View) (err error) {
 		was, numbered, err = v.Area(folder)
 		return err
@@ -71,6 +79,14 @@ func (l *leadership) beginArea(ctx context.Context, folder dfs.Ino) (was, number
 		return false, false, l.s.failure(err)
 	}
 	r, err := l.putArea(ctx, &meta.PutArea{Ino: folder})
+	if err == nil && r.Errno == dfs.OK && r.Attr.Size == 0 { // what comes from now on gets its number
+		if r, err = l.putArea(ctx, &meta.PutArea{Ino: folder, Done: true}); err == nil && r.Errno == dfs.OK {
+			if l.s.node.Level() < 9 {
+				l.areas.empty.Store(folder, true)
+			}
+			return false, true, nil
+		}
+	}
 	switch {
 	case r.Errno == dfs.EBUSY:
 		err = rpc.Unavailable("another folder is being prepared: try again later")
@@ -117,14 +133,30 @@ func (l *leadership) putArea(ctx context.Context, op *meta.PutArea) (meta.Reply,
 
 // numberAreas finishes the areas that an admin has begun.
 func (l *leadership) numberAreas() {
-	for l.ctx.Err() == nil {
-		var open []dfs.Ino
-		err := l.s.node.Read(l.ctx, func(v meta.View) (err error) {
-			open, err = v.OpenAreas()
-			return err
-		})
-		for _, folder := range open {
-			err = errors.Join(err, l.numberArea(folder))
+	for looked := (time.Time{}); l.ctx.Err() == nil; {
+		var err error
+		if time.Since(looked) >= areaEvery {
+			looked = time.Now()
+			var open []dfs.Ino
+			err = l.s.node.Read(l.ctx, func(v meta.View) (err error) {
+				open, err = v.OpenAreas()
+				return err
+			})
+			l.areas.open.add(open...)
+		}
+		for _, folder := range l.areas.open.take() {
+			open := false
+			failure := l.s.node.Read(l.ctx, func(v meta.View) error {
+				is, numbered, err := v.Area(folder)
+				open = is && !numbered
+				return err
+			})
+			if open {
+				failure = l.numberArea(folder)
+			}
+			if err = errors.Join(err, failure); failure != nil {
+				l.areas.open.add(folder)
+			}
 		}
 		delay := areaEvery
 		if err != nil {

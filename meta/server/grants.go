@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -27,19 +28,36 @@ type grantTable struct {
 	number   uint64                   // of the last RETURN_GRANTS, with the term as in a serial
 	promised map[meta.QuotaID]dfs.Use // by grants, and to commands on their way
 	short    map[meta.QuotaID]bool    // quotas whose grants the next settling recalls
-	changes  uint64                   // counts what makes grants unknown: the term, and each new limit
+	changes  uint64                   // counts what makes grants unknown: the term, a new rule and a default quota
 	known    uint64                   // the value of changes that a settling has covered
 	next     chan struct{}            // closed when the next settling has ended
+	limits   uint64                   // counts new limits
+	holders  map[meta.QuotaID]int     // grants that a quota would concern, also if it does not exist
+	silent   map[*session]bool        // sessions that did not return a grant before their leases expired
 }
 
 // grant is what a session has got for one account.
 type grant struct {
-	quotas          []meta.QuotaID
+	ids             []meta.QuotaID // all that the account may count for
+	quotas          []meta.QuotaID // those that have promised the room
 	recalled, fresh dfs.Use
+	asked, renewed  bool // a RETURN_GRANTS names it; the session has got more of it since
 }
 
+// grantsMax bounds the grants of a session. A client keeps half as many.
+const grantsMax = 32 << 10
+
 func newGrantTable(term uint64) grantTable {
-	return grantTable{number: term << serialBits, promised: map[meta.QuotaID]dfs.Use{}, short: map[meta.QuotaID]bool{}, changes: 1, next: make(chan struct{})}
+	return grantTable{number: term << serialBits, promised: map[meta.QuotaID]dfs.Use{}, short: map[meta.QuotaID]bool{}, changes: 1, next: make(chan struct{}),
+		holders: map[meta.QuotaID]int{}, silent: map[*session]bool{}}
+}
+
+func (g *grantTable) hold(ids []meta.QuotaID, n int) {
+	for _, id := range ids {
+		if g.holders[id] += n; g.holders[id] == 0 {
+			delete(g.holders, id)
+		}
+	}
 }
 
 func (g *grantTable) promise(id meta.QuotaID, use dfs.Use) {
@@ -57,29 +75,48 @@ func (g *grantTable) release(s *session, account dfs.Account, all bool) {
 	for _, id := range h.quotas {
 		g.promise(id, dfs.Use{}.Minus(h.recalled))
 	}
-	if h.recalled = (dfs.Use{}); h.fresh == (dfs.Use{}) {
+	if h.recalled, h.asked = (dfs.Use{}), false; all || !h.renewed {
+		g.hold(h.ids, -1)
 		delete(s.grants, account)
 	}
 }
 
-// addGrant notes a grant. It fails if the session has no leases.
-func (t *leaseTable) addGrant(id dfs.SessionID, account dfs.Account, quotas []meta.QuotaID, use dfs.Use) error {
+// grantRequest is what the leader knows of a request for a grant.
+type grantRequest struct {
+	session dfs.SessionID
+	account dfs.Account
+	ids     []meta.QuotaID // as in grant
+	limits  uint64         // grantTable.limits before the leader read the quotas
+}
+
+// errNewLimit says that a grant may ignore a limit, and that the recall for that limit has passed.
+var errNewLimit = errors.New("there is a new limit")
+
+// addGrant notes a grant, and returns the number of the last RETURN_GRANTS. It fails if the session has no leases.
+func (t *leaseTable) addGrant(r grantRequest, quotas []meta.QuotaID, use dfs.Use) (number uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.attachedLocked(id)
+	s := t.attachedLocked(r.session)
 	if s == nil {
-		return rpc.Unavailable("the session has not attached to this leader")
+		return 0, rpc.Unavailable("the session has not attached to this leader")
 	}
-	if len(quotas) == 0 || use == (dfs.Use{}) {
-		return nil
+	if r.limits != t.grants.limits {
+		return 0, errNewLimit
 	}
-	h := s.grants[account]
+	if len(s.grants) >= grantsMax && s.all.settle == nil {
+		t.grants.number++
+		t.askGrantsLocked(s, true)
+	}
+	h := s.grants[r.account]
 	if h == nil {
 		if h = (&grant{}); s.grants == nil {
 			s.grants = map[dfs.Account]*grant{}
 		}
-		s.grants[account] = h
+		s.grants[r.account] = h
 	}
+	t.grants.hold(h.ids, -1)
+	t.grants.hold(r.ids, 1)
+	h.ids, h.renewed = r.ids, true
 	for _, q := range quotas {
 		if !slices.Contains(h.quotas, q) {
 			h.quotas = append(h.quotas, q)
@@ -90,7 +127,7 @@ func (t *leaseTable) addGrant(id dfs.SessionID, account dfs.Account, quotas []me
 		t.grants.promise(q, use)
 	}
 	h.fresh = h.fresh.Plus(use)
-	return nil
+	return t.grants.number, nil
 }
 
 // reserve promises room to commands, until done.
@@ -118,14 +155,37 @@ func (t *leaseTable) promises(ids []meta.QuotaID) (promised map[meta.QuotaID]dfs
 	for _, id := range ids {
 		promised[id] = t.grants.promised[id]
 	}
+	// A silent session spends nothing. Its grants count again when it is back, until it has answered.
+	for s := range t.grants.silent {
+		if len(s.grants) == 0 || time.Now().Before(s.until) {
+			delete(t.grants.silent, s)
+			continue
+		}
+		for _, h := range s.grants {
+			for _, id := range h.quotas {
+				if use, wanted := promised[id]; wanted {
+					promised[id] = use.Minus(h.recalled)
+				}
+			}
+		}
+	}
 	return promised, t.grants.known == t.grants.changes
 }
 
-// grantNumber returns the number of the last RETURN_GRANTS.
-func (t *leaseTable) grantNumber() uint64 {
+// limitCount returns a number that grows with each new limit.
+func (t *leaseTable) limitCount() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.grants.number
+	return t.grants.limits
+}
+
+// newLimits notes new limits of quotas, and reports whether they may concern a grant.
+func (t *leaseTable) newLimits(ids []meta.QuotaID) (concerned bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	g := &t.grants
+	g.limits++
+	return g.known != g.changes || slices.ContainsFunc(ids, func(id meta.QuotaID) bool { return g.holders[id] > 0 })
 }
 
 // settle waits until the mounts have returned their grants of some quotas, and their removed files are free. With all, they
@@ -154,6 +214,7 @@ func (l *leadership) settle(ctx context.Context, short []meta.QuotaID, all bool)
 
 // settleGrants does what settle waits for.
 func (l *leadership) settleGrants() {
+	l.wg.Go(func() { endGraceTimes(l) })
 	for {
 		select {
 		case <-l.quotas.settle:
@@ -186,9 +247,9 @@ func (t *leaseTable) recallGrants() (done chan struct{}) {
 			switch silent := !time.Now().Before(s.until); {
 			case s.state != sessionAttached || s.all.settle == nil, !needed && (silent || time.Since(began) > settleBrief):
 				delete(asked, s)
-			case silent && s.ends == 0:
-				ended := t.endingLocked(s)
-				t.l.wg.Go(func() { t.l.endSession(s.id, ended, "it did not return a grant in time, and another session needs it") })
+			case silent:
+				g.silent[s] = true
+				delete(asked, s)
 			}
 		}
 		if len(asked) > 0 {
@@ -208,8 +269,8 @@ func (t *leaseTable) askGrantsLocked(s *session, all bool) (has bool) {
 	all = all || s.all.settle.GetAllAccounts()
 	r := &metapb.Recall{Kind: metapb.Recall_RETURN_GRANTS, Number: t.grants.number, Rules: uint32(t.l.rules()), AllAccounts: all}
 	for account, h := range s.grants {
-		if all || h.recalled != (dfs.Use{}) || slices.ContainsFunc(h.quotas, func(id meta.QuotaID) bool { return t.grants.short[id] }) {
-			h.recalled, h.fresh = h.recalled.Plus(h.fresh), dfs.Use{}
+		if all || h.asked || slices.ContainsFunc(h.ids, func(id meta.QuotaID) bool { return t.grants.short[id] }) {
+			h.recalled, h.fresh, h.asked, h.renewed = h.recalled.Plus(h.fresh), dfs.Use{}, true, false
 			r.Accounts = append(r.Accounts, rpc.AccountToProto(account))
 		}
 	}
@@ -226,8 +287,10 @@ func (t *leaseTable) noteSettled(id dfs.SessionID, number uint64) {
 	if s == nil || s.all.settle.GetNumber() != number {
 		return
 	}
-	for account := range s.grants {
-		t.grants.release(s, account, false)
+	for account, h := range s.grants {
+		if h.asked {
+			t.grants.release(s, account, false)
+		}
 	}
 	s.all.settle = nil
 	t.returned.Wake()

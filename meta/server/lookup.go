@@ -100,6 +100,9 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 	if err != nil {
 		return nil, err
 	}
+	if req.TrashRule {
+		return trashTakes(ctx, s, parent)
+	}
 	if req.Hidden {
 		return s.lookupHiddenFolder(ctx, req)
 	}
@@ -528,6 +531,6 @@ func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb
 		total = min(total, free+leader.chunks.repairState().usage.stored)
 	}
 	out := &metapb.StatFSReply{TotalBytes: usable(total, l), FreeBytes: usable(free, l), Files: counters.Inodes}
-	showQuotas(out, quotas)
+	showQuotas(out, quotas, s.now())
 	return out, nil
 }

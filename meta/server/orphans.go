@@ -233,6 +233,13 @@ func (l *leadership) reapNow(scan bool) {
 	} else {
 		known, err = l.reapSome(suspects)
 	}
+	switch {
+	case err != nil || !known:
+	case scan:
+		known, err = releaseAllTrashed(l)
+	default:
+		known, err = releaseTrashed(l, suspects)
+	}
 	if err != nil || !known {
 		l.mu.Lock()
 		l.scan = true

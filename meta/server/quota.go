@@ -3,9 +3,10 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
-	"time"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
@@ -21,12 +22,14 @@ import (
 
 // This file sets and shows quotas.
 
-const countEvery = time.Minute // between looks for new quotas, without a wake-up
-
 // quotas is what the leader needs for quotas beside the grants.
 type quotas struct {
 	count, settle wait.Kick
-	taking        turn.Mutex // held while a caller looks for room and takes it, over reads of the store
+	uncounted     worklist[meta.QuotaID]
+	soft          worklist[meta.QuotaID] // with soft limits, and perhaps with grants
+	linked        sync.Map               // meta.Linked by meta.QuotaID, from the count until SetQuota reports it
+
+	taking turn.Mutex // held while a caller looks for room and takes it, over reads of the store
 }
 
 // SetQuota sets limits. For a new quota it takes several calls: the leader numbers the folder, then counts the use.
@@ -35,94 +38,145 @@ func (s *Server) SetQuota(ctx context.Context, req *adminpb.SetQuotaRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	op := &meta.PutQuota{ID: meta.QuotaID{Kind: meta.QuotaKind(req.Kind), Number: req.Number}}
+	id, out := quotaIDOf(req), &adminpb.SetQuotaReply{KnowsSoft: true}
 	var q *meta.Quota
+	empty := false
 	find := func(v meta.View) (err error) {
-		q, err = v.Quota(op.ID)
+		folder, _ := v.GetAttr(dfs.Ino(id.Number))
+		empty = id.Kind == meta.FolderQuota && folder.Area == folder.Ino && folder.Size == 0
+		q, err = v.Quota(id)
 		return err
 	}
 	if err := s.read(ctx, find); err != nil {
 		return nil, err
 	}
-	if q != nil {
-		op.Max = q.Max
-	}
-	was := op.Max
-	if req.BytesMax != nil {
-		op.Max.Bytes = *req.BytesMax
-	}
-	if req.FilesMax != nil {
-		op.Max.Files = *req.FilesMax
-	}
-	if op.Max != was {
-		if ready, err := l.putQuota(ctx, op); err != nil || !ready {
-			return &adminpb.SetQuotaReply{}, err
-		}
-	}
-	if err := s.read(ctx, find); err != nil || q == nil {
-		return &adminpb.SetQuotaReply{Ready: true}, err
-	}
-	if !q.Counted {
-		l.quotas.count.Wake()
-		return &adminpb.SetQuotaReply{}, nil
-	}
-	if err := l.settle(ctx, nil, true); err != nil {
+	isNew := q == nil
+	op, err := limitsFor(req, q)
+	if err != nil {
 		return nil, err
 	}
-	if err := s.read(ctx, find); err != nil || q == nil {
-		return &adminpb.SetQuotaReply{Ready: true}, err
+	if op != nil {
+		if ready, err := l.putQuota(ctx, op); err != nil || !ready {
+			return out, err
+		}
 	}
-	return &adminpb.SetQuotaReply{Ready: true, Quota: quotaToProto(q)}, nil
+	if err := s.read(ctx, find); err != nil {
+		return nil, err
+	}
+	switch {
+	case q == nil:
+	case !q.Counted && empty && isNew:
+		err = l.countOnce([]meta.QuotaID{id})
+	case !q.Counted:
+		if q.Inherits {
+			id.Number = meta.Everybody
+		}
+		l.quotas.uncounted.add(id)
+		l.quotas.count.Wake()
+		return out, nil
+	default: // also without a grant, so that the use lacks the files that mounts have removed
+		l.leases.newLimits(nil)
+		err = l.settle(ctx, []meta.QuotaID{id}, id.IsDefault())
+	}
+	if err == nil {
+		err = s.read(ctx, find)
+	}
+	if out.Ready = true; err != nil || q == nil {
+		return out, err
+	}
+	if found, has := l.quotas.linked.LoadAndDelete(id); has {
+		linked := found.(meta.Linked)
+		out.Linked, out.Uncounted = linked.Files, linked.Uncounted
+		for _, path := range linked.Paths {
+			out.LinkedPaths = append(out.LinkedPaths, []byte(path))
+		}
+	}
+	out.Quota = quotaToProto(q)
+	return out, nil
+}
+
+func quotaIDOf(req *adminpb.SetQuotaRequest) meta.QuotaID {
+	switch req.Kind {
+	case adminpb.Quota_DEFAULT_USER:
+		return meta.QuotaID{Kind: meta.UserQuota, Number: meta.Everybody}
+	case adminpb.Quota_DEFAULT_GROUP:
+		return meta.QuotaID{Kind: meta.GroupQuota, Number: meta.Everybody}
+	}
+	return meta.QuotaID{Kind: meta.QuotaKind(req.Kind), Number: req.Number}
+}
+
+// limitsFor returns the command for a request; nil if it changes nothing. q may be nil.
+func limitsFor(req *adminpb.SetQuotaRequest, q *meta.Quota) (*meta.PutQuota, error) {
+	op, named := &meta.PutQuota{ID: quotaIDOf(req)}, false
+	if q != nil {
+		op.Max, op.Soft, op.Grace = q.Max, q.Soft, q.Grace
+	}
+	was := *op
+	if op.Soft == (dfs.Use{}) {
+		op.Grace = meta.DefaultGrace
+	}
+	for field, value := range map[*int64]*int64{
+		&op.Max.Bytes: req.BytesMax, &op.Max.Files: req.FilesMax, &op.Soft.Bytes: req.BytesSoft, &op.Soft.Files: req.FilesSoft, &op.Grace: req.GraceSeconds,
+	} {
+		if value != nil {
+			*field, named = *value, true
+		}
+	}
+	switch {
+	case op.Soft == dfs.Use{} && req.GraceSeconds != nil:
+		return nil, status.Error(codes.InvalidArgument, "a grace time needs a soft limit: add --soft or --soft-files")
+	case op.Soft == dfs.Use{}:
+		op.Grace = 0
+	case op.Max.Bytes > 0 && op.Soft.Bytes > op.Max.Bytes, op.Max.Files > 0 && op.Soft.Files > op.Max.Files:
+		return nil, status.Error(codes.InvalidArgument, "a soft limit would be above its hard limit: lower the one, or raise the other")
+	case op.Grace < 0 || op.Grace > meta.GraceMax:
+		return nil, status.Error(codes.InvalidArgument, "want a grace time of up to 100 years")
+	}
+	if *op == was && !(named && q != nil && q.Inherits) {
+		return nil, nil
+	}
+	return op, nil
 }
 
 // putQuota changes limits. It reports false while the folder is being numbered.
 func (l *leadership) putQuota(ctx context.Context, op *meta.PutQuota) (ready bool, err error) {
-	if old := l.leases.withoutQuotas(); len(old) > 0 && l.rules()&dfs.RuleQuotas == 0 {
+	rules := l.rules()
+	if old := l.leases.withoutQuotas(); len(old) > 0 && rules&dfs.RuleQuotas == 0 {
 		return false, status.Errorf(codes.FailedPrecondition, "no quota was set: %s runs a version of dfs that would exceed it; update dfs-mount there", l.mountsText(old))
 	}
 	if err := l.need(ctx, meta.LevelOf(op)); err != nil {
 		return false, l.s.failure(err)
 	}
-	if folder := dfs.Ino(op.ID.Number); op.ID.Kind == meta.FolderQuota && folder != dfs.RootIno && op.Max != (dfs.Use{}) {
+	if folder := dfs.Ino(op.ID.Number); op.ID.Kind == meta.FolderQuota && folder != dfs.RootIno && !op.Removes() {
 		if _, numbered, err := l.beginArea(ctx, folder); err != nil || !numbered {
 			return false, err
 		}
 	}
 	_, err = l.keep(ctx, op)
-	audited{l.s}.audit(ctx, err, "quota of %s %d: %d bytes, %d files", op.ID.Kind, op.ID.Number, op.Max.Bytes, op.Max.Files)
+	whose, soft := fmt.Sprintf("quota of %s %d", op.ID.Kind, op.ID.Number), ""
+	if op.ID.IsDefault() {
+		whose = fmt.Sprintf("default quota of each %s", op.ID.Kind)
+	}
+	if op.Soft != (dfs.Use{}) {
+		soft = fmt.Sprintf("; for more than %d s: %d bytes, %d files", op.Grace, op.Soft.Bytes, op.Soft.Files)
+	}
+	audited{l.s}.audit(ctx, err, "%s: %d bytes, %d files%s", whose, op.Max.Bytes, op.Max.Files, soft)
+	if err == nil && (l.rules()&^rules)&(dfs.RuleQuotas|dfs.RuleOwnerQuotas) != 0 { // the recall tells all mounts the rule
+		return true, l.settle(ctx, nil, true)
+	}
 	return err == nil, refusedFor(err)
 }
 
-// countQuotas counts the use of new quotas.
-func (l *leadership) countQuotas() {
-	for more := true; more; more = l.quotas.count.Wait(l.ctx, countEvery) {
-		if l.rules()&dfs.RuleQuotas != 0 {
-			l.log("cannot count the use of a new quota", l.countOnce())
-		}
-	}
-}
-
-func (l *leadership) countOnce() error {
-	var ops []*meta.CountQuota
-	err := l.s.node.Frozen(func(v meta.View) (err error) {
-		ops, err = v.Uncounted(l.ctx.Err)
-		return err
-	})
-	if err != nil || len(ops) == 0 {
-		return err
-	}
-	for _, op := range ops {
-		if _, err := l.keep(l.ctx, op); err != nil {
-			return err
-		}
-	}
-	return l.settle(l.ctx, nil, true)
-}
-
 func quotaToProto(q *meta.Quota) *adminpb.Quota {
-	return &adminpb.Quota{
+	ends := q.GraceEnds()
+	x := &adminpb.Quota{
 		Kind: adminpb.Quota_Kind(q.ID.Kind), Number: q.ID.Number, BytesMax: q.Max.Bytes, FilesMax: q.Max.Files, Bytes: q.Used.Bytes, Files: q.Used.Files, Counted: q.Counted,
+		BytesSoft: q.Soft.Bytes, FilesSoft: q.Soft.Files, GraceSeconds: q.Grace, BytesGraceEnd: ends.Bytes, FilesGraceEnd: ends.Files, Inherited: q.Inherits,
 	}
+	if q.ID.IsDefault() {
+		x.Kind, x.Number = x.Kind-adminpb.Quota_USER+adminpb.Quota_DEFAULT_USER, 0
+	}
+	return x
 }
 
 // listQuotas adds the paths of the folders that the view shows.
@@ -190,19 +244,19 @@ func quotasFor(v meta.View, cred *dfs.Cred, ino dfs.Ino) (*adminpb.QuotasReply, 
 }
 
 // showQuotas makes df show the nearest limits of a folder, and the least room of all above it.
-func showQuotas(out *metapb.StatFSReply, quotas []*meta.Quota) {
+func showQuotas(out *metapb.StatFSReply, quotas []*meta.Quota, now dfs.Time) {
 	files := int64(meta.Unlimited)
 	for _, q := range slices.Backward(quotas) {
 		if q.ID.Kind != meta.FolderQuota || !q.Counted {
 			continue
 		}
-		room := q.Room()
-		if q.Max.Bytes > 0 {
-			out.TotalBytes, out.FreeBytes = uint64(q.Max.Bytes), min(out.FreeBytes, uint64(max(room.Bytes, 0)))
+		room, most := q.Room(now), q.Limits(now)
+		if most.Bytes > 0 {
+			out.TotalBytes, out.FreeBytes = uint64(most.Bytes), min(out.FreeBytes, uint64(max(room.Bytes, 0)))
 		}
-		if q.Max.Files > 0 {
+		if most.Files > 0 {
 			files = min(files, max(room.Files, 0))
-			out.FilesMax, out.Files = uint64(q.Max.Files), uint64(q.Max.Files-files)
+			out.FilesMax, out.Files = uint64(most.Files), uint64(most.Files-files)
 		}
 	}
 }
@@ -216,6 +270,8 @@ var (
 	quotaUsedMetric   = prometheus.NewDesc("dfs_master_quota_used", "Use of a quota; only the leader has this.", []string{"kind", "id", "unit"}, nil)
 	quotasMetric      = prometheus.NewDesc("dfs_master_quotas", "Quotas, also those without series of their own; only the leader has this.", nil, nil)
 	quotaMaxMetric    = prometheus.NewDesc("dfs_master_quota_limit", "Limit of a quota, or 0; only the leader has this.", []string{"kind", "id", "unit"}, nil)
+	quotaSoftMetric   = prometheus.NewDesc("dfs_master_quota_soft_limit", "Soft limit of a quota that has one; only the leader has this.", []string{"kind", "id", "unit"}, nil)
+	quotaGraceMetric  = prometheus.NewDesc("dfs_master_quota_grace_seconds", "Grace time left to a use above its soft limit; only the leader has this.", []string{"kind", "id", "unit"}, nil)
 )
 
 func (keepingMetrics) Describe(out chan<- *prometheus.Desc) {
@@ -224,6 +280,8 @@ func (keepingMetrics) Describe(out chan<- *prometheus.Desc) {
 	out <- quotaUsedMetric
 	out <- quotaMaxMetric
 	out <- quotasMetric
+	out <- quotaSoftMetric
+	out <- quotaGraceMetric
 }
 
 func (m keepingMetrics) Collect(out chan<- prometheus.Metric) {
@@ -243,15 +301,31 @@ func (m keepingMetrics) Collect(out chan<- prometheus.Metric) {
 	}
 	out <- prometheus.MustNewConstMetric(quotasMetric, prometheus.GaugeValue, float64(len(quotas)))
 	for _, q := range fullest(quotas, quotasExported) {
-		for desc, use := range map[*prometheus.Desc]dfs.Use{quotaUsedMetric: q.Used, quotaMaxMetric: q.Max} {
-			for unit, n := range map[string]int64{"bytes": use.Bytes, "files": use.Files} {
-				out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(n), q.ID.Kind.String(), strconv.FormatUint(q.ID.Number, 10), unit)
-			}
-		}
+		exportQuota(out, q, m.s.now())
 	}
 }
 
-// quotasExported bounds the quotas with series of their own. Each has four.
+func exportQuota(out chan<- prometheus.Metric, q *meta.Quota, now dfs.Time) {
+	id, ends := strconv.FormatUint(q.ID.Number, 10), q.GraceEnds()
+	if q.ID.IsDefault() {
+		id = "default"
+	}
+	for unit, n := range map[string]struct{ used, most, soft, end int64 }{
+		"bytes": {q.Used.Bytes, q.Max.Bytes, q.Soft.Bytes, ends.Bytes}, "files": {q.Used.Files, q.Max.Files, q.Soft.Files, ends.Files},
+	} {
+		export := func(desc *prometheus.Desc, value int64, has bool) {
+			if has {
+				out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), q.ID.Kind.String(), id, unit)
+			}
+		}
+		export(quotaUsedMetric, n.used, !q.ID.IsDefault())
+		export(quotaMaxMetric, n.most, true)
+		export(quotaSoftMetric, n.soft, n.soft > 0)
+		export(quotaGraceMetric, max(n.end-now.Sec, 0), n.end != 0)
+	}
+}
+
+// quotasExported bounds the quotas with series of their own. Each has four to eight.
 const quotasExported = 1000
 
 // fullest returns the n quotas that are nearest to a limit.
@@ -263,7 +337,7 @@ func fullest(quotas []*meta.Quota, n int) []*meta.Quota {
 		return float64(used) / float64(most)
 	}
 	filled := func(q *meta.Quota) float64 {
-		return max(part(q.Used.Bytes, q.Max.Bytes), part(q.Used.Files, q.Max.Files))
+		return max(part(q.Used.Bytes, cmp.Or(q.Soft.Bytes, q.Max.Bytes)), part(q.Used.Files, cmp.Or(q.Soft.Files, q.Max.Files)))
 	}
 	slices.SortStableFunc(quotas, func(a, b *meta.Quota) int { return cmp.Compare(filled(b), filled(a)) })
 	return quotas[:min(n, len(quotas))]

@@ -102,19 +102,35 @@ func (d *diagnosis) security() {
 
 // keeping looks for quotas that are nearly reached, and for snapshots and trash that have gone early.
 func (d *diagnosis) keeping(quotas []*meta.Quota) {
-	const part = 10
-	near := slices.DeleteFunc(quotas, func(q *meta.Quota) bool {
-		room := q.Room()
-		return room.Bytes > q.Max.Bytes/part && room.Files > q.Max.Files/part
-	})
-	if len(near) > 0 {
-		d.say("QUOTA_NEAR", note, "run 'dfs quota list'", "quotas with a tenth or less left: %d", len(near))
-	}
+	d.sayQuotas(quotas)
 	if l := d.s.leading.Load(); l != nil && l.room.yieldedWithin(yieldShown) {
 		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short: scheduled snapshots and trash go early, and the schedule pauses")
 	}
 	if l := d.s.leading.Load(); l != nil && l.snapshots.missed.Load() >= scheduleMissed {
 		d.say("SNAPSHOT_OLD", note, "free some space if it is short; else read the leader's log", "the schedule has missed its last %d snapshots", l.snapshots.missed.Load())
+	}
+}
+
+// sayQuotas looks for quotas that are nearly reached, or above a soft limit.
+func (d *diagnosis) sayQuotas(quotas []*meta.Quota) {
+	const part = 10
+	near, passed, over, now := 0, 0, 0, d.s.now()
+	for _, q := range quotas {
+		if room, most := q.Room(now), q.Limits(now); room.Bytes <= most.Bytes/part || room.Files <= most.Files/part {
+			near++
+		}
+		if q.Passed != (meta.Overdue{}) {
+			passed++
+		}
+		if q.Limits(now) != q.Max {
+			over++
+		}
+	}
+	if near > 0 {
+		d.say("QUOTA_NEAR", note, "run 'dfs quota list'", "quotas with a tenth or less left: %d", near)
+	}
+	if passed > 0 {
+		d.say("QUOTA_SOFT", note, "run 'dfs quota list'", "quotas above a soft limit: %d, of which the grace time is over: %d", passed, over)
 	}
 }
 

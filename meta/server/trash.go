@@ -13,6 +13,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 // Times and bounds of the trash.
@@ -206,4 +207,25 @@ func namedEntries(v meta.View, folder dfs.Ino, inodes []uint64, out *adminpb.Unt
 		}
 	}
 	return list, nil
+}
+
+// trashTakes says what the trash of a folder takes.
+func trashTakes(ctx context.Context, s *Server, folder dfs.Ino) (*metapb.LookupReply, error) {
+	out := &metapb.LookupReply{}
+	return out, s.read(ctx, func(v meta.View) error {
+		if _, err := v.GetAttr(folder); err != nil {
+			_, failure := verdict(err)
+			return failure
+		}
+		rule, err := v.TrashRuleOf(folder)
+		switch {
+		case rule.Keep == 0:
+			out.Trash = metapb.TrashTakes_TRASH_NOTHING
+		case rule.All:
+			out.Trash = metapb.TrashTakes_TRASH_ALL
+		default:
+			out.Trash = metapb.TrashTakes_TRASH_OLD
+		}
+		return err
+	})
 }

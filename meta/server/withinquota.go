@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -33,6 +34,7 @@ func (l *leadership) findRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use
 		// The promises come first: a mount ends one only after the state counts its use.
 		promised, known := l.leases.promises(slices.Collect(maps.Keys(need)))
 		r, short, open := rooms{}, []meta.QuotaID(nil), false
+		var soft []meta.QuotaID
 		err := l.s.failure(l.s.node.LocalRead(func(v meta.View) error {
 			for id, use := range need {
 				q, err := v.Quota(id)
@@ -42,7 +44,10 @@ func (l *leadership) findRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use
 				if q == nil {
 					continue
 				}
-				if r[id] = q.Room().Minus(promised[id]); !r[id].Covers(use) {
+				if q.Soft != (dfs.Use{}) {
+					soft = append(soft, id)
+				}
+				if r[id] = q.Room(l.s.now()).Minus(promised[id]); !r[id].Covers(use) {
 					short = append(short, id)
 					open = open || r[id].Bytes < use.Bytes && promised[id].Bytes > 0 || r[id].Files < use.Files && promised[id].Files > 0
 				}
@@ -55,6 +60,7 @@ func (l *leadership) findRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use
 		}
 		l.quotas.taking.Unlock()
 		if done {
+			l.quotas.soft.add(soft...)
 			return err
 		}
 		settled = !orphansWait(l)
@@ -80,7 +86,9 @@ func orphansWait(l *leadership) bool {
 	}
 	var some []dfs.Ino
 	err := l.s.node.LocalRead(func(v meta.View) (err error) {
-		some, err = v.Orphans(0, 1)
+		if some, err = v.Orphans(0, 1); err == nil && len(some) == 0 {
+			some, err = v.Held(0, 1)
+		}
 		return err
 	})
 	return err == nil && len(some) > 0
@@ -99,28 +107,42 @@ func (s *Server) Grant(ctx context.Context, req *metapb.GrantRequest) (*metapb.G
 		}
 	}
 	want := dfs.Use{Bytes: min(max(req.Bytes, 0), 1<<40), Files: min(max(req.Files, 0), grantFiles)}
-	need, before := map[meta.QuotaID]dfs.Use{}, l.leases.grantNumber()
-	err = s.read(ctx, func(v meta.View) error {
-		quotas, err := v.QuotasOf(account)
+	for {
+		out, err := giveGrant(ctx, l, grantRequest{session: dfs.SessionID(req.Session), account: account, limits: l.leases.limitCount()}, want)
+		if !errors.Is(err, errNewLimit) {
+			return out, err
+		}
+	}
+}
+
+func giveGrant(ctx context.Context, l *leadership, req grantRequest, want dfs.Use) (*metapb.GrantReply, error) {
+	need, out := map[meta.QuotaID]dfs.Use{}, &metapb.GrantReply{NoOwnerQuota: true}
+	err := l.s.read(ctx, func(v meta.View) (err error) {
+		if req.ids, err = v.QuotaIDs(req.account); err != nil {
+			return err
+		}
+		quotas, err := v.QuotasOf(req.account)
 		for _, q := range quotas {
-			need[q.ID] = want
+			need[q.ID], out.NoOwnerQuota = want, out.NoOwnerQuota && q.ID.Kind == meta.FolderQuota
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if len(need) == 0 { // the RETURN_GRANTS for a new quota makes this void
-		return &metapb.GrantReply{Bytes: meta.Unlimited, Files: meta.Unlimited, Number: before}, l.leases.addGrant(dfs.SessionID(req.Session), account, nil, dfs.Use{})
+	if len(need) == 0 {
+		out.Bytes, out.Files = meta.Unlimited, meta.Unlimited
+		out.Number, err = l.leases.addGrant(req, nil, dfs.Use{})
+		return out, err
 	}
-	out := &metapb.GrantReply{}
-	return out, l.findRoom(ctx, need, true, func(r rooms, _ bool) error {
+	return out, l.findRoom(ctx, need, true, func(r rooms, _ bool) (err error) {
 		left := dfs.Use{Bytes: meta.Unlimited, Files: meta.Unlimited}
 		for _, room := range r {
 			left = dfs.Use{Bytes: min(left.Bytes, room.Bytes), Files: min(left.Files, room.Files)}
 		}
-		out.Bytes, out.Files, out.Number = share(want.Bytes, left.Bytes, grantBytes), share(want.Files, left.Files, grantFiles), l.leases.grantNumber()
-		return l.leases.addGrant(dfs.SessionID(req.Session), account, slices.Collect(maps.Keys(r)), dfs.Use{Bytes: out.Bytes, Files: out.Files})
+		out.Bytes, out.Files = share(want.Bytes, left.Bytes, grantBytes), share(want.Files, left.Files, grantFiles)
+		out.Number, err = l.leases.addGrant(req, slices.Collect(maps.Keys(r)), dfs.Use{Bytes: out.Bytes, Files: out.Files})
+		return err
 	})
 }
 

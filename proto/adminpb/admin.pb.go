@@ -188,10 +188,12 @@ func (ControlJobRequest_Change) EnumDescriptor() ([]byte, []int) {
 type Quota_Kind int32
 
 const (
-	Quota_NONE   Quota_Kind = 0
-	Quota_FOLDER Quota_Kind = 1
-	Quota_USER   Quota_Kind = 2
-	Quota_GROUP  Quota_Kind = 3
+	Quota_NONE          Quota_Kind = 0
+	Quota_FOLDER        Quota_Kind = 1
+	Quota_USER          Quota_Kind = 2
+	Quota_GROUP         Quota_Kind = 3
+	Quota_DEFAULT_USER  Quota_Kind = 4 // the limits of each user without a quota of its own, except root
+	Quota_DEFAULT_GROUP Quota_Kind = 5
 )
 
 // Enum value maps for Quota_Kind.
@@ -201,12 +203,16 @@ var (
 		1: "FOLDER",
 		2: "USER",
 		3: "GROUP",
+		4: "DEFAULT_USER",
+		5: "DEFAULT_GROUP",
 	}
 	Quota_Kind_value = map[string]int32{
-		"NONE":   0,
-		"FOLDER": 1,
-		"USER":   2,
-		"GROUP":  3,
+		"NONE":          0,
+		"FOLDER":        1,
+		"USER":          2,
+		"GROUP":         3,
+		"DEFAULT_USER":  4,
+		"DEFAULT_GROUP": 5,
 	}
 )
 
@@ -6563,8 +6569,14 @@ type Quota struct {
 	FilesMax      int64                  `protobuf:"varint,4,opt,name=files_max,json=filesMax,proto3" json:"files_max,omitempty"`
 	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Files         int64                  `protobuf:"varint,6,opt,name=files,proto3" json:"files,omitempty"`
-	Counted       bool                   `protobuf:"varint,7,opt,name=counted,proto3" json:"counted,omitempty"` // else the leader is still counting the use, and the limit does not hold yet
-	Path          []byte                 `protobuf:"bytes,8,opt,name=path,proto3" json:"path,omitempty"`        // of a folder
+	Counted       bool                   `protobuf:"varint,7,opt,name=counted,proto3" json:"counted,omitempty"`                      // else the leader is still counting the use, and the limit does not hold yet
+	Path          []byte                 `protobuf:"bytes,8,opt,name=path,proto3" json:"path,omitempty"`                             // of a folder
+	BytesSoft     int64                  `protobuf:"varint,9,opt,name=bytes_soft,json=bytesSoft,proto3" json:"bytes_soft,omitempty"` // 0: no soft limit
+	FilesSoft     int64                  `protobuf:"varint,10,opt,name=files_soft,json=filesSoft,proto3" json:"files_soft,omitempty"`
+	GraceSeconds  int64                  `protobuf:"varint,11,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`      // how long the use may be above a soft limit
+	BytesGraceEnd int64                  `protobuf:"varint,12,opt,name=bytes_grace_end,json=bytesGraceEnd,proto3" json:"bytes_grace_end,omitempty"` // seconds since 1970; 0: the use is not above the soft limit
+	FilesGraceEnd int64                  `protobuf:"varint,13,opt,name=files_grace_end,json=filesGraceEnd,proto3" json:"files_grace_end,omitempty"`
+	Inherited     bool                   `protobuf:"varint,14,opt,name=inherited,proto3" json:"inherited,omitempty"` // it has the limits of the default quota
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6655,12 +6667,57 @@ func (x *Quota) GetPath() []byte {
 	return nil
 }
 
+func (x *Quota) GetBytesSoft() int64 {
+	if x != nil {
+		return x.BytesSoft
+	}
+	return 0
+}
+
+func (x *Quota) GetFilesSoft() int64 {
+	if x != nil {
+		return x.FilesSoft
+	}
+	return 0
+}
+
+func (x *Quota) GetGraceSeconds() int64 {
+	if x != nil {
+		return x.GraceSeconds
+	}
+	return 0
+}
+
+func (x *Quota) GetBytesGraceEnd() int64 {
+	if x != nil {
+		return x.BytesGraceEnd
+	}
+	return 0
+}
+
+func (x *Quota) GetFilesGraceEnd() int64 {
+	if x != nil {
+		return x.FilesGraceEnd
+	}
+	return 0
+}
+
+func (x *Quota) GetInherited() bool {
+	if x != nil {
+		return x.Inherited
+	}
+	return false
+}
+
 type SetQuotaRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Quota_Kind             `protobuf:"varint,1,opt,name=kind,proto3,enum=dfs.admin.v1.Quota_Kind" json:"kind,omitempty"`
 	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	BytesMax      *int64                 `protobuf:"varint,3,opt,name=bytes_max,json=bytesMax,proto3,oneof" json:"bytes_max,omitempty"` // missing: as before; 0: no limit
 	FilesMax      *int64                 `protobuf:"varint,4,opt,name=files_max,json=filesMax,proto3,oneof" json:"files_max,omitempty"`
+	BytesSoft     *int64                 `protobuf:"varint,5,opt,name=bytes_soft,json=bytesSoft,proto3,oneof" json:"bytes_soft,omitempty"`
+	FilesSoft     *int64                 `protobuf:"varint,6,opt,name=files_soft,json=filesSoft,proto3,oneof" json:"files_soft,omitempty"`
+	GraceSeconds  *int64                 `protobuf:"varint,7,opt,name=grace_seconds,json=graceSeconds,proto3,oneof" json:"grace_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6723,10 +6780,35 @@ func (x *SetQuotaRequest) GetFilesMax() int64 {
 	return 0
 }
 
+func (x *SetQuotaRequest) GetBytesSoft() int64 {
+	if x != nil && x.BytesSoft != nil {
+		return *x.BytesSoft
+	}
+	return 0
+}
+
+func (x *SetQuotaRequest) GetFilesSoft() int64 {
+	if x != nil && x.FilesSoft != nil {
+		return *x.FilesSoft
+	}
+	return 0
+}
+
+func (x *SetQuotaRequest) GetGraceSeconds() int64 {
+	if x != nil && x.GraceSeconds != nil {
+		return *x.GraceSeconds
+	}
+	return 0
+}
+
 type SetQuotaReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ready         bool                   `protobuf:"varint,1,opt,name=ready,proto3" json:"ready,omitempty"`
-	Quota         *Quota                 `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"` // missing: there is none
+	Quota         *Quota                 `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`                                // missing: there is none
+	Linked        uint64                 `protobuf:"varint,3,opt,name=linked,proto3" json:"linked,omitempty"`                             // files in the folder of a new quota that have hard links outside of it
+	Uncounted     uint64                 `protobuf:"varint,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`                       // those of them that count for another folder, and not for this one
+	LinkedPaths   [][]byte               `protobuf:"bytes,5,rep,name=linked_paths,json=linkedPaths,proto3" json:"linked_paths,omitempty"` // of the first ones, from the folder
+	KnowsSoft     bool                   `protobuf:"varint,6,opt,name=knows_soft,json=knowsSoft,proto3" json:"knows_soft,omitempty"`      // an older leader ignores soft limits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6773,6 +6855,34 @@ func (x *SetQuotaReply) GetQuota() *Quota {
 		return x.Quota
 	}
 	return nil
+}
+
+func (x *SetQuotaReply) GetLinked() uint64 {
+	if x != nil {
+		return x.Linked
+	}
+	return 0
+}
+
+func (x *SetQuotaReply) GetUncounted() uint64 {
+	if x != nil {
+		return x.Uncounted
+	}
+	return 0
+}
+
+func (x *SetQuotaReply) GetLinkedPaths() [][]byte {
+	if x != nil {
+		return x.LinkedPaths
+	}
+	return nil
+}
+
+func (x *SetQuotaReply) GetKnowsSoft() bool {
+	if x != nil {
+		return x.KnowsSoft
+	}
+	return false
 }
 
 type QuotasRequest struct {
@@ -7698,7 +7808,7 @@ const file_admin_proto_rawDesc = "" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\x04R\arefused\x12\x14\n" +
 	"\x05errno\x18\x03 \x01(\rR\x05errno\x12\x16\n" +
-	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\"\x94\x02\n" +
+	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\"\x8a\x04\n" +
 	"\x05Quota\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.dfs.admin.v1.Quota.KindR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1b\n" +
@@ -7707,25 +7817,49 @@ const file_admin_proto_rawDesc = "" +
 	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x14\n" +
 	"\x05files\x18\x06 \x01(\x03R\x05files\x12\x18\n" +
 	"\acounted\x18\a \x01(\bR\acounted\x12\x12\n" +
-	"\x04path\x18\b \x01(\fR\x04path\"1\n" +
+	"\x04path\x18\b \x01(\fR\x04path\x12\x1d\n" +
+	"\n" +
+	"bytes_soft\x18\t \x01(\x03R\tbytesSoft\x12\x1d\n" +
+	"\n" +
+	"files_soft\x18\n" +
+	" \x01(\x03R\tfilesSoft\x12#\n" +
+	"\rgrace_seconds\x18\v \x01(\x03R\fgraceSeconds\x12&\n" +
+	"\x0fbytes_grace_end\x18\f \x01(\x03R\rbytesGraceEnd\x12&\n" +
+	"\x0ffiles_grace_end\x18\r \x01(\x03R\rfilesGraceEnd\x12\x1c\n" +
+	"\tinherited\x18\x0e \x01(\bR\tinherited\"V\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
 	"\n" +
 	"\x06FOLDER\x10\x01\x12\b\n" +
 	"\x04USER\x10\x02\x12\t\n" +
-	"\x05GROUP\x10\x03\"\xb7\x01\n" +
+	"\x05GROUP\x10\x03\x12\x10\n" +
+	"\fDEFAULT_USER\x10\x04\x12\x11\n" +
+	"\rDEFAULT_GROUP\x10\x05\"\xd9\x02\n" +
 	"\x0fSetQuotaRequest\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.dfs.admin.v1.Quota.KindR\x04kind\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12 \n" +
 	"\tbytes_max\x18\x03 \x01(\x03H\x00R\bbytesMax\x88\x01\x01\x12 \n" +
-	"\tfiles_max\x18\x04 \x01(\x03H\x01R\bfilesMax\x88\x01\x01B\f\n" +
+	"\tfiles_max\x18\x04 \x01(\x03H\x01R\bfilesMax\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"bytes_soft\x18\x05 \x01(\x03H\x02R\tbytesSoft\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"files_soft\x18\x06 \x01(\x03H\x03R\tfilesSoft\x88\x01\x01\x12(\n" +
+	"\rgrace_seconds\x18\a \x01(\x03H\x04R\fgraceSeconds\x88\x01\x01B\f\n" +
 	"\n" +
 	"_bytes_maxB\f\n" +
 	"\n" +
-	"_files_max\"P\n" +
+	"_files_maxB\r\n" +
+	"\v_bytes_softB\r\n" +
+	"\v_files_softB\x10\n" +
+	"\x0e_grace_seconds\"\xc8\x01\n" +
 	"\rSetQuotaReply\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12)\n" +
-	"\x05quota\x18\x02 \x01(\v2\x13.dfs.admin.v1.QuotaR\x05quota\"-\n" +
+	"\x05quota\x18\x02 \x01(\v2\x13.dfs.admin.v1.QuotaR\x05quota\x12\x16\n" +
+	"\x06linked\x18\x03 \x01(\x04R\x06linked\x12\x1c\n" +
+	"\tuncounted\x18\x04 \x01(\x04R\tuncounted\x12!\n" +
+	"\flinked_paths\x18\x05 \x03(\fR\vlinkedPaths\x12\x1d\n" +
+	"\n" +
+	"knows_soft\x18\x06 \x01(\bR\tknowsSoft\"-\n" +
 	"\rQuotasRequest\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\":\n" +
 	"\vQuotasReply\x12+\n" +

@@ -352,6 +352,7 @@ type Command struct {
 	//	*Command_Prune
 	//	*Command_StopTreeJob
 	//	*Command_EndTreeJob
+	//	*Command_ReleaseTrashed
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -915,6 +916,15 @@ func (x *Command) GetEndTreeJob() *EndTreeJob {
 	return nil
 }
 
+func (x *Command) GetReleaseTrashed() *ReleaseTrashed {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ReleaseTrashed); ok {
+			return x.ReleaseTrashed
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1135,6 +1145,10 @@ type Command_EndTreeJob struct {
 	EndTreeJob *EndTreeJob `protobuf:"bytes,72,opt,name=end_tree_job,json=endTreeJob,proto3,oneof"`
 }
 
+type Command_ReleaseTrashed struct {
+	ReleaseTrashed *ReleaseTrashed `protobuf:"bytes,73,opt,name=release_trashed,json=releaseTrashed,proto3,oneof"`
+}
+
 func (*Command_Create) isCommand_Op() {}
 
 func (*Command_Link) isCommand_Op() {}
@@ -1242,6 +1256,8 @@ func (*Command_Prune) isCommand_Op() {}
 func (*Command_StopTreeJob) isCommand_Op() {}
 
 func (*Command_EndTreeJob) isCommand_Op() {}
+
+func (*Command_ReleaseTrashed) isCommand_Op() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5210,6 +5226,9 @@ type PutQuota struct {
 	Id            *QuotaID               `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Files         int64                  `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`
+	SoftBytes     int64                  `protobuf:"varint,4,opt,name=soft_bytes,json=softBytes,proto3" json:"soft_bytes,omitempty"` // level 9, as the next two
+	SoftFiles     int64                  `protobuf:"varint,5,opt,name=soft_files,json=softFiles,proto3" json:"soft_files,omitempty"`
+	GraceSeconds  int64                  `protobuf:"varint,6,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5265,6 +5284,71 @@ func (x *PutQuota) GetFiles() int64 {
 	return 0
 }
 
+func (x *PutQuota) GetSoftBytes() int64 {
+	if x != nil {
+		return x.SoftBytes
+	}
+	return 0
+}
+
+func (x *PutQuota) GetSoftFiles() int64 {
+	if x != nil {
+		return x.SoftFiles
+	}
+	return 0
+}
+
+func (x *PutQuota) GetGraceSeconds() int64 {
+	if x != nil {
+		return x.GraceSeconds
+	}
+	return 0
+}
+
+type ReleaseTrashed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Inodes        []uint64               `protobuf:"varint,1,rep,packed,name=inodes,proto3" json:"inodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseTrashed) Reset() {
+	*x = ReleaseTrashed{}
+	mi := &file_log_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseTrashed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseTrashed) ProtoMessage() {}
+
+func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseTrashed.ProtoReflect.Descriptor instead.
+func (*ReleaseTrashed) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *ReleaseTrashed) GetInodes() []uint64 {
+	if x != nil {
+		return x.Inodes
+	}
+	return nil
+}
+
 type CountQuota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            *QuotaID               `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5277,7 +5361,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5289,7 +5373,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5302,7 +5386,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -5342,7 +5426,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5354,7 +5438,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5367,7 +5451,7 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Refuse) GetErrno() uint32 {
@@ -5389,7 +5473,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5401,7 +5485,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +5554,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xa4\x18\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xeb\x18\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -5543,7 +5627,8 @@ const file_log_proto_rawDesc = "" +
 	"\x05prune\x18F \x01(\v2\x11.dfs.log.v1.PruneH\x00R\x05prune\x12=\n" +
 	"\rstop_tree_job\x18G \x01(\v2\x17.dfs.log.v1.StopTreeJobH\x00R\vstopTreeJob\x12:\n" +
 	"\fend_tree_job\x18H \x01(\v2\x16.dfs.log.v1.EndTreeJobH\x00R\n" +
-	"endTreeJobB\x04\n" +
+	"endTreeJob\x12E\n" +
+	"\x0frelease_trashed\x18I \x01(\v2\x1a.dfs.log.v1.ReleaseTrashedH\x00R\x0ereleaseTrashedB\x04\n" +
 	"\x02op\"\xca\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -5856,11 +5941,18 @@ const file_log_proto_rawDesc = "" +
 	"\x06inodes\x18\x01 \x03(\x04R\x06inodes\"5\n" +
 	"\aQuotaID\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"[\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\xbe\x01\n" +
 	"\bPutQuota\x12#\n" +
 	"\x02id\x18\x01 \x01(\v2\x13.dfs.log.v1.QuotaIDR\x02id\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x14\n" +
-	"\x05files\x18\x03 \x01(\x03R\x05files\"\x85\x01\n" +
+	"\x05files\x18\x03 \x01(\x03R\x05files\x12\x1d\n" +
+	"\n" +
+	"soft_bytes\x18\x04 \x01(\x03R\tsoftBytes\x12\x1d\n" +
+	"\n" +
+	"soft_files\x18\x05 \x01(\x03R\tsoftFiles\x12#\n" +
+	"\rgrace_seconds\x18\x06 \x01(\x03R\fgraceSeconds\"(\n" +
+	"\x0eReleaseTrashed\x12\x16\n" +
+	"\x06inodes\x18\x01 \x03(\x04R\x06inodes\"\x85\x01\n" +
 	"\n" +
 	"CountQuota\x12#\n" +
 	"\x02id\x18\x01 \x01(\v2\x13.dfs.log.v1.QuotaIDR\x02id\x12&\n" +
@@ -5882,7 +5974,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),           // 0: dfs.log.v1.Batch
 	(*Time)(nil),            // 1: dfs.log.v1.Time
@@ -5950,9 +6042,10 @@ var file_log_proto_goTypes = []any{
 	(*FreeTrash)(nil),       // 63: dfs.log.v1.FreeTrash
 	(*QuotaID)(nil),         // 64: dfs.log.v1.QuotaID
 	(*PutQuota)(nil),        // 65: dfs.log.v1.PutQuota
-	(*CountQuota)(nil),      // 66: dfs.log.v1.CountQuota
-	(*Refuse)(nil),          // 67: dfs.log.v1.Refuse
-	(*Repoint_Row)(nil),     // 68: dfs.log.v1.Repoint.Row
+	(*ReleaseTrashed)(nil),  // 66: dfs.log.v1.ReleaseTrashed
+	(*CountQuota)(nil),      // 67: dfs.log.v1.CountQuota
+	(*Refuse)(nil),          // 68: dfs.log.v1.Refuse
+	(*Repoint_Row)(nil),     // 69: dfs.log.v1.Repoint.Row
 }
 var file_log_proto_depIdxs = []int32{
 	4,  // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -6002,8 +6095,8 @@ var file_log_proto_depIdxs = []int32{
 	62, // 44: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
 	63, // 45: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
 	65, // 46: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	66, // 47: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	67, // 48: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	67, // 47: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	68, // 48: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
 	52, // 49: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
 	53, // 50: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
 	45, // 51: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
@@ -6012,36 +6105,37 @@ var file_log_proto_depIdxs = []int32{
 	48, // 54: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
 	49, // 55: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
 	50, // 56: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
-	1,  // 57: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,  // 58: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15, // 59: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16, // 60: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13, // 61: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,  // 62: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,  // 63: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,  // 64: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,  // 65: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17, // 66: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17, // 67: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,  // 68: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31, // 69: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32, // 70: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	42, // 71: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	41, // 72: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,  // 73: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,  // 74: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	44, // 75: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	41, // 76: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	68, // 77: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	64, // 78: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	64, // 79: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,  // 80: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,  // 81: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	66, // 57: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
+	1,  // 58: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,  // 59: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15, // 60: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16, // 61: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13, // 62: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,  // 63: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,  // 64: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,  // 65: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,  // 66: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17, // 67: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17, // 68: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,  // 69: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31, // 70: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32, // 71: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	42, // 72: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	41, // 73: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,  // 74: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,  // 75: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	44, // 76: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	41, // 77: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	69, // 78: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	64, // 79: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	64, // 80: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,  // 81: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,  // 82: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	83, // [83:83] is the sub-list for method output_type
+	83, // [83:83] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -6104,6 +6198,7 @@ func file_log_proto_init() {
 		(*Command_Prune)(nil),
 		(*Command_StopTreeJob)(nil),
 		(*Command_EndTreeJob)(nil),
+		(*Command_ReleaseTrashed)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
@@ -6112,7 +6207,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   69,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

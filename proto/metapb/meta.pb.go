@@ -78,6 +78,59 @@ func (Feature) EnumDescriptor() ([]byte, []int) {
 	return file_meta_proto_rawDescGZIP(), []int{0}
 }
 
+// TrashTakes is what the trash of a folder takes.
+type TrashTakes int32
+
+const (
+	TrashTakes_TRASH_UNKNOWN TrashTakes = 0
+	TrashTakes_TRASH_NOTHING TrashTakes = 1
+	TrashTakes_TRASH_OLD     TrashTakes = 2
+	TrashTakes_TRASH_ALL     TrashTakes = 3
+)
+
+// Enum value maps for TrashTakes.
+var (
+	TrashTakes_name = map[int32]string{
+		0: "TRASH_UNKNOWN",
+		1: "TRASH_NOTHING",
+		2: "TRASH_OLD",
+		3: "TRASH_ALL",
+	}
+	TrashTakes_value = map[string]int32{
+		"TRASH_UNKNOWN": 0,
+		"TRASH_NOTHING": 1,
+		"TRASH_OLD":     2,
+		"TRASH_ALL":     3,
+	}
+)
+
+func (x TrashTakes) Enum() *TrashTakes {
+	p := new(TrashTakes)
+	*p = x
+	return p
+}
+
+func (x TrashTakes) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TrashTakes) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_proto_enumTypes[1].Descriptor()
+}
+
+func (TrashTakes) Type() protoreflect.EnumType {
+	return &file_meta_proto_enumTypes[1]
+}
+
+func (x TrashTakes) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TrashTakes.Descriptor instead.
+func (TrashTakes) EnumDescriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{1}
+}
+
 type Recall_Kind int32
 
 const (
@@ -117,11 +170,11 @@ func (x Recall_Kind) String() string {
 }
 
 func (Recall_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_meta_proto_enumTypes[1].Descriptor()
+	return file_meta_proto_enumTypes[2].Descriptor()
 }
 
 func (Recall_Kind) Type() protoreflect.EnumType {
-	return &file_meta_proto_enumTypes[1]
+	return &file_meta_proto_enumTypes[2]
 }
 
 func (x Recall_Kind) Number() protoreflect.EnumNumber {
@@ -993,7 +1046,8 @@ type GrantReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Bytes         int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"` // less than needed: that is all that is left
 	Files         int64                  `protobuf:"varint,2,opt,name=files,proto3" json:"files,omitempty"`
-	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"` // the grant is void after a RETURN_GRANTS with a higher number
+	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`                                   // the grant is void after a RETURN_GRANTS with a higher number
+	NoOwnerQuota  bool                   `protobuf:"varint,4,opt,name=no_owner_quota,json=noOwnerQuota,proto3" json:"no_owner_quota,omitempty"` // neither the user nor the group of the account has a quota
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1047,6 +1101,13 @@ func (x *GrantReply) GetNumber() uint64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *GrantReply) GetNoOwnerQuota() bool {
+	if x != nil {
+		return x.NoOwnerQuota
+	}
+	return false
 }
 
 type MakeRoomRequest struct {
@@ -4410,9 +4471,10 @@ type LookupRequest struct {
 	Parent        uint64                 `protobuf:"varint,1,opt,name=parent,proto3" json:"parent,omitempty"`
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Cred          *Cred                  `protobuf:"bytes,3,opt,name=cred,proto3" json:"cred,omitempty"`
-	Hidden        bool                   `protobuf:"varint,4,opt,name=hidden,proto3" json:"hidden,omitempty"`    // the name is that of a hidden folder, and the folder has no real entry of it
-	Path          []byte                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`         // in a folder .snapshots: choose among the snapshots that have this path below the folder
-	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"` // the session that gets leases; 0: none
+	Hidden        bool                   `protobuf:"varint,4,opt,name=hidden,proto3" json:"hidden,omitempty"`                        // the name is that of a hidden folder, and the folder has no real entry of it
+	Path          []byte                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`                             // in a folder .snapshots: choose among the snapshots that have this path below the folder
+	TrashRule     bool                   `protobuf:"varint,8,opt,name=trash_rule,json=trashRule,proto3" json:"trash_rule,omitempty"` // the caller wants only LookupReply.trash of the folder
+	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`                     // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4482,6 +4544,13 @@ func (x *LookupRequest) GetPath() []byte {
 	return nil
 }
 
+func (x *LookupRequest) GetTrashRule() bool {
+	if x != nil {
+		return x.TrashRule
+	}
+	return false
+}
+
 func (x *LookupRequest) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -4497,6 +4566,7 @@ type LookupReply struct {
 	Extents       []*Extent              `protobuf:"bytes,3,rep,name=extents,proto3" json:"extents,omitempty"` // all those of a small file that another session has just used; else none
 	Cookie        uint64                 `protobuf:"varint,4,opt,name=cookie,proto3" json:"cookie,omitempty"`  // about where the name is in a listing; 0: the leader does not say
 	Rest          []byte                 `protobuf:"bytes,5,opt,name=rest,proto3" json:"rest,omitempty"`       // after a request with a path: attr is a folder on that path, and this is the path below it
+	Trash         TrashTakes             `protobuf:"varint,8,opt,name=trash,proto3,enum=dfs.meta.v1.TrashTakes" json:"trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4571,6 +4641,13 @@ func (x *LookupReply) GetRest() []byte {
 		return x.Rest
 	}
 	return nil
+}
+
+func (x *LookupReply) GetTrash() TrashTakes {
+	if x != nil {
+		return x.Trash
+	}
+	return TrashTakes_TRASH_UNKNOWN
 }
 
 type GetAttrRequest struct {
@@ -8488,12 +8565,13 @@ const file_meta_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12.\n" +
 	"\aaccount\x18\x02 \x01(\v2\x14.dfs.meta.v1.AccountR\aaccount\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x14\n" +
-	"\x05files\x18\x04 \x01(\x03R\x05files\"P\n" +
+	"\x05files\x18\x04 \x01(\x03R\x05files\"v\n" +
 	"\n" +
 	"GrantReply\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"\x11\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\x12$\n" +
+	"\x0eno_owner_quota\x18\x04 \x01(\bR\fnoOwnerQuota\"\x11\n" +
 	"\x0fMakeRoomRequest\"'\n" +
 	"\rMakeRoomReply\x12\x16\n" +
 	"\x06coming\x18\x01 \x01(\bR\x06coming\"\xb3\x01\n" +
@@ -8799,21 +8877,24 @@ const file_meta_proto_rawDesc = "" +
 	"keep_times\x18\x03 \x01(\bR\tkeepTimes\":\n" +
 	"\bGrantIDs\x12\x16\n" +
 	"\x06inodes\x18\x01 \x01(\bR\x06inodes\x12\x16\n" +
-	"\x06chunks\x18\x02 \x01(\bR\x06chunks\"\xa8\x01\n" +
+	"\x06chunks\x18\x02 \x01(\bR\x06chunks\"\xc7\x01\n" +
 	"\rLookupRequest\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12%\n" +
 	"\x04cred\x18\x03 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x16\n" +
 	"\x06hidden\x18\x04 \x01(\bR\x06hidden\x12\x12\n" +
-	"\x04path\x18\x05 \x01(\fR\x04path\x12\x18\n" +
-	"\asession\x18\x0f \x01(\x04R\asession\"\xd1\x01\n" +
+	"\x04path\x18\x05 \x01(\fR\x04path\x12\x1d\n" +
+	"\n" +
+	"trash_rule\x18\b \x01(\bR\ttrashRule\x12\x18\n" +
+	"\asession\x18\x0f \x01(\x04R\asession\"\x80\x02\n" +
 	"\vLookupReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12*\n" +
 	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12-\n" +
 	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\x12\x16\n" +
 	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\x12\x12\n" +
-	"\x04rest\x18\x05 \x01(\fR\x04rest\"k\n" +
+	"\x04rest\x18\x05 \x01(\fR\x04rest\x12-\n" +
+	"\x05trash\x18\b \x01(\x0e2\x17.dfs.meta.v1.TrashTakesR\x05trash\"k\n" +
 	"\x0eGetAttrRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x19\n" +
 	"\bnames_of\x18\x02 \x01(\x04R\anamesOf\x12\x12\n" +
@@ -9076,7 +9157,13 @@ const file_meta_proto_rawDesc = "" +
 	"\fFEATURE_NONE\x10\x00\x12\x18\n" +
 	"\x14FEATURE_RECALL_KINDS\x10\x01\x12\x11\n" +
 	"\rFEATURE_TURNS\x10\x02\x12\x12\n" +
-	"\x0eFEATURE_QUOTAS\x10\x042\xbc\r\n" +
+	"\x0eFEATURE_QUOTAS\x10\x04*P\n" +
+	"\n" +
+	"TrashTakes\x12\x11\n" +
+	"\rTRASH_UNKNOWN\x10\x00\x12\x11\n" +
+	"\rTRASH_NOTHING\x10\x01\x12\r\n" +
+	"\tTRASH_OLD\x10\x02\x12\r\n" +
+	"\tTRASH_ALL\x10\x032\xbc\r\n" +
 	"\x04Meta\x12M\n" +
 	"\vOpenSession\x12\x1f.dfs.meta.v1.OpenSessionRequest\x1a\x1d.dfs.meta.v1.OpenSessionReply\x12G\n" +
 	"\tHeartbeat\x12\x1d.dfs.meta.v1.HeartbeatRequest\x1a\x1b.dfs.meta.v1.HeartbeatReply\x12P\n" +
@@ -9133,313 +9220,315 @@ func file_meta_proto_rawDescGZIP() []byte {
 	return file_meta_proto_rawDescData
 }
 
-var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
 var file_meta_proto_goTypes = []any{
 	(Feature)(0),                   // 0: dfs.meta.v1.Feature
-	(Recall_Kind)(0),               // 1: dfs.meta.v1.Recall.Kind
-	(*Time)(nil),                   // 2: dfs.meta.v1.Time
-	(*Attr)(nil),                   // 3: dfs.meta.v1.Attr
-	(*Cred)(nil),                   // 4: dfs.meta.v1.Cred
-	(*Extent)(nil),                 // 5: dfs.meta.v1.Extent
-	(*NotLeader)(nil),              // 6: dfs.meta.v1.NotLeader
-	(*IDRange)(nil),                // 7: dfs.meta.v1.IDRange
-	(*Lease)(nil),                  // 8: dfs.meta.v1.Lease
-	(*RecallsRequest)(nil),         // 9: dfs.meta.v1.RecallsRequest
-	(*Recall)(nil),                 // 10: dfs.meta.v1.Recall
-	(*Account)(nil),                // 11: dfs.meta.v1.Account
-	(*GrantRequest)(nil),           // 12: dfs.meta.v1.GrantRequest
-	(*GrantReply)(nil),             // 13: dfs.meta.v1.GrantReply
-	(*MakeRoomRequest)(nil),        // 14: dfs.meta.v1.MakeRoomRequest
-	(*MakeRoomReply)(nil),          // 15: dfs.meta.v1.MakeRoomReply
-	(*ChangeSnapshotsRequest)(nil), // 16: dfs.meta.v1.ChangeSnapshotsRequest
-	(*ChangeSnapshotsReply)(nil),   // 17: dfs.meta.v1.ChangeSnapshotsReply
-	(*ReturnRequest)(nil),          // 18: dfs.meta.v1.ReturnRequest
-	(*Returned)(nil),               // 19: dfs.meta.v1.Returned
-	(*ReturnReply)(nil),            // 20: dfs.meta.v1.ReturnReply
-	(*AcquireRequest)(nil),         // 21: dfs.meta.v1.AcquireRequest
-	(*OpenSessionRequest)(nil),     // 22: dfs.meta.v1.OpenSessionRequest
-	(*OpenSessionReply)(nil),       // 23: dfs.meta.v1.OpenSessionReply
-	(*MayUseRequest)(nil),          // 24: dfs.meta.v1.MayUseRequest
-	(*MayUseReply)(nil),            // 25: dfs.meta.v1.MayUseReply
-	(*HeartbeatRequest)(nil),       // 26: dfs.meta.v1.HeartbeatRequest
-	(*HeartbeatReply)(nil),         // 27: dfs.meta.v1.HeartbeatReply
-	(*Work)(nil),                   // 28: dfs.meta.v1.Work
-	(*Place)(nil),                  // 29: dfs.meta.v1.Place
-	(*Activity)(nil),               // 30: dfs.meta.v1.Activity
-	(*ReportActivityReply)(nil),    // 31: dfs.meta.v1.ReportActivityReply
-	(*CloseSessionRequest)(nil),    // 32: dfs.meta.v1.CloseSessionRequest
-	(*CloseSessionReply)(nil),      // 33: dfs.meta.v1.CloseSessionReply
-	(*MutateRequest)(nil),          // 34: dfs.meta.v1.MutateRequest
-	(*MutateReply)(nil),            // 35: dfs.meta.v1.MutateReply
-	(*Mutation)(nil),               // 36: dfs.meta.v1.Mutation
-	(*MutationReply)(nil),          // 37: dfs.meta.v1.MutationReply
-	(*Create)(nil),                 // 38: dfs.meta.v1.Create
-	(*Link)(nil),                   // 39: dfs.meta.v1.Link
-	(*Unlink)(nil),                 // 40: dfs.meta.v1.Unlink
-	(*Rmdir)(nil),                  // 41: dfs.meta.v1.Rmdir
-	(*Rename)(nil),                 // 42: dfs.meta.v1.Rename
-	(*SetAttr)(nil),                // 43: dfs.meta.v1.SetAttr
-	(*SetXattr)(nil),               // 44: dfs.meta.v1.SetXattr
-	(*RemoveXattr)(nil),            // 45: dfs.meta.v1.RemoveXattr
-	(*Commit)(nil),                 // 46: dfs.meta.v1.Commit
-	(*FileCommit)(nil),             // 47: dfs.meta.v1.FileCommit
-	(*ChunkCommit)(nil),            // 48: dfs.meta.v1.ChunkCommit
-	(*Lock)(nil),                   // 49: dfs.meta.v1.Lock
-	(*SetLock)(nil),                // 50: dfs.meta.v1.SetLock
-	(*PutLocks)(nil),               // 51: dfs.meta.v1.PutLocks
-	(*Fallocate)(nil),              // 52: dfs.meta.v1.Fallocate
-	(*CopyRange)(nil),              // 53: dfs.meta.v1.CopyRange
-	(*Access)(nil),                 // 54: dfs.meta.v1.Access
-	(*SetPolicy)(nil),              // 55: dfs.meta.v1.SetPolicy
-	(*GrantIDs)(nil),               // 56: dfs.meta.v1.GrantIDs
-	(*LookupRequest)(nil),          // 57: dfs.meta.v1.LookupRequest
-	(*LookupReply)(nil),            // 58: dfs.meta.v1.LookupReply
-	(*GetAttrRequest)(nil),         // 59: dfs.meta.v1.GetAttrRequest
-	(*GetAttrReply)(nil),           // 60: dfs.meta.v1.GetAttrReply
-	(*MissedNames)(nil),            // 61: dfs.meta.v1.MissedNames
-	(*OpenRequest)(nil),            // 62: dfs.meta.v1.OpenRequest
-	(*OpenReply)(nil),              // 63: dfs.meta.v1.OpenReply
-	(*ExtentsRequest)(nil),         // 64: dfs.meta.v1.ExtentsRequest
-	(*ExtentsReply)(nil),           // 65: dfs.meta.v1.ExtentsReply
-	(*NearRequest)(nil),            // 66: dfs.meta.v1.NearRequest
-	(*NearReply)(nil),              // 67: dfs.meta.v1.NearReply
-	(*NearFile)(nil),               // 68: dfs.meta.v1.NearFile
-	(*ReadDirRequest)(nil),         // 69: dfs.meta.v1.ReadDirRequest
-	(*ReadDirReply)(nil),           // 70: dfs.meta.v1.ReadDirReply
-	(*DirEntry)(nil),               // 71: dfs.meta.v1.DirEntry
-	(*ReadlinkRequest)(nil),        // 72: dfs.meta.v1.ReadlinkRequest
-	(*ReadlinkReply)(nil),          // 73: dfs.meta.v1.ReadlinkReply
-	(*GetXattrRequest)(nil),        // 74: dfs.meta.v1.GetXattrRequest
-	(*GetXattrReply)(nil),          // 75: dfs.meta.v1.GetXattrReply
-	(*ListXattrRequest)(nil),       // 76: dfs.meta.v1.ListXattrRequest
-	(*ListXattrReply)(nil),         // 77: dfs.meta.v1.ListXattrReply
-	(*AskRequest)(nil),             // 78: dfs.meta.v1.AskRequest
-	(*AskReply)(nil),               // 79: dfs.meta.v1.AskReply
-	(*WaitLockRequest)(nil),        // 80: dfs.meta.v1.WaitLockRequest
-	(*WaitLockReply)(nil),          // 81: dfs.meta.v1.WaitLockReply
-	(*ClosingLockRequest)(nil),     // 82: dfs.meta.v1.ClosingLockRequest
-	(*ClosingLockReply)(nil),       // 83: dfs.meta.v1.ClosingLockReply
-	(*GetLockRequest)(nil),         // 84: dfs.meta.v1.GetLockRequest
-	(*GetLockReply)(nil),           // 85: dfs.meta.v1.GetLockReply
-	(*StatFSRequest)(nil),          // 86: dfs.meta.v1.StatFSRequest
-	(*StatFSReply)(nil),            // 87: dfs.meta.v1.StatFSReply
-	(*Server)(nil),                 // 88: dfs.meta.v1.Server
-	(*ClusterMap)(nil),             // 89: dfs.meta.v1.ClusterMap
-	(*Acting)(nil),                 // 90: dfs.meta.v1.Acting
-	(*HelloRequest)(nil),           // 91: dfs.meta.v1.HelloRequest
-	(*HelloReply)(nil),             // 92: dfs.meta.v1.HelloReply
-	(*JoinRequest)(nil),            // 93: dfs.meta.v1.JoinRequest
-	(*JoinReply)(nil),              // 94: dfs.meta.v1.JoinReply
-	(*JoinMasterRequest)(nil),      // 95: dfs.meta.v1.JoinMasterRequest
-	(*JoinMasterReply)(nil),        // 96: dfs.meta.v1.JoinMasterReply
-	(*WatchMapRequest)(nil),        // 97: dfs.meta.v1.WatchMapRequest
-	(*ReportServerRequest)(nil),    // 98: dfs.meta.v1.ReportServerRequest
-	(*ReportServerReply)(nil),      // 99: dfs.meta.v1.ReportServerReply
-	(*ReportChunksRequest)(nil),    // 100: dfs.meta.v1.ReportChunksRequest
-	(*ReportChunksReply)(nil),      // 101: dfs.meta.v1.ReportChunksReply
-	(*Fragment)(nil),               // 102: dfs.meta.v1.Fragment
-	(*ExpectRequest)(nil),          // 103: dfs.meta.v1.ExpectRequest
-	(*ExpectReply)(nil),            // 104: dfs.meta.v1.ExpectReply
-	(*RepairsRequest)(nil),         // 105: dfs.meta.v1.RepairsRequest
-	(*Scrub)(nil),                  // 106: dfs.meta.v1.Scrub
-	(*RepairsReply)(nil),           // 107: dfs.meta.v1.RepairsReply
-	(*RaftMessage)(nil),            // 108: dfs.meta.v1.RaftMessage
-	(*SnapshotPart)(nil),           // 109: dfs.meta.v1.SnapshotPart
-	(*RaftDone)(nil),               // 110: dfs.meta.v1.RaftDone
-	(*LeaveRequest)(nil),           // 111: dfs.meta.v1.LeaveRequest
-	(*LeaveReply)(nil),             // 112: dfs.meta.v1.LeaveReply
-	(*ConfirmRequest)(nil),         // 113: dfs.meta.v1.ConfirmRequest
-	(*ConfirmReply)(nil),           // 114: dfs.meta.v1.ConfirmReply
-	(*Activity_Row)(nil),           // 115: dfs.meta.v1.Activity.Row
-	(*Activity_Operation)(nil),     // 116: dfs.meta.v1.Activity.Operation
-	(*MissedNames_Name)(nil),       // 117: dfs.meta.v1.MissedNames.Name
-	nil,                            // 118: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),    // 119: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),    // 120: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil),   // 121: dfs.meta.v1.RepairsReply.Reclaim
+	(TrashTakes)(0),                // 1: dfs.meta.v1.TrashTakes
+	(Recall_Kind)(0),               // 2: dfs.meta.v1.Recall.Kind
+	(*Time)(nil),                   // 3: dfs.meta.v1.Time
+	(*Attr)(nil),                   // 4: dfs.meta.v1.Attr
+	(*Cred)(nil),                   // 5: dfs.meta.v1.Cred
+	(*Extent)(nil),                 // 6: dfs.meta.v1.Extent
+	(*NotLeader)(nil),              // 7: dfs.meta.v1.NotLeader
+	(*IDRange)(nil),                // 8: dfs.meta.v1.IDRange
+	(*Lease)(nil),                  // 9: dfs.meta.v1.Lease
+	(*RecallsRequest)(nil),         // 10: dfs.meta.v1.RecallsRequest
+	(*Recall)(nil),                 // 11: dfs.meta.v1.Recall
+	(*Account)(nil),                // 12: dfs.meta.v1.Account
+	(*GrantRequest)(nil),           // 13: dfs.meta.v1.GrantRequest
+	(*GrantReply)(nil),             // 14: dfs.meta.v1.GrantReply
+	(*MakeRoomRequest)(nil),        // 15: dfs.meta.v1.MakeRoomRequest
+	(*MakeRoomReply)(nil),          // 16: dfs.meta.v1.MakeRoomReply
+	(*ChangeSnapshotsRequest)(nil), // 17: dfs.meta.v1.ChangeSnapshotsRequest
+	(*ChangeSnapshotsReply)(nil),   // 18: dfs.meta.v1.ChangeSnapshotsReply
+	(*ReturnRequest)(nil),          // 19: dfs.meta.v1.ReturnRequest
+	(*Returned)(nil),               // 20: dfs.meta.v1.Returned
+	(*ReturnReply)(nil),            // 21: dfs.meta.v1.ReturnReply
+	(*AcquireRequest)(nil),         // 22: dfs.meta.v1.AcquireRequest
+	(*OpenSessionRequest)(nil),     // 23: dfs.meta.v1.OpenSessionRequest
+	(*OpenSessionReply)(nil),       // 24: dfs.meta.v1.OpenSessionReply
+	(*MayUseRequest)(nil),          // 25: dfs.meta.v1.MayUseRequest
+	(*MayUseReply)(nil),            // 26: dfs.meta.v1.MayUseReply
+	(*HeartbeatRequest)(nil),       // 27: dfs.meta.v1.HeartbeatRequest
+	(*HeartbeatReply)(nil),         // 28: dfs.meta.v1.HeartbeatReply
+	(*Work)(nil),                   // 29: dfs.meta.v1.Work
+	(*Place)(nil),                  // 30: dfs.meta.v1.Place
+	(*Activity)(nil),               // 31: dfs.meta.v1.Activity
+	(*ReportActivityReply)(nil),    // 32: dfs.meta.v1.ReportActivityReply
+	(*CloseSessionRequest)(nil),    // 33: dfs.meta.v1.CloseSessionRequest
+	(*CloseSessionReply)(nil),      // 34: dfs.meta.v1.CloseSessionReply
+	(*MutateRequest)(nil),          // 35: dfs.meta.v1.MutateRequest
+	(*MutateReply)(nil),            // 36: dfs.meta.v1.MutateReply
+	(*Mutation)(nil),               // 37: dfs.meta.v1.Mutation
+	(*MutationReply)(nil),          // 38: dfs.meta.v1.MutationReply
+	(*Create)(nil),                 // 39: dfs.meta.v1.Create
+	(*Link)(nil),                   // 40: dfs.meta.v1.Link
+	(*Unlink)(nil),                 // 41: dfs.meta.v1.Unlink
+	(*Rmdir)(nil),                  // 42: dfs.meta.v1.Rmdir
+	(*Rename)(nil),                 // 43: dfs.meta.v1.Rename
+	(*SetAttr)(nil),                // 44: dfs.meta.v1.SetAttr
+	(*SetXattr)(nil),               // 45: dfs.meta.v1.SetXattr
+	(*RemoveXattr)(nil),            // 46: dfs.meta.v1.RemoveXattr
+	(*Commit)(nil),                 // 47: dfs.meta.v1.Commit
+	(*FileCommit)(nil),             // 48: dfs.meta.v1.FileCommit
+	(*ChunkCommit)(nil),            // 49: dfs.meta.v1.ChunkCommit
+	(*Lock)(nil),                   // 50: dfs.meta.v1.Lock
+	(*SetLock)(nil),                // 51: dfs.meta.v1.SetLock
+	(*PutLocks)(nil),               // 52: dfs.meta.v1.PutLocks
+	(*Fallocate)(nil),              // 53: dfs.meta.v1.Fallocate
+	(*CopyRange)(nil),              // 54: dfs.meta.v1.CopyRange
+	(*Access)(nil),                 // 55: dfs.meta.v1.Access
+	(*SetPolicy)(nil),              // 56: dfs.meta.v1.SetPolicy
+	(*GrantIDs)(nil),               // 57: dfs.meta.v1.GrantIDs
+	(*LookupRequest)(nil),          // 58: dfs.meta.v1.LookupRequest
+	(*LookupReply)(nil),            // 59: dfs.meta.v1.LookupReply
+	(*GetAttrRequest)(nil),         // 60: dfs.meta.v1.GetAttrRequest
+	(*GetAttrReply)(nil),           // 61: dfs.meta.v1.GetAttrReply
+	(*MissedNames)(nil),            // 62: dfs.meta.v1.MissedNames
+	(*OpenRequest)(nil),            // 63: dfs.meta.v1.OpenRequest
+	(*OpenReply)(nil),              // 64: dfs.meta.v1.OpenReply
+	(*ExtentsRequest)(nil),         // 65: dfs.meta.v1.ExtentsRequest
+	(*ExtentsReply)(nil),           // 66: dfs.meta.v1.ExtentsReply
+	(*NearRequest)(nil),            // 67: dfs.meta.v1.NearRequest
+	(*NearReply)(nil),              // 68: dfs.meta.v1.NearReply
+	(*NearFile)(nil),               // 69: dfs.meta.v1.NearFile
+	(*ReadDirRequest)(nil),         // 70: dfs.meta.v1.ReadDirRequest
+	(*ReadDirReply)(nil),           // 71: dfs.meta.v1.ReadDirReply
+	(*DirEntry)(nil),               // 72: dfs.meta.v1.DirEntry
+	(*ReadlinkRequest)(nil),        // 73: dfs.meta.v1.ReadlinkRequest
+	(*ReadlinkReply)(nil),          // 74: dfs.meta.v1.ReadlinkReply
+	(*GetXattrRequest)(nil),        // 75: dfs.meta.v1.GetXattrRequest
+	(*GetXattrReply)(nil),          // 76: dfs.meta.v1.GetXattrReply
+	(*ListXattrRequest)(nil),       // 77: dfs.meta.v1.ListXattrRequest
+	(*ListXattrReply)(nil),         // 78: dfs.meta.v1.ListXattrReply
+	(*AskRequest)(nil),             // 79: dfs.meta.v1.AskRequest
+	(*AskReply)(nil),               // 80: dfs.meta.v1.AskReply
+	(*WaitLockRequest)(nil),        // 81: dfs.meta.v1.WaitLockRequest
+	(*WaitLockReply)(nil),          // 82: dfs.meta.v1.WaitLockReply
+	(*ClosingLockRequest)(nil),     // 83: dfs.meta.v1.ClosingLockRequest
+	(*ClosingLockReply)(nil),       // 84: dfs.meta.v1.ClosingLockReply
+	(*GetLockRequest)(nil),         // 85: dfs.meta.v1.GetLockRequest
+	(*GetLockReply)(nil),           // 86: dfs.meta.v1.GetLockReply
+	(*StatFSRequest)(nil),          // 87: dfs.meta.v1.StatFSRequest
+	(*StatFSReply)(nil),            // 88: dfs.meta.v1.StatFSReply
+	(*Server)(nil),                 // 89: dfs.meta.v1.Server
+	(*ClusterMap)(nil),             // 90: dfs.meta.v1.ClusterMap
+	(*Acting)(nil),                 // 91: dfs.meta.v1.Acting
+	(*HelloRequest)(nil),           // 92: dfs.meta.v1.HelloRequest
+	(*HelloReply)(nil),             // 93: dfs.meta.v1.HelloReply
+	(*JoinRequest)(nil),            // 94: dfs.meta.v1.JoinRequest
+	(*JoinReply)(nil),              // 95: dfs.meta.v1.JoinReply
+	(*JoinMasterRequest)(nil),      // 96: dfs.meta.v1.JoinMasterRequest
+	(*JoinMasterReply)(nil),        // 97: dfs.meta.v1.JoinMasterReply
+	(*WatchMapRequest)(nil),        // 98: dfs.meta.v1.WatchMapRequest
+	(*ReportServerRequest)(nil),    // 99: dfs.meta.v1.ReportServerRequest
+	(*ReportServerReply)(nil),      // 100: dfs.meta.v1.ReportServerReply
+	(*ReportChunksRequest)(nil),    // 101: dfs.meta.v1.ReportChunksRequest
+	(*ReportChunksReply)(nil),      // 102: dfs.meta.v1.ReportChunksReply
+	(*Fragment)(nil),               // 103: dfs.meta.v1.Fragment
+	(*ExpectRequest)(nil),          // 104: dfs.meta.v1.ExpectRequest
+	(*ExpectReply)(nil),            // 105: dfs.meta.v1.ExpectReply
+	(*RepairsRequest)(nil),         // 106: dfs.meta.v1.RepairsRequest
+	(*Scrub)(nil),                  // 107: dfs.meta.v1.Scrub
+	(*RepairsReply)(nil),           // 108: dfs.meta.v1.RepairsReply
+	(*RaftMessage)(nil),            // 109: dfs.meta.v1.RaftMessage
+	(*SnapshotPart)(nil),           // 110: dfs.meta.v1.SnapshotPart
+	(*RaftDone)(nil),               // 111: dfs.meta.v1.RaftDone
+	(*LeaveRequest)(nil),           // 112: dfs.meta.v1.LeaveRequest
+	(*LeaveReply)(nil),             // 113: dfs.meta.v1.LeaveReply
+	(*ConfirmRequest)(nil),         // 114: dfs.meta.v1.ConfirmRequest
+	(*ConfirmReply)(nil),           // 115: dfs.meta.v1.ConfirmReply
+	(*Activity_Row)(nil),           // 116: dfs.meta.v1.Activity.Row
+	(*Activity_Operation)(nil),     // 117: dfs.meta.v1.Activity.Operation
+	(*MissedNames_Name)(nil),       // 118: dfs.meta.v1.MissedNames.Name
+	nil,                            // 119: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),    // 120: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),    // 121: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil),   // 122: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
-	2,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
-	2,   // 1: dfs.meta.v1.Attr.mtime:type_name -> dfs.meta.v1.Time
-	2,   // 2: dfs.meta.v1.Attr.ctime:type_name -> dfs.meta.v1.Time
-	2,   // 3: dfs.meta.v1.Attr.btime:type_name -> dfs.meta.v1.Time
-	3,   // 4: dfs.meta.v1.Lease.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 5: dfs.meta.v1.Recall.leases:type_name -> dfs.meta.v1.Lease
-	1,   // 6: dfs.meta.v1.Recall.kind:type_name -> dfs.meta.v1.Recall.Kind
-	11,  // 7: dfs.meta.v1.Recall.accounts:type_name -> dfs.meta.v1.Account
-	11,  // 8: dfs.meta.v1.GrantRequest.account:type_name -> dfs.meta.v1.Account
-	4,   // 9: dfs.meta.v1.ChangeSnapshotsRequest.cred:type_name -> dfs.meta.v1.Cred
-	19,  // 10: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
-	7,   // 11: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
-	7,   // 12: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
-	28,  // 13: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
-	8,   // 14: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
-	2,   // 15: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
-	115, // 16: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
-	116, // 17: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
-	36,  // 18: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	37,  // 19: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
-	8,   // 20: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 21: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
-	2,   // 22: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	38,  // 23: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	39,  // 24: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	40,  // 25: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	41,  // 26: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	42,  // 27: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	43,  // 28: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	44,  // 29: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	45,  // 30: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	46,  // 31: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	55,  // 32: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	56,  // 33: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	50,  // 34: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	51,  // 35: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	52,  // 36: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	53,  // 37: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	54,  // 38: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	3,   // 39: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	7,   // 40: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	7,   // 41: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	2,   // 42: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	2,   // 43: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	47,  // 44: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	48,  // 45: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	5,   // 46: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	2,   // 47: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	2,   // 48: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	5,   // 49: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	49,  // 50: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	49,  // 51: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	2,   // 52: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	4,   // 53: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 54: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 55: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	5,   // 56: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	3,   // 57: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	61,  // 58: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
-	8,   // 59: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	117, // 60: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
-	68,  // 61: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
-	4,   // 62: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 63: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 64: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	8,   // 65: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 66: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 67: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	8,   // 68: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	68,  // 69: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	8,   // 70: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 71: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 72: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	4,   // 73: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	71,  // 74: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	3,   // 75: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 76: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 77: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	4,   // 78: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 79: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 80: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	49,  // 81: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	49,  // 82: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	49,  // 83: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	88,  // 84: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	90,  // 85: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	118, // 86: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	88,  // 87: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	102, // 88: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	106, // 89: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	120, // 90: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	121, // 91: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	29,  // 92: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	28,  // 93: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	29,  // 94: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	102, // 95: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	119, // 96: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	119, // 97: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	102, // 98: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	22,  // 99: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	26,  // 100: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	32,  // 101: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	34,  // 102: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	9,   // 103: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	18,  // 104: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	21,  // 105: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	57,  // 106: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	59,  // 107: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	62,  // 108: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	64,  // 109: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	66,  // 110: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	69,  // 111: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	72,  // 112: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	74,  // 113: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	76,  // 114: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	86,  // 115: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	80,  // 116: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	82,  // 117: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	84,  // 118: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	78,  // 119: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	12,  // 120: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	14,  // 121: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	16,  // 122: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	30,  // 123: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	91,  // 124: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	93,  // 125: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	95,  // 126: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	97,  // 127: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	98,  // 128: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	100, // 129: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	103, // 130: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	105, // 131: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	24,  // 132: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	111, // 133: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	113, // 134: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	108, // 135: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	109, // 136: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	23,  // 137: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	27,  // 138: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	33,  // 139: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	35,  // 140: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	10,  // 141: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	20,  // 142: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	60,  // 143: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	58,  // 144: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	60,  // 145: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	63,  // 146: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	65,  // 147: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	67,  // 148: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	70,  // 149: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	73,  // 150: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	75,  // 151: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	77,  // 152: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	87,  // 153: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	81,  // 154: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	83,  // 155: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	85,  // 156: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	79,  // 157: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	13,  // 158: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	15,  // 159: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	17,  // 160: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	31,  // 161: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	92,  // 162: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	94,  // 163: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	96,  // 164: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	89,  // 165: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	99,  // 166: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	101, // 167: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	104, // 168: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	107, // 169: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	25,  // 170: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	112, // 171: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	114, // 172: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	110, // 173: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	110, // 174: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	137, // [137:175] is the sub-list for method output_type
-	99,  // [99:137] is the sub-list for method input_type
-	99,  // [99:99] is the sub-list for extension type_name
-	99,  // [99:99] is the sub-list for extension extendee
-	0,   // [0:99] is the sub-list for field type_name
+	3,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
+	3,   // 1: dfs.meta.v1.Attr.mtime:type_name -> dfs.meta.v1.Time
+	3,   // 2: dfs.meta.v1.Attr.ctime:type_name -> dfs.meta.v1.Time
+	3,   // 3: dfs.meta.v1.Attr.btime:type_name -> dfs.meta.v1.Time
+	4,   // 4: dfs.meta.v1.Lease.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 5: dfs.meta.v1.Recall.leases:type_name -> dfs.meta.v1.Lease
+	2,   // 6: dfs.meta.v1.Recall.kind:type_name -> dfs.meta.v1.Recall.Kind
+	12,  // 7: dfs.meta.v1.Recall.accounts:type_name -> dfs.meta.v1.Account
+	12,  // 8: dfs.meta.v1.GrantRequest.account:type_name -> dfs.meta.v1.Account
+	5,   // 9: dfs.meta.v1.ChangeSnapshotsRequest.cred:type_name -> dfs.meta.v1.Cred
+	20,  // 10: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
+	8,   // 11: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
+	8,   // 12: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
+	29,  // 13: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
+	9,   // 14: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 15: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
+	116, // 16: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
+	117, // 17: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
+	37,  // 18: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
+	38,  // 19: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	9,   // 20: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
+	5,   // 21: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 22: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
+	39,  // 23: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	40,  // 24: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	41,  // 25: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	42,  // 26: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	43,  // 27: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	44,  // 28: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	45,  // 29: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	46,  // 30: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	47,  // 31: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	56,  // 32: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	57,  // 33: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	51,  // 34: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	52,  // 35: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	53,  // 36: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	54,  // 37: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	55,  // 38: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	4,   // 39: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 40: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	8,   // 41: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	3,   // 42: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	3,   // 43: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	48,  // 44: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	49,  // 45: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	6,   // 46: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 47: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	3,   // 48: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	6,   // 49: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	50,  // 50: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	50,  // 51: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	3,   // 52: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	5,   // 53: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 54: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 55: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	6,   // 56: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	1,   // 57: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
+	4,   // 58: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	62,  // 59: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	9,   // 60: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	118, // 61: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	69,  // 62: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	5,   // 63: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 64: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 65: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 66: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 67: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 68: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 69: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	69,  // 70: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	9,   // 71: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 72: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 73: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 74: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	72,  // 75: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	4,   // 76: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 77: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 78: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 79: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 80: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 81: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	50,  // 82: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	50,  // 83: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	50,  // 84: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	89,  // 85: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	91,  // 86: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	119, // 87: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	89,  // 88: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	103, // 89: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	107, // 90: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	121, // 91: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	122, // 92: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	30,  // 93: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	29,  // 94: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	30,  // 95: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	103, // 96: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	120, // 97: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	120, // 98: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	103, // 99: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	23,  // 100: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	27,  // 101: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	33,  // 102: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	35,  // 103: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 104: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 105: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 106: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	58,  // 107: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	60,  // 108: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	63,  // 109: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	65,  // 110: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	67,  // 111: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	70,  // 112: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	73,  // 113: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	75,  // 114: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	77,  // 115: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	87,  // 116: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	81,  // 117: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	83,  // 118: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	85,  // 119: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	79,  // 120: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 121: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 122: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 123: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	31,  // 124: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	92,  // 125: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	94,  // 126: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	96,  // 127: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	98,  // 128: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	99,  // 129: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	101, // 130: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	104, // 131: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	106, // 132: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	25,  // 133: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	112, // 134: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	114, // 135: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	109, // 136: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	110, // 137: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	24,  // 138: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	28,  // 139: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	34,  // 140: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	36,  // 141: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 142: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 143: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	61,  // 144: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	59,  // 145: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	61,  // 146: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	64,  // 147: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	66,  // 148: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	68,  // 149: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	71,  // 150: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	74,  // 151: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	76,  // 152: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	78,  // 153: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	88,  // 154: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	82,  // 155: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	84,  // 156: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	86,  // 157: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	80,  // 158: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 159: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 160: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 161: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	32,  // 162: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	93,  // 163: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	95,  // 164: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	97,  // 165: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	90,  // 166: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	100, // 167: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	102, // 168: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	105, // 169: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	108, // 170: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	26,  // 171: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	113, // 172: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	115, // 173: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	111, // 174: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	111, // 175: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	138, // [138:176] is the sub-list for method output_type
+	100, // [100:138] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -9473,7 +9562,7 @@ func file_meta_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   120,
 			NumExtensions: 0,
 			NumServices:   4,

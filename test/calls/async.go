@@ -128,3 +128,18 @@ func (q *queues) byRing(op uint8, fd int, p []byte, off int64) (int, error) {
 	e.PutUint32(q.rings[q.params.cqHead:], head+1)
 	return result(int64(n))
 }
+
+// MkdirByRing makes a folder by io_uring.
+func MkdirByRing(path string) error {
+	q, err := newQueues()
+	if err != nil {
+		return err
+	}
+	defer q.close()
+	const mkdirat, mode = 37, 0o755
+	p := make([]byte, max(mode, len(path)+1))
+	copy(p, path)
+	_, err = q.byRing(mkdirat, unix.AT_FDCWD, p[:mode], 0) // the mode stands in the place of a length
+	runtime.KeepAlive(p)
+	return err
+}

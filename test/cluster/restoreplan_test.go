@@ -125,6 +125,8 @@ func TestRestoreBringsBackOrNames(t *testing.T) {
 		a.want("the new label", err, dfs.ENODATA)
 		a.reads("/top/overwritten", []byte("good"))
 		is(a, "the link", a.find(top, "unlinked"), a.find(outside, "unlinked"))
+		c.setQuota(adminpb.Quota_FOLDER, uint64(a.find(top, "limited")), dfs.Use{Bytes: 1000})
+		c.setTrash(a.find(top, "limited"), time.Hour)
 		is(a, "the second plan", c.plan(target, number), "")
 		c.sound()
 	})

@@ -79,11 +79,12 @@ func TestFileThatLeavesTheTrashCountsForNoQuota(t *testing.T) {
 	slowly(t, func(t *testing.T, c *Cluster) {
 		a, _ := c.away(t, "A")
 		most := dfs.Use{Bytes: 5000}
-		c.setTrash(dfs.RootIno, 2*time.Second)
+		c.setTrash(dfs.RootIno, 5*time.Second)
 		c.setQuota(adminpb.Quota_FOLDER, uint64(dfs.RootIno), most)
 		a.writeFile("/old", content(1, 5000))
-		defer a.open(a.find(dfs.RootIno, "old"), 0).Release()
 		a.unlink(dfs.RootIno, "old")
+		c.setQuota(adminpb.Quota_FOLDER, uint64(dfs.RootIno), most)
+		defer a.open(a.find(a.find(dfs.RootIno, dfs.TrashName), "old"), 0).Release()
 		a.writeFile("/new", content(2, 5000))
 		time.Sleep(15 * time.Second)
 		a.lists(a.find(dfs.RootIno, dfs.TrashName))

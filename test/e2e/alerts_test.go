@@ -22,7 +22,7 @@ import (
 
 // firedBy has the alerts of each test: codes of health, or names of rules. At the end of the test, Prometheus must have fired them all.
 var firedBy = map[string][]string{
-	"TestPrometheusFiresAlertsAndFillsTheBoards": {"QUOTA_NEAR", "OPEN_TO_ALL", "SERVER_DOWN", "MASTER_DOWN", "PG_DEGRADED", "REPAIRING", "PG_UNWRITABLE", "CHUNKS_UNREADABLE", "NO_LEADER"},
+	"TestPrometheusFiresAlertsAndFillsTheBoards": {"QUOTA_NEAR", "QUOTA_SOFT", "OPEN_TO_ALL", "SERVER_DOWN", "MASTER_DOWN", "PG_DEGRADED", "REPAIRING", "PG_UNWRITABLE", "CHUNKS_UNREADABLE", "NO_LEADER"},
 	"TestAlertsOfAClusterThatIsHalfSetUp":        {"MASTER_FEW", "NO_CHUNK_SERVERS", "POLICY_UNSATISFIED", "OLD_AUTHORITY", "BACKUP_OLD"},
 	"TestAlertsOfAnAdminsWork":                   {"SERVER_MAINTENANCE", "SERVER_DRAINING", "SERVER_DRAINED", "WAITING_FOR_CLIENTS"},
 	"TestAlertsOfFullDisks":                      {"DfsSpaceLow", "SERVER_FULL", "HISTORY_SHORTENED", "SNAPSHOT_OLD", "MASTER_FULL"},

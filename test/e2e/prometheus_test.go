@@ -133,10 +133,10 @@ func TestPrometheusFiresAlertsAndFillsTheBoards(t *testing.T) {
 	c, p := newWatchedCluster(t, options{masterArgs: []string{"--on-health", hook}})
 	m := c.mount(t, p.mount)
 	must(t, os.Mkdir(m.dir+"/full", 0o755))
-	c.says(t, 0, "", "quota", "set", m.dir+"/full", "1M")
+	c.says(t, 0, "", "quota", "set", m.dir+"/full", "1M", "--soft", "512K")
 	must(t, writeSynced(m.dir+"/full/file", make([]byte, 1<<20)))
 	stop := repeat(t, func() error { return writeSynced(m.dir+"/busy", make([]byte, 4096)) })
-	p.fires(t, "QUOTA_NEAR", "OPEN_TO_ALL")
+	p.fires(t, "QUOTA_NEAR", "QUOTA_SOFT", "OPEN_TO_ALL")
 	p.fillsTheBoards(t)
 	p.await(t, `absent(ALERTS{severity=~"warning|critical", alertname!~"DfsSpaceLow|DfsServerSlow"})`, "")
 

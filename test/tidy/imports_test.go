@@ -45,7 +45,7 @@ var table = []row{
 	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mountinfo internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
 	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/wait"},
-	{"fuse", ". client internal/activity internal/mountinfo internal/wait"},
+	{"fuse", ". client internal/activity internal/input internal/mountinfo internal/wait"},
 	{"cmd/*", ". auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 

@@ -1,0 +1,137 @@
+package client
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// This file finds out whether the trash may take a file, so that only such a file is written back before its removal.
+
+// Times and bounds of what the client knows of the trash.
+const (
+	trashSlack    = 10          // seconds until a removal reaches the leader
+	trashRuleFor  = time.Second // another client may move a folder below another rule
+	trashKnownMax = 64 << 10    // folders, and names
+)
+
+// trashes is what the client knows of the trash of folders.
+type trashes struct {
+	mu       sync.Mutex
+	rules    map[dfs.Ino]knownRule
+	replaced map[nameIn]int64 // when an old file has lost a name, in seconds. A file that comes there then is as old
+	pruned   int64
+}
+
+type knownRule struct {
+	takes metapb.TrashTakes
+	until time.Time
+}
+
+// forgetRules is for a new rule, or a folder in a new place.
+func (t *trashes) forgetRules() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.rules = nil
+}
+
+// takes returns what the trash of a folder takes. It asks the leader once in trashRuleFor.
+func (t *trashes) takes(ctx context.Context, fs *FS, folder dfs.Ino) metapb.TrashTakes {
+	t.mu.Lock()
+	if t.rules == nil || len(t.rules) >= trashKnownMax {
+		t.rules = map[dfs.Ino]knownRule{}
+	}
+	rules := t.rules // an answer from before forgetRules must not get into the next map
+	known := rules[folder]
+	t.mu.Unlock()
+	if time.Now().Before(known.until) {
+		return known.takes
+	}
+	_, reply, _ := askFlushed(ctx, fs, subject{ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+		return &metapb.LookupRequest{Session: session, Parent: uint64(folder), Name: []byte(dfs.TrashName), Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Hidden: true, TrashRule: true}
+	})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	rules[folder] = knownRule{reply.GetTrash(), time.Now().Add(trashRuleFor)}
+	return reply.GetTrash()
+}
+
+// noteRemoval reports whether a file that is about to lose a name may be old enough for the trash. attr is nil if it is not
+// cached. The rules are those of meta/trash.go.
+func (t *trashes) noteRemoval(at nameIn, attr *dfs.Attr, now int64) (old bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	old = attr == nil || min(attr.Btime.Sec, attr.Mtime.Sec) <= now-dfs.TrashAge+trashSlack
+	for _, name := range [...]string{at.name, at.name + "~"} {
+		old = old || t.replaced[nameIn{at.parent, name}] >= attr.Btime.Sec-trashSlack
+	}
+	if !old {
+		return false
+	}
+	if now-t.pruned > dfs.TrashAge {
+		t.pruned = now
+		maps.DeleteFunc(t.replaced, func(_ nameIn, when int64) bool { return when < now-dfs.TrashAge-trashSlack })
+	}
+	if t.replaced == nil || len(t.replaced) >= trashKnownMax {
+		t.replaced = map[nameIn]int64{}
+	}
+	t.replaced[at] = now
+	return true
+}
+
+// cachedAt returns the attributes at a name; nil if they are not cached. absent says that the name is free.
+func cachedAt(l *leases, at nameIn) (attr *dfs.Attr, absent bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	dir := l.inodes[at.parent]
+	if dir == nil {
+		return nil, false
+	}
+	ino, known := dir.find(at.name)
+	if n := l.inodes[ino]; n != nil && n.cached {
+		attr = new(n.attr)
+	}
+	return attr, known && ino == 0
+}
+
+// flushForTrash writes back the file at a name that is about to go, if the trash may take the file.
+func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) error {
+	if fs.Rules()&dfs.RuleTrash == 0 {
+		return nil
+	}
+	at := nameIn{parent, name}
+	attr, absent := cachedAt(fs.leases, at)
+	in := fs.named(parent, name)
+	if in != nil {
+		defer in.release()
+	}
+	if in != nil && attr == nil {
+		in.mu.Lock()
+		attr = new(in.attr)
+		in.mu.Unlock()
+	}
+	old := !absent && fs.trashes.noteRemoval(at, attr, fs.leaderTime().Unix())
+	if in == nil || !old && fs.Rules()&dfs.RuleTrashAll == 0 {
+		return nil
+	}
+	ctx, cancel := fs.bound(ctx)
+	defer cancel()
+	if takes := fs.trashes.takes(ctx, fs, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
+		return nil
+	}
+	seq, err := in.submit(ctx)
+	if err == nil && seq > 0 {
+		fs.app.Push()
+		fs.changes.hurry()
+		err = in.file.Wait(ctx, seq)
+	}
+	if rpc.IsVerdict(err) {
+		return nil // a program must be able to remove files from full servers
+	}
+	return err
+}

@@ -1,0 +1,52 @@
+package fuse
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"dfs"
+	"dfs/internal/input"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+)
+
+// A program that makes one tree like another deletes what the source lacks, also in a folder .trash that it takes for its
+// own. It may do so before it creates or sets anything there, with the same requests as rm. So only its name tells it apart.
+
+// copiers has such programs, as /proc names them.
+var copiers = []string{"rsync", "openrsync", "git", "tar", "bsdtar", "cpio", "cp", "rclone", "unison", "restic", "borg", "syncthing", "lftp"}
+
+func isCopier(thread uint32) (is, known bool) {
+	name, err := readProc(thread, "comm")
+	name, _, _ = bytes.Cut(bytes.TrimSpace(name), []byte("-")) // unison-2.53, git-clone
+	return slices.Contains(copiers, string(name)), err == nil
+}
+
+// underShortName reports whether a node is a hidden folder under its short name, or a folder in it.
+func underShortName(node uint64) bool { return isRoute(node) && route(node)&routeShort != 0 }
+
+// spares decides a request that would take a name out of a hidden folder, unless the caller surely means that. A copier
+// succeeds and frees nothing. A caller that /proc does not show must use the long name of the trash.
+func spares(thread uint32, folder uint64) (status gofuse.Status, decided bool) {
+	if !underShortName(folder) {
+		return gofuse.OK, false
+	}
+	is, known := isCopier(thread)
+	if !known && route(folder).ino().InTrash() {
+		return gofuse.EPERM, true
+	}
+	return gofuse.OK, is
+}
+
+// movesWithTheClock reports whether a name in .dfs-snapshots is a time such as @2h. Two lookups of it could find two
+// snapshots, so only the released short name has it.
+func movesWithTheClock(folder uint64, name string) bool {
+	if !isRoute(folder) || underShortName(folder) || route(folder).ino().Slot() != dfs.SlotSnapshots || len(name) < 2 || name[0] != '@' {
+		return false
+	}
+	now := time.Now()
+	one, err := input.Moment(name[1:], now)
+	other, _ := input.Moment(name[1:], now.Add(1))
+	return err == nil && other.Sub(one) == 1
+}

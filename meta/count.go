@@ -1,0 +1,222 @@
+package meta
+
+import (
+	"cmp"
+	"maps"
+	"path"
+	"slices"
+
+	"dfs"
+)
+
+// This file counts the use from before a quota began.
+
+// Linked is the files in the folder of a quota that have hard links outside of it.
+type Linked struct {
+	Files     uint64
+	Uncounted uint64   // those that count for another folder
+	Paths     []string // of the first ones, from the folder
+}
+
+// linkedPaths bounds Linked.Paths.
+const linkedPaths = 10
+
+// Count is what finishes new quotas.
+type Count struct {
+	Ops    []*CountQuota // in the order in which the state must get them
+	Linked map[QuotaID]Linked
+	Inner  []QuotaID // of the areas within the folders
+}
+
+// Uncounted lists the quotas that are not counted yet.
+func (v View) Uncounted() (ids []QuotaID, err error) {
+	list, err := v.Quotas()
+	for _, q := range list {
+		if !q.Counted && !q.Inherits {
+			ids = append(ids, q.ID)
+		}
+	}
+	return ids, err
+}
+
+// Count counts those of some quotas that are new, until stop fails. For a folder it reads only that tree, unless a file of
+// the area may have no name there. whole has areas of which the caller knows that none does.
+func (v View) Count(ids []QuotaID, whole func(area dfs.Ino) bool, stop func() error) (c Count, err error) {
+	c.Linked = map[QuotaID]Linked{}
+	var all growth
+	for _, id := range ids {
+		q, err := v.Quota(id)
+		if err != nil {
+			return c, err
+		}
+		if q == nil || q.Counted {
+			continue
+		}
+		if folder := dfs.Ino(id.Number); id.Kind == FolderQuota && folder != dfs.RootIno {
+			t := treeCount{v: v, area: folder, stop: stop, files: map[dfs.Ino]*linkedFile{}}
+			a, err := v.area(folder)
+			if err = cmp.Or(err, t.run()); err != nil {
+				return c, err
+			}
+			c.Inner = append(c.Inner, t.inner...)
+			if c.Linked[id] = t.linked(); (a != nil && a.whole || whole(folder)) && !t.unsure {
+				c.Ops = append(c.Ops, q.count(t.use))
+				continue
+			}
+		}
+		if all == nil {
+			if all, err = v.sumUse(stop); err != nil {
+				return c, err
+			}
+		}
+		if id.IsDefault() {
+			heirs, err := v.countHeirs(id.Kind, all)
+			if c.Ops = append(c.Ops, heirs...); err != nil {
+				return c, err
+			}
+		}
+		c.Ops = append(c.Ops, q.count(all[id]))
+	}
+	return c, nil
+}
+
+func (q *Quota) count(now dfs.Use) *CountQuota {
+	return &CountQuota{ID: q.ID, Since: q.Since, Before: now.Minus(q.Used)}
+}
+
+// countHeirs counts all users or all groups, for their default quota.
+func (v View) countHeirs(kind QuotaKind, all growth) (ops []*CountQuota, err error) {
+	rows, err := v.quotasIn(key1(kindQuota, uint64(kind)), QuotaID{kind, Everybody}.key())
+	ids := slices.Collect(maps.Keys(all))
+	for _, q := range rows {
+		ids = append(ids, q.ID)
+	}
+	slices.SortFunc(ids, QuotaID.compare)
+	for _, id := range slices.Compact(ids) {
+		if id.Kind != kind || err != nil {
+			continue
+		}
+		var q *Quota
+		if q, err = v.Quota(id); q != nil && !q.Counted {
+			ops = append(ops, q.count(all[id]))
+		}
+	}
+	return ops, err
+}
+
+// sumUse sums up all inodes for the quotas that they may count for. It stops when stop fails.
+func (v View) sumUse(stop func() error) (growth, error) {
+	accounts := map[dfs.Account]dfs.Use{}
+	err := v.r.Scan(key0(kindInode), key0(kindInode+1), func(k, b []byte) (bool, error) {
+		in, err := decodeInode(dfs.Ino(number(k, 0)), b)
+		c := in.charge()
+		accounts[c.account] = accounts[c.account].Plus(c.use)
+		return true, cmp.Or(err, stop())
+	})
+	sums := growth{}
+	for account, use := range accounts {
+		err = cmp.Or(err, sums.move(v, charge{}, charge{account, use}))
+	}
+	return sums, err
+}
+
+// treeCount sums up the inodes of an area: those in its tree, and those without a name.
+type treeCount struct {
+	v      View
+	area   dfs.Ino
+	stop   func() error
+	use    dfs.Use
+	inner  []QuotaID
+	unsure bool                    // a clone or a removal has a tree without a name in the area, whose rows may be incomplete
+	files  map[dfs.Ino]*linkedFile // with names that the walk has not met yet, or of another area
+}
+
+type linkedFile struct {
+	path    string
+	missing uint32
+	counts  bool
+}
+
+func (t *treeCount) run() error {
+	nameless := func(k, _ []byte) (bool, error) {
+		ino := dfs.Ino(number(k, 0))
+		if ino == t.area {
+			return true, nil
+		}
+		return true, t.walk(ino, true)
+	}
+	jobs, err := t.v.TreeJobs()
+	for _, j := range jobs {
+		if j.Top != 0 && err == nil && !t.unsure {
+			t.unsure, err = t.v.Inside(t.area, &dfs.Attr{Area: j.Area})
+		}
+	}
+	return cmp.Or(err, t.walk(t.area, false), t.v.r.Scan(key0(kindOrphan), key0(kindOrphan+1), nameless), t.v.r.Scan(key0(kindHeld), key0(kindHeld+1), nameless))
+}
+
+// walk adds an inode, and all below it. With ifInside it leaves out one of another area.
+func (t *treeCount) walk(top dfs.Ino, ifInside bool) error {
+	type place struct {
+		ino  dfs.Ino
+		path string
+	}
+	for todo := []place{{ino: top}}; len(todo) > 0; {
+		at := todo[len(todo)-1]
+		todo = todo[:len(todo)-1]
+		in, err := t.v.stale(at.ino)
+		if err != nil {
+			return err
+		}
+		inside, err := t.v.Inside(t.area, &in.Attr)
+		if err = cmp.Or(err, t.stop()); err != nil || ifInside && !inside && at.ino == top {
+			return err
+		}
+		if t.add(in, at.path, inside); !in.IsDir() || in.Size == 0 {
+			continue
+		}
+		err = t.v.r.Scan(key1(kindDentry, uint64(in.Ino)), after(kindDentry, uint64(in.Ino)), func(_, b []byte) (bool, error) {
+			names, err := decodeDentries(b)
+			for _, e := range names {
+				todo = append(todo, place{e.ino, path.Join(at.path[:min(len(at.path), dfs.PathMax)], e.name)})
+			}
+			return true, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *treeCount) add(in *inode, path string, inside bool) {
+	f := t.files[in.Ino]
+	if f == nil && inside {
+		t.use = t.use.Plus(in.charge().use)
+	}
+	if in.Area == in.Ino && in.Ino != t.area {
+		t.inner = append(t.inner, QuotaID{FolderQuota, uint64(in.Ino)})
+	}
+	if in.IsDir() || in.Nlink <= 1 && inside {
+		return
+	}
+	if f == nil {
+		f = &linkedFile{path, in.Nlink, inside}
+		t.files[in.Ino] = f
+	}
+	if f.missing--; f.missing == 0 && inside {
+		delete(t.files, in.Ino)
+	}
+}
+
+func (t *treeCount) linked() (l Linked) {
+	for _, ino := range slices.Sorted(maps.Keys(t.files)) {
+		f := t.files[ino]
+		if l.Files++; !f.counts {
+			l.Uncounted++
+		}
+		if len(l.Paths) < linkedPaths {
+			l.Paths = append(l.Paths, f.path)
+		}
+	}
+	return l
+}
