@@ -43,6 +43,7 @@ type FS struct {
 	session     atomic.Pointer[session]
 	root        atomic.Uint64 // see Root; 0: the root of the file system
 	top         atomic.Uint64 // see ServeOnly
+	topSnapshot atomic.Uint64 // the number of the snapshot that top is in; 0: not known yet
 	leases      *leases
 	changes     *changeQueue
 	atimes      atimes

@@ -25,6 +25,9 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 			return dfs.Attr{}, err
 		}
 		attr, certain, err := fs.askAttr(ctx, ino, false)
+		if err == nil {
+			err = inOwnSnapshot(fs, &attr)
+		}
 		if err != nil || certain {
 			return attr, err
 		}

@@ -34,7 +34,8 @@ func (fs *FS) askHidden(ctx context.Context, about subject, req *metapb.LookupRe
 	if err != nil {
 		return dfs.Attr{}, err
 	}
-	return rpc.AttrFromProto(reply.Attr), nil
+	attr := rpc.AttrFromProto(reply.Attr)
+	return attr, inOwnSnapshot(fs, &attr)
 }
 
 func isHiddenName(name string) bool {

@@ -128,6 +128,14 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 		}
 		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut}, fn)
 	})
+	if err == nil && from.scope != nil && top.Old != nil && top.Old.IsDir() {
+		err = from.eachLeftOut(top.Old.Ino, func(name string) error {
+			if now, err := to.entry(top.New, name); now != nil || err != nil && !errors.Is(err, ErrLeftOut) {
+				return err
+			}
+			return fn(Difference{Path: path.Join(top.Path, name), leftOut: true}, true)
+		})
+	}
 	if err != nil {
 		return err
 	}
@@ -138,6 +146,19 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 			return err
 		}
 		return compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut}, fn)
+	})
+}
+
+// eachLeftOut calls fn for the names of the folders in a folder that a snapshot has left out.
+func (v View) eachLeftOut(dir dfs.Ino, fn func(name string) error) error {
+	return v.r.Scan(key1(kindDentry, uint64(dir)), after(kindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
+		list, err := decodeDentries(b)
+		for _, e := range list {
+			if err == nil && e.mode == dfs.TypeDir && v.purged(e.ino) {
+				err = fn(e.name)
+			}
+		}
+		return true, err
 	})
 }
 

@@ -145,7 +145,11 @@ func chargeIn(a *dfs.Attr, area dfs.Ino) charge {
 func (p *planner) add(d Difference, same bool) error {
 	name := path.Join(p.top, d.Path)
 	if d.leftOut {
-		p.note("%s stays as it is: the snapshot leaves it out", name)
+		if d.New == nil {
+			p.note("%s does not come back: the snapshot leaves it out", name)
+		} else {
+			p.note("%s stays as it is: the snapshot leaves it out", name)
+		}
 		return nil
 	}
 	if d.folders() {

@@ -130,11 +130,15 @@ func (f *folderSchedules) thin(list []meta.AreaSchedule, now time.Time) error {
 	var ops []meta.Op
 	err := l.s.node.Frozen(func(v meta.View) error {
 		for i := range list {
-			own, err := v.AreaSnapshots(list[i].Area)
+			s := list[i]
+			own, err := v.AreaSnapshots(s.Area)
 			if err != nil {
 				return err
 			}
-			for _, number := range expiredOf(&list[i], own, now) {
+			if top, err := v.GetAttr(s.Area); err == nil && top.Nlink == 0 && s.Own { // these snapshots may keep it from being freed
+				s.Own, s.Ended = false, top.Ctime
+			}
+			for _, number := range expiredOf(&s, own, now) {
 				ops = append(ops, &meta.RemoveSnapshot{Number: number})
 			}
 		}

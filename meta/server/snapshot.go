@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-
 	"dfs"
 	"dfs/auth"
 	"dfs/internal/wait"

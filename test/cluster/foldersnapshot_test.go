@@ -79,7 +79,17 @@ func TestSnapshotOfAFolderFlushesOnlyMountsThatSeeIt(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		wire.cut(true)
 		all := make(chan struct{})
-		go func() { defer close(all); c.snapshot("all") }() // it waits for the silent mount
+		go func() { // as before a restore: it waits for the silent mount, and not until its session ends
+			defer close(all)
+			began := time.Now()
+			err := c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+				_, err := a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: "all", WithoutLate: true})
+				return err
+			})
+			if took := time.Since(began); err != nil || took < 9*time.Second || took > 14*time.Second {
+				t.Errorf("the snapshot of all took %v: %v", took, err)
+			}
+		}()
 		time.Sleep(time.Second)
 
 		f, g := whole.file(mine, "f"), below.file(sub, "g")
@@ -179,7 +189,7 @@ func TestRestoreLeavesAFolderThatTheSnapshotLeavesOut(t *testing.T) {
 		c.folderSchedule(a.find(top, "stays"), nil)
 
 		plan := c.plan(&adminpb.Target{Path: []byte("/top")}, s.Number)
-		a.mentions(plan, "changed /f", "/top/stays stays as it is", "/top/remade stays", "/top/place stays", "/top/young/moved stays")
+		a.mentions(plan, "changed /f", "/top/stays stays as it is", "/top/remade stays", "/top/place stays", "/top/young/moved stays", "/top/moves does not come back")
 		for _, path := range []string{"/top/stays", "/top/stays/f", "/top/place/old", "/top/remade"} {
 			if err := c.restore(path, s.Number); err == nil || !strings.Contains(err.Error(), "leaves this out") {
 				t.Errorf("restore of %s: %v", path, err)
@@ -227,6 +237,31 @@ func TestFolderFollowsItsOwnSchedule(t *testing.T) {
 		c.Eventually("the newest has expired too", left(0))
 		c.noOldRows()
 		c.sound()
+	})
+}
+
+func TestMountOfARemovedSnapshotShowsNoLaterOne(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
+		u, past := user{t, "user", c.Client()}, user{t, "past", c.dialNow()}
+		folder := u.mkdir(dfs.RootIno, "a")
+		u.create(folder, "f")
+		number := c.folderSnapshot(folder, "s")
+		top, err := past.fs.InSnapshot(t.Context(), "s", "/a")
+		past.ok("find the snapshot", err)
+		client.ServeOnly(past.fs, top.Ino)
+		past.attr(top.Ino)
+		for reused := false; !reused; {
+			c.removeSnapshot(number)
+			number = c.folderSnapshot(folder, "s")
+			_, err := u.fs.GetAttr(t.Context(), top.Ino)
+			reused = err == nil
+		}
+		_, err = past.fs.GetAttr(t.Context(), top.Ino)
+		past.want("stat", err, dfs.ESTALE)
+		_, err = past.fs.Lookup(t.Context(), root, top.Ino, "f")
+		past.want("lookup", err, dfs.ESTALE)
 	})
 }
 
