@@ -53,6 +53,7 @@ func (l *leases) unused() (inos []dfs.Ino) {
 // it creates snapshots of other folders. If the folder is in a snapshot, no later snapshot takes its place.
 func ServeOnly(fs *FS, folder dfs.Ino) {
 	fs.top.Store(uint64(folder))
+	fs.topSnapshot.Store(0)
 	fs.beating.Wake()
 }
 

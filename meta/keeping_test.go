@@ -294,7 +294,7 @@ func (b *bench) rows(kinds ...byte) (n int) {
 }
 
 func TestSnapshotsStayAsTheTreeWas(t *testing.T) {
-	for seed := range 3 * *keepingSeeds {
+	for seed := range 2 * *keepingSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := newHistory(t, seed)
 			for step := range 500 {

@@ -244,7 +244,7 @@ func TestMountOfARemovedSnapshotShowsNoLaterOne(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
-		u, past := user{t, "user", c.Client()}, user{t, "past", c.dialNow()}
+		u, past := user{t, "user", c.Client()}, user{t, "past", c.Client()}
 		folder := u.mkdir(dfs.RootIno, "a")
 		u.create(folder, "f")
 		number := c.folderSnapshot(folder, "s")
