@@ -48,6 +48,9 @@ const DefaultRepairAfter = 10 * time.Minute
 // DefaultSnapshotEvery is the time between the scheduled snapshots of a new cluster.
 const DefaultSnapshotEvery = 5 * time.Minute
 
+// DefaultSnapshotFloor is the setting snapshot-floor of a new cluster.
+const DefaultSnapshotFloor = 7 * 24 * time.Hour
+
 // FormatLevel is the highest format level of the metadata that this version knows. A new cluster has it.
 const FormatLevel = 9
 
@@ -66,6 +69,7 @@ var Settings = []Setting{
 	{"scrub-rate", SettingBytes, "32MiB", 64 << 10, 1 << 40, "bytes a second that a server checks at most (--scrub-rate of dfs-chunk)"},
 	{"short-names", SettingSwitch, "on", 0, 0, "whether .snapshots and .trash lead to the hidden folders, as .dfs-snapshots and .dfs-trash do"},
 	{"snapshot-every", SettingDuration, "0s", 0, int64(30 * 24 * time.Hour), "how often the leader creates a snapshot; 0s: never"},
+	{"snapshot-floor", SettingDuration, "0s", 0, keepMax, "no shortage or limit takes the newest scheduled snapshot, nor one of each day in this time; 0s: no floor"},
 	{"snapshot-keep-all", SettingDuration, "24h", 0, keepMax, "how long all scheduled snapshots stay"},
 	{"snapshot-keep-daily", SettingDuration, "720h", 0, keepMax, "how long one scheduled snapshot of each day stays"},
 	{"snapshot-keep-hourly", SettingDuration, "168h", 0, keepMax, "how long one scheduled snapshot of each hour stays"},

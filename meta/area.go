@@ -162,6 +162,9 @@ func (tx *tx) endArea(folder *inode) error {
 	if folder.Area != folder.Ino {
 		return nil
 	}
+	if err := tx.endLimit(folder.Ino); err != nil {
+		return err
+	}
 	k := key1(kindArea, uint64(folder.Ino))
 	if err := tx.dropAreaRows(folder.Ino); err != nil {
 		return err

@@ -255,6 +255,7 @@ func (c *checker) rest() {
 	c.readLocks()
 	c.readAreas()
 	c.readSnapshots()
+	c.readHistoryLimits()
 	c.readTrash()
 	c.readQuotas()
 	c.readHeld()
@@ -266,7 +267,7 @@ func (c *checker) rest() {
 
 // strangers finds rows of no known kind.
 func (c *checker) strangers() {
-	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcfghijpqrstuwyz"
+	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdfghijpqrstuwyz"
 	lo := []byte{0}
 	for i := range len(kinds) + 1 {
 		hi := []byte{0xff, 0xff}

@@ -45,6 +45,7 @@ var rowKinds = map[byte]struct {
 	kindSnapshot:     {"snapshot", func(_, b []byte) (any, error) { return decodeSnapshot(b) }},
 	kindOldIndex:     {"old-index", decodeAny("old index")},
 	kindAreaIndex:    {"area-index", decodeAny("old index")},
+	kindHistoryLimit: {"history-limit", decodeAny("limit of history")},
 	kindHistoryBytes: {"history-bytes", decodeAny("history")},
 	kindAreaHistory:  {"area-history", decodeAreaHistory},
 

@@ -56,6 +56,7 @@ const (
 const (
 	kindAreaIndex    = 'a' // as kindOldIndex, for the old rows of areas
 	kindHistoryBytes = 'b' // area -> bytes of its old extents
+	kindHistoryLimit = 'd' // area -> the bytes above which the leader shortens its history
 	kindAreaHistory  = 'c' // table, numbers -> snapshots and schedules of areas, see tableSnapshot
 )
 

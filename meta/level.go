@@ -50,7 +50,7 @@ func LevelOf(op Op) uint32 {
 		return 7
 	case *RemoveSnapshot, *Sweep, *Purge, *PutTrashRule, *Untrash, *FreeTrash, *CountQuota, *Refuse:
 		return 7
-	case *Repoint:
+	case *Repoint, *PutHistoryLimit, *HoldSnapshot:
 		return ExactLevel
 	case *StartTreeJob, *BeginClone, *ContinueClone, *Prune, *StopTreeJob, *EndTreeJob:
 		return TreeJobLevel

@@ -443,9 +443,11 @@ func (m *Memo) addIfOnly(v View, sums map[uint64]uint64, k []byte, last uint64, 
 		return err
 	}
 	before, err := m.holder(v, area, s-1)
-	if before <= born {
-		sums[s] += uint64(e.Len)
+	if err != nil || before > born {
+		return err
 	}
+	own, err := v.ownBytes(number(k, 0), e, born, last)
+	sums[s] += own
 	return err
 }
 

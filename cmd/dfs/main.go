@@ -68,7 +68,7 @@ func newCommand() *cobra.Command {
 		newDrill(g),
 		newJobs(g),
 		newPolicy(g),
-		newSnapshot(g),
+		withHistorySpace(g, newSnapshot(g)),
 		newClone(g),
 		newRemove(g),
 		newDu(g),

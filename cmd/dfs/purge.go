@@ -60,22 +60,38 @@ files. Backups of the metadata and the disks may keep old bytes for a while.`,
 
 func newFreeSpace(g *global) *cobra.Command {
 	var keep time.Duration
-	var yes, dryRun bool
+	var path string
+	var yes, dryRun, fromRoot bool
 	cmd := &cobra.Command{
 		Use:   "free-space",
 		Short: "Remove the scheduled snapshots and empty the trash now",
-		Long: `Removes the scheduled snapshots and empties the trash of all folders. The chunk servers
-free the bytes within a minute. Snapshots that users have created stay.`,
-		Example: "  dfs free-space --keep 1h",
+		Long: `Removes the scheduled snapshots and empties the trash of all folders, with the floor.
+The chunk servers free the bytes within a minute. Named and held snapshots stay.
+
+With --path it takes only one folder of 'dfs snapshot usage' out of the snapshots.`,
+		Example: "  dfs free-space --keep 1h\n  dfs free-space --path /mnt/dfs/scratch",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var reply *adminpb.FreeSpaceReply
+			var target *adminpb.Target
+			of := ""
+			if cmd.Flags().Changed("path") {
+				folder, err := g.namedFolder(cmd.Context(), path, fromRoot)
+				if err != nil {
+					return err
+				}
+				target, of = folder, " of "+cli.Printable(path)
+			}
 			free := func(dry bool) (string, error) {
 				err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-					reply, err = c.FreeSpace(ctx, &adminpb.FreeSpaceRequest{KeepNanos: int64(keep), DryRun: dry})
+					if target != nil {
+						reply, err = c.FreeHistory(ctx, &adminpb.FreeHistoryRequest{Target: target, KeepNanos: int64(keep), DryRun: dry})
+					} else {
+						reply, err = c.FreeSpace(ctx, &adminpb.FreeSpaceRequest{KeepNanos: int64(keep), DryRun: dry})
+					}
 					return err
 				})
-				return fmt.Sprintf("%s and %s in the trash", count(int(reply.GetSnapshots()), "scheduled snapshot"), count(int(reply.GetTrashed()), "name")), err
+				return fmt.Sprintf("%s and %s in the trash%s", count(int(reply.GetSnapshots()), "scheduled snapshot"), count(int(reply.GetTrashed()), "name"), of), err
 			}
 			what, err := free(true)
 			if err != nil {
@@ -90,12 +106,16 @@ free the bytes within a minute. Snapshots that users have created stay.`,
 			if what, err = free(false); err != nil {
 				return err
 			}
-			if fmt.Fprintf(cmd.OutOrStdout(), "removed %s\n", what); reply.Kept > 0 {
+			if fmt.Fprintf(cmd.OutOrStdout(), "removed %s\n", what); reply.Kept > 0 && target != nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "it stays in %s: named, held, or older than its border\n", count(int(reply.Kept), "more snapshot"))
+			} else if reply.Kept > 0 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "users have created %s: see 'dfs snapshot list --size'\n", count(int(reply.Kept), "more snapshot"))
 			}
 			return nil
 		},
 	}
+	cmd.Flags().StringVar(&path, "path", "", "only the history of this folder")
+	rootFlag(cmd, &fromRoot)
 	cmd.Flags().DurationVar(&keep, "keep", 0, "leave what is younger than this")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")

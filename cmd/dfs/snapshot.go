@@ -34,6 +34,7 @@ type snapshotView struct {
 	Name  string    `json:"name"`
 	Time  time.Time `json:"time"`
 	By    string    `json:"by"`                   // "schedule", or a user
+	Held  bool      `json:"held,omitempty"`       // an admin holds this scheduled one
 	Frees *uint64   `json:"frees,omitempty"`      // bytes; only with --size
 	Path  string    `json:"path,omitempty"`       // of its folder then; missing: it has the whole file system
 	Exact []byte    `json:"path_bytes,omitempty"` // when it is not UTF-8
@@ -213,6 +214,9 @@ also those of a folder that is gone.`,
 			for _, s := range list {
 				x := snapshotView{Name: s.Name, Time: timeOf(s).UTC(), By: cmp.Or(s.By, "schedule"), Path: string(s.Path), Exact: cli.Bytes(string(s.Path))}
 				row := []string{x.Name, x.Time.Local().Format(time.DateTime + "Z07:00"), x.By} // a mount may have another zone
+				if x.Held = s.Held; s.Held {
+					row[2] += ", held"
+				}
 				if folders || target != nil {
 					row = append(row, cmp.Or(x.Path, map[bool]string{true: "/", false: "-"}[s.Area == 0]))
 				}
@@ -310,7 +314,7 @@ func newSnapshotSchedule(g *global) *cobra.Command {
 		Use:   "schedule [EVERY | on | off | inherit]",
 		Short: "Show or change how often the leader creates a snapshot",
 		Long: `The leader creates snapshots by this schedule, and removes them as they age. It skips
-one when nothing has changed. When space is short, the oldest go at any age.
+one when nothing has changed. When space is short, old ones go early, down to the floor.
 
 With --path, a folder gets its own schedule, or none. New scheduled snapshots of the
 folders above then leave it out, until "inherit". The folder gets a border, as for a quota.`,

@@ -146,8 +146,13 @@ var Codes = []Code{
 	},
 	{
 		Name: "HISTORY_SHORTENED", Severity: Note, AlertAfter: 3 * time.Minute,
-		Meaning: "A chunk server has less than a sixteenth of its space free, or the masters' disks are full. The leader frees scheduled snapshots and trash early where that helps, and creates no snapshots meanwhile. Lost files may not come back.",
+		Meaning: "Too many chunk servers have less than a sixteenth of their space free, or the masters' disks are full. The leader frees scheduled snapshots and trash early where that ends the shortage, and creates no snapshots meanwhile. Lost files may not come back.",
 		Next:    "delete files, remove snapshots that users have made, or add servers or disks",
+	},
+	{
+		Name: "HISTORY_AT_FLOOR", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "Space is short, or the history of a folder is above its limit. The rest of that history is the floor (snapshot-floor), which the leader does not free. Writers get \"No space left on device\" when the servers are full. A program may have overwritten or removed many files.",
+		Next:    "look at 'dfs snapshot usage', and restore what you need; then add space, or run the 'dfs free-space' that 'dfs status' names",
 	},
 	{
 		Name: "SNAPSHOT_OLD", Severity: Note, AlertAfter: 3 * time.Minute,

@@ -37,6 +37,7 @@ type overview struct {
 	Clients   some[client]
 	Quotas    some[*adminpb.Quota]
 	Snapshots some[*adminpb.Snapshot]
+	History   some[*adminpb.HistoryReply_Area]
 }
 
 type client struct {
@@ -79,7 +80,7 @@ func (s *Server) overview(ctx context.Context) *overview {
 	parts := []struct {
 		name string
 		ask  func(context.Context, adminpb.AdminClient) error
-	}{{"disks", o.askDisks}, {"jobs", o.askJobs}, {"quotas", o.askQuotas}, {"snapshots", o.askSnapshots}}
+	}{{"disks", o.askDisks}, {"jobs", o.askJobs}, {"quotas", o.askQuotas}, {"snapshots", o.askSnapshots}, {"history", o.askHistory}}
 	errs := make([]error, len(parts))
 	var wg sync.WaitGroup
 	for i, p := range parts {
@@ -126,6 +127,12 @@ func (o *overview) askSnapshots(ctx context.Context, leader adminpb.AdminClient)
 			return err
 		}
 	}
+}
+
+func (o *overview) askHistory(ctx context.Context, leader adminpb.AdminClient) error {
+	r, err := leader.History(ctx, &adminpb.HistoryRequest{Limit: rowsShown})
+	o.History = some[*adminpb.HistoryReply_Area]{r.GetAreas(), int(r.GetMore())}
+	return err
 }
 
 // Lacks reports whether the leader has not said a part in time.

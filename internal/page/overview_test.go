@@ -56,3 +56,22 @@ func TestJobsShowOnlyFiguresThatAreKnown(t *testing.T) {
 		}
 	}
 }
+
+type historyLeader struct{ adminpb.AdminClient }
+
+func (historyLeader) History(_ context.Context, req *adminpb.HistoryRequest, _ ...grpc.CallOption) (*adminpb.HistoryReply, error) {
+	return &adminpb.HistoryReply{More: 10_000 - uint64(req.Limit), Areas: []*adminpb.HistoryReply_Area{
+		{Ino: 7, Path: []byte("/<b>"), TotalBytes: 3 << 20, SnapshotBytes: 2 << 20, TrashBytes: 1 << 20, LimitBytes: 6 << 20}, {Ino: 8},
+	}}, nil
+}
+
+func TestPageShowsTheLargestHistories(t *testing.T) {
+	o := &overview{StatusReply: &adminpb.StatusReply{Quorum: true}}
+	ok(t, o.askHistory(t.Context(), historyLeader{}))
+	_, text, _ := strings.Cut(render(t, o), "History by folder")
+	for _, want := range []string{"/&lt;b&gt;", "3.0 MiB", "2.0 MiB", "1.0 MiB", "50 % of 6.0 MiB", "a removed folder", "9,950 smaller"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("want %q in %.900s", want, text)
+		}
+	}
+}

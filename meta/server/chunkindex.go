@@ -35,6 +35,7 @@ type chunkIndex struct {
 	repairs     map[dfs.NodeID][]map[dfs.ChunkID]bool // fragments to restore, by server and by rank
 	pins        map[dfs.PG]int                        // the number of a group's chunks of which an absent server may have the only copy
 	reclaimable map[dfs.ChunkID]struct{}              // chunks with enough dead bytes to reclaim
+	coming      map[dfs.PG]uint64                     // see chunkRecord.coming
 	reread      map[dfs.ChunkID]struct{}              // for the next update
 	losses      uint64                                // how often a server has reported a loss
 	state       repairState                           // except pinned
@@ -85,6 +86,20 @@ func (k *chunkRecord) dead(id dfs.ChunkID) int64 {
 	return int64(k.committed) - dfs.FirstRecord - k.distinct(id) - int64(k.reclaimed) - int64(k.left)
 }
 
+// coming returns the bytes of each fragment that will be freed, if the chunk is sealed as it is.
+func (k *chunkRecord) coming(id dfs.ChunkID) uint64 {
+	if !k.sealed {
+		k = &chunkRecord{sealed: true, live: k.live, committed: k.committed}
+	}
+	switch {
+	case k.live == 0:
+		return uint64(k.committed - min(k.reclaimed, k.committed))
+	case k.isReclaimable(id):
+		return uint64(k.dead(id) + int64(k.left))
+	}
+	return 0
+}
+
 // recordOf summarizes a record.
 func recordOf(c *meta.Chunk) chunkRecord {
 	return chunkRecord{live: c.Live, present: c.Present, committed: c.Committed, sealed: c.Sealed}
@@ -103,7 +118,7 @@ func (x *chunkIndex) close() { x.feed.Close() }
 
 // +checklocks:x.mu
 func (x *chunkIndex) clearLocked() {
-	x.m, x.state = nil, repairState{}
+	x.m, x.state, x.coming = nil, repairState{}, map[dfs.PG]uint64{}
 	x.groups, x.missing = map[dfs.PG]map[dfs.ChunkID]chunkRecord{}, map[dfs.ChunkID]missingPart{}
 	x.repairs, x.pins = map[dfs.NodeID][]map[dfs.ChunkID]bool{}, map[dfs.PG]int{}
 	x.reclaimable, x.reread = map[dfs.ChunkID]struct{}{}, map[dfs.ChunkID]struct{}{}
@@ -271,6 +286,8 @@ func (x *chunkIndex) putLocked(m *dfs.ClusterMap, c *meta.Chunk) {
 func (x *chunkIndex) keepLocked(pg dfs.PG, id dfs.ChunkID, k chunkRecord) {
 	x.freeLocked(id, x.groups[pg][id], -1)
 	x.freeLocked(id, k, 1)
+	was := x.groups[pg][id]
+	x.coming[pg] += k.coming(id) - was.coming(id)
 	x.groups[pg][id] = k
 	if k.isReclaimable(id) {
 		x.reclaimable[id] = struct{}{}
@@ -283,6 +300,8 @@ func (x *chunkIndex) keepLocked(pg dfs.PG, id dfs.ChunkID, k chunkRecord) {
 func (x *chunkIndex) dropLocked(m *dfs.ClusterMap, id dfs.ChunkID) {
 	pg := id.PG(m.Buckets)
 	x.freeLocked(id, x.groups[pg][id], -1)
+	was := x.groups[pg][id]
+	x.coming[pg] -= was.coming(id)
 	delete(x.groups[pg], id)
 	delete(x.reclaimable, id)
 	x.setMissingLocked(pg, id, missingPart{})
@@ -322,6 +341,22 @@ func (x *chunkIndex) storedBytes() map[dfs.NodeID]uint64 {
 		}
 	}
 	return held
+}
+
+// comingBytes returns the bytes that each server will free.
+func (x *chunkIndex) comingBytes() map[dfs.NodeID]uint64 {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	coming := map[dfs.NodeID]uint64{}
+	if x.m == nil {
+		return coming
+	}
+	for pg, n := range x.coming {
+		for _, server := range x.m.Home[pg] {
+			coming[server] += n
+		}
+	}
+	return coming
 }
 
 // eachOfGroup calls fn for the chunks of a placement group, with the positions that can be read.

@@ -22,6 +22,7 @@
 //	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, scatter.mu, transport.mu
 //	leadership.checks > checking.mu, mapWatch.mu, transport.mu
 //	conversion.mu > jobs.mu
+//	yielding.holding > leadership.levelMu, leadership.mu
 //	leadership.reaper > leadership.mu
 //	quotas.taking > leaseTable.mu, transport.mu
 package server

@@ -155,7 +155,7 @@ func (s *Server) serveTerm(term uint64) {
 	for _, duty := range []func(){
 		l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.raiseLevel, l.keepCopies, l.findRepairs, l.rebalance,
 		l.reclaimDead, l.defrag.run, l.runJobs, l.trees.run, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
-		l.followSchedule, (&folderSchedules{l: l}).run, l.sweepOld, l.expireTrash, l.yieldSpace, l.countQuotas, l.settleGrants,
+		l.followSchedule, (&folderSchedules{l: l}).run, l.sweepOld, l.expireTrash, (&relief{l: l}).run, l.countQuotas, l.settleGrants,
 	} {
 		l.wg.Go(duty)
 	}
@@ -206,6 +206,11 @@ func (l *leadership) takeOver() error {
 		}
 		if err := l.raiseOnce(l.ctx, min(s.cfg.Level, max(s.cfg.FormatLevel, meta.BaseLevel))); err != nil { // this master is the only member
 			return err
+		}
+		if s.cfg.FormatLevel >= meta.ExactLevel { // a cluster that begins at a lower level is as an upgraded one
+			if err := s.carry(l.ctx, &meta.SetConfig{Name: "snapshot-floor", Value: dfs.DefaultSnapshotFloor.String()}); err != nil {
+				return err
+			}
 		}
 		if s.cfg.SnapshotEvery > 0 {
 			if err := s.carry(l.ctx, &meta.SetConfig{Name: "snapshot-every", Value: s.cfg.SnapshotEvery.String()}); err != nil {

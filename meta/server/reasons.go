@@ -106,9 +106,28 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 	if l := d.s.leading.Load(); l != nil && l.room.yieldedWithin(yieldShown) {
 		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short: scheduled snapshots and trash go early, and the schedule pauses")
 	}
-	if l := d.s.leading.Load(); l != nil && l.snapshots.missed.Load() >= scheduleMissed {
-		d.say("SNAPSHOT_OLD", note, "free some space if it is short; else read the leader's log", "the schedule has missed its last %d snapshots", l.snapshots.missed.Load())
+	if l := d.s.leading.Load(); l != nil {
+		for _, r := range []*adminpb.HealthReason{l.room.atFloor.Load(), l.room.overLimit.Load()} {
+			if r != nil {
+				d.say("HISTORY_AT_FLOOR", note, r.Next, "%s", r.Message)
+			}
+		}
 	}
+	if l := d.s.leading.Load(); l != nil && l.snapshots.missed.Load() >= scheduleMissed {
+		d.say("SNAPSHOT_OLD", note, "free some space if it is short; else read the leader's log", "the schedule has missed its last %d snapshots%s", l.snapshots.missed.Load(), d.newestAge())
+	}
+}
+
+// newestAge continues a sentence with the age of the newest snapshot of the whole file system, if there is one.
+func (d *diagnosis) newestAge() (text string) {
+	_ = d.s.node.LocalRead(func(v meta.View) error { // without it, the sentence is shorter
+		list, err := v.Snapshots()
+		if len(list) > 0 {
+			text = fmt.Sprintf(", and the newest is %v old", d.s.cfg.Now().Sub(list[len(list)-1].Time.Time()).Round(time.Second))
+		}
+		return err
+	})
+	return text
 }
 
 // sayQuotas looks for quotas that are nearly reached, or above a soft limit.

@@ -459,6 +459,18 @@ func (r *reclaims) ordered(id dfs.ChunkID) bool {
 	return o != nil && !o.idle
 }
 
+// busy reports whether servers that are up have holes to punch.
+func (r *reclaims) busy() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, o := range r.orders {
+		if !o.idle {
+			return true
+		}
+	}
+	return false
+}
+
 // made notes that a server has punched its holes, or could not.
 func (r *reclaims) made(m *dfs.ClusterMap, server dfs.NodeID, chunks []uint64) {
 	r.mu.Lock()

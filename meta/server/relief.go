@@ -1,73 +1,343 @@
 package server
 
 import (
-	"sync/atomic"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"dfs"
-	"dfs/gossip"
+	"dfs/internal/text"
 	"dfs/meta"
+	"dfs/proto/adminpb"
 )
 
-// Bounds of relief.
+// Times of relief.
 const (
-	reliefPause = 20       // the next look at the history comes after so many times the length of the last one
-	reliefBytes = 64 << 20 // refused writers get history if a server gains so much,
-	reliefPart  = 64       // or this part of its space
+	reliefPause   = 20               // a look that has found nothing is repeated after so many times its length
+	reliefLag     = 15 * time.Second // until bytes that the leader has given up show as free space
+	reliefCompact = 10 * time.Minute // until freed rows show on the masters' disks
+	limitsEvery   = 5 * time.Second  // between looks at the limits of history
 )
 
-// relief knows whether the end of history would help the chunk servers that are short of space. Another program may have
-// filled the disk of a server that holds hardly any.
+// relief shortens history when space is short, or an area is above its limit. Only its own goroutine uses it.
 type relief struct {
-	useless atomic.Bool // not even to refused writers
+	l *leadership
 
-	// Only yieldSpace uses these.
-	gain map[dfs.NodeID]uint64 // the most bytes that each server would free
-	next time.Time             // of the next look
+	next, nextLimits time.Time
+	coming           []comingSpace       // of the last reliefLag
+	taken            map[dfs.Ino]float64 // see meta.Shortening
+	takenAt          time.Time
 }
 
-// look finds out what each server would free, unless the last look was too recent.
-func (r *relief) look(frozen func(func(meta.View) error) error, m *dfs.ClusterMap) error {
-	began := time.Now()
-	if began.Before(r.next) {
+// comingSpace is the bytes that each server was about to free at some time.
+type comingSpace struct {
+	at    time.Time
+	bytes map[dfs.NodeID]uint64
+}
+
+// run looks at the space and at the limits, until the term ends.
+func (r *relief) run() {
+	l := r.l
+	for l.room.kick.Wait(l.ctx, yieldEvery) {
+		if l.rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 {
+			continue
+		}
+		if l.spaceIsShort() {
+			l.log("cannot free old snapshots and trash", r.endShortage())
+		} else {
+			l.room.useless.Store(false)
+			l.room.atFloor.Store(nil)
+		}
+		if time.Now().After(r.nextLimits) && l.s.node.Level() >= meta.LevelOf(&meta.PutHistoryLimit{}) {
+			began := time.Now()
+			l.log("cannot hold history to its limits", r.keepLimits())
+			r.nextLimits = time.Now().Add(max(limitsEvery, reliefPause*time.Since(began)))
+		}
+	}
+}
+
+// shortening returns the rules of a plan.
+func (r *relief) shortening() meta.Shortening {
+	now := r.l.s.cfg.Now()
+	for area := range r.taken {
+		if r.taken[area] *= meta.Faded(now.Sub(r.takenAt)); r.taken[area] < dfs.PageBytes {
+			delete(r.taken, area)
+		}
+	}
+	r.takenAt = now
+	return meta.Shortening{Now: now, Floor: r.l.s.duration("snapshot-floor", 0), Taken: r.taken}
+}
+
+// noteComing returns the bytes that the servers will free without a plan. The disks show them some time after the index.
+func (r *relief) noteComing() map[dfs.NodeID]uint64 {
+	if !r.l.reclaims.busy() {
+		r.coming = slices.DeleteFunc(r.coming, func(c comingSpace) bool { return time.Since(c.at) > reliefLag })
+	}
+	most := r.l.chunks.comingBytes()
+	if n := len(r.coming); n == 0 || time.Since(r.coming[n-1].at) >= yieldEvery && n < int(roomTime/yieldEvery) {
+		r.coming = append(r.coming, comingSpace{time.Now(), maps.Clone(most)})
+	} else if n >= int(roomTime/yieldEvery) {
+		r.coming = r.coming[1:]
+	}
+	for _, c := range r.coming {
+		for server, n := range c.bytes {
+			most[server] = max(most[server], n)
+		}
+	}
+	return most
+}
+
+// endShortage frees history if that ends the shortage, or gives refused writers some room.
+func (r *relief) endShortage() error {
+	l := r.l
+	if err := l.chunks.update(l.ctx); err != nil {
+		return err
+	}
+	if l.room.hurries() {
+		l.reclaims.kick.Wake() // mounts seal their chunks when the servers are full
+	}
+	coming, refused, masters := r.noteComing(), within(&l.room.asked, roomAsked), l.s.space.full.Load()
+	if waits := refused && !masters && !l.room.useless.Load(); !waits && time.Now().Before(r.next) || l.snapshots.restoring.Load() > 0 {
 		return nil
 	}
-	return frozen(func(v meta.View) error {
-		chunks, err := v.Freeable()
-		if err != nil {
+	base := spaceGoal{freeSpace: freeSpaceOf(l.s.gossipNode(), l.s.mapNow()), m: l.s.mapNow(), index: l.chunks, stored: l.chunks.storedBytes(), live: l.chunks.repairState().usage.live}
+	goal := func(writers bool) meta.Goal {
+		if masters {
+			return new(bytesGoal(l.s.space.lacking.Load()))
+		}
+		g := base
+		g.writers, g.gain, g.records = writers, maps.Clone(coming), map[dfs.ChunkID]chunkRecord{}
+		return &g
+	}
+	writers := refused && !base.short()
+	if goal(writers).Reached(false) {
+		l.room.useless.Store(false)
+		return r.hurryFor(nil)
+	}
+	began := time.Now()
+	var cuts []meta.Cut
+	var reached meta.Goal
+	err := l.s.node.Frozen(func(v meta.View) (err error) {
+		cuts, reached, err = r.planRelief(v, masters, writers, refused, goal)
+		return err
+	})
+	if r.next = time.Now().Add(max(yieldEvery, reliefPause*time.Since(began))); err != nil || reached == nil {
+		return err
+	}
+	if r.next = (time.Time{}); masters {
+		r.next = time.Now().Add(reliefCompact)
+	}
+	err = r.hurryFor(cuts)
+	if g, is := reached.(*spaceGoal); is && err == nil && len(cuts) > 0 { // removed files show in the index only later
+		gained := map[dfs.NodeID]uint64{}
+		for _, m := range g.servers {
+			gained[m.ID] = g.gained(m.ID)
+		}
+		r.coming = append(r.coming, comingSpace{time.Now(), gained})
+	}
+	return err
+}
+
+// planRelief returns the cuts that reach a goal, and that goal. It is nil when history cannot help now.
+func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal func(writers bool) meta.Goal) ([]meta.Cut, meta.Goal, error) {
+	l := r.l
+	h, err := r.holdings(v, masters)
+	if err != nil {
+		return nil, nil, err
+	}
+	s := r.shortening()
+	plan := func(writers bool) ([]meta.Cut, meta.Goal) {
+		g := goal(writers)
+		cuts, planErr := h.Plan(s, g)
+		if err = cmp.Or(err, planErr); err != nil || !g.Reached(false) {
+			return nil, nil
+		}
+		return cuts, g
+	}
+	if cuts, g := plan(writers); g != nil {
+		l.room.useless.Store(false)
+		l.room.atFloor.Store(nil)
+		return cuts, g, nil
+	}
+	cuts, g := plan(true)
+	l.room.useless.Store(g == nil)
+	var reason *adminpb.HealthReason
+	if s.Floor > 0 {
+		s.Floor = 0
+		below, enough := plan(writers)
+		if enough == nil && g == nil {
+			below, _ = plan(true)
+		}
+		reason = floorReason(v, below)
+	}
+	if l.room.atFloor.Store(reason); !refused {
+		return nil, nil, err
+	}
+	return cuts, g, err
+}
+
+// holdings samples what history keeps on the chunk servers, or on the masters.
+func (r *relief) holdings(v meta.View, masters bool) (*meta.Holdings, error) {
+	if masters {
+		store, _ := r.l.s.node.Usage()
+		return v.RowHoldings(uint64(store) / 2)
+	}
+	all, err := oldBytes(v, r.l.chunks)
+	if err != nil {
+		return nil, err
+	}
+	return v.Holdings(all)
+}
+
+// oldBytes returns the bytes of all old extents, by the index of chunks.
+func oldBytes(v meta.View, x *chunkIndex) (uint64, error) {
+	c, err := v.Counters()
+	live := x.repairState().usage.live
+	return live - min(live, c.Bytes), err
+}
+
+// hurryFor carries out the cuts of a shortage, and has the servers free the bytes soon.
+func (r *relief) hurryFor(cuts []meta.Cut) error {
+	l := r.l
+	if len(cuts) > 0 {
+		if !l.room.yieldedWithin(yieldShown) {
+			l.s.logger.Warn("space is short: scheduled snapshots and trash go early", "first of area", cuts[0].Area)
+		}
+		l.room.noteYield()
+	}
+	if r.taken == nil {
+		r.taken = map[dfs.Ino]float64{}
+	}
+	for _, c := range cuts {
+		r.taken[c.Area] += float64(c.Bytes)
+	}
+	return cmp.Or(carryOut(l.ctx, l, cuts), l.hurry())
+}
+
+// carryOut takes snapshots and trash as a plan says. It leaves a snapshot that an admin has held since.
+func carryOut(ctx context.Context, l *leadership, cuts []meta.Cut) error {
+	defer l.snapshots.sweep.Wake()
+	upTo := map[dfs.Ino]meta.TrashPlace{}
+	for _, c := range cuts {
+		if c.Snapshot == nil {
+			upTo[c.Area] = c.Trash
+			continue
+		}
+		var op meta.Op = &meta.RemoveSnapshot{Number: c.Snapshot.Number}
+		if c.Snapshot.Area != c.Area {
+			op = &meta.TrimSnapshot{Number: c.Snapshot.Number, Area: c.Area}
+		}
+		if err := unlessHeld(ctx, l, c.Snapshot.Number, op); err != nil {
 			return err
 		}
-		r.gain = map[dfs.NodeID]uint64{}
-		for id, n := range chunks {
-			for _, server := range m.Acting[id.PG(m.Buckets)] {
-				r.gain[server] += n / uint64(id.Layout().Data())
-			}
-		}
-		r.next = time.Now().Add(max(yieldEvery, reliefPause*time.Since(began)))
+	}
+	if len(upTo) == 0 {
 		return nil
+	}
+	return l.s.node.Frozen(func(v meta.View) error {
+		_, err := l.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
+			attr, err := v.GetAttr(t.Ino)
+			place, has := upTo[attr.Area]
+			return err == nil && has && place.Reaches(t)
+		}, false)
+		return err
 	})
 }
 
-// helps reports whether history would end the shortage of one of the servers. With refused, room for writers is enough.
-func (r *relief) helps(short []gossip.Member, refused bool) bool {
-	ends, some := false, false
-	for _, m := range short {
-		ends = ends || m.Free+r.gain[m.ID] >= m.Total/reclaimShort
-		some = some || r.gain[m.ID] >= min(reliefBytes, m.Total/reliefPart)
+// unlessHeld proposes a command about a scheduled snapshot, unless the snapshot is held or gone.
+func unlessHeld(ctx context.Context, l *leadership, number uint64, op meta.Op) error {
+	l.room.holding.Lock()
+	defer l.room.holding.Unlock()
+	var s meta.Snapshot
+	err := l.s.node.LocalRead(func(v meta.View) (err error) {
+		s, err = v.Snapshot(number)
+		return err
+	})
+	if err == nil && !s.Held {
+		_, err = l.keep(ctx, op)
 	}
-	r.useless.Store(len(short) > 0 && !ends && !some)
-	return ends || refused && some
-}
-
-// shortServers lists the chunk servers with little free space.
-func shortServers(g *gossip.Node) (short []gossip.Member) {
-	if g == nil {
+	if errors.Is(err, dfs.ESTALE) {
 		return nil
 	}
-	for _, m := range g.Members() {
-		if m.Alive && m.Total > 0 && m.Free < m.Total/reclaimShort {
-			short = append(short, m)
+	return err
+}
+
+// keepLimits shortens the history of the areas that are above their limits.
+func (r *relief) keepLimits() error {
+	l := r.l
+	var cuts []meta.Cut
+	var reason *adminpb.HealthReason
+	err := l.s.node.Frozen(func(v meta.View) error {
+		over, err := overLimit(v, l)
+		if err != nil || len(over) == 0 {
+			return err
+		}
+		h, err := r.holdings(v, false)
+		s := r.shortening()
+		for i := 0; err == nil && i < len(over); i++ {
+			var some []meta.Cut
+			excess := bytesGoal(over[i].Total - over[i].Limit)
+			s.Within = over[i].Area
+			if some, err = h.Plan(s, &excess); excess > 0 && reason == nil {
+				reason = limitReason(v, over[i], uint64(excess))
+			}
+			cuts = append(cuts, some...)
+		}
+		return err
+	})
+	if l.room.overLimit.Store(reason); err != nil || len(cuts) == 0 || l.snapshots.restoring.Load() > 0 {
+		return err
+	}
+	defer l.room.trash.forget()
+	return cmp.Or(carryOut(l.ctx, l, cuts), l.sweepAll())
+}
+
+// overLimit lists the areas that are above their limits.
+func overLimit(v meta.View, l *leadership) ([]*meta.HistoryUse, error) {
+	limits, err := v.HistoryLimits()
+	if err != nil || len(limits) == 0 {
+		return nil, err
+	}
+	uses, err := historyUses(v, l)
+	return slices.DeleteFunc(uses, func(u *meta.HistoryUse) bool { return u.Limit == 0 || u.Total <= u.Limit }), err
+}
+
+// floorReason says that only the floor is left; nil if no cuts below the floor would help.
+func floorReason(v meta.View, below []meta.Cut) *adminpb.HealthReason {
+	if len(below) == 0 {
+		return nil
+	}
+	area := below[0].Area
+	if slices.ContainsFunc(below, func(c meta.Cut) bool { return c.Area != area }) {
+		area = 0
+	}
+	of, command := freeCommand(v, area)
+	return &adminpb.HealthReason{
+		Message: "space is short, and the floor keeps the history of " + of + " that would make room",
+		Next:    "restore what you need first; then run: " + command,
+	}
+}
+
+// limitReason says that an area stays above its limit by some bytes.
+func limitReason(v meta.View, u *meta.HistoryUse, excess uint64) *adminpb.HealthReason {
+	of, command := freeCommand(v, u.Area)
+	return &adminpb.HealthReason{
+		Message: fmt.Sprintf("the history of %s stays %s above its limit of %s: the floor, or held, named or older snapshots keep it", of, text.Bytes(excess), text.Bytes(u.Limit)),
+		Next:    "raise the limit with 'dfs snapshot limit', or run: " + command,
+	}
+}
+
+// freeCommand names an area for people, and returns the command that frees its history.
+func freeCommand(v meta.View, area dfs.Ino) (name, command string) {
+	if area != 0 {
+		if path, err := v.Path(area); err == nil && path != "" && path == strings.ToValidUTF8(path, "") {
+			return path, "dfs free-space --root --path '" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 		}
 	}
-	return short
+	return "the file system", "dfs free-space"
 }

@@ -36,6 +36,8 @@ type space struct {
 	low  atomic.Bool // less than the reserve is free here
 	full atomic.Bool // low, and no other master can lead, or no majority of masters has space
 	last atomic.Bool // full, and little of the reserve is left
+
+	lacking atomic.Uint64 // bytes that end a shortage on the masters, at least
 }
 
 // watchSpace watches the free space on the master's disk.
@@ -67,6 +69,7 @@ func (s *Server) lookAtSpace() {
 		enough += reserve / spaceBack
 	}
 	low := free < enough
+	s.space.lacking.Store(max(enough-min(free, enough), reserve/spaceBack))
 	if s.space.low.Swap(low) != low {
 		if low {
 			s.logger.Error("the disk is full up to the reserve", "dir", s.cfg.Dir, "free", free, "reserve", reserve)

@@ -70,7 +70,7 @@ func (s schedule) firstExpired(list []meta.Snapshot, now time.Time) uint64 {
 		last := func(span time.Duration) bool { // the snapshot at the full hour ends that hour
 			return !this.Add(-time.Minute).Truncate(span).Equal(next.Add(-time.Minute).Truncate(span))
 		}
-		if age := now.Sub(next); age > s.all && (age > s.hourly || !last(time.Hour)) && (age > s.daily || !last(24*time.Hour)) {
+		if age := now.Sub(next); !list[i].Held && age > s.all && (age > s.hourly || !last(time.Hour)) && (age > s.daily || !last(24*time.Hour)) {
 			return list[i].Number
 		}
 	}
@@ -133,7 +133,7 @@ func (l *leadership) thin(s schedule, now time.Time) error {
 	}
 	list, err := l.scheduled()
 	if number := s.expired(list, now); err == nil && number != 0 {
-		err = l.removeSnapshot(l.ctx, number)
+		err = carryOut(l.ctx, l, []meta.Cut{{Snapshot: &meta.Snapshot{Number: number}}})
 	}
 	return err
 }

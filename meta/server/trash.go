@@ -47,8 +47,8 @@ func (l *leadership) freeTrash(ctx context.Context, inodes []dfs.Ino) error {
 	return err
 }
 
-// emptyTrash frees the entries of a view that were removed at an old time, and counts them.
-func (l *leadership) emptyTrash(ctx context.Context, v meta.View, old func(dfs.Time) bool, dryRun bool) (n uint64, err error) {
+// emptyTrash frees the entries of a view that are wanted, and counts them.
+func (l *leadership) emptyTrash(ctx context.Context, v meta.View, wanted func(*meta.Trashed) bool, dryRun bool) (n uint64, err error) {
 	var page []dfs.Ino
 	var folders []meta.Trashed
 	free := func(ino dfs.Ino) {
@@ -57,7 +57,7 @@ func (l *leadership) emptyTrash(ctx context.Context, v meta.View, old func(dfs.T
 		}
 	}
 	readErr := v.EachTrashed(func(t meta.Trashed) bool {
-		if !old(t.Time) {
+		if !wanted(&t) {
 			return true
 		}
 		if n++; !dryRun && t.Mode == dfs.TypeDir {

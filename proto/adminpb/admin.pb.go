@@ -240,7 +240,7 @@ func (x Quota_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Quota_Kind.Descriptor instead.
 func (Quota_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{95, 0}
+	return file_admin_proto_rawDescGZIP(), []int{102, 0}
 }
 
 type EvictRequest struct {
@@ -6015,7 +6015,7 @@ type FreeSpaceReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Snapshots     uint64                 `protobuf:"varint,1,opt,name=snapshots,proto3" json:"snapshots,omitempty"`
 	Trashed       uint64                 `protobuf:"varint,2,opt,name=trashed,proto3" json:"trashed,omitempty"`
-	Kept          uint64                 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"` // snapshots that users have made
+	Kept          uint64                 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"` // snapshots that users have made or hold
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6071,6 +6071,346 @@ func (x *FreeSpaceReply) GetKept() uint64 {
 	return 0
 }
 
+type FreeHistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`                         // an area
+	KeepNanos     int64                  `protobuf:"varint,2,opt,name=keep_nanos,json=keepNanos,proto3" json:"keep_nanos,omitempty"` // younger snapshots and trash stay
+	DryRun        bool                   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FreeHistoryRequest) Reset() {
+	*x = FreeHistoryRequest{}
+	mi := &file_admin_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FreeHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FreeHistoryRequest) ProtoMessage() {}
+
+func (x *FreeHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FreeHistoryRequest.ProtoReflect.Descriptor instead.
+func (*FreeHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *FreeHistoryRequest) GetTarget() *Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *FreeHistoryRequest) GetKeepNanos() int64 {
+	if x != nil {
+		return x.KeepNanos
+	}
+	return 0
+}
+
+func (x *FreeHistoryRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type HistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limit         uint32                 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"` // of areas; 0: 1,000
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryRequest) Reset() {
+	*x = HistoryRequest{}
+	mi := &file_admin_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryRequest) ProtoMessage() {}
+
+func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
+func (*HistoryRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *HistoryRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+type HistoryReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Areas         []*HistoryReply_Area   `protobuf:"bytes,1,rep,name=areas,proto3" json:"areas,omitempty"`
+	More          uint64                 `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`     // areas that the list leaves out
+	Shared        bool                   `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"` // the format level is below 9: area 0 has the snapshot bytes of all
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryReply) Reset() {
+	*x = HistoryReply{}
+	mi := &file_admin_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryReply) ProtoMessage() {}
+
+func (x *HistoryReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryReply.ProtoReflect.Descriptor instead.
+func (*HistoryReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *HistoryReply) GetAreas() []*HistoryReply_Area {
+	if x != nil {
+		return x.Areas
+	}
+	return nil
+}
+
+func (x *HistoryReply) GetMore() uint64 {
+	if x != nil {
+		return x.More
+	}
+	return 0
+}
+
+func (x *HistoryReply) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
+type LimitHistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // a folder
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`  // 0: no limit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitHistoryRequest) Reset() {
+	*x = LimitHistoryRequest{}
+	mi := &file_admin_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitHistoryRequest) ProtoMessage() {}
+
+func (x *LimitHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitHistoryRequest.ProtoReflect.Descriptor instead.
+func (*LimitHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *LimitHistoryRequest) GetTarget() *Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *LimitHistoryRequest) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+type LimitHistoryReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitHistoryReply) Reset() {
+	*x = LimitHistoryReply{}
+	mi := &file_admin_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitHistoryReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitHistoryReply) ProtoMessage() {}
+
+func (x *LimitHistoryReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitHistoryReply.ProtoReflect.Descriptor instead.
+func (*LimitHistoryReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{91}
+}
+
+type HoldSnapshotRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Release       bool                   `protobuf:"varint,2,opt,name=release,proto3" json:"release,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldSnapshotRequest) Reset() {
+	*x = HoldSnapshotRequest{}
+	mi := &file_admin_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldSnapshotRequest) ProtoMessage() {}
+
+func (x *HoldSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*HoldSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *HoldSnapshotRequest) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *HoldSnapshotRequest) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
+}
+
+type HoldSnapshotReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldSnapshotReply) Reset() {
+	*x = HoldSnapshotReply{}
+	mi := &file_admin_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldSnapshotReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldSnapshotReply) ProtoMessage() {}
+
+func (x *HoldSnapshotReply) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldSnapshotReply.ProtoReflect.Descriptor instead.
+func (*HoldSnapshotReply) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{93}
+}
+
 type TrashRule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	KeepSeconds   int64                  `protobuf:"varint,1,opt,name=keep_seconds,json=keepSeconds,proto3" json:"keep_seconds,omitempty"` // 0: off
@@ -6081,7 +6421,7 @@ type TrashRule struct {
 
 func (x *TrashRule) Reset() {
 	*x = TrashRule{}
-	mi := &file_admin_proto_msgTypes[87]
+	mi := &file_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6093,7 +6433,7 @@ func (x *TrashRule) String() string {
 func (*TrashRule) ProtoMessage() {}
 
 func (x *TrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[87]
+	mi := &file_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6106,7 +6446,7 @@ func (x *TrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRule.ProtoReflect.Descriptor instead.
 func (*TrashRule) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *TrashRule) GetKeepSeconds() int64 {
@@ -6133,7 +6473,7 @@ type SetTrashRequest struct {
 
 func (x *SetTrashRequest) Reset() {
 	*x = SetTrashRequest{}
-	mi := &file_admin_proto_msgTypes[88]
+	mi := &file_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6145,7 +6485,7 @@ func (x *SetTrashRequest) String() string {
 func (*SetTrashRequest) ProtoMessage() {}
 
 func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[88]
+	mi := &file_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6158,7 +6498,7 @@ func (x *SetTrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashRequest.ProtoReflect.Descriptor instead.
 func (*SetTrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SetTrashRequest) GetIno() uint64 {
@@ -6183,7 +6523,7 @@ type SetTrashReply struct {
 
 func (x *SetTrashReply) Reset() {
 	*x = SetTrashReply{}
-	mi := &file_admin_proto_msgTypes[89]
+	mi := &file_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6195,7 +6535,7 @@ func (x *SetTrashReply) String() string {
 func (*SetTrashReply) ProtoMessage() {}
 
 func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[89]
+	mi := &file_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6208,7 +6548,7 @@ func (x *SetTrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrashReply.ProtoReflect.Descriptor instead.
 func (*SetTrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_proto_rawDescGZIP(), []int{96}
 }
 
 type TrashRequest struct {
@@ -6220,7 +6560,7 @@ type TrashRequest struct {
 
 func (x *TrashRequest) Reset() {
 	*x = TrashRequest{}
-	mi := &file_admin_proto_msgTypes[90]
+	mi := &file_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6232,7 +6572,7 @@ func (x *TrashRequest) String() string {
 func (*TrashRequest) ProtoMessage() {}
 
 func (x *TrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[90]
+	mi := &file_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6245,7 +6585,7 @@ func (x *TrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashRequest.ProtoReflect.Descriptor instead.
 func (*TrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *TrashRequest) GetCookie() uint64 {
@@ -6266,7 +6606,7 @@ type TrashReply struct {
 
 func (x *TrashReply) Reset() {
 	*x = TrashReply{}
-	mi := &file_admin_proto_msgTypes[91]
+	mi := &file_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6278,7 +6618,7 @@ func (x *TrashReply) String() string {
 func (*TrashReply) ProtoMessage() {}
 
 func (x *TrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[91]
+	mi := &file_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6291,7 +6631,7 @@ func (x *TrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrashReply.ProtoReflect.Descriptor instead.
 func (*TrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *TrashReply) GetRule() *TrashRule {
@@ -6333,7 +6673,7 @@ type Trashed struct {
 
 func (x *Trashed) Reset() {
 	*x = Trashed{}
-	mi := &file_admin_proto_msgTypes[92]
+	mi := &file_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +6685,7 @@ func (x *Trashed) String() string {
 func (*Trashed) ProtoMessage() {}
 
 func (x *Trashed) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[92]
+	mi := &file_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +6698,7 @@ func (x *Trashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trashed.ProtoReflect.Descriptor instead.
 func (*Trashed) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Trashed) GetName() []byte {
@@ -6444,7 +6784,7 @@ type UntrashRequest struct {
 
 func (x *UntrashRequest) Reset() {
 	*x = UntrashRequest{}
-	mi := &file_admin_proto_msgTypes[93]
+	mi := &file_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6456,7 +6796,7 @@ func (x *UntrashRequest) String() string {
 func (*UntrashRequest) ProtoMessage() {}
 
 func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[93]
+	mi := &file_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6469,7 +6809,7 @@ func (x *UntrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashRequest.ProtoReflect.Descriptor instead.
 func (*UntrashRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *UntrashRequest) GetCookie() uint64 {
@@ -6505,7 +6845,7 @@ type UntrashReply struct {
 
 func (x *UntrashReply) Reset() {
 	*x = UntrashReply{}
-	mi := &file_admin_proto_msgTypes[94]
+	mi := &file_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6517,7 +6857,7 @@ func (x *UntrashReply) String() string {
 func (*UntrashReply) ProtoMessage() {}
 
 func (x *UntrashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[94]
+	mi := &file_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6530,7 +6870,7 @@ func (x *UntrashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UntrashReply.ProtoReflect.Descriptor instead.
 func (*UntrashReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *UntrashReply) GetRestored() uint64 {
@@ -6583,7 +6923,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_admin_proto_msgTypes[95]
+	mi := &file_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6595,7 +6935,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[95]
+	mi := &file_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6608,7 +6948,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{95}
+	return file_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Quota) GetKind() Quota_Kind {
@@ -6724,7 +7064,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_admin_proto_msgTypes[96]
+	mi := &file_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6736,7 +7076,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[96]
+	mi := &file_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6749,7 +7089,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{96}
+	return file_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SetQuotaRequest) GetKind() Quota_Kind {
@@ -6815,7 +7155,7 @@ type SetQuotaReply struct {
 
 func (x *SetQuotaReply) Reset() {
 	*x = SetQuotaReply{}
-	mi := &file_admin_proto_msgTypes[97]
+	mi := &file_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6827,7 +7167,7 @@ func (x *SetQuotaReply) String() string {
 func (*SetQuotaReply) ProtoMessage() {}
 
 func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[97]
+	mi := &file_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6840,7 +7180,7 @@ func (x *SetQuotaReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaReply.ProtoReflect.Descriptor instead.
 func (*SetQuotaReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{97}
+	return file_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SetQuotaReply) GetReady() bool {
@@ -6894,7 +7234,7 @@ type QuotasRequest struct {
 
 func (x *QuotasRequest) Reset() {
 	*x = QuotasRequest{}
-	mi := &file_admin_proto_msgTypes[98]
+	mi := &file_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6906,7 +7246,7 @@ func (x *QuotasRequest) String() string {
 func (*QuotasRequest) ProtoMessage() {}
 
 func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[98]
+	mi := &file_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6919,7 +7259,7 @@ func (x *QuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasRequest.ProtoReflect.Descriptor instead.
 func (*QuotasRequest) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{98}
+	return file_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *QuotasRequest) GetCommitted() bool {
@@ -6938,7 +7278,7 @@ type QuotasReply struct {
 
 func (x *QuotasReply) Reset() {
 	*x = QuotasReply{}
-	mi := &file_admin_proto_msgTypes[99]
+	mi := &file_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6950,7 +7290,7 @@ func (x *QuotasReply) String() string {
 func (*QuotasReply) ProtoMessage() {}
 
 func (x *QuotasReply) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[99]
+	mi := &file_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6963,7 +7303,7 @@ func (x *QuotasReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotasReply.ProtoReflect.Descriptor instead.
 func (*QuotasReply) Descriptor() ([]byte, []int) {
-	return file_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *QuotasReply) GetQuotas() []*Quota {
@@ -6985,7 +7325,7 @@ type WatchReply_Row struct {
 
 func (x *WatchReply_Row) Reset() {
 	*x = WatchReply_Row{}
-	mi := &file_admin_proto_msgTypes[100]
+	mi := &file_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6997,7 +7337,7 @@ func (x *WatchReply_Row) String() string {
 func (*WatchReply_Row) ProtoMessage() {}
 
 func (x *WatchReply_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[100]
+	mi := &file_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7061,7 +7401,7 @@ type WatchReply_Operation struct {
 
 func (x *WatchReply_Operation) Reset() {
 	*x = WatchReply_Operation{}
-	mi := &file_admin_proto_msgTypes[101]
+	mi := &file_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7073,7 +7413,7 @@ func (x *WatchReply_Operation) String() string {
 func (*WatchReply_Operation) ProtoMessage() {}
 
 func (x *WatchReply_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[101]
+	mi := &file_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7186,7 +7526,7 @@ type UsageReply_Line struct {
 
 func (x *UsageReply_Line) Reset() {
 	*x = UsageReply_Line{}
-	mi := &file_admin_proto_msgTypes[102]
+	mi := &file_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7198,7 +7538,7 @@ func (x *UsageReply_Line) String() string {
 func (*UsageReply_Line) ProtoMessage() {}
 
 func (x *UsageReply_Line) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_proto_msgTypes[102]
+	mi := &file_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7245,6 +7585,90 @@ func (x *UsageReply_Line) GetFiles() uint64 {
 func (x *UsageReply_Line) GetHistory() uint64 {
 	if x != nil {
 		return x.History
+	}
+	return 0
+}
+
+type HistoryReply_Area struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`                                          // 0: all that is in no area
+	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`                                         // empty: the folder is gone
+	SnapshotBytes uint64                 `protobuf:"varint,3,opt,name=snapshot_bytes,json=snapshotBytes,proto3" json:"snapshot_bytes,omitempty"` // that only snapshots keep, without the areas in it
+	TrashBytes    uint64                 `protobuf:"varint,4,opt,name=trash_bytes,json=trashBytes,proto3" json:"trash_bytes,omitempty"`          // without the areas in it
+	TotalBytes    uint64                 `protobuf:"varint,5,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`          // both, with the areas in it: the limit counts these
+	LimitBytes    uint64                 `protobuf:"varint,6,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`          // 0: none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryReply_Area) Reset() {
+	*x = HistoryReply_Area{}
+	mi := &file_admin_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryReply_Area) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryReply_Area) ProtoMessage() {}
+
+func (x *HistoryReply_Area) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryReply_Area.ProtoReflect.Descriptor instead.
+func (*HistoryReply_Area) Descriptor() ([]byte, []int) {
+	return file_admin_proto_rawDescGZIP(), []int{89, 0}
+}
+
+func (x *HistoryReply_Area) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *HistoryReply_Area) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *HistoryReply_Area) GetSnapshotBytes() uint64 {
+	if x != nil {
+		return x.SnapshotBytes
+	}
+	return 0
+}
+
+func (x *HistoryReply_Area) GetTrashBytes() uint64 {
+	if x != nil {
+		return x.TrashBytes
+	}
+	return 0
+}
+
+func (x *HistoryReply_Area) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *HistoryReply_Area) GetLimitBytes() uint64 {
+	if x != nil {
+		return x.LimitBytes
 	}
 	return 0
 }
@@ -7772,7 +8196,36 @@ const file_admin_proto_rawDesc = "" +
 	"\x0eFreeSpaceReply\x12\x1c\n" +
 	"\tsnapshots\x18\x01 \x01(\x04R\tsnapshots\x12\x18\n" +
 	"\atrashed\x18\x02 \x01(\x04R\atrashed\x12\x12\n" +
-	"\x04kept\x18\x03 \x01(\x04R\x04kept\"@\n" +
+	"\x04kept\x18\x03 \x01(\x04R\x04kept\"z\n" +
+	"\x12FreeHistoryRequest\x12,\n" +
+	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x1d\n" +
+	"\n" +
+	"keep_nanos\x18\x02 \x01(\x03R\tkeepNanos\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"&\n" +
+	"\x0eHistoryRequest\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\"\xaa\x02\n" +
+	"\fHistoryReply\x125\n" +
+	"\x05areas\x18\x01 \x03(\v2\x1f.dfs.admin.v1.HistoryReply.AreaR\x05areas\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\x04R\x04more\x12\x16\n" +
+	"\x06shared\x18\x03 \x01(\bR\x06shared\x1a\xb6\x01\n" +
+	"\x04Area\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\x12%\n" +
+	"\x0esnapshot_bytes\x18\x03 \x01(\x04R\rsnapshotBytes\x12\x1f\n" +
+	"\vtrash_bytes\x18\x04 \x01(\x04R\n" +
+	"trashBytes\x12\x1f\n" +
+	"\vtotal_bytes\x18\x05 \x01(\x04R\n" +
+	"totalBytes\x12\x1f\n" +
+	"\vlimit_bytes\x18\x06 \x01(\x04R\n" +
+	"limitBytes\"Y\n" +
+	"\x13LimitHistoryRequest\x12,\n" +
+	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x13\n" +
+	"\x11LimitHistoryReply\"G\n" +
+	"\x13HoldSnapshotRequest\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
+	"\arelease\x18\x02 \x01(\bR\arelease\"\x13\n" +
+	"\x11HoldSnapshotReply\"@\n" +
 	"\tTrashRule\x12!\n" +
 	"\fkeep_seconds\x18\x01 \x01(\x03R\vkeepSeconds\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"P\n" +
@@ -7863,7 +8316,7 @@ const file_admin_proto_rawDesc = "" +
 	"\rQuotasRequest\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\":\n" +
 	"\vQuotasReply\x12+\n" +
-	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\xb1\x14\n" +
+	"\x06quotas\x18\x01 \x03(\v2\x13.dfs.admin.v1.QuotaR\x06quotas2\xed\x16\n" +
 	"\x05Admin\x12@\n" +
 	"\x06Status\x12\x1b.dfs.admin.v1.StatusRequest\x1a\x19.dfs.admin.v1.StatusReply\x12=\n" +
 	"\x05Where\x12\x1a.dfs.admin.v1.WhereRequest\x1a\x18.dfs.admin.v1.WhereReply\x12=\n" +
@@ -7892,7 +8345,11 @@ const file_admin_proto_rawDesc = "" +
 	"\x04Diff\x12\x19.dfs.admin.v1.DiffRequest\x1a\x17.dfs.admin.v1.DiffReply0\x01\x12E\n" +
 	"\aRestore\x12\x1c.dfs.admin.v1.RestoreRequest\x1a\x1a.dfs.admin.v1.RestoreReply0\x01\x12=\n" +
 	"\x05Purge\x12\x1a.dfs.admin.v1.PurgeRequest\x1a\x18.dfs.admin.v1.PurgeReply\x12I\n" +
-	"\tFreeSpace\x12\x1e.dfs.admin.v1.FreeSpaceRequest\x1a\x1c.dfs.admin.v1.FreeSpaceReply\x12F\n" +
+	"\tFreeSpace\x12\x1e.dfs.admin.v1.FreeSpaceRequest\x1a\x1c.dfs.admin.v1.FreeSpaceReply\x12M\n" +
+	"\vFreeHistory\x12 .dfs.admin.v1.FreeHistoryRequest\x1a\x1c.dfs.admin.v1.FreeSpaceReply\x12C\n" +
+	"\aHistory\x12\x1c.dfs.admin.v1.HistoryRequest\x1a\x1a.dfs.admin.v1.HistoryReply\x12R\n" +
+	"\fLimitHistory\x12!.dfs.admin.v1.LimitHistoryRequest\x1a\x1f.dfs.admin.v1.LimitHistoryReply\x12R\n" +
+	"\fHoldSnapshot\x12!.dfs.admin.v1.HoldSnapshotRequest\x1a\x1f.dfs.admin.v1.HoldSnapshotReply\x12F\n" +
 	"\bSetTrash\x12\x1d.dfs.admin.v1.SetTrashRequest\x1a\x1b.dfs.admin.v1.SetTrashReply\x12F\n" +
 	"\bSetQuota\x12\x1d.dfs.admin.v1.SetQuotaRequest\x1a\x1b.dfs.admin.v1.SetQuotaReply\x12@\n" +
 	"\x06Quotas\x12\x1b.dfs.admin.v1.QuotasRequest\x1a\x19.dfs.admin.v1.QuotasReply\x12O\n" +
@@ -7916,7 +8373,7 @@ func file_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
 var file_admin_proto_goTypes = []any{
 	(TreeJobRequest_Kind)(0),            // 0: dfs.admin.v1.TreeJobRequest.Kind
 	(SetServerRequest_Change)(0),        // 1: dfs.admin.v1.SetServerRequest.Change
@@ -8009,30 +8466,38 @@ var file_admin_proto_goTypes = []any{
 	(*PurgeReply)(nil),                  // 88: dfs.admin.v1.PurgeReply
 	(*FreeSpaceRequest)(nil),            // 89: dfs.admin.v1.FreeSpaceRequest
 	(*FreeSpaceReply)(nil),              // 90: dfs.admin.v1.FreeSpaceReply
-	(*TrashRule)(nil),                   // 91: dfs.admin.v1.TrashRule
-	(*SetTrashRequest)(nil),             // 92: dfs.admin.v1.SetTrashRequest
-	(*SetTrashReply)(nil),               // 93: dfs.admin.v1.SetTrashReply
-	(*TrashRequest)(nil),                // 94: dfs.admin.v1.TrashRequest
-	(*TrashReply)(nil),                  // 95: dfs.admin.v1.TrashReply
-	(*Trashed)(nil),                     // 96: dfs.admin.v1.Trashed
-	(*UntrashRequest)(nil),              // 97: dfs.admin.v1.UntrashRequest
-	(*UntrashReply)(nil),                // 98: dfs.admin.v1.UntrashReply
-	(*Quota)(nil),                       // 99: dfs.admin.v1.Quota
-	(*SetQuotaRequest)(nil),             // 100: dfs.admin.v1.SetQuotaRequest
-	(*SetQuotaReply)(nil),               // 101: dfs.admin.v1.SetQuotaReply
-	(*QuotasRequest)(nil),               // 102: dfs.admin.v1.QuotasRequest
-	(*QuotasReply)(nil),                 // 103: dfs.admin.v1.QuotasReply
-	(*WatchReply_Row)(nil),              // 104: dfs.admin.v1.WatchReply.Row
-	(*WatchReply_Operation)(nil),        // 105: dfs.admin.v1.WatchReply.Operation
-	(*UsageReply_Line)(nil),             // 106: dfs.admin.v1.UsageReply.Line
+	(*FreeHistoryRequest)(nil),          // 91: dfs.admin.v1.FreeHistoryRequest
+	(*HistoryRequest)(nil),              // 92: dfs.admin.v1.HistoryRequest
+	(*HistoryReply)(nil),                // 93: dfs.admin.v1.HistoryReply
+	(*LimitHistoryRequest)(nil),         // 94: dfs.admin.v1.LimitHistoryRequest
+	(*LimitHistoryReply)(nil),           // 95: dfs.admin.v1.LimitHistoryReply
+	(*HoldSnapshotRequest)(nil),         // 96: dfs.admin.v1.HoldSnapshotRequest
+	(*HoldSnapshotReply)(nil),           // 97: dfs.admin.v1.HoldSnapshotReply
+	(*TrashRule)(nil),                   // 98: dfs.admin.v1.TrashRule
+	(*SetTrashRequest)(nil),             // 99: dfs.admin.v1.SetTrashRequest
+	(*SetTrashReply)(nil),               // 100: dfs.admin.v1.SetTrashReply
+	(*TrashRequest)(nil),                // 101: dfs.admin.v1.TrashRequest
+	(*TrashReply)(nil),                  // 102: dfs.admin.v1.TrashReply
+	(*Trashed)(nil),                     // 103: dfs.admin.v1.Trashed
+	(*UntrashRequest)(nil),              // 104: dfs.admin.v1.UntrashRequest
+	(*UntrashReply)(nil),                // 105: dfs.admin.v1.UntrashReply
+	(*Quota)(nil),                       // 106: dfs.admin.v1.Quota
+	(*SetQuotaRequest)(nil),             // 107: dfs.admin.v1.SetQuotaRequest
+	(*SetQuotaReply)(nil),               // 108: dfs.admin.v1.SetQuotaReply
+	(*QuotasRequest)(nil),               // 109: dfs.admin.v1.QuotasRequest
+	(*QuotasReply)(nil),                 // 110: dfs.admin.v1.QuotasReply
+	(*WatchReply_Row)(nil),              // 111: dfs.admin.v1.WatchReply.Row
+	(*WatchReply_Operation)(nil),        // 112: dfs.admin.v1.WatchReply.Operation
+	(*UsageReply_Line)(nil),             // 113: dfs.admin.v1.UsageReply.Line
+	(*HistoryReply_Area)(nil),           // 114: dfs.admin.v1.HistoryReply.Area
 }
 var file_admin_proto_depIdxs = []int32{
 	27,  // 0: dfs.admin.v1.Mute.reasons:type_name -> dfs.admin.v1.HealthReason
 	12,  // 1: dfs.admin.v1.DisksReply.disks:type_name -> dfs.admin.v1.Disk
 	69,  // 2: dfs.admin.v1.WatchRequest.target:type_name -> dfs.admin.v1.Target
 	31,  // 3: dfs.admin.v1.WatchReply.session:type_name -> dfs.admin.v1.Session
-	104, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
-	105, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
+	111, // 4: dfs.admin.v1.WatchReply.rows:type_name -> dfs.admin.v1.WatchReply.Row
+	112, // 5: dfs.admin.v1.WatchReply.operations:type_name -> dfs.admin.v1.WatchReply.Operation
 	22,  // 6: dfs.admin.v1.LocksReply.locks:type_name -> dfs.admin.v1.Lock
 	27,  // 7: dfs.admin.v1.StatusReply.reasons:type_name -> dfs.admin.v1.HealthReason
 	28,  // 8: dfs.admin.v1.StatusReply.masters:type_name -> dfs.admin.v1.Master
@@ -8049,16 +8514,16 @@ var file_admin_proto_depIdxs = []int32{
 	35,  // 19: dfs.admin.v1.WhereExtent.fragments:type_name -> dfs.admin.v1.WhereFragment
 	32,  // 20: dfs.admin.v1.Question.where:type_name -> dfs.admin.v1.WhereRequest
 	71,  // 21: dfs.admin.v1.Question.snapshots:type_name -> dfs.admin.v1.SnapshotsRequest
-	94,  // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
-	97,  // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
-	102, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
+	101, // 22: dfs.admin.v1.Question.trash:type_name -> dfs.admin.v1.TrashRequest
+	104, // 23: dfs.admin.v1.Question.untrash:type_name -> dfs.admin.v1.UntrashRequest
+	109, // 24: dfs.admin.v1.Question.quotas:type_name -> dfs.admin.v1.QuotasRequest
 	37,  // 25: dfs.admin.v1.Question.tree_job:type_name -> dfs.admin.v1.TreeJobRequest
 	40,  // 26: dfs.admin.v1.Question.usage:type_name -> dfs.admin.v1.UsageRequest
 	39,  // 27: dfs.admin.v1.Question.own_jobs:type_name -> dfs.admin.v1.OwnJobsRequest
 	67,  // 28: dfs.admin.v1.Question.control_job:type_name -> dfs.admin.v1.ControlJobRequest
 	0,   // 29: dfs.admin.v1.TreeJobRequest.kind:type_name -> dfs.admin.v1.TreeJobRequest.Kind
 	64,  // 30: dfs.admin.v1.TreeJobReply.job:type_name -> dfs.admin.v1.Job
-	106, // 31: dfs.admin.v1.UsageReply.lines:type_name -> dfs.admin.v1.UsageReply.Line
+	113, // 31: dfs.admin.v1.UsageReply.lines:type_name -> dfs.admin.v1.UsageReply.Line
 	1,   // 32: dfs.admin.v1.SetServerRequest.change:type_name -> dfs.admin.v1.SetServerRequest.Change
 	52,  // 33: dfs.admin.v1.ConfigReply.settings:type_name -> dfs.admin.v1.Setting
 	59,  // 34: dfs.admin.v1.CheckReply.findings:type_name -> dfs.admin.v1.Finding
@@ -8074,91 +8539,102 @@ var file_admin_proto_depIdxs = []int32{
 	84,  // 44: dfs.admin.v1.DiffReply.differences:type_name -> dfs.admin.v1.Difference
 	69,  // 45: dfs.admin.v1.RestoreRequest.target:type_name -> dfs.admin.v1.Target
 	69,  // 46: dfs.admin.v1.PurgeRequest.target:type_name -> dfs.admin.v1.Target
-	91,  // 47: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
-	91,  // 48: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
-	96,  // 49: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
-	3,   // 50: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
-	3,   // 51: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
-	99,  // 52: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
-	99,  // 53: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
-	13,  // 54: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
-	23,  // 55: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	32,  // 56: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	20,  // 57: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	42,  // 58: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	44,  // 59: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	46,  // 60: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	48,  // 61: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	50,  // 62: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	53,  // 63: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	55,  // 64: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	62,  // 65: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	65,  // 66: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	67,  // 67: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	37,  // 68: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
-	40,  // 69: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
-	60,  // 70: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	57,  // 71: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	71,  // 72: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
-	73,  // 73: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
-	74,  // 74: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
-	76,  // 75: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
-	78,  // 76: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
-	80,  // 77: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
-	82,  // 78: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
-	85,  // 79: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
-	87,  // 80: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
-	89,  // 81: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
-	92,  // 82: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
-	100, // 83: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
-	102, // 84: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
-	18,  // 85: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
-	10,  // 86: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
-	14,  // 87: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
-	16,  // 88: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
-	4,   // 89: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
-	6,   // 90: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
-	24,  // 91: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	33,  // 92: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	21,  // 93: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	43,  // 94: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	45,  // 95: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	47,  // 96: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	49,  // 97: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	51,  // 98: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	54,  // 99: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	56,  // 100: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	63,  // 101: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	66,  // 102: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	68,  // 103: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	38,  // 104: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
-	41,  // 105: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
-	61,  // 106: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	58,  // 107: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	72,  // 108: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
-	70,  // 109: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
-	70,  // 110: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
-	77,  // 111: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
-	79,  // 112: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
-	81,  // 113: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
-	83,  // 114: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
-	86,  // 115: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
-	88,  // 116: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
-	90,  // 117: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
-	93,  // 118: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
-	101, // 119: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
-	103, // 120: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
-	19,  // 121: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
-	11,  // 122: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
-	15,  // 123: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
-	17,  // 124: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
-	5,   // 125: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
-	7,   // 126: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
-	91,  // [91:127] is the sub-list for method output_type
-	55,  // [55:91] is the sub-list for method input_type
-	55,  // [55:55] is the sub-list for extension type_name
-	55,  // [55:55] is the sub-list for extension extendee
-	0,   // [0:55] is the sub-list for field type_name
+	69,  // 47: dfs.admin.v1.FreeHistoryRequest.target:type_name -> dfs.admin.v1.Target
+	114, // 48: dfs.admin.v1.HistoryReply.areas:type_name -> dfs.admin.v1.HistoryReply.Area
+	69,  // 49: dfs.admin.v1.LimitHistoryRequest.target:type_name -> dfs.admin.v1.Target
+	98,  // 50: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
+	98,  // 51: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
+	103, // 52: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
+	3,   // 53: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	3,   // 54: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	106, // 55: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	106, // 56: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	13,  // 57: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
+	23,  // 58: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	32,  // 59: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	20,  // 60: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	42,  // 61: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	44,  // 62: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	46,  // 63: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	48,  // 64: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	50,  // 65: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	53,  // 66: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	55,  // 67: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	62,  // 68: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	65,  // 69: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	67,  // 70: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	37,  // 71: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
+	40,  // 72: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
+	60,  // 73: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	57,  // 74: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	71,  // 75: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	73,  // 76: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	74,  // 77: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
+	76,  // 78: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
+	78,  // 79: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
+	80,  // 80: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	82,  // 81: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	85,  // 82: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	87,  // 83: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	89,  // 84: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	91,  // 85: dfs.admin.v1.Admin.FreeHistory:input_type -> dfs.admin.v1.FreeHistoryRequest
+	92,  // 86: dfs.admin.v1.Admin.History:input_type -> dfs.admin.v1.HistoryRequest
+	94,  // 87: dfs.admin.v1.Admin.LimitHistory:input_type -> dfs.admin.v1.LimitHistoryRequest
+	96,  // 88: dfs.admin.v1.Admin.HoldSnapshot:input_type -> dfs.admin.v1.HoldSnapshotRequest
+	99,  // 89: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	107, // 90: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	109, // 91: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	18,  // 92: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
+	10,  // 93: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
+	14,  // 94: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
+	16,  // 95: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
+	4,   // 96: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
+	6,   // 97: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
+	24,  // 98: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	33,  // 99: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	21,  // 100: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	43,  // 101: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	45,  // 102: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	47,  // 103: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	49,  // 104: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	51,  // 105: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	54,  // 106: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	56,  // 107: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	63,  // 108: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	66,  // 109: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	68,  // 110: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	38,  // 111: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
+	41,  // 112: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
+	61,  // 113: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	58,  // 114: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	72,  // 115: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	70,  // 116: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	70,  // 117: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
+	77,  // 118: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
+	79,  // 119: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
+	81,  // 120: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	83,  // 121: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	86,  // 122: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	88,  // 123: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	90,  // 124: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	90,  // 125: dfs.admin.v1.Admin.FreeHistory:output_type -> dfs.admin.v1.FreeSpaceReply
+	93,  // 126: dfs.admin.v1.Admin.History:output_type -> dfs.admin.v1.HistoryReply
+	95,  // 127: dfs.admin.v1.Admin.LimitHistory:output_type -> dfs.admin.v1.LimitHistoryReply
+	97,  // 128: dfs.admin.v1.Admin.HoldSnapshot:output_type -> dfs.admin.v1.HoldSnapshotReply
+	100, // 129: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	108, // 130: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	110, // 131: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	19,  // 132: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
+	11,  // 133: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
+	15,  // 134: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
+	17,  // 135: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
+	5,   // 136: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
+	7,   // 137: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
+	98,  // [98:138] is the sub-list for method output_type
+	58,  // [58:98] is the sub-list for method input_type
+	58,  // [58:58] is the sub-list for extension type_name
+	58,  // [58:58] is the sub-list for extension extendee
+	0,   // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
@@ -8178,16 +8654,16 @@ func file_admin_proto_init() {
 		(*Question_ControlJob)(nil),
 	}
 	file_admin_proto_msgTypes[37].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[96].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[100].OneofWrappers = []any{}
-	file_admin_proto_msgTypes[101].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[103].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[107].OneofWrappers = []any{}
+	file_admin_proto_msgTypes[108].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_proto_rawDesc), len(file_admin_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   103,
+			NumMessages:   111,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

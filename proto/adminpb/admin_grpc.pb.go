@@ -48,6 +48,10 @@ const (
 	Admin_Restore_FullMethodName              = "/dfs.admin.v1.Admin/Restore"
 	Admin_Purge_FullMethodName                = "/dfs.admin.v1.Admin/Purge"
 	Admin_FreeSpace_FullMethodName            = "/dfs.admin.v1.Admin/FreeSpace"
+	Admin_FreeHistory_FullMethodName          = "/dfs.admin.v1.Admin/FreeHistory"
+	Admin_History_FullMethodName              = "/dfs.admin.v1.Admin/History"
+	Admin_LimitHistory_FullMethodName         = "/dfs.admin.v1.Admin/LimitHistory"
+	Admin_HoldSnapshot_FullMethodName         = "/dfs.admin.v1.Admin/HoldSnapshot"
 	Admin_SetTrash_FullMethodName             = "/dfs.admin.v1.Admin/SetTrash"
 	Admin_SetQuota_FullMethodName             = "/dfs.admin.v1.Admin/SetQuota"
 	Admin_Quotas_FullMethodName               = "/dfs.admin.v1.Admin/Quotas"
@@ -109,6 +113,14 @@ type AdminClient interface {
 	Purge(ctx context.Context, in *PurgeRequest, opts ...grpc.CallOption) (*PurgeReply, error)
 	// FreeSpace removes scheduled snapshots and empties the trash.
 	FreeSpace(ctx context.Context, in *FreeSpaceRequest, opts ...grpc.CallOption) (*FreeSpaceReply, error)
+	// FreeHistory is FreeSpace for one area.
+	FreeHistory(ctx context.Context, in *FreeHistoryRequest, opts ...grpc.CallOption) (*FreeSpaceReply, error)
+	// History lists the areas that hold history or have a limit for it, the largest first.
+	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryReply, error)
+	// LimitHistory sets the limit of a folder. It waits until the folder is an area.
+	LimitHistory(ctx context.Context, in *LimitHistoryRequest, opts ...grpc.CallOption) (*LimitHistoryReply, error)
+	// HoldSnapshot keeps a scheduled snapshot until it is released.
+	HoldSnapshot(ctx context.Context, in *HoldSnapshotRequest, opts ...grpc.CallOption) (*HoldSnapshotReply, error)
 	SetTrash(ctx context.Context, in *SetTrashRequest, opts ...grpc.CallOption) (*SetTrashReply, error)
 	// SetQuota sets limits. The caller repeats it until the reply says ready.
 	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaReply, error)
@@ -441,6 +453,46 @@ func (c *adminClient) FreeSpace(ctx context.Context, in *FreeSpaceRequest, opts 
 	return out, nil
 }
 
+func (c *adminClient) FreeHistory(ctx context.Context, in *FreeHistoryRequest, opts ...grpc.CallOption) (*FreeSpaceReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FreeSpaceReply)
+	err := c.cc.Invoke(ctx, Admin_FreeHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HistoryReply)
+	err := c.cc.Invoke(ctx, Admin_History_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) LimitHistory(ctx context.Context, in *LimitHistoryRequest, opts ...grpc.CallOption) (*LimitHistoryReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LimitHistoryReply)
+	err := c.cc.Invoke(ctx, Admin_LimitHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) HoldSnapshot(ctx context.Context, in *HoldSnapshotRequest, opts ...grpc.CallOption) (*HoldSnapshotReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HoldSnapshotReply)
+	err := c.cc.Invoke(ctx, Admin_HoldSnapshot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) SetTrash(ctx context.Context, in *SetTrashRequest, opts ...grpc.CallOption) (*SetTrashReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetTrashReply)
@@ -590,6 +642,14 @@ type AdminServer interface {
 	Purge(context.Context, *PurgeRequest) (*PurgeReply, error)
 	// FreeSpace removes scheduled snapshots and empties the trash.
 	FreeSpace(context.Context, *FreeSpaceRequest) (*FreeSpaceReply, error)
+	// FreeHistory is FreeSpace for one area.
+	FreeHistory(context.Context, *FreeHistoryRequest) (*FreeSpaceReply, error)
+	// History lists the areas that hold history or have a limit for it, the largest first.
+	History(context.Context, *HistoryRequest) (*HistoryReply, error)
+	// LimitHistory sets the limit of a folder. It waits until the folder is an area.
+	LimitHistory(context.Context, *LimitHistoryRequest) (*LimitHistoryReply, error)
+	// HoldSnapshot keeps a scheduled snapshot until it is released.
+	HoldSnapshot(context.Context, *HoldSnapshotRequest) (*HoldSnapshotReply, error)
 	SetTrash(context.Context, *SetTrashRequest) (*SetTrashReply, error)
 	// SetQuota sets limits. The caller repeats it until the reply says ready.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaReply, error)
@@ -696,6 +756,18 @@ func (UnimplementedAdminServer) Purge(context.Context, *PurgeRequest) (*PurgeRep
 }
 func (UnimplementedAdminServer) FreeSpace(context.Context, *FreeSpaceRequest) (*FreeSpaceReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method FreeSpace not implemented")
+}
+func (UnimplementedAdminServer) FreeHistory(context.Context, *FreeHistoryRequest) (*FreeSpaceReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method FreeHistory not implemented")
+}
+func (UnimplementedAdminServer) History(context.Context, *HistoryRequest) (*HistoryReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method History not implemented")
+}
+func (UnimplementedAdminServer) LimitHistory(context.Context, *LimitHistoryRequest) (*LimitHistoryReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method LimitHistory not implemented")
+}
+func (UnimplementedAdminServer) HoldSnapshot(context.Context, *HoldSnapshotRequest) (*HoldSnapshotReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method HoldSnapshot not implemented")
 }
 func (UnimplementedAdminServer) SetTrash(context.Context, *SetTrashRequest) (*SetTrashReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetTrash not implemented")
@@ -1203,6 +1275,78 @@ func _Admin_FreeSpace_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_FreeHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FreeHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).FreeHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_FreeHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).FreeHistory(ctx, req.(*FreeHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).History(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_History_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).History(ctx, req.(*HistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_LimitHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LimitHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).LimitHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_LimitHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).LimitHistory(ctx, req.(*LimitHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_HoldSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HoldSnapshotRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).HoldSnapshot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_HoldSnapshot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).HoldSnapshot(ctx, req.(*HoldSnapshotRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_SetTrash_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetTrashRequest)
 	if err := dec(in); err != nil {
@@ -1456,6 +1600,22 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FreeSpace",
 			Handler:    _Admin_FreeSpace_Handler,
+		},
+		{
+			MethodName: "FreeHistory",
+			Handler:    _Admin_FreeHistory_Handler,
+		},
+		{
+			MethodName: "History",
+			Handler:    _Admin_History_Handler,
+		},
+		{
+			MethodName: "LimitHistory",
+			Handler:    _Admin_LimitHistory_Handler,
+		},
+		{
+			MethodName: "HoldSnapshot",
+			Handler:    _Admin_HoldSnapshot_Handler,
 		},
 		{
 			MethodName: "SetTrash",

@@ -136,6 +136,17 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 			return errorOf(a.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: snapshot.Number}))
 		})
 		call("FreeSpace", "freed 0 scheduled snapshots", func(ctx context.Context) error { return errorOf(a.FreeSpace(ctx, &adminpb.FreeSpaceRequest{})) })
+		call("FreeHistory", `of the trash of "" below inode 1`, func(ctx context.Context) error { return errorOf(a.FreeHistory(ctx, &adminpb.FreeHistoryRequest{})) })
+		call("LimitHistory", "limit 77 bytes", func(ctx context.Context) error {
+			return errorOf(a.LimitHistory(ctx, &adminpb.LimitHistoryRequest{Bytes: 77}))
+		})
+		c.setSetting("snapshot-every", "1s")
+		time.Sleep(3 * time.Second)
+		c.setSetting("snapshot-every", "0s")
+		held := c.snapshots()[0].Number
+		call("HoldSnapshot", fmt.Sprintf("snapshot %d: hold", held), func(ctx context.Context) error {
+			return errorOf(a.HoldSnapshot(ctx, &adminpb.HoldSnapshotRequest{Number: held}))
+		})
 		call("SetTrash", "trash of inode 1: 60 s", func(ctx context.Context) error {
 			return errorOf(a.SetTrash(ctx, &adminpb.SetTrashRequest{Ino: uint64(dfs.RootIno), Rule: &adminpb.TrashRule{KeepSeconds: 60}}))
 		})

@@ -65,6 +65,7 @@ type Options struct {
 	ScrubEvery     time.Duration // 0: the chunk servers' default
 	Tick           time.Duration // of Raft; 0: its default
 	Level          uint32        // format level at the start; 0: the newest
+	Reserve        uint64        // bytes of each disk of a chunk server that stay free; 0: their default
 	// Sized chunk servers get data by the size of their disks. Otherwise all get the same share.
 	Sized bool
 	// Moving is called for each file before a master moves its bytes.
@@ -318,7 +319,7 @@ func (c *Cluster) startChunk(s *chunk) {
 	server, err := chunkserver.Start(context.Background(), chunkserver.Config{
 		Name: s.name, Dirs: dirs, FS: s.fs, Listen: s.addr, Listener: l, Dialer: c.dialer(s.name),
 		GossipListen: "127.0.0.1:0", GossipTransport: transport, Masters: c.Masters(), Host: s.name, Weight: weight, ReadFile: os.ReadFile, Token: s.token,
-		ReportInterval: c.o.ReportInterval, ScrubEvery: c.o.ScrubEvery, Version: "test", Logger: c.logger.With("node", s.name),
+		ReportInterval: c.o.ReportInterval, ScrubEvery: c.o.ScrubEvery, ReserveBytes: c.o.Reserve, Version: "test", Logger: c.logger.With("node", s.name),
 	})
 	if err != nil {
 		c.t.Fatalf("%s: %v", s.name, err)

@@ -16,8 +16,10 @@ func packing(level uint32) Options {
 }
 
 // taken returns the bytes that the disk of the first chunk server has in use.
-func (c *Cluster) taken() int {
-	total, free, err := c.chunks[0].fs.Usage(c.chunks[0].dir)
+func (c *Cluster) taken() int { return c.takenOn(c.chunks[0]) }
+
+func (c *Cluster) takenOn(s *chunk) int {
+	total, free, err := s.fs.Usage(s.dir)
 	c.ok(err)
 	return int(total - free)
 }

@@ -25,7 +25,7 @@ var firedBy = map[string][]string{
 	"TestPrometheusFiresAlertsAndFillsTheBoards": {"QUOTA_NEAR", "QUOTA_SOFT", "OPEN_TO_ALL", "SERVER_DOWN", "MASTER_DOWN", "PG_DEGRADED", "REPAIRING", "PG_UNWRITABLE", "CHUNKS_UNREADABLE", "NO_LEADER"},
 	"TestAlertsOfAClusterThatIsHalfSetUp":        {"MASTER_FEW", "NO_CHUNK_SERVERS", "POLICY_UNSATISFIED", "OLD_AUTHORITY", "BACKUP_OLD"},
 	"TestAlertsOfAnAdminsWork":                   {"SERVER_MAINTENANCE", "SERVER_DRAINING", "SERVER_DRAINED", "WAITING_FOR_CLIENTS"},
-	"TestAlertsOfFullDisks":                      {"DfsSpaceLow", "SERVER_FULL", "HISTORY_SHORTENED", "SNAPSHOT_OLD", "MASTER_FULL"},
+	"TestAlertsOfFullDisks":                      {"DfsSpaceLow", "SERVER_FULL", "HISTORY_SHORTENED", "HISTORY_AT_FLOOR", "SNAPSHOT_OLD", "MASTER_FULL"},
 	"TestAlertsOfFailingDisks":                   {"DfsBadReads", "SERVER_SLOW", "DISK_HUNG", "DISK_UNREADABLE"},
 }
 
@@ -114,6 +114,13 @@ func TestAlertsOfFullDisks(t *testing.T) {
 	c.says(t, 0, "", "trash", "set", m.dir, "7d", "--all")
 	must(t, writeSynced(m.dir+"/removed", []byte("history")))
 	must(t, os.Remove(m.dir+"/removed"))
+	must(t, writeSynced(m.dir+"/kept", []byte("first version")))
+	c.says(t, 0, "", "config", "set", "snapshot-every=1s")
+	inSnapshot(t, m, "kept")
+	c.says(t, 0, "", "config", "set", "snapshot-every=0s")
+	must(t, writeSynced(m.dir+"/kept", []byte("other version")))
+	c.says(t, 0, "", "snapshot", "limit", m.dir, "10")
+	p.fires(t, "HISTORY_AT_FLOOR")
 	fillUpTo(t, chunkDirs[2], 40<<20)
 	p.await(t, `ALERTS{alertstate="firing", alertname="DfsSpaceLow"}`, "server", "chunk-3")
 	fillUpTo(t, chunkDirs[2], 8<<20)

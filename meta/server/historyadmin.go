@@ -1,0 +1,198 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/internal/turn"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+// This file lets admins see, limit, hold and free history.
+
+// historyAreas is how many areas History lists, at most.
+const historyAreas = 1000
+
+// trashCount has the bytes of the trash by area. Counting reads all of the trash, so it takes a twentieth of the time at most.
+type trashCount struct {
+	mu    turn.Mutex // held over reads of the store
+	bytes map[dfs.Ino]uint64
+	until time.Time
+}
+
+func (c *trashCount) get(v meta.View) (map[dfs.Ino]uint64, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if began := time.Now(); !began.Before(c.until) {
+		bytes, err := v.TrashBytes()
+		if err != nil {
+			return nil, err
+		}
+		c.bytes, c.until = bytes, time.Now().Add(reliefPause*time.Since(began))
+	}
+	return c.bytes, nil
+}
+
+// forget is for when the leader has freed trash. A limit must not take the same bytes twice.
+func (c *trashCount) forget() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.until = time.Time{}
+}
+
+func historyUses(v meta.View, l *leadership) ([]*meta.HistoryUse, error) {
+	trash, trashErr := l.room.trash.get(v)
+	all, err := oldBytes(v, l.chunks)
+	if err = cmp.Or(trashErr, err); err != nil {
+		return nil, err
+	}
+	return v.HistoryUses(all, trash)
+}
+
+// History lists the areas that hold history or have a limit.
+func (a audited) History(ctx context.Context, req *adminpb.HistoryRequest) (*adminpb.HistoryReply, error) {
+	l := a.leading.Load()
+	if l == nil {
+		return nil, a.notReady()
+	}
+	out := &adminpb.HistoryReply{}
+	return out, a.readLong(ctx, func(v meta.View) error {
+		uses, err := historyUses(v, l)
+		n := min(len(uses), int(cmp.Or(req.Limit, historyAreas)), historyAreas)
+		folders := make([]dfs.Ino, n)
+		for i := range folders {
+			folders[i] = max(uses[i].Area, dfs.RootIno)
+		}
+		paths, pathsErr := v.FolderPaths(folders)
+		counted, countedErr := v.HistoryCounted()
+		out.More, out.Shared = uint64(len(uses)-n), !counted
+		for i, u := range uses[:n] {
+			out.Areas = append(out.Areas, &adminpb.HistoryReply_Area{
+				Ino: uint64(u.Area), Path: []byte(paths[folders[i]]), SnapshotBytes: u.Snapshots, TrashBytes: u.Trash, TotalBytes: u.Total, LimitBytes: u.Limit,
+			})
+		}
+		return cmp.Or(err, pathsErr, countedErr)
+	})
+}
+
+// folderOf finds the folder of a target, and reports whether it is an area. The root is area 0.
+func folderOf(ctx context.Context, s *Server, t *adminpb.Target) (folder dfs.Ino, isArea bool, err error) {
+	err = s.read(ctx, func(v meta.View) error {
+		attr, err := v.Walk(max(dfs.Ino(t.GetFolder()), dfs.RootIno), string(t.GetPath()))
+		if err == nil && (!attr.IsDir() || attr.Ino.IsHidden()) {
+			err = dfs.ENOTDIR
+		}
+		if folder, isArea = attr.Ino, attr.Area == attr.Ino; folder == dfs.RootIno {
+			folder, isArea = 0, true
+		}
+		return err
+	})
+	return folder, isArea, refusedFor(err)
+}
+
+// LimitHistory sets the limit of a folder, which becomes an area.
+func (a audited) LimitHistory(ctx context.Context, req *adminpb.LimitHistoryRequest) (*adminpb.LimitHistoryReply, error) {
+	l, err := a.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	op := &meta.PutHistoryLimit{Bytes: req.Bytes}
+	if op.Area, _, err = folderOf(ctx, a.Server, req.Target); err != nil {
+		return nil, err
+	}
+	if op.Bytes == 0 && a.node.Level() < meta.LevelOf(op) {
+		return &adminpb.LimitHistoryReply{}, nil
+	}
+	if op.Bytes > 0 && op.Area != 0 {
+		if err := awaitArea(ctx, l, op.Area); err != nil {
+			return nil, err
+		}
+	}
+	_, err = l.keep(ctx, op)
+	a.audit(ctx, err, "history of %s: limit %d bytes", targetText(req.Target), req.Bytes)
+	l.snapshots.sweep.Wake() // after a rise of the level, it counts the old extents
+	return &adminpb.LimitHistoryReply{}, refusedFor(err)
+}
+
+// HoldSnapshot holds or releases a scheduled snapshot.
+func (a audited) HoldSnapshot(ctx context.Context, req *adminpb.HoldSnapshotRequest) (*adminpb.HoldSnapshotReply, error) {
+	l, err := a.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l.room.holding.Lock()
+	defer l.room.holding.Unlock()
+	var s meta.Snapshot
+	err = a.read(ctx, func(v meta.View) (err error) {
+		s, err = v.Snapshot(req.Number)
+		return err
+	})
+	switch {
+	case errors.Is(err, dfs.ESTALE):
+		return nil, status.Error(codes.NotFound, "the snapshot is gone: see 'dfs snapshot list'")
+	case err != nil:
+		return nil, err
+	case !s.Scheduled():
+		return nil, status.Errorf(codes.FailedPrecondition, "%q is a named snapshot, which stays until an admin removes it", s.Name)
+	case s.Held == req.Release:
+		_, err = l.keep(ctx, &meta.HoldSnapshot{Number: req.Number, Release: req.Release})
+		a.audit(ctx, err, "snapshot %d: %s", req.Number, map[bool]string{false: "hold", true: "release"}[req.Release])
+	}
+	return &adminpb.HoldSnapshotReply{}, refusedFor(err)
+}
+
+// FreeHistory takes an area out of the scheduled snapshots, and empties its trash.
+func (a audited) FreeHistory(ctx context.Context, req *adminpb.FreeHistoryRequest) (*adminpb.FreeSpaceReply, error) {
+	l, err := a.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	area, is, err := folderOf(ctx, a.Server, req.Target)
+	if err != nil {
+		return nil, err
+	}
+	if !is {
+		return nil, status.Error(codes.FailedPrecondition, "this folder has no history of its own: name one of 'dfs snapshot usage'")
+	}
+	r, err := freeHistory(ctx, l, area, time.Duration(req.KeepNanos), req.DryRun)
+	if !req.DryRun {
+		a.audit(ctx, err, "freed %d scheduled snapshots and %d entries of the trash of %s", r.GetSnapshots(), r.GetTrashed(), targetText(req.Target))
+	}
+	return r, err
+}
+
+// freeHistory frees the scheduled snapshots and the trash of an area, with its floor. It returns when their rows are free.
+func freeHistory(ctx context.Context, l *leadership, area dfs.Ino, keep time.Duration, dryRun bool) (*adminpb.FreeSpaceReply, error) {
+	brief, cancel := context.WithTimeout(ctx, rulesWait)
+	defer cancel()
+	l.leases.flushAll(brief) // a mount may just have removed files
+	out, before := &adminpb.FreeSpaceReply{}, dfs.TimeOf(l.s.cfg.Now().Add(-keep))
+	old := func(t dfs.Time) bool { return keep <= 0 || t.Compare(before) < 0 }
+	var cuts []meta.Cut
+	err := l.s.readLong(ctx, func(v meta.View) (err error) {
+		if cuts, out.Kept, err = v.ScheduledIn(area); err != nil {
+			return err
+		}
+		out.Trashed, err = l.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
+			_, outside := v.Within(area).GetAttr(t.Ino)
+			return outside == nil && old(t.Time)
+		}, dryRun)
+		return err
+	})
+	cuts = slices.DeleteFunc(cuts, func(c meta.Cut) bool { return !old(c.Snapshot.Time) })
+	if out.Snapshots = uint64(len(cuts)); err != nil || dryRun {
+		return out, err
+	}
+	l.snapshots.current.Store(false)
+	l.room.trash.forget()
+	l.room.useless.Store(false)
+	return out, cmp.Or(carryOut(ctx, l, cuts), l.s.failure(l.hurry()))
+}

@@ -1,0 +1,129 @@
+package server
+
+import (
+	"slices"
+
+	"dfs"
+	"dfs/gossip"
+)
+
+// This file says when the chunk servers are short of space, and what would end that.
+
+// Bounds of a shortage.
+const (
+	reliefMargin = 32       // a plan frees this part of a server's space beyond the end of the shortage
+	reliefBytes  = 64 << 20 // refused writers get history if a server then has so much free,
+	reliefPart   = 64       // or this part of its space
+)
+
+// freeSpace is the space of the chunk servers that take writes.
+type freeSpace struct {
+	servers []gossip.Member
+	width   int // servers that the widest policy needs
+}
+
+func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap) (f freeSpace) {
+	if g == nil || m == nil {
+		return f
+	}
+	for _, x := range g.Members() {
+		if s := m.Server(x.ID); s != nil && s.State == dfs.ServerUp && x.Alive && x.Total > 0 {
+			f.servers = append(f.servers, x)
+		}
+	}
+	if slices.ContainsFunc(f.servers, nearlyFull) {
+		for pg := range m.Home {
+			f.width = max(f.width, pg.Layout().Width())
+		}
+	}
+	return f
+}
+
+func nearlyFull(m gossip.Member) bool { return m.Free < m.Total/reclaimShort }
+
+// short reports whether too few servers have room. Writers go round some full servers, so those alone are no shortage.
+func (f freeSpace) short() bool { return f.tooFew(nearlyFull) }
+
+func (f freeSpace) tooFew(full func(gossip.Member) bool) bool {
+	n := 0
+	for _, m := range f.servers {
+		if full(m) {
+			n++
+		}
+	}
+	return n > 0 && (len(f.servers)-n < f.width || 2*n > len(f.servers))
+}
+
+// spaceGoal is the meta.Goal of a shortage on chunk servers. It counts only the bytes that reclaim would take off the disks.
+type spaceGoal struct {
+	freeSpace
+	writers bool // some room for refused writers is enough
+	m       *dfs.ClusterMap
+	index   *chunkIndex
+	stored  map[dfs.NodeID]uint64
+	live    uint64 // of all chunks
+
+	gain    map[dfs.NodeID]uint64
+	spread  uint64                      // bytes that are freed in any chunks
+	records map[dfs.ChunkID]chunkRecord // as the plan leaves them
+}
+
+// Gain implements meta.Goal.
+func (g *spaceGoal) Gain(id dfs.ChunkID, bytes uint64) {
+	if id == 0 {
+		g.spread += bytes
+		return
+	}
+	k, has := g.records[id]
+	if !has {
+		k = g.index.record(id)
+	}
+	before := k.coming(id)
+	k.live, k.repeated = k.live-min(k.live, bytes), k.repeated-min(k.repeated, bytes)
+	g.records[id] = k
+	for _, server := range g.m.Home[id.PG(g.m.Buckets)] {
+		g.gain[server] += max(k.coming(id), before) - before
+	}
+}
+
+// gained returns the bytes that a server gains.
+func (g *spaceGoal) gained(server dfs.NodeID) uint64 {
+	return g.gain[server] + uint64(float64(g.stored[server])*min(1, float64(g.spread)/float64(max(g.live, 1))))
+}
+
+// Reached implements meta.Goal.
+func (g *spaceGoal) Reached(ample bool) bool {
+	if g.writers {
+		return slices.ContainsFunc(g.servers, func(m gossip.Member) bool {
+			return nearlyFull(m) && g.gained(m.ID) >= min(reliefBytes, m.Total/reliefPart)
+		})
+	}
+	return !g.tooFew(func(m gossip.Member) bool {
+		if m.Free += g.gained(m.ID); ample {
+			m.Free -= min(m.Free, m.Total/reliefMargin)
+		}
+		return nearlyFull(m)
+	})
+}
+
+// bytesGoal is the meta.Goal of freeing so many bytes more, wherever they are.
+type bytesGoal uint64
+
+// Gain implements meta.Goal.
+func (g *bytesGoal) Gain(_ dfs.ChunkID, bytes uint64) { *g -= min(*g, bytesGoal(bytes)) }
+
+// Reached implements meta.Goal.
+func (g *bytesGoal) Reached(bool) bool { return *g == 0 }
+
+// shortServers lists the chunk servers with little free space.
+func shortServers(g *gossip.Node) (short []gossip.Member) {
+	if g == nil {
+		return nil
+	}
+	for _, m := range g.Members() {
+		if m.Alive && m.Total > 0 && nearlyFull(m) {
+			short = append(short, m)
+		}
+	}
+	return short
+}

@@ -1,0 +1,300 @@
+package meta
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"dfs"
+)
+
+// This file plans which history goes early. See docs/snapshots.md.
+
+// Bounds of a plan.
+const (
+	blameHalf   = 6 * time.Hour // history that is so much older counts half as a cause
+	blamedAreas = 1024          // that lose history alone, before shared snapshots go
+	day         = 24 * time.Hour
+	dayBegins   = time.Minute // after midnight UTC, because the snapshot at midnight ends a day
+)
+
+// Faded returns the part that a cause still counts after some time.
+func Faded(age time.Duration) float64 { return math.Exp2(-float64(max(age, 0)) / float64(blameHalf)) }
+
+// A Goal is what a plan is to achieve.
+type Goal interface {
+	// Gain notes bytes that the plan frees. Chunk 0 stands for any.
+	Gain(chunk dfs.ChunkID, bytes uint64)
+	// Reached reports whether the gains are enough. With ample, they must have a margin too.
+	Reached(ample bool) bool
+}
+
+// Shortening says which history a plan may take.
+type Shortening struct {
+	Within dfs.Ino // only that of this area, with the areas in it
+	Now    time.Time
+	Floor  time.Duration       // the setting snapshot-floor
+	Taken  map[dfs.Ino]float64 // bytes that earlier plans have taken: they still count as a cause
+}
+
+// Cut is a step of a plan. It takes a snapshot from an area, or the area's trash up to a place.
+type Cut struct {
+	Area     dfs.Ino
+	Snapshot *Snapshot // it is removed if it is the area's own, and else trimmed
+	Trash    TrashPlace
+	Bytes    uint64 // that it frees
+}
+
+// shortener makes one plan.
+type shortener struct {
+	*Holdings
+	Shortening
+	goal Goal
+	cuts []Cut
+}
+
+// Plan takes history until it reaches a goal, or none is left above the floor. The areas whose history has grown most of late
+// come first, each with its oldest history. Then come the snapshots that cannot be taken from one area alone.
+func (h *Holdings) Plan(s Shortening, goal Goal) ([]Cut, error) {
+	top := h.areas[s.Within]
+	if top == nil {
+		return nil, nil
+	}
+	p := &shortener{Holdings: h, Shortening: s, goal: goal}
+	blame := map[*holding]float64{}
+	for _, a := range top.inside {
+		clear(a.gone)
+		a.emptied, blame[a] = 0, s.Taken[a.area]
+		for part, x := range a.parts {
+			x.keepers = part.end - part.first + min(part.batch, 1)
+			blame[a] += float64(x.bytes) * (Faded(s.Now.Sub(p.since(a, part).Time())) + 1e-9)
+		}
+	}
+	order := slices.SortedFunc(maps.Keys(blame), func(a, b *holding) int { return cmp.Or(cmp.Compare(blame[b], blame[a]), cmp.Compare(a.area, b.area)) })
+	for _, a := range order[:min(len(order), blamedAreas)] {
+		if goal.Reached(false) {
+			return p.cuts, nil
+		}
+		if err := p.takeOwn(a); err != nil {
+			return nil, err
+		}
+	}
+	if !goal.Reached(false) {
+		p.takeShared(order)
+	}
+	return p.cuts, nil
+}
+
+// since returns when a part became history, about.
+func (p *shortener) since(a *holding, part part) dfs.Time {
+	if part.batch != 0 {
+		return a.batches[part.batch-1].time
+	}
+	return p.snapshots[a.holders[part.end-1]].Time
+}
+
+// takeOwn takes history from an area, and from no other beside those in it.
+func (p *shortener) takeOwn(a *holding) error {
+	kept := p.kept(a)
+	for i, n := range a.holders {
+		if s := p.snapshots[n]; !kept[n] && !a.gone[i] && s.Area != a.area {
+			may, err := p.v.MayTrim(s, a.area)
+			if kept[n] = !may; err != nil {
+				return err
+			}
+		}
+	}
+	p.take(p.useful(a, func(s *Snapshot) bool { return kept[s.Number] }, func(*Snapshot) dfs.Ino { return a.area }))
+	return nil
+}
+
+// takeShared removes whole snapshots for the sake of some areas.
+func (p *shortener) takeShared(areas []*holding) {
+	kept := map[dfs.Ino]map[uint64]bool{}
+	for _, a := range areas {
+		kept[a.area] = nil
+	}
+	stays := func(s *Snapshot) bool {
+		own, within := kept[s.Area]
+		if within && own == nil {
+			own = p.kept(p.areas[s.Area])
+			kept[s.Area] = own
+		}
+		return !within || own[s.Number]
+	}
+	var cuts []Cut
+	seen := map[*Snapshot]bool{}
+	for _, a := range areas {
+		for _, c := range p.useful(a, stays, func(s *Snapshot) dfs.Ino { return s.Area }) {
+			if c.Snapshot == nil || !seen[c.Snapshot] {
+				cuts, seen[c.Snapshot] = append(cuts, c), true
+			}
+		}
+	}
+	p.take(cuts)
+}
+
+// useful lists the cuts that free some part of an area. No snapshot that stays keeps such a part.
+func (p *shortener) useful(a *holding, stays func(*Snapshot) bool, from func(*Snapshot) dfs.Ino) (cuts []Cut) {
+	staying := make([]int, len(a.holders)+1) // before each holder
+	for i, n := range a.holders {
+		if staying[i+1] = staying[i]; !a.gone[i] && stays(p.snapshots[n]) {
+			staying[i+1]++
+		}
+	}
+	opened, batches := make([]int, len(a.holders)+1), 0
+	for part, x := range a.parts {
+		if x.keepers > 0 && staying[part.first] == staying[part.end] {
+			opened[part.first]++
+			opened[part.end]--
+			batches = max(batches, part.batch)
+		}
+	}
+	open := 0
+	for i, n := range a.holders {
+		if open += opened[i]; open > 0 && !a.gone[i] {
+			cuts = append(cuts, Cut{Area: from(p.snapshots[n]), Snapshot: p.snapshots[n]})
+		}
+	}
+	for _, b := range a.batches[:batches] {
+		cuts = append(cuts, Cut{Area: a.area, Trash: b.last})
+	}
+	return cuts
+}
+
+// take adds cuts to the plan, the oldest first, until the goal is reached with a margin.
+func (p *shortener) take(cuts []Cut) {
+	times := map[TrashPlace]dfs.Time{}
+	batchOf := func(c Cut) int {
+		return 1 + slices.IndexFunc(p.areas[c.Area].batches, func(b batch) bool { return b.last == c.Trash })
+	}
+	newest := map[dfs.Ino]dfs.Time{} // the batches of an area keep their order
+	for _, c := range cuts {
+		if c.Snapshot == nil {
+			if t := p.areas[c.Area].batches[batchOf(c)-1].time; t.Compare(newest[c.Area]) > 0 {
+				newest[c.Area] = t
+			}
+			times[c.Trash] = newest[c.Area]
+		}
+	}
+	timeOf := func(c Cut) dfs.Time {
+		if c.Snapshot != nil {
+			return c.Snapshot.Time
+		}
+		return times[c.Trash]
+	}
+	slices.SortStableFunc(cuts, func(a, b Cut) int { return timeOf(a).Compare(timeOf(b)) })
+	for _, c := range cuts {
+		if p.goal.Reached(true) {
+			return
+		}
+		if a := p.areas[c.Area]; c.Snapshot != nil {
+			c.Bytes = p.takeSnapshot(a, c.Snapshot.Number)
+		} else if n := batchOf(c); n > a.emptied {
+			c.Bytes, a.emptied = p.release(a, func(x part) bool { return x.batch == n }), n
+		} else {
+			continue
+		}
+		p.cuts = append(p.cuts, c)
+	}
+}
+
+// takeSnapshot takes a snapshot from an area and from those in it, and returns the bytes that this frees.
+func (p *shortener) takeSnapshot(top *holding, number uint64) (freed uint64) {
+	for _, a := range top.inside {
+		if i, has := slices.BinarySearch(a.holders, number); has && !a.gone[i] {
+			a.gone[i] = true
+			freed += p.release(a, func(x part) bool { return x.first <= i && i < x.end })
+		}
+	}
+	return freed
+}
+
+// release takes one keeper from some parts, and returns the bytes of those that have none left.
+func (p *shortener) release(a *holding, of func(part) bool) (freed uint64) {
+	for part, x := range a.parts {
+		if !of(part) {
+			continue
+		}
+		if x.keepers--; x.keepers == 0 {
+			p.goal.Gain(part.chunk, x.bytes)
+			freed += x.bytes
+		}
+	}
+	return freed
+}
+
+// kept returns the snapshots that an area keeps: named and held ones, and its floor. An area in it that lacks a snapshot of
+// that floor keeps its own floor too.
+func (p *shortener) kept(top *holding) map[uint64]bool {
+	floor, kept := p.floor(top), map[uint64]bool{}
+	for _, a := range top.inside {
+		own := floor
+		if slices.ContainsFunc(floor, func(n uint64) bool {
+			i, has := slices.BinarySearch(a.holders, n)
+			return !has || a.gone[i]
+		}) {
+			own = p.floor(a)
+		}
+		for _, n := range own {
+			kept[n] = true
+		}
+	}
+	for _, n := range top.holders {
+		if s := p.snapshots[n]; !s.Scheduled() || s.Held {
+			kept[n] = true
+		}
+	}
+	return kept
+}
+
+// floor returns the newest scheduled snapshot of an area, and one for each day. That is the one that differs most from the
+// present, and of equal ones the oldest. So it is the last good one when a program has begun to destroy all files. For a day
+// without a snapshot, the last one before counts.
+func (p *shortener) floor(top *holding) (floor []uint64) {
+	if p.Floor <= 0 {
+		return nil
+	}
+	rise := make([]int64, len(top.holders)+1)
+	for _, a := range top.inside {
+		for part, x := range a.parts {
+			if part.first < part.end {
+				rise[top.upTo(a.holders[part.first]-1)] += int64(x.bytes)
+				rise[top.upTo(a.holders[part.end-1])] -= int64(x.bytes)
+			}
+		}
+	}
+	daysAgo := func(t time.Time) int64 {
+		return int64(p.Now.Add(-dayBegins).Truncate(day).Sub(t.Add(-dayBegins).Truncate(day)) / day)
+	}
+	days := int64((p.Floor + day - 1) / day)
+	var newest, best uint64
+	var keeps, most, ago int64
+	for i, n := range top.holders {
+		s := p.snapshots[n]
+		if keeps += rise[i]; top.gone[i] || !s.Scheduled() {
+			continue
+		}
+		now := daysAgo(s.Time.Time())
+		if newest != 0 && now != ago {
+			if ago < days {
+				floor = append(floor, best)
+			} else if now < days-1 {
+				floor = append(floor, newest)
+			}
+		}
+		if newest == 0 || now != ago || keeps > most {
+			best, most = n, keeps
+		}
+		newest, ago = n, now
+	}
+	if newest == 0 {
+		return nil
+	}
+	if ago < days {
+		floor = append(floor, best)
+	}
+	return append(floor, newest)
+}
