@@ -57,6 +57,7 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 		c := Start(t, Options{ChunkServers: 4, Mem: true, Moving: endless, Security: metaserver.SecurityOffered})
 		fs := c.dialNow()
 		c.ok(fs.WriteFile(t.Context(), root, "/file", []byte("bytes"), 0o644))
+		folder := uint64(user{t, "writer", fs}.mkdir(dfs.RootIno, "folder"))
 		file, err := fs.Stat(t.Context(), "/file")
 		c.ok(errors.Join(err, fs.Close()))
 		two, err := dfs.ParseLayout("copies=2")
@@ -146,6 +147,12 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 		held := c.snapshots()[0].Number
 		call("HoldSnapshot", fmt.Sprintf("snapshot %d: hold", held), func(ctx context.Context) error {
 			return errorOf(a.HoldSnapshot(ctx, &adminpb.HoldSnapshotRequest{Number: held}))
+		})
+		call("CreateFolderSnapshot", "create as own", func(ctx context.Context) error {
+			return errorOf(a.CreateFolderSnapshot(ctx, &adminpb.CreateFolderSnapshotRequest{Folder: folder, Snapshot: &adminpb.CreateSnapshotRequest{Name: "own", Nonce: 1}}))
+		})
+		call("FolderSchedule", fmt.Sprintf("schedule of inode %d: own true", folder), func(ctx context.Context) error {
+			return errorOf(a.FolderSchedule(ctx, &adminpb.FolderScheduleRequest{Folder: folder, Set: &adminpb.Schedule{}}))
 		})
 		call("SetTrash", "trash of inode 1: 60 s", func(ctx context.Context) error {
 			return errorOf(a.SetTrash(ctx, &adminpb.SetTrashRequest{Ino: uint64(dfs.RootIno), Rule: &adminpb.TrashRule{KeepSeconds: 60}}))
