@@ -148,7 +148,8 @@ func (t *treeCount) run() error {
 	jobs, err := t.v.TreeJobs()
 	for _, j := range jobs {
 		if j.Top != 0 && err == nil && !t.unsure {
-			t.unsure, err = t.v.Inside(t.area, &dfs.Attr{Area: j.Area})
+			top, _ := t.v.GetAttr(j.Top) // a clone may lack that row yet
+			t.unsure, err = t.v.Inside(t.area, &dfs.Attr{Area: cmp.Or(top.Area, j.Area)})
 		}
 	}
 	return cmp.Or(err, t.walk(t.area, false), t.v.r.Scan(key0(kindOrphan), key0(kindOrphan+1), nameless), t.v.r.Scan(key0(kindHeld), key0(kindHeld+1), nameless))

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"dfs"
 	"dfs/proto/adminpb"
 )
@@ -141,5 +143,24 @@ func TestFileThatIsOpenedAfterItsRemovalStays(t *testing.T) {
 		defer f.Release()
 		time.Sleep(3 * time.Second)
 		a.holds(f, content(1, 100))
+	})
+}
+
+// A signal makes the dfs command ask again, after the leader has restored the file.
+func TestRepeatedRestoreFromTheTrashSucceeds(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		c.setTrash(dfs.RootIno, time.Hour)
+		a.writeFile("/f", []byte("kept"))
+		question, err := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Untrash{Untrash: &adminpb.UntrashRequest{Inodes: []uint64{uint64(a.find(dfs.RootIno, "f"))}}}})
+		a.ok("marshal", err)
+		a.unlink(dfs.RootIno, "f")
+		for range 2 {
+			answer, err := a.fs.Ask(t.Context(), root, dfs.RootIno, question)
+			reply := &adminpb.UntrashReply{}
+			a.ok("restore", errors.Join(err, proto.Unmarshal(answer, reply)))
+			is(a, "restored and refused names", [2]uint64{reply.Restored, reply.Refused}, [2]uint64{1, 0})
+		}
+		a.reads("/f", []byte("kept"))
 	})
 }
