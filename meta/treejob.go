@@ -50,6 +50,7 @@ type TreeJob struct {
 	Error   string
 
 	Source   dfs.Ino // hidden if the user has named a snapshot
+	From     dfs.Ino // the area of a source of today, when the job started
 	Snapshot uint64  // that has the source; 0: the leader has yet to create it
 	Total    dfs.Use // the clone's inodes have the numbers from Top on
 	Area     dfs.Ino // of the tree
@@ -93,7 +94,7 @@ func (j *TreeJob) encode(b []byte) []byte {
 	}
 	b = append(b, rowVersion, byte(j.Kind), byte(j.State), byte(j.Stop), flags)
 	for _, n := range [...]uint64{
-		j.Nonce, uint64(j.Within), uint64(j.Folder), uint64(j.Top), uint64(j.Source), j.Snapshot, uint64(j.Area), j.next, j.linked,
+		j.Nonce, uint64(j.Within), uint64(j.Folder), uint64(j.Top), uint64(j.Source), uint64(j.From), j.Snapshot, uint64(j.Area), j.next, j.linked,
 		uint64(j.Done.Bytes), uint64(j.Done.Files), uint64(j.Total.Bytes), uint64(j.Total.Files),
 		uint64(j.group), uint64(j.Cred.UID), uint64(j.Cred.GID), uint64(len(j.Cred.Groups)),
 	} {
@@ -119,7 +120,8 @@ func decodeTreeJob(k, b []byte) (*TreeJob, error) {
 		d.fail(fmt.Errorf("unknown flags %#x", flags))
 	}
 	j.Foreign, j.Copied = flags&treeForeign != 0, flags&treeCopied != 0
-	j.Nonce, j.Within, j.Folder, j.Top, j.Source, j.Snapshot, j.Area = d.uvarint(), ino(), ino(), ino(), ino(), d.uvarint(), ino()
+	j.Nonce, j.Within, j.Folder, j.Top, j.Source, j.From = d.uvarint(), ino(), ino(), ino(), ino(), ino()
+	j.Snapshot, j.Area = d.uvarint(), ino()
 	j.next, j.linked, j.Done, j.Total = d.uvarint(), d.uvarint(), use(), use()
 	j.group, j.Cred.UID, j.Cred.GID = d.uvarint32(), d.uvarint32(), d.uvarint32()
 	for range d.count(1) {
@@ -228,15 +230,21 @@ func (o *StartTreeJob) apply(tx *tx) (Reply, error) {
 	}
 	if o.Kind == JobRemove {
 		err = tx.detach(j)
-	} else if j.Source = o.Source; o.Source.IsHidden() {
-		var old View
-		old, _, err = tx.v.behind(o.Source)
-		j.Snapshot = old.snapshot
+	} else {
+		err = j.noteSource(tx.v, o.Source)
 	}
 	if err != nil {
 		return Reply{}, err
 	}
 	return Reply{Token: j.ID}, cmp.Or(tx.forgetJobs(all), tx.putTreeJob(j))
+}
+
+func (j *TreeJob) noteSource(v View, source dfs.Ino) error {
+	rows, in, err := v.behind(source)
+	if j.Source, j.Snapshot = source, rows.snapshot; err == nil && !source.IsHidden() {
+		j.From = in.Area
+	}
+	return err
 }
 
 func tooManyJobs(all []*TreeJob, cred *dfs.Cred) bool {
@@ -348,6 +356,9 @@ func (o *EndTreeJob) place(tx *tx, j *TreeJob, whole bool) error {
 		return tx.dropForGood(j, top, dir, j.Name)
 	}
 	if !whole {
+		if o.Error == "" { // the leader wanted to name a clone that has just been cancelled
+			return dfs.EAGAIN
+		}
 		tx.c.Cred = dfs.Cred{}
 		j.State, j.Error = cmp.Or(j.Stop, JobFailed), o.Error
 	}

@@ -228,6 +228,20 @@ func TestCancelledCloneLeavesNoRow(t *testing.T) {
 	}
 }
 
+func TestCloneThatIsCancelledAtItsEndGetsNoName(t *testing.T) {
+	x := newTrees(t, 1)
+	top := x.make(dfs.RootIno, "top", dfs.TypeDir, 0, 0)
+	x.make(top, "f", dfs.TypeFile, 0, 0)
+	x.between = func() {
+		if x.job(1).Copied {
+			x.masters(&StopTreeJob{Job: 1, State: JobCancelled})
+		}
+	}
+	if _, err := x.clone(dfs.Cred{}, top, dfs.RootIno, "copy", -1); err == nil || x.at("").Size != 1 {
+		t.Errorf("%v, and the root has %d names", err, x.at("").Size)
+	}
+}
+
 func TestCloneOfAUser(t *testing.T) {
 	x := newTrees(t, 1)
 	ann := dfs.Cred{UID: 1, GID: 1, Groups: []uint32{5}}

@@ -96,7 +96,7 @@ func (c *cloning) plan(ctx context.Context) error {
 	l, j := c.t.l, c.job
 	op := &meta.BeginClone{Job: j.ID, Snapshot: j.Snapshot}
 	if op.Snapshot == 0 {
-		s, err := l.createSnapshot(ctx, &meta.PutSnapshot{Name: c.snapshotName(), By: "dfs clone", Nonce: j.Nonce})
+		s, err := c.createSnapshot(ctx)
 		if err != nil {
 			return fmt.Errorf("a snapshot of the source: %w", err)
 		}
@@ -150,15 +150,46 @@ func (c *cloning) reserve(need map[meta.QuotaID]dfs.Use) {
 	}
 }
 
+// createSnapshot creates the job's own snapshot, unless an earlier attempt has. One of the source's area waits for fewer mounts,
+// and keeps fewer bytes. But a user must not be the first to create such a snapshot, because older mounts do not know them.
+func (c *cloning) createSnapshot(ctx context.Context) (meta.Snapshot, error) {
+	l := c.t.l
+	if s, err := c.ownSnapshot(ctx); err != nil || s.Number != 0 {
+		return s, err
+	}
+	op := meta.PutSnapshot{Name: c.snapshotName(), By: "dfs clone", Nonce: c.job.Nonce}
+	if narrow := op; c.job.From != 0 && l.rules()&meta.RuleAreaHistory != 0 {
+		narrow.Area = c.job.From
+		s, err := l.createSnapshot(ctx, &narrow)
+		if errno, _ := verdict(err); errno == 0 {
+			return s, err
+		}
+	}
+	return l.createSnapshot(ctx, &op)
+}
+
+// ownSnapshot finds the job's own snapshot. Its number is 0 if there is none.
+func (c *cloning) ownSnapshot(ctx context.Context) (own meta.Snapshot, err error) {
+	err = c.t.l.s.read(ctx, func(v meta.View) error {
+		for _, area := range [...]dfs.Ino{c.job.From, 0} {
+			list, err := v.AreaSnapshots(area)
+			if i := slices.IndexFunc(list, func(s meta.Snapshot) bool { return s.Name == c.snapshotName() && s.Nonce == c.job.Nonce }); i >= 0 {
+				own = list[i]
+			}
+			if err != nil || own.Number != 0 {
+				return err
+			}
+		}
+		return nil
+	})
+	return own, err
+}
+
 // dropSnapshot removes the job's own snapshot, if there is one.
 func (c *cloning) dropSnapshot(ctx context.Context) error {
-	var s meta.Snapshot
-	err := c.t.l.s.read(ctx, func(v meta.View) (err error) {
-		s, err = v.SnapshotNamed(c.snapshotName())
+	s, err := c.ownSnapshot(ctx)
+	if err != nil || s.Number == 0 {
 		return err
-	})
-	if _, failure := verdict(err); err != nil || s.Nonce != c.job.Nonce {
-		return failure
 	}
 	return c.t.l.removeSnapshot(ctx, s.Number)
 }
@@ -227,5 +258,5 @@ func leasedIn(t *leaseTable, r meta.Range) (inos []dfs.Ino) {
 		}
 		t.mu.Unlock()
 	}
-	return slices.Clip(inos)
+	return inos
 }

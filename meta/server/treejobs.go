@@ -106,7 +106,7 @@ func (t *treeJobs) attempt(ctx context.Context, id uint64, r *treeRun) (ended bo
 	} else {
 		err = (&cloning{t: t, job: j}).run(ctx)
 	}
-	if errno, _ := verdict(err); errno != 0 && j.Stop == 0 || status.Code(err) == codes.FailedPrecondition && j.Stop == 0 {
+	if errno, _ := verdict(err); j.Stop == 0 && (errno != 0 || status.Code(err) == codes.FailedPrecondition) {
 		err = t.stop(ctx, &meta.StopTreeJob{Job: id, State: meta.JobFailed, Error: cutText(status.Convert(err).Message())})
 	}
 	return false, err
@@ -152,19 +152,19 @@ func (t *treeJobs) step(ctx context.Context, op meta.Op) (meta.Reply, error) {
 func (t *treeJobs) change(ctx context.Context, cred dfs.Cred, op meta.Op) (meta.Reply, error) {
 	l := t.l
 	m := &mutation{l: l, req: &metapb.MutateRequest{}, commands: []meta.Command{{Cred: cred, Op: op}}}
-	defer m.end()
 	// The recalls come first, because the locks of many names would stop unrelated changes while a mount is slow.
 	_, _, inos := footprint(m.commands)
 	if err := l.leases.changeKeeping(ctx, 0, inos, inos, false); err != nil {
 		return meta.Reply{}, err
 	}
 	defer l.leases.done(inos, false)
-	if err := m.lock(ctx); err != nil {
-		return meta.Reply{}, err
-	}
 	if _, large := op.(*meta.Prune); large {
 		t.proposing.Lock()
 		defer t.proposing.Unlock()
+	}
+	defer m.end()
+	if err := m.lock(ctx); err != nil {
+		return meta.Reply{}, err
 	}
 	m.commands[0].Time = l.s.now()
 	replies, err := m.propose(m.commands)

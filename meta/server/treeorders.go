@@ -205,25 +205,24 @@ func (t *treeJobs) visible(ctx context.Context, uid uint32, id string) (list []*
 	return list, err
 }
 
-// treeJobsShown is how many ended jobs a list has, and how many jobs fit in the answer to a user.
+// Bounds of a list of jobs.
 const (
-	treeJobsShown = 16
-	treeJobsAsked = 40
+	treeJobsShown  = 16 // it has so many jobs, and all that run or have ended lately
+	treeJobsLately = 60 // seconds
+	treeJobsAsked  = 40 // fit in the answer to a user
 )
 
 // list describes the running jobs of a user, and the last ones that have ended.
 func (t *treeJobs) list(ctx context.Context, uid uint32, id string) (list []*adminpb.Job, err error) {
 	all, err := t.visible(ctx, uid, id)
-	ended := 0
-	for _, j := range slices.Backward(all) {
-		if j.State.Ended() {
-			if ended++; ended > treeJobsShown {
-				continue
-			}
+	now := t.l.s.now()
+	end := func(j *meta.TreeJob) dfs.Time { return cmp.Or(j.Ended, now) }
+	slices.SortStableFunc(all, func(a, b *meta.TreeJob) int { return end(a).Compare(end(b)) })
+	for i, j := range all {
+		if i >= len(all)-treeJobsShown || now.Sec-end(j).Sec < treeJobsLately {
+			list = append(list, t.describe(j))
 		}
-		list = append(list, t.describe(j))
 	}
-	slices.Reverse(list)
 	return list, err
 }
 

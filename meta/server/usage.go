@@ -16,7 +16,7 @@ import (
 // Times and bounds of dfs du.
 const (
 	usageWait    = time.Second      // of one request for its count
-	usageIdle    = 30 * time.Second // without a request, before the leader forgets a count
+	usageIdle    = 10 * time.Second // without a request, before the leader forgets a count
 	usagesOfUser = 2                // so that one user cannot take all walks
 	usagesMax    = 64
 )

@@ -137,6 +137,14 @@ func TestTreeJobsOutliveTheirLeader(t *testing.T) {
 		})
 		c.jobIs(c.startTree("/target", cloneOf("/target/.dfs-snapshots/before/copy", "back")), "done")
 		b.reads("/target/back/"+last, content(depth-1, 100))
+
+		c.folderSnapshot(target, "own")
+		id = c.startTree("/", cloneOf("/target/back", "out"))
+		c.underWay(6)
+		is(a, "snapshots of the source's area during its clone", len(c.ownSnapshots(target)), 2)
+		c.jobIs(id, "done")
+		is(a, "snapshots of the area afterwards", len(c.ownSnapshots(target)), 1)
+		b.reads("/out/"+last, content(depth-1, 100))
 		c.sound()
 	})
 }
