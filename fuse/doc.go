@@ -15,7 +15,7 @@
 //	fileSystem.gate > lastKnown.mu > fileSystem.complainMu
 //	fileSystem.gate > TakeoverState.mu, namesLog.mu, newRoot.mu, takersStripe.mu, umountHold.backMu, umountHold.mu
 //	fileSystem.gate > appendOrder.turn > appendOrder.mu, writeCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
-//	fileSystem.gate > places.mu, movedFolders.mu, failedLookups.mu, callers.mu, rollbacks.mu, lastLookup.mu
+//	fileSystem.gate > places.mu, movedFolders.mu, failedLookups.mu, callers.mu, orders.mu, rollbacks.mu, lastLookup.mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu
 package fuse

@@ -9,7 +9,7 @@
 // A request for a change goes through mutate.go, leases are in lease.go, and sessions in session.go.
 //
 // The locks of names (leaseTable.names) are channels, because a change holds them over recalls and proposals. It takes them
-// before any mutex.
+// before any mutex but treeJobs.proposing.
 //
 // Lock order:
 //
@@ -22,6 +22,7 @@
 //	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, scatter.mu, transport.mu
 //	leadership.checks > checking.mu, mapWatch.mu, transport.mu
 //	conversion.mu > jobs.mu
+//	treeJobs.proposing > leaseTable.mu, leadership.mu, stepper.mu, transport.mu
 //	yielding.holding > leadership.levelMu, leadership.mu
 //	leadership.reaper > leadership.mu
 //	quotas.taking > leaseTable.mu, transport.mu
