@@ -387,7 +387,7 @@ func TestManyAreasCostEachOtherNothing(t *testing.T) {
 			f.own(&PutSchedule{Area: area, Own: true, Schedule: Schedule{Every: time.Hour}})
 			for n := range 10 {
 				f.do(&SetAttr{Ino: file, UID: new(uint32(n))})
-				s = f.snap(area, fmt.Sprint("@", n), "")
+				s, _ = f.view().Snapshot(f.own(&PutSnapshot{Name: fmt.Sprint("@", n), Area: area, Path: fmt.Sprint("/", i)}).Token)
 			}
 		}
 		rows, costs := 0, map[string]int{}
