@@ -22,6 +22,7 @@ const (
 	AuditTable       = 3
 	RefusalTable     = 4
 	OwnerTable       = 5 // by session: the id of its certificate, 8 bytes
+	UserJobTable     = 6 // events of the jobs that users of mounts start and cancel
 )
 
 // Bounds of entries.

@@ -53,11 +53,7 @@ func answerAboutTree(ctx context.Context, l *leadership, req *metapb.AskRequest,
 		list, err := l.trees.list(ctx, cred.UID, about.OwnJobs.Id)
 		return &adminpb.JobsReply{Jobs: list[max(len(list)-treeJobsAsked, 0):]}, err
 	case *adminpb.Question_ControlJob:
-		err := l.trees.mayChange(ctx, session)
-		if err == nil {
-			err = l.trees.cancel(ctx, cred.UID, about.ControlJob)
-		}
-		return refusedJob(err)
+		return refusedJob(l.trees.revoke(ctx, session, cred.UID, about.ControlJob))
 	}
 	return nil, nil
 }

@@ -17,10 +17,11 @@ import (
 	"dfs/rpc"
 )
 
-// Bounds of the log of the cluster's security. Refusals are apart, so that strangers push out no other events.
+// Bounds of the log of the cluster's security. Refusals and the jobs of users are apart, so that they push out no other events.
 const (
 	eventsKept    = 10_000
 	refusalsKept  = 1000
+	userJobsKept  = 1000
 	refusalsEvery = time.Minute // so often the leader writes refusals down
 	removedAtOnce = 50          // old events, by one change
 	eventRunes    = 500         // of the text of an event
@@ -32,6 +33,11 @@ func (s *Server) keepsLog() bool { return s.mapNow().Security().Newest() != "" }
 
 // note adds an event to the log of the cluster's security.
 func (a authService) note(ctx context.Context, format string, args ...any) {
+	a.noteIn(ctx, meta.AuditTable, eventsKept, fmt.Sprintf(format, args...))
+}
+
+// noteIn adds an event to a table that keeps so many.
+func (a authService) noteIn(ctx context.Context, table uint32, kept uint64, what string) {
 	l := a.s.leading.Load()
 	if l == nil {
 		return
@@ -40,20 +46,20 @@ func (a authService) note(ctx context.Context, format string, args ...any) {
 	if login := rpc.Login(ctx); login != "" {
 		place += fmt.Sprintf(", login %q", login)
 	}
-	event := l.event(ctx, rpc.Identity(ctx), place, fmt.Sprintf("%.*s", eventRunes, fmt.Sprintf(format, args...)))
+	event := l.event(ctx, rpc.Identity(ctx), place, fmt.Sprintf("%.*s", eventRunes, what))
 	if !a.s.keepsLog() {
 		return
 	}
 	err := l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
-		last, err := v.LastEntry(meta.AuditTable)
+		last, err := v.LastEntry(table)
 		if err != nil {
 			return nil, err
 		}
-		e, err := entryOf(meta.Entry{Table: meta.AuditTable, Key: last + 1}, event)
+		e, err := entryOf(meta.Entry{Table: table, Key: last + 1}, event)
 		if err != nil {
 			return nil, err
 		}
-		old, err := oldEntries(v, meta.AuditTable, last+1, eventsKept)
+		old, err := oldEntries(v, table, last+1, kept)
 		return append(old, e), err
 	})
 	l.log("cannot note an event", err)
@@ -179,13 +185,16 @@ func (a authService) Log(ctx context.Context, req *authpb.LogRequest) (*authpb.L
 		l.log("cannot note refused calls", l.writeRefusals(ctx))
 	}
 	var list []meta.Entry
-	if err := a.s.read(ctx, func(v meta.View) (err error) {
-		if list, err = v.Entries(meta.AuditTable, 0, entriesAll); err != nil {
-			return err
+	if err := a.s.read(ctx, func(v meta.View) error {
+		list = nil
+		for _, table := range [...]uint32{meta.AuditTable, meta.UserJobTable, meta.RefusalTable} {
+			entries, err := v.Entries(table, 0, entriesAll)
+			if err != nil {
+				return err
+			}
+			list = append(list, entries...)
 		}
-		refusals, err := v.Entries(meta.RefusalTable, 0, entriesAll)
-		list = append(list, refusals...)
-		return err
+		return nil
 	}); err != nil {
 		return nil, err
 	}

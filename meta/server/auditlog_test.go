@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -41,20 +42,29 @@ func TestLogOfSecurityIsBounded(t *testing.T) {
 	if err := l.need(t.Context(), meta.LevelOf(&meta.PutEntries{})); err != nil { // a new cluster gets its level in a moment
 		t.Fatal(err)
 	}
-	_, have := count(meta.AuditTable)
-	for key := have + 1; key <= eventsKept; {
-		var changes []meta.Entry
-		for ; key <= eventsKept && len(changes) < 250; key++ {
-			e, err := entryOf(meta.Entry{Table: meta.AuditTable, Key: key}, &authpb.Event{At: 1, What: []byte("old")})
-			if err != nil {
+	for table, kept := range map[uint32]uint64{meta.AuditTable: eventsKept, meta.UserJobTable: userJobsKept} {
+		_, have := count(table)
+		for key := have + 1; key <= kept; {
+			var changes []meta.Entry
+			for ; key <= kept && len(changes) < 250; key++ {
+				e, err := entryOf(meta.Entry{Table: table, Key: key}, &authpb.Event{At: 1, What: []byte("old")})
+				if err != nil {
+					t.Fatal(err)
+				}
+				changes = append(changes, e)
+			}
+			if err := s.carry(t.Context(), &meta.PutEntries{Entries: changes}); err != nil {
 				t.Fatal(err)
 			}
-			changes = append(changes, e)
-		}
-		if err := s.carry(t.Context(), &meta.PutEntries{Entries: changes}); err != nil {
-			t.Fatal(err)
 		}
 	}
+	eventually(t, "a user's event is in the log", func() error {
+		l.trees.audit(t.Context(), "a job") // it gives up on a busy machine
+		if n, last := count(meta.UserJobTable); n != userJobsKept || last == userJobsKept {
+			return fmt.Errorf("the log has %d events of users, the last one is %d", n, last)
+		}
+		return nil
+	})
 	for range 3 {
 		a.note(t.Context(), "new")
 	}

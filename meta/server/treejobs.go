@@ -27,6 +27,7 @@ type treeJobs struct {
 	l         *leadership
 	kick      wait.Kick     // a job has started
 	walks     chan struct{} // has an element for each walk
+	noting    chan struct{} // has an element while a user's event goes into the audit log
 	proposing turn.Mutex    // held over the proposal of a step, so that the steps of many jobs do not share a batch
 
 	mu      sync.Mutex
@@ -42,7 +43,7 @@ type treeRun struct {
 }
 
 func newTreeJobs(l *leadership) *treeJobs {
-	return &treeJobs{l: l, kick: wait.NewKick(), walks: make(chan struct{}, walksAtOnce), running: map[uint64]*treeRun{}}
+	return &treeJobs{l: l, kick: wait.NewKick(), walks: make(chan struct{}, walksAtOnce), noting: make(chan struct{}, 1), running: map[uint64]*treeRun{}}
 }
 
 // run gives each job that has not ended a goroutine.

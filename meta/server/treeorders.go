@@ -118,7 +118,36 @@ func (t *treeJobs) order(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 	if err != nil {
 		return refusedJob(err)
 	}
-	return t.start(ctx, cred, source, folder, req)
+	r, err := t.start(ctx, cred, source, folder, req)
+	if r.GetJob() != nil {
+		// The path is the user's own word. The name and the folder are what the job uses.
+		t.audit(ctx, fmt.Sprintf("job %s of user %d: %.100q in inode %d, given as %.200q", r.Job.Id, cred.UID, req.Name, folder, req.Path))
+	}
+	return r, err
+}
+
+// revoke cancels a job for the user of a mount.
+func (t *treeJobs) revoke(ctx context.Context, session dfs.SessionID, uid uint32, req *adminpb.ControlJobRequest) error {
+	err := t.mayChange(ctx, session)
+	if err == nil {
+		err = t.cancel(ctx, uid, req)
+	}
+	if err == nil {
+		t.audit(ctx, fmt.Sprintf("job %s: cancel by user %d", req.Id, uid))
+	}
+	return err
+}
+
+// audit notes what the user of a mount has done. Such events take turns, because each takes the next key of their table.
+func (t *treeJobs) audit(ctx context.Context, what string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout)
+	defer cancel()
+	select {
+	case t.noting <- struct{}{}:
+		defer func() { <-t.noting }()
+	case <-ctx.Done(): // the log of the process still gets it
+	}
+	authService{s: t.l.s}.noteIn(ctx, meta.UserJobTable, userJobsKept, what)
 }
 
 // mayChange refuses a session that is read-only.

@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/auth"
+	"dfs/client"
 	"dfs/internal/virtualtime"
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
@@ -80,7 +82,7 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 			}
 		}
 
-		covered := map[string]bool{"Diff": true, "RestartTurn": true} // they change nothing
+		covered := map[string]bool{"Diff": true, "RestartTurn": true, "Usage": true} // they change nothing
 		var a adminpb.AdminClient
 		call := func(method, want string, fn func(ctx context.Context) error) {
 			t.Helper()
@@ -123,6 +125,10 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 		call("ControlJob", "job "+job.Id+": cancel", func(ctx context.Context) error {
 			return errorOf(a.ControlJob(ctx, &adminpb.ControlJobRequest{Id: job.Id, Change: adminpb.ControlJobRequest_CANCEL}))
 		})
+		call("StartTreeJob", `job clone:1: "/copy"`, func(ctx context.Context) error {
+			return errorOf(a.StartTreeJob(ctx, &adminpb.TreeJobRequest{Kind: adminpb.TreeJobRequest_CLONE, Nonce: 1, Source: []byte("/file"), Name: []byte("copy"), Path: []byte("/copy")}))
+		})
+		c.jobIs("clone:1", "done")
 		var snapshot *adminpb.Snapshot
 		call("CreateSnapshot", "create as s", func(ctx context.Context) (err error) {
 			snapshot, err = a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: "s", Nonce: 1})
@@ -187,6 +193,37 @@ func TestAuditLogNamesEachChange(t *testing.T) {
 		for method := range auth.Methods() {
 			if name, ok := strings.CutPrefix(auth.ShortMethod(method), "Admin."); ok && !auth.Viewer.MayCall(method) && !covered[name] {
 				t.Errorf("this test does not look for %s in the log", name)
+			}
+		}
+	})
+}
+
+func TestAuditLogNamesTheJobsOfUsers(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true, Security: metaserver.SecurityOffered, Wires: lagging(timesLag)})
+		c.certified(1)
+		u, _ := c.away(t, "A")
+		u.deepTree("/source", 25)
+		home, err := u.fs.MkdirAll(t.Context(), root, "/home", 0o777)
+		c.ok(errors.Join(err, u.fs.Sync(t.Context())))
+		ann, req := dfs.Cred{UID: 1001, GID: 1001}, cloneOf("", "copy")
+		req.Path, req.DryRun = []byte("/mnt/home/copy"), true
+		c.ok(errorOf(c.orders(u.fs, ann, u.find(dfs.RootIno, "source"), home.Ino, req)))
+		if log := c.events(); strings.Contains(log, "copy") {
+			t.Errorf("the log has a dry run:\n%s", log)
+		}
+		req.DryRun = false
+		c.ok(errorOf(c.orders(u.fs, ann, u.find(dfs.RootIno, "source"), home.Ino, req)))
+		question, err := proto.Marshal(&adminpb.Question{About: &adminpb.Question_ControlJob{
+			ControlJob: &adminpb.ControlJobRequest{Id: "clone:1", Change: adminpb.ControlJobRequest_CANCEL},
+		}})
+		c.ok(err)
+		c.ok(errorOf(client.Order(t.Context(), u.fs, ann, home.Ino, home.Ino, question)))
+		c.jobIs("clone:1", "cancelled")
+		log := c.events()
+		for _, want := range []string{fmt.Sprintf(`job clone:1 of user 1001: "copy" in inode %d, given as "/mnt/home/copy"`, home.Ino), "job clone:1: cancel by user 1001"} {
+			if !strings.Contains(log, want) {
+				t.Errorf("the log lacks %q:\n%s", want, log)
 			}
 		}
 	})
