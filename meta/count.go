@@ -28,6 +28,14 @@ type Count struct {
 	Inner  []QuotaID // of the areas within the folders
 }
 
+// LinkedIn finds the files in the tree of an area that have hard links outside of it, or that another area has. It stops
+// when stop fails.
+func (v View) LinkedIn(area dfs.Ino, stop func() error) (Linked, error) {
+	t := treeCount{v: v, area: area, stop: stop, files: map[dfs.Ino]*linkedFile{}}
+	err := t.walk(area, false)
+	return t.linked(), err
+}
+
 // Uncounted lists the quotas that are not counted yet.
 func (v View) Uncounted() (ids []QuotaID, err error) {
 	list, err := v.Quotas()

@@ -14,6 +14,7 @@ import (
 type Plan struct {
 	Growth map[QuotaID]dfs.Use // what it adds to quotas in the end
 	Notes  []string            // for the admin
+	Stay   map[string]bool     // the folders above what the snapshot leaves out, by their paths below the target
 }
 
 // notesMax is how many notes a plan has about single names.
@@ -30,6 +31,7 @@ type planner struct {
 	freed     int // folders whose trash rules no row has any more
 	policies  int // folders with another policy
 	old, gone map[dfs.Ino]*links
+	stay      map[string]bool
 }
 
 // links counts the names of a file that a restore brings back or takes away.
@@ -54,7 +56,7 @@ func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
 
 // PlanRestore plans to make a target as it was in a snapshot.
 func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
-	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}}
+	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}}
 	top, err := p.find(snapshot, at)
 	if err == nil {
 		p.rules, err = v.Rules()
@@ -88,7 +90,7 @@ func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
-	return Plan{p.growth, p.notes}, err
+	return Plan{p.growth, p.notes, p.stay}, err
 }
 
 func (p *planner) note(format string, args ...any) {
@@ -149,6 +151,9 @@ func (p *planner) add(d Difference, same bool) error {
 			p.note("%s does not come back: the snapshot leaves it out", name)
 		} else {
 			p.note("%s stays as it is: the snapshot leaves it out", name)
+			for above := path.Dir(d.Path); above != "."; above = path.Dir(above) {
+				p.stay[above] = true
+			}
 		}
 		return nil
 	}

@@ -75,7 +75,7 @@ func scheduleSpans(s *adminpb.Schedule) map[string]*int64 {
 }
 
 // folderSchedule changes some values of the schedule that counts in a folder, and shows it.
-func (g *global) folderSchedule(cmd *cobra.Command, folder uint64, set map[string]string, inherit bool) error {
+func (g *global) folderSchedule(cmd *cobra.Command, folder uint64, given string, set map[string]string, inherit bool) error {
 	var s *adminpb.Schedule
 	call := func(req *adminpb.FolderScheduleRequest) error {
 		return ofFolders(g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
@@ -104,6 +104,7 @@ func (g *global) folderSchedule(cmd *cobra.Command, folder uint64, set map[strin
 		if err := call(&adminpb.FolderScheduleRequest{Folder: folder, Set: s}); err != nil {
 			return err
 		}
+		g.noteLinkedHistory(cmd, folder, given)
 	}
 	return g.emit(cmd, viewOfSchedule(s), table{}, func(w io.Writer) {
 		switch path := cli.Printable(string(s.Path)); s.Folder {

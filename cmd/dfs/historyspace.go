@@ -119,6 +119,7 @@ held snapshots. The folder gets a border, as with a quota.`,
 			limit := "no limit"
 			if req.Bytes > 0 {
 				limit = "a limit of " + text.Bytes(req.Bytes)
+				g.noteLinkedHistory(cmd, req.Target.Folder, args[0])
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "the history of %s has %s\n", cli.Printable(args[0]), limit)
 			return nil

@@ -9,14 +9,18 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/internal/cli"
 	"dfs/internal/text"
+	"dfs/proto/adminpb"
 )
 
 // versionsView is the schema of `dfs log -o json`.
@@ -98,17 +102,57 @@ func (g *global) versions(ctx context.Context, path string, hints io.Writer) ([]
 	if list[len(list)-1].Modified == nil {
 		list = list[:len(list)-1] // the file did not exist yet
 	}
+	if err != nil {
+		return nil, err
+	}
+	elsewhere, sure := g.newestUnshown(ctx, path, snapshots)
+	if elsewhere != nil {
+		hint := fmt.Sprintf("the folder that had this path is gone, so no mount shows its own snapshots. The newest with this path is %s: see 'dfs snapshot list --path' and 'dfs snapshot restore'", snapshotText(elsewhere))
+		if len(list) == 0 {
+			return nil, fmt.Errorf("%s: %s", path, hint)
+		}
+		fmt.Fprintln(hints, "note:", hint)
+	}
 	denied := fmt.Sprintf("you may not enter its folder in %s: ask an admin", count(closed, "snapshot"))
 	switch {
-	case err != nil:
 	case closed > 0 && len(list) == 0:
 		err = fmt.Errorf("%s: %w: %s", path, dfs.EACCES, denied)
 	case closed > 0:
 		fmt.Fprintln(hints, denied)
+	case len(list) == 0 && !sure && strings.Contains(rest, "/"):
+		err = fmt.Errorf("%s: %w, and no snapshot has it that this mount shows: see 'dfs trash list', or ask an admin for the snapshots of the removed folder", path, dfs.ENOENT)
 	case len(list) == 0:
 		err = fmt.Errorf("%s: %w, and no snapshot has it: see 'dfs trash list'", path, dfs.ENOENT)
 	}
 	return list, err
+}
+
+// unshownWait bounds the questions of newestUnshown. A user's program may have no way to the masters.
+const unshownWait = 3 * time.Second
+
+// newestUnshown returns the newest snapshot that has a path and is not among those that the mount shows there. It is of a
+// folder that was removed or renamed. Only an admin can be sure.
+func (g *global) newestUnshown(ctx context.Context, path string, shown []*adminpb.Snapshot) (found *adminpb.Snapshot, sure bool) {
+	ctx, cancel := context.WithTimeout(ctx, unshownWait)
+	defer cancel()
+	target, err := g.place(ctx, path, false)
+	if err != nil {
+		return nil, false
+	}
+	list, err := g.snapshotsFor(ctx, target)
+	for _, s := range slices.Backward(list) {
+		if s.Area == 0 || slices.ContainsFunc(shown, func(x *adminpb.Snapshot) bool { return x.Number == s.Number }) {
+			continue
+		}
+		_, _, err := g.differences(ctx, path, &adminpb.DiffRequest{Target: target, From: s.Number, To: s.Number})
+		if notAllowed(err) {
+			return nil, false
+		}
+		if status.Code(err) != codes.FailedPrecondition { // a large tree takes too long
+			return s, true
+		}
+	}
+	return nil, err == nil
 }
 
 // pathIn returns a path in a snapshot. It goes through the folder's own hidden folder, unless another folder had its path then.

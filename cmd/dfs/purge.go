@@ -75,6 +75,9 @@ With --path it takes only one folder of 'dfs snapshot usage' out of the snapshot
 			var reply *adminpb.FreeSpaceReply
 			var target *adminpb.Target
 			of := ""
+			if keep < 0 {
+				return cli.Usagef("--keep=%v: want a time that is not negative, such as 1h", keep)
+			}
 			if cmd.Flags().Changed("path") {
 				folder, err := g.namedFolder(cmd.Context(), path, fromRoot)
 				if err != nil {

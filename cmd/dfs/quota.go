@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os/user"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -121,7 +120,8 @@ func newQuotaSet(g *global) *cobra.Command {
 		Use:   "set {FOLDER | --user USER | --group GROUP | --each-user | --each-group} [BYTES] [--files N]",
 		Short: "Set a quota, or change its limits",
 		Long: `Sets a quota, or changes its limits. A limit below the present use stops growth, and
-removes nothing. For a new quota the leader first counts the files that exist.
+removes nothing. A limit of 0 is the same as none. For a new quota the leader first
+counts the files that exist.
 
 The use may be above a soft limit for the grace time. After that the soft limit holds,
 until the use is within it again.
@@ -137,17 +137,24 @@ This border stays when the quota is removed.`,
 			if err == nil && (len(rest) > 1 || len(rest) == 0 && files+soft+softFiles+grace == "") {
 				err = cli.Usagef("want one limit of bytes such as 100G, or --files, --soft or --soft-files")
 			}
+			zero := false
+			limit := func(text string, parse func(string) (int64, error)) (*int64, error) {
+				if n, err := parse(text); err == nil && n == 0 {
+					zero = true
+				}
+				return limitOf(text, parse)
+			}
 			if err == nil && len(rest) == 1 {
-				req.BytesMax, err = limitOf(rest[0], input.Size)
+				req.BytesMax, err = limit(rest[0], input.Size)
 			}
 			if err == nil && files != "" {
-				req.FilesMax, err = limitOf(files, input.Count)
+				req.FilesMax, err = limit(files, input.Count)
 			}
 			if err == nil && soft != "" {
-				req.BytesSoft, err = limitOf(soft, input.Size)
+				req.BytesSoft, err = limit(soft, input.Size)
 			}
 			if err == nil && softFiles != "" {
-				req.FilesSoft, err = limitOf(softFiles, input.Count)
+				req.FilesSoft, err = limit(softFiles, input.Count)
 			}
 			if err == nil && grace != "" {
 				d, parseErr := input.Duration(grace)
@@ -158,7 +165,10 @@ This border stays when the quota is removed.`,
 			if err != nil {
 				return err
 			}
-			return g.setQuota(cmd, req, args)
+			if err = g.setQuota(cmd, req, args); err == nil && zero {
+				fmt.Fprintln(cmd.ErrOrStderr(), "note: 0 means none, so that limit is gone. To stop all growth, set a limit of 1")
+			}
+			return err
 		},
 	}
 	cmd.Flags().StringVar(&files, "files", "", "most files, folders and other inodes, such as 500k; none: no limit")
@@ -218,24 +228,9 @@ func (g *global) setQuota(cmd *cobra.Command, req *adminpb.SetQuotaRequest, args
 	}
 	if req.Kind == adminpb.Quota_FOLDER {
 		reply.Quota.Path = []byte(args[0])
-		noteLinked(cmd.ErrOrStderr(), args[0], reply)
+		noteLinked(cmd.ErrOrStderr(), args[0], reply, fmt.Sprintf("Each counts for one folder only, and %d count for another one", reply.Uncounted))
 	}
 	return g.showQuotas(cmd, []*adminpb.Quota{reply.Quota}, "")
-}
-
-// noteLinked names the files that have names on both sides of the border of a folder.
-func noteLinked(w io.Writer, folder string, reply *adminpb.SetQuotaReply) {
-	if reply.Linked == 0 {
-		return
-	}
-	fmt.Fprintf(w, "note: files with hard links outside of %s: %d. Each counts for one folder only, and %d count for another one. Replace them by copies:\n",
-		cli.Printable(folder), reply.Linked, reply.Uncounted)
-	for _, path := range reply.LinkedPaths {
-		fmt.Fprintln(w, " ", cli.Printable(filepath.Join(folder, string(path))))
-	}
-	if more := int(reply.Linked) - len(reply.LinkedPaths); more > 0 {
-		fmt.Fprintf(w, "  and %d more: 'find -type f -links +1' lists all files with several names\n", more)
-	}
 }
 
 func newQuotaList(g *global) *cobra.Command {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/internal/cli"
@@ -55,6 +57,11 @@ func (g *global) differences(ctx context.Context, path string, req *adminpb.Diff
 	return list, notes, nil
 }
 
+// isAbsent reports whether a diff has failed because neither side has its path.
+func isAbsent(err error) bool {
+	return status.Code(err) == codes.FailedPrecondition && strings.HasSuffix(err.Error(), dfs.ENOENT.Error())
+}
+
 func unlessEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -72,11 +79,40 @@ func (g *global) past(ctx context.Context, path string, fromRoot bool, since, un
 	list, err := g.snapshotsFor(ctx, target)
 	picked := make([]*adminpb.Snapshot, 2)
 	for i, when := range []string{since, until} {
+		if err == nil {
+			err = g.refuseLeftOut(ctx, path, fromRoot, when, list)
+		}
 		if err == nil && when != "" {
 			picked[i], err = pickSnapshot(list, when, i == 0)
 		}
 	}
 	return target, picked, err
+}
+
+// refuseLeftOut fails for the name of a scheduled snapshot that leaves a path out. As a time, that name would lead to an
+// older snapshot. list has the snapshots that have the path.
+func (g *global) refuseLeftOut(ctx context.Context, path string, fromRoot bool, when string, list []*adminpb.Snapshot) error {
+	named := func(s *adminpb.Snapshot) bool { return s.Name == strings.TrimSpace(when) }
+	if !strings.HasPrefix(strings.TrimSpace(when), "@") || slices.ContainsFunc(list, named) {
+		return nil
+	}
+	above, err := g.snapshots(ctx, false)
+	at, point := filepath.Join("/", path), "/"
+	if !fromRoot && err == nil {
+		var rest string
+		at, rest, err = g.deepest(ctx, path)
+		at, point = filepath.Join(at, rest), g.mount.Point
+	}
+	for at = filepath.Dir(at); err == nil && len(at) > len(point) && !slices.ContainsFunc(above, named); at = filepath.Dir(at) {
+		var target *adminpb.Target
+		if target, err = g.place(ctx, at, fromRoot); err == nil {
+			above, err = g.snapshotsFor(ctx, target)
+		}
+	}
+	if i := slices.IndexFunc(above, named); i >= 0 {
+		return fmt.Errorf("snapshot %s leaves %s out: 'dfs snapshot list --path' lists those that have it", snapshotText(above[i]), path)
+	}
+	return err
 }
 
 func newSnapshotDiff(g *global) *cobra.Command {
@@ -177,19 +213,19 @@ func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *a
 // planRestore says what a restore would change. It reports whether that is something, and whether something of today goes.
 func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot) (needed, loses bool, err error) {
 	list, notes, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
+	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
+	if isAbsent(err) || len(list) > 0 && list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
+		return false, false, fmt.Errorf("%s: %w in %s: see 'dfs log'", path, dfs.ENOENT, name)
+	}
 	if err != nil {
 		return false, false, err
 	}
 	for _, note := range notes {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s\n", cli.Printable(note))
 	}
-	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
 	if len(list) == 0 {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s is as in %s\n", cli.Printable(path), name)
 		return false, false, nil
-	}
-	if list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
-		return false, false, fmt.Errorf("%s: %w in %s: see 'dfs log'", path, dfs.ENOENT, name)
 	}
 	kinds := map[string]int{}
 	for _, d := range list {

@@ -107,10 +107,17 @@ From then on, mv copies what crosses the border.`,
 				return err
 			}
 			s, err := g.createSnapshot(cmd.Context(), &adminpb.CreateSnapshotRequest{Name: strings.ToValidUTF8(strings.TrimSpace(args[0]), "\x00")}, folder)
-			if err == nil {
-				fmt.Fprintf(cmd.OutOrStdout(), "created snapshot %s\n", snapshotText(s))
+			if err != nil {
+				return err
 			}
-			return err
+			fmt.Fprintf(cmd.OutOrStdout(), "created snapshot %s\n", snapshotText(s))
+			if _, _, err := input.Period(s.Name, time.Now()); err == nil {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: %s is also a time. From now on it means this snapshot, and @%[1]s means the time\n", cli.Printable(s.Name))
+			}
+			if folder != 0 && g.isFirstSnapshot(cmd.Context(), s) { // later ones must not read the tree
+				g.noteLinkedHistory(cmd, folder, where.path)
+			}
+			return nil
 		},
 	}
 	where.add(cmd, "keep only this folder")
@@ -141,7 +148,7 @@ func (g *global) askSnapshots(ctx context.Context, req *adminpb.SnapshotsRequest
 			all.Snapshots, all.More, all.Area = append(all.Snapshots, reply.GetSnapshots()...), reply.GetMore(), reply.GetArea()
 			return err
 		})
-		if all.More {
+		if err == nil && all.More {
 			req.After = all.Snapshots[len(all.Snapshots)-1].Number
 		}
 	}
@@ -259,6 +266,9 @@ func newSnapshotRemove(g *global) *cobra.Command {
 				}
 			}
 			list = slices.DeleteFunc(list, func(s *adminpb.Snapshot) bool { return !slices.Contains(names, s.Name) })
+			if i := slices.IndexFunc(list, (*adminpb.Snapshot).GetHeld); i >= 0 {
+				return fmt.Errorf("snapshot %s is held: run 'dfs snapshot release' first", snapshotText(list[i]))
+			}
 			fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s. Old versions that no other snapshot has are lost for good.\n", count(len(list), "snapshot"))
 			err = confirm(cmd, yes)
 			for i := 0; err == nil && i < len(list); i++ {
@@ -349,7 +359,7 @@ folders above then leave it out, until "inherit". The folder gets a border, as f
 			case inherit && (folder == 0 || len(set) > 0):
 				return cli.Usagef("inherit needs --path with a folder below the root, and takes no times")
 			case folder != 0:
-				return g.folderSchedule(cmd, folder, set, inherit)
+				return g.folderSchedule(cmd, folder, where.path, set, inherit)
 			}
 			if err := g.checkSchedule(cmd, set); err != nil {
 				return err

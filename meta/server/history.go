@@ -30,12 +30,13 @@ func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 		l.leases.flushAll(brief)
 	}
 	reply := &adminpb.DiffReply{}
+	var stay map[string]bool
 	if req.Plan {
-		notes, done, err := planRestore(ctx, l, req.From, req.Target)
+		plan, done, err := planRestore(ctx, l, req.From, req.Target)
 		if errno, failure := verdict(err); failure != nil || errors.Is(err, meta.ErrLeftOut) {
 			return refusedFor(err)
 		} else if errno == 0 { // else the differences say what is missing
-			reply.Notes = notes
+			reply.Notes, stay = plan.Notes, plan.Stay
 			done()
 		}
 	}
@@ -46,6 +47,9 @@ func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 			return orErrno(err, dfs.ENOENT)
 		}
 		return meta.Diff(from, to, meta.Difference{Old: old, New: now}, func(d meta.Difference) error {
+			if stay[d.Path] && !(d.Old != nil && d.Old.IsDir()) {
+				return nil
+			}
 			if reply.Differences = append(reply.Differences, differenceToProto(d)); len(reply.Differences) < differencesMax {
 				return nil
 			}

@@ -86,13 +86,17 @@ func (s *Server) SetQuota(ctx context.Context, req *adminpb.SetQuotaRequest) (*a
 	}
 	if found, has := l.quotas.linked.LoadAndDelete(id); has {
 		linked := found.(meta.Linked)
-		out.Linked, out.Uncounted = linked.Files, linked.Uncounted
-		for _, path := range linked.Paths {
-			out.LinkedPaths = append(out.LinkedPaths, []byte(path))
-		}
+		out.Linked, out.Uncounted, out.LinkedPaths = linked.Files, linked.Uncounted, linkedPaths(linked)
 	}
 	out.Quota = quotaToProto(q)
 	return out, nil
+}
+
+func linkedPaths(linked meta.Linked) (paths [][]byte) {
+	for _, path := range linked.Paths {
+		paths = append(paths, []byte(path))
+	}
+	return paths
 }
 
 func quotaIDOf(req *adminpb.SetQuotaRequest) meta.QuotaID {

@@ -20,8 +20,7 @@ func placeOf(v meta.View, t *adminpb.Target) (meta.Target, error) {
 }
 
 // planRestore plans a restore, and reserves what it adds to quotas until done. It refuses a restore that does not fit.
-func planRestore(ctx context.Context, l *leadership, snapshot uint64, target *adminpb.Target) (notes []string, done func(), err error) {
-	var plan meta.Plan
+func planRestore(ctx context.Context, l *leadership, snapshot uint64, target *adminpb.Target) (plan meta.Plan, done func(), err error) {
 	err = l.s.readLong(ctx, func(v meta.View) error {
 		place, err := placeOf(v, target)
 		if err == nil {
@@ -30,7 +29,7 @@ func planRestore(ctx context.Context, l *leadership, snapshot uint64, target *ad
 		return err
 	})
 	if err != nil {
-		return nil, nil, err
+		return plan, nil, err
 	}
 	err = l.findRoom(ctx, plan.Growth, true, func(left rooms, _ bool) error {
 		for id, room := range left {
@@ -43,9 +42,9 @@ func planRestore(ctx context.Context, l *leadership, snapshot uint64, target *ad
 		return nil
 	})
 	for i, note := range plan.Notes {
-		notes = append(notes[:i], strings.ToValidUTF8(note, "?"))
+		plan.Notes[i] = strings.ToValidUTF8(note, "?")
 	}
-	return notes, done, err
+	return plan, done, err
 }
 
 // useText names the part of a use in which room does not cover need.

@@ -9,6 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"dfs"
 	"dfs/auth"
 	"dfs/internal/wait"
@@ -125,7 +128,15 @@ func listSnapshots(v meta.View, ino dfs.Ino, after uint64) (*adminpb.SnapshotsRe
 // Snapshots lists snapshots.
 func (s *Server) Snapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (*adminpb.SnapshotsReply, error) {
 	out := &adminpb.SnapshotsReply{}
+	if req.Linked && rpc.Identity(ctx).Role != auth.Admin && !(guard{s}).Open() {
+		return nil, status.Error(codes.PermissionDenied, "only an admin sees the names of files")
+	}
 	err := s.readLong(ctx, func(v meta.View) error {
+		if req.Linked {
+			linked, err := v.LinkedIn(dfs.Ino(req.Target.GetFolder()), ctx.Err)
+			out.Linked, out.LinkedPaths = linked.Files, linkedPaths(linked)
+			return err
+		}
 		list, err := selectSnapshots(v, req, out)
 		var sizes map[uint64]uint64
 		switch {
@@ -198,6 +209,8 @@ func (s *Server) ChangeSnapshots(ctx context.Context, req *metapb.ChangeSnapshot
 		err = dfs.EPERM
 	case req.Remove && old.Name != asked:
 		err = dfs.ENOTDIR
+	case req.Remove && old.Held:
+		err = dfs.EBUSY
 	case req.Remove:
 		err = l.removeSnapshot(ctx, old.Number)
 		audited{s}.audit(ctx, err, "snapshot %d: remove", old.Number)

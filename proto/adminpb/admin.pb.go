@@ -4942,6 +4942,7 @@ type SnapshotsRequest struct {
 	Target        *Target                `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`    // those that have this path; missing: those of the whole file system
 	Own           bool                   `protobuf:"varint,4,opt,name=own,proto3" json:"own,omitempty"`         // of those, only the snapshots of that very folder
 	Folders       bool                   `protobuf:"varint,5,opt,name=folders,proto3" json:"folders,omitempty"` // instead a page of the snapshots of all folders
+	Linked        bool                   `protobuf:"varint,6,opt,name=linked,proto3" json:"linked,omitempty"`   // instead the files in the target's folder that have hard links outside of it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5011,11 +5012,20 @@ func (x *SnapshotsRequest) GetFolders() bool {
 	return false
 }
 
+func (x *SnapshotsRequest) GetLinked() bool {
+	if x != nil {
+		return x.Linked
+	}
+	return false
+}
+
 type SnapshotsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Snapshots     []*Snapshot            `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"` // the oldest first
 	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	Area          uint64                 `protobuf:"varint,3,opt,name=area,proto3" json:"area,omitempty"` // that has the target today
+	Linked        uint64                 `protobuf:"varint,4,opt,name=linked,proto3" json:"linked,omitempty"`
+	LinkedPaths   [][]byte               `protobuf:"bytes,5,rep,name=linked_paths,json=linkedPaths,proto3" json:"linked_paths,omitempty"` // of the first ones, from the folder
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5069,6 +5079,20 @@ func (x *SnapshotsReply) GetArea() uint64 {
 		return x.Area
 	}
 	return 0
+}
+
+func (x *SnapshotsReply) GetLinked() uint64 {
+	if x != nil {
+		return x.Linked
+	}
+	return 0
+}
+
+func (x *SnapshotsReply) GetLinkedPaths() [][]byte {
+	if x != nil {
+		return x.LinkedPaths
+	}
+	return nil
 }
 
 type CreateSnapshotRequest struct {
@@ -8119,17 +8143,20 @@ const file_admin_proto_rawDesc = "" +
 	"\x05frees\x18\x05 \x01(\x04R\x05frees\x12\x12\n" +
 	"\x04area\x18\x06 \x01(\x04R\x04area\x12\x12\n" +
 	"\x04path\x18\a \x01(\fR\x04path\x12\x12\n" +
-	"\x04held\x18\b \x01(\bR\x04held\"\x98\x01\n" +
+	"\x04held\x18\b \x01(\bR\x04held\"\xb0\x01\n" +
 	"\x10SnapshotsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05sizes\x18\x02 \x01(\bR\x05sizes\x12,\n" +
 	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x10\n" +
 	"\x03own\x18\x04 \x01(\bR\x03own\x12\x18\n" +
-	"\afolders\x18\x05 \x01(\bR\afolders\"n\n" +
+	"\afolders\x18\x05 \x01(\bR\afolders\x12\x16\n" +
+	"\x06linked\x18\x06 \x01(\bR\x06linked\"\xa9\x01\n" +
 	"\x0eSnapshotsReply\x124\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x16.dfs.admin.v1.SnapshotR\tsnapshots\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
-	"\x04area\x18\x03 \x01(\x04R\x04area\"t\n" +
+	"\x04area\x18\x03 \x01(\x04R\x04area\x12\x16\n" +
+	"\x06linked\x18\x04 \x01(\x04R\x06linked\x12!\n" +
+	"\flinked_paths\x18\x05 \x03(\fR\vlinkedPaths\"t\n" +
 	"\x15CreateSnapshotRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +

@@ -9,7 +9,7 @@ func TestHistoryOfAFolder(t *testing.T) {
 		dfs snapshot create daily --path site | grep -qx 'created snapshot daily of /site'; echo three >site/sub/f
 		dfs snapshot create p --path /home/project --root; chmod 755 home`,
 		"! dfs snapshot create daily --path site", "! dfs snapshot create x --path ''", "! dfs snapshot create x --path site/sub/f",
-		`test "$(cat site/.dfs-snapshots/daily/sub/f site/sub/.dfs-snapshots/@now/f .dfs-snapshots/daily/site/sub/f)" = "$(printf 'two\ntwo\none')"`,
+		`test "$(cat site/.dfs-snapshots/daily/sub/f site/sub/.snapshots/@now/f .dfs-snapshots/daily/site/sub/f)" = "$(printf 'two\ntwo\none')"`,
 		"test $(ls site/.dfs-snapshots | wc -l) = 2; test $(ls scratch/.dfs-snapshots) = daily; test $(find site/.dfs-snapshots/ -name f | wc -l) = 2",
 		"test $(dfs log site/sub/f | wc -l) = 4",
 		"test $(dfs snapshot list | wc -l) = 2; dfs snapshot list --folders --size | grep -q '^daily .* /site .* 4 B'; dfs snapshot list --path site/sub/f -o json | grep -q '/site'",
@@ -27,4 +27,30 @@ func TestHistoryOfAFolder(t *testing.T) {
 	h.dir = live
 	h.run(0, "dfs snapshot restore site/sub/f --at daily --yes; grep -qx two site/sub/f",
 		"dfs snapshot remove daily --path site --yes; test -d .dfs-snapshots/daily", "! dfs snapshot remove daily --path site --yes", "dfs check")
+}
+
+func TestCommandsSayWhatTheHistoryOfAFolderLacks(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, `mkdir -p z/in y/own g/x g/y k/own; echo ancient >y/own/f; echo precious >g/x/f; ln g/x/f g/y/f; dfs snapshot create 2h 2>&1 | grep -q 'also a time'
+		dfs snapshot create z1 --path z/in; echo one >z/in/f; dfs snapshot create z2 --path z/in; rm z/in/f; dfs snapshot create z3 --path z/in; rm -r z/in`,
+		"dfs log z/in/f 2>&1 | grep -q 'z2 of /z/in'", "dfs log z/in/never 2>&1 | grep -q 'no snapshot has it: '",
+		"dfs snapshot restore z/in/f --at z3 2>&1 | grep -q 'no such file or directory in snapshot z3'",
+		"dfs snapshot restore z/in --at z2 --yes; dfs log z/in/f 2>&1 | grep -q 'z2 of /z/in'",
+		"dfs snapshot create one --path g/y 2>&1 | grep -qx '  g/y/f'", "! dfs snapshot create two --path g/y 2>&1 | grep note",
+		"dfs snapshot schedule off --path g/y 2>&1 | grep -qx '  g/y/f'", "dfs snapshot limit g/x 1G 2>&1 | grep -qx '  g/x/f'",
+		"dfs quota set --user 1007 0 2>&1 | grep -q '0 means none'", "! dfs quota set --user 1007 none 2>&1 | grep note",
+		"dfs free-space --keep -1h --yes 2>&1 | grep -q 'not negative'",
+		"! dfs snapshot schedule off --path y/own 2>&1 | grep note", "dfs snapshot schedule off --path k/own; echo new >y/own/f")
+	// Each of the two schedules has a snapshot that leaves y/own out.
+	for _, folder := range []string{".", "y"} {
+		h.run(0, "F="+folder+`; dfs snapshot schedule 1s --keep-all 1m --keep-hourly 1h --keep-daily 1d --path $F
+			own() { dfs snapshot list --path $F | grep "^@.* /${F#.}\$" | tail -1 | cut -d' ' -f1; }
+			for i in $(seq 600); do test -n "$(own)" && break; touch y; sleep 0.1; done
+			dfs snapshot schedule off --path $F; S=$(own)
+			dfs snapshot restore y/own --at $S --yes 2>&1 | grep -q 'leaves y/own out'
+			dfs snapshot diff /y/own/f --root --since $S 2>&1 | grep -q 'leaves /y/own/f out'; grep -qx new y/own/f`)
+	}
+	h.run(0, `S=$(dfs snapshot list | grep ^@ | tail -1 | cut -d' ' -f1); dfs snapshot hold $S
+		dfs snapshot remove $S --yes 2>&1 | grep -q 'is held'; rmdir .dfs-snapshots/$S 2>&1 | grep -q busy
+		mkdir k/new; mv k/own k/new/own; touch k/more; dfs snapshot restore k --at $S --yes 2>&1 | grep -c -e 'removes 1\.' -e ' 1 removed' | grep -qx 2`)
 }

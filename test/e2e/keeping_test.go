@@ -185,6 +185,9 @@ func TestUserGetsATreeBackFromTheTrash(t *testing.T) {
 	}
 	want := files(home)
 	command(t, home, "rm", "-r", "site")
+	if out, err := c.asUser(there, "snapshot", "list"); err != nil {
+		t.Errorf("%v:\n%s", err, out)
+	}
 	if out, err := c.asUser(there, "trash", "list", "-r"); err != nil || strings.Count(out, "\n") != 1+60+4+12+5 {
 		t.Errorf("%v:\n%s", err, out)
 	}
