@@ -91,6 +91,9 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 
 // SetXattr sets one extended attribute. flags are those of setxattr(2).
 func (fs *FS) SetXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name string, value []byte, flags uint32) error {
+	if name == dfs.XattrAccessACL && flags&^dfs.XattrKillSetgid == 0 && setPlainACL(ctx, fs, cred, ino, value) {
+		return nil
+	}
 	if name == dfs.XattrCapability {
 		// A commit removes the capability, so the bytes that were written before go first.
 		if err := fs.flushIno(ctx, ino); err != nil {

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/virtualtime"
 )
 
 // TestChangesInMemoryAreWhatTheMastersDo makes random changes through two clients. Both change in memory where
@@ -48,7 +50,7 @@ func TestChangesInMemoryAreWhatTheMastersDo(t *testing.T) {
 			var got dfs.Attr
 			var err error
 			switch op := rapid.SampledFrom([]string{
-				"create", "create", "mkdir", "symlink", "link", "unlink", "rmdir", "rename", "rename", "chmod", "utimes", "chown", "write", "write", "close", "truncate", "sync",
+				"create", "create", "mkdir", "symlink", "link", "unlink", "rmdir", "rename", "rename", "chmod", "acl", "utimes", "chown", "write", "write", "close", "truncate", "sync",
 			}).Draw(rt, "op"); op {
 			case "create":
 				var f *client.File
@@ -76,6 +78,8 @@ func TestChangesInMemoryAreWhatTheMastersDo(t *testing.T) {
 			case "chmod":
 				mode := uint32(rapid.SampledFrom([]int{0o644, 0o4755, 0o2755, 0o1777}).Draw(rt, "mode"))
 				got, err = fs.SetAttr(ctx, root, ino, client.SetAttr{Mode: &mode})
+			case "acl":
+				err = fs.SetXattr(ctx, root, ino, dfs.XattrAccessACL, aclOfMode(0o751, rapid.Bool().Draw(rt, "mask")), 0)
 			case "utimes":
 				got, err = fs.SetAttr(ctx, root, ino, client.SetAttr{Mtime: &dfs.Time{Sec: 77, Nsec: 5}, AtimeNow: true})
 			case "chown":
@@ -132,6 +136,58 @@ func TestChangesInMemoryAreWhatTheMastersDo(t *testing.T) {
 				rt.Fatalf("the masters did not agree with %d changes of client %d", n, i)
 			}
 		}
+	})
+}
+
+// aclOfMode returns the ACL with the permission bits of a mode. Only with a mask does an inode store it.
+func aclOfMode(mode uint32, mask bool) []byte {
+	entry := func(tag byte, perm uint32) []byte { return []byte{tag, 0, byte(perm & 7), 0, 0xff, 0xff, 0xff, 0xff} }
+	list := slices.Concat([]byte{2, 0, 0, 0}, entry(0x01, mode>>6), entry(0x04, mode>>3))
+	if mask {
+		list = append(list, entry(0x10, mode>>3)...)
+	}
+	return append(list, entry(0x20, mode)...)
+}
+
+// cp -a sets the mode of each copy by an ACL.
+func TestACLThatIsOnlyAModeWaitsForNoMaster(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true, Wires: lagging(timesLag)})
+		a, _ := c.away(t, "A")
+		b, _ := c.away(t, "B")
+		ctx, dir := t.Context(), a.mkdir(dfs.RootIno, "d")
+		a.alone(dir)
+		for i, x := range []struct {
+			before, after uint32
+			hadACL, waits bool
+		}{
+			{0o600, 0o754, false, false},
+			{0o600, 0o754, true, true},
+			{0o4700, 0o4754, false, true},
+		} {
+			name := fmt.Sprint(i)
+			a.missing(dir, name)
+			f, attr, err := a.fs.Create(ctx, root, dir, name, 0o600, oRDWR)
+			a.ok("create", err)
+			a.write(f, []byte("bytes"), 0)
+			_, err = a.fs.SetAttr(ctx, root, attr.Ino, client.SetAttr{Mode: &x.before})
+			a.ok("chmod", err)
+			if x.hadACL {
+				a.ok("setfacl", a.fs.SetXattr(ctx, root, attr.Ino, dfs.XattrAccessACL, aclOfMode(x.before, true), 0))
+			}
+			began := time.Now()
+			a.ok("setfacl", a.fs.SetXattr(ctx, root, attr.Ino, dfs.XattrAccessACL, aclOfMode(0o754, false), 0))
+			is(a, "waits for the masters", time.Since(began) > 0, x.waits)
+			f.Release()
+			for _, u := range []user{a, b} {
+				got, err := u.fs.Lookup(ctx, root, dir, name)
+				if err != nil || got.Mode&0o7777 != x.after || got.Flags&dfs.FlagAccessACL != 0 || got.Size != 5 {
+					t.Errorf("%+v: %+v, %v", x, got, err)
+				}
+			}
+		}
+		is(a, "changes that the masters did not agree with", a.fs.Stats().Surprises, 0)
 	})
 }
 
