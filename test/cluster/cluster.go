@@ -70,6 +70,8 @@ type Options struct {
 	Sized bool
 	// Moving is called for each file before a master moves its bytes.
 	Moving func(ctx context.Context, ino dfs.Ino) error
+	// Gathering is called before a master packs the bytes of small files anew.
+	Gathering func(ctx context.Context) error
 	// Security of the cluster.
 	Security metaserver.Security
 	// Clocks says how much the wall clocks of masters are ahead, by name.
@@ -263,7 +265,7 @@ func (c *Cluster) startMaster(m *master) {
 		Name: m.name, Dir: m.dir, FS: m.fs, Listen: m.addr, Listener: l, Dialer: c.dialer(m.name), Clock: c.clock(),
 		Mover: func(ctx context.Context, masters []string) (metaserver.Mover, error) {
 			fs, err := client.Dial(ctx, client.Config{Masters: masters, Host: m.name, Dialer: c.dialer(m.name), Clock: c.clock(), Logger: c.logger.With("node", m.name)})
-			return mover{client.Packer{FS: fs}, c.o.Moving}, err
+			return mover{client.Packer{FS: fs}, c.o.Moving, c.o.Gathering}, err
 		},
 		Security: c.o.Security, ReadFile: os.ReadFile, Now: func() time.Time { return time.Now().Add(c.o.Clocks[m.name]) },
 		GossipListen: "127.0.0.1:0", GossipTransport: transport, Expected: c.o.Masters,
@@ -293,7 +295,17 @@ func (c *Cluster) startMaster(m *master) {
 // mover returns the client by which a master moves bytes.
 type mover struct {
 	client.Packer
-	moving func(ctx context.Context, ino dfs.Ino) error
+	moving    func(ctx context.Context, ino dfs.Ino) error
+	gathering func(ctx context.Context) error
+}
+
+func (m mover) Gather(ctx context.Context, list []dfs.FileExtent) error {
+	if m.gathering != nil {
+		if err := m.gathering(ctx); err != nil {
+			return err
+		}
+	}
+	return m.FS.Gather(ctx, list)
 }
 
 func (m mover) Convert(ctx context.Context, ino dfs.Ino, layout dfs.Layout, progress func(uint64)) (dfs.Moved, error) {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -222,4 +223,76 @@ func TestCloneGivesALimitedMountNoOtherBytes(t *testing.T) {
 		t.Errorf("a limited mount removes a folder outside: %v", reply)
 	}
 	c.sound()
+}
+
+// Until the leader has written its small files again, a clone has records with bytes of other folders. A limited mount could
+// guess the numbers of its inodes, and a chunk server would ask the leader about them.
+func TestUnfinishedCloneGivesALimitedMountNoRecord(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		var holds atomic.Bool
+		held, goOn := make(chan struct{}), make(chan struct{})
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true, Gathering: func(ctx context.Context) error {
+			if holds.Swap(false) {
+				close(held)
+				select {
+				case <-goOn:
+				case <-ctx.Done():
+				}
+			}
+			return ctx.Err()
+		}})
+		u, _ := c.away(t, "A")
+		area := u.mkdir(dfs.RootIno, "ann")
+		u.writeFile("/secret", []byte("public"+bobs))
+		u.ok("sync", u.fs.Sync(t.Context()))
+		secret, err := u.fs.OpenPath(t.Context(), root, "/secret", oRDWR, 0)
+		u.ok("open", err)
+		public := u.file(dfs.RootIno, "public")
+		u.ok("copy", errorOf(secret.CopyRange(t.Context(), 0, public, 0, int64(len("public"))))) // a part of the secret's record
+		secret.Release()
+		c.setQuota(adminpb.Quota_FOLDER, uint64(area), dfs.Use{Bytes: 1 << 20, Files: 10})
+
+		// readable returns the first extent of the clone, and whether a mount that is limited to the area may read its record.
+		readable := func() (e dfs.Extent, may bool) {
+			var clone dfs.Ino
+			c.inspectRows(func(v meta.View) error {
+				j, err := v.TreeJob(1)
+				if err != nil {
+					return err
+				}
+				if clone = j.Top; clone == 0 { // it has ended
+					a, err := v.Lookup(root, area, "copy")
+					if clone = a.Ino; err != nil {
+						return err
+					}
+				}
+				list, _, err := v.Within(area).Extents(clone, 0, 1)
+				if err == nil {
+					e = list[0]
+				}
+				return err
+			})
+			r, err := c.Master(c.Leader()).MayUse(t.Context(), &metapb.MayUseRequest{Certificate: 7, Area: uint64(area), Chunk: uint64(e.Chunk), Ino: uint64(clone)})
+			c.ok(err)
+			return e, slices.Contains(r.Records, e.Record)
+		}
+		holds.Store(true)
+		id := c.startTree("/ann", cloneOf("/public", "copy"))
+		select {
+		case <-held:
+		case <-time.After(time.Minute):
+			t.Fatal("the leader does not write the clone's bytes again")
+		}
+		shared, may := readable()
+		if may || shared.RecordLen == shared.Len {
+			t.Errorf("the unfinished clone has %+v, and the mount may read it: %v", shared, may)
+		}
+		close(goOn)
+		c.jobIs(id, "done")
+		if own, may := readable(); !may || own.Chunk == shared.Chunk && own.Record == shared.Record {
+			t.Errorf("the whole clone has %+v after %+v, and the mount may read it: %v", own, shared, may)
+		}
+		u.reads("/ann/copy", []byte("public"))
+	})
 }
