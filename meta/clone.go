@@ -14,8 +14,8 @@ import (
 
 // Bounds of one ContinueClone.
 const (
-	cloneRows    = 2048 // that it writes, about
-	cloneFolders = 128  // unfinished inodes that it continues
+	cloneRows    = 1024 // that it writes, about
+	cloneFolders = 64   // unfinished inodes that it continues
 	cloneRowSize = 256  // bytes of xattrs that count as a row
 )
 

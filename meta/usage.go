@@ -130,6 +130,9 @@ func failureOf(err error) error {
 	return err
 }
 
+// pastAtOnce is how many inodes a pastSum collects. The walk brings them in order, so more would save no search.
+const pastAtOnce = 1 << 12
+
 // pastSum adds the history to the lines of a Usage.
 type pastSum struct {
 	*summing
@@ -156,7 +159,7 @@ func (p *pastSum) add(in *inode, line int) error {
 	case in.IsFile():
 		p.files, p.bodies = append(p.files, counted{uint64(in.Ino), line}), append(p.bodies, counted{in.bodyOf(), line})
 	}
-	if len(p.files)+len(p.folders) < walkNames {
+	if len(p.files)+len(p.folders) < pastAtOnce {
 		return nil
 	}
 	return p.sum()

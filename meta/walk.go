@@ -114,6 +114,11 @@ func (v View) walk(top *walked, visit func(dir *walked, name string, in *inode) 
 		rest := max(len(todo)-walkFolder, 0)
 		dirs := slices.Clone(todo[rest:])
 		todo = todo[:rest]
+		entries := uint64(0)
+		for _, dir := range dirs {
+			entries += dir.Size
+		}
+		names = slices.Grow(names, int(min(entries, walkNames))) // to grow it name by name would cost a fifth of the walk
 		err := eachOf(v.r.Scan, kindDentry, dirs, func(w *walked) uint64 { return uint64(w.Ino) }, func(dir []*walked, _, row []byte) (bool, error) {
 			list, err := decodeDentries(row)
 			for _, e := range list {

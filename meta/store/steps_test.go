@@ -66,25 +66,44 @@ func (c *cutter) inSteps(op meta.Op) {
 	c.apply(c.next(op))
 }
 
+// chunk has the bytes of all files.
+var chunk = dfs.MakeChunkID(dfs.DefaultLayout, 1)
+
+// boot makes a state with a session and the chunk.
+func (c *cutter) boot() {
+	c.apply(meta.Command{Op: &meta.Bootstrap{Cluster: 1, Buckets: 1}})
+	c.apply(meta.Command{Op: &meta.SetLevel{Level: meta.Level}})
+	m := &meta.PutMap{Epoch: 1, Acting: []meta.Home{{PG: chunk.PG(1), Servers: []dfs.NodeID{1, 2, 3}}}}
+	for i, name := range []string{"a", "b", "c"} {
+		m.Servers = append(m.Servers, dfs.Server{ID: dfs.NodeID(i + 1), Name: name, Addr: name + ":1", Weight: 1, State: dfs.ServerUp})
+	}
+	c.apply(meta.Command{Op: m})
+	c.session = c.apply(meta.Command{Op: &meta.OpenSession{Nonce: 1}}).Session
+	c.apply(c.next(&meta.Commit{Chunks: []meta.ChunkCommit{{Chunk: chunk, Committed: dfs.ChunkBytes, Servers: m.Acting[0].Servers}}}))
+}
+
+// report reports the times of the commands.
+func (c *cutter) report() {
+	if len(c.took) == 0 {
+		return
+	}
+	slices.Sort(c.took)
+	c.b.ReportMetric(float64(len(c.took)), "commands")
+	c.b.ReportMetric(c.took[len(c.took)/2].Seconds()*1000, "median-ms")
+	c.b.ReportMetric(c.took[len(c.took)*99/100].Seconds()*1000, "p99-ms")
+	c.b.ReportMetric(c.took[len(c.took)-1].Seconds()*1000, "longest-ms")
+}
+
 // BenchmarkCommandsOnAMillionExtents reports the longest that one command holds up others, in a state with a snapshot.
 func BenchmarkCommandsOnAMillionExtents(b *testing.B) {
 	const extents, size, file, other = 1 << 20, 16 << 20, dfs.FirstIno, dfs.FirstIno + 1
-	chunk := dfs.MakeChunkID(dfs.DefaultLayout, 1)
 	commit := func(list ...dfs.Extent) *meta.Commit {
 		return &meta.Commit{Files: []meta.FileCommit{{Ino: file, Extents: list}}}
 	}
 	fill := func(c *cutter) {
-		c.apply(meta.Command{Op: &meta.Bootstrap{Cluster: 1, Buckets: 1}})
-		c.apply(meta.Command{Op: &meta.SetLevel{Level: meta.Level}})
-		m := &meta.PutMap{Epoch: 1, Acting: []meta.Home{{PG: chunk.PG(1), Servers: []dfs.NodeID{1, 2, 3}}}}
-		for i, name := range []string{"a", "b", "c"} {
-			m.Servers = append(m.Servers, dfs.Server{ID: dfs.NodeID(i + 1), Name: name, Addr: name + ":1", Weight: 1, State: dfs.ServerUp})
-		}
-		c.apply(meta.Command{Op: m})
-		c.session = c.apply(meta.Command{Op: &meta.OpenSession{Nonce: 1}}).Session
+		c.boot()
 		c.apply(c.next(&meta.Create{Parent: dfs.RootIno, Name: "f", Ino: file}))
 		c.apply(c.next(&meta.Create{Parent: dfs.RootIno, Name: "g", Ino: other}))
-		c.apply(c.next(&meta.Commit{Chunks: []meta.ChunkCommit{{Chunk: chunk, Committed: dfs.ChunkBytes, Servers: m.Acting[0].Servers}}}))
 		list := make([]dfs.Extent, 4096)
 		for from := 0; from < extents; from += len(list) {
 			for i := range list {
@@ -137,11 +156,7 @@ func BenchmarkCommandsOnAMillionExtents(b *testing.B) {
 			fill(c)
 			b.ResetTimer()
 			x.do(c)
-			slices.Sort(c.took)
-			b.ReportMetric(float64(len(c.took)), "commands")
-			b.ReportMetric(c.took[len(c.took)/2].Seconds()*1000, "median-ms")
-			b.ReportMetric(c.took[len(c.took)*99/100].Seconds()*1000, "p99-ms")
-			b.ReportMetric(c.took[len(c.took)-1].Seconds()*1000, "longest-ms")
+			c.report()
 		})
 	}
 }
