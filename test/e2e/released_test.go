@@ -44,7 +44,7 @@ func TestReleasedDataAndCommands(t *testing.T) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			c, admins := openReleased(t, archive)
 			m := c.mount(t, "suid", "dev")
-			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), trashLines(t, c, m.dir), quotaLines(t, c)), true)
+			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotaLines(t, c)), true)
 			line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "check"})
 			command(t, "/", line[0], line[1:]...)
 			if _, err := os.Stat(filepath.Join(release, "surface")); errors.Is(err, fs.ErrNotExist) {
@@ -211,6 +211,37 @@ func snapshotLines(t *testing.T, c *cluster, root string) (lines []string) {
 	return lines
 }
 
+// folderHistoryLines has the snapshots, schedules and limits of single folders.
+func folderHistoryLines(t *testing.T, c *cluster, root string) (lines []string) {
+	t.Helper()
+	var v struct {
+		Snapshots []struct{ Name, Time, By, Path string }
+		Schedules []struct{ Path, Every string }
+		Folders   []struct {
+			Path  string
+			Limit int64 `json:"limit_bytes"`
+		}
+	}
+	for _, args := range [][]string{{"list", "--folders"}, {"schedule", "--folders"}, {"usage"}} {
+		must(t, json.Unmarshal([]byte(c.do(t, slices.Concat([]string{"snapshot"}, args, []string{"-o", "json"})...)), &v))
+	}
+	for _, s := range v.Snapshots {
+		lines = append(lines, fmt.Sprintf("snapshot %q of %q time=%s by=%q", s.Name, s.Path, s.Time, s.By))
+		if _, err := os.Stat(filepath.Join(root, s.Path)); err == nil {
+			lines = append(lines, hiddenManifest(t, root, filepath.Join(s.Path, dfs.SnapshotsLongName, s.Name))...)
+		}
+	}
+	for _, s := range v.Schedules {
+		lines = append(lines, fmt.Sprintf("schedule of %q every=%s", s.Path, s.Every))
+	}
+	for _, f := range v.Folders {
+		if f.Limit > 0 {
+			lines = append(lines, fmt.Sprintf("history of %q limit=%d", f.Path, f.Limit))
+		}
+	}
+	return lines
+}
+
 // trashLines has a line for each entry of the trash. If there are any, it adds each folder's rule and what its
 // hidden folder shows.
 func trashLines(t *testing.T, c *cluster, root string) (lines []string) {
@@ -256,6 +287,9 @@ func quotaLines(t *testing.T, c *cluster) (lines []string) {
 			ID, Bytes, Files int64
 			BytesMax         int64 `json:"bytes_limit"`
 			FilesMax         int64 `json:"files_limit"`
+			BytesSoft        int64 `json:"bytes_soft_limit"`
+			FilesSoft        int64 `json:"files_soft_limit"`
+			Grace            int64 `json:"grace_seconds"`
 			Counted          bool
 		}
 	}
@@ -266,6 +300,9 @@ func quotaLines(t *testing.T, c *cluster) (lines []string) {
 			whose = fmt.Sprintf("%q", q.Name)
 		}
 		lines = append(lines, fmt.Sprintf("quota of %s %s bytes=%d/%d files=%d/%d counted=%t", q.Kind, whose, q.Bytes, q.BytesMax, q.Files, q.FilesMax, q.Counted))
+		if q.BytesSoft > 0 || q.FilesSoft > 0 {
+			lines = append(lines, fmt.Sprintf("soft limits of %s %s bytes=%d files=%d grace=%d", q.Kind, whose, q.BytesSoft, q.FilesSoft, q.Grace))
+		}
 	}
 	return lines
 }
