@@ -57,12 +57,6 @@ func withArea(area dfs.Ino, born uint64, plain []byte) []byte {
 	return append(binary.AppendUvarint(b, born), plain...)
 }
 
-// sameHeader returns an old row with other content.
-func sameHeader(old, plain []byte) []byte {
-	_, was := cutBorn(old)
-	return slices.Concat(old[:len(old)-len(was)], plain)
-}
-
 // reborn returns an old row with another born.
 func reborn(old []byte, born uint64) []byte {
 	_, plain := cutBorn(old)
