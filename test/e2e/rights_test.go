@@ -38,7 +38,10 @@ func TestUsersReadWhatTheModelAllows(t *testing.T) {
 	}
 	for seed := *rightsSeed; seed < *rightsSeed+seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			c := newCluster(t, options{masterArgs: []string{"--secure"}})
+			c := newCluster(t, options{})
+			if seed%2 == 1 {
+				c.allowed(t, "auth", "require")
+			}
 			counts, err := rights.Run(rights.Cluster{
 				Mounts: []string{c.mount(t).dir, c.mount(t).dir},
 				Tool:   func(u rights.User, args ...string) (string, int) { return c.toolOf(t, u, args) },
