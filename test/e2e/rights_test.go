@@ -51,7 +51,8 @@ func TestUsersReadWhatTheModelAllows(t *testing.T) {
 					p.kill()
 					must(t, p.start())
 				},
-				Log: t.Logf,
+				Log:      t.Logf,
+				Thorough: *full,
 			}, seed, rounds)
 			must(t, err)
 			for _, what := range slices.Sorted(maps.Keys(counts)) {

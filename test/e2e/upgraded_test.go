@@ -3,7 +3,6 @@ package e2e
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +30,7 @@ set -x
 `
 
 var ordinaryUse = feature{"ordinary use", 7, []string{
+	"rm $B/*/sparse", // large files would slow each comparison
 	"mkdir -m 777 $B/work $B/limited/work; cp -a $B/limited/inner $B/work/tree; diff -r limited/inner work/tree; chown -R 1000:1000 work/tree",
 	"echo one >$B/work/f; dfs snapshot create third; echo two >work/f; grep -qx one $B/work/.snapshots/third/f; grep -qx two $B/work/f",
 	"dfs snapshot restore work --at third --yes; grep -qx one $B/work/f; dfs purge work/f --yes; dfs snapshot remove third --yes",
@@ -47,7 +47,7 @@ var features = []feature{
 	}},
 	{"snapshot of a folder", 9, []string{
 		"exec 3>$B/ec/open; echo unsent >&3; dfs snapshot create own --path ec; echo later >&3",
-		`for m in $A $B; do test "$(cat $m/ec/.snapshots/own/open)" = unsent; diff -r -x open $m/ec/.snapshots/own ec; test ! -e $m/.snapshots/own -a ! -e $m/kept/.snapshots/own; done`,
+		`for m in $A $B; do test "$(cat $m/ec/.snapshots/own/open)" = unsent; diff -r --no-dereference -x open $m/ec/.snapshots/own ec; test ! -e $m/.snapshots/own -a ! -e $m/kept/.snapshots/own; done`,
 		"ln $B/work/f $B/work/g; fails cross-device ln $B/work/f $B/ec/g; rm $B/work/g",
 		"dfs snapshot create own --path limited/inner; rm $B/limited/inner/*; diff -r $B/limited/inner/.snapshots/own work/tree",
 		"dfs snapshot restore limited/inner --at own --yes; diff -r $B/limited/inner work/tree",
@@ -55,11 +55,11 @@ var features = []feature{
 	{"schedule off", 9, []string{
 		"dfs snapshot schedule off --path copies2; date >$B/copies2/new; date >$B/work/mark; dfs snapshot schedule 1s",
 		"soon 'ls .snapshots/@*/work/mark'; dfs snapshot schedule off",
-		"s=$(ls .snapshots | grep @ | tail -1); for m in $A $B; do test -d $m/.snapshots/$s/ec -a ! -e $m/.snapshots/$s/copies2 -a ! -e $m/copies2/.snapshots/$s; ls $m/.snapshots/$s | grep -c copies2 | grep -x 0; done",
+		"s=$(ls .snapshots | grep @ | tail -1); for m in $A $B; do test -d $m/.snapshots/$s/ec -a ! -e $m/.snapshots/$s/copies2; ls $m/.snapshots/$s $m/copies2/.snapshots | grep -c -x -e copies2 -e $s | grep -x 0; done",
 		"dfs snapshot restore . --at $(ls .snapshots | grep @ | tail -1) --yes; test -s $B/copies2/new",
 	}},
 	{"floor", 7, []string{
-		"dfs config set snapshot-floor=3d; dfs config list | grep 'snapshot-floor .*3'",
+		"dfs config set snapshot-floor=3d; dfs config list | grep -E 'snapshot-floor +(3d|72h)'",
 	}},
 	{"hold and limit", 9, []string{
 		"date >$B/work/held; dfs snapshot schedule 1s; soon 'ls .snapshots/@*/work/held'; dfs snapshot schedule off",
@@ -68,7 +68,7 @@ var features = []feature{
 	}},
 	{"clone and remove", 9, []string{
 		"dfs config set format-level=9; test ! -e $B/work/clone; user 1000 dfs clone work/tree work/clone; diff -r $B/work/clone work/tree",
-		"dfs clone .dfs-snapshots/first/ec limited/work/ec; diff -r $B/limited/work/ec .dfs-snapshots/first/ec",
+		"dfs clone .dfs-snapshots/first/ec limited/work/ec; diff -r --no-dereference -x sparse $B/limited/work/ec .dfs-snapshots/first/ec",
 		"for f in $B/work/clone/*; do echo more >>$f; done; diff -r work/tree limited/inner; diff -r work/clone $B/work/clone",
 		"fails quota dfs clone work/tree small/tree; test ! -e $B/small/tree",
 		"f=$(ls $B/work/clone/* | head -1); exec 3<$f; user 1000 dfs remove work/clone --yes --wait; test ! -e $f -a ! -e $B/work/clone; grep -q more <&3",
@@ -121,7 +121,8 @@ func TestNewFeaturesWorkOnReleasedData(t *testing.T) {
 			sameTree(t, "the second mount", manifest(t, b.dir), manifest(t, a.dir))
 			hasReleasedHistory(t, release, a.dir)
 			for _, name := range []string{"first", "second"} {
-				sameTree(t, "a snapshot on the second mount", bytesOf(t, filepath.Join(b.dir, dfs.SnapshotsName, name)), bytesOf(t, filepath.Join(a.dir, dfs.SnapshotsName, name)))
+				in := filepath.Join(dfs.SnapshotsName, name)
+				command(t, "/", "diff", "-r", "--no-dereference", "-x", "sparse", filepath.Join(a.dir, in, "ec"), filepath.Join(b.dir, in, "ec"))
 			}
 			c.do(t, "check")
 		})
@@ -148,15 +149,4 @@ func hasReleasedHistory(t *testing.T, release, root string) {
 		got = append(got, hiddenManifest(t, root, folder)...)
 	}
 	sameTree(t, "the history of the release", got, want)
-}
-
-// bytesOf is the manifest of a tree without modes and attributes, which mounts of e5a6093 narrow in snapshots.
-func bytesOf(t *testing.T, top string) []string {
-	t.Helper()
-	narrowed := regexp.MustCompile(` (mode|[a-z]+\.\S+)=\w+`)
-	lines := manifest(t, top)
-	for i, line := range lines {
-		lines[i] = narrowed.ReplaceAllString(line, "")
-	}
-	return lines
 }

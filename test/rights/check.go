@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"path"
 	"slices"
@@ -59,26 +60,64 @@ func (w *world) todaySpots() []spot {
 	return spot{node: w.tree, view: today, at: "/", way: func(User) verdict { return yes }}.tree()
 }
 
-// check lets all users read all spots on a mount at once. The files of today must be right at once.
-// The history gets a second try, after the kernel's cache has expired.
-func (w *world) check(mount string) error {
-	var wrong []error
-	for try := range 2 {
+// sampleOneIn is the share of unchanged spots that a mount reads after a step.
+const sampleOneIn = 16
+
+// check reads on each mount the spots for which the last step has changed what any user gets, and all or some of the others.
+func (w *world) check(all bool) error {
+	before := w.known
+	w.known = map[string]string{}
+	for _, s := range w.spots() {
+		w.known[s.at] = s.expectation()
+	}
+	var gone []string
+	for at := range before {
+		if _, has := w.known[at]; !has && w.known[path.Dir(at)] != "" {
+			gone = append(gone, at)
+		}
+	}
+	for i, mount := range w.Mounts {
+		skip := func(s spot) bool {
+			chance := crc32.ChecksumIEEE(fmt.Append(nil, s.at, i, w.serial))
+			return !all && s.expectation() == before[s.at] && chance%sampleOneIn != 0
+		}
+		// The files of today must be right at once. The history gets a second try, after the kernel's cache has expired.
 		began := time.Now()
-		spots := w.spots()
-		wrong = make([]error, len(users))
-		var wg sync.WaitGroup
-		for i, u := range users {
-			wg.Go(func() { wrong[i] = u.do(func() error { return w.readAll(u, mount, spots) }) })
+		err := w.readTogether(mount, slices.DeleteFunc(w.spots(), skip), gone)
+		if err != nil && !errors.Is(err, errToday) && began.Sub(w.changed) < cacheTime {
+			w.count("waits for the kernel's cache")
+			w.Log("  cached: %v", err)
+			time.Sleep(time.Until(w.changed.Add(cacheTime)))
+			err = w.readTogether(mount, slices.DeleteFunc(w.spots(), skip), gone)
 		}
-		wg.Wait()
-		err := errors.Join(wrong...)
-		if err == nil || errors.Is(err, errToday) || try > 0 || began.Sub(w.changed) > cacheTime {
-			break
+		if err != nil {
+			return err
 		}
-		w.count("waits for the kernel's cache")
-		w.Log("  cached: %v", err)
-		time.Sleep(time.Until(w.changed.Add(cacheTime)))
+	}
+	return nil
+}
+
+// expectation differs whenever a check of the spot expects something else.
+func (s spot) expectation() string {
+	text := fmt.Sprint(s.perms, s.data, s.ino)
+	for _, u := range users {
+		text += fmt.Sprint(s.right(u, read), s.right(u, pass), s.listing(u))
+	}
+	return text
+}
+
+// readTogether lets all users read at once, so that each finds the names of the others in the kernel's cache.
+func (w *world) readTogether(mount string, spots []spot, gone []string) error {
+	wrong := make([]error, len(users))
+	var wg sync.WaitGroup
+	for i, u := range users {
+		wg.Go(func() { wrong[i] = u.do(func() error { return w.readAll(u, mount, spots) }) })
+	}
+	wg.Wait()
+	for _, at := range gone {
+		if err := unix.Lstat(mount+at, &unix.Stat_t{}); !errors.Is(err, unix.ENOENT) {
+			wrong = append(wrong, errors.Join(fmt.Errorf("%s%s is not gone", path.Base(mount), at), err))
+		}
 	}
 	return errors.Join(wrong...)
 }
@@ -117,9 +156,8 @@ func (w *world) readOne(u User, mount string, s spot) error {
 		names, err = list(mount + s.at)
 		got, want = strings.Join(names, " "), strings.Join(s.listing(u), " ")
 	} else {
-		var data []byte
-		data, err = os.ReadFile(mount + s.at)
-		got, want = string(data), s.data
+		got, err = readFile(mount + s.at)
+		want = s.data
 	}
 	right := s.right(u, read)
 	refused := errors.Is(err, unix.EACCES) || s.view == inTrash && errors.Is(err, unix.ENOENT)
@@ -200,6 +238,11 @@ func (w *world) listSnapshots(mount string) error {
 		}
 	}
 	return nil
+}
+
+func readFile(name string) (string, error) {
+	data, err := os.ReadFile(name)
+	return string(data), err
 }
 
 func list(folder string) (names []string, err error) {

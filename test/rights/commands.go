@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -284,11 +283,11 @@ func (w *world) forget(gone map[*node]bool, doubtful []spot) {
 		time.Sleep(cacheTime)
 	}
 	for _, s := range doubtful {
-		data, err := os.ReadFile(w.mount + s.at)
+		data, err := readFile(w.mount + s.at)
 		if s.entry != nil && err != nil { // an older entry gets the plain name when the newer ones are gone
-			data, err = os.ReadFile(path.Join(w.mount, path.Dir(s.at), s.name))
+			data, err = readFile(path.Join(w.mount, path.Dir(s.at), s.name))
 		}
-		if lacks := err != nil || string(data) != s.data; lacks && s.entry != nil {
+		if lacks := err != nil || data != s.data; lacks && s.entry != nil {
 			gone[s.node] = true
 		} else if lacks {
 			gone[s.today] = true
@@ -313,7 +312,7 @@ func (w *world) forget(gone map[*node]bool, doubtful []spot) {
 // kill kills the leader while the mount may have changes that it has not sent.
 func (w *world) kill(u User) *move {
 	m := w.write(u)
-	if m == nil {
+	if m == nil || !m.allowed {
 		return nil
 	}
 	return &move{m.text + ", and kill the leader", m.allowed, func() error {

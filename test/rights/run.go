@@ -20,9 +20,11 @@ type Cluster struct {
 	// KillLeader kills the leader and starts it again. It does not wait for the next one.
 	KillLeader func()
 	Log        func(format string, args ...any)
+	// Thorough reads all paths after each step. Else that happens after each round, and a step has a sample.
+	Thorough bool
 }
 
-// Bounds of the model. Each check reads everything, so a small tree allows many steps.
+// Bounds of the model. A small tree makes steps meet each other, and checks cheap.
 const (
 	foldersMax   = 8
 	filesMax     = 9
@@ -41,9 +43,10 @@ type world struct {
 	userLimits map[uint32]int
 	eachUser   int
 
-	mount   string    // of this step
-	serial  int       // makes names and bytes unique
-	changed time.Time // when the last step ended
+	mount   string            // of this step
+	serial  int               // makes names and bytes unique
+	changed time.Time         // when the last step ended
+	known   map[string]string // by path: what the last check expected
 
 	mu     sync.Mutex
 	counts map[string]int // +checklocks:mu
@@ -71,6 +74,12 @@ var kinds = []kind{
 	{"quota", (*world).quota}, {"fill a quota", (*world).fill},
 	{"clone", (*world).clone}, {"clone of the past", (*world).cloneOld}, {"remove", (*world).removeTree}, {"du", (*world).du},
 	{"restore", (*world).restore}, {"purge", (*world).purge}, {"kill of the leader", (*world).kill},
+}
+
+// again has the kinds that a round has more than once, because the rights of the past depend on them.
+var again = []kind{
+	{"close or open a folder", (*world).toggle}, {"close or open a folder", (*world).toggle},
+	{"move a folder", (*world).moveFolder}, {"unlink", (*world).unlink},
 }
 
 // Kinds returns the names of all kinds of steps.
@@ -102,11 +111,12 @@ func (w *world) run(rounds int) error {
 		if err := w.grow(); err != nil {
 			return err
 		}
-		deck := slices.Clone(kinds)
+		deck := slices.Concat(kinds, again)
+		planned := len(deck)
 		rest := deck[1:] // a snapshot comes first, so that all steps change something that has a past
 		w.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
-		for i := 0; i < len(deck) && i < 2*len(kinds); i++ {
-			m := w.choose(deck[i], i >= len(kinds) || w.IntN(3) > 0)
+		for i := 0; i < len(deck) && i < 2*planned; i++ {
+			m := w.choose(deck[i], i >= planned || w.IntN(3) > 0)
 			if m == nil || !m.allowed {
 				deck = append(deck, deck[i])
 			}
@@ -116,11 +126,12 @@ func (w *world) run(rounds int) error {
 			if err := errors.Join(w.make(deck[i], m), w.tidy()); err != nil {
 				return err
 			}
-			for _, mount := range w.Mounts {
-				if err := w.check(mount); err != nil {
-					return fmt.Errorf("after %s: %w", m.text, err)
-				}
+			if err := w.check(w.Thorough); err != nil {
+				return fmt.Errorf("after %s: %w", m.text, err)
 			}
+		}
+		if err := w.check(true); err != nil {
+			return fmt.Errorf("after a round: %w", err)
 		}
 	}
 	return w.admin("check")
@@ -167,14 +178,20 @@ func (w *world) grow() error {
 		if m == nil {
 			break
 		}
-		if err := errors.Join(w.make(k, m), w.check(w.Mounts[0]), w.check(w.Mounts[1])); err != nil {
+		if err := errors.Join(w.make(k, m), w.check(false)); err != nil {
 			return err
 		}
 	}
-	for _, k := range []kind{{"growth", (*world).mkdir}, {"growth", (*world).write}} {
-		for range foldersMax - 2 {
-			if m := w.choose(k, true); m != nil && (len(w.tree.folders()) < foldersMax-1 || len(w.tree.files()) < filesMax-2) {
-				if err := w.make(k, m); err != nil {
+	for _, k := range []struct {
+		kind
+		lacks func() bool
+	}{
+		{kind{"growth", (*world).mkdir}, func() bool { return len(w.tree.folders()) < foldersMax-1 }},
+		{kind{"growth", (*world).write}, func() bool { return len(w.tree.files()) < filesMax-2 }},
+	} {
+		for range filesMax {
+			if m := w.choose(k.kind, true); m != nil && k.lacks() {
+				if err := w.make(k.kind, m); err != nil {
 					return err
 				}
 			}
