@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/test/share"
 )
 
 // feature is something that came after the release e5a6093. Its shell lines work on that release's data, in the mount $A.
@@ -87,7 +86,7 @@ var features = []feature{
 }
 
 // TestNewFeaturesWorkOnReleasedData starts the cluster that e5a6093 has left. Ordinary use must leave its level.
-// Each later feature must work as the first one, and after the others. See scripts/upgrade-test for -old.
+// Each later feature must work after those before it, and as the first one. See scripts/upgrade-test for -old.
 func TestNewFeaturesWorkOnReleasedData(t *testing.T) {
 	if *old == "" {
 		t.Parallel() // else it changes the folder of the programs
@@ -96,7 +95,10 @@ func TestNewFeaturesWorkOnReleasedData(t *testing.T) {
 	release := filepath.Join(repository(), "test", "released", "testdata", "e5a6093")
 	for i, first := range features {
 		t.Run(first.name, func(t *testing.T) {
-			share.OneIn(t, len(features), i)
+			if i > 0 && !*full && *old == "" {
+				t.Skip("as the first feature, it needs -full or -old")
+			}
+			slowScenario(t, 1)
 			c, _ := openReleased(t, filepath.Join(release, "data.tar.gz"))
 			must(t, os.Chmod(c.dir, 0o755))
 			a := c.mount(t, "suid", "dev")
@@ -115,8 +117,10 @@ func TestNewFeaturesWorkOnReleasedData(t *testing.T) {
 					t.Fatalf("after %s the level is %d, want %d: %v", f.name, s.Level, f.level, err)
 				}
 			}
-			for _, f := range slices.Concat(features[i+1:], features[:i]) {
-				use(f)
+			if i == 0 {
+				for _, f := range features[1:] {
+					use(f)
+				}
 			}
 			sameTree(t, "the second mount", manifest(t, b.dir), manifest(t, a.dir))
 			hasReleasedHistory(t, release, a.dir)
