@@ -108,6 +108,7 @@ func (n *node) copy() *node {
 	return c
 }
 
+// keepsRemoved follows the nearest rule. The rule of a folder holds for that folder too.
 func (n *node) keepsRemoved() bool {
 	return n != nil && (n.rule == "1d" || n.rule == "" && n.parent.keepsRemoved())
 }
@@ -119,7 +120,7 @@ func (n *node) remove(by User, toTrash bool) {
 		n.shut[u.ID] = !n.reached(u)
 	}
 	delete(n.parent.kids, n.name)
-	if toTrash && n.parent.keepsRemoved() || len(n.trashed) > 0 {
+	if toTrash && n.keepsRemoved() || len(n.trashed) > 0 {
 		n.parent.trashed = append(n.parent.trashed, &entry{node: n, by: by.ID})
 	}
 }
