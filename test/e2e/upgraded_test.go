@@ -30,30 +30,30 @@ set -x
 
 var ordinaryUse = feature{"ordinary use", 7, []string{
 	"rm $B/*/sparse", // large files would slow each comparison
-	"mkdir -m 777 $B/work $B/limited/work; cp -a $B/limited/inner $B/work/tree; diff -r limited/inner work/tree; chown -R 1000:1000 work/tree",
-	"echo one >$B/work/f; dfs snapshot create third; echo two >work/f; grep -qx one $B/work/.snapshots/third/f; grep -qx two $B/work/f",
-	"dfs snapshot restore work --at third --yes; grep -qx one $B/work/f; dfs purge work/f --yes; dfs snapshot remove third --yes",
-	"dfs trash set work 1d --all; rm $B/work/f; dfs trash restore work/f; grep -qx one $B/work/f",
+	"mkdir -m 777 $B/team $B/limited/team; cp -a $B/limited/inner $B/team/tree; diff -r limited/inner team/tree; chown -R 1000:1000 team/tree",
+	"echo one >$B/team/f; dfs snapshot create third; echo two >team/f; grep -qx one $B/team/.snapshots/third/f; grep -qx two $B/team/f",
+	"dfs snapshot restore team --at third --yes; grep -qx one $B/team/f; dfs purge team/f --yes; dfs snapshot remove third --yes",
+	"dfs trash set team 1d --all; rm $B/team/f; dfs trash restore team/f; grep -qx one $B/team/f",
 	"mkdir -m 777 small; dfs quota set small 10000; fails quota fill 1000 $B/small/f 20000; test $(stat -c %s small/f) = 10000",
 	"for f in $(find ec copies2 -type f); do echo over | dd of=$B/$f conv=notrunc,fsync; done; rm -r $B/plain/deep0",
-	"fails format-level user 1000 dfs clone work/tree work/early; fails format-level user 1000 dfs remove work/tree --yes",
+	"fails format-level user 1000 dfs clone team/tree team/early; fails format-level user 1000 dfs remove team/tree --yes",
 	"dfs status; dfs snapshot usage; dfs snapshot list --size; dfs quota list; dfs jobs list",
 }}
 
 var features = []feature{
 	{"du", 7, []string{
-		`dfs du limited/inner -o json | grep '"bytes": 181000'; user 1000 dfs du work/tree -o json | grep '"files": 21'`,
+		`dfs du limited/inner -o json | grep '"bytes": 181000'; user 1000 dfs du team/tree -o json | grep '"files": 21'`,
 	}},
 	{"snapshot of a folder", 9, []string{
 		"exec 3>$B/ec/open; echo unsent >&3; dfs snapshot create own --path ec; echo later >&3",
 		`for m in $A $B; do test "$(cat $m/ec/.snapshots/own/open)" = unsent; diff -r --no-dereference -x open $m/ec/.snapshots/own ec; test ! -e $m/.snapshots/own -a ! -e $m/kept/.snapshots/own; done`,
-		"ln $B/work/f $B/work/g; fails cross-device ln $B/work/f $B/ec/g; rm $B/work/g",
-		"dfs snapshot create own --path limited/inner; rm $B/limited/inner/*; diff -r $B/limited/inner/.snapshots/own work/tree",
-		"dfs snapshot restore limited/inner --at own --yes; diff -r $B/limited/inner work/tree",
+		"ln $B/team/f $B/team/g; fails cross-device ln $B/team/f $B/ec/g; rm $B/team/g",
+		"dfs snapshot create own --path limited/inner; rm $B/limited/inner/*; diff -r $B/limited/inner/.snapshots/own team/tree",
+		"dfs snapshot restore limited/inner --at own --yes; diff -r $B/limited/inner team/tree",
 	}},
 	{"schedule off", 9, []string{
-		"dfs snapshot schedule off --path copies2; date >$B/copies2/new; date >$B/work/mark; dfs snapshot schedule 1s",
-		"soon 'ls .snapshots/@*/work/mark'; dfs snapshot schedule off",
+		"dfs snapshot schedule off --path copies2; date >$B/copies2/new; date >$B/team/mark; dfs snapshot schedule 1s",
+		"soon 'ls .snapshots/@*/team/mark'; dfs snapshot schedule off",
 		"s=$(ls .snapshots | grep @ | tail -1); for m in $A $B; do test -d $m/.snapshots/$s/ec -a ! -e $m/.snapshots/$s/copies2; ls $m/.snapshots/$s $m/copies2/.snapshots | grep -c -x -e copies2 -e $s | grep -x 0; done",
 		"dfs snapshot restore . --at $(ls .snapshots | grep @ | tail -1) --yes; test -s $B/copies2/new",
 	}},
@@ -61,27 +61,27 @@ var features = []feature{
 		"dfs config set snapshot-floor=3d; dfs config list | grep -E 'snapshot-floor +(3d|72h)'",
 	}},
 	{"hold and limit", 9, []string{
-		"date >$B/work/held; dfs snapshot schedule 1s; soon 'ls .snapshots/@*/work/held'; dfs snapshot schedule off",
-		"s=$(ls .snapshots | grep @ | tail -1); dfs snapshot hold $s; dfs free-space --path limited --yes; cmp work/held $B/.snapshots/$s/work/held",
+		"date >$B/team/held; dfs snapshot schedule 1s; soon 'ls .snapshots/@*/team/held'; dfs snapshot schedule off",
+		"s=$(ls .snapshots | grep @ | tail -1); dfs snapshot hold $s; dfs free-space --path limited --yes; cmp team/held $B/.snapshots/$s/team/held",
 		"dfs snapshot limit limited 1G; dfs snapshot usage | grep '^/limited .* 1.0 GiB'",
 	}},
 	{"clone and remove", 9, []string{
-		"dfs config set format-level=9; test ! -e $B/work/clone; user 1000 dfs clone work/tree work/clone; diff -r $B/work/clone work/tree",
-		"dfs clone .dfs-snapshots/first/ec limited/work/ec; diff -r --no-dereference -x sparse $B/limited/work/ec .dfs-snapshots/first/ec",
-		"for f in $B/work/clone/*; do echo more >>$f; done; diff -r work/tree limited/inner; diff -r work/clone $B/work/clone",
-		"fails quota dfs clone work/tree small/tree; test ! -e $B/small/tree",
-		"f=$(ls $B/work/clone/* | head -1); exec 3<$f; user 1000 dfs remove work/clone --yes --wait; test ! -e $f -a ! -e $B/work/clone; grep -q more <&3",
+		"dfs config set format-level=9; test ! -e $B/team/clone; user 1000 dfs clone team/tree team/clone; diff -r $B/team/clone team/tree",
+		"dfs clone .dfs-snapshots/first/ec limited/team/ec; diff -r --no-dereference -x sparse $B/limited/team/ec .dfs-snapshots/first/ec",
+		"for f in $B/team/clone/*; do echo more >>$f; done; diff -r team/tree limited/inner; diff -r team/clone $B/team/clone",
+		"fails quota dfs clone team/tree small/tree; test ! -e $B/small/tree",
+		"f=$(ls $B/team/clone/* | head -1); exec 3<$f; user 1000 dfs remove team/clone --yes --wait; test ! -e $f -a ! -e $B/team/clone; grep -q more <&3",
 		"dfs remove plain --yes --wait; test ! -e $B/plain",
 	}},
 	{"soft limit", 9, []string{
-		"fill 1001 $B/work/soft 1000; dfs quota set --user 1001 1M --soft 5000 --grace 1s; fill 1001 $B/work/soft 9000",
-		"for m in $B $A; do soon \"fails quota user 1001 dd if=/dev/zero of=$m/work/soft bs=1 count=1 oflag=append conv=notrunc,fsync\"; done",
-		"rm work/soft; fill 1001 $B/work/soft 4000",
+		"fill 1001 $B/team/soft 1000; dfs quota set --user 1001 1M --soft 5000 --grace 1s; fill 1001 $B/team/soft 9000",
+		"for m in $B $A; do soon \"fails quota user 1001 dd if=/dev/zero of=$m/team/soft bs=1 count=1 oflag=append conv=notrunc,fsync\"; done",
+		"rm team/soft; fill 1001 $B/team/soft 4000",
 	}},
 	{"default quota", 9, []string{
-		"fill 1002 $B/work/each 1000; dfs quota set --each-user 500000",
-		"for m in $B $A; do fails quota fill 1002 $m/work/each 600000; test $(stat -c %s work/each) = 500000; done",
-		"fails quota fill 1003 $B/work/first 600000; fill 1234 $B/work/own 600000; dfs quota remove --each-user; fill 1003 $B/work/first 600000",
+		"fill 1002 $B/team/each 1000; dfs quota set --each-user 500000",
+		"for m in $B $A; do fails quota fill 1002 $m/team/each 600000; test $(stat -c %s team/each) = 500000; done",
+		"fails quota fill 1003 $B/team/first 600000; fill 1234 $B/team/own 600000; dfs quota remove --each-user; fill 1003 $B/team/first 600000",
 	}},
 }
 
