@@ -88,6 +88,9 @@ var features = []feature{
 // TestNewFeaturesWorkOnReleasedData starts the cluster that e5a6093 has left. Ordinary use must leave its level.
 // Each later feature must work after those before it, and as the first one. See scripts/upgrade-test for -old.
 func TestNewFeaturesWorkOnReleasedData(t *testing.T) {
+	if !*full && *old == "" {
+		t.Skip("it takes minutes: scripts/test long and scripts/upgrade-test run it")
+	}
 	if *old == "" {
 		t.Parallel() // else it changes the folder of the programs
 	}
@@ -95,10 +98,6 @@ func TestNewFeaturesWorkOnReleasedData(t *testing.T) {
 	release := filepath.Join(repository(), "test", "released", "testdata", "e5a6093")
 	for i, first := range features {
 		t.Run(first.name, func(t *testing.T) {
-			if i > 0 && !*full && *old == "" {
-				t.Skip("as the first feature, it needs -full or -old")
-			}
-			slowScenario(t, 1)
 			c, _ := openReleased(t, filepath.Join(release, "data.tar.gz"))
 			must(t, os.Chmod(c.dir, 0o755))
 			a := c.mount(t, "suid", "dev")
