@@ -226,20 +226,17 @@ func (p *shortener) release(a *holding, of func(part) bool) (freed uint64) {
 	return freed
 }
 
-// kept returns the snapshots that an area keeps: named and held ones, and its floor. An area in it that lacks a snapshot of
-// that floor keeps its own floor too.
+// kept returns the snapshots that an area keeps: named and held ones, and its floor. An area in it keeps its own floor too,
+// unless that floor has its old bytes.
 func (p *shortener) kept(top *holding) map[uint64]bool {
 	floor, kept := p.floor(top), map[uint64]bool{}
 	for _, a := range top.inside {
-		own := floor
-		if slices.ContainsFunc(floor, func(n uint64) bool {
+		lacks := slices.ContainsFunc(floor, func(n uint64) bool {
 			i, has := slices.BinarySearch(a.holders, n)
 			return !has || a.gone[i]
-		}) {
-			own = p.floor(a)
-		}
-		for _, n := range own {
-			kept[n] = true
+		})
+		for _, n := range p.floor(a) {
+			kept[n] = kept[n] || a == top || lacks || keepsBeside(a, n, floor)
 		}
 	}
 	for _, n := range top.holders {
@@ -250,19 +247,39 @@ func (p *shortener) kept(top *holding) map[uint64]bool {
 	return kept
 }
 
-// floor returns the newest scheduled snapshot of an area, and one for each day. That is the one that differs most from the
-// present, and of equal ones the oldest. So it is the last good one when a program has begun to destroy all files. For a day
-// without a snapshot, the last one before counts.
+// keepsBeside reports whether a snapshot keeps bytes of an area, or of one in it, that none of some others keeps.
+func keepsBeside(top *holding, number uint64, others []uint64) bool {
+	for _, a := range top.inside {
+		for part := range a.parts {
+			keeps := func(n uint64) bool {
+				return part.first < part.end && a.holders[part.first] <= n && n <= a.holders[part.end-1]
+			}
+			if keeps(number) && !slices.ContainsFunc(others, keeps) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// floor returns the newest scheduled snapshot of an area, and those that a dayFloor picks for each day. For a day without
+// a snapshot, the last one before counts.
 func (p *shortener) floor(top *holding) (floor []uint64) {
 	if p.Floor <= 0 {
 		return nil
 	}
-	rise := make([]int64, len(top.holders)+1)
+	type span struct {
+		first int
+		bytes int64
+	}
+	rise, ending := make([]int64, len(top.holders)+1), make([][]span, len(top.holders)+1)
 	for _, a := range top.inside {
 		for part, x := range a.parts {
 			if part.first < part.end {
-				rise[top.upTo(a.holders[part.first]-1)] += int64(x.bytes)
-				rise[top.upTo(a.holders[part.end-1])] -= int64(x.bytes)
+				first, end := top.upTo(a.holders[part.first]-1), top.upTo(a.holders[part.end-1])
+				rise[first] += int64(x.bytes)
+				rise[end] -= int64(x.bytes)
+				ending[end] = append(ending[end], span{first, int64(x.bytes)})
 			}
 		}
 	}
@@ -270,9 +287,15 @@ func (p *shortener) floor(top *holding) (floor []uint64) {
 		return int64(p.Now.Add(-dayBegins).Truncate(day).Sub(t.Add(-dayBegins).Truncate(day)) / day)
 	}
 	days := int64((p.Floor + day - 1) / day)
-	var newest, best uint64
-	var keeps, most, ago int64
+	var newest uint64
+	var keeps, ago int64
+	var d dayFloor
 	for i, n := range top.holders {
+		for _, x := range ending[i] {
+			if x.first <= d.steady.index {
+				d.lost += x.bytes
+			}
+		}
 		s := p.snapshots[n]
 		if keeps += rise[i]; top.gone[i] || !s.Scheduled() {
 			continue
@@ -280,13 +303,15 @@ func (p *shortener) floor(top *holding) (floor []uint64) {
 		now := daysAgo(s.Time.Time())
 		if newest != 0 && now != ago {
 			if ago < days {
-				floor = append(floor, best)
+				floor = append(floor, top.holders[d.steady.index], top.holders[d.most.index])
 			} else if now < days-1 {
 				floor = append(floor, newest)
 			}
 		}
-		if newest == 0 || now != ago || keeps > most {
-			best, most = n, keeps
+		if next := (candidate{i, keeps}); newest == 0 || now != ago {
+			d = dayFloor{most: next, steady: next}
+		} else {
+			d.add(next)
 		}
 		newest, ago = n, now
 	}
@@ -294,7 +319,37 @@ func (p *shortener) floor(top *holding) (floor []uint64) {
 		return nil
 	}
 	if ago < days {
-		floor = append(floor, best)
+		floor = append(floor, top.holders[d.steady.index], top.holders[d.most.index])
 	}
 	return append(floor, newest)
+}
+
+// candidate is a snapshot by its place among the holders of an area, with the old bytes that it keeps.
+type candidate struct {
+	index int
+	keeps int64
+}
+
+// dayFloor picks the snapshots of one day that stay. Often its two picks are the same.
+type dayFloor struct {
+	// most differs most from the present, and is the oldest of equal ones. So it is the last good one when a program has
+	// begun to destroy all files.
+	most candidate
+	// steady gives way only to a snapshot that has nearly all of its bytes. So the damage itself cannot take its place, when
+	// that program writes larger files and then replaces those too.
+	steady candidate
+	lost   int64 // the bytes of steady that the next snapshot lacks
+}
+
+// steadyPart bounds what a snapshot may lack of the steady one, as a part of that one and of what the new one adds.
+const steadyPart = 16
+
+// add looks at the next snapshot of the day.
+func (d *dayFloor) add(next candidate) {
+	if next.keeps > d.most.keeps {
+		d.most = next
+	}
+	if gain := next.keeps - d.steady.keeps; gain > 0 && d.lost <= min(gain, d.steady.keeps)/steadyPart {
+		d.steady, d.lost = next, 0
+	}
 }

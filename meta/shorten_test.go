@@ -75,14 +75,20 @@ func (c *calendar) take(hour int, goal wanted) (freed uint64) {
 // has requires the hours of the snapshots that have an area.
 func (c *calendar) has(area dfs.Ino, want ...int) {
 	c.t.Helper()
+	if got := c.hoursOf(area); !slices.Equal(got, want) {
+		c.t.Errorf("area %d has the snapshots of the hours %v, want %v", area, got, want)
+	}
+}
+
+func (c *calendar) hoursOf(area dfs.Ino) (hours []int) {
 	list, err := c.view().SnapshotsOf(area)
-	var got []int
+	if err != nil {
+		c.t.Fatal(err)
+	}
 	for _, s := range list {
-		got = append(got, c.hours[s.Number])
+		hours = append(hours, c.hours[s.Number])
 	}
-	if err != nil || !slices.Equal(got, want) {
-		c.t.Errorf("area %d has the snapshots of the hours %v, want %v (%v)", area, got, want, err)
-	}
+	return hours
 }
 
 func (c *calendar) area(name string) dfs.Ino {
@@ -117,6 +123,56 @@ func TestFloorHasTheLastGoodStateAfterIdleMonths(t *testing.T) {
 	}
 	c.take(2404, 1<<30)
 	c.has(0, 2, 2401, 2403)
+}
+
+// The files are written in two steps. Then a program replaces them again and again by larger ones, slowly or at once.
+func TestLaterWritesDoNotPushTheGoodSnapshotOutOfTheFloor(t *testing.T) {
+	for _, pace := range []int{1, 4} {
+		c := newCalendar(t, Level)
+		var files []dfs.Ino
+		for hour := 1; hour <= 2; hour++ {
+			for i := range 2 {
+				files = append(files, c.make(dfs.RootIno, fmt.Sprint(hour, i), dfs.TypeFile))
+				c.write(files[len(files)-1], 0, 100)
+			}
+			c.scheduled(hour)
+		}
+		hour := 2
+		for _, size := range []int{110, 2000, 2100} {
+			for i, file := range files {
+				if c.write(file, 0, size); (i+1)%pace == 0 {
+					hour++
+					c.scheduled(hour)
+				}
+			}
+			c.take(hour, 1<<30)
+		}
+		if got := c.hoursOf(0); !slices.Contains(got, 2) || slices.Contains(got, 2+4/pace) {
+			t.Errorf("at %d files an hour, the snapshots of the hours %v stay", pace, got)
+		}
+	}
+}
+
+// Bob's only old version is older than the floor of the whole file system. Carol has the same files in both.
+func TestWholeSnapshotStaysForTheFloorOfAnAreaInIt(t *testing.T) {
+	c := newCalendar(t, Level)
+	bob, carol := c.area("bob"), c.area("carol")
+	b, other := c.make(bob, "f", dfs.TypeFile), c.make(dfs.RootIno, "f", dfs.TypeFile)
+	idle := c.make(carol, "f", dfs.TypeFile)
+	c.write(idle, 0, 5)
+	for hour, sizes := range [][2]int{{1, 1}, {10, 1}, {10, 1}, {0, 1000}, {0, 1000}, {0, 1000}} {
+		if sizes[0] > 0 {
+			c.write(b, 0, sizes[0])
+		}
+		if c.write(other, 0, sizes[1]); hour == 5 {
+			c.write(idle, 0, 5)
+		}
+		c.scheduled(hour + 1)
+	}
+	c.take(7, 1<<30)
+	if got := c.hoursOf(bob); !slices.Contains(got, 2) || slices.Contains(got, 5) {
+		t.Errorf("the snapshots of the hours %v stay", got)
+	}
 }
 
 // Bob holds more than alice, and has done so for days. What is in no area has old bytes too.

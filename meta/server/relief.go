@@ -222,6 +222,13 @@ func (r *relief) hurryFor(cuts []meta.Cut) error {
 // carryOut takes snapshots and trash as a plan says. It leaves a snapshot that an admin has held since.
 func carryOut(ctx context.Context, l *leadership, cuts []meta.Cut) error {
 	defer l.snapshots.sweep.Wake()
+	if len(cuts) > 0 {
+		var bytes uint64
+		for _, c := range cuts {
+			bytes += c.Bytes
+		}
+		l.s.logger.Info("history goes early", "first of area", cuts[0].Area, "snapshots and parts of the trash", len(cuts), "bytes", bytes)
+	}
 	upTo := map[dfs.Ino]meta.TrashPlace{}
 	for _, c := range cuts {
 		if c.Snapshot == nil {
