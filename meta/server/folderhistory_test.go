@@ -35,6 +35,16 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 	if _, err := (audited{old}).FolderSchedule(t.Context(), &adminpb.FolderScheduleRequest{Folder: uint64(folder), Set: &adminpb.Schedule{DailyNanos: 7}}); err != nil {
 		t.Fatal(err)
 	}
+	owner := meta.QuotaID{Kind: meta.UserQuota}
+	for _, op := range []meta.Op{
+		&meta.PutHistoryLimit{Area: folder, Bytes: 11},
+		&meta.PutQuota{ID: owner, Soft: dfs.Use{Bytes: 12, Files: 13}, Grace: 14},
+		&meta.PutTrashRule{Ino: folder, Rule: meta.TrashRule{Keep: 3600, All: true}},
+	} {
+		if _, err := leads(t, old).keep(t.Context(), op); err != nil {
+			t.Fatal(err)
+		}
+	}
 	change(6, &meta.Unlink{Parent: folder, Name: "f"})
 	var b bytes.Buffer
 	if _, _, err := old.writeBackup(&b); err != nil {
@@ -53,6 +63,15 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 	err := s.read(t.Context(), func(v meta.View) error {
 		if schedule, err := v.Schedule(folder); err != nil || !schedule.Own || schedule.Daily != 7 {
 			t.Errorf("the schedule is %+v: %v", schedule, err)
+		}
+		if limits, err := v.HistoryLimits(); err != nil || limits[folder] != 11 {
+			t.Errorf("the limits of history are %v: %v", limits, err)
+		}
+		if q, err := v.Quota(owner); err != nil || q == nil || q.Soft != (dfs.Use{Bytes: 12, Files: 13}) || q.Grace != 14 {
+			t.Errorf("the quota is %+v: %v", q, err)
+		}
+		if held, err := v.IsHeld(folder + 1); err != nil || !held {
+			t.Errorf("the removed file is not held: %v", err)
 		}
 		_, err := v.Then(first.Number, meta.Target{Folder: dfs.RootIno, Top: "/", Below: "d/f"})
 		return err

@@ -154,9 +154,17 @@ func share(need, left, most int64) int64 {
 	return min(left, max(need, min(most, left/grantPart)))
 }
 
+// needsRoom reports whether quotas may refuse a command. They never refuse the file in which packing holds its copies, because
+// packing frees space. That file is root's, has no permissions, and can get no name.
+func needsRoom(c meta.Command) bool {
+	op, is := c.Op.(*meta.Create)
+	packs := is && op.Tmpfile && op.Excl && op.Parent == dfs.RootIno && op.Mode == dfs.TypeFile && c.Cred.UID == 0
+	return meta.Grows(c.Op) && !packs
+}
+
 // lockWithinQuotas is lock, and reserves what the commands add to quotas. It refuses them if there is no room.
 func (m *mutation) lockWithinQuotas(ctx context.Context) error {
-	if m.req.Leased || m.l.rules()&dfs.RuleQuotas == 0 || !slices.ContainsFunc(m.commands, func(c meta.Command) bool { return meta.Grows(c.Op) }) {
+	if m.req.Leased || m.l.rules()&dfs.RuleQuotas == 0 || !slices.ContainsFunc(m.commands, needsRoom) {
 		return m.lock(ctx)
 	}
 	// Mounts may need the inodes to return their grants, so the wait for room comes first. The recalls then bring changes

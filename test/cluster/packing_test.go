@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/proto/adminpb"
 )
 
 // packing are the options of a cluster that frees dead bytes soon.
@@ -98,6 +99,7 @@ func TestOneOldByteKeepsNoChunk(t *testing.T) {
 				f.Release()
 				c.snapshot("s")
 				u.writeFile("/byte", []byte{2})
+				c.setQuota(adminpb.Quota_FOLDER, uint64(dfs.RootIno), dfs.Use{Bytes: 1, Files: 1}) // packing needs no room in it
 				c.ok(u.fs.Close())
 				c.takesAtMost(before, 2*len(log)+32<<10)
 				u = user{t, "reader", c.Client()}
