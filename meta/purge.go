@@ -151,8 +151,8 @@ type Copies struct {
 	Trashed   int // files in the trash
 }
 
-// CopiesOf finds the files that were at a target. A snapshot counts with the target's folder, and with the folder that had its
-// path then. The trash of each folder counts that was on the way. It fails with EISDIR if there were only folders.
+// CopiesOf finds the files that were at a target. Each folder counts that was ever on the way there, in all snapshots and
+// with its trash. It fails with EISDIR if there were only folders.
 func (v View) CopiesOf(p Target) (c Copies, err error) {
 	snapshots, err := v.SnapshotsFor(p)
 	if err != nil {
@@ -182,7 +182,6 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 		ways[top] = len(namesOf(top.path)) > 0
 	}
 	for _, s := range snapshots {
-		has := false
 		starts := tops
 		if s.Area != 0 {
 			starts = tops[:1:1]
@@ -192,6 +191,16 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 		}
 		for _, top := range starts {
 			a, err := follow(v.At(s.Number), top)
+			if folders = folders || a.IsDir(); err != nil {
+				return c, err
+			}
+		}
+	}
+	starts := slices.Collect(maps.Keys(ways))
+	for _, s := range snapshots {
+		has, then := false, v.At(s.Number)
+		for _, top := range starts {
+			a, err := follow(then, top)
 			if err != nil {
 				return c, err
 			}

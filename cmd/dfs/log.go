@@ -49,6 +49,7 @@ Any user can run this for a folder that the user may read.`,
 		Example: "  dfs log /mnt/dfs/site/index.html",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			noteSymlink(cmd.ErrOrStderr(), args[0], false)
 			list, err := g.versions(cmd.Context(), args[0], cmd.ErrOrStderr())
 			if err != nil {
 				return err

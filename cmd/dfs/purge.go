@@ -26,6 +26,7 @@ files. Backups of the metadata and the disks may keep old bytes for a while.`,
 			if err != nil {
 				return err
 			}
+			noteSymlink(cmd.ErrOrStderr(), args[0], fromRoot)
 			var reply *adminpb.PurgeReply
 			purge := func(dry bool) error {
 				return g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {

@@ -132,6 +132,7 @@ func newSnapshotDiff(g *global) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			noteSymlink(cmd.ErrOrStderr(), args[0], fromRoot)
 			v := diffView{Schema: "dfs.diff/v1", From: picked[0].Name, To: picked[1].GetName()}
 			if v.Differences, _, err = g.differences(cmd.Context(), args[0], &adminpb.DiffRequest{Target: target, From: picked[0].Number, To: picked[1].GetNumber()}); err != nil {
 				return err
@@ -170,6 +171,9 @@ After an interruption, run the command again.`,
 			}
 			target, picked, err := g.past(ctx, path, fromRoot, "", at)
 			if err != nil {
+				return err
+			}
+			if err := g.refuseNewSymlink(cmd, path, fromRoot, picked[1]); err != nil {
 				return err
 			}
 			needed, loses, err := g.planRestore(cmd, path, target, picked[1])

@@ -52,6 +52,9 @@ A removal is the names that one user has removed without a pause of 2 seconds, o
 			if err := u.plan(ctx, args[0], since); err != nil {
 				return err
 			}
+			for _, path := range u.taken {
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: the folder %s stays in the trash, because its name is taken: rename what has it\n", cli.Printable(path))
+			}
 			if u.say(cmd, dryRun); dryRun {
 				return nil
 			}
@@ -88,6 +91,7 @@ type untrashing struct {
 	steps   []step
 	names   []string // that come back
 	stay    int      // missing names that do not
+	taken   []string // removed folders whose names are no folders today
 	warning string
 	sum     adminpb.UntrashReply
 }
@@ -143,6 +147,9 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 	list = nil
 	for _, name := range slices.Sorted(maps.Keys(newest)) {
 		e, path := newest[name], filepath.Join(folder, name)
+		if info, err := os.Lstat(path); err == nil && e.isDir() && !info.IsDir() {
+			u.taken = append(u.taken, path)
+		}
 		if exists(path) {
 			continue
 		}

@@ -29,6 +29,18 @@ func TestHistoryOfAFolder(t *testing.T) {
 		"dfs snapshot remove daily --path site --yes; test -d .dfs-snapshots/daily", "! dfs snapshot remove daily --path site --yes", "dfs check")
 }
 
+func TestOldPathsWhoseFoldersHaveMoved(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, `mkdir -p site/img other/img d; echo a >site/img/a; echo V1 >d/pw; ln -s other same; dfs snapshot create one
+		echo V2 >d/t; mv d/t d/pw; dfs snapshot create two; mv d e; dfs snapshot create three; rm -r e site; ln -s other site; echo new >other/img/new`,
+		"dfs purge e/pw --yes | grep -q 'from 3 snapshots'; ! grep -r ^V .dfs-snapshots/",
+		"dfs snapshot restore site/img --at one --yes 2>&1 | grep -q 'something else in snapshot one'; test -f other/img/new",
+		"dfs log site/img/a 2>&1 | grep -q 'site is a symlink'", "dfs purge site/img/a --dry-run 2>&1 | grep -q 'site is a symlink'",
+		"dfs trash restore . --since 1h --dry-run 2>&1 | grep -q '/site stays in the trash'",
+		"dfs snapshot restore same/img --at one --yes; test ! -e other/img/new",
+		"dfs snapshot restore site --at one --yes; test ! -L site -a -f site/img/a")
+}
+
 func TestCommandsSayWhatTheHistoryOfAFolderLacks(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, `mkdir -p z/in y/own g/x g/y k/own; echo ancient >y/own/f; echo precious >g/x/f; ln g/x/f g/y/f; dfs snapshot create 2h 2>&1 | grep -q 'also a time'

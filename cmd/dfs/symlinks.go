@@ -1,0 +1,69 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dfs/internal/cli"
+	"dfs/proto/adminpb"
+)
+
+// A path on a mount leads through the symlinks of today, which any user may have put in the place of a folder.
+
+// symlinksOn returns the symlinks of a mount of dfs that are on the way to a path, without the path itself.
+func symlinksOn(path string) (links []string) {
+	path, err := filepath.Abs(path)
+	if err != nil { // the command reports that
+		return nil
+	}
+	at := "/"
+	for name := range strings.SplitSeq(filepath.Dir(path), "/") {
+		next := filepath.Join(at, name)
+		real, err := filepath.EvalSymlinks(next)
+		if err != nil {
+			break
+		}
+		if real != next {
+			if _, err := mountAt(at, at); err == nil {
+				links = append(links, next)
+			}
+		}
+		at = real
+	}
+	return links
+}
+
+// noteSymlink says where symlinks lead a path, and returns them.
+func noteSymlink(w io.Writer, path string, fromRoot bool) (links []string) {
+	if !fromRoot {
+		links = symlinksOn(path)
+	}
+	for _, link := range links {
+		target, _ := os.Readlink(link) // without it, the note says less
+		fmt.Fprintf(w, "note: %s is a symlink today, so the path leads through %s\n", cli.Printable(link), cli.Printable(target))
+	}
+	return links
+}
+
+// refuseNewSymlink fails if a symlink would lead a restore away from what the snapshot has at that path.
+func (g *global) refuseNewSymlink(cmd *cobra.Command, path string, fromRoot bool, from *adminpb.Snapshot) error {
+	for _, link := range noteSymlink(cmd.ErrOrStderr(), path, fromRoot) {
+		target, err := g.place(cmd.Context(), link, false)
+		if err != nil {
+			return err
+		}
+		list, _, err := g.differences(cmd.Context(), link, &adminpb.DiffRequest{Target: target, From: from.Number})
+		if err != nil {
+			return err
+		}
+		if len(list) > 0 && list[0].Kind == "changed" {
+			return fmt.Errorf("%s was something else in snapshot %s: restore that path itself, or name a path without the symlink", link, snapshotText(from))
+		}
+	}
+	return nil
+}
