@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/internal/cli"
@@ -55,11 +53,6 @@ func (g *global) differences(ctx context.Context, path string, req *adminpb.Diff
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return list, notes, nil
-}
-
-// isAbsent reports whether a diff has failed because neither side has its path.
-func isAbsent(err error) bool {
-	return status.Code(err) == codes.FailedPrecondition && strings.HasSuffix(err.Error(), dfs.ENOENT.Error())
 }
 
 func unlessEOF(err error) error {
@@ -218,11 +211,11 @@ func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *a
 func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot) (needed, loses bool, err error) {
 	list, notes, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
 	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
-	if isAbsent(err) || len(list) > 0 && list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
+	if len(list) > 0 && list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
 		return false, false, fmt.Errorf("%s: %w in %s: see 'dfs log'", path, dfs.ENOENT, name)
 	}
 	if err != nil {
-		return false, false, err
+		return false, false, fmt.Errorf("%s: %w", name, err)
 	}
 	for _, note := range notes {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s\n", cli.Printable(note))

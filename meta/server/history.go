@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -43,6 +44,9 @@ func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 	err = s.readLong(ctx, func(v meta.View) error {
 		from, old, fromErr := viewOfTarget(v, req.From, req.Target)
 		to, now, toErr := viewOfTarget(v, req.To, req.Target)
+		if req.Plan && cmp.Or(fromErr, toErr) == nil && old == nil && now == nil {
+			return fmt.Errorf("%w: see 'dfs log'", dfs.ENOENT)
+		}
 		if err := cmp.Or(fromErr, toErr); err != nil || old == nil && now == nil {
 			return orErrno(err, dfs.ENOENT)
 		}

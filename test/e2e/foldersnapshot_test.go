@@ -46,7 +46,7 @@ func TestCommandsSayWhatTheHistoryOfAFolderLacks(t *testing.T) {
 	h.run(0, `mkdir -p z/in y/own g/x g/y k/own; echo ancient >y/own/f; echo precious >g/x/f; ln g/x/f g/y/f; dfs snapshot create 2h 2>&1 | grep -q 'also a time'
 		dfs snapshot create z1 --path z/in; echo one >z/in/f; dfs snapshot create z2 --path z/in; rm z/in/f; dfs snapshot create z3 --path z/in; rm -r z/in`,
 		"dfs log z/in/f 2>&1 | grep -q 'z2 of /z/in'", "dfs log z/in/never 2>&1 | grep -q 'no snapshot has it: '",
-		"dfs snapshot restore z/in/f --at z3 2>&1 | grep -q 'no such file or directory in snapshot z3'",
+		"dfs snapshot restore z/in/f --at z3 2>&1 | grep -q 'snapshot z3 .*no such file or directory: see .dfs log'",
 		"dfs snapshot restore z/in --at z2 --yes; dfs log z/in/f 2>&1 | grep -q 'z2 of /z/in'",
 		"dfs snapshot create one --path g/y 2>&1 | grep -qx '  g/y/f'", "! dfs snapshot create two --path g/y 2>&1 | grep note",
 		"dfs snapshot schedule off --path g/y 2>&1 | grep -qx '  g/y/f'", "dfs snapshot limit g/x 1G 2>&1 | grep -qx '  g/x/f'",
