@@ -123,7 +123,11 @@ func (s *Server) openMover(ctx context.Context) (Mover, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.cfg.Mover(ctx, masters)
+	mover, err := s.cfg.Mover(ctx, masters)
+	if err != nil {
+		return nil, err // callers close each mover that is not nil
+	}
+	return mover, nil
 }
 
 // masterAddrs returns the addresses of all masters.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -89,5 +90,16 @@ func TestTreeJobsContinueFromABackup(t *testing.T) {
 	})
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// A master's mover wraps a client, so it is not nil even if that client could not connect. Closing it would panic.
+func TestMoverThatFailsToOpenIsNil(t *testing.T) {
+	s := startMaster(t, func(c *Config) {
+		c.Mover = func(context.Context, []string) (Mover, error) { return struct{ Mover }{}, dfs.EIO }
+	})
+	leads(t, s)
+	if mover, err := s.openMover(t.Context()); mover != nil || !errors.Is(err, dfs.EIO) {
+		t.Errorf("%v, %v", mover, err)
 	}
 }
