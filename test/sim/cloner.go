@@ -26,6 +26,8 @@ type cloner struct {
 	files  map[string][]byte // of the source, by path in it
 	asked  []*adminpb.TreeJobRequest
 	intact map[string]bool // the paths of clones for which no removal was asked
+
+	besideFull map[adminpb.TreeJobRequest_Kind]int // requests that got a job while a disk was full
 }
 
 const (
@@ -38,6 +40,7 @@ const (
 // newCloner makes the source, before the faults begin.
 func (r *run) newCloner() *cloner {
 	k, ctx := &cloner{run: r, rng: r.fork(16), files: map[string][]byte{}, intact: map[string]bool{}}, context.Background()
+	k.besideFull = map[adminpb.TreeJobRequest_Kind]int{}
 	var err error
 	if k.fs, err = r.cluster.dial("cloner", func() {}); err != nil {
 		r.failf("cloner: %v", err)
@@ -77,7 +80,11 @@ func (k *cloner) work(until time.Time) {
 			Folder: []byte([]string{clonedTop, clonedArea}[n%2]), Name: fmt.Append(nil, "c", n),
 		}
 		req.Path = slices.Concat(req.Folder, []byte("/"), req.Name)
-		switch choice := k.rng.IntN(6); {
+		choice := k.rng.IntN(6)
+		if k.full.Load() > 0 && k.rng.IntN(3) == 0 { // users remove more when the disks are full
+			choice = 3
+		}
+		switch {
 		case choice < 3 || len(k.asked) == 0:
 			k.asked, k.intact[string(req.Path)] = append(k.asked, req), true
 			if id, _ := k.start(req); id != "" && choice == 0 {
@@ -107,6 +114,9 @@ func (k *cloner) start(req *adminpb.TreeJobRequest) (id string, err error) {
 		id = reply.GetJob().GetId()
 		return err
 	})
+	if id != "" && k.full.Load() > 0 {
+		k.besideFull[req.Kind]++
+	}
 	return id, err
 }
 
@@ -185,5 +195,6 @@ func (k *cloner) end() {
 			return errors.Join(err, running)
 		})
 	}
+	k.t.Logf("beside full disks: %d clones, %d removals", k.besideFull[adminpb.TreeJobRequest_CLONE], k.besideFull[adminpb.TreeJobRequest_REMOVE])
 	_ = k.fs.Close() // it may report a session that a fault has ended
 }

@@ -98,6 +98,20 @@ func (r *run) plan(rng *rand.Rand) (all []fault) {
 	return all
 }
 
+// fullEvery says that one in so many seeds fills all disks beside its clones. By chance alone, few seeds would fill even one.
+// It has no factor in common with andMoreShare, so each share has such a seed.
+const fullEvery = 10
+
+// withFullDisks fills the disks of all chunk servers for the middle half of the run, instead of single ones.
+func (r *run) withFullDisks(all []fault) []fault {
+	rng := r.fork(17)
+	all = slices.DeleteFunc(all, func(f fault) bool { return f.kind == "full" })
+	for _, d := range r.cluster.servers() {
+		all = append(all, fault{at: r.length / 4, lasts: r.length / 2, kind: "full", target: d.name, seed: rng.Uint64()})
+	}
+	return all
+}
+
 func has(all []fault, kind string) bool {
 	return slices.ContainsFunc(all, func(f fault) bool { return f.kind == kind })
 }
@@ -224,7 +238,9 @@ func (r *run) diskFault(d *daemon, f fault, rng *rand.Rand) {
 			return
 		}
 		mem.SetCapacity(total - free + uint64(rng.IntN(2<<20)))
+		r.full.Add(1)
 		time.Sleep(f.lasts)
+		r.full.Add(-1)
 		r.mu.Lock()
 		mem.SetCapacity(total)
 		d.disk.SetCapacity(total) // it may have lost its power meanwhile

@@ -41,6 +41,7 @@ type run struct {
 	cluster *cluster
 	over    atomic.Bool
 	skewed  atomic.Bool    // the wall clock of a master was wrong
+	full    atomic.Int32   // disks that are full now
 	chores  sync.WaitGroup // tasks that an admin has begun
 	dying   sync.WaitGroup // clients that were killed
 
@@ -213,6 +214,9 @@ func (r *run) do(t *testing.T) {
 		r.keeper, r.cloner = r.newKeeper(), r.newCloner()
 	}
 	r.faults = r.plan(rng)
+	if r.cloner != nil && r.seed%fullEvery == fullEvery/2 && len(r.only) == 0 {
+		r.faults = r.withFullDisks(r.faults)
+	}
 	r.began = time.Now()
 	r.revive()
 	var wg sync.WaitGroup
