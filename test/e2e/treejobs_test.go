@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -137,13 +138,21 @@ func TestFiguresOfTrees(t *testing.T) {
 	}
 	c := newCluster(t, options{})
 	first := c.mount(t)
-	for i := range *treeFiles {
-		dir := filepath.Join(first.dir, "tree", fmt.Sprint(i/2000), fmt.Sprint(i/100))
-		if i%100 == 0 {
-			must(t, os.MkdirAll(dir, 0o755))
-		}
-		must(t, os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), make([]byte, 1024), 0o644))
+	const part = 2000 // files that are written; clones of them make the rest of the tree
+	var writers sync.WaitGroup
+	for i := range part / 100 {
+		dir := filepath.Join(first.dir, "tree", "0", fmt.Sprint(i))
+		must(t, os.MkdirAll(dir, 0o755))
+		writers.Go(func() {
+			for j := range 100 {
+				if err := os.WriteFile(filepath.Join(dir, fmt.Sprint(j)), make([]byte, 1024), 0o644); err != nil {
+					t.Error(err)
+				}
+			}
+		})
 	}
+	writers.Wait()
+	command(t, first.dir, "sh", "-ec", fmt.Sprintf("seq %d | xargs -P 4 -I N '%s/dfs' clone tree/0 tree/N", *treeFiles/part-1, binaries))
 	must(t, first.umount(time.Minute))
 	measure := func(line string) {
 		m := c.mount(t)
@@ -153,13 +162,17 @@ func TestFiguresOfTrees(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", line, err, out)
 		}
-		t.Logf("%-40s %8.3f s, %7.2f s of processor time", line, time.Since(began).Seconds(), (c.busy(t, m) - before).Seconds())
+		took, busy := time.Since(began), c.busy(t, m)-before
+		load, err := os.ReadFile("/proc/loadavg")
+		must(t, err)
+		t.Logf("%-40s %8.3f s, %7.2f s of processor time, load %s", line, took.Seconds(), busy.Seconds(), strings.Fields(string(load))[0])
 		must(t, m.umount(time.Minute))
 	}
 	for _, line := range []string{
-		"du -s tree", "dfs du tree", "du -s tree", "dfs du tree", "dfs clone tree a", "cp -a tree b; sync -f b", "dfs clone tree c",
-		"dfs remove a --yes --wait", "rm -r b; sync -f .",
-		"mkdir ten; for i in 0 1 2 3 4 5 6 7 8 9; do dfs clone tree ten/$i; done", "dfs du ten", "dfs remove ten --yes",
+		"dfs du tree", "du -s tree", "dfs du tree", "du -s tree", "mkdir ten; dfs clone tree ten/0",
+		"cp -a tree/0 part; sync -f part", // each copy waits for the masters, so the whole tree would take too long
+		"dfs clone tree ten/1", "for i in 2 3 4 5 6 7 8 9; do dfs clone tree ten/$i; done", "dfs du ten",
+		"dfs remove ten --yes; test ! -e ten",
 	} {
 		measure(line)
 	}
