@@ -37,8 +37,11 @@ func setPlainACL(ctx context.Context, fs *FS, cred dfs.Cred, ino dfs.Ino, value 
 	}
 	set, at := &SetAttr{Mode: &mode}, fs.leases.now()
 	var attr dfs.Attr
+	plain := func() bool {
+		return fs.leases.inode(ino).attr.Mode&0o7000 == 0 // +checklocksignore: setLocal holds leases.mu
+	}
 	try := func() (ok bool) {
-		attr, ok = fs.setLocal(cred, ino, set, set.toProto(ino), func() bool { return fs.leases.inode(ino).attr.Mode&0o7000 == 0 })
+		attr, ok = fs.setLocal(cred, ino, set, set.toProto(ino), plain)
 		return ok
 	}
 	if in := fs.find(ino); in == nil {
