@@ -98,10 +98,6 @@ func (r *run) plan(rng *rand.Rand) (all []fault) {
 	return all
 }
 
-// fullEvery says that one in so many seeds fills all disks beside its clones. By chance alone, few seeds would fill even one.
-// It has no factor in common with andMoreShare, so each share has such a seed.
-const fullEvery = 10
-
 // withFullDisks fills the disks of all chunk servers for the middle half of the run, instead of single ones.
 func (r *run) withFullDisks(all []fault) []fault {
 	rng := r.fork(17)

@@ -29,6 +29,7 @@ type run struct {
 	only     []string      // kinds of faults; none: all
 	secured  bool          // the cluster has certificates
 	switches bool          // it gets them while the programs work
+	fills    bool          // all disks of chunk servers become full at once
 	log      lines
 	logger   *slog.Logger
 	faults   []fault
@@ -214,7 +215,7 @@ func (r *run) do(t *testing.T) {
 		r.keeper, r.cloner = r.newKeeper(), r.newCloner()
 	}
 	r.faults = r.plan(rng)
-	if r.cloner != nil && r.seed%fullEvery == fullEvery/2 && len(r.only) == 0 {
+	if r.fills {
 		r.faults = r.withFullDisks(r.faults)
 	}
 	r.began = time.Now()

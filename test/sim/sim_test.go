@@ -24,6 +24,7 @@ var (
 	simPolicy  = flag.String("sim.policy", "", "policy of all files, such as ec=2+2; empty: copies=3")
 	simSecured = flag.Bool("sim.secured", false, "clusters with certificates")
 	simSwitch  = flag.Bool("sim.switch", false, "clusters that get certificates and a new authority while programs work")
+	simFull    = flag.Bool("sim.full", false, "fill the disks of all chunk servers for half of each run")
 	simLength  = flag.Duration("sim.length", 40*time.Second, "how long programs work, in virtual time")
 )
 
@@ -75,7 +76,7 @@ func TestSimulation(t *testing.T) {
 			default:
 				share.OneIn(t, andMoreShare, i)
 			}
-			r := &run{seed: seed, length: *simLength, secured: *simSecured}
+			r := &run{seed: seed, length: *simLength, secured: *simSecured, fills: *simFull}
 			if !chosen && i >= len(fixed) {
 				r.length = min(r.length, andMoreLength)
 				r.secured = r.secured || i%andSecured == 0
