@@ -125,6 +125,9 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 		if i == len(names) {
 			return d, nil
 		}
+		if way[i].Above != 0 {
+			p.note("%s is above the restored path, and comes back with its mode %04o of then: check who may enter it", path.Join(at.Top, at.Prefix(i).Below), old.Mode&modePerm)
+		}
 		if d.New != nil && d.New.IsDir() {
 			d.area = d.New.Area
 		} else if err = p.growth.move(p.now, charge{}, chargeIn(&old, d.area)); err != nil {
