@@ -7,8 +7,6 @@ import (
 
 	"dfs"
 	"dfs/internal/input"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // A program that makes one tree like another deletes what the source lacks, also in a folder .trash that it takes for its
@@ -17,27 +15,18 @@ import (
 // copiers has such programs, as /proc names them.
 var copiers = []string{"rsync", "openrsync", "git", "tar", "bsdtar", "cpio", "cp", "rclone", "unison", "restic", "borg", "syncthing", "lftp"}
 
-func isCopier(thread uint32) (is, known bool) {
-	name, err := readProc(thread, "comm")
+func isCopier(thread uint32) bool {
+	name, _ := readProc(thread, "comm")                        // a program that /proc does not show has no name
 	name, _, _ = bytes.Cut(bytes.TrimSpace(name), []byte("-")) // unison-2.53, git-clone
-	return slices.Contains(copiers, string(name)), err == nil
+	return slices.Contains(copiers, string(name))
 }
 
 // underShortName reports whether a node is a hidden folder under its short name, or a folder in it.
 func underShortName(node uint64) bool { return isRoute(node) && route(node)&routeShort != 0 }
 
-// spares decides a request that would take a name out of a hidden folder, unless the caller surely means that. A copier
-// succeeds and frees nothing. A caller that /proc does not show must use the long name of the trash.
-func spares(thread uint32, folder uint64) (status gofuse.Status, decided bool) {
-	if !underShortName(folder) {
-		return gofuse.OK, false
-	}
-	is, known := isCopier(thread)
-	if !known && route(folder).ino().InTrash() {
-		return gofuse.EPERM, true
-	}
-	return gofuse.OK, is
-}
+// spares reports whether a request to take a name out of a hidden folder succeeds and frees nothing, because a copier sends
+// it. A caller that /proc does not show counts as rm, which has freed the trash by its short name since 0.2.0.
+func spares(thread uint32, folder uint64) bool { return underShortName(folder) && isCopier(thread) }
 
 // movesWithTheClock reports whether a name in .dfs-snapshots is a time such as @2h. Two lookups of it could find two
 // snapshots, so only the released short name has it.

@@ -251,8 +251,8 @@ func (s *shortNames) Link(cancel <-chan struct{}, in *gofuse.LinkIn, name string
 // remove is change for a request that takes a name out of a folder.
 func (s *shortNames) remove(cancel <-chan struct{}, h *gofuse.InHeader, node *uint64, name string, do func() gofuse.Status) gofuse.Status {
 	return s.change(cancel, h, node, name, false, func() gofuse.Status {
-		if status, decided := spares(h.Pid, *node); decided {
-			return status
+		if spares(h.Pid, *node) {
+			return gofuse.OK
 		}
 		return do()
 	})
@@ -271,7 +271,7 @@ func (s *shortNames) Rmdir(cancel <-chan struct{}, h *gofuse.InHeader, name stri
 	}
 	hidden, when := s.ino(node), int64(0)
 	if _, empty := s.isEmpty(cancel, h, hidden); !empty {
-		if is, _ := isCopier(h.Pid); !is {
+		if !isCopier(h.Pid) {
 			return status
 		}
 		when = time.Now().Unix()

@@ -75,11 +75,8 @@ func TestNoCopyOfATreeFreesTrash(t *testing.T) {
 
 	// This mount sees no program in /proc.
 	h.dir = h.unseeingMount(t).dir
-	for _, options := range copies {
-		h.run(0, vault+"rsync "+options+" folder/ $v || true"+kept, vault+"rsync "+options+" file/ $v || true"+kept)
-	}
 	h.run(0, "cp -a folder cp; diff -r folder cp; cp -a file cp2; diff -r file cp2; mkdir -p new/.trash/x; test $(ls -A new) = .trash",
-		vault+"cp -a folder/. $v; diff -r folder $v"+kept, vault+"! rm $v/.trash/gone"+kept+"; rm $v/.dfs-trash/gone")
+		vault+"cp -a folder/. $v; diff -r folder $v"+kept, vault+"rm $v/.trash/gone; test ! -e $v/.dfs-trash/gone")
 }
 
 // mkdir32 makes the folder .trash as a 32-bit program, and exits with the errno.
