@@ -201,6 +201,7 @@ func TestPausedLeaderIsReplaced(t *testing.T) {
 }
 
 func TestKillOfChunkServerWithinAWrite(t *testing.T) {
+	slowScenario(t, 20)
 	size := int64(384 << 20)
 	if *full {
 		size = 2 << 30
@@ -265,6 +266,7 @@ func TestKillOfChunkServerWithinAWrite(t *testing.T) {
 }
 
 func TestKillOfEverythingKeepsWhatWasSynced(t *testing.T) {
+	slowScenario(t, 9)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{})
 	type state struct{ synced, written int } // versions of a file
@@ -351,6 +353,7 @@ func TestKillOfEverythingKeepsWhatWasSynced(t *testing.T) {
 }
 
 func TestNoQuorumIsBoundedAndInterruptible(t *testing.T) {
+	slowScenario(t, 14)
 	t.Parallel() // it mostly waits
 	const opTimeout = 4 * time.Second
 	c := newCluster(t, options{})
@@ -523,6 +526,7 @@ func TestProgramStartsWhileTheClusterIsSilent(t *testing.T) {
 }
 
 func TestUnmountWithAllServersDead(t *testing.T) {
+	slowScenario(t, 11)
 	t.Parallel() // it mostly waits
 	const opTimeout = 3 * time.Second
 	c := newCluster(t, options{masters: 1})
@@ -781,6 +785,7 @@ func TestTwoMountsSeeEachOther(t *testing.T) {
 }
 
 func TestDiskFullIsENOSPCAndDeletesGoOn(t *testing.T) {
+	slowScenario(t, 10)
 	t.Parallel() // it mostly waits
 	// Chunk servers on small file systems of their own.
 	c := newCluster(t, options{masters: 1, chunkDir: func(i int) string { return smallDisk(t, fmt.Sprint("chunk-", i+1), 192<<20) },

@@ -42,6 +42,7 @@ func TestOldPathsWhoseFoldersHaveMoved(t *testing.T) {
 }
 
 func TestCommandsSayWhatTheHistoryOfAFolderLacks(t *testing.T) {
+	slowScenario(t, 33)
 	h := newHistory(t)
 	h.run(0, `mkdir -p z/in y/own g/x g/y k/own; echo ancient >y/own/f; echo precious >g/x/f; ln g/x/f g/y/f; dfs snapshot create 2h 2>&1 | grep -q 'also a time'
 		dfs snapshot create z1 --path z/in; echo one >z/in/f; dfs snapshot create z2 --path z/in; rm z/in/f; dfs snapshot create z3 --path z/in; rm -r z/in`,

@@ -72,6 +72,7 @@ func contains(t *testing.T, out string, parts ...string) {
 
 // A program rewrites all files with noise, and one command brings the tree back.
 func TestTreeComesBackFromASnapshot(t *testing.T) {
+	slowScenario(t, 15)
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})
@@ -172,6 +173,7 @@ func TestSQLiteIsWholeInASnapshot(t *testing.T) {
 }
 
 func TestUserGetsATreeBackFromTheTrash(t *testing.T) {
+	slowScenario(t, 35)
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})

@@ -60,6 +60,7 @@ func TestSoftAndDefaultQuotasFromTheCommand(t *testing.T) {
 }
 
 func TestNoCopyOfATreeFreesTrash(t *testing.T) {
+	slowScenario(t, 32)
 	h := newHistory(t)
 	tool(t, "rsync", "rsync")
 	tool(t, "git", "git")

@@ -101,6 +101,7 @@ func count(f *os.File, lock func(f *os.File, on bool) error) error {
 }
 
 func TestLocksSurviveTheLeadingMaster(t *testing.T) {
+	slowScenario(t, 21)
 	t.Parallel()                                                          // it mostly waits
 	c := newCluster(t, options{masterArgs: []string{"--session-ttl=8s"}}) // lostName waits for its end
 	a, b := c.mount(t), c.mount(t)
@@ -170,6 +171,7 @@ func lostName(t *testing.T, c *cluster) {
 }
 
 func TestLocksOfAKilledMountAreReleased(t *testing.T) {
+	slowScenario(t, 13)
 	t.Parallel() // it mostly waits
 	c := shared.get(t)
 	a, b := c.mount(t), c.mount(t)

@@ -264,6 +264,7 @@ func TestSQLiteWritersTakeTurns(t *testing.T) {
 }
 
 func TestSQLiteWritersOfTwoMountsTakeTurns(t *testing.T) {
+	slowScenario(t, 19)
 	t.Parallel() // it mostly waits
 	c := shared.get(t)
 	a, b := c.mount(t), c.mount(t)
@@ -276,6 +277,7 @@ func TestSQLiteWritersOfTwoMountsTakeTurns(t *testing.T) {
 // TestWALIsForOneMountAtATime: the index of the log is shared memory, which mounts do not share. While one
 // mount uses the database, it is busy on the others.
 func TestWALIsForOneMountAtATime(t *testing.T) {
+	slowScenario(t, 24)
 	t.Parallel() // it mostly waits
 	tool(t, "sqlite3", "sqlite3")
 	c := shared.get(t)

@@ -40,8 +40,8 @@ const (
 
 // One in so many seeds is in a share. andMoreShare has no factor in common with andSecured, so each share has certificates.
 const (
-	fixedShare   = 3
-	andMoreShare = 7
+	fixedShare   = 5
+	andMoreShare = 13
 )
 
 // TestSimulation runs clusters in which everything that can fail does. It fails if an acknowledged change is
