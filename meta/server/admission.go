@@ -23,7 +23,7 @@ func (l *leadership) secure() error {
 	if err := s.carry(l.ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: first.String()}); err != nil {
 		return err
 	}
-	return s.lookAtMap()
+	return s.group.LookAtMap()
 }
 
 // SetSecurity decides whether programs without a certificate are let in. When they are not, an authority that was replaced

@@ -184,7 +184,7 @@ func (a authService) itself(ctx context.Context, role auth.Role, id uint64) erro
 		}
 	}
 	if role == auth.Master {
-		if addr := s.transport.addrOf(dfs.NodeID(id)); addr != "" {
+		if addr := s.group.AddrOf(dfs.NodeID(id)); addr != "" {
 			return s.callers.Check(ctx, dfs.NodeID(id), addr)
 		}
 	}

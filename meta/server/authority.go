@@ -30,7 +30,7 @@ const (
 func (s *Server) followSecurity() {
 	last, wasOpen := "", false
 	for tries := 1; s.ctx.Err() == nil; tries++ {
-		m, _, changed := s.maps.get()
+		m, changed := s.group.NextMap()
 		open := m.Security().Newest() != "" && !m.Security().Required
 		if open && !wasOpen {
 			s.logger.Warn("this cluster lets in programs without a certificate: 'dfs auth require' closes it")
@@ -65,7 +65,7 @@ func (s *Server) useNewest(ctx context.Context) error {
 		a := s.authorityOf(newest)
 		if a == nil {
 			var err error
-			if a, err = s.fetchAuthority(ctx, newest, s.transport.known()); err != nil {
+			if a, err = s.fetchAuthority(ctx, newest, s.group.Known()); err != nil {
 				return err
 			}
 		}
@@ -196,13 +196,13 @@ func (a authService) fromMember(ctx context.Context, req *authpb.AuthorityReques
 // Hold makes sure that this master has the key of an authority, before the cluster uses it.
 func (a authService) Hold(ctx context.Context, req *authpb.HoldRequest) (*authpb.HoldReply, error) {
 	s := a.s
-	if err := s.fromLeader(ctx); err != nil {
+	if err := s.group.FromLeader(ctx); err != nil {
 		return nil, err
 	}
 	s.security.files.Lock()
 	defer s.security.files.Unlock()
 	if s.authorityOf(req.Authority) == nil {
-		next, err := s.fetchAuthority(ctx, req.Authority, []string{s.transport.addrOf(s.node.Status().Leader)})
+		next, err := s.fetchAuthority(ctx, req.Authority, []string{s.group.AddrOf(s.node.Status().Leader)})
 		if err != nil {
 			return nil, rpc.Unavailable("%v", err)
 		}

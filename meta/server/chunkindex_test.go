@@ -370,7 +370,7 @@ func BenchmarkChunkIndex(b *testing.B) {
 // A server in maintenance is not replaced until its time is over.
 func TestServerInMaintenanceIsNotReplaced(t *testing.T) {
 	l := newTerm()
-	l.s = &Server{cfg: Config{Now: time.Now}} // replaces at once
+	l.s = &Server{group: l.Group(), cfg: Config{Now: time.Now}} // replaces at once
 	m := &dfs.ClusterMap{Servers: []dfs.Server{
 		{ID: 1, State: dfs.ServerDown, Until: time.Now().Add(time.Hour).Unix()}, {ID: 2, State: dfs.ServerDown}, {ID: 3, State: dfs.ServerUp},
 	}}

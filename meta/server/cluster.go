@@ -15,7 +15,6 @@ import (
 
 // Times and bounds of membership.
 const (
-	mapLookEvery   = 5 * time.Millisecond // between looks for a new map, at least
 	serversEvery   = time.Second
 	planEvery      = 10 * time.Second       // between plans of the whole map while nothing has changed
 	probeTimeout   = 400 * time.Millisecond // of one Ping
@@ -37,7 +36,7 @@ func (s *Server) Hello(context.Context, *metapb.HelloRequest) (*metapb.HelloRepl
 	st := s.node.Status()
 	out := &metapb.HelloReply{
 		Cluster: s.cluster.Load(), Node: uint64(s.id.Node), Name: s.cfg.Name, Version: s.cfg.Version,
-		Leader: uint64(st.Leader), LeaderAddr: s.transport.addrOf(st.Leader), Term: st.Term, Leading: st.Leading,
+		Leader: uint64(st.Leader), LeaderAddr: s.group.AddrOf(st.Leader), Term: st.Term, Leading: st.Leading,
 		Gossip: s.gossipAddrs(), Level: s.cfg.Level,
 	}
 	err := s.node.LocalRead(func(v meta.View) error {
@@ -122,12 +121,21 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 	return &metapb.JoinReply{Cluster: s.cluster.Load(), Epoch: uint64(epoch), Gossip: s.gossipAddrs(), GossipKey: s.gossipKeyFor(ctx)}, nil
 }
 
+// movedServer checks the new address of a chunk server: the server must be there, and not at the old address any more.
+// Two servers with copies of one disk would otherwise take turns.
+func (s *Server) movedServer(ctx context.Context, have *dfs.Server, addr string) error {
+	if have.Addr != addr && s.ping(ctx, have) == nil {
+		return status.Errorf(codes.AlreadyExists, "chunk server %s runs at %s already: stop one of the two; if the folder is a copy, use an empty one", have.Name, have.Addr)
+	}
+	return s.callers.Check(ctx, have.ID, addr)
+}
+
 // ReportChunks returns those of a server's chunks that it may delete.
 func (s *Server) ReportChunks(ctx context.Context, req *metapb.ReportChunksRequest) (*metapb.ReportChunksReply, error) {
 	if err := bound("report of chunks", len(req.Chunks), reportsMax); err != nil {
 		return nil, err
 	}
-	if err := s.fromServer(ctx, req.Server); err != nil {
+	if err := s.group.FromServer(ctx, req.Server); err != nil {
 		return nil, err
 	}
 	if l := s.leading.Load(); l != nil {

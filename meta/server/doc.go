@@ -1,5 +1,5 @@
 // Package server makes a replicated meta.State reachable. It serves the namespace, the cluster map, Raft between masters
-// and the admin's requests over gRPC.
+// (meta/group) and the admin's requests over gRPC.
 //
 // Every master runs the same services. Each answers Hello, WatchMap, Raft, Leave, Describe, Authority, Hold and PageLink.
 // The leader alone answers all other requests. What only a leader knows, such as the sessions and their leases, is in a
@@ -13,17 +13,16 @@
 //
 // Lock order:
 //
-//	leadership.enabling > security.files, leadership.levelMu, leadership.mu
-//	refused.mu > leadership.levelMu > mapWatch.mu, transport.mu
-//	security.files > localKeys.mu, mapWatch.mu, transport.mu
+//	leadership.enabling > security.files, leadership.mu
+//	security.files > localKeys.mu
 //	leadership.mapMu > chunkIndex.updating > chunkIndex.mu
-//	leadership.mapMu > Server.mu, mapWatch.mu, moves.mu, repairs.mu, transport.mu
+//	leadership.mapMu > Server.mu, moves.mu, repairs.mu
 //	leaseTable.mu > lockQueue.mu > meta/replica.Node.use, meta/store.Store.mu
-//	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, scatter.mu, transport.mu
-//	leadership.checks > checking.mu, mapWatch.mu, transport.mu
+//	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, scatter.mu
+//	leadership.checks > checking.mu
 //	conversion.mu > jobs.mu
-//	treeJobs.proposing > leaseTable.mu, leadership.mu, stepper.mu, transport.mu
-//	yielding.holding > leadership.levelMu, leadership.mu
+//	treeJobs.proposing > leaseTable.mu, leadership.mu, stepper.mu
+//	yielding.holding > leadership.mu
 //	leadership.reaper > leadership.mu
-//	quotas.taking > leaseTable.mu, transport.mu
+//	quotas.taking > leaseTable.mu
 package server

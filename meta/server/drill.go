@@ -30,7 +30,7 @@ func (s *Server) Leave(ctx context.Context, req *metapb.LeaveRequest) (*metapb.L
 	if d < 0 || d > dfs.DrillMax {
 		return nil, status.Errorf(codes.InvalidArgument, "away for %v: at most %v", d, dfs.DrillMax)
 	}
-	if err := s.fromLeader(ctx); err != nil {
+	if err := s.group.FromLeader(ctx); err != nil {
 		return nil, err
 	}
 	s.logger.Warn("a drill takes this master away", "for", d)

@@ -62,7 +62,7 @@ func (a authService) Enable(ctx context.Context, req *authpb.EnableRequest) (*au
 	if err := s.carry(ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}); err != nil {
 		return nil, s.failure(err)
 	}
-	if err := errors.Join(s.lookAtMap(), s.useNewest(ctx)); err != nil {
+	if err := errors.Join(s.group.LookAtMap(), s.useNewest(ctx)); err != nil {
 		return nil, s.failure(err)
 	}
 	a.note(ctx, "a new authority, %s", next.ID())
@@ -116,7 +116,7 @@ func (l *leadership) levels(masters []meta.Master) (silent, older []string) {
 		return nil, nil
 	}
 	for _, x := range masters {
-		switch level := l.s.transport.levelOf(x.ID); {
+		switch level := l.s.group.LevelOf(x.ID); {
 		case level == 0:
 			silent = append(silent, x.Name)
 		case level < needs:
@@ -198,7 +198,7 @@ func (s *Server) hold(ctx context.Context, master dfs.NodeID, authority string) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*fetchTimeout)
 	defer cancel()
-	conn, err := s.pool.ConnToMaster(s.transport.addrOf(master))
+	conn, err := s.pool.ConnToMaster(s.group.AddrOf(master))
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ const enterQuiet = 20
 // enterMasters keeps account of the masters' certificates, which they sign themselves.
 func (l *leadership) enterMasters() {
 	for tries := 1; l.ctx.Err() == nil; tries++ {
-		m, _, changed := l.s.maps.get()
+		m, changed := l.s.group.NextMap()
 		if err := l.enterAll(m.Security().Newest()); err != nil {
 			if tries%enterQuiet == 0 {
 				l.log("cannot enter the certificates of all masters yet", err)

@@ -23,7 +23,7 @@ func (t *leaseTable) beginGrace(sessions []meta.Session) {
 	}
 	t.endGraceLocked()
 	if !t.over {
-		t.l.wg.Go(func() {
+		t.l.Go(func() {
 			wait.For(t.l.ctx, t.l.s.leaseTime()+t.l.s.leaseSlack())
 			t.endGrace()
 		})

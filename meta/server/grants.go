@@ -214,7 +214,7 @@ func (l *leadership) settle(ctx context.Context, short []meta.QuotaID, all bool)
 
 // settleGrants does what settle waits for.
 func (l *leadership) settleGrants() {
-	l.wg.Go(func() { endGraceTimes(l) })
+	l.Go(func() { endGraceTimes(l) })
 	for {
 		select {
 		case <-l.quotas.settle:

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,19 +13,19 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/proto/adminpb"
-	"dfs/rpc"
 )
 
 // leadership has what only a leader knows, for one term.
 type leadership struct {
+	*group.Term
+
 	s        *Server
-	term     uint64
-	ctx      context.Context
-	cancel   context.CancelFunc
-	wg       sync.WaitGroup
-	reap     wait.Kick // wakes the reaper: there may be orphans to free
-	look     wait.Kick // wakes watchServers: something about the chunk servers may have changed
+	term     uint64          // Term.Number
+	ctx      context.Context // Term.Context
+	reap     wait.Kick       // wakes the reaper: there may be orphans to free
+	look     wait.Kick       // wakes watchServers: something about the chunk servers may have changed
 	leases   *leaseTable
 	locks    *lockQueue
 	chunks   *chunkIndex
@@ -68,69 +67,16 @@ type leadership struct {
 
 	enabling turn.Mutex // held while the security of the cluster changes, over proposals, which are bounded
 
-	levelMu turn.Mutex // held while a master is added or the level is raised, over proposals, which are bounded
-
 	mapMu     turn.Mutex // held while the map changes or chunks are dropped, over proposals, which are bounded
 	planned   dfs.Epoch  // the last map that was as it should be
 	plannedAt time.Time  // when it was so
 }
 
-// notReady returns the error that sends a caller to the leader, or has it try again in a moment.
-func (s *Server) notReady() error {
-	if st := s.node.Status(); !st.Leading {
-		return rpc.NotLeader(st.Leader, s.transport.addrOf(st.Leader))
-	}
-	return rpc.Unavailable("this master is about to lead")
-}
-
-// lead carries out the duties of a leader whenever this master is one.
-func (s *Server) lead() {
-	for s.ctx.Err() == nil && s.node.Err() == nil {
-		changed := s.node.Changed()
-		st := s.node.Status()
-		if st.Leading {
-			s.serveTerm(st.Term)
-		}
-		if now := s.node.Status(); now != st || now.Leading {
-			continue
-		}
-		select {
-		case <-changed:
-		case <-s.ctx.Done():
-			return
-		case <-s.node.Done():
-			return
-		}
-	}
-}
-
 // serveTerm carries out the duties of one term until it is over.
-func (s *Server) serveTerm(term uint64) {
-	ctx, cancel := context.WithCancel(s.ctx)
-	defer cancel()
-	over := func() bool { st := s.node.Status(); return !st.Leading || st.Term != term }
-	watch := make(chan struct{})
-	go func() { // ends with ctx, and is waited for below
-		defer close(watch)
-		for !over() {
-			changed := s.node.Changed()
-			if over() {
-				break
-			}
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return
-			case <-s.node.Done():
-				cancel()
-				return
-			}
-		}
-		cancel()
-	}()
-	defer func() { cancel(); <-watch }()
+func (s *Server) serveTerm(t *group.Term) {
+	ctx, term := t.Context(), t.Number()
 	l := &leadership{
-		s: s, term: term, ctx: ctx, cancel: cancel, open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]struct{}{},
+		Term: t, s: s, term: term, ctx: ctx, open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]struct{}{},
 		began: time.Now(),
 		scan:  true, // orphans of earlier terms
 		reap:  wait.NewKick(), look: wait.NewKick(),
@@ -153,16 +99,16 @@ func (s *Server) serveTerm(term uint64) {
 	s.leading.Store(l)
 	s.logger.Info("leading", "term", term)
 	for _, duty := range []func(){
-		l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.raiseLevel, l.keepCopies, l.findRepairs, l.rebalance,
+		l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.RaiseLevel, l.keepCopies, l.findRepairs, l.rebalance,
 		l.reclaimDead, l.defrag.run, l.runJobs, l.trees.run, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
 		l.followSchedule, (&folderSchedules{l: l}).run, l.sweepOld, l.expireTrash, (&relief{l: l}).run, l.countQuotas, l.settleGrants,
 	} {
-		l.wg.Go(duty)
+		l.Go(duty)
 	}
 	<-ctx.Done()
 	s.leading.Store(nil)
 	s.logger.Info("not leading any more", "term", term)
-	l.wg.Wait()
+	l.Wait()
 }
 
 // takeOver reads what the last leader left, and makes the file system of a new cluster. Every session has its whole
@@ -204,7 +150,7 @@ func (l *leadership) takeOver() error {
 		if err := s.carry(l.ctx, &meta.Bootstrap{Cluster: s.clusterID(), Buckets: s.cfg.Buckets}); err != nil {
 			return err
 		}
-		if err := l.raiseOnce(l.ctx, min(s.cfg.Level, max(s.cfg.FormatLevel, meta.BaseLevel))); err != nil { // this master is the only member
+		if err := l.RaiseOnce(l.ctx, min(s.cfg.Level, max(s.cfg.FormatLevel, meta.BaseLevel))); err != nil { // this master is the only member
 			return err
 		}
 		if s.cfg.FormatLevel >= meta.ExactLevel { // a cluster that begins at a lower level is as an upgraded one
@@ -227,7 +173,7 @@ func (l *leadership) takeOver() error {
 			return err
 		}
 	}
-	s.transport.refresh()
+	s.group.Refresh()
 	l.locks.load(uses)
 	l.ruleBits.Store(uint32(rules))
 	for _, session := range sessions {
@@ -235,15 +181,8 @@ func (l *leadership) takeOver() error {
 	}
 	l.setOwners(owners...)
 	l.leases.beginGrace(sessions)
-	return s.lookAtMap() // whom the cluster lets in must count from the first request on
+	return s.group.LookAtMap() // whom the cluster lets in must count from the first request on
 }
 
 // rules returns what the cluster has begun to use.
 func (l *leadership) rules() dfs.Rules { return dfs.Rules(l.ruleBits.Load()) }
-
-// log reports an error of a duty, unless the term is just over.
-func (l *leadership) log(what string, err error) {
-	if err != nil && l.ctx.Err() == nil && !errors.Is(err, context.Canceled) {
-		l.s.logger.Warn(what, "err", err)
-	}
-}

@@ -17,9 +17,9 @@ import (
 func table(t *testing.T, sessions ...dfs.SessionID) *leaseTable {
 	ctx, cancel := context.WithCancel(t.Context())
 	l := newTerm()
-	l.s = &Server{cfg: Config{SessionTTL: DefaultSessionTTL}, logger: slog.New(slog.DiscardHandler)}
-	l.ctx, l.cancel = ctx, cancel
-	t.Cleanup(func() { cancel(); l.wg.Wait() })
+	l.s = &Server{group: l.Group(), cfg: Config{SessionTTL: DefaultSessionTTL}, logger: slog.New(slog.DiscardHandler)}
+	l.ctx = ctx
+	t.Cleanup(func() { cancel(); l.Wait() })
 	var before []meta.Session
 	for _, id := range sessions {
 		before = append(before, meta.Session{ID: id})
@@ -271,7 +271,7 @@ func TestNewTermWaitsForTheSessionsOfTheLast(t *testing.T) {
 					t.Errorf("%s: it waits on", x.name)
 				}
 			}
-			l.wg.Wait()
+			l.Wait()
 			if !done() || x.late && time.Since(begin) < leaseMax {
 				t.Errorf("%s: after %v", x.name, time.Since(begin))
 			}
@@ -405,7 +405,7 @@ func TestVoidLeasesStayVoidUnderTheNextLeader(t *testing.T) {
 		lt, l := table(t), newTerm()
 		l.term, l.s, l.ctx = 9, lt.l.s, lt.l.ctx
 		l.leases.goOnWithout = func([]dfs.SessionID) bool { return true }
-		defer l.wg.Wait()
+		defer l.Wait()
 		l.leases.beginGrace([]meta.Session{{ID: 1, Void: 8}, {ID: 2}})
 		for _, x := range []struct {
 			session dfs.SessionID
@@ -438,7 +438,7 @@ func TestGracePeriodWaitsForChangesUnderWay(t *testing.T) {
 		if !ready() {
 			t.Error("other clients get no replies, although no change is under way")
 		}
-		l.wg.Wait()
+		l.Wait()
 	})
 }
 

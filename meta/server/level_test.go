@@ -45,12 +45,12 @@ func TestLevelRisesWhenAllMastersKnowIt(t *testing.T) {
 		})
 		l := leads(t, second)
 		eventually(t, "the old master to be heard", func() error {
-			if got := second.transport.levelOf(first.id.Node); got != 1 {
+			if got := second.group.LevelOf(first.id.Node); got != 1 {
 				return fmt.Errorf("level %d", got)
 			}
 			return nil
 		})
-		if err := l.raiseOnce(t.Context(), meta.BaseLevel); err != nil {
+		if err := l.RaiseOnce(t.Context(), meta.BaseLevel); err != nil {
 			t.Fatal(err)
 		}
 		if got := second.node.Level(); got != 1 {

@@ -19,7 +19,7 @@ func TestLostChunksNameADiskWhenNoServerIsDown(t *testing.T) {
 }
 
 func TestServerThatHasNotFoundTheLeaderIsDown(t *testing.T) {
-	l, s := &leadership{}, &Server{}
+	l, s := &leadership{}, &Server{group: idleGroup()}
 	s.leading.Store(l)
 	m, d := &dfs.ClusterMap{}, diagnosis{&adminpb.StatusReply{}, s}
 	for i, name := range []string{"gossips", "reports", "silent", "new"} {

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/meta/replica"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -36,7 +37,7 @@ func (s *Server) AddMaster(ctx context.Context, req *adminpb.AddMasterRequest) (
 	if err := s.sameCluster(hello.Cluster, "master "+hello.Name); err != nil {
 		return nil, err
 	}
-	return &adminpb.AddMasterReply{Name: hello.Name}, s.addMaster(ctx, meta.Master{ID: dfs.NodeID(hello.Node), Name: hello.Name, Addr: req.Addr}, program{hello.Level, hello.Version})
+	return &adminpb.AddMasterReply{Name: hello.Name}, s.addMaster(ctx, meta.Master{ID: dfs.NodeID(hello.Node), Name: hello.Name, Addr: req.Addr}, group.Program{Level: hello.Level, Version: hello.Version})
 }
 
 // masterByName finds a master.

@@ -14,6 +14,7 @@ import (
 	"dfs/gossip"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/meta/replica"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -39,22 +40,22 @@ func (s *Server) JoinMaster(ctx context.Context, req *metapb.JoinMasterRequest) 
 			return nil, status.Errorf(codes.PermissionDenied, "master %s (%v) was removed from the cluster: stop it, or start it with an empty folder to add it again", m.Name, m.ID)
 		}
 	}
-	if err := s.addMaster(ctx, m, program{req.Level, req.Version}); err != nil {
+	if err := s.addMaster(ctx, m, group.Program{Level: req.Level, Version: req.Version}); err != nil {
 		return nil, err
 	}
 	return &metapb.JoinMasterReply{Cluster: s.cluster.Load(), Gossip: s.gossipAddrs()}, nil
 }
 
 // addMaster lists a master and makes it a learner. A member keeps its role.
-func (s *Server) addMaster(ctx context.Context, m meta.Master, p program) error {
+func (s *Server) addMaster(ctx context.Context, m meta.Master, p group.Program) error {
 	l := s.leading.Load()
 	if l == nil {
 		return s.notReady()
 	}
 	// From here on the master counts for the format level.
-	l.levelMu.Lock()
-	defer l.levelMu.Unlock()
-	if err := cmp.Or(checkNames(m.Name, m.Addr), s.admits(m, p)); err != nil {
+	l.LevelMu.Lock()
+	defer l.LevelMu.Unlock()
+	if err := cmp.Or(checkNames(m.Name, m.Addr), s.group.Admits(m, p)); err != nil {
 		return err
 	}
 	if m.ID == 0 || m.Name == "" || m.Addr == "" || len(m.Name) > dfs.NameMax || len(m.Addr) > dfs.NameMax {
@@ -77,7 +78,7 @@ func (s *Server) addMaster(ctx context.Context, m meta.Master, p program) error 
 			return s.failure(err)
 		}
 	}
-	s.transport.learn(m.ID, m.Addr)
+	s.group.Learn(m.ID, m.Addr)
 	return s.failure(s.node.AddLearner(ctx, m.ID))
 }
 
@@ -116,7 +117,7 @@ func (s *Server) member() {
 			if m.ID != s.id.Node {
 				seeds = append(seeds, m.Addr)
 			}
-			s.transport.learn(m.ID, m.Addr)
+			s.group.Learn(m.ID, m.Addr)
 		}
 		return err
 	})

@@ -37,7 +37,7 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 	}
 	r.MustRegister(m.mutations, m.seconds, m.refused, prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Namespace: "dfs", Subsystem: "master", Name: "raft_dropped_total", Help: "Batches of Raft messages that a full queue did not take.",
-	}, func() float64 { return float64(s.transport.dropped.Load()) }))
+	}, func() float64 { return float64(s.group.Dropped()) }))
 	gauge := func(name, help string, fn func() float64) {
 		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "dfs", Subsystem: "master", Name: name, Help: help}, fn))
 	}
@@ -59,7 +59,7 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 		return float64(l.sessionCount())
 	})
 	gauge("map_epoch", "Epoch of the cluster map that this master has.", func() float64 { return float64(s.mapNow().Epoch) })
-	gauge("raft_queue", "Batches of Raft messages that wait to be sent.", func() float64 { return float64(s.transport.queued()) })
+	gauge("raft_queue", "Batches of Raft messages that wait to be sent.", func() float64 { return float64(s.group.Queued()) })
 	r.MustRegister(keepingMetrics{s}, statusMetrics{s})
 	return m
 }

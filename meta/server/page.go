@@ -38,7 +38,7 @@ func (s *Server) startPage() {
 // leaderForPage connects to the leader, also when that is this master.
 func (s *Server) leaderForPage() (adminpb.AdminClient, error) {
 	st := s.node.Status()
-	addr := s.transport.addrOf(st.Leader)
+	addr := s.group.AddrOf(st.Leader)
 	if st.Leading {
 		addr = s.Addr()
 	}

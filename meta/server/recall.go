@@ -59,7 +59,7 @@ func (t *leaseTable) waitLocked(ctx context.Context, le *leaseEntry) error {
 	for _, s := range late {
 		if s.ends == 0 {
 			done := t.endingLocked(s)
-			t.l.wg.Go(func() { t.l.endSession(s.id, done, "it did not return a lease in time, and another session needs it") })
+			t.l.Go(func() { t.l.endSession(s.id, done, "it did not return a lease in time, and another session needs it") })
 		}
 	}
 	t.mu.Unlock()

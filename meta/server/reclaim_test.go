@@ -13,7 +13,7 @@ func TestLookForDeadBytesIsPaidForByThem(t *testing.T) {
 	s := newStored(t)
 	s.write(8, true) // of which a quarter lives
 	l := newTerm()
-	l.s, l.ctx, l.chunks = &Server{node: s.node, logger: slog.New(slog.DiscardHandler)}, t.Context(), newChunkIndex(s.node)
+	l.s, l.ctx, l.chunks = &Server{group: l.Group(), node: s.node, logger: slog.New(slog.DiscardHandler)}, t.Context(), newChunkIndex(s.node)
 	defer l.chunks.close()
 	pays := func(want bool) {
 		t.Helper()

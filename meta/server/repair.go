@@ -189,7 +189,7 @@ func (s *Server) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*meta
 	if err := bound("fragments", len(req.Have)+len(req.Lack), reportsMax); err != nil {
 		return nil, err
 	}
-	if err := s.fromServer(ctx, req.Server); err != nil {
+	if err := s.group.FromServer(ctx, req.Server); err != nil {
 		return nil, err
 	}
 	server := dfs.NodeID(req.Server)

@@ -87,7 +87,7 @@ func (s *Server) lookAtSpace() {
 		g.Update(f)
 		g.Protect(s.secrecy())
 		for _, m := range g.Members() {
-			if m.Role != gossip.RoleMaster || s.transport.addrOf(m.ID) == "" {
+			if m.Role != gossip.RoleMaster || s.group.AddrOf(m.ID) == "" {
 				continue
 			}
 			masters++

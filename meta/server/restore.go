@@ -278,7 +278,7 @@ const restoreTerms = 1 << 20
 // keepsUnknown reports whether no chunk may be deleted, because restored metadata may not know what was written
 // after the backup.
 func (s *Server) keepsUnknown() bool {
-	if err := s.lookAtMap(); err != nil { // a new setting counts at once
+	if err := s.group.LookAtMap(); err != nil { // a new setting counts at once
 		return true
 	}
 	return s.mapNow().Setting("keep-unknown-until", 0) > s.cfg.Now().Unix()

@@ -23,6 +23,7 @@ import (
 	"dfs/internal/disk"
 	"dfs/internal/page"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/meta/replica"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
@@ -103,31 +104,29 @@ type Config struct {
 type Server struct {
 	metapb.UnimplementedMetaServer
 	metapb.UnimplementedClusterServer
-	metapb.UnimplementedRaftServer
 	adminpb.UnimplementedAdminServer
 	*daemon.Life
 
-	cfg       Config
-	logger    *slog.Logger
-	id        identity
-	cluster   atomic.Uint64
-	lock      io.Closer
-	pool      *rpc.Pool
-	callers   *rpc.Callers
-	security  security
-	node      *replica.Node
-	transport *transport
-	grpc      *rpc.Server
-	listener  net.Listener
-	socket    *gossip.Socket // nil: no gossip over the network
-	admin     *admin.Server
-	page      *page.Server
-	metrics   *metrics
-	maps      mapWatch
-	space     space
-	scatter   scatter
-	leading   atomic.Pointer[leadership] // nil while this master does not lead
-	away      atomic.Pointer[time.Time]  // until when a drill cuts this master off, see Leave; nil: it does not
+	cfg      Config
+	logger   *slog.Logger
+	id       identity
+	cluster  atomic.Uint64
+	lock     io.Closer
+	pool     *rpc.Pool
+	callers  *rpc.Callers
+	security security
+	node     *replica.Node
+	group    *group.Group
+	grpc     *rpc.Server
+	listener net.Listener
+	socket   *gossip.Socket // nil: no gossip over the network
+	admin    *admin.Server
+	page     *page.Server
+	metrics  *metrics
+	space    space
+	scatter  scatter
+	leading  atomic.Pointer[leadership] // nil while this master does not lead
+	away     atomic.Pointer[time.Time]  // until when a drill cuts this master off, see Leave; nil: it does not
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -218,9 +217,9 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.pool = rpc.NewPool(s.id.Cluster, s.cfg.Dialer)
 	s.pool.Identify(s.id.Node)
 	s.callers = rpc.NewCallers(s.pool)
-	s.transport = newTransport(s)
-	if s.node, err = replica.Start(replica.Config{
-		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, Bootstrap: s.cfg.Bootstrap, Transport: s.transport, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
+	s.group = newGroup(s)
+	if s.node, err = s.group.Start(replica.Config{
+		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, Bootstrap: s.cfg.Bootstrap, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
 		Level: s.cfg.Level, Committed: s.scatter.committed,
 	}); err != nil {
 		return err
@@ -231,13 +230,13 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := s.openKeys(); err != nil {
 		return err
 	}
-	if err := s.lookAtMap(); err != nil { // it says which callers are let in
+	if err := s.group.LookAtMap(); err != nil { // it says which callers are let in
 		return err
 	}
 	if err := s.keepLocalKeys(); err != nil {
 		return err
 	}
-	s.transport.open()
+	s.group.Open()
 	if s.node.Applied() > 0 && len(s.cfg.Join) > 0 {
 		s.logger.Info("--join only helps to find the other masters: the folder says which cluster this one is of", "cluster", s.id.Cluster)
 	}
@@ -251,7 +250,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.grpc.Secure(s.security.ring, guard{s})
 	metapb.RegisterMetaServer(s.grpc, s)
 	metapb.RegisterClusterServer(s.grpc, s)
-	metapb.RegisterRaftServer(s.grpc, s)
+	metapb.RegisterRaftServer(s.grpc, s.group)
 	adminpb.RegisterAdminServer(s.grpc, audited{s})
 	rpc.RegisterDaemon(s.grpc, s.pool)
 	authpb.RegisterAuthServer(s.grpc, authService{s: s})
@@ -268,10 +267,10 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	s.wg.Go(s.watchSpace)
-	s.wg.Go(s.watchMap)
+	s.wg.Go(s.group.FollowMap)
 	s.wg.Go(s.followSecurity)
 	s.wg.Go(s.member)
-	s.wg.Go(s.lead)
+	s.wg.Go(func() { s.group.Lead(s.serveTerm) })
 	s.wg.Go(func() {
 		select {
 		case <-s.node.Done():
@@ -350,8 +349,8 @@ func (s *Server) release(crash bool) (err error) {
 		} else if s.listener != nil {
 			err = errors.Join(err, s.listener.Close())
 		}
-		if s.transport != nil {
-			s.transport.close()
+		if s.group != nil {
+			s.group.Close()
 		}
 		s.wg.Wait()
 		if s.node != nil {

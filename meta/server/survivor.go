@@ -250,6 +250,6 @@ func endIfShutOut(s *Server, said error) (ended bool) {
 	s.security.files.Lock()
 	defer s.security.files.Unlock()
 	s.Fail(errors.Join(ErrShutOut, disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, shutOutFile), []byte(ErrShutOut.Error()+"\n"))))
-	s.transport.cancel() // it must not vote or lead until its process has ended
+	s.group.Mute() // it must not vote or lead until its process has ended
 	return true
 }

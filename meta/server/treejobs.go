@@ -60,7 +60,7 @@ func (t *treeJobs) run() {
 			if !j.State.Ended() && t.running[j.ID] == nil {
 				r := &treeRun{interrupt: func() {}}
 				t.running[j.ID] = r
-				l.wg.Go(func() { t.drive(j.ID, r) })
+				l.Go(func() { t.drive(j.ID, r) })
 			}
 		}
 		t.mu.Unlock()

@@ -64,7 +64,7 @@ func (u *usages) answer(ctx context.Context, l *leadership, cred dfs.Cred, ino d
 	c, begun, full := u.find(l, key, req.Skip == 0)
 	if begun != nil {
 		cred.Checked = false
-		l.wg.Go(func() { c.count(begun, l, cred, caller.Area, ino, req.Depth) })
+		l.Go(func() { c.count(begun, l, cred, caller.Area, ino, req.Depth) })
 	}
 	var done chan struct{}
 	if c != nil {

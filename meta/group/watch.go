@@ -1,4 +1,4 @@
-package server
+package group
 
 import (
 	"context"
@@ -11,6 +11,9 @@ import (
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
+
+// mapLookEvery is the least time between looks for a new map.
+const mapLookEvery = 5 * time.Millisecond
 
 // mapWatch has the cluster map of this master, converted once for all watchers.
 type mapWatch struct {
@@ -36,37 +39,44 @@ func (w *mapWatch) get() (*dfs.ClusterMap, *metapb.ClusterMap, <-chan struct{}) 
 	return w.m, w.message, w.changed.Next()
 }
 
-// mapNow returns the map as this master had it a moment ago.
-func (s *Server) mapNow() *dfs.ClusterMap {
-	if m, _, _ := s.maps.get(); m != nil {
+// Map returns the map as this master had it a moment ago.
+func (g *Group) Map() *dfs.ClusterMap {
+	if m, _, _ := g.maps.get(); m != nil {
 		return m
 	}
 	return &dfs.ClusterMap{}
 }
 
-// watchMap keeps Server.maps up to date with the applied commands.
-func (s *Server) watchMap() {
-	for s.ctx.Err() == nil {
-		seen := s.node.Applied()
-		if err := s.lookAtMap(); err != nil {
-			s.logger.Error("cannot read the cluster map", "err", err)
-			if !wait.For(s.ctx, time.Second) {
+// NextMap returns the map, nil before there is any, and a channel that is closed at the next change.
+func (g *Group) NextMap() (*dfs.ClusterMap, <-chan struct{}) {
+	m, _, changed := g.maps.get()
+	return m, changed
+}
+
+// FollowMap keeps the map up to date with the applied commands.
+func (g *Group) FollowMap() {
+	for g.ctx.Err() == nil {
+		seen := g.node.Applied()
+		if err := g.LookAtMap(); err != nil {
+			g.cfg.Logger.Error("cannot read the cluster map", "err", err)
+			if !wait.For(g.ctx, time.Second) {
 				return
 			}
 		}
-		if err := s.node.WaitApplied(s.ctx, seen); err != nil {
+		if err := g.node.WaitApplied(g.ctx, seen); err != nil {
 			return // the node or this master has ended
 		}
-		if !wait.For(s.ctx, mapLookEvery) {
+		if !wait.For(g.ctx, mapLookEvery) {
 			return
 		}
 	}
 }
 
-func (s *Server) lookAtMap() error {
+// LookAtMap brings the map up to date now.
+func (g *Group) LookAtMap() error {
 	var m *dfs.ClusterMap
-	have := s.mapNow().Epoch
-	err := s.node.LocalRead(func(v meta.View) error {
+	have := g.Map().Epoch
+	err := g.node.LocalRead(func(v meta.View) error {
 		epoch, err := v.Epoch()
 		if err != nil || epoch == have {
 			return err
@@ -75,23 +85,21 @@ func (s *Server) lookAtMap() error {
 		return err
 	})
 	if err == nil && m != nil {
-		s.maps.set(m)
-		s.pool.AllowClear(!m.Security().Required)
-		if s.grpc != nil { // else the first look, before the service begins
-			s.grpc.Recheck()
-		}
+		g.maps.set(m)
+		g.cfg.Pool.AllowClear(!m.Security().Required)
+		g.cfg.MapChanged()
 	}
 	return err
 }
 
 // WatchMap sends the map now and after each change. Every master answers, so one that lags may send an older map.
-func (s *Server) WatchMap(req *metapb.WatchMapRequest, out metapb.Cluster_WatchMapServer) error {
+func (g *Group) WatchMap(req *metapb.WatchMapRequest, out metapb.Cluster_WatchMapServer) error {
 	sent := req.Epoch
-	if err := s.lookAtMap(); err != nil { // the caller may know of a change that this look finds
+	if err := g.LookAtMap(); err != nil { // the caller may know of a change that this look finds
 		return err
 	}
 	for {
-		_, message, changed := s.maps.get()
+		_, message, changed := g.maps.get()
 		if message != nil && message.Epoch > sent {
 			if err := out.Send(message); err != nil {
 				return err
@@ -102,7 +110,7 @@ func (s *Server) WatchMap(req *metapb.WatchMapRequest, out metapb.Cluster_WatchM
 		case <-changed:
 		case <-out.Context().Done():
 			return context.Cause(out.Context())
-		case <-s.ctx.Done():
+		case <-g.ctx.Done():
 			return rpc.Unavailable("this master is ending")
 		}
 	}

@@ -1,4 +1,4 @@
-package server
+package group
 
 import (
 	"context"
@@ -33,7 +33,7 @@ const (
 // transport carries Raft's messages, in one ordered stream to each master. It never blocks the goroutine that runs
 // Raft.
 type transport struct {
-	s      *Server
+	g      *Group
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -79,13 +79,13 @@ func (p *peer) now(messages []*replica.Message) (left []*replica.Message) {
 	return messages
 }
 
-func newTransport(s *Server) *transport {
-	t := &transport{s: s, ready: make(chan struct{}), addrs: map[dfs.NodeID]string{}, peers: map[dfs.NodeID]*peer{}, heard: map[dfs.NodeID]*uint32{}}
-	t.ctx, t.cancel = context.WithCancel(s.ctx)
+func newTransport(g *Group) *transport {
+	t := &transport{g: g, ready: make(chan struct{}), addrs: map[dfs.NodeID]string{}, peers: map[dfs.NodeID]*peer{}, heard: map[dfs.NodeID]*uint32{}}
+	t.ctx, t.cancel = context.WithCancel(g.ctx)
 	return t
 }
 
-// open begins to send messages, once Server.node is set: the replica sends before its Start has returned.
+// open begins to send messages, once Group.node is set: the replica sends before its Start has returned.
 func (t *transport) open() {
 	t.refresh()
 	close(t.ready)
@@ -95,7 +95,7 @@ func (t *transport) open() {
 func (t *transport) learn(id dfs.NodeID, addr string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if id == 0 || addr == "" || id == t.s.id.Node {
+	if id == 0 || addr == "" || id == t.g.cfg.ID {
 		return
 	}
 	if _, known := t.addrs[id]; known || len(t.addrs) < peersMax {
@@ -105,8 +105,8 @@ func (t *transport) learn(id dfs.NodeID, addr string) {
 
 // addrOf returns the address of a master; empty when it is not known.
 func (t *transport) addrOf(id dfs.NodeID) string {
-	if id == t.s.id.Node {
-		return t.s.Addr()
+	if id == t.g.cfg.ID {
+		return t.g.cfg.Addr()
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -116,12 +116,12 @@ func (t *transport) addrOf(id dfs.NodeID) string {
 // refresh learns the addresses of the masters in the replicated state.
 func (t *transport) refresh() {
 	var masters []meta.Master
-	err := t.s.node.LocalRead(func(v meta.View) (err error) {
+	err := t.g.node.LocalRead(func(v meta.View) (err error) {
 		masters, err = v.Masters()
 		return err
 	})
 	if err != nil {
-		t.s.logger.Warn("cannot read the list of masters", "err", err)
+		t.g.cfg.Logger.Warn("cannot read the list of masters", "err", err)
 		return
 	}
 	for _, m := range masters {
@@ -132,8 +132,8 @@ func (t *transport) refresh() {
 // search looks for a master at the addresses of --join. After a majority of masters has moved at once, no leader
 // can write down the new addresses, and the voters do not know where to answer.
 func (t *transport) search(id dfs.NodeID) {
-	for _, name := range t.s.cfg.Join {
-		for _, addr := range t.s.pool.Targets(t.ctx, name) {
+	for _, name := range t.g.cfg.Join {
+		for _, addr := range t.g.cfg.Pool.Targets(t.ctx, name) {
 			if t.isAt(id, addr) {
 				t.learn(id, addr)
 				return
@@ -144,19 +144,19 @@ func (t *transport) search(id dfs.NodeID) {
 
 // isAt reports whether a master replies at an address.
 func (t *transport) isAt(id dfs.NodeID, addr string) bool {
-	conn, err := t.s.pool.ConnToMaster(addr)
+	conn, err := t.g.cfg.Pool.ConnToMaster(addr)
 	if err != nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(t.ctx, searchTimeout)
 	defer cancel()
 	h, err := metapb.NewClusterClient(conn).Hello(ctx, &metapb.HelloRequest{})
-	return err == nil && dfs.NodeID(h.Node) == id && dfs.ClusterID(h.Cluster) == t.s.clusterID()
+	return err == nil && dfs.NodeID(h.Node) == id && dfs.ClusterID(h.Cluster) == t.g.cfg.Cluster()
 }
 
 // Send implements replica.Transport.
 func (t *transport) Send(messages []*replica.Message) {
-	if t.s.gone() {
+	if t.g.cfg.Gone() {
 		return
 	}
 	for len(messages) > 0 {
@@ -211,13 +211,13 @@ func (t *transport) run(p *peer) {
 	}
 	for t.ctx.Err() == nil {
 		err := t.stream(p)
-		if t.ctx.Err() != nil || endIfShutOut(t.s, err) {
+		if t.ctx.Err() != nil || t.g.cfg.ShutOut(err) {
 			return
 		}
-		t.s.logger.Debug("no stream to a master", "node", p.id, "err", err)
-		t.s.node.Unreachable(p.id)
+		t.g.cfg.Logger.Debug("no stream to a master", "node", p.id, "err", err)
+		t.g.node.Unreachable(p.id)
 		t.refresh() // it may have moved
-		if leader := t.s.node.Status().Leader; leader == 0 || leader == p.id {
+		if leader := t.g.node.Status().Leader; leader == 0 || leader == p.id {
 			t.search(p.id)
 		}
 		select {
@@ -257,7 +257,7 @@ func (t *transport) client(id dfs.NodeID) (metapb.RaftClient, error) {
 	if addr == "" {
 		return nil, errUnknownMaster
 	}
-	conn, err := t.s.pool.ConnToMaster(addr)
+	conn, err := t.g.cfg.Pool.ConnToMaster(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -284,7 +284,7 @@ func (t *transport) stream(p *peer) error {
 		select {
 		case messages := <-p.queue:
 			if p.lost.Swap(false) {
-				t.s.node.Unreachable(p.id)
+				t.g.node.Unreachable(p.id)
 			}
 			err := p.send(out, messages)
 			p.waiting.Add(-1)
@@ -320,8 +320,8 @@ func (p *peer) send(out metapb.Raft_MessagesClient, messages []*replica.Message)
 }
 
 func (t *transport) signed(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, fromKey, strconv.FormatUint(uint64(t.s.id.Node), 16), addrKey, t.s.Addr(),
-		levelKey, strconv.FormatUint(uint64(t.s.cfg.Level), 10))
+	return metadata.AppendToOutgoingContext(ctx, fromKey, strconv.FormatUint(uint64(t.g.cfg.ID), 16), addrKey, t.g.cfg.Addr(),
+		levelKey, strconv.FormatUint(uint64(t.g.cfg.Level), 10))
 }
 
 // levels notes the format level of a stream's sender, until forget. After an upgrade the new program opens a stream
@@ -350,8 +350,8 @@ func (t *transport) levels(ctx context.Context, id dfs.NodeID) (forget func()) {
 
 // levelOf returns the format level that a master understands; 0 while it has no stream here.
 func (t *transport) levelOf(id dfs.NodeID) uint32 {
-	if id == t.s.id.Node {
-		return t.s.cfg.Level
+	if id == t.g.cfg.ID {
+		return t.g.cfg.Level
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -362,37 +362,37 @@ func (t *transport) levelOf(id dfs.NodeID) uint32 {
 }
 
 // Messages takes another master's messages.
-func (s *Server) Messages(in metapb.Raft_MessagesServer) error {
-	from, err := s.transport.admit(in.Context())
+func (g *Group) Messages(in metapb.Raft_MessagesServer) error {
+	from, err := g.transport.admit(in.Context())
 	if err != nil {
 		return err
 	}
-	defer s.transport.levels(in.Context(), from)()
+	defer g.transport.levels(in.Context(), from)()
 	for {
 		m, err := in.Recv()
 		if err != nil {
 			return endOfStream(err)
 		}
 		var message replica.Message
-		err = s.addressed(from, m.To, m.Data, &message)
+		err = g.addressed(from, m.To, m.Data, &message)
 		rpc.Free(m.Data)
 		if err != nil {
 			return err
 		}
-		if s.gone() {
+		if g.cfg.Gone() {
 			continue // a drill loses it
 		}
 		if replica.IsSnapshot(&message) {
 			return status.Error(codes.InvalidArgument, "a snapshot does not travel as a message")
 		}
-		s.node.Step(&message)
+		g.node.Step(&message)
 	}
 }
 
 // addressed decodes a message, and checks that the sender has written it, to this master.
-func (s *Server) addressed(from dfs.NodeID, to uint64, data []byte, m *replica.Message) error {
-	if dfs.NodeID(to) != s.id.Node {
-		return status.Errorf(codes.NotFound, "this is master %v, not %v", s.id.Node, dfs.NodeID(to))
+func (g *Group) addressed(from dfs.NodeID, to uint64, data []byte, m *replica.Message) error {
+	if dfs.NodeID(to) != g.cfg.ID {
+		return status.Errorf(codes.NotFound, "this is master %v, not %v", g.cfg.ID, dfs.NodeID(to))
 	}
 	if err := proto.Unmarshal(data, m); err != nil {
 		return status.Errorf(codes.InvalidArgument, "raft message: %v", err)

@@ -1,4 +1,4 @@
-package server
+package group
 
 import (
 	"context"
@@ -16,11 +16,11 @@ import (
 	"dfs/rpc"
 )
 
-// fromServer refuses what another program says in the name of a chunk server.
-func (s *Server) fromServer(ctx context.Context, id uint64) error {
-	server := s.mapNow().Server(dfs.NodeID(id))
+// FromServer refuses what another program says in the name of a chunk server.
+func (g *Group) FromServer(ctx context.Context, id uint64) error {
+	server := g.Map().Server(dfs.NodeID(id))
 	if server == nil { // it may have joined a moment ago
-		err := s.read(ctx, func(v meta.View) error {
+		err := g.Read(ctx, func(v meta.View) error {
 			m, err := v.Map()
 			if err == nil {
 				server = m.Server(dfs.NodeID(id))
@@ -35,25 +35,16 @@ func (s *Server) fromServer(ctx context.Context, id uint64) error {
 	if server != nil {
 		addr = server.Addr
 	}
-	return s.callers.Check(ctx, dfs.NodeID(id), addr)
+	return g.cfg.Callers.Check(ctx, dfs.NodeID(id), addr)
 }
 
-// movedServer checks the new address of a chunk server: the server must be there, and not at the old address any more.
-// Two servers with copies of one disk would otherwise take turns.
-func (s *Server) movedServer(ctx context.Context, have *dfs.Server, addr string) error {
-	if have.Addr != addr && s.ping(ctx, have) == nil {
-		return status.Errorf(codes.AlreadyExists, "chunk server %s runs at %s already: stop one of the two; if the folder is a copy, use an empty one", have.Name, have.Addr)
-	}
-	return s.callers.Check(ctx, have.ID, addr)
-}
-
-// fromLeader refuses what only the leader may ask for.
-func (s *Server) fromLeader(ctx context.Context) error {
-	leader := s.node.Status().Leader
+// FromLeader refuses what only the leader may ask for.
+func (g *Group) FromLeader(ctx context.Context) error {
+	leader := g.node.Status().Leader
 	if leader == 0 {
-		return s.notReady()
+		return g.NotReady()
 	}
-	return s.callers.Check(ctx, leader, s.transport.addrOf(leader))
+	return g.cfg.Callers.Check(ctx, leader, g.transport.addrOf(leader))
 }
 
 // admit returns the id of the master that has opened a stream. It refuses programs that are no master of this cluster.
@@ -62,7 +53,7 @@ func (t *transport) admit(ctx context.Context) (dfs.NodeID, error) {
 	if id == 0 || addr == "" {
 		return 0, status.Error(codes.InvalidArgument, "the stream does not say which master has opened it")
 	}
-	if t.s.mapNow().Revoked(uint64(id)) { // also in a cluster without certificates
+	if t.g.Map().Revoked(uint64(id)) { // also in a cluster without certificates
 		return 0, rpc.ErrRevoked
 	}
 	if t.addrOf(id) == "" {
@@ -71,11 +62,11 @@ func (t *transport) admit(ctx context.Context) (dfs.NodeID, error) {
 		}
 		t.learn(id, addr)
 	}
-	err := t.s.callers.Check(ctx, id, t.addrOf(id))
+	err := t.g.cfg.Callers.Check(ctx, id, t.addrOf(id))
 	if err != nil && t.addrOf(id) != addr { // it may have moved
 		t.refresh()
 		t.search(id)
-		err = t.s.callers.Check(ctx, id, t.addrOf(id))
+		err = t.g.cfg.Callers.Check(ctx, id, t.addrOf(id))
 	}
 	return id, err
 }
@@ -103,7 +94,7 @@ func (t *transport) vouched(ctx context.Context, id dfs.NodeID, addr string) err
 	var wg sync.WaitGroup
 	for i, at := range known {
 		wg.Go(func() {
-			if conn, err := t.s.pool.ConnToMaster(at); err == nil {
+			if conn, err := t.g.cfg.Pool.ConnToMaster(at); err == nil {
 				replies[i], _ = metapb.NewClusterClient(conn).Hello(ctx, &metapb.HelloRequest{}) // nil when it fails
 			}
 		})
@@ -129,7 +120,7 @@ func (t *transport) vouched(ctx context.Context, id dfs.NodeID, addr string) err
 func (t *transport) known() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	list := slices.Clone(t.s.cfg.Join)
+	list := slices.Clone(t.g.cfg.Join)
 	for _, addr := range t.addrs {
 		if !slices.Contains(list, addr) {
 			list = append(list, addr)

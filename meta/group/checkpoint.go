@@ -1,4 +1,4 @@
-package server
+package group
 
 import (
 	"context"
@@ -45,7 +45,7 @@ func (t *transport) SendSnapshot(ctx context.Context, m *replica.Message, dir st
 	if err := send(&metapb.SnapshotPart{To: m.GetTo(), Message: message}); err != nil {
 		return err
 	}
-	files, err := t.s.cfg.FS.ReadDir(dir)
+	files, err := t.g.cfg.FS.ReadDir(dir)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (t *transport) SendSnapshot(ctx context.Context, m *replica.Message, dir st
 		if f.Dir {
 			continue
 		}
-		if err := sendFile(t.s.cfg.FS, filepath.Join(dir, f.Name), f.Name, send); err != nil {
+		if err := sendFile(t.g.cfg.FS, filepath.Join(dir, f.Name), f.Name, send); err != nil {
 			return err
 		}
 	}
@@ -95,8 +95,8 @@ func sendFile(fs disk.FS, path, name string, send func(*metapb.SnapshotPart) err
 }
 
 // Snapshot takes a checkpoint from the leader and installs it.
-func (s *Server) Snapshot(in metapb.Raft_SnapshotServer) error {
-	from, err := s.transport.admit(in.Context())
+func (g *Group) Snapshot(in metapb.Raft_SnapshotServer) error {
+	from, err := g.transport.admit(in.Context())
 	if err != nil {
 		return err
 	}
@@ -105,14 +105,14 @@ func (s *Server) Snapshot(in metapb.Raft_SnapshotServer) error {
 		return endOfStream(err)
 	}
 	var message replica.Message
-	if err := s.addressed(from, first.To, first.Message, &message); err != nil {
+	if err := g.addressed(from, first.To, first.Message, &message); err != nil {
 		return err
 	}
-	fill := func(dir string) error { return receiveFiles(s.cfg.FS, in, dir) }
-	if err := s.node.ReceiveSnapshot(in.Context(), &message, fill); err != nil {
+	fill := func(dir string) error { return receiveFiles(g.cfg.FS, in, dir) }
+	if err := g.node.ReceiveSnapshot(in.Context(), &message, fill); err != nil {
 		return status.Errorf(codes.Aborted, "snapshot: %v", err)
 	}
-	s.transport.refresh()
+	g.transport.refresh()
 	return in.SendAndClose(&metapb.RaftDone{})
 }
 

@@ -1,0 +1,81 @@
+package group
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs/internal/wait"
+	"dfs/meta"
+)
+
+// levelEvery is the time between looks whether all masters understand a higher level.
+const levelEvery = time.Second
+
+// Program is the program of a master, as the master reports it.
+type Program struct {
+	Level   uint32 // 0: an old version that does not report it, and has level 1
+	Version string
+}
+
+// Admits refuses a master that would not understand the state.
+func (g *Group) Admits(m meta.Master, p Program) error {
+	var needs uint32
+	var by string
+	err := g.node.LocalRead(func(v meta.View) (err error) {
+		needs, by, err = v.Level()
+		return err
+	})
+	if err != nil || max(p.Level, 1) >= needs {
+		return err
+	}
+	return status.Errorf(codes.PermissionDenied, "master %s runs dfs %q, which knows format level %d, and the metadata has level %d: install dfs %q or a later version there",
+		m.Name, p.Version, max(p.Level, 1), needs, by)
+}
+
+// RaiseLevel raises the level of the state to one that all masters understand, up to meta.BaseLevel.
+func (t *Term) RaiseLevel() {
+	most := min(t.g.cfg.Level, meta.BaseLevel)
+	for t.g.node.Level() < most && wait.For(t.ctx, levelEvery) {
+		t.Log("cannot raise the format level", t.RaiseOnce(t.ctx, most))
+	}
+}
+
+// Need raises the level of the state for something that is about to be used.
+func (t *Term) Need(ctx context.Context, level uint32) error {
+	if t.g.node.Level() >= level {
+		return nil
+	}
+	if err := t.RaiseOnce(ctx, level); err != nil {
+		return err
+	}
+	if has := t.g.node.Level(); has < level {
+		return status.Error(codes.FailedPrecondition, (&meta.LevelError{Needs: level, Has: has}).Error())
+	}
+	return nil
+}
+
+// RaiseOnce raises the level as far as all masters understand it, to most at most.
+func (t *Term) RaiseOnce(ctx context.Context, most uint32) error {
+	t.LevelMu.Lock()
+	defer t.LevelMu.Unlock()
+	g := t.g
+	peers, _, err := g.node.Peers(ctx)
+	if err != nil {
+		return err
+	}
+	level := most
+	for _, p := range peers {
+		level = min(level, g.transport.levelOf(p.ID))
+	}
+	if level <= g.node.Level() || level > meta.BaseLevel && level < most { // a refused use must not end the way back
+		return nil
+	}
+	if err := g.Carry(ctx, &meta.SetLevel{Level: level, Program: g.cfg.Version}); err != nil {
+		return err
+	}
+	g.cfg.Logger.Info("the metadata has a new format level: older versions of dfs cannot read it from now on", "level", level)
+	return nil
+}
