@@ -28,10 +28,11 @@ import (
 //
 //   - a signal that kills the program ends the request at once;
 //   - a signal by which a user asks the program to stop ends it after askedGrace;
-//   - any other signal ends it after signalGrace, which is longer than a change of the leader takes.
+//   - any other signal ends it after signalGrace. That is longer than a change of the leader and the wait for the
+//     leases of a dead mount take together, because a program with a timer must outlive both.
 const (
 	askedGrace  = 400 * time.Millisecond // Ctrl-C has its effect within a second
-	signalGrace = 5 * time.Second
+	signalGrace = 20 * time.Second
 	signalPoll  = 50 * time.Millisecond // the kernel reports only the first signal
 )
 

@@ -523,7 +523,8 @@ func mounted(dir string) bool {
 	return err == nil && m != nil
 }
 
-// shared is a healthy cluster for the tests that break nothing.
+// shared is a healthy cluster for the tests that break nothing. A parallel test that kills or stops a mount has its own cluster,
+// because all others would wait for the leases of that mount.
 var shared sharedCluster
 
 type sharedCluster struct {

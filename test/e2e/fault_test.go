@@ -672,7 +672,7 @@ func TestCtrlCOfALargeCopy(t *testing.T) {
 
 func TestKilledMountIsReportedAndCanBeReplaced(t *testing.T) {
 	t.Parallel() // it mostly waits
-	c := shared.get(t)
+	c := newCluster(t, options{masters: 1})
 	m := c.mount(t)
 	path := filepath.Join(m.dir, "killed-mount")
 	must(t, writeSynced(path, []byte("synced")))

@@ -173,7 +173,7 @@ func lostName(t *testing.T, c *cluster) {
 func TestLocksOfAKilledMountAreReleased(t *testing.T) {
 	slowScenario(t, 13)
 	t.Parallel() // it mostly waits
-	c := shared.get(t)
+	c := newCluster(t, options{masters: 1})
 	a, b := c.mount(t), c.mount(t)
 	must(t, os.WriteFile(filepath.Join(a.dir, "killed"), []byte("x"), 0o644))
 	p, q := posix.NewLocker(t), posix.NewLocker(t)

@@ -84,6 +84,23 @@ func TestTimerKeepsNoProgramFromAFreeLock(t *testing.T) {
 	}
 }
 
+// A new leader waits for the whole time of a lease.
+func TestTimerEndsNoWaitForADeadMount(t *testing.T) {
+	t.Parallel() // it mostly waits
+	c := newCluster(t, options{masters: 1})
+	live, dead := c.mount(t), c.mount(t)
+	mkdir(t, filepath.Join(dead.dir, "d"))
+	must(t, writeSynced(filepath.Join(dead.dir, "d", "f"), nil))
+	dead.kill()
+	c.masters[0].kill()
+	must(t, c.masters[0].start())
+	defer calls.Signals(time.Millisecond)()
+	began := time.Now()
+	err := unix.Unlink(filepath.Join(live.dir, "d", "f"))
+	t.Logf("it has waited for %v", time.Since(began))
+	must(t, err)
+}
+
 func TestNoAtimeCountsWhenFcntlSetsIt(t *testing.T) {
 	t.Parallel()
 	name := filepath.Join(folder(t), "f")

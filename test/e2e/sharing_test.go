@@ -365,7 +365,7 @@ func TestGitFromTwoMountsInTurn(t *testing.T) {
 // it shows nothing old, and does not overwrite the other's bytes. fsync reports the loss once.
 func TestStoppedMountShowsNothingOldAndWritesNothingLate(t *testing.T) {
 	t.Parallel() // it mostly waits
-	c := shared.get(t)
+	c := newCluster(t, options{masters: 1})
 	stopped, other := c.mount(t), c.mount(t)
 	dir := func(m *mount) string { return filepath.Join(m.dir, "stopped-mount") }
 	mkdir(t, dir(stopped))

@@ -616,7 +616,7 @@ func TestNewerProgramGoesOnWithTheMount(t *testing.T) {
 func TestCrashAgainAndAgainEndsTheMount(t *testing.T) {
 	slowScenario(t, 34)
 	t.Parallel() // it mostly waits
-	c := shared.get(t)
+	c := newCluster(t, options{masters: 1})
 	m := c.mount(t)
 	last := 0
 	must(t, eventually(30*time.Second, "the first process to serve", func() error { // the supervisor does not replace a worker that dies before

@@ -61,7 +61,7 @@ func TestUnmountReturnsWhenTheDataIsSafe(t *testing.T) {
 // On arm64 a mount cannot hold "umount -c" back. The helper does the work there.
 func TestUmountHelperWritesBack(t *testing.T) {
 	t.Parallel()
-	c := shared.get(t)
+	c := newCluster(t, options{masters: 1})
 	helper := filepath.Join(t.TempDir(), "umount.fuse.dfs")
 	must(t, os.Symlink(filepath.Join(binaries, "dfs-mount"), helper))
 	m, data := c.mount(t), random(100_000, 8)
