@@ -165,29 +165,6 @@ func (v View) withhold(in *inode, a *dfs.Attr) error {
 	return nil
 }
 
-// Reapable reports whether an inode is an orphan that the leader may free. A folder that was closed before its removal stays
-// while a snapshot has it open, because no other row has its last permissions.
-func (v View) Reapable(ino dfs.Ino) (bool, error) {
-	in, err := v.inode(ino)
-	if err != nil || in == nil || in.Nlink > 0 || in.trashed != 0 {
-		return false, err
-	}
-	closed := false
-	if in.IsDir() && in.lastIn != 0 {
-		err = eachOld(v.r, key1(kindInode, uint64(ino)), after(kindInode, uint64(ino)), func(_ []byte, _, last uint64, row []byte) (bool, error) {
-			old, err := decodeInode(ino, row)
-			if err == nil && old.Nlink > 0 {
-				closed, err = version{old, v.asOf(last)}.closes(version{in, v})
-			}
-			if isVerdict(err) { // the sweep has freed its ACL
-				err = nil
-			}
-			return !closed, err
-		})
-	}
-	return !closed, err
-}
-
 // Shows reports whether a user may see an entry of the trash. No row says who could reach it before its removal, so only
 // root, its owner and the user that removed it may.
 func (t *Trashed) Shows(cred *dfs.Cred, owner uint32) bool {

@@ -1,21 +1,29 @@
 package meta
 
 import (
+	"slices"
 	"testing"
 
 	"dfs"
 )
 
 func TestWhoEntersAnOldFolder(t *testing.T) {
-	const home, project, public, alice, bob = 16, 17, 18, 5, 6
+	const home, project, public, vault, box, alice, bob = 16, 17, 18, 19, 20, 5, 6
 	chmod := func(ino dfs.Ino, mode uint32) Op { return &SetAttr{Ino: ino, Mode: &mode} }
 	move := &Rename{Parent: home, Name: "project", NewParent: public, NewName: "project"}
 	remove := &Rmdir{Parent: home, Name: "project"}
+	hide := []Op{
+		&Create{Parent: public, Name: "vault", Ino: vault, Mode: dfs.TypeDir | 0o700}, &Create{Parent: vault, Name: "box", Ino: box, Mode: dfs.TypeDir | 0o755},
+		&Rename{Parent: home, Name: "project", NewParent: box, NewName: "project"}, &Rmdir{Parent: box, Name: "project"},
+	}
+	removeVault := []Op{&Rmdir{Parent: vault, Name: "box"}, &Rmdir{Parent: public, Name: "vault"}}
+	removeMoved := &Rmdir{Parent: public, Name: "project"}
 	for name, c := range map[string]struct {
 		home                 uint32
 		since                []Op
 		enters, lists, stays bool // bob; the orphan
 		guarded              bool
+		level                uint32 // that it needs
 	}{
 		"nothing has changed":        {home: 0o755, enters: true, lists: true},
 		"a mount below a closed one": {home: 0o700, enters: true, lists: true},
@@ -28,9 +36,16 @@ func TestWhoEntersAnOldFolder(t *testing.T) {
 		"another group":              {home: 0o755, since: []Op{&SetAttr{Ino: project, GID: new(uint32(9))}}, enters: true, lists: true},
 		"removed":                    {home: 0o755, since: []Op{remove}, enters: true, lists: true},
 		"closed, then removed":       {home: 0o755, since: []Op{chmod(project, 0o700), remove}, stays: true, guarded: true},
+		"moved, then removed":        {home: 0o755, since: []Op{move, removeMoved}, enters: true, lists: true},
+		"hidden, then removed":       {home: 0o755, since: hide, stays: true, guarded: true},
+		"removed with what hides it": {home: 0o755, since: slices.Concat(hide, removeVault), stays: true, guarded: true, level: 9},
+		"removed, then laid open":    {home: 0o755, since: append(slices.Clone(hide), chmod(vault, 0o755)), enters: true, lists: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
+			if c.level != 0 {
+				b.own(&SetLevel{Level: c.level})
+			}
 			b.do(chmod(dfs.RootIno, 0o777))
 			b.cred = dfs.Cred{UID: alice, GID: alice, Groups: []uint32{9}}
 			b.do(&Create{Parent: dfs.RootIno, Name: "home", Ino: home, Mode: dfs.TypeDir | c.home})
@@ -40,8 +55,17 @@ func TestWhoEntersAnOldFolder(t *testing.T) {
 			for _, op := range c.since {
 				b.do(op)
 			}
-			if free, _ := b.view().Reapable(project); free {
-				b.own(&Reap{Inodes: []dfs.Ino{project}})
+			reap := func() (left []dfs.Ino) {
+				for _, ino := range []dfs.Ino{vault, box, project} {
+					if free, _ := b.view().Reapable(ino); free {
+						b.own(&Reap{Inodes: []dfs.Ino{ino}})
+					}
+				}
+				left, _ = b.view().Orphans(0, 10)
+				return left
+			}
+			if left := reap(); (len(left) > 0) != c.stays {
+				t.Errorf("orphans that stay: %v", left)
 			}
 			old := dfs.Ino(project).In(slotOf(number))
 			for uid, want := range map[uint32][2]bool{alice: {true, true}, bob: {c.enters, c.lists}} {
@@ -58,8 +82,8 @@ func TestWhoEntersAnOldFolder(t *testing.T) {
 			if c.stays {
 				b.own(&RemoveSnapshot{Number: number})
 				b.own(&Sweep{})
-				if free, err := b.view().Reapable(project); !free {
-					t.Errorf("the folder outlives the snapshot: %v", err)
+				if left := reap(); len(left) > 0 {
+					t.Errorf("the folders %v outlive the snapshot", left)
 				}
 			}
 			b.check()

@@ -26,6 +26,7 @@ type inode struct {
 	trashed dfs.Ino // the folder whose trash has it; 0: none
 	expired bool    // the trash has given it up. It counts for no quota, because other files may have its room by now
 	held    bool    // it is in the trash, and counts for quotas because a program may have it open
+	hides   bool    // a folder that closes a removed one below it; see markHiding
 
 	dirty   bool
 	inPlace bool   // the change is nothing that a snapshot has to keep
@@ -55,6 +56,7 @@ const (
 	inodeExpired
 	inodeWritten // a file has changed since its bytes did
 	inodeHeld
+	inodeHides
 	inodeEnd
 )
 
@@ -80,6 +82,7 @@ func (in *inode) encode(b []byte) []byte {
 	set(inodeTrashed, in.trashed != 0)
 	set(inodeExpired, in.expired)
 	set(inodeHeld, in.held)
+	set(inodeHides, in.hides)
 	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
 
 	b = append(b, rowVersion)
@@ -191,7 +194,7 @@ func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 	if has&inodeTrashed != 0 {
 		in.trashed = dfs.Ino(d.uvarint())
 	}
-	in.expired, in.held = has&inodeExpired != 0, has&inodeHeld != 0
+	in.expired, in.held, in.hides = has&inodeExpired != 0, has&inodeHeld != 0, has&inodeHides != 0
 	if in.IsFile() {
 		in.Written = in.Change
 	}

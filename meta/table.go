@@ -147,6 +147,9 @@ func (tx *tx) dropLink(in, dir *inode, name string) error {
 		return nil
 	}
 	in.lastIn = tx.memo.newest()
+	if err := tx.markHiding(in); err != nil {
+		return err
+	}
 	if trashed, err := tx.trash(in, dir, name); trashed || err != nil {
 		return err
 	}
