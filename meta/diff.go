@@ -17,6 +17,7 @@ type Difference struct {
 
 	area    dfs.Ino // of the nearest folder above that both states have
 	leftOut bool    // one state is a snapshot that says nothing about the name
+	oldDir  dfs.Ino // the folder that lacks the name in the old state; 0: there is none
 }
 
 func (d *Difference) folders() bool {
@@ -126,7 +127,7 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 		if err != nil && !leftOut {
 			return err
 		}
-		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut}, fn)
+		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut, 0}, fn)
 	})
 	if err == nil && from.scope != nil && top.Old != nil && top.Old.IsDir() {
 		err = from.eachLeftOut(top.Old.Ino, func(name string) error {
@@ -145,7 +146,11 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 		if err != nil && !leftOut || old != nil {
 			return err
 		}
-		return compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut}, fn)
+		d := Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut, 0}
+		if top.folders() {
+			d.oldDir = top.Old.Ino
+		}
+		return compare(from, to, d, fn)
 	})
 }
 

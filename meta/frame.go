@@ -96,8 +96,9 @@ func (v View) framed(folder dfs.Ino) (version, error) {
 	return version{in, v}, cmp.Or(err, frameErr)
 }
 
-// aboveTop returns the folder that was some steps above the area of a snapshot's view. It fails with ENOENT.
-func (v View) aboveTop(steps uint32) (version, error) {
+// aboveTop returns the folder that was some steps above the area of a snapshot's view. If it was closed later, and today
+// still knows that, it returns the closed version. It fails with ENOENT.
+func (v View) aboveTop(steps uint32, today View) (version, error) {
 	if v.scope == nil || v.scope.Area == 0 {
 		return version{}, dfs.ENOENT
 	}
@@ -108,5 +109,16 @@ func (v View) aboveTop(steps uint32) (version, error) {
 	if err != nil || f.inode == nil || steps > 0 {
 		return version{}, orVerdict(err, dfs.ENOENT)
 	}
-	return f, nil
+	last, err := today.latest(f.Ino)
+	if err != nil || last.inode == nil || last.rows.snapshot != 0 && last.rows.snapshot < v.snapshot {
+		return f, err
+	}
+	closed, err := f.closes(last)
+	if closed {
+		f = last
+	}
+	if isVerdict(err) { // the sweep has freed its ACL
+		err = nil
+	}
+	return f, err
 }

@@ -126,7 +126,7 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 			return d, nil
 		}
 		if way[i].Above != 0 {
-			p.note("%s is above the restored path, and comes back with its mode %04o of then: check who may enter it", path.Join(at.Top, at.Prefix(i).Below), old.Mode&modePerm)
+			p.note("%s is above the restored path, and comes back with the mode %04o: check who may enter it", path.Join(at.Top, at.Prefix(i).Below), old.Mode&modePerm)
 		}
 		if d.New != nil && d.New.IsDir() {
 			d.area = d.New.Area
@@ -180,7 +180,7 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 	}
 	if d.New != nil && !same {
-		if err := p.removes(d.New, name); err != nil {
+		if err := cmp.Or(p.removes(d.New, name), p.purged(d.oldDir, name)); err != nil {
 			return err
 		}
 		l := count(p.gone, d.New, name)
@@ -228,6 +228,18 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 	rule, err := p.now.r.Get(key1(kindTrashRule, uint64(now.Ino)))
 	if rule != nil {
 		p.note("%s is removed with its trash rule", name)
+	}
+	return err
+}
+
+// purged notes a file of today that goes only because its old version was purged. The old folder still has its name.
+func (p *planner) purged(oldDir dfs.Ino, name string) error {
+	if oldDir == 0 {
+		return nil
+	}
+	b, err := p.then.bucket(oldDir, path.Base(name))
+	if err == nil && b.find(path.Base(name)) >= 0 {
+		p.note("%s is removed, because its old version was purged: move it away first to keep it", name)
 	}
 	return err
 }

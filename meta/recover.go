@@ -27,7 +27,7 @@ func (o *Recover) source(v View) (View, *inode, error) {
 		return v, nil, err
 	}
 	if old.today = nil; o.Above != 0 {
-		folder, err := old.aboveTop(o.Above)
+		folder, err := old.aboveTop(o.Above, v)
 		return folder.rows, folder.inode, err
 	}
 	from, err := old.stale(o.From.Real())

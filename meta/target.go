@@ -147,7 +147,7 @@ func (v View) Way(snapshot uint64, p Target) ([]Step, error) {
 		default:
 			var f version
 			step.Above = uint32(len(namesOf(old.scope.Path)) - len(names))
-			if f, err = old.aboveTop(step.Above); err == nil {
+			if f, err = old.aboveTop(step.Above, v); err == nil {
 				step.Attr = f.Attr
 			}
 		}

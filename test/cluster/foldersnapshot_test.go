@@ -160,6 +160,23 @@ func TestSnapshotOutlivesItsFolder(t *testing.T) {
 	})
 }
 
+func TestRestoreOpensNoFolderAboveItsPath(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		above := a.mkdir(dfs.RootIno, "above")
+		c.snapshot("whole")
+		number := c.folderSnapshot(a.mkdir(above, "volume"), "s")
+		a.set(above, client.SetAttr{Mode: new(uint32(0o700))})
+		a.rmdir(above, "volume")
+		a.rmdir(dfs.RootIno, "above")
+		time.Sleep(5 * time.Second) // for the reaper
+		a.mentions(c.plan(&adminpb.Target{Path: []byte("/above/volume")}, number), "the mode 0700")
+		c.ok(c.restore("/above/volume", number))
+		is(a, "the mode", a.lookup(dfs.RootIno, "above").Mode, dfs.TypeDir|0o700)
+		c.sound()
+	})
+}
+
 func TestRestoreLeavesAFolderThatTheSnapshotLeavesOut(t *testing.T) {
 	slowly(t, func(t *testing.T, c *Cluster) {
 		a, _ := c.away(t, "A")

@@ -132,6 +132,25 @@ func TestRestoreBringsBackOrNames(t *testing.T) {
 	})
 }
 
+func TestPlanNamesTheFileWhoseOldVersionWasPurged(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		top := a.mkdir(dfs.RootIno, "top")
+		a.writeFile("/top/secret", []byte("old"))
+		number := c.snapshot("s")
+		a.writeFile("/top/secret", []byte("clean"))
+		a.writeFile("/top/new", nil)
+		c.ok(c.asks(func(ctx context.Context, admin adminpb.AdminClient) error {
+			_, err := admin.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/top/secret")}})
+			return err
+		}))
+		plan := c.plan(&adminpb.Target{Folder: uint64(top)}, number)
+		if !strings.Contains(plan, "/top/secret is removed, because its old version was purged") || strings.Count(plan, "purged") != 1 {
+			t.Errorf("the plan:\n%s", plan)
+		}
+	})
+}
+
 func TestQuotaAndConversionChangeNoFile(t *testing.T) {
 	for _, level := range []uint32{7, 8} {
 		t.Run(string(rune('0'+level)), func(t *testing.T) {
