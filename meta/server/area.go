@@ -16,6 +16,7 @@ import (
 	"dfs/auth"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/authpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -120,10 +121,10 @@ func (l *leadership) putArea(ctx context.Context, op *meta.PutArea) (meta.Reply,
 	for _, e := range op.Entries {
 		inos = append(inos, e.Ino)
 	}
-	if err := l.leases.changeKeeping(ctx, 0, inos, slices.Sorted(slices.Values(inos)), false); err != nil {
+	if err := l.leases.ChangeKeeping(ctx, 0, inos, slices.Sorted(slices.Values(inos)), false); err != nil {
 		return meta.Reply{}, err
 	}
-	defer l.leases.done(inos, false)
+	defer l.leases.Done(inos, false)
 	replies, err := l.s.node.ProposeIn(ctx, l.term, []meta.Command{{Time: l.s.now(), Op: op}})
 	if err != nil {
 		return meta.Reply{}, err
@@ -292,7 +293,7 @@ func (m *mutation) confine(ctx context.Context) error {
 	if area == 0 {
 		return nil
 	}
-	_, _, inos := footprint(m.commands)
+	_, _, inos := lease.Footprint(m.commands)
 	for i := range m.commands {
 		switch op := m.commands[i].Op.(type) {
 		case *meta.SetLock:

@@ -61,7 +61,7 @@ func answerAboutTree(ctx context.Context, l *leadership, req *metapb.AskRequest,
 // answerTo has a case for each other question.
 func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred dfs.Cred, ino dfs.Ino, q *adminpb.Question) (answer proto.Message, err error) {
 	if q.GetUntrash() != nil || q.GetTrash() != nil {
-		if err := l.leases.awaitDowngrade(ctx, session, ino.Real()); err != nil {
+		if err := l.leases.AwaitDowngrade(ctx, session, ino.Real()); err != nil {
 			return nil, err
 		}
 	}

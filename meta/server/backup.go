@@ -41,7 +41,7 @@ func (s *Server) Backup(_ *adminpb.BackupRequest, out adminpb.Admin_BackupServer
 	}
 	brief, cancel := context.WithTimeout(ctx, backupFlush)
 	defer cancel()
-	if late := l.leases.flushAll(brief); len(late) > 0 {
+	if late := l.leases.FlushAll(brief); len(late) > 0 {
 		s.logger.Warn("the backup lacks the last changes that these sessions have not synced", "sessions", late)
 	}
 	if err := s.read(ctx, func(meta.View) error { return nil }); err != nil {

@@ -146,7 +146,7 @@ func (c *cloning) reserve(need map[meta.QuotaID]dfs.Use) {
 		defer c.release()
 	}
 	if c.release = nil; need != nil {
-		c.release = c.t.l.leases.reserve(need)
+		c.release = c.t.l.leases.Reserve(need)
 	}
 }
 
@@ -232,11 +232,11 @@ func (c *cloning) unpack(ctx context.Context) (err error) {
 func (c *cloning) name(ctx context.Context) error {
 	l, j := c.t.l, c.job
 	// Mounts prefetch small files by their numbers, so they may have seen an unfinished one.
-	seen := leasedIn(l.leases, j.Inodes())
-	if err := l.leases.change(ctx, 0, seen, false); err != nil {
+	seen := l.leases.LeasedIn(j.Inodes())
+	if err := l.leases.Change(ctx, 0, seen, false); err != nil {
 		return err
 	}
-	l.leases.done(seen, false)
+	l.leases.Done(seen, false)
 	_, err := c.t.change(ctx, dfs.Cred{}, &meta.EndTreeJob{Job: j.ID, Top: j.Top, Folder: j.Folder, Name: j.Name})
 	if errors.Is(err, dfs.EXDEV) {
 		return fmt.Errorf("the target's folder has got a quota or certificates meanwhile, so clone it again: %w", dfs.EXDEV)
@@ -244,19 +244,4 @@ func (c *cloning) name(ctx context.Context) error {
 		return fmt.Errorf("the target: %w", err)
 	}
 	return nil
-}
-
-// leasedIn lists the inodes of a range on which sessions have leases.
-func leasedIn(t *leaseTable, r meta.Range) (inos []dfs.Ino) {
-	const page = 4096
-	for from := r.From; from < r.To; from += page {
-		t.mu.Lock()
-		for ino := dfs.Ino(from); ino < dfs.Ino(min(from+page, r.To)); ino++ {
-			if t.inodes[ino] != nil {
-				inos = append(inos, ino)
-			}
-		}
-		t.mu.Unlock()
-	}
-	return inos
 }

@@ -11,27 +11,19 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/rpc"
 )
 
-// A cut is the moment of some snapshots. The mounts that see their folders flush, and hold until it ends. Cuts do not wait for
-// each other, so a silent mount delays only the snapshots of what it sees.
-type cut struct {
-	blind map[dfs.Ino]bool // the tops of the mounts that see none of the folders
-}
-
-// sees reports whether a session takes part. The cut may be nil, which stands for all sessions.
-func (c *cut) sees(s *session) bool { return c == nil || !c.blind[s.top] }
-
 // newCut finds the mounts that see none of some areas. Area 0 is the whole file system.
-func newCut(l *leadership, areas []dfs.Ino) (*cut, error) {
-	c := &cut{blind: map[dfs.Ino]bool{}}
-	tops := l.leases.tops()
+func newCut(l *leadership, areas []dfs.Ino) (*lease.Cut, error) {
+	c := &lease.Cut{Blind: map[dfs.Ino]bool{}}
+	tops := l.leases.Tops()
 	if len(tops) == 0 || slices.Contains(areas, 0) {
 		return c, nil
 	}
 	return c, l.s.node.Frozen(func(v meta.View) (err error) {
-		c.blind, err = v.Apart(areas, tops)
+		c.Blind, err = v.Apart(areas, tops)
 		return err
 	})
 }
@@ -57,7 +49,7 @@ func (sn snapshotter) create(ctx context.Context, ops ...*meta.PutSnapshot) ([]m
 	if err != nil {
 		return nil, l.s.failure(err)
 	}
-	defer l.leases.hold(c)()
+	defer l.leases.Hold(c)()
 	if err := sn.flush(ctx, c); err != nil {
 		return nil, err
 	}
@@ -78,12 +70,12 @@ func (sn snapshotter) create(ctx context.Context, ops ...*meta.PutSnapshot) ([]m
 // snapshotBatch is how many commands about snapshots one proposal has. Each reads the snapshots of its area.
 const snapshotBatch = 32
 
-func (sn snapshotter) flush(ctx context.Context, c *cut) error {
+func (sn snapshotter) flush(ctx context.Context, c *lease.Cut) error {
 	l := sn.l
 	flush, cancel := context.WithTimeout(ctx, sn.patience)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
-	switch late := l.leases.flush(flush, c); {
+	switch late := l.leases.Flush(flush, c); {
 	case len(late) == 0:
 	case ctx.Err() != nil || l.ctx.Err() != nil:
 		return rpc.Unavailable("waiting for mounts to flush")

@@ -6,9 +6,9 @@
 // leadership. It begins when this master has become leader and has applied all earlier entries, and ends with the term.
 // The duties of a leader are small loops. Each compares the cluster with what it should be, and proposes changes.
 //
-// A request for a change goes through mutate.go, leases are in lease.go, and sessions in session.go.
+// A request for a change goes through mutate.go, and one about a session through sessionrpc.go. Leases are in meta/lease.
 //
-// The locks of names (leaseTable.names) are channels, because a change holds them over recalls and proposals. It takes them
+// The locks of names (lease.Table.LockNames) are channels, because a change holds them over recalls and proposals. It takes them
 // before any mutex but treeJobs.proposing.
 //
 // Lock order:
@@ -17,12 +17,10 @@
 //	security.files > localKeys.mu
 //	leadership.mapMu > chunkIndex.updating > chunkIndex.mu
 //	leadership.mapMu > Server.mu, moves.mu, repairs.mu
-//	leaseTable.mu > lockQueue.mu > meta/replica.Node.use, meta/store.Store.mu
 //	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, scatter.mu
 //	leadership.checks > checking.mu
 //	conversion.mu > jobs.mu
-//	treeJobs.proposing > leaseTable.mu, leadership.mu, stepper.mu
+//	treeJobs.proposing > leadership.mu, stepper.mu
 //	yielding.holding > leadership.mu
 //	leadership.reaper > leadership.mu
-//	quotas.taking > leaseTable.mu
 package server

@@ -2,38 +2,40 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/lease"
 )
 
 // addSession takes in a session that a client has opened in this term, with no file open.
 func (l *leadership) addSession(id dfs.SessionID, restrict dfs.Restrictions) {
-	l.leases.heard(id)
+	l.leases.Heard(id)
 	l.register(id, restrict, true)
 }
 
 // removeSession forgets a session that has ended.
 func (l *leadership) removeSession(id dfs.SessionID) {
 	l.forget(id)
-	l.leases.drop(id)
-	l.locks.drop(id)
+	l.leases.Drop(id)
+	l.locks.Drop(id)
 }
 
 // closeSession ends a session in the replicated state and on this leader. First it commits from intents what the
 // session has synced and not sent. While the intents cannot be read it fails, for replayMax at most. Then it abandons
 // the session, which stays in the replicated state until a later attempt succeeds.
 func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
-	defer l.leases.ending(id)()
-	done, err := l.leases.fence(ctx, id)
+	defer l.leases.Ending(id)()
+	done, err := l.leases.Fence(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer done()
 	if err := l.replay(ctx, id); err != nil {
-		if l.leases.stuckFor(id) < replayMax || ctx.Err() != nil {
+		if l.leases.StuckFor(id, time.Now()) < replayMax || ctx.Err() != nil {
 			return err
 		}
 		l.s.logger.Error("session abandoned: its last fsyncs could not be read from the chunk servers and may be lost", "session", id, "err", err)
@@ -41,8 +43,8 @@ func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
 			return l.s.notReady()
 		}
 		l.closeAll(id)
-		l.leases.abandon(id)
-		l.locks.drop(id)
+		l.leases.Abandon(id)
+		l.locks.Drop(id)
 		return nil
 	}
 	l.snapshots.current.Store(false)
@@ -51,7 +53,7 @@ func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
 
 // dropSession is closeSession for a session that has sent everything.
 func (l *leadership) dropSession(ctx context.Context, id dfs.SessionID) error {
-	defer l.leases.ending(id)()
+	defer l.leases.Ending(id)()
 	if _, err := l.s.propose(ctx, &meta.CloseSession{Session: id}); err != nil {
 		return err
 	}
@@ -68,8 +70,8 @@ func (l *leadership) adopt() error {
 		return err
 	})
 	for _, s := range sessions {
-		if l.leases.stateOf(s.ID) == sessionGone {
-			l.leases.heard(s.ID)
+		if l.leases.IsGone(s.ID) {
+			l.leases.Heard(s.ID)
 			l.register(s.ID, s.Restrict, false)
 		}
 	}
@@ -86,9 +88,9 @@ func (l *leadership) expireSessions() {
 			l.log("cannot list the sessions", l.adopt())
 			l.log("cannot forget the certificates of ended sessions", l.dropOwners())
 		}
-		l.leases.recallUnused(leasesMany)
-		for _, id := range l.leases.expired(ttl) {
-			done, ok := l.leases.expire(id, ttl) // it may be back, since the one before took long to end
+		l.leases.RecallUnused(lease.Many)
+		for _, id := range l.leases.Expired(ttl) {
+			done, ok := l.leases.Expire(id, ttl) // it may be back, since the one before took long to end
 			if !ok {
 				continue
 			}
@@ -125,3 +127,36 @@ const (
 	endPause        = 200 * time.Millisecond // between attempts to end a session, at first
 	endPauseMax     = 5 * time.Second
 )
+
+// revokeOld has the next leaders know that this one continues without some sessions. While an old master could not
+// understand that, it ends the sessions.
+func (l *leadership) revokeOld(sessions []dfs.SessionID) bool {
+	if l.s.node.Level() < meta.LevelOf(&meta.VoidLeases{}) {
+		for _, id := range sessions {
+			l.endSession(id, l.leases.Ending(id), "it has not attached to the new leader")
+		}
+		return l.ctx.Err() == nil
+	}
+	return l.revokeBefore(l.term, sessions)
+}
+
+// revokeBefore revokes the leases that sessions have from leaders of terms before one.
+func (l *leadership) revokeBefore(term uint64, sessions []dfs.SessionID) bool {
+	slices.Sort(sessions)
+	for some := range slices.Chunk(sessions, revokeMost) {
+		command := meta.Command{Time: l.s.now(), Op: &meta.VoidLeases{Term: term, Sessions: some}}
+		for {
+			_, err := l.s.node.ProposeIn(l.ctx, l.term, []meta.Command{command})
+			if err == nil {
+				break
+			}
+			l.log("cannot revoke the leases of silent sessions", err)
+			if !wait.For(l.ctx, endPause) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+const revokeMost = 1024 // sessions in one command

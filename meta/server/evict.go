@@ -25,8 +25,8 @@ func (a audited) Evict(ctx context.Context, req *adminpb.EvictRequest) (*adminpb
 		return &adminpb.EvictReply{}, nil
 	}
 	// The client answers from its caches until its leases end. Nobody else may change those files before.
-	defer l.leases.ending(id)()
-	if !wait.For(ctx, a.leaseTime()+a.leaseSlack()) {
+	defer l.leases.Ending(id)()
+	if !wait.For(ctx, l.leases.Longest()) {
 		return nil, a.failure(ctx.Err())
 	}
 	err := l.closeSession(ctx, id)

@@ -19,12 +19,12 @@ func TestSessionThatExpiresIsRefusedLeases(t *testing.T) {
 		a := openSession(t, s, 1)
 		id := dfs.SessionID(a.Session)
 		beat := beats(t, s, l, a.Session)
-		sent, ok := l.leases.admit(id) // ending it takes as long as this
+		sent, ok := l.leases.Admit(id) // ending it takes as long as this
 		if !ok {
 			t.Fatal("it may not tell anything")
 		}
 		eventually(t, "the session to be ended", func() error {
-			if done, ok := l.leases.admit(id); ok {
+			if done, ok := l.leases.Admit(id); ok {
 				done()
 				return errors.New("it is not")
 			}

@@ -26,7 +26,7 @@ const (
 
 // awaitArea makes a folder an area, and waits until the leader has numbered what it contains.
 func awaitArea(ctx context.Context, l *leadership, folder dfs.Ino) error {
-	if old := l.leases.withoutQuotas(); len(old) > 0 {
+	if old := l.leases.WithoutQuotas(); len(old) > 0 {
 		return status.Errorf(codes.FailedPrecondition, "%s runs a version of dfs that does not know the borders of folders: update dfs-mount there", l.mountsText(old))
 	}
 	if err := l.need(ctx, meta.LevelOf(&meta.PutSchedule{})); err != nil {
@@ -34,7 +34,7 @@ func awaitArea(ctx context.Context, l *leadership, folder dfs.Ino) error {
 	}
 	l.snapshots.sweep.Wake() // a new level has earlier history to count
 	if _, err := areaOfFolder(ctx, l, folder); status.Code(err) == codes.InvalidArgument {
-		l.leases.flushAll(ctx) // a mount may just have made it
+		l.leases.FlushAll(ctx) // a mount may just have made it
 	}
 	for pause := areaPoll; ; pause = min(2*pause, time.Second) {
 		if _, numbered, err := l.beginArea(ctx, folder); err != nil || numbered {

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/adminpb"
 )
 
@@ -22,7 +23,7 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 	}
 	change(4, &meta.Create{Parent: dfs.RootIno, Name: "d", Ino: folder, Mode: dfs.TypeDir | 0o755})
 	change(5, &meta.Create{Parent: folder, Name: "f", Ino: folder + 1, Mode: dfs.TypeFile | 0o644})
-	leads(t, old).leases.noteFeatures(dfs.SessionID(session.Session), features)
+	leads(t, old).leases.NoteFeatures(dfs.SessionID(session.Session), lease.Features)
 	create := func(s *Server, name string) *adminpb.Snapshot {
 		t.Helper()
 		made, err := audited{s}.CreateFolderSnapshot(t.Context(), &adminpb.CreateFolderSnapshotRequest{Folder: uint64(folder), Snapshot: &adminpb.CreateSnapshotRequest{Name: name}})

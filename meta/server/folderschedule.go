@@ -92,7 +92,7 @@ func (f *folderSchedules) create(list []meta.AreaSchedule, now time.Time) error 
 		l.room.noteYield()
 		return nil
 	}
-	if err := l.leases.ready(l.ctx); err != nil {
+	if err := l.leases.Ready(l.ctx); err != nil {
 		return err
 	}
 	ops := make([]*meta.PutSnapshot, len(list))

@@ -28,7 +28,7 @@ func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 	if req.To == 0 {
 		brief, cancel := context.WithTimeout(ctx, rulesWait)
 		defer cancel()
-		l.leases.flushAll(brief)
+		l.leases.FlushAll(brief)
 	}
 	reply := &adminpb.DiffReply{}
 	var stay map[string]bool
@@ -110,7 +110,7 @@ func (s *Server) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 	}
 	brief, cancel := context.WithTimeout(ctx, rulesWait)
 	defer cancel()
-	l.leases.flushAll(brief) // a mount may just have removed the file
+	l.leases.FlushAll(brief) // a mount may just have removed the file
 	var copies meta.Copies
 	err = s.readLong(ctx, func(v meta.View) (err error) {
 		place, err := placeOf(v, req.Target)

@@ -173,7 +173,7 @@ func (a audited) FreeHistory(ctx context.Context, req *adminpb.FreeHistoryReques
 func freeHistory(ctx context.Context, l *leadership, area dfs.Ino, keep time.Duration, dryRun bool) (*adminpb.FreeSpaceReply, error) {
 	brief, cancel := context.WithTimeout(ctx, rulesWait)
 	defer cancel()
-	l.leases.flushAll(brief) // a mount may just have removed files
+	l.leases.FlushAll(brief) // a mount may just have removed files
 	out, before := &adminpb.FreeSpaceReply{}, dfs.TimeOf(l.s.cfg.Now().Add(-keep))
 	old := func(t dfs.Time) bool { return keep <= 0 || t.Compare(before) < 0 }
 	var cuts []meta.Cut

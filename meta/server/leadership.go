@@ -14,6 +14,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/group"
+	"dfs/meta/lease"
 	"dfs/proto/adminpb"
 )
 
@@ -26,8 +27,8 @@ type leadership struct {
 	ctx      context.Context // Term.Context
 	reap     wait.Kick       // wakes the reaper: there may be orphans to free
 	look     wait.Kick       // wakes watchServers: something about the chunk servers may have changed
-	leases   *leaseTable
-	locks    *lockQueue
+	leases   *lease.Table
+	locks    *lease.Locks
 	chunks   *chunkIndex
 	repairs  repairs
 	moves    moves
@@ -81,7 +82,10 @@ func (s *Server) serveTerm(t *group.Term) {
 		scan:  true, // orphans of earlier terms
 		reap:  wait.NewKick(), look: wait.NewKick(),
 	}
-	l.leases, l.locks = newLeaseTable(l), newLockQueue(l)
+	l.locks = lease.NewLocks(t)
+	l.leases = lease.NewTable(t, l.locks, lease.Config{
+		SessionTTL: s.cfg.SessionTTL, Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
+	})
 	l.repairs.kick, l.jobs.kick, l.damages.kick, l.areas.kick = wait.NewKick(), wait.NewKick(), wait.NewKick(), wait.NewKick()
 	l.reclaims.kick, l.snapshots.sweep, l.room.kick = wait.NewKick(), wait.NewKick(), wait.NewKick()
 	l.quotas.count, l.quotas.settle = wait.NewKick(), wait.NewKick()
@@ -120,7 +124,7 @@ func (l *leadership) takeOver() error {
 	}
 	var sessions []meta.Session
 	var masters []meta.Master
-	var uses []lockUse
+	var uses []lease.LockUse
 	var owners []meta.Entry
 	var rules dfs.Rules
 	bootstrapped := false
@@ -140,7 +144,7 @@ func (l *leadership) takeOver() error {
 		if rules, err = v.Rules(); err != nil {
 			return err
 		}
-		uses, err = lockUses(v)
+		uses, err = lease.LockUses(v)
 		return err
 	})
 	if err != nil {
@@ -174,13 +178,13 @@ func (l *leadership) takeOver() error {
 		}
 	}
 	s.group.Refresh()
-	l.locks.load(uses)
+	l.locks.Load(uses)
 	l.ruleBits.Store(uint32(rules))
 	for _, session := range sessions {
 		l.register(session.ID, session.Restrict, false)
 	}
 	l.setOwners(owners...)
-	l.leases.beginGrace(sessions)
+	l.leases.BeginGrace(sessions)
 	return s.group.LookAtMap() // whom the cluster lets in must count from the first request on
 }
 

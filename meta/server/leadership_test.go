@@ -15,6 +15,7 @@ import (
 	"dfs"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/chunkpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -23,7 +24,8 @@ import (
 // newTerm is a term without a master.
 func newTerm(sessions ...dfs.SessionID) *leadership {
 	l := &leadership{Term: idleGroup().NewTerm(context.Background(), 0), open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]struct{}{}, reap: make(chan struct{}, 1)}
-	l.leases, l.locks = newLeaseTable(l), newLockQueue(l)
+	l.locks = lease.NewLocks(l.Term)
+	l.leases = lease.NewTable(l.Term, l.locks, lease.Config{})
 	for _, id := range sessions {
 		l.addSession(id, 0)
 	}
@@ -245,7 +247,7 @@ func TestSessionThatIsBeingEndedIsRefusedLeases(t *testing.T) {
 	leads(t, s)
 	a := openSession(t, s, 1)
 	l := s.leading.Load()
-	defer l.leases.ending(dfs.SessionID(a.Session))()
+	defer l.leases.Ending(dfs.SessionID(a.Session))()
 	r, err := s.Heartbeat(t.Context(), &metapb.HeartbeatRequest{Session: a.Session, LeaderTerm: l.term, AttachedTerm: l.term})
 	if err != nil || r.LeaseNanos >= 0 {
 		t.Fatalf("%v, %v", r, err)
@@ -410,50 +412,4 @@ func TestOtherServerAtTheAddressDoesNotCount(t *testing.T) {
 	if r, err := s.ReportServer(t.Context(), &metapb.ReportServerRequest{Server: 5}); err != nil || r.Up {
 		t.Errorf("%v, %v", r, err)
 	}
-}
-
-func TestFencedSessionSendsNoChanges(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		l := newTerm(1, 2)
-		l.ctx = t.Context()
-		sent, ok := l.leases.admit(1)
-		if !ok {
-			t.Fatal("a session may not tell what it has changed")
-		}
-		var mayAgain func()
-		silent := begins(func() {
-			var err error
-			if mayAgain, err = l.leases.fence(t.Context(), 1); err != nil {
-				t.Error(err)
-			}
-		})
-		if silent() {
-			t.Fatal("a session is ended while it tells something")
-		}
-		if _, ok := l.leases.admit(1); ok {
-			t.Fatal("a session tells something while it is ended")
-		}
-		if done, ok := l.leases.admit(2); !ok {
-			t.Fatal("another session has to wait")
-		} else {
-			done()
-		}
-		sent()
-		if !silent() {
-			t.Fatal("a session that tells nothing any more is not ended")
-		}
-		if _, ok := l.leases.admit(1); ok {
-			t.Fatal("a session tells something while it is ended")
-		}
-		mayAgain() // it could not be ended
-		if sent, ok = l.leases.admit(1); !ok {
-			t.Fatal("a session that is no longer fenced may not send its changes")
-		}
-		sent()
-		l.leases.drop(1)
-		l.leases.drop(2)
-		if n := len(l.leases.sessions); n > 0 {
-			t.Errorf("%d sessions are remembered", n)
-		}
-	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -31,12 +32,12 @@ func (l *leadership) beginLock(ctx context.Context, session dfs.SessionID, ino d
 			return nil, err
 		}
 	}
-	l.locks.enter(session, ino)
-	if err := l.leases.awaitDowngrade(ctx, session, ino); err != nil {
-		l.locks.leave(session, ino)
+	l.locks.Enter(session, ino)
+	if err := l.leases.AwaitDowngrade(ctx, session, ino); err != nil {
+		l.locks.Leave(session, ino)
 		return nil, err
 	}
-	return func() { l.locks.leave(session, ino) }, nil
+	return func() { l.locks.Leave(session, ino) }, nil
 }
 
 // beginLocks is beginLock for all commands of a request that concern locks. It also decides which of them are
@@ -51,8 +52,8 @@ func (l *leadership) beginLocks(ctx context.Context, req *metapb.MutateRequest, 
 	for i := range commands {
 		session := commands[i].Session
 		if put, is := commands[i].Op.(*meta.PutLocks); is {
-			l.locks.enter(session, put.Ino)
-			ends = append(ends, func() { l.locks.leave(session, put.Ino) })
+			l.locks.Enter(session, put.Ino)
+			ends = append(ends, func() { l.locks.Leave(session, put.Ino) })
 			continue
 		}
 		op, is := commands[i].Op.(*meta.SetLock)
@@ -70,12 +71,12 @@ func (l *leadership) beginLocks(ctx context.Context, req *metapb.MutateRequest, 
 		}
 		waits := req.Mutations[i].GetSetLock().GetWaits()
 		if !waits {
-			if err := l.locks.awaitClosing(ctx, session, op.Ino, op.Lock); err != nil {
+			if err := l.locks.AwaitClosing(ctx, session, op.Ino, op.Lock); err != nil {
 				end()
 				return nil, l.s.failure(err)
 			}
 		}
-		if op.Refuse, err = l.locks.refuses(session, op.Ino, op.Lock, waits); err != nil {
+		if op.Refuse, err = l.locks.Refuses(session, op.Ino, op.Lock, waits); err != nil {
 			end()
 			return nil, l.s.failure(err)
 		}
@@ -94,7 +95,7 @@ func (s *Server) WaitLock(ctx context.Context, req *metapb.WaitLockRequest) (*me
 	if err != nil {
 		return nil, err
 	}
-	if want.Type == dfs.Unlocked || !l.leases.knows(session) {
+	if want.Type == dfs.Unlocked || !l.leases.Knows(session) {
 		return nil, status.Errorf(codes.FailedPrecondition, "session %s cannot wait for a lock of type %d", session, want.Type)
 	}
 	end, err := l.beginLock(ctx, session, ino)
@@ -102,7 +103,7 @@ func (s *Server) WaitLock(ctx context.Context, req *metapb.WaitLockRequest) (*me
 		return nil, err
 	}
 	defer end()
-	errno, err := verdict(l.locks.wait(ctx, session, ino, want))
+	errno, err := verdict(l.locks.Wait(ctx, session, ino, want))
 	return &metapb.WaitLockReply{Errno: errno}, s.failure(err)
 }
 
@@ -112,7 +113,7 @@ func (s *Server) ClosingLock(ctx context.Context, req *metapb.ClosingLockRequest
 	if err != nil {
 		return nil, err
 	}
-	l.locks.noteClosing(dfs.SessionID(req.Session), dfs.Ino(req.Ino), req.File)
+	l.locks.NoteClosing(dfs.SessionID(req.Session), dfs.Ino(req.Ino), req.File)
 	return &metapb.ClosingLockReply{}, nil
 }
 
@@ -127,7 +128,7 @@ func (s *Server) GetLock(ctx context.Context, req *metapb.GetLockRequest) (*meta
 	if err != nil {
 		return nil, err
 	}
-	if err := l.leases.awaitDowngrade(ctx, session, ino); err != nil {
+	if err := l.leases.AwaitDowngrade(ctx, session, ino); err != nil {
 		return nil, err
 	}
 	out := &metapb.GetLockReply{}
@@ -149,12 +150,12 @@ func (s *Server) Locks(ctx context.Context, req *adminpb.LocksRequest) (*adminpb
 	}
 	out := &adminpb.LocksReply{}
 	err := s.read(ctx, func(v meta.View) error {
-		held, err := v.Locks(dfs.Ino(req.After), lockPage)
+		held, err := v.Locks(dfs.Ino(req.After), lease.LockPage)
 		if err != nil {
 			return err
 		}
 		sessions := map[dfs.SessionID]meta.Session{}
-		*out = adminpb.LocksReply{More: len(held) >= lockPage}
+		*out = adminpb.LocksReply{More: len(held) >= lease.LockPage}
 		for _, h := range held {
 			owner, known := sessions[h.Session]
 			if !known {

@@ -25,7 +25,7 @@ func (s *Server) serving(ctx context.Context) (*leadership, error) {
 	if l == nil {
 		return nil, s.notReady()
 	}
-	return l, l.leases.ready(ctx)
+	return l, l.leases.Ready(ctx)
 }
 
 // servingInode is serving for a request about an inode, which another session may have made in memory.
@@ -44,7 +44,7 @@ func (s *Server) leaseToRead(ctx context.Context, session uint64, ino dfs.Ino) (
 	if err != nil {
 		return nil, nil, err
 	}
-	leases, err := l.leases.read(ctx, dfs.SessionID(session), ino)
+	leases, err := l.leases.Read(ctx, dfs.SessionID(session), ino)
 	return l, leases, err
 }
 
@@ -54,7 +54,7 @@ func (s *Server) leaseToList(ctx context.Context, session uint64, folder dfs.Ino
 	if err != nil {
 		return nil, nil, err
 	}
-	leases, err := l.leases.readNames(ctx, dfs.SessionID(session), folder)
+	leases, err := l.leases.ReadNames(ctx, dfs.SessionID(session), folder)
 	return l, leases, err
 }
 
@@ -64,7 +64,7 @@ func (s *Server) leaseNothing(ctx context.Context, session uint64, ino dfs.Ino) 
 	if err != nil {
 		return nil, nil, err
 	}
-	return l, nil, l.leases.awaitDowngrade(ctx, dfs.SessionID(session), ino)
+	return l, nil, l.leases.AwaitDowngrade(ctx, dfs.SessionID(session), ino)
 }
 
 // leaseToChange is leaseToRead with the exclusive lease.
@@ -76,7 +76,7 @@ func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino)
 	if err := l.stepper.await(ctx, ino); err != nil {
 		return nil, nil, err
 	}
-	leases, err := l.leases.acquire(ctx, dfs.SessionID(session), ino)
+	leases, err := l.leases.Acquire(ctx, dfs.SessionID(session), ino)
 	return l, leases, err
 }
 
@@ -128,7 +128,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 			return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), Cookie: meta.CookieNear(name(req.Name)), Leases: leases}, nil
 		}
 		under = attr.Ino
-		more, err := l.leases.read(ctx, session, under)
+		more, err := l.leases.Read(ctx, session, under)
 		if err != nil {
 			return nil, err
 		}
@@ -324,7 +324,7 @@ func (s *Server) Near(ctx context.Context, req *metapb.NearRequest) (*metapb.Nea
 	for i := range list {
 		inos[i] = list[i].Attr.Ino
 	}
-	out.Leases = l.leases.grantSpeculative(session, l.leases.shared(session, inos), inos...)
+	out.Leases = l.leases.GrantSpeculative(session, l.leases.Shared(session, inos), inos...)
 	if len(out.Leases) == 0 {
 		return out, nil
 	}
@@ -372,7 +372,7 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 		return err
 	})
 	if err == nil && req.Plus {
-		more, err := l.leases.read(ctx, dfs.SessionID(req.Session), inodes(&list)...)
+		more, err := l.leases.Read(ctx, dfs.SessionID(req.Session), inodes(&list)...)
 		if err != nil {
 			return nil, err
 		}
@@ -395,7 +395,7 @@ func (s *Server) prefetchDir(ctx context.Context, req *metapb.ReadDirRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	leases := l.leases.grantSpeculative(session, true, ino)
+	leases := l.leases.GrantSpeculative(session, true, ino)
 	if len(leases) == 0 {
 		return &metapb.ReadDirReply{End: true}, nil
 	}
@@ -409,7 +409,7 @@ func (s *Server) prefetchDir(ctx context.Context, req *metapb.ReadDirRequest) (*
 	})
 	if err == nil {
 		// If other sessions use the folder, they are likely to use the files too.
-		more := l.leases.grantSpeculative(session, !leases[0].Exclusive, inodes(&list)...)
+		more := l.leases.GrantSpeculative(session, !leases[0].Exclusive, inodes(&list)...)
 		under := leasedInodes(more)
 		leases = append(leases, more...)
 		err = s.attributes(ctx, &list, func(ino dfs.Ino) bool { return under[ino] })

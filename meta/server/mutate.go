@@ -82,13 +82,13 @@ func (m *mutation) end() {
 func (m *mutation) begin(ctx context.Context) (expired bool, err error) {
 	l := m.l
 	if !m.req.Leased {
-		return false, l.leases.ready(ctx)
+		return false, l.leases.Ready(ctx)
 	}
-	done, ok := l.leases.admit(m.session)
+	done, ok := l.leases.Admit(m.session)
 	if !ok {
 		return false, rpc.Unavailable("the session is being ended")
 	}
-	if !l.leases.honours(m.session, m.req.LeaseTerm) {
+	if !l.leases.Honours(m.session, m.req.LeaseTerm) {
 		done()
 		l.s.logger.Warn("session ended: it came too late with changes made under leases of the last leader", "session", m.session)
 		return true, l.s.failure(l.closeSession(ctx, m.session))
@@ -150,7 +150,7 @@ func (m *mutation) lock(ctx context.Context) error {
 // no lease on what they change, and the session's fence waits.
 func (m *mutation) propose(commands []meta.Command) ([]meta.Reply, error) {
 	replies, err := m.l.s.node.ProposeIn(m.l.ctx, m.l.term, commands)
-	m.l.leases.noteChanged(m.commands)
+	m.l.leases.NoteChanged(m.commands)
 	if slices.ContainsFunc(commands, changesFiles) {
 		m.l.snapshots.current.Store(false)
 	}
@@ -235,17 +235,17 @@ func (m *mutation) applied(i int, r *meta.Reply, out *metapb.MutateReply) {
 	}
 	for _, ino := range r.Orphaned {
 		// Under a lease a session opens files without a request.
-		if l.leases.hasLease(m.session, ino) {
+		if l.leases.HasLease(m.session, ino) {
 			l.opened(m.session, ino)
 			out.Opened = append(out.Opened, uint64(ino))
 		}
 	}
 	l.suspect(r.Orphaned...)
 	if op, is := m.commands[i].Op.(*meta.SetLock); is && r.Errno == dfs.OK {
-		l.locks.took(m.session, op.Ino, op.Lock)
+		l.locks.Took(m.session, op.Ino, op.Lock)
 	}
 	if create != nil && r.Errno == dfs.OK && r.Attr != nil && !r.Existed {
-		out.Leases = append(out.Leases, l.leases.grantCreated(m.session, r.Attr.Ino)...)
+		out.Leases = append(out.Leases, l.leases.GrantCreated(m.session, r.Attr.Ino)...)
 	}
 }
 
@@ -254,10 +254,10 @@ const clockAhead = 2
 
 // grantChanged gives the session leases on what it has changed, with attributes.
 func (l *leadership) grantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool) ([]*metapb.Lease, error) {
-	if len(inos) == 0 || l.leases.attached(session) == nil {
+	if len(inos) == 0 || !l.leases.IsAttached(session) {
 		return nil, nil
 	}
-	leases := l.leases.grantChanged(session, inos, wanted)
+	leases := l.leases.GrantChanged(session, inos, wanted)
 	// The session may have old leases on the rest. Their attributes are sent too.
 	for _, ino := range inos {
 		if !slices.ContainsFunc(leases, func(g *metapb.Lease) bool { return g.Ino == uint64(ino) }) {

@@ -100,7 +100,7 @@ func (l *leadership) countOnce(ids []meta.QuotaID) error {
 // recallFor makes new limits of quotas hold. If no grant concerns them, it disturbs no mount.
 func recallFor(ctx context.Context, l *leadership, ids []meta.QuotaID) error {
 	all := slices.ContainsFunc(ids, meta.QuotaID.IsDefault)
-	if !l.leases.newLimits(ids) && !all {
+	if !l.leases.NewLimits(ids) && !all {
 		return nil
 	}
 	return l.settle(ctx, ids, all)
@@ -113,7 +113,7 @@ func endGraceTimes(l *leadership) {
 		if len(ids) == 0 {
 			continue
 		}
-		promised, _ := l.leases.promises(ids)
+		promised, _ := l.leases.Promises(ids)
 		ids = slices.DeleteFunc(ids, func(id meta.QuotaID) bool { return promised[id] == dfs.Use{} })
 		l.quotas.soft.add(ids...)
 		var over []meta.QuotaID

@@ -12,6 +12,7 @@ import (
 	"dfs/auth"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -23,7 +24,7 @@ type openFiles struct {
 	complete bool                 // the session has reported all of them to this leader
 
 	// restrict never changes. It is here, and not in session, because credOf runs inside reads of the store, which must
-	// not wait for leaseTable.mu.
+	// not wait for lease.Table.mu.
 	restrict  dfs.Restrictions
 	host      string        // the machine that the session's last heartbeat came from; empty: not known yet
 	caller    auth.Identity // whose certificate that heartbeat had
@@ -121,7 +122,7 @@ func (l *leadership) suspectLocked(inodes []dfs.Ino) {
 		l.scan = true
 	} else {
 		for _, ino := range inodes {
-			l.suspects = append(l.suspects, present(ino))
+			l.suspects = append(l.suspects, lease.Present(ino))
 		}
 	}
 	l.reap.Wake()
@@ -132,7 +133,7 @@ func (l *leadership) suspectLocked(inodes []dfs.Ino) {
 func (l *leadership) opened(id dfs.SessionID, ino dfs.Ino) (before, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, late := l.reaping[present(ino)]; late {
+	if _, late := l.reaping[lease.Present(ino)]; late {
 		return false, false
 	}
 	if f := l.open[id]; f != nil && f.inodes != nil {

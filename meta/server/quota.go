@@ -75,7 +75,7 @@ func (s *Server) SetQuota(ctx context.Context, req *adminpb.SetQuotaRequest) (*a
 		l.quotas.count.Wake()
 		return out, nil
 	default: // also without a grant, so that the use lacks the files that mounts have removed
-		l.leases.newLimits(nil)
+		l.leases.NewLimits(nil)
 		err = l.settle(ctx, []meta.QuotaID{id}, id.IsDefault())
 	}
 	if err == nil {
@@ -145,7 +145,7 @@ func limitsFor(req *adminpb.SetQuotaRequest, q *meta.Quota) (*meta.PutQuota, err
 // putQuota changes limits. It reports false while the folder is being numbered.
 func (l *leadership) putQuota(ctx context.Context, op *meta.PutQuota) (ready bool, err error) {
 	rules := l.rules()
-	if old := l.leases.withoutQuotas(); len(old) > 0 && rules&dfs.RuleQuotas == 0 {
+	if old := l.leases.WithoutQuotas(); len(old) > 0 && rules&dfs.RuleQuotas == 0 {
 		return false, status.Errorf(codes.FailedPrecondition, "no quota was set: %s runs a version of dfs that would exceed it; update dfs-mount there", l.mountsText(old))
 	}
 	if err := l.need(ctx, meta.LevelOf(op)); err != nil {
@@ -210,7 +210,7 @@ func (s *Server) Quotas(ctx context.Context, req *adminpb.QuotasRequest) (out *a
 	if err == nil && l.rules()&dfs.RuleQuotas != 0 && !req.GetCommitted() {
 		brief, cancel := context.WithTimeout(ctx, rulesWait)
 		defer cancel()
-		l.leases.flushAll(brief)
+		l.leases.FlushAll(brief)
 	}
 	if err != nil {
 		return nil, err

@@ -247,7 +247,7 @@ func (d *diagnosis) leader() {
 		}
 		d.say("BACKUP_OLD", warning, "dfs meta backup FILE, and bring chunk servers back", "%s", text)
 	}
-	if n := l.leases.awaitedCount(); n > 0 {
+	if n := l.leases.AwaitedCount(); n > 0 {
 		d.say("WAITING_FOR_CLIENTS", warning, "nothing: it is over in some seconds", "%d clients of the last leader have not attached to this one: the rest wait", n)
 	}
 }

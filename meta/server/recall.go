@@ -1,198 +1,22 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"dfs"
-	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/metapb"
-	"dfs/rpc"
 )
-
-// recallLocked asks a session to return a lease, or a part of it.
-//
-// +checklocks:t.mu
-func (t *leaseTable) recallLocked(ino dfs.Ino, le *leaseEntry, h *lease, may stays) {
-	if !h.recalled.IsZero() && may >= h.stays {
-		return // asked already, for as much
-	}
-	if h.exclusive || may != staysShared {
-		le.conflictUntil = time.Now().Add(conflictPause)
-	}
-	if h.recalled.IsZero() {
-		h.recalled = time.Now()
-	}
-	h.stays = may
-	h.session.recalls[ino] = h
-	delete(h.session.sentRecalls, ino)
-	h.session.wake.Wake()
-}
-
-// waitLocked unlocks t.mu until a lease on the inode ends, or a recalled one has expired. It ends the sessions of
-// expired ones, so that none of their changes comes after those of other sessions.
-//
-// +checklocks:t.mu
-func (t *leaseTable) waitLocked(ctx context.Context, le *leaseEntry) error {
-	var until time.Time
-	var late []*session
-	now := time.Now()
-	for _, h := range le.leases {
-		if h.recalled.IsZero() {
-			continue
-		}
-		if !now.Before(h.session.until) {
-			late = append(late, h.session)
-		} else if until.IsZero() || h.session.until.Before(until) {
-			until = h.session.until
-		}
-	}
-	if until.IsZero() {
-		until = now.Add(t.l.s.leaseSlack())
-	}
-	changed := le.changed.Next()
-	for _, s := range late {
-		if s.ends == 0 {
-			done := t.endingLocked(s)
-			t.l.Go(func() { t.l.endSession(s.id, done, "it did not return a lease in time, and another session needs it") })
-		}
-	}
-	t.mu.Unlock()
-	defer t.mu.Lock()
-	timer := time.NewTimer(time.Until(until))
-	defer timer.Stop()
-	select {
-	case <-changed:
-	case <-timer.C:
-	case <-t.l.ctx.Done():
-		return t.l.s.notReady()
-	case <-ctx.Done():
-		return rpc.Unavailable("waiting for another client to return a lease: %v", ctx.Err())
-	}
-	return nil
-}
-
-// awaitDowngrade waits until no other session has an exclusive lease on an inode.
-func (t *leaseTable) awaitDowngrade(ctx context.Context, session dfs.SessionID, ino dfs.Ino) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.awaitDowngradeLocked(ctx, session, ino)
-}
-
-// +checklocks:t.mu
-func (t *leaseTable) awaitDowngradeLocked(ctx context.Context, session dfs.SessionID, ino dfs.Ino) error {
-	for {
-		le := t.inodes[ino]
-		if le == nil {
-			return nil
-		}
-		h := le.exclusive(session)
-		if h == nil {
-			return nil
-		}
-		t.recallLocked(ino, le, h, staysShared)
-		le.reads++
-		err := t.waitLocked(ctx, le)
-		if le.reads--; le.reads == 0 && (err != nil || le.exclusive(session) == nil) {
-			t.signalLocked(ino, le)
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// takeBack ends or downgrades the leases that a client returns.
-func (t *leaseTable) takeBack(session dfs.SessionID, returned []*metapb.Returned) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s := t.attachedLocked(session)
-	if s == nil {
-		return
-	}
-	t.returned.Wake()
-	for _, r := range returned {
-		ino := dfs.Ino(r.Ino)
-		h := s.leases[ino]
-		if h == nil || h.serial != r.Serial {
-			continue // of an earlier grant
-		}
-		if r.Shared && (h.recalled.IsZero() || h.stays == staysShared) {
-			t.settleLocked(ino, h)
-			continue
-		}
-		if r.Shared || r.KeepsPages && !h.recalled.IsZero() && h.stays == staysNothing {
-			continue // another recall, which is on its way, wants more of it
-		}
-		if h.passed {
-			t.serial++
-			h.serial, h.exclusive, h.passed, h.second = t.serial, false, false, true
-			s.wake.Wake()
-			t.signalLocked(ino, t.entryLocked(ino))
-			continue
-		}
-		if r.KeepsPages {
-			h.pagesOnly, h.second, h.acquired = true, false, false
-			t.settleLocked(ino, h)
-			continue
-		}
-		if r.KeepsNames {
-			t.missed.begin(ino, session, r.Serial)
-		}
-		t.removeLocked(ino, h)
-	}
-}
-
-// settleLocked ends the recall of a lease of which a part stays.
-//
-// +checklocks:t.mu
-func (t *leaseTable) settleLocked(ino dfs.Ino, h *lease) {
-	h.exclusive, h.recalled, h.stays = false, time.Time{}, staysNothing
-	delete(h.session.recalls, ino)
-	delete(h.session.sentRecalls, ino)
-	if le := t.inodes[ino]; le != nil {
-		t.signalLocked(ino, le)
-	}
-}
-
-// nextRecall returns what the stream has not carried yet, or nil.
-func (t *leaseTable) nextRecall(s *session) *metapb.Recall {
-	if leases := t.unsentRecalls(s); len(leases) > 0 {
-		return &metapb.Recall{Leases: leases}
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return s.all.next(t.l.rules())
-}
-
-// unsentRecalls lists the recalled leases that the stream has not carried yet.
-func (t *leaseTable) unsentRecalls(s *session) []*metapb.Lease {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	var out []*metapb.Lease
-	for ino, h := range s.recalls {
-		if s.sentRecalls[ino] != h.serial {
-			s.sentRecalls[ino] = h.serial
-			out = append(out, &metapb.Lease{
-				Ino: uint64(ino), Exclusive: h.stays == staysShared, SameBytes: h.stays == staysPages, Serial: h.serial,
-				Contested: h.acquired, Queued: t.queuedLocked(ino),
-			})
-		}
-	}
-	slices.SortFunc(out, func(a, b *metapb.Lease) int { return cmp.Compare(a.Ino, b.Ino) })
-	return out
-}
 
 // recallUnsent finds inodes that another session may have created in memory and not yet sent. Their numbers are
 // from a range that the masters gave to that session, and a client can learn a number without a name. The leader
 // counts such an inode as leased by that session, and recalls the lease.
 func (l *leadership) recallUnsent(ctx context.Context, session dfs.SessionID, inos ...dfs.Ino) error {
-	if inos = l.leases.withoutLease(inos); len(inos) == 0 {
+	if inos = l.leases.WithoutLease(inos); len(inos) == 0 {
 		return nil
 	}
 	makers := map[dfs.Ino]dfs.SessionID{}
@@ -219,9 +43,9 @@ func (l *leadership) recallUnsent(ctx context.Context, session dfs.SessionID, in
 		return err
 	}
 	for ino, maker := range makers {
-		l.leases.grantCreated(maker, ino)
+		l.leases.GrantCreated(maker, ino)
 	}
-	_, err = l.leases.read(ctx, session, slices.Collect(maps.Keys(makers))...)
+	_, err = l.leases.Read(ctx, session, slices.Collect(maps.Keys(makers))...)
 	return err
 }
 
@@ -231,42 +55,7 @@ func (s *Server) Recalls(req *metapb.RecallsRequest, stream metapb.Meta_RecallsS
 	if l == nil {
 		return s.notReady()
 	}
-	t := l.leases
-	id := dfs.SessionID(req.Session)
-	attached := t.attached(id)
-	for ; attached == nil; attached = t.attached(id) {
-		if !wait.For(l.ctx, attachPoll) {
-			return s.notReady()
-		}
-		if !t.knows(id) {
-			return rpc.Unavailable("there is no such session")
-		}
-		if err := stream.Context().Err(); err != nil {
-			return err
-		}
-	}
-	t.mu.Lock()
-	clear(attached.sentRecalls) // the last stream may have lost them
-	attached.all.flushSent, attached.all.settleSent = attached.all.flushed, false
-	t.mu.Unlock()
-	for {
-		if t.attached(id) != attached {
-			return rpc.Unavailable("the session is over")
-		}
-		if recall := t.nextRecall(attached); recall != nil {
-			if err := stream.Send(recall); err != nil {
-				return err
-			}
-			continue
-		}
-		select {
-		case <-attached.wake:
-		case <-l.ctx.Done():
-			return s.notReady()
-		case <-stream.Context().Done():
-			return stream.Context().Err()
-		}
-	}
+	return l.leases.SendRecalls(stream.Context(), dfs.SessionID(req.Session), stream.Send)
 }
 
 // Return takes leases back.
@@ -275,7 +64,7 @@ func (s *Server) Return(ctx context.Context, req *metapb.ReturnRequest) (*metapb
 	if l == nil {
 		return nil, s.notReady()
 	}
-	if err := bound("returned leases", len(req.Leases), leasesMax); err != nil {
+	if err := bound("returned leases", len(req.Leases), lease.PerSessionMax); err != nil {
 		return nil, err
 	}
 	session := dfs.SessionID(req.Session)
@@ -284,14 +73,12 @@ func (s *Server) Return(ctx context.Context, req *metapb.ReturnRequest) (*metapb
 			l.opened(session, dfs.Ino(r.Ino))
 		}
 	}
-	l.leases.takeBack(session, req.Leases)
+	l.leases.TakeBack(session, req.Leases)
 	if req.Flushed != 0 {
-		l.leases.noteFlushed(session, req.Flushed)
+		l.leases.NoteFlushed(session, req.Flushed)
 	}
 	if req.Settled != 0 {
-		l.leases.noteSettled(session, req.Settled)
+		l.leases.NoteSettled(session, req.Settled)
 	}
 	return &metapb.ReturnReply{}, nil
 }
-
-const attachPoll = 20 * time.Millisecond

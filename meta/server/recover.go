@@ -70,7 +70,7 @@ func (s *Server) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreS
 	if l.rules()&dfs.RuleQuotas != 0 {
 		brief, cancel := context.WithTimeout(ctx, rulesWait)
 		defer cancel()
-		l.leases.flushAll(brief) // the plan must know the bytes that it replaces
+		l.leases.FlushAll(brief) // the plan must know the bytes that it replaces
 		_, done, err := planRestore(ctx, l, req.From, req.Target)
 		if err != nil {
 			return refusedFor(err)

@@ -38,7 +38,7 @@ func planRestore(ctx context.Context, l *leadership, snapshot uint64, target *ad
 					dfs.EDQUOT, useText(need, need, room), id.Kind, useText(room, need, room))
 			}
 		}
-		done = l.leases.reserve(plan.Growth)
+		done = l.leases.Reserve(plan.Growth)
 		return nil
 	})
 	for i, note := range plan.Notes {

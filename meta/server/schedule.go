@@ -113,7 +113,7 @@ func (l *leadership) createScheduled(name string) error {
 		l.room.noteYield()
 		return nil
 	}
-	if err := l.leases.ready(l.ctx); err != nil {
+	if err := l.leases.Ready(l.ctx); err != nil {
 		return err
 	}
 	_, err := l.createSnapshot(l.ctx, &meta.PutSnapshot{Name: name})

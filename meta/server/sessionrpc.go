@@ -11,6 +11,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -53,7 +54,7 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 		return nil, status.Errorf(codes.InvalidArgument, "open a session: %v", r.Errno)
 	}
 	l.addSession(r.Session, restrict)
-	l.leases.noteFeatures(r.Session, req.Understands)
+	l.leases.NoteFeatures(r.Session, req.Understands)
 	if err := l.noteCaller(ctx, r.Session); err != nil {
 		return nil, err
 	}
@@ -69,7 +70,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		return nil, s.notReady()
 	}
 	id := dfs.SessionID(req.Session)
-	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: leasesMax, Understands: features}
+	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: lease.PerSessionMax, Understands: lease.Features}
 	// Only the leader can tell whether a session still exists, so this read is linearizable.
 	var restrict dfs.Restrictions
 	err := s.read(ctx, func(v meta.View) error {
@@ -89,26 +90,26 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		l.removeSession(id)
 		return out, nil
 	}
-	if l.leases.isAbandoned(id) {
+	if l.leases.IsAbandoned(id) {
 		out.Expired = true
 		return out, nil
 	}
 	out.Time, out.Rules = rpc.TimeToProto(s.now()), uint32(l.rules())
-	if err := bound("leases to keep", len(req.Keep)+len(req.Named), leasesMax); err != nil {
+	if err := bound("leases to keep", len(req.Keep)+len(req.Named), lease.PerSessionMax); err != nil {
 		return nil, err
 	}
-	if req.AttachedTerm == l.term && l.leases.tooLate(id, req.Keep, req.LeaseTerm) {
+	if req.AttachedTerm == l.term && l.leases.TooLate(id, req.Keep, req.LeaseTerm) {
 		l.s.logger.Warn("session ended: it came too late with bytes written under leases of the last leader", "session", id)
 		if err := l.closeSession(ctx, id); err != nil {
 			return nil, s.failure(err)
 		}
 		return &metapb.HeartbeatReply{LeaderTerm: l.term, Expired: true}, nil
 	}
-	l.leases.heard(id)
-	l.leases.noteFeatures(id, req.Understands)
-	l.leases.noteTop(id, cmp.Or(dfs.Ino(req.Top), rpc.Identity(ctx).Area))
+	l.leases.Heard(id)
+	l.leases.NoteFeatures(id, req.Understands)
+	l.leases.NoteTop(id, cmp.Or(dfs.Ino(req.Top), rpc.Identity(ctx).Area))
 	if req.AttachedTerm == l.term {
-		valid, kept := l.leases.attach(id, req.Keep, req.Named)
+		valid, kept := l.leases.Attach(id, req.Keep, req.Named)
 		if out.LeaseNanos, out.Leases = int64(valid), kept; valid == 0 {
 			out.LeaseNanos = -1
 		}
@@ -136,7 +137,7 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 			return nil, err
 		}
 	}
-	if heir != 0 && l.leases.knows(id) {
+	if heir != 0 && l.leases.Knows(id) {
 		if ok, err := l.inherit(id, heir); err != nil || !ok {
 			return &metapb.CloseSessionReply{NoHeir: true}, err
 		}
@@ -146,4 +147,31 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 		end = l.dropSession
 	}
 	return &metapb.CloseSessionReply{}, s.failure(end(ctx, id))
+}
+
+// inherit gives the session of the process that took a mount over leases on the folders of the session before. The
+// kernel may have cached names there.
+func (l *leadership) inherit(from, heir dfs.SessionID) (ok bool, err error) {
+	held, ok := l.leases.LeasedBy(from)
+	if !ok {
+		return false, nil
+	}
+	var folders []dfs.Ino
+	err = l.s.node.LocalRead(func(v meta.View) error {
+		folders = folders[:0]
+		for _, ino := range held {
+			attr, err := v.GetAttr(ino)
+			if _, failure := verdict(err); failure != nil {
+				return failure
+			}
+			if err == nil && attr.IsDir() {
+				folders = append(folders, ino)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return false, l.s.failure(err)
+	}
+	return l.leases.Inherit(from, heir, folders), nil
 }

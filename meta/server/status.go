@@ -190,7 +190,7 @@ func count[T comparable](list []T, what T) int {
 func (l *leadership) addSessions(out *adminpb.StatusReply, snap *overview) {
 	for _, s := range snap.sessions {
 		x := &adminpb.Session{
-			Id: uint64(s.ID), Host: s.Host, Mountpoint: s.Mountpoint, Version: s.Version, IdleNanos: int64(l.leases.idle(s.ID)), Open: uint32(l.openCount(s.ID)),
+			Id: uint64(s.ID), Host: s.Host, Mountpoint: s.Mountpoint, Version: s.Version, IdleNanos: int64(l.leases.Idle(s.ID)), Open: uint32(l.openCount(s.ID)),
 		}
 		out.Sessions = append(out.Sessions, x)
 	}

@@ -9,6 +9,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/rpc"
 )
 
@@ -95,7 +96,7 @@ func (s *stepper) hold(ctx context.Context) (end func()) {
 func (m *mutation) divide(ctx context.Context, commands []meta.Command) error {
 	l := m.l
 	if l.stepper.busy() {
-		_, _, inos := footprint(commands)
+		_, _, inos := lease.Footprint(commands)
 		if err := l.stepper.await(ctx, inos...); err != nil {
 			return err
 		}

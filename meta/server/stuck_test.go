@@ -47,9 +47,7 @@ func stuck(t *testing.T) (s *Server, l *leadership, id dfs.SessionID, beat func(
 
 // stuckSince makes a session one that could not be ended for a time.
 func (l *leadership) stuckSince(id dfs.SessionID, ago time.Duration) {
-	l.leases.mu.Lock()
-	defer l.leases.mu.Unlock()
-	l.leases.sessions[id].stuck = time.Now().Add(-ago)
+	l.leases.StuckFor(id, time.Now().Add(-ago))
 }
 
 // After the leader has abandoned a session, its client gets no leases.

@@ -106,7 +106,7 @@ func (s *Server) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*a
 	}
 	brief, cancel := context.WithTimeout(ctx, rulesWait)
 	defer cancel()
-	l.leases.flushAll(brief)
+	l.leases.FlushAll(brief)
 	return &adminpb.SetTrashReply{}, nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/metapb"
 )
 
@@ -96,7 +97,7 @@ func (t *treeJobs) attempt(ctx context.Context, id uint64, r *treeRun) (ended bo
 	if errors.Is(err, dfs.ENOENT) || err == nil && j.State.Ended() {
 		return true, nil
 	}
-	if err = cmp.Or(err, t.l.leases.ready(ctx)); err != nil {
+	if err = cmp.Or(err, t.l.leases.Ready(ctx)); err != nil {
 		return false, err
 	}
 	t.mu.Lock()
@@ -154,11 +155,11 @@ func (t *treeJobs) change(ctx context.Context, cred dfs.Cred, op meta.Op) (meta.
 	l := t.l
 	m := &mutation{l: l, req: &metapb.MutateRequest{}, commands: []meta.Command{{Cred: cred, Op: op}}}
 	// The recalls come first, because the locks of many names would stop unrelated changes while a mount is slow.
-	_, _, inos := footprint(m.commands)
-	if err := l.leases.changeKeeping(ctx, 0, inos, inos, false); err != nil {
+	_, _, inos := lease.Footprint(m.commands)
+	if err := l.leases.ChangeKeeping(ctx, 0, inos, inos, false); err != nil {
 		return meta.Reply{}, err
 	}
-	defer l.leases.done(inos, false)
+	defer l.leases.Done(inos, false)
 	if _, large := op.(*meta.Prune); large {
 		t.proposing.Lock()
 		defer t.proposing.Unlock()
@@ -174,25 +175,6 @@ func (t *treeJobs) change(ctx context.Context, cred dfs.Cred, op meta.Op) (meta.
 	}
 	l.suspect(replies[0].Orphaned...)
 	return replies[0], replies[0].Errno.Err()
-}
-
-// treeFootprint is footprint for the commands of tree jobs.
-func treeFootprint(op meta.Op) (names, victims []entryName, inos []dfs.Ino) {
-	switch op := op.(type) {
-	case *meta.StartTreeJob:
-		if op.Kind == meta.JobRemove {
-			return nil, []entryName{{op.Folder, op.Name}}, []dfs.Ino{op.Folder}
-		}
-	case *meta.Prune:
-		for _, e := range op.Entries {
-			names, inos = append(names, entryName{e.Folder, e.Name}), append(inos, e.Folder, e.Ino)
-		}
-	case *meta.EndTreeJob:
-		if op.Top != 0 {
-			return []entryName{{op.Folder, op.Name}}, nil, []dfs.Ino{op.Folder, op.Top}
-		}
-	}
-	return names, nil, inos
 }
 
 // walk calls fn with a frozen state, when the leader is not making too many walks.
@@ -247,7 +229,7 @@ func (p *pruning) run(ctx context.Context) error {
 // pass removes each name once, a folder after its entries.
 func (p *pruning) pass(ctx context.Context) error {
 	l, cred := p.t.l, p.job.Rights()
-	if err := l.leases.awaitDowngrade(ctx, 0, p.job.Top); err != nil {
+	if err := l.leases.AwaitDowngrade(ctx, 0, p.job.Top); err != nil {
 		return err
 	}
 	for at := (&pruned{entry: meta.Entrance{Ino: p.job.Top}}); at != nil; {

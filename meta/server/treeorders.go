@@ -65,7 +65,7 @@ func resolveTree(ctx context.Context, l *leadership, p string) (dfs.Ino, error) 
 		if name == "" {
 			continue
 		}
-		if err := l.leases.awaitDowngrade(ctx, 0, at); err != nil {
+		if err := l.leases.AwaitDowngrade(ctx, 0, at); err != nil {
 			return 0, err
 		}
 		err := l.s.read(ctx, func(v meta.View) error {
@@ -174,7 +174,7 @@ func (t *treeJobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.
 		op.Kind, op.Source = meta.JobRemove, dfs.Ino(req.Ino)
 	}
 	// The checks come before any recall that a change needs, and must see what other mounts have changed in memory.
-	err := cmp.Or(l.s.inside(op.Within, []dfs.Ino{folder}), l.leases.awaitDowngrade(ctx, 0, folder), l.leases.awaitDowngrade(ctx, 0, source))
+	err := cmp.Or(l.s.inside(op.Within, []dfs.Ino{folder}), l.leases.AwaitDowngrade(ctx, 0, folder), l.leases.AwaitDowngrade(ctx, 0, source))
 	if err != nil {
 		return nil, err
 	}

@@ -134,7 +134,7 @@ func (c *usageCount) count(ctx context.Context, l *leadership, cred dfs.Cred, wi
 	defer close(c.done)
 	if !ino.IsHidden() {
 		brief, cancel := context.WithTimeout(ctx, rulesWait)
-		l.leases.flushAll(brief)
+		l.leases.FlushAll(brief)
 		cancel()
 	}
 	c.err = l.trees.walk(ctx, func(v meta.View) (err error) {

@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -32,7 +33,7 @@ func (l *leadership) findRoom(ctx context.Context, need map[meta.QuotaID]dfs.Use
 	for settled := false; ; {
 		l.quotas.taking.Lock()
 		// The promises come first: a mount ends one only after the state counts its use.
-		promised, known := l.leases.promises(slices.Collect(maps.Keys(need)))
+		promised, known := l.leases.Promises(slices.Collect(maps.Keys(need)))
 		r, short, open := rooms{}, []meta.QuotaID(nil), false
 		var soft []meta.QuotaID
 		err := l.s.failure(l.s.node.LocalRead(func(v meta.View) error {
@@ -108,20 +109,20 @@ func (s *Server) Grant(ctx context.Context, req *metapb.GrantRequest) (*metapb.G
 	}
 	want := dfs.Use{Bytes: min(max(req.Bytes, 0), 1<<40), Files: min(max(req.Files, 0), grantFiles)}
 	for {
-		out, err := giveGrant(ctx, l, grantRequest{session: dfs.SessionID(req.Session), account: account, limits: l.leases.limitCount()}, want)
-		if !errors.Is(err, errNewLimit) {
+		out, err := giveGrant(ctx, l, lease.GrantRequest{Session: dfs.SessionID(req.Session), Account: account, Limits: l.leases.LimitCount()}, want)
+		if !errors.Is(err, lease.ErrNewLimit) {
 			return out, err
 		}
 	}
 }
 
-func giveGrant(ctx context.Context, l *leadership, req grantRequest, want dfs.Use) (*metapb.GrantReply, error) {
+func giveGrant(ctx context.Context, l *leadership, req lease.GrantRequest, want dfs.Use) (*metapb.GrantReply, error) {
 	need, out := map[meta.QuotaID]dfs.Use{}, &metapb.GrantReply{NoOwnerQuota: true}
 	err := l.s.read(ctx, func(v meta.View) (err error) {
-		if req.ids, err = v.QuotaIDs(req.account); err != nil {
+		if req.IDs, err = v.QuotaIDs(req.Account); err != nil {
 			return err
 		}
-		quotas, err := v.QuotasOf(req.account)
+		quotas, err := v.QuotasOf(req.Account)
 		for _, q := range quotas {
 			need[q.ID], out.NoOwnerQuota = want, out.NoOwnerQuota && q.ID.Kind == meta.FolderQuota
 		}
@@ -132,7 +133,7 @@ func giveGrant(ctx context.Context, l *leadership, req grantRequest, want dfs.Us
 	}
 	if len(need) == 0 {
 		out.Bytes, out.Files = meta.Unlimited, meta.Unlimited
-		out.Number, err = l.leases.addGrant(req, nil, dfs.Use{})
+		out.Number, err = l.leases.AddGrant(req, nil, dfs.Use{})
 		return out, err
 	}
 	return out, l.findRoom(ctx, need, true, func(r rooms, _ bool) (err error) {
@@ -141,7 +142,7 @@ func giveGrant(ctx context.Context, l *leadership, req grantRequest, want dfs.Us
 			left = dfs.Use{Bytes: min(left.Bytes, room.Bytes), Files: min(left.Files, room.Files)}
 		}
 		out.Bytes, out.Files = share(want.Bytes, left.Bytes, grantBytes), share(want.Files, left.Files, grantFiles)
-		out.Number, err = l.leases.addGrant(req, slices.Collect(maps.Keys(r)), dfs.Use{Bytes: out.Bytes, Files: out.Files})
+		out.Number, err = l.leases.AddGrant(req, slices.Collect(maps.Keys(r)), dfs.Use{Bytes: out.Bytes, Files: out.Files})
 		return err
 	})
 }
@@ -209,7 +210,7 @@ func (m *mutation) reserve(ctx context.Context, before map[meta.QuotaID]dfs.Use)
 	}
 	err = m.l.findRoom(ctx, need, before == nil, func(_ rooms, enough bool) error {
 		if fits = enough; fits {
-			reserved, m.ends = need, append(m.ends, m.l.leases.reserve(need))
+			reserved, m.ends = need, append(m.ends, m.l.leases.Reserve(need))
 		}
 		return nil
 	})

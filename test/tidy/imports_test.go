@@ -35,6 +35,7 @@ var table = []row{
 	{"meta/replica", ". meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
 	{"meta/group", ". meta meta/replica meta/store rpc proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/repair", ". meta placement"},
+	{"meta/lease", ". meta meta/group rpc proto/metapb internal/wait"},
 	{"meta/backup", ". meta"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.

@@ -1,4 +1,4 @@
-package server
+package lease
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -18,12 +17,11 @@ import (
 
 // Times of settling.
 const (
-	settleMax   = 10 * time.Second      // for sessions with grants
-	settleBrief = time.Second           // for the rest, which may have removed files
-	settlePause = 20 * time.Millisecond // so that a program at its limit does not keep all mounts busy
+	settleMax   = 10 * time.Second // for sessions with grants
+	settleBrief = time.Second      // for the rest, which may have removed files
 )
 
-// grantTable is all grants. leaseTable.mu guards it.
+// grantTable is all grants. Table.mu guards it.
 type grantTable struct {
 	number   uint64                   // of the last RETURN_GRANTS, with the term as in a serial
 	promised map[meta.QuotaID]dfs.Use // by grants, and to commands on their way
@@ -81,42 +79,42 @@ func (g *grantTable) release(s *session, account dfs.Account, all bool) {
 	}
 }
 
-// grantRequest is what the leader knows of a request for a grant.
-type grantRequest struct {
-	session dfs.SessionID
-	account dfs.Account
-	ids     []meta.QuotaID // as in grant
-	limits  uint64         // grantTable.limits before the leader read the quotas
+// GrantRequest is what the leader knows of a request for a grant.
+type GrantRequest struct {
+	Session dfs.SessionID
+	Account dfs.Account
+	IDs     []meta.QuotaID // all that the account may count for
+	Limits  uint64         // Table.LimitCount before the leader read the quotas
 }
 
-// errNewLimit says that a grant may ignore a limit, and that the recall for that limit has passed.
-var errNewLimit = errors.New("there is a new limit")
+// ErrNewLimit says that a grant may ignore a limit, and that the recall for that limit has passed.
+var ErrNewLimit = errors.New("there is a new limit")
 
-// addGrant notes a grant, and returns the number of the last RETURN_GRANTS. It fails if the session has no leases.
-func (t *leaseTable) addGrant(r grantRequest, quotas []meta.QuotaID, use dfs.Use) (number uint64, err error) {
+// AddGrant notes a grant, and returns the number of the last RETURN_GRANTS. It fails if the session has no leases.
+func (t *Table) AddGrant(r GrantRequest, quotas []meta.QuotaID, use dfs.Use) (number uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.attachedLocked(r.session)
+	s := t.attachedLocked(r.Session)
 	if s == nil {
 		return 0, rpc.Unavailable("the session has not attached to this leader")
 	}
-	if r.limits != t.grants.limits {
-		return 0, errNewLimit
+	if r.Limits != t.grants.limits {
+		return 0, ErrNewLimit
 	}
 	if len(s.grants) >= grantsMax && s.all.settle == nil {
 		t.grants.number++
 		t.askGrantsLocked(s, true)
 	}
-	h := s.grants[r.account]
+	h := s.grants[r.Account]
 	if h == nil {
 		if h = (&grant{}); s.grants == nil {
 			s.grants = map[dfs.Account]*grant{}
 		}
-		s.grants[r.account] = h
+		s.grants[r.Account] = h
 	}
 	t.grants.hold(h.ids, -1)
-	t.grants.hold(r.ids, 1)
-	h.ids, h.renewed = r.ids, true
+	t.grants.hold(r.IDs, 1)
+	h.ids, h.renewed = r.IDs, true
 	for _, q := range quotas {
 		if !slices.Contains(h.quotas, q) {
 			h.quotas = append(h.quotas, q)
@@ -130,8 +128,8 @@ func (t *leaseTable) addGrant(r grantRequest, quotas []meta.QuotaID, use dfs.Use
 	return t.grants.number, nil
 }
 
-// reserve promises room to commands, until done.
-func (t *leaseTable) reserve(growth map[meta.QuotaID]dfs.Use) (done func()) {
+// Reserve promises room to commands, until done.
+func (t *Table) Reserve(growth map[meta.QuotaID]dfs.Use) (done func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, use := range growth {
@@ -146,9 +144,9 @@ func (t *leaseTable) reserve(growth map[meta.QuotaID]dfs.Use) (done func()) {
 	}
 }
 
-// promises returns what is promised of some quotas. known is false until all mounts have returned the grants of the last
+// Promises returns what is promised of some quotas. known is false until all mounts have returned the grants of the last
 // leader, and those from before the last new limit.
-func (t *leaseTable) promises(ids []meta.QuotaID) (promised map[meta.QuotaID]dfs.Use, known bool) {
+func (t *Table) Promises(ids []meta.QuotaID) (promised map[meta.QuotaID]dfs.Use, known bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	promised = map[meta.QuotaID]dfs.Use{}
@@ -172,15 +170,15 @@ func (t *leaseTable) promises(ids []meta.QuotaID) (promised map[meta.QuotaID]dfs
 	return promised, t.grants.known == t.grants.changes
 }
 
-// limitCount returns a number that grows with each new limit.
-func (t *leaseTable) limitCount() uint64 {
+// LimitCount returns a number that grows with each new limit.
+func (t *Table) LimitCount() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.grants.limits
 }
 
-// newLimits notes new limits of quotas, and reports whether they may concern a grant.
-func (t *leaseTable) newLimits(ids []meta.QuotaID) (concerned bool) {
+// NewLimits notes new limits of quotas, and reports whether they may concern a grant.
+func (t *Table) NewLimits(ids []meta.QuotaID) (concerned bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	g := &t.grants
@@ -188,48 +186,21 @@ func (t *leaseTable) newLimits(ids []meta.QuotaID) (concerned bool) {
 	return g.known != g.changes || slices.ContainsFunc(ids, func(id meta.QuotaID) bool { return g.holders[id] > 0 })
 }
 
-// settle waits until the mounts have returned their grants of some quotas, and their removed files are free. With all, they
-// return every grant.
-func (l *leadership) settle(ctx context.Context, short []meta.QuotaID, all bool) error {
-	t := l.leases
+// WantGrants has the next RecallGrants recall the grants of some quotas, or all. done is that of RecallGrants.
+func (t *Table) WantGrants(short []meta.QuotaID, all bool) (done <-chan struct{}) {
 	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, id := range short {
 		t.grants.short[id] = true
 	}
 	if all {
 		t.grants.changes++
 	}
-	done := t.grants.next
-	t.mu.Unlock()
-	l.quotas.settle.Wake()
-	select {
-	case <-done:
-		return nil
-	case <-l.ctx.Done():
-		return l.s.notReady()
-	case <-ctx.Done():
-		return rpc.Unavailable("waiting for mounts to return their part of a quota: %v", ctx.Err())
-	}
+	return t.grants.next
 }
 
-// settleGrants does what settle waits for.
-func (l *leadership) settleGrants() {
-	l.Go(func() { endGraceTimes(l) })
-	for {
-		select {
-		case <-l.quotas.settle:
-		case <-l.ctx.Done():
-			return
-		}
-		done := l.leases.recallGrants()
-		l.reapNow(false)
-		close(done)
-		wait.For(l.ctx, settlePause)
-	}
-}
-
-// recallGrants sends all sessions a RETURN_GRANTS, and waits for the answers. The caller closes done.
-func (t *leaseTable) recallGrants() (done chan struct{}) {
+// RecallGrants sends all sessions a RETURN_GRANTS, and waits for the answers. The caller closes done.
+func (t *Table) RecallGrants() (done chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	g := &t.grants
@@ -242,7 +213,7 @@ func (t *leaseTable) recallGrants() (done chan struct{}) {
 		}
 	}
 	clear(g.short)
-	for began := time.Now(); len(asked) > 0 && t.l.ctx.Err() == nil && time.Since(began) < settleMax; {
+	for began := time.Now(); len(asked) > 0 && t.term.Context().Err() == nil && time.Since(began) < settleMax; {
 		for s, needed := range asked {
 			switch silent := !time.Now().Before(s.until); {
 			case s.state != sessionAttached || s.all.settle == nil, !needed && (silent || time.Since(began) > settleBrief):
@@ -253,7 +224,7 @@ func (t *leaseTable) recallGrants() (done chan struct{}) {
 			}
 		}
 		if len(asked) > 0 {
-			brief, cancel := context.WithTimeout(t.l.ctx, t.l.s.leaseSlack())
+			brief, cancel := context.WithTimeout(t.term.Context(), t.leaseSlack())
 			_ = t.returned.Wait(brief, &t.mu)
 			cancel()
 		}
@@ -265,9 +236,9 @@ func (t *leaseTable) recallGrants() (done chan struct{}) {
 // askGrantsLocked asks a session for its grants of the short quotas, or for all. It reports whether it may have some.
 //
 // +checklocks:t.mu
-func (t *leaseTable) askGrantsLocked(s *session, all bool) (has bool) {
+func (t *Table) askGrantsLocked(s *session, all bool) (has bool) {
 	all = all || s.all.settle.GetAllAccounts()
-	r := &metapb.Recall{Kind: metapb.Recall_RETURN_GRANTS, Number: t.grants.number, Rules: uint32(t.l.rules()), AllAccounts: all}
+	r := &metapb.Recall{Kind: metapb.Recall_RETURN_GRANTS, Number: t.grants.number, Rules: uint32(t.cfg.Rules()), AllAccounts: all}
 	for account, h := range s.grants {
 		if all || h.asked || slices.ContainsFunc(h.ids, func(id meta.QuotaID) bool { return t.grants.short[id] }) {
 			h.recalled, h.fresh, h.asked, h.renewed = h.recalled.Plus(h.fresh), dfs.Use{}, true, false
@@ -279,8 +250,8 @@ func (t *leaseTable) askGrantsLocked(s *session, all bool) (has bool) {
 	return all || len(r.Accounts) > 0
 }
 
-// noteSettled takes the answer to a RETURN_GRANTS.
-func (t *leaseTable) noteSettled(id dfs.SessionID, number uint64) {
+// NoteSettled takes the answer to a RETURN_GRANTS.
+func (t *Table) NoteSettled(id dfs.SessionID, number uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.attachedLocked(id)
@@ -296,8 +267,8 @@ func (t *leaseTable) noteSettled(id dfs.SessionID, number uint64) {
 	t.returned.Wake()
 }
 
-// withoutQuotas lists the sessions whose clients would exceed quotas.
-func (t *leaseTable) withoutQuotas() (ids []dfs.SessionID) {
+// WithoutQuotas lists the sessions whose clients would exceed quotas.
+func (t *Table) WithoutQuotas() (ids []dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, s := range t.sessions {

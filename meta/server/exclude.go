@@ -6,12 +6,13 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/lease"
 )
 
 // exclude begins changes by a session that it did not make under leases. Until done, no other session has a lease
 // on the returned inodes, except a page lease on a file whose bytes stay.
 func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, commands []meta.Command, wanted []uint64) (inos []dfs.Ino, done func(), err error) {
-	names, victims, inos := footprint(commands)
+	names, victims, inos := lease.Footprint(commands)
 	if len(inos) == 0 {
 		return nil, func() {}, nil
 	}
@@ -22,17 +23,17 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 	if inos, err = l.withWanted(inos, wanted); err != nil {
 		return nil, nil, err
 	}
-	unlock, err := l.leases.lockNames(ctx, names)
+	unlock, err := l.leases.LockNames(ctx, names)
 	if err != nil {
 		return nil, nil, err
 	}
 	guard := slices.ContainsFunc(commands, guards)
-	if err := l.leases.changeKeeping(ctx, session, inos, same, guard); err != nil {
+	if err := l.leases.ChangeKeeping(ctx, session, inos, same, guard); err != nil {
 		unlock()
 		return nil, nil, err
 	}
 	first := inos
-	done = func() { l.leases.done(first, guard); unlock() }
+	done = func() { l.leases.Done(first, guard); unlock() }
 	if len(victims) == 0 {
 		return inos, done, nil
 	}
@@ -42,11 +43,11 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 	err = l.s.read(ctx, func(v meta.View) error {
 		children = children[:0]
 		for _, n := range victims {
-			attr, err := v.Lookup(dfs.Cred{Checked: true}, n.parent, n.name)
+			attr, err := v.Lookup(dfs.Cred{Checked: true}, n.Parent, n.Name)
 			if _, failure := verdict(err); failure != nil {
 				return failure
 			}
-			if ino := present(attr.Ino); err == nil && !slices.Contains(inos, ino) && !slices.Contains(children, ino) {
+			if ino := lease.Present(attr.Ino); err == nil && !slices.Contains(inos, ino) && !slices.Contains(children, ino) {
 				children = append(children, ino)
 			}
 		}
@@ -54,13 +55,13 @@ func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, command
 	})
 	if err == nil && len(children) > 0 {
 		slices.Sort(children)
-		err = l.leases.changeKeeping(ctx, session, children, children, false)
+		err = l.leases.ChangeKeeping(ctx, session, children, children, false)
 	}
 	if err != nil {
 		done()
 		return nil, nil, err
 	}
-	return append(slices.Clone(inos), children...), func() { l.leases.done(children, false); l.leases.done(first, guard); unlock() }, nil
+	return append(slices.Clone(inos), children...), func() { l.leases.Done(children, false); l.leases.Done(first, guard); unlock() }, nil
 }
 
 // Bounds of inodes that a session expects to change.
@@ -120,74 +121,16 @@ func sameBytes(commands []meta.Command, inos []dfs.Ino) []dfs.Ino {
 		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob:
 		case *meta.SetAttr:
 			if op.Size != nil {
-				written[present(op.Ino)] = true
+				written[lease.Present(op.Ino)] = true
 			}
 		case *meta.CopyRange:
-			written[present(op.To)] = true
+			written[lease.Present(op.To)] = true
 		default:
-			_, _, all := footprint(commands[i : i+1])
+			_, _, all := lease.Footprint(commands[i : i+1])
 			for _, ino := range all {
 				written[ino] = true
 			}
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(inos), func(ino dfs.Ino) bool { return written[ino] })
-}
-
-// footprint returns the names and inodes that commands concern. victims are the names whose inodes change too.
-func footprint(commands []meta.Command) (names, victims []entryName, inos []dfs.Ino) {
-	for i := range commands {
-		switch op := commands[i].Op.(type) {
-		case *meta.Create:
-			names = append(names, entryName{op.Parent, op.Name})
-			inos = append(inos, op.Parent)
-		case *meta.Link:
-			names = append(names, entryName{op.Parent, op.Name})
-			inos = append(inos, op.Parent, op.Ino)
-		case *meta.Unlink:
-			victims = append(victims, entryName{op.Parent, op.Name})
-			inos = append(inos, op.Parent)
-		case *meta.Rmdir:
-			victims = append(victims, entryName{op.Parent, op.Name})
-			inos = append(inos, op.Parent)
-		case *meta.Rename:
-			victims = append(victims, entryName{op.Parent, op.Name}, entryName{op.NewParent, op.NewName})
-			inos = append(inos, op.Parent, op.NewParent)
-		case *meta.SetAttr:
-			inos = append(inos, op.Ino)
-		case *meta.SetXattr:
-			inos = append(inos, op.Ino)
-		case *meta.RemoveXattr:
-			inos = append(inos, op.Ino)
-		case *meta.Fallocate:
-			inos = append(inos, op.Ino)
-		case *meta.CopyRange:
-			inos = append(inos, op.From, op.To)
-		case *meta.SetPolicy:
-			inos = append(inos, op.Ino)
-		case *meta.Recover:
-			if op.Into == 0 {
-				names = append(names, entryName{op.Folder, op.Name})
-			}
-			inos = append(inos, max(op.Folder, op.Into))
-		case *meta.Untrash:
-			names = append(names, entryName{op.Folder, op.Name})
-			inos = append(inos, op.Folder, op.Ino)
-		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob:
-			n, v, i := treeFootprint(op)
-			names, victims, inos = append(names, n...), append(victims, v...), append(inos, i...)
-		case *meta.Commit:
-			for _, f := range op.Files {
-				if !f.Move { // a move changes nothing that a program sees
-					inos = append(inos, f.Ino)
-				}
-			}
-		}
-	}
-	for i, ino := range inos {
-		inos[i] = present(ino)
-	}
-	inos = slices.DeleteFunc(inos, dfs.Ino.IsHidden)
-	slices.Sort(inos)
-	return append(names, victims...), victims, slices.Compact(inos)
 }

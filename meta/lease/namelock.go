@@ -1,4 +1,4 @@
-package server
+package lease
 
 import (
 	"context"
@@ -9,15 +9,15 @@ import (
 	"dfs/rpc"
 )
 
-// entryName is a name in a folder.
-type entryName struct {
-	parent dfs.Ino
-	name   string
+// Name is a name in a folder.
+type Name struct {
+	Parent dfs.Ino
+	Name   string
 }
 
-// lockNames lets one change at a time work on a name, so that the leader knows before the change what the name
+// LockNames lets one change at a time work on a name, so that the leader knows before the change what the name
 // leads to.
-func (t *leaseTable) lockNames(ctx context.Context, names []entryName) (unlock func(), err error) {
+func (t *Table) LockNames(ctx context.Context, names []Name) (unlock func(), err error) {
 	var stripes []int
 	for _, n := range names {
 		var h maphash.Hash

@@ -1,4 +1,4 @@
-package server
+package lease
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 
 	"dfs"
 	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/proto/metapb"
 )
 
@@ -18,31 +20,47 @@ const (
 	leaseSlackMax  = 500 * time.Millisecond
 	recallMax      = 30 * time.Second       // a session that keeps a recalled lease for this long is not renewed
 	conflictPause  = 300 * time.Millisecond // after a conflict no session gets an exclusive lease, except by Acquire
-	leasesMax      = 512 << 10              // of one session
-	speculativeMax = leasesMax / 2          // with more leases a session gets no speculative ones
+	PerSessionMax  = 512 << 10              // of one session
+	speculativeMax = PerSessionMax / 2      // with more leases a session gets no speculative ones
 	nameStripes    = 1024
 	guardMax       = time.Second      // a read waits this long for a change of permissions
 	answerMax      = 10 * time.Second // a reply reaches the kernel within this time
 )
 
+// Config is what a Table needs of its leader.
+type Config struct {
+	SessionTTL time.Duration
+	Rules      func() dfs.Rules // what the cluster has begun to use
+	// AwaitSteps waits until no change of the inodes is between its first and its last step.
+	AwaitSteps func(ctx context.Context, inos ...dfs.Ino) error
+	// EndSession ends a session, however long it takes. Then it calls done.
+	EndSession func(id dfs.SessionID, done func(), why string)
+	// GoOnWithout records which sessions the grace period ends without. It returns false when the term is over.
+	GoOnWithout func(sessions []dfs.SessionID) bool
+}
+
+// Longest returns after how long no lease is valid that was renewed now.
+func (t *Table) Longest() time.Duration { return t.leaseTime() + t.leaseSlack() }
+
 // leaseTime returns how long a lease is valid. A session's leases expire before its time to live is over.
-func (s *Server) leaseTime() time.Duration { return min(leaseMax, s.cfg.SessionTTL/2) }
+func (t *Table) leaseTime() time.Duration { return min(leaseMax, t.cfg.SessionTTL/2) }
 
 // leaseSlack allows for clocks that run at different speeds.
-func (s *Server) leaseSlack() time.Duration { return min(leaseSlackMax, s.cfg.SessionTTL/4) }
+func (t *Table) leaseSlack() time.Duration { return min(leaseSlackMax, t.cfg.SessionTTL/4) }
 
-// leaseTable has the sessions and their leases. It lives in the leader's memory for one term. The next leader waits
+// Table has the sessions and their leases. It lives in the leader's memory for one term. The next leader waits
 // in a grace period until every session has attached, or until no old lease can be valid.
 //
 // The rule: a change begins when no other session has a lease on the inodes that it changes, and the leader grants
 // none until it is done. A read begins when no other session has an exclusive lease on the inode.
-type leaseTable struct {
-	l     *leadership
+type Table struct {
+	term  *group.Term
+	cfg   Config
+	locks *Locks
 	names [nameStripes]chan struct{} // taken while a change works on a name; one for many names
 	seed  maphash.Seed
 
-	graceOver   chan struct{}                       // closed when the grace period is over
-	goOnWithout func(sessions []dfs.SessionID) bool // records which sessions the grace period ends without; tests replace it
+	graceOver chan struct{} // closed when the grace period is over
 
 	mu        sync.Mutex
 	inodes    map[dfs.Ino]*leaseEntry
@@ -55,7 +73,7 @@ type leaseTable struct {
 	flushes   uint64    // number of the last FLUSH_ALL, with the term as in serial
 	returned  wait.News // a session has returned leases, flushed, or ended
 	unusedAt  time.Time // of the last RETURN_UNUSED
-	cuts      []*cut    // of the snapshots that are being created: see metapb.Recall.hold
+	cuts      []*Cut    // of the snapshots that are being created: see metapb.Recall.hold
 	grants    grantTable
 }
 
@@ -103,11 +121,12 @@ type leaseEntry struct {
 // serialBits is the number of bits of a serial that count the grants of one term.
 const serialBits = 40
 
-func newLeaseTable(l *leadership) *leaseTable {
-	t := &leaseTable{
-		l: l, goOnWithout: l.revokeOld, seed: maphash.MakeSeed(), graceOver: make(chan struct{}), serial: l.term << serialBits,
-		flushes: l.term << serialBits, inodes: map[dfs.Ino]*leaseEntry{}, sessions: map[dfs.SessionID]*session{},
-		grants: newGrantTable(l.term),
+// NewTable returns the empty table of a term.
+func NewTable(term *group.Term, locks *Locks, cfg Config) *Table {
+	t := &Table{
+		term: term, cfg: cfg, locks: locks, seed: maphash.MakeSeed(), graceOver: make(chan struct{}), serial: term.Number() << serialBits,
+		flushes: term.Number() << serialBits, inodes: map[dfs.Ino]*leaseEntry{}, sessions: map[dfs.SessionID]*session{},
+		grants: newGrantTable(term.Number()),
 	}
 	for i := range t.names {
 		t.names[i] = make(chan struct{}, 1)
@@ -118,7 +137,7 @@ func newLeaseTable(l *leadership) *leaseTable {
 // entryLocked finds or makes the entry of an inode.
 //
 // +checklocks:t.mu
-func (t *leaseTable) entryLocked(ino dfs.Ino) *leaseEntry {
+func (t *Table) entryLocked(ino dfs.Ino) *leaseEntry {
 	le := t.inodes[ino]
 	if le == nil {
 		le = &leaseEntry{}
@@ -130,14 +149,14 @@ func (t *leaseTable) entryLocked(ino dfs.Ino) *leaseEntry {
 // tidyLocked forgets an empty entry.
 //
 // +checklocks:t.mu
-func (t *leaseTable) tidyLocked(ino dfs.Ino, le *leaseEntry) {
+func (t *Table) tidyLocked(ino dfs.Ino, le *leaseEntry) {
 	if len(le.leases) == 0 && le.changing == 0 && len(le.uncovered) == 0 && len(le.queue) == 0 && le.reads == 0 {
 		delete(t.inodes, ino)
 	}
 }
 
 // +checklocks:t.mu
-func (t *leaseTable) removeLocked(ino dfs.Ino, h *lease) {
+func (t *Table) removeLocked(ino dfs.Ino, h *lease) {
 	delete(h.session.leases, ino)
 	delete(h.session.recalls, ino)
 	delete(h.session.sentRecalls, ino)
@@ -150,7 +169,7 @@ func (t *leaseTable) removeLocked(ino dfs.Ino, h *lease) {
 }
 
 // +checklocks:t.mu
-func (t *leaseTable) signalLocked(ino dfs.Ino, le *leaseEntry) {
+func (t *Table) signalLocked(ino dfs.Ino, le *leaseEntry) {
 	le.changed.Wake()
 	t.tidyLocked(ino, le)
 }
@@ -159,7 +178,7 @@ func (t *leaseTable) signalLocked(ino dfs.Ino, le *leaseEntry) {
 // is exclusive if no other session has one and there was no conflict just now, or with must.
 //
 // +checklocks:t.mu
-func (t *leaseTable) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) *lease {
+func (t *Table) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) *lease {
 	if s == nil || le.changing > 0 && !must || ino.IsHidden() {
 		return nil
 	}
@@ -168,7 +187,7 @@ func (t *leaseTable) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must b
 		return nil // the client is about to return it
 	}
 	if h == nil {
-		if len(s.leases) >= leasesMax {
+		if len(s.leases) >= PerSessionMax {
 			return nil
 		}
 		h = le.add(s, ino)
@@ -185,7 +204,7 @@ func (t *leaseTable) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must b
 // last leader, or of the process that served the mount before.
 //
 // +checklocks:t.mu
-func (t *leaseTable) grantSharedLocked(s *session, ino dfs.Ino) {
+func (t *Table) grantSharedLocked(s *session, ino dfs.Ino) {
 	if s.leases[ino] == nil {
 		t.serial++
 		t.entryLocked(ino).add(s, ino).serial = t.serial
@@ -205,32 +224,32 @@ func (le *leaseEntry) add(s *session, ino dfs.Ino) *lease {
 	return h
 }
 
-// read prepares a read of inodes by a session, and grants leases where it can. When it returns, no other session
+// Read prepares a read of inodes by a session, and grants leases where it can. When it returns, no other session
 // has an exclusive lease on them.
-func (t *leaseTable) read(ctx context.Context, session dfs.SessionID, inos ...dfs.Ino) ([]*metapb.Lease, error) {
-	if err := t.l.stepper.await(ctx, inos...); err != nil {
+func (t *Table) Read(ctx context.Context, session dfs.SessionID, inos ...dfs.Ino) ([]*metapb.Lease, error) {
+	if err := t.cfg.AwaitSteps(ctx, inos...); err != nil {
 		return nil, err
 	}
 	leases, err := t.readFor(ctx, session, guardMax, inos...)
 	if err == nil && len(leases) < len(inos) { // a cut may have begun while this waited for a recall
-		err = t.l.stepper.await(ctx, inos...)
+		err = t.cfg.AwaitSteps(ctx, inos...)
 	}
 	return leases, err
 }
 
-// readNames is read for a reply with names in a folder, but without the folder's attributes. It waits for no change
+// ReadNames is read for a reply with names in a folder, but without the folder's attributes. It waits for no change
 // of the folder's permissions. Such a change may itself wait until the client's kernel unlocks the folder, which it
 // does after this reply.
-func (t *leaseTable) readNames(ctx context.Context, session dfs.SessionID, folder dfs.Ino) ([]*metapb.Lease, error) {
+func (t *Table) ReadNames(ctx context.Context, session dfs.SessionID, folder dfs.Ino) ([]*metapb.Lease, error) {
 	return t.readFor(ctx, session, 0, folder)
 }
 
-func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard time.Duration, inos ...dfs.Ino) ([]*metapb.Lease, error) {
+func (t *Table) readFor(ctx context.Context, session dfs.SessionID, guard time.Duration, inos ...dfs.Ino) ([]*metapb.Lease, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	// Recall all exclusive leases first, then wait for them.
 	for _, ino := range inos {
-		ino = present(ino)
+		ino = Present(ino)
 		if le := t.inodes[ino]; le != nil {
 			if h := le.exclusive(session); h != nil {
 				t.recallLocked(ino, le, h, staysShared)
@@ -240,7 +259,7 @@ func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard t
 	var out []*metapb.Lease
 	for _, ino := range inos {
 		if ino.IsHidden() {
-			if err := t.awaitDowngradeLocked(ctx, session, present(ino)); err != nil {
+			if err := t.awaitDowngradeLocked(ctx, session, Present(ino)); err != nil {
 				return nil, err
 			}
 			continue
@@ -281,8 +300,8 @@ func (t *leaseTable) readFor(ctx context.Context, session dfs.SessionID, guard t
 	return out, nil
 }
 
-// present returns the inode of today that a number shows. What is in the trash is such an inode.
-func present(ino dfs.Ino) dfs.Ino {
+// Present returns the inode of today that a number shows. What is in the trash is such an inode.
+func Present(ino dfs.Ino) dfs.Ino {
 	if ino.InTrash() {
 		return ino.Real()
 	}
@@ -304,7 +323,7 @@ func (le *leaseEntry) pass(session dfs.SessionID) bool {
 // noteUncoveredLocked notes that a session gets a reply without a lease.
 //
 // +checklocks:t.mu
-func (t *leaseTable) noteUncoveredLocked(s *session, ino dfs.Ino, le *leaseEntry) {
+func (t *Table) noteUncoveredLocked(s *session, ino dfs.Ino, le *leaseEntry) {
 	now := time.Now()
 	if len(le.uncovered) == 0 {
 		t.uncovered = append(t.uncovered, uncoveredReply{ino, now})
@@ -331,7 +350,7 @@ func (t *leaseTable) noteUncoveredLocked(s *session, ino dfs.Ino, le *leaseEntry
 // them, so that no such reply reaches a kernel after the change.
 //
 // +checklocks:t.mu
-func (t *leaseTable) coverLocked(ino dfs.Ino, le *leaseEntry) {
+func (t *Table) coverLocked(ino dfs.Ino, le *leaseEntry) {
 	for _, s := range le.uncovered {
 		if s.state != sessionAttached || !time.Now().Before(s.until) {
 			continue // a recall would end a session that is silent
@@ -348,9 +367,9 @@ func (t *leaseTable) coverLocked(ino dfs.Ino, le *leaseEntry) {
 	le.uncovered = nil
 }
 
-// grantSpeculative grants a session leases on inodes that its client did not ask for. It recalls nothing, and
+// GrantSpeculative grants a session leases on inodes that its client did not ask for. It recalls nothing, and
 // leaves out inodes that another session may be changing. With share it grants no new exclusive lease.
-func (t *leaseTable) grantSpeculative(session dfs.SessionID, share bool, inos ...dfs.Ino) []*metapb.Lease {
+func (t *Table) GrantSpeculative(session dfs.SessionID, share bool, inos ...dfs.Ino) []*metapb.Lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.attachedLocked(session)
@@ -372,8 +391,8 @@ func (t *leaseTable) grantSpeculative(session dfs.SessionID, share bool, inos ..
 	return out
 }
 
-// shared reports whether another session has a lease on one of the inodes.
-func (t *leaseTable) shared(session dfs.SessionID, inos []dfs.Ino) bool {
+// Shared reports whether another session has a lease on one of the inodes.
+func (t *Table) Shared(session dfs.SessionID, inos []dfs.Ino) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.ContainsFunc(inos, func(ino dfs.Ino) bool {
@@ -392,14 +411,14 @@ func (le *leaseEntry) exclusive(but dfs.SessionID) *lease {
 	return nil
 }
 
-// change begins a change of inodes by a session. When it returns, no other session has a lease on them, and none
+// Change begins a change of inodes by a session. When it returns, no other session has a lease on them, and none
 // gets one until done. guard says that the change may concern permissions.
-func (t *leaseTable) change(ctx context.Context, session dfs.SessionID, inos []dfs.Ino, guard bool) error {
-	return t.changeKeeping(ctx, session, inos, nil, guard)
+func (t *Table) Change(ctx context.Context, session dfs.SessionID, inos []dfs.Ino, guard bool) error {
+	return t.ChangeKeeping(ctx, session, inos, nil, guard)
 }
 
-// changeKeeping is change, but other sessions may keep page leases on the inodes in sameBytes, which is sorted.
-func (t *leaseTable) changeKeeping(ctx context.Context, session dfs.SessionID, inos, sameBytes []dfs.Ino, guard bool) error {
+// ChangeKeeping is change, but other sessions may keep page leases on the inodes in sameBytes, which is sorted.
+func (t *Table) ChangeKeeping(ctx context.Context, session dfs.SessionID, inos, sameBytes []dfs.Ino, guard bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, ino := range inos {
@@ -436,15 +455,15 @@ func (t *leaseTable) changeKeeping(ctx context.Context, session dfs.SessionID, i
 	}
 }
 
-// done ends a change.
-func (t *leaseTable) done(inos []dfs.Ino, guard bool) {
+// Done ends a change.
+func (t *Table) Done(inos []dfs.Ino, guard bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.doneLocked(inos, guard)
 }
 
 // +checklocks:t.mu
-func (t *leaseTable) doneLocked(inos []dfs.Ino, guard bool) {
+func (t *Table) doneLocked(inos []dfs.Ino, guard bool) {
 	for _, ino := range inos {
 		le := t.entryLocked(ino)
 		le.changing--
@@ -455,9 +474,9 @@ func (t *leaseTable) doneLocked(inos []dfs.Ino, guard bool) {
 	}
 }
 
-// grantChanged gives a session leases on what it is changing, unless another session changes it too.
+// GrantChanged gives a session leases on what it is changing, unless another session changes it too.
 // Right after a conflict it grants them only if the session wants them.
-func (t *leaseTable) grantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool) []*metapb.Lease {
+func (t *Table) GrantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool) []*metapb.Lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var out []*metapb.Lease
@@ -477,15 +496,15 @@ func (t *leaseTable) grantChanged(session dfs.SessionID, inos []dfs.Ino, wanted 
 // toProtoLocked returns the lease as the client gets it.
 //
 // +checklocks:t.mu
-func (t *leaseTable) toProtoLocked(ino dfs.Ino, h *lease) *metapb.Lease {
+func (t *Table) toProtoLocked(ino dfs.Ino, h *lease) *metapb.Lease {
 	return &metapb.Lease{
 		Ino: uint64(ino), Exclusive: h.exclusive, Serial: h.serial,
-		Unlocked: h.exclusive && t.l.locks.alone(h.session.id, ino), Contested: t.inodes[ino].contested(),
+		Unlocked: h.exclusive && t.locks.alone(h.session.id, ino), Contested: t.inodes[ino].contested(),
 	}
 }
 
-// grantCreated gives a session the lease on an inode that it has created under leases.
-func (t *leaseTable) grantCreated(session dfs.SessionID, ino dfs.Ino) []*metapb.Lease {
+// GrantCreated gives a session the lease on an inode that it has created under leases.
+func (t *Table) GrantCreated(session dfs.SessionID, ino dfs.Ino) []*metapb.Lease {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.attachedLocked(session); s != nil {
@@ -496,16 +515,16 @@ func (t *leaseTable) grantCreated(session dfs.SessionID, ino dfs.Ino) []*metapb.
 	return nil
 }
 
-// hasLease reports whether the session has a lease on the inode.
-func (t *leaseTable) hasLease(session dfs.SessionID, ino dfs.Ino) bool {
+// HasLease reports whether the session has a lease on the inode.
+func (t *Table) HasLease(session dfs.SessionID, ino dfs.Ino) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.attachedLocked(session)
 	return s != nil && s.leases[ino] != nil
 }
 
-// withoutLease lists the inodes on which no session has a lease.
-func (t *leaseTable) withoutLease(inos []dfs.Ino) []dfs.Ino {
+// WithoutLease lists the inodes on which no session has a lease.
+func (t *Table) WithoutLease(inos []dfs.Ino) []dfs.Ino {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var out []dfs.Ino
@@ -515,4 +534,19 @@ func (t *leaseTable) withoutLease(inos []dfs.Ino) []dfs.Ino {
 		}
 	}
 	return out
+}
+
+// LeasedIn lists the inodes of a range on which sessions have leases.
+func (t *Table) LeasedIn(r meta.Range) (inos []dfs.Ino) {
+	const page = 4096
+	for from := r.From; from < r.To; from += page {
+		t.mu.Lock()
+		for ino := dfs.Ino(from); ino < dfs.Ino(min(from+page, r.To)); ino++ {
+			if t.inodes[ino] != nil {
+				inos = append(inos, ino)
+			}
+		}
+		t.mu.Unlock()
+	}
+	return inos
 }

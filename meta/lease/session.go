@@ -1,4 +1,4 @@
-package server
+package lease
 
 import (
 	"context"
@@ -28,7 +28,7 @@ func (s sessionState) String() string {
 	return [...]string{"gone", "awaited", "detached", "attached", "silent", "ending", "abandoned"}[s]
 }
 
-// session is a client's session as the leader knows it. leaseTable.mu guards it. What the session has open is in
+// session is a client's session as the leader knows it. Table.mu guards it. What the session has open is in
 // openFiles, under the lock of the reaper.
 type session struct {
 	id    dfs.SessionID
@@ -71,7 +71,7 @@ func (s *session) stateAt(now time.Time) sessionState {
 // recordLocked finds or makes the record of a session. tidySessionLocked forgets it if the session is gone.
 //
 // +checklocks:t.mu
-func (t *leaseTable) recordLocked(id dfs.SessionID) *session {
+func (t *Table) recordLocked(id dfs.SessionID) *session {
 	s := t.sessions[id]
 	if s == nil {
 		s = &session{id: id, leases: map[dfs.Ino]*lease{}, recalls: map[dfs.Ino]*lease{}, sentRecalls: map[dfs.Ino]uint64{}, wake: wait.NewKick()}
@@ -81,7 +81,7 @@ func (t *leaseTable) recordLocked(id dfs.SessionID) *session {
 }
 
 // +checklocks:t.mu
-func (t *leaseTable) tidySessionLocked(s *session) {
+func (t *Table) tidySessionLocked(s *session) {
 	if s.state == sessionGone && s.ends == 0 && s.changes == 0 && s.fences == 0 && s.stuck.IsZero() {
 		delete(t.sessions, s.id)
 	}
@@ -90,7 +90,7 @@ func (t *leaseTable) tidySessionLocked(s *session) {
 // setStateLocked changes the state of a session. The grace period ends with the last session that is awaited.
 //
 // +checklocks:t.mu
-func (t *leaseTable) setStateLocked(s *session, state sessionState) {
+func (t *Table) setStateLocked(s *session, state sessionState) {
 	was := s.state
 	s.state = state
 	if state == sessionAwaited {
@@ -103,7 +103,7 @@ func (t *leaseTable) setStateLocked(s *session, state sessionState) {
 }
 
 // stateOf returns the state of a session now.
-func (t *leaseTable) stateOf(id dfs.SessionID) sessionState {
+func (t *Table) stateOf(id dfs.SessionID) sessionState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.sessions[id]; s != nil {
@@ -112,24 +112,27 @@ func (t *leaseTable) stateOf(id dfs.SessionID) sessionState {
 	return sessionGone
 }
 
-// knows reports whether there is such a session, and the leader has not abandoned it.
-func (t *leaseTable) knows(id dfs.SessionID) bool {
+// IsGone reports whether the leader does not know a session, or has ended it.
+func (t *Table) IsGone(id dfs.SessionID) bool { return t.stateOf(id) == sessionGone }
+
+// Knows reports whether there is such a session, and the leader has not abandoned it.
+func (t *Table) Knows(id dfs.SessionID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.sessions[id]
 	return s != nil && s.state != sessionGone && s.state != sessionAbandoned
 }
 
-// isAbandoned reports whether the leader has abandoned a session, which it may be trying to end again.
-func (t *leaseTable) isAbandoned(id dfs.SessionID) bool {
+// IsAbandoned reports whether the leader has abandoned a session, which it may be trying to end again.
+func (t *Table) IsAbandoned(id dfs.SessionID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.sessions[id]
 	return s != nil && s.state == sessionAbandoned
 }
 
-// heard notes a heartbeat, or the first time that the leader learns of a session.
-func (t *leaseTable) heard(id dfs.SessionID) {
+// Heard notes a heartbeat, or the first time that the leader learns of a session.
+func (t *Table) Heard(id dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.recordLocked(id)
@@ -141,8 +144,8 @@ func (t *leaseTable) heard(id dfs.SessionID) {
 	}
 }
 
-// idle returns the time since the last heartbeat of a session.
-func (t *leaseTable) idle(id dfs.SessionID) time.Duration {
+// Idle returns the time since the last heartbeat of a session.
+func (t *Table) Idle(id dfs.SessionID) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.sessions[id]; s != nil && s.state != sessionGone {
@@ -151,12 +154,12 @@ func (t *leaseTable) idle(id dfs.SessionID) time.Duration {
 	return 0
 }
 
-// attach gives a session leases, or renews those that it has. It returns a validity of 0 while the leader is ending the
+// Attach gives a session leases, or renews those that it has. It returns a validity of 0 while the leader is ending the
 // session, and when the session has kept a recalled lease for too long.
 //
 // An awaited session keeps its exclusive leases on the files in keep, which have unwritten bytes, and gets shared ones
 // on the inodes in named, of which its kernel has names or pages. All other leases of the last leader are revoked.
-func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (valid time.Duration, kept []*metapb.Lease) {
+func (t *Table) Attach(id dfs.SessionID, keep, named []uint64) (valid time.Duration, kept []*metapb.Lease) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.recordLocked(id)
@@ -193,29 +196,32 @@ func (t *leaseTable) attach(id dfs.SessionID, keep, named []uint64) (valid time.
 			return 0, nil
 		}
 	}
-	valid = t.l.s.leaseTime()
-	s.until, s.stuck = time.Now().Add(valid+t.l.s.leaseSlack()), time.Time{}
+	valid = t.leaseTime()
+	s.until, s.stuck = time.Now().Add(valid+t.leaseSlack()), time.Time{}
 	return valid, kept
 }
 
+// IsAttached reports whether a session has attached to this leader.
+func (t *Table) IsAttached(id dfs.SessionID) bool { return t.attached(id) != nil }
+
 // attached finds a session that has attached to this leader; nil when it has not.
-func (t *leaseTable) attached(id dfs.SessionID) *session {
+func (t *Table) attached(id dfs.SessionID) *session {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.attachedLocked(id)
 }
 
 // +checklocks:t.mu
-func (t *leaseTable) attachedLocked(id dfs.SessionID) *session {
+func (t *Table) attachedLocked(id dfs.SessionID) *session {
 	if s := t.sessions[id]; s != nil && s.state == sessionAttached {
 		return s
 	}
 	return nil
 }
 
-// admit lets a request begin with changes that a session made under leases. It fails while the session is fenced. done
+// Admit lets a request begin with changes that a session made under leases. It fails while the session is fenced. done
 // ends the request.
-func (t *leaseTable) admit(id dfs.SessionID) (done func(), ok bool) {
+func (t *Table) Admit(id dfs.SessionID) (done func(), ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.recordLocked(id)
@@ -233,9 +239,9 @@ func (t *leaseTable) admit(id dfs.SessionID) (done func(), ok bool) {
 	}, true
 }
 
-// fence lets no request begin with changes that a session made under leases, until done. It waits for those that are
+// Fence lets no request begin with changes that a session made under leases, until done. It waits for those that are
 // under way.
-func (t *leaseTable) fence(ctx context.Context, id dfs.SessionID) (done func(), err error) {
+func (t *Table) Fence(ctx context.Context, id dfs.SessionID) (done func(), err error) {
 	t.mu.Lock()
 	s := t.recordLocked(id)
 	s.fences++
@@ -256,8 +262,8 @@ func (t *leaseTable) fence(ctx context.Context, id dfs.SessionID) (done func(), 
 	select {
 	case <-idle:
 		return done, nil
-	case <-t.l.ctx.Done():
-		err = t.l.s.notReady()
+	case <-t.term.Context().Done():
+		err = t.term.NotReady()
 	case <-ctx.Done():
 		err = rpc.Unavailable("waiting for the last changes of the session: %v", ctx.Err())
 	}
@@ -265,16 +271,16 @@ func (t *leaseTable) fence(ctx context.Context, id dfs.SessionID) (done func(), 
 	return nil, err
 }
 
-// ending begins an attempt to end a session: its leases are not renewed until done. The session goes on if it is still there
+// Ending begins an attempt to end a session: its leases are not renewed until done. The session goes on if it is still there
 // then.
-func (t *leaseTable) ending(id dfs.SessionID) (done func()) {
+func (t *Table) Ending(id dfs.SessionID) (done func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.endingLocked(t.recordLocked(id))
 }
 
 // +checklocks:t.mu
-func (t *leaseTable) endingLocked(s *session) (done func()) {
+func (t *Table) endingLocked(s *session) (done func()) {
 	s.ends++
 	return func() {
 		t.mu.Lock()
@@ -284,8 +290,8 @@ func (t *leaseTable) endingLocked(s *session) (done func()) {
 	}
 }
 
-// expired lists the sessions without a heartbeat for their time to live.
-func (t *leaseTable) expired(ttl time.Duration) (ids []dfs.SessionID) {
+// Expired lists the sessions without a heartbeat for their time to live.
+func (t *Table) Expired(ttl time.Duration) (ids []dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, s := range t.sessions {
@@ -296,9 +302,9 @@ func (t *leaseTable) expired(ttl time.Duration) (ids []dfs.SessionID) {
 	return ids
 }
 
-// expire is ending for a session without a heartbeat for its time to live. It fails when the session is back, or when
+// Expire is ending for a session without a heartbeat for its time to live. It fails when the session is back, or when
 // the leader is ending it already.
-func (t *leaseTable) expire(id dfs.SessionID, ttl time.Duration) (done func(), ok bool) {
+func (t *Table) Expire(id dfs.SessionID, ttl time.Duration) (done func(), ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s, now := t.sessions[id], time.Now()
@@ -312,19 +318,19 @@ func (t *leaseTable) expire(id dfs.SessionID, ttl time.Duration) (done func(), o
 	return t.endingLocked(s), true
 }
 
-// stuckFor notes that a session cannot be ended, and returns since how long that is so.
-func (t *leaseTable) stuckFor(id dfs.SessionID) time.Duration {
+// StuckFor notes that a session could not be ended at a time, and returns since how long that is so.
+func (t *Table) StuckFor(id dfs.SessionID, at time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.recordLocked(id)
-	if s.stuck.IsZero() {
-		s.stuck = time.Now()
+	if s.stuck.IsZero() || at.Before(s.stuck) {
+		s.stuck = at
 	}
 	return time.Since(s.stuck)
 }
 
-// drop revokes all leases of a session that has ended, and forgets it.
-func (t *leaseTable) drop(id dfs.SessionID) {
+// Drop revokes all leases of a session that has ended, and forgets it.
+func (t *Table) Drop(id dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.sessions[id]; s != nil {
@@ -334,8 +340,8 @@ func (t *leaseTable) drop(id dfs.SessionID) {
 	}
 }
 
-// abandon revokes all leases of a session that cannot be ended. The leader tries again after the time to live.
-func (t *leaseTable) abandon(id dfs.SessionID) {
+// Abandon revokes all leases of a session that cannot be ended. The leader tries again after the time to live.
+func (t *Table) Abandon(id dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.recordLocked(id)
@@ -346,7 +352,7 @@ func (t *leaseTable) abandon(id dfs.SessionID) {
 // revokeLocked revokes all leases of a session that is over for its client.
 //
 // +checklocks:t.mu
-func (t *leaseTable) revokeLocked(s *session, state sessionState) {
+func (t *Table) revokeLocked(s *session, state sessionState) {
 	for ino, h := range s.leases {
 		t.removeLocked(ino, h)
 	}

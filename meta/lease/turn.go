@@ -1,4 +1,4 @@
-package server
+package lease
 
 import (
 	"context"
@@ -15,16 +15,16 @@ const returnWait = 20 * time.Millisecond
 // waiter is a request in the queue for an exclusive lease.
 type waiter struct{ session dfs.SessionID }
 
-// acquire gives a session the exclusive lease on an inode, also right after a conflict. It grants none if another
+// Acquire gives a session the exclusive lease on an inode, also right after a conflict. It grants none if another
 // change of the inode is under way then.
-func (t *leaseTable) acquire(ctx context.Context, session dfs.SessionID, ino dfs.Ino) ([]*metapb.Lease, error) {
+func (t *Table) Acquire(ctx context.Context, session dfs.SessionID, ino dfs.Ino) ([]*metapb.Lease, error) {
 	leave, err := t.enqueue(ctx, session, ino)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
 	inos := []dfs.Ino{ino}
-	if err := t.change(ctx, session, inos, false); err != nil {
+	if err := t.Change(ctx, session, inos, false); err != nil {
 		return nil, err
 	}
 	t.mu.Lock()
@@ -48,7 +48,7 @@ func (t *leaseTable) acquire(ctx context.Context, session dfs.SessionID, ino dfs
 
 // enqueue waits until the sessions that asked earlier have had the exclusive lease. The next one recalls it right after
 // leave, and that recall may overtake the reply. Older clients would lose their turn by that, so they pass the queue.
-func (t *leaseTable) enqueue(ctx context.Context, session dfs.SessionID, ino dfs.Ino) (leave func(), err error) {
+func (t *Table) enqueue(ctx context.Context, session dfs.SessionID, ino dfs.Ino) (leave func(), err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.attachedLocked(session)
@@ -81,13 +81,13 @@ func (t *leaseTable) enqueue(ctx context.Context, session dfs.SessionID, ino dfs
 // queuedLocked reports whether a session waits for a turn on an inode.
 //
 // +checklocks:t.mu
-func (t *leaseTable) queuedLocked(ino dfs.Ino) bool {
+func (t *Table) queuedLocked(ino dfs.Ino) bool {
 	le := t.inodes[ino]
 	return le != nil && len(le.queue) > 0
 }
 
 // +checklocks:t.mu
-func (t *leaseTable) dequeueLocked(ino dfs.Ino, le *leaseEntry, w *waiter) {
+func (t *Table) dequeueLocked(ino dfs.Ino, le *leaseEntry, w *waiter) {
 	le.queue = slices.DeleteFunc(le.queue, func(o *waiter) bool { return o == w })
 	t.signalLocked(ino, le)
 }

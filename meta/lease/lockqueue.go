@@ -1,4 +1,4 @@
-package server
+package lease
 
 import (
 	"context"
@@ -10,14 +10,15 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/rpc"
 )
 
-// lockQueue has the calls that wait for locks, and the sessions that use locks of a file. While several do, none
+// Locks has the calls that wait for locks, and the sessions that use locks of a file. While several do, none
 // gets a lease that lets it lock without a request. The locks themselves are in the replicated state. The queue
 // lives in the leader's memory for one term, and clients ask the next leader again.
-type lockQueue struct {
-	l *leadership
+type Locks struct {
+	term *group.Term
 
 	mu      sync.Mutex
 	files   map[dfs.Ino]*lockFile
@@ -67,33 +68,34 @@ type lockTurn struct {
 	until time.Time
 }
 
-func newLockQueue(l *leadership) *lockQueue {
-	return &lockQueue{l: l, files: map[dfs.Ino]*lockFile{}, waiting: map[lockOwner][]*lockWaiter{}}
+// NewLocks returns the empty queue of a term.
+func NewLocks(term *group.Term) *Locks {
+	return &Locks{term: term, files: map[dfs.Ino]*lockFile{}, waiting: map[lockOwner][]*lockWaiter{}}
 }
 
-// lockUse is a session that has locks of a file.
-type lockUse struct {
+// LockUse is a session that has locks of a file.
+type LockUse struct {
 	session dfs.SessionID
 	ino     dfs.Ino
 }
 
-// lockUses lists the sessions with locks, by file.
-func lockUses(v meta.View) (uses []lockUse, err error) {
+// LockUses lists the sessions with locks, by file.
+func LockUses(v meta.View) (uses []LockUse, err error) {
 	for after := dfs.Ino(0); ; {
-		page, err := v.Locks(after, lockPage)
+		page, err := v.Locks(after, LockPage)
 		if err != nil || len(page) == 0 {
 			return uses, err
 		}
 		for _, h := range page {
-			uses = append(uses, lockUse{h.Session, h.Ino})
+			uses = append(uses, LockUse{h.Session, h.Ino})
 		}
 		uses = slices.Compact(uses)
 		after = page[len(page)-1].Ino
 	}
 }
 
-// load takes over the sessions with locks from earlier terms.
-func (q *lockQueue) load(uses []lockUse) {
+// Load takes over the sessions with locks from earlier terms.
+func (q *Locks) Load(uses []LockUse) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, u := range uses {
@@ -104,7 +106,7 @@ func (q *lockQueue) load(uses []lockUse) {
 // userLocked finds or makes a session's entry.
 //
 // +checklocks:q.mu
-func (q *lockQueue) userLocked(session dfs.SessionID, ino dfs.Ino) *lockUser {
+func (q *Locks) userLocked(session dfs.SessionID, ino dfs.Ino) *lockUser {
 	f := q.files[ino]
 	if f == nil {
 		f = &lockFile{users: map[dfs.SessionID]*lockUser{}}
@@ -118,16 +120,16 @@ func (q *lockQueue) userLocked(session dfs.SessionID, ino dfs.Ino) *lockUser {
 	return u
 }
 
-// enter registers a session before it asks for locks of a file. From then on, no other session gets a lease that
+// Enter registers a session before it asks for locks of a file. From then on, no other session gets a lease that
 // lets it lock without a request.
-func (q *lockQueue) enter(session dfs.SessionID, ino dfs.Ino) {
+func (q *Locks) Enter(session dfs.SessionID, ino dfs.Ino) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.userLocked(session, ino).asking++
 }
 
-// leave ends what enter began, and wakes the waiting calls.
-func (q *lockQueue) leave(session dfs.SessionID, ino dfs.Ino) {
+// Leave ends what enter began, and wakes the waiting calls.
+func (q *Locks) Leave(session dfs.SessionID, ino dfs.Ino) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	f := q.files[ino]
@@ -136,7 +138,7 @@ func (q *lockQueue) leave(session dfs.SessionID, ino dfs.Ino) {
 	}
 	if u := f.users[session]; u != nil {
 		u.asking--
-		err := q.l.s.node.LocalRead(func(v meta.View) (err error) {
+		err := q.term.Group().Node().LocalRead(func(v meta.View) (err error) {
 			u.held, _, err = v.Holds(session, ino, 0, 0)
 			return err
 		})
@@ -153,7 +155,7 @@ func (q *lockQueue) leave(session dfs.SessionID, ino dfs.Ino) {
 // wakeLocked wakes all calls that wait for locks of a file, and forgets a file without users.
 //
 // +checklocks:q.mu
-func (q *lockQueue) wakeLocked(ino dfs.Ino, f *lockFile) {
+func (q *Locks) wakeLocked(ino dfs.Ino, f *lockFile) {
 	for _, w := range f.line {
 		w.wake.Wake()
 	}
@@ -165,8 +167,8 @@ func (q *lockQueue) wakeLocked(ino dfs.Ino, f *lockFile) {
 	}
 }
 
-// drop forgets a session that has ended, with its locks.
-func (q *lockQueue) drop(id dfs.SessionID) {
+// Drop forgets a session that has ended, with its locks.
+func (q *Locks) Drop(id dfs.SessionID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for ino, f := range q.files {
@@ -179,7 +181,7 @@ func (q *lockQueue) drop(id dfs.SessionID) {
 }
 
 // alone reports whether no other session has locks of a file, or asks for some.
-func (q *lockQueue) alone(session dfs.SessionID, ino dfs.Ino) bool {
+func (q *Locks) alone(session dfs.SessionID, ino dfs.Ino) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	f := q.files[ino]
@@ -194,10 +196,10 @@ func (q *lockQueue) alone(session dfs.SessionID, ino dfs.Ino) bool {
 	return true
 }
 
-// refuses reports whether a lock is kept for another owner: for one whose turn it is, or, if this call would wait
+// Refuses reports whether a lock is kept for another owner: for one whose turn it is, or, if this call would wait
 // too, for the calls that wait already. An owner with other locks of the file goes first, because the waiting calls
 // may wait for these.
-func (q *lockQueue) refuses(session dfs.SessionID, ino dfs.Ino, want dfs.Lock, waits bool) (bool, error) {
+func (q *Locks) Refuses(session dfs.SessionID, ino dfs.Ino, want dfs.Lock, waits bool) (bool, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	f := q.files[ino]
@@ -218,8 +220,8 @@ func (q *lockQueue) refuses(session dfs.SessionID, ino dfs.Ino, want dfs.Lock, w
 	return !own, err
 }
 
-func (q *lockQueue) holds(o lockOwner, ino dfs.Ino, kind dfs.LockKind) (own bool, err error) {
-	err = q.l.s.node.LocalRead(func(v meta.View) (err error) {
+func (q *Locks) holds(o lockOwner, ino dfs.Ino, kind dfs.LockKind) (own bool, err error) {
+	err = q.term.Group().Node().LocalRead(func(v meta.View) (err error) {
 		_, own, err = v.Holds(o.session, ino, kind, o.owner)
 		return err
 	})
@@ -237,8 +239,8 @@ func (f *lockFile) turnAgainst(me lockOwner, want dfs.Lock) (lockTurn, bool) {
 	return f.turns[i], true
 }
 
-// took ends the turn of the owner that has the lock now.
-func (q *lockQueue) took(session dfs.SessionID, ino dfs.Ino, got dfs.Lock) {
+// Took ends the turn of the owner that has the lock now.
+func (q *Locks) Took(session dfs.SessionID, ino dfs.Ino, got dfs.Lock) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if f := q.files[ino]; f != nil {
@@ -247,8 +249,8 @@ func (q *lockQueue) took(session dfs.SessionID, ino dfs.Ino, got dfs.Lock) {
 	}
 }
 
-// noteClosing notes that a client is closing an open file.
-func (q *lockQueue) noteClosing(session dfs.SessionID, ino dfs.Ino, file uint64) {
+// NoteClosing notes that a client is closing an open file.
+func (q *Locks) NoteClosing(session dfs.SessionID, ino dfs.Ino, file uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	f := q.files[ino]
@@ -263,8 +265,8 @@ func (q *lockQueue) noteClosing(session dfs.SessionID, ino dfs.Ino, file uint64)
 	f.closing[lockSetter{session, file}] = now.Add(dfs.LockClosing)
 }
 
-// awaitClosing waits briefly, while all conflicting locks belong to open files that are being closed.
-func (q *lockQueue) awaitClosing(ctx context.Context, session dfs.SessionID, ino dfs.Ino, want dfs.Lock) error {
+// AwaitClosing waits briefly, while all conflicting locks belong to open files that are being closed.
+func (q *Locks) AwaitClosing(ctx context.Context, session dfs.SessionID, ino dfs.Ino, want dfs.Lock) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	f := q.files[ino]
@@ -280,7 +282,7 @@ func (q *lockQueue) awaitClosing(ctx context.Context, session dfs.SessionID, ino
 		var until time.Time
 		now := time.Now()
 		lasting := false
-		err := q.l.s.node.LocalRead(func(v meta.View) error {
+		err := q.term.Group().Node().LocalRead(func(v meta.View) error {
 			held, err := v.Conflicts(session, ino, want)
 			for _, h := range held {
 				end := f.closing[lockSetter{h.Session, h.File}]
@@ -300,9 +302,9 @@ func (q *lockQueue) awaitClosing(ctx context.Context, session dfs.SessionID, ino
 	}
 }
 
-// wait returns when the lock is free, and keeps it free for a turn. It fails with EDEADLK for a byte-range lock
+// Wait returns when the lock is free, and keeps it free for a turn. It fails with EDEADLK for a byte-range lock
 // that would deadlock.
-func (q *lockQueue) wait(ctx context.Context, session dfs.SessionID, ino dfs.Ino, want dfs.Lock) error {
+func (q *Locks) Wait(ctx context.Context, session dfs.SessionID, ino dfs.Ino, want dfs.Lock) error {
 	w := &lockWaiter{lockOwner: lockOwner{session, want.Owner}, ino: ino, want: want, wake: wait.NewKick()}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -344,7 +346,7 @@ func (q *lockQueue) wait(ctx context.Context, session dfs.SessionID, ino dfs.Ino
 // pause unlocks q.mu until a waiting call has to look again.
 //
 // +checklocks:q.mu
-func (q *lockQueue) pause(ctx context.Context, wake <-chan struct{}, until time.Time) error {
+func (q *Locks) pause(ctx context.Context, wake <-chan struct{}, until time.Time) error {
 	q.mu.Unlock()
 	defer q.mu.Lock()
 	var over <-chan time.Time
@@ -356,8 +358,8 @@ func (q *lockQueue) pause(ctx context.Context, wake <-chan struct{}, until time.
 	select {
 	case <-wake:
 	case <-over:
-	case <-q.l.ctx.Done():
-		return q.l.s.notReady()
+	case <-q.term.Context().Done():
+		return q.term.NotReady()
 	case <-ctx.Done():
 		return rpc.Unavailable("waiting for a lock: %v", ctx.Err())
 	}
@@ -368,7 +370,7 @@ func (q *lockQueue) pause(ctx context.Context, wake <-chan struct{}, until time.
 // wake-up.
 //
 // +checklocks:q.mu
-func (q *lockQueue) look(f *lockFile, w *lockWaiter) (free bool, until time.Time, err error) {
+func (q *Locks) look(f *lockFile, w *lockWaiter) (free bool, until time.Time, err error) {
 	if t, is := f.turnAgainst(w.lockOwner, w.want); is {
 		return false, t.until, nil
 	}
@@ -415,9 +417,9 @@ func (f *lockFile) before(w *lockWaiter) []*lockWaiter {
 }
 
 // blockers lists the owners of the locks that conflict with a waiting call.
-func (q *lockQueue) blockers(w *lockWaiter) ([]lockOwner, error) {
+func (q *Locks) blockers(w *lockWaiter) ([]lockOwner, error) {
 	var out []lockOwner
-	err := q.l.s.node.LocalRead(func(v meta.View) error {
+	err := q.term.Group().Node().LocalRead(func(v meta.View) error {
 		held, err := v.Conflicts(w.session, w.ino, w.want)
 		for _, h := range held {
 			out = append(out, lockOwner{h.Session, h.Owner})
@@ -431,7 +433,7 @@ func (q *lockQueue) blockers(w *lockWaiter) ([]lockOwner, error) {
 // owner also waits for the calls before its own.
 //
 // +checklocks:q.mu
-func (q *lockQueue) reach(from []lockOwner, target lockOwner, line bool) (bool, error) {
+func (q *Locks) reach(from []lockOwner, target lockOwner, line bool) (bool, error) {
 	seen := map[lockOwner]bool{}
 	for len(from) > 0 {
 		o := from[len(from)-1]
@@ -463,6 +465,6 @@ func (q *lockQueue) reach(from []lockOwner, target lockOwner, line bool) (bool, 
 // Times and bounds of locks. docs/locks.md has the whole protocol.
 const (
 	turnTime    = time.Second // a free lock is kept this long for the owner that has waited for it
-	lockPage    = 4096
-	lockLineMax = 16 << 10 // waiting calls for one file
+	LockPage    = 4096        // locks that one read lists
+	lockLineMax = 16 << 10    // waiting calls for one file
 )

@@ -1,4 +1,4 @@
-package server
+package lease
 
 import (
 	"fmt"
@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"dfs"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
 )
@@ -39,19 +38,19 @@ func documentedChanges(t *testing.T) map[string][]string {
 
 // sessionWalk is session 1 on a leader, and an attempt to end it.
 type sessionWalk struct {
-	*leaseTable
+	*Table
 	done func() // ends the attempt; nil while there is none
 }
 
 // sessionEvents is all that can happen to a session.
 var sessionEvents = map[string]func(w *sessionWalk){
-	"heartbeat":          func(w *sessionWalk) { w.heard(1); w.attach(1, nil, nil) },
+	"heartbeat":          func(w *sessionWalk) { w.Heard(1); w.Attach(1, nil, nil) },
 	"time passes":        func(*sessionWalk) { time.Sleep(leaseMax + leaseSlackMax) },
 	"grace period ends":  func(w *sessionWalk) { w.endGrace() },
-	"leader begins":      func(w *sessionWalk) { w.done = w.ending(1) },
+	"leader begins":      func(w *sessionWalk) { w.done = w.Ending(1) },
 	"it cannot be ended": func(w *sessionWalk) { w.done(); w.done = nil },
-	"it is ended":        func(w *sessionWalk) { w.drop(1) },
-	"it is abandoned":    func(w *sessionWalk) { w.abandon(1); w.done(); w.done = nil },
+	"it is ended":        func(w *sessionWalk) { w.Drop(1) },
+	"it is abandoned":    func(w *sessionWalk) { w.Abandon(1); w.done(); w.done = nil },
 }
 
 // possible reports whether an event can happen now.
@@ -77,18 +76,14 @@ func (w *sessionWalk) key() string {
 func TestSessionStatesAreThoseOfTheDocs(t *testing.T) {
 	got := map[string][]string{}
 	virtualtime.Test(t, func(t *testing.T) {
-		server := table(t).l.s
 		// walk makes a session that a client has opened, or that this leader awaits, and lets events happen to it.
 		walk := func(awaited bool, events []string) (w *sessionWalk, was, now sessionState) {
-			l := newTerm()
-			l.s, l.ctx = server, t.Context()
-			l.leases.goOnWithout = func([]dfs.SessionID) bool { return true }
-			w = &sessionWalk{leaseTable: l.leases}
+			w = &sessionWalk{Table: newTerm(t, 0)}
 			if awaited {
-				w.beginGrace([]meta.Session{{ID: 1}})
+				w.BeginGrace([]meta.Session{{ID: 1}})
 			} else {
-				w.beginGrace(nil)
-				w.heard(1)
+				w.BeginGrace(nil)
+				w.Heard(1)
 			}
 			now = w.stateOf(1)
 			for _, event := range events {
@@ -126,4 +121,51 @@ func TestSessionStatesAreThoseOfTheDocs(t *testing.T) {
 	if want := documentedChanges(t); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("the code makes these changes:\n%v\nand the docs have these:\n%v", got, want)
 	}
+}
+
+func TestFencedSessionSendsNoChanges(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		lt := newTerm(t, 0)
+		lt.Heard(1)
+		lt.Heard(2)
+		sent, ok := lt.Admit(1)
+		if !ok {
+			t.Fatal("a session may not tell what it has changed")
+		}
+		var mayAgain func()
+		silent := begins(func() {
+			var err error
+			if mayAgain, err = lt.Fence(t.Context(), 1); err != nil {
+				t.Error(err)
+			}
+		})
+		if silent() {
+			t.Fatal("a session is ended while it tells something")
+		}
+		if _, ok := lt.Admit(1); ok {
+			t.Fatal("a session tells something while it is ended")
+		}
+		if done, ok := lt.Admit(2); !ok {
+			t.Fatal("another session has to wait")
+		} else {
+			done()
+		}
+		sent()
+		if !silent() {
+			t.Fatal("a session that tells nothing any more is not ended")
+		}
+		if _, ok := lt.Admit(1); ok {
+			t.Fatal("a session tells something while it is ended")
+		}
+		mayAgain() // it could not be ended
+		if sent, ok = lt.Admit(1); !ok {
+			t.Fatal("a session that is no longer fenced may not send its changes")
+		}
+		sent()
+		lt.Drop(1)
+		lt.Drop(2)
+		if n := len(lt.sessions); n > 0 {
+			t.Errorf("%d sessions are remembered", n)
+		}
+	})
 }

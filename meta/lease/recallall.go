@@ -1,4 +1,4 @@
-package server
+package lease
 
 import (
 	"context"
@@ -12,13 +12,13 @@ import (
 
 // This file has the recalls that name no inode.
 
-// features is what this leader understands.
-const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS)
+// Features is what this leader understands.
+const Features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS)
 
-// leasesMany is how many leases of all sessions together make the leader ask for the unused ones. Each takes some 300 bytes.
-const leasesMany = 2 << 20
+// Many is how many leases of all sessions together make the leader ask for the unused ones. Each takes some 300 bytes.
+const Many = 2 << 20
 
-// sessionRecalls is the recalls without an inode that a session has to get. leaseTable.mu guards it.
+// sessionRecalls is the recalls without an inode that a session has to get. Table.mu guards it.
 type sessionRecalls struct {
 	flushAsked, flushSent, flushed uint64 // numbers of FLUSH_ALL
 	unused                         bool   // a RETURN_UNUSED is due
@@ -49,8 +49,8 @@ func (r *sessionRecalls) next(rules dfs.Rules) *metapb.Recall {
 
 func (s *session) understands(f metapb.Feature) bool { return s.features&uint32(f) != 0 }
 
-// noteFeatures notes what the client of a session understands.
-func (t *leaseTable) noteFeatures(id dfs.SessionID, features uint32) {
+// NoteFeatures notes what the client of a session understands.
+func (t *Table) NoteFeatures(id dfs.SessionID, features uint32) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.sessions[id]; s != nil {
@@ -58,12 +58,12 @@ func (t *leaseTable) noteFeatures(id dfs.SessionID, features uint32) {
 	}
 }
 
-// flushAll waits until the leader has every change and every byte that a program has finished before. An older client
-// flushes by downgrading its exclusive leases. When ctx ends first, flushAll returns the sessions that have not flushed.
-func (t *leaseTable) flushAll(ctx context.Context) (late []dfs.SessionID) { return t.flush(ctx, nil) }
+// FlushAll waits until the leader has every change and every byte that a program has finished before. An older client
+// flushes by downgrading its exclusive leases. When ctx ends first, FlushAll returns the sessions that have not flushed.
+func (t *Table) FlushAll(ctx context.Context) (late []dfs.SessionID) { return t.Flush(ctx, nil) }
 
-// flush is flushAll for the sessions that take part in a cut.
-func (t *leaseTable) flush(ctx context.Context, c *cut) (late []dfs.SessionID) {
+// Flush is FlushAll for the sessions that take part in a cut.
+func (t *Table) Flush(ctx context.Context, c *Cut) (late []dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.flushes++
@@ -99,7 +99,7 @@ func (t *leaseTable) flush(ctx context.Context, c *cut) (late []dfs.SessionID) {
 // askFlushLocked asks one session to flush. It returns the leases that it has recalled for that.
 //
 // +checklocks:t.mu
-func (t *leaseTable) askFlushLocked(s *session, number uint64) map[dfs.Ino]*lease {
+func (t *Table) askFlushLocked(s *session, number uint64) map[dfs.Ino]*lease {
 	if s.understands(metapb.Feature_FEATURE_RECALL_KINDS) {
 		s.all.flushAsked, s.all.hold = number, t.holdsLocked(s)
 		s.wake.Wake()
@@ -116,8 +116,8 @@ func (t *leaseTable) askFlushLocked(s *session, number uint64) map[dfs.Ino]*leas
 	return recalled
 }
 
-// noteTop notes the folder below which the programs of a session work. 0 says nothing.
-func (t *leaseTable) noteTop(id dfs.SessionID, top dfs.Ino) {
+// NoteTop notes the folder below which the programs of a session work. 0 says nothing.
+func (t *Table) NoteTop(id dfs.SessionID, top dfs.Ino) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.sessions[id]; s != nil && top != 0 {
@@ -125,8 +125,8 @@ func (t *leaseTable) noteTop(id dfs.SessionID, top dfs.Ino) {
 	}
 }
 
-// tops lists the tops of the sessions that have one.
-func (t *leaseTable) tops() []dfs.Ino {
+// Tops lists the tops of the sessions that have one.
+func (t *Table) Tops() []dfs.Ino {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	tops := map[dfs.Ino]bool{}
@@ -140,19 +140,19 @@ func (t *leaseTable) tops() []dfs.Ino {
 // holdsLocked reports whether a session takes part in some cut.
 //
 // +checklocks:t.mu
-func (t *leaseTable) holdsLocked(s *session) bool {
-	return slices.ContainsFunc(t.cuts, func(c *cut) bool { return c.sees(s) })
+func (t *Table) holdsLocked(s *session) bool {
+	return slices.ContainsFunc(t.cuts, func(c *Cut) bool { return c.sees(s) })
 }
 
-// hold makes each FLUSH_ALL to the sessions of a cut hold, until resume.
-func (t *leaseTable) hold(c *cut) (resume func()) {
+// Hold makes each FLUSH_ALL to the sessions of a cut hold, until resume.
+func (t *Table) Hold(c *Cut) (resume func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.cuts = append(t.cuts, c)
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.cuts = slices.DeleteFunc(t.cuts, func(other *cut) bool { return other == c })
+		t.cuts = slices.DeleteFunc(t.cuts, func(other *Cut) bool { return other == c })
 		for _, s := range t.sessions {
 			if s.all.hold && !t.holdsLocked(s) {
 				s.all.hold, s.all.resume = false, true
@@ -162,8 +162,8 @@ func (t *leaseTable) hold(c *cut) (resume func()) {
 	}
 }
 
-// noteFlushed takes the answer to a FLUSH_ALL.
-func (t *leaseTable) noteFlushed(id dfs.SessionID, number uint64) {
+// NoteFlushed takes the answer to a FLUSH_ALL.
+func (t *Table) NoteFlushed(id dfs.SessionID, number uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.attachedLocked(id); s != nil && number <= s.all.flushAsked {
@@ -172,8 +172,8 @@ func (t *leaseTable) noteFlushed(id dfs.SessionID, number uint64) {
 	}
 }
 
-// recallUnused asks all sessions for their unused leases, if they have more than most together.
-func (t *leaseTable) recallUnused(most int) {
+// RecallUnused asks all sessions for their unused leases, if they have more than most together.
+func (t *Table) RecallUnused(most int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	count := 0
@@ -193,3 +193,12 @@ func (t *leaseTable) recallUnused(most int) {
 }
 
 const unusedEvery = 10 * time.Second
+
+// A Cut is the moment of some snapshots. The mounts that see their folders flush, and hold until it ends. Cuts do not wait for
+// each other, so a silent mount delays only the snapshots of what it sees.
+type Cut struct {
+	Blind map[dfs.Ino]bool // the tops of the mounts that see none of the folders
+}
+
+// sees reports whether a session takes part. The cut may be nil, which stands for all sessions.
+func (c *Cut) sees(s *session) bool { return c == nil || !c.Blind[s.top] }

@@ -1,0 +1,228 @@
+package lease
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// recallLocked asks a session to return a lease, or a part of it.
+//
+// +checklocks:t.mu
+func (t *Table) recallLocked(ino dfs.Ino, le *leaseEntry, h *lease, may stays) {
+	if !h.recalled.IsZero() && may >= h.stays {
+		return // asked already, for as much
+	}
+	if h.exclusive || may != staysShared {
+		le.conflictUntil = time.Now().Add(conflictPause)
+	}
+	if h.recalled.IsZero() {
+		h.recalled = time.Now()
+	}
+	h.stays = may
+	h.session.recalls[ino] = h
+	delete(h.session.sentRecalls, ino)
+	h.session.wake.Wake()
+}
+
+// waitLocked unlocks t.mu until a lease on the inode ends, or a recalled one has expired. It ends the sessions of
+// expired ones, so that none of their changes comes after those of other sessions.
+//
+// +checklocks:t.mu
+func (t *Table) waitLocked(ctx context.Context, le *leaseEntry) error {
+	var until time.Time
+	var late []*session
+	now := time.Now()
+	for _, h := range le.leases {
+		if h.recalled.IsZero() {
+			continue
+		}
+		if !now.Before(h.session.until) {
+			late = append(late, h.session)
+		} else if until.IsZero() || h.session.until.Before(until) {
+			until = h.session.until
+		}
+	}
+	if until.IsZero() {
+		until = now.Add(t.leaseSlack())
+	}
+	changed := le.changed.Next()
+	for _, s := range late {
+		if s.ends == 0 {
+			done := t.endingLocked(s)
+			t.term.Go(func() {
+				t.cfg.EndSession(s.id, done, "it did not return a lease in time, and another session needs it")
+			})
+		}
+	}
+	t.mu.Unlock()
+	defer t.mu.Lock()
+	timer := time.NewTimer(time.Until(until))
+	defer timer.Stop()
+	select {
+	case <-changed:
+	case <-timer.C:
+	case <-t.term.Context().Done():
+		return t.term.NotReady()
+	case <-ctx.Done():
+		return rpc.Unavailable("waiting for another client to return a lease: %v", ctx.Err())
+	}
+	return nil
+}
+
+// AwaitDowngrade waits until no other session has an exclusive lease on an inode.
+func (t *Table) AwaitDowngrade(ctx context.Context, session dfs.SessionID, ino dfs.Ino) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.awaitDowngradeLocked(ctx, session, ino)
+}
+
+// +checklocks:t.mu
+func (t *Table) awaitDowngradeLocked(ctx context.Context, session dfs.SessionID, ino dfs.Ino) error {
+	for {
+		le := t.inodes[ino]
+		if le == nil {
+			return nil
+		}
+		h := le.exclusive(session)
+		if h == nil {
+			return nil
+		}
+		t.recallLocked(ino, le, h, staysShared)
+		le.reads++
+		err := t.waitLocked(ctx, le)
+		if le.reads--; le.reads == 0 && (err != nil || le.exclusive(session) == nil) {
+			t.signalLocked(ino, le)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// TakeBack ends or downgrades the leases that a client returns.
+func (t *Table) TakeBack(session dfs.SessionID, returned []*metapb.Returned) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.attachedLocked(session)
+	if s == nil {
+		return
+	}
+	t.returned.Wake()
+	for _, r := range returned {
+		ino := dfs.Ino(r.Ino)
+		h := s.leases[ino]
+		if h == nil || h.serial != r.Serial {
+			continue // of an earlier grant
+		}
+		if r.Shared && (h.recalled.IsZero() || h.stays == staysShared) {
+			t.settleLocked(ino, h)
+			continue
+		}
+		if r.Shared || r.KeepsPages && !h.recalled.IsZero() && h.stays == staysNothing {
+			continue // another recall, which is on its way, wants more of it
+		}
+		if h.passed {
+			t.serial++
+			h.serial, h.exclusive, h.passed, h.second = t.serial, false, false, true
+			s.wake.Wake()
+			t.signalLocked(ino, t.entryLocked(ino))
+			continue
+		}
+		if r.KeepsPages {
+			h.pagesOnly, h.second, h.acquired = true, false, false
+			t.settleLocked(ino, h)
+			continue
+		}
+		if r.KeepsNames {
+			t.missed.begin(ino, session, r.Serial)
+		}
+		t.removeLocked(ino, h)
+	}
+}
+
+// settleLocked ends the recall of a lease of which a part stays.
+//
+// +checklocks:t.mu
+func (t *Table) settleLocked(ino dfs.Ino, h *lease) {
+	h.exclusive, h.recalled, h.stays = false, time.Time{}, staysNothing
+	delete(h.session.recalls, ino)
+	delete(h.session.sentRecalls, ino)
+	if le := t.inodes[ino]; le != nil {
+		t.signalLocked(ino, le)
+	}
+}
+
+// nextRecall returns what the stream has not carried yet, or nil.
+func (t *Table) nextRecall(s *session) *metapb.Recall {
+	if leases := t.unsentRecalls(s); len(leases) > 0 {
+		return &metapb.Recall{Leases: leases}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return s.all.next(t.cfg.Rules())
+}
+
+// unsentRecalls lists the recalled leases that the stream has not carried yet.
+func (t *Table) unsentRecalls(s *session) []*metapb.Lease {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var out []*metapb.Lease
+	for ino, h := range s.recalls {
+		if s.sentRecalls[ino] != h.serial {
+			s.sentRecalls[ino] = h.serial
+			out = append(out, &metapb.Lease{
+				Ino: uint64(ino), Exclusive: h.stays == staysShared, SameBytes: h.stays == staysPages, Serial: h.serial,
+				Contested: h.acquired, Queued: t.queuedLocked(ino),
+			})
+		}
+	}
+	slices.SortFunc(out, func(a, b *metapb.Lease) int { return cmp.Compare(a.Ino, b.Ino) })
+	return out
+}
+
+// SendRecalls sends a session its recalls, until ctx, the session or the term ends.
+func (t *Table) SendRecalls(ctx context.Context, id dfs.SessionID, send func(*metapb.Recall) error) error {
+	attached := t.attached(id)
+	for ; attached == nil; attached = t.attached(id) {
+		if !wait.For(t.term.Context(), attachPoll) {
+			return t.term.NotReady()
+		}
+		if !t.Knows(id) {
+			return rpc.Unavailable("there is no such session")
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+	}
+	t.mu.Lock()
+	clear(attached.sentRecalls) // the last stream may have lost them
+	attached.all.flushSent, attached.all.settleSent = attached.all.flushed, false
+	t.mu.Unlock()
+	for {
+		if t.attached(id) != attached {
+			return rpc.Unavailable("the session is over")
+		}
+		if recall := t.nextRecall(attached); recall != nil {
+			if err := send(recall); err != nil {
+				return err
+			}
+			continue
+		}
+		select {
+		case <-attached.wake:
+		case <-t.term.Context().Done():
+			return t.term.NotReady()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+const attachPoll = 20 * time.Millisecond
