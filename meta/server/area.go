@@ -17,6 +17,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/lease"
+	"dfs/meta/repair"
 	"dfs/proto/authpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -232,7 +233,7 @@ func (l *leadership) unpackArea(folder dfs.Ino) (err error) {
 	}
 	err = l.s.node.Frozen(func(v meta.View) error {
 		return v.EachPacked(folder, func(e dfs.FileExtent) error {
-			if size+uint64(e.Len) > areaBytes || len(list) == gatherPieces {
+			if size+uint64(e.Len) > areaBytes || len(list) == repair.GatherPieces {
 				if err := gather(); err != nil {
 					return err
 				}

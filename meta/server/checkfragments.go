@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/proto/adminpb"
 	"dfs/proto/chunkpb"
 )
@@ -38,7 +39,7 @@ func wanted(m *dfs.ClusterMap, rec *meta.Chunk) (there []target, missing []broke
 		switch {
 		case id == 0:
 			missing = append(missing, broken{t, dfs.ENOENT, "no server has this position"})
-		case !serves(m, id):
+		case !repair.Serves(m, id):
 			missing = append(missing, broken{t, dfs.ENODEV, "its server is down"})
 		case rec.Present>>i&1 == 0:
 			missing = append(missing, broken{t, dfs.ENOENT, "it was lost there, or never written, and is not restored yet"})
@@ -164,7 +165,7 @@ func (c *checking) askVerify(ctx context.Context, at *dfs.Server, part []target,
 func (c *checking) strays(ctx context.Context, m *dfs.ClusterMap) error {
 	for i := range m.Servers {
 		server := &m.Servers[i]
-		if !serves(m, server.ID) {
+		if !repair.Serves(m, server.ID) {
 			continue
 		}
 		err := c.listed(ctx, server, func(ids []dfs.ChunkID) error {

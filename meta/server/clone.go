@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/repair"
 )
 
 // cloneLook is how many extents of a clone the leader sorts at once, to find the records that it shares with other files.
@@ -214,7 +215,7 @@ func (c *cloning) unpack(ctx context.Context) (err error) {
 		}
 		for err == nil && len(list) > 0 {
 			n := 0
-			for size := 0; n < min(len(list), gatherPieces) && size < areaBytes; n++ {
+			for size := 0; n < min(len(list), repair.GatherPieces) && size < areaBytes; n++ {
 				size += int(list[n].Len)
 			}
 			err, list = mover.Gather(ctx, list[:n]), list[n:]

@@ -15,20 +15,12 @@ import (
 
 // Times and bounds of membership.
 const (
-	serversEvery   = time.Second
-	planEvery      = 10 * time.Second       // between plans of the whole map while nothing has changed
-	probeTimeout   = 400 * time.Millisecond // of one Ping
-	probeTries     = 2
-	promoteEvery   = 200 * time.Millisecond
-	promoteBehind  = 1000 // entries that a learner may lag when it gets its vote
-	memberTimeout  = 10 * time.Second
-	memberRetry    = 500 * time.Millisecond
-	reportsMax     = 65536 // chunks in one report
-	serversMax     = 1024
-	mastersMax     = 9    // more masters would only be slower
-	homesMax       = 4096 // homes in one change of the map, so that it fits in a message
-	mapRetries     = 8
-	bootstrapGrace = 10 * time.Second // a new leader's gossip has not met all servers yet
+	promoteEvery  = 200 * time.Millisecond
+	promoteBehind = 1000 // entries that a learner may lag when it gets its vote
+	memberTimeout = 10 * time.Second
+	memberRetry   = 500 * time.Millisecond
+	serversMax    = 1024
+	mastersMax    = 9 // more masters would only be slower
 )
 
 // Hello returns this master's identity, and the leader.
@@ -80,13 +72,13 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 		return nil, err
 	}
 	if have := s.mapNow().Server(server.ID); have != nil {
-		if err := s.movedServer(ctx, have, server.Addr); err != nil {
+		if err := l.movedServer(ctx, have, server.Addr); err != nil {
 			return nil, err
 		}
 	}
 	server.Weight = max(server.Weight, 1) // a server without weight would get no data
 	server.State = dfs.ServerUp
-	epoch, err := l.changeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
+	epoch, err := l.keeper.ChangeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
 		for i := range servers {
 			switch have := &servers[i]; {
 			case have.ID == server.ID:
@@ -117,53 +109,15 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 	if err != nil {
 		return nil, s.failure(err)
 	}
-	l.look.Wake()
+	l.keeper.WakeServers()
 	return &metapb.JoinReply{Cluster: s.cluster.Load(), Epoch: uint64(epoch), Gossip: s.gossipAddrs(), GossipKey: s.gossipKeyFor(ctx)}, nil
 }
 
 // movedServer checks the new address of a chunk server: the server must be there, and not at the old address any more.
 // Two servers with copies of one disk would otherwise take turns.
-func (s *Server) movedServer(ctx context.Context, have *dfs.Server, addr string) error {
-	if have.Addr != addr && s.ping(ctx, have) == nil {
+func (l *leadership) movedServer(ctx context.Context, have *dfs.Server, addr string) error {
+	if have.Addr != addr && l.keeper.Ping(ctx, have) == nil {
 		return status.Errorf(codes.AlreadyExists, "chunk server %s runs at %s already: stop one of the two; if the folder is a copy, use an empty one", have.Name, have.Addr)
 	}
-	return s.callers.Check(ctx, have.ID, addr)
-}
-
-// ReportChunks returns those of a server's chunks that it may delete.
-func (s *Server) ReportChunks(ctx context.Context, req *metapb.ReportChunksRequest) (*metapb.ReportChunksReply, error) {
-	if err := bound("report of chunks", len(req.Chunks), reportsMax); err != nil {
-		return nil, err
-	}
-	if err := s.group.FromServer(ctx, req.Server); err != nil {
-		return nil, err
-	}
-	if l := s.leading.Load(); l != nil {
-		l.silent.heard(dfs.NodeID(req.Server))
-	}
-	chunks := make([]dfs.ChunkID, len(req.Chunks))
-	for i, c := range req.Chunks {
-		chunks[i] = dfs.ChunkID(c)
-	}
-	if s.keepsUnknown() {
-		return &metapb.ReportChunksReply{}, nil
-	}
-	l := s.leading.Load()
-	if l == nil {
-		return nil, s.notReady()
-	}
-	out := &metapb.ReportChunksReply{}
-	err := s.read(ctx, func(v meta.View) error {
-		free, err := v.Deletable(dfs.NodeID(req.Server), chunks)
-		if err != nil {
-			return err
-		}
-		buckets, err := v.Buckets()
-		out.Free = nil
-		for _, c := range l.moves.without(dfs.NodeID(req.Server), max(buckets, 1), free) {
-			out.Free = append(out.Free, uint64(c))
-		}
-		return err
-	})
-	return out, err
+	return l.s.callers.Check(ctx, have.ID, addr)
 }

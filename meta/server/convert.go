@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/repair"
 )
 
 // conversion rewrites files that are not stored as the policy of their folder says.
@@ -116,7 +117,7 @@ func (c *conversion) moved(bytes uint64) {
 	j := &c.l.jobs
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.lately = append(j.lately, progress{time.Now(), bytes})
+	j.lately = append(j.lately, repair.Progress{At: time.Now(), Bytes: bytes})
 	j.trouble = ""
 }
 

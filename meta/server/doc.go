@@ -15,9 +15,7 @@
 //
 //	leadership.enabling > security.files, leadership.mu
 //	security.files > localKeys.mu
-//	leadership.mapMu > chunkIndex.updating > chunkIndex.mu
-//	leadership.mapMu > Server.mu, moves.mu, repairs.mu
-//	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, moves.mu, reclaims.mu, scatter.mu
+//	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, scatter.mu
 //	leadership.checks > checking.mu
 //	conversion.mu > jobs.mu
 //	treeJobs.proposing > leadership.mu, stepper.mu

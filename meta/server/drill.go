@@ -11,6 +11,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/proto/adminpb"
 	"dfs/proto/chunkpb"
@@ -65,15 +66,15 @@ func (s *Server) Drill(ctx context.Context, req *adminpb.DrillRequest) (*adminpb
 	if req.Master != "" {
 		return s.drillMaster(ctx, req)
 	}
-	if err := l.chunks.update(ctx); err != nil {
+	if err := l.keeper.Update(ctx); err != nil {
 		return nil, s.failure(err)
 	}
-	st := l.chunks.repairState()
+	st := l.keeper.State()
 	var m *dfs.ClusterMap
 	if err := s.read(ctx, func(v meta.View) (err error) { m, err = v.Map(); return err }); err != nil {
 		return nil, err
 	}
-	if i := indexByName(m.Servers, req.Server, usedName); i >= 0 && req.Server != "" {
+	if i := repair.IndexByName(m.Servers, req.Server, repair.UsedName); i >= 0 && req.Server != "" {
 		req.Server = m.Servers[i].Name
 	}
 	out := &adminpb.DrillReply{}
@@ -84,7 +85,7 @@ func (s *Server) Drill(ctx context.Context, req *adminpb.DrillRequest) (*adminpb
 		if x.State == dfs.ServerGone || x.Name != req.Server && (req.Zone == "" || x.Zone != req.Zone) {
 			continue
 		}
-		if !serves(m, x.ID) {
+		if !repair.Serves(m, x.ID) {
 			return nil, status.Errorf(codes.FailedPrecondition, "chunk server %s is %v already", x.Name, x.State)
 		}
 		without[x.ID] = true
@@ -96,7 +97,7 @@ func (s *Server) Drill(ctx context.Context, req *adminpb.DrillRequest) (*adminpb
 		}
 		return nil, status.Errorf(codes.NotFound, "no chunk server is named %s", req.Server)
 	}
-	if err := sparable(m, &st, without); err != nil || req.DryRun {
+	if err := repair.Sparable(m, &st, without); err != nil || req.DryRun {
 		return out, err
 	}
 	for _, addr := range addrs {

@@ -124,7 +124,7 @@ func (f *folderSchedules) thinNext(now time.Time) error {
 // thin removes the snapshots that some schedules do not keep, and the ended schedules that are left without any.
 func (f *folderSchedules) thin(list []meta.AreaSchedule, now time.Time) error {
 	l := f.l
-	if l.snapshots.restoring.Load() > 0 || l.chunks.repairState().bytes > 0 {
+	if l.snapshots.restoring.Load() > 0 || l.keeper.State().Bytes > 0 {
 		return nil
 	}
 	var ops []meta.Op

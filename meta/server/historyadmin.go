@@ -50,7 +50,7 @@ func (c *trashCount) forget() {
 
 func historyUses(v meta.View, l *leadership) ([]*meta.HistoryUse, error) {
 	trash, trashErr := l.room.trash.get(v)
-	all, err := oldBytes(v, l.chunks)
+	all, err := oldBytes(v, l.keeper)
 	if err = cmp.Or(trashErr, err); err != nil {
 		return nil, err
 	}

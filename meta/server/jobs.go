@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
@@ -57,16 +58,16 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 
 // repairJobs describes the repair, if there is one.
 func (l *leadership) repairJobs() []*adminpb.Job {
-	st := l.chunks.repairState()
-	if st.chunks == 0 {
+	st := l.keeper.State()
+	if st.Chunks == 0 {
 		return nil
 	}
-	j := &adminpb.Job{Id: "repair", Kind: "repair", State: "runs", Left: st.bytes, Unit: "bytes", PerSecond: l.repairs.rate()}
-	j.Text = fmt.Sprintf("%d chunks lack copies or fragments", st.chunks)
-	if st.waiting > 0 {
-		j.Text += fmt.Sprintf(", %d of these wait for a server", st.waiting)
+	j := &adminpb.Job{Id: "repair", Kind: "repair", State: "runs", Left: st.Bytes, Unit: "bytes", PerSecond: l.keeper.Rate()}
+	j.Text = fmt.Sprintf("%d chunks lack copies or fragments", st.Chunks)
+	if st.Waiting > 0 {
+		j.Text += fmt.Sprintf(", %d of these wait for a server", st.Waiting)
 	}
-	if st.bytes == 0 {
+	if st.Bytes == 0 {
 		j.State = "waits"
 	}
 	return []*adminpb.Job{j}
@@ -99,7 +100,7 @@ func drainJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
 func (l *leadership) scrubJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
 	for i := range m.Servers {
 		x := &m.Servers[i]
-		if s := l.repairs.scrubOf(x.ID); s != nil && serves(m, x.ID) {
+		if s := l.keeper.ScrubOf(x.ID); s != nil && repair.Serves(m, x.ID) {
 			list = append(list, &adminpb.Job{
 				Id: "scrub:" + x.Name, Kind: "scrub", Target: x.Name, State: "runs", Left: s.Total - min(s.Done, s.Total), Done: s.Done, Unit: "bytes",
 				PerSecond: s.PerSecond, Text: "reads and checks everything that is stored there",
@@ -111,15 +112,16 @@ func (l *leadership) scrubJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
 
 // spaceJobs describes the moves between servers, and the reclaiming of dead bytes.
 func (l *leadership) spaceJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
-	if moves, chunks := l.moves.left(m); moves > 0 {
+	if moves, chunks := l.keeper.MovesLeft(m); moves > 0 {
 		text := fmt.Sprintf("%d placement groups move now, with %d chunks to copy", moves, chunks)
 		list = append(list, &adminpb.Job{Id: "rebalance", Kind: "rebalance", State: "runs", Left: uint64(moves), Unit: "groups", Text: text})
 	}
-	if n := l.reclaims.count(); n > 0 {
+	chunks, bytes := l.keeper.ReclaimsLeft()
+	if n := chunks; n > 0 {
 		text := fmt.Sprintf("%d chunks with dead records are being reclaimed", n)
 		list = append(list, &adminpb.Job{Id: "reclaim", Kind: "reclaim", State: "runs", Left: uint64(n), Unit: "chunks", Text: text})
 	}
-	if n := l.reclaims.gathering.Load(); n > 0 {
+	if n := bytes; n > 0 {
 		text := "the rest of nearly dead chunks is being rewritten, to free these chunks"
 		list = append(list, &adminpb.Job{Id: "reclaim:gather", Kind: "reclaim", State: "runs", Left: n, Unit: "bytes", Text: text})
 	}
@@ -136,7 +138,7 @@ func (j *jobs) describe(x *meta.Job) *adminpb.Job {
 	}
 	under := j.id == x.ID && x.State == meta.JobRuns
 	if under {
-		out.Done, out.Files, out.PerSecond = max(j.bytes, x.Bytes), max(j.files, x.Files), rateOf(&j.lately)
+		out.Done, out.Files, out.PerSecond = max(j.bytes, x.Bytes), max(j.files, x.Files), repair.RateOf(&j.lately)
 	}
 	if x.Counted && !x.State.Ended() {
 		out.Left = x.Total - min(x.Total, out.Done)
@@ -304,11 +306,4 @@ func (j *jobs) changed(id uint64) {
 	}
 	j.mu.Unlock()
 	j.kick.Wake()
-}
-
-// count returns the number of chunks that are being reclaimed.
-func (r *reclaims) count() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.orders)
 }

@@ -7,14 +7,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
 	"dfs"
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/group"
 	"dfs/meta/lease"
+	"dfs/meta/repair"
 	"dfs/proto/adminpb"
 )
 
@@ -22,33 +21,28 @@ import (
 type leadership struct {
 	*group.Term
 
-	s        *Server
-	term     uint64          // Term.Number
-	ctx      context.Context // Term.Context
-	reap     wait.Kick       // wakes the reaper: there may be orphans to free
-	look     wait.Kick       // wakes watchServers: something about the chunk servers may have changed
-	leases   *lease.Table
-	locks    *lease.Locks
-	chunks   *chunkIndex
-	repairs  repairs
-	moves    moves
-	jobs     jobs
-	trees    *treeJobs
-	usages   usages
-	areas    areas
-	began    time.Time
-	copies   copies
-	reclaims reclaims
-	defrag   defrag
-	stepper  stepper
-	damages  damages
-	refused  refused
+	s       *Server
+	term    uint64          // Term.Number
+	ctx     context.Context // Term.Context
+	reap    wait.Kick       // wakes the reaper: there may be orphans to free
+	leases  *lease.Table
+	locks   *lease.Locks
+	keeper  *repair.Keeper
+	jobs    jobs
+	trees   *treeJobs
+	usages  usages
+	areas   areas
+	began   time.Time
+	copies  copies
+	defrag  defrag
+	stepper stepper
+	refused refused
 
 	snapshots snapshots
 	room      yielding
 	quotas    quotas
 	restarts  restarts
-	silent    silent
+	silent    repair.Silent
 	watchers  watchers
 
 	mu       sync.Mutex
@@ -60,17 +54,11 @@ type leadership struct {
 
 	ruleBits atomic.Uint32 // dfs.Rules of the state
 
-	probes singleflight.Group // of servers that clients have reported
-
 	reaper turn.Mutex // held while orphans are freed, over proposals
 
 	checks sync.Mutex // held while a check runs
 
 	enabling turn.Mutex // held while the security of the cluster changes, over proposals, which are bounded
-
-	mapMu     turn.Mutex // held while the map changes or chunks are dropped, over proposals, which are bounded
-	planned   dfs.Epoch  // the last map that was as it should be
-	plannedAt time.Time  // when it was so
 }
 
 // serveTerm carries out the duties of one term until it is over.
@@ -80,19 +68,19 @@ func (s *Server) serveTerm(t *group.Term) {
 		Term: t, s: s, term: term, ctx: ctx, open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]struct{}{},
 		began: time.Now(),
 		scan:  true, // orphans of earlier terms
-		reap:  wait.NewKick(), look: wait.NewKick(),
+		reap:  wait.NewKick(),
 	}
 	l.locks = lease.NewLocks(t)
 	l.leases = lease.NewTable(t, l.locks, lease.Config{
 		SessionTTL: s.cfg.SessionTTL, Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
 	})
-	l.repairs.kick, l.jobs.kick, l.damages.kick, l.areas.kick = wait.NewKick(), wait.NewKick(), wait.NewKick(), wait.NewKick()
-	l.reclaims.kick, l.snapshots.sweep, l.room.kick = wait.NewKick(), wait.NewKick(), wait.NewKick()
+	l.jobs.kick, l.areas.kick = wait.NewKick(), wait.NewKick()
+	l.snapshots.sweep, l.room.kick = wait.NewKick(), wait.NewKick()
 	l.quotas.count, l.quotas.settle = wait.NewKick(), wait.NewKick()
 	l.defrag.l = l
 	l.trees = newTreeJobs(l)
-	l.chunks = newChunkIndex(s.node)
-	defer l.chunks.close()
+	l.keeper = newKeeper(l)
+	defer l.keeper.Close()
 	if err := l.takeOver(); err != nil {
 		if ctx.Err() == nil {
 			s.logger.Error("cannot begin to lead", "err", err)
@@ -102,9 +90,10 @@ func (s *Server) serveTerm(t *group.Term) {
 	}
 	s.leading.Store(l)
 	s.logger.Info("leading", "term", term)
+	l.keeper.Run()
 	for _, duty := range []func(){
-		l.expireSessions, l.reapOrphans, l.dropChunks, l.watchServers, l.promoteMasters, l.RaiseLevel, l.keepCopies, l.findRepairs, l.rebalance,
-		l.reclaimDead, l.defrag.run, l.runJobs, l.trees.run, l.nameDamaged, l.numberAreas, l.enterMasters, l.noteRefusals,
+		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.keepCopies,
+		l.defrag.run, l.runJobs, l.trees.run, l.numberAreas, l.enterMasters, l.noteRefusals,
 		l.followSchedule, (&folderSchedules{l: l}).run, l.sweepOld, l.expireTrash, (&relief{l: l}).run, l.countQuotas, l.settleGrants,
 	} {
 		l.Go(duty)

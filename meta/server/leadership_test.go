@@ -16,6 +16,7 @@ import (
 	"dfs/internal/virtualtime"
 	"dfs/meta"
 	"dfs/meta/lease"
+	"dfs/meta/repair"
 	"dfs/proto/chunkpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -368,7 +369,7 @@ func TestReportedServerThatHangsIsTakenOutOnce(t *testing.T) {
 	if stateOf(t, s, 5) != dfs.ServerDown {
 		t.Error("it is still up")
 	}
-	if pings := f.pings.Load() - before; pings > 3*probeTries {
+	if pings := f.pings.Load() - before; pings > 3*repair.ProbeTries {
 		t.Errorf("50 reports made %d pings", pings)
 	}
 	f.hangs.Store(false)

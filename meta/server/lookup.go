@@ -528,7 +528,7 @@ func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb
 	}
 	total, free := s.capacity()
 	if leader := s.leading.Load(); leader != nil { // what other programs take of the disks is no part of this file system
-		total = min(total, free+leader.chunks.repairState().usage.stored)
+		total = min(total, free+leader.keeper.State().Usage.Stored)
 	}
 	out := &metapb.StatFSReply{TotalBytes: usable(total, l), FreeBytes: usable(free, l), Files: counters.Inodes}
 	showQuotas(out, quotas, s.now())

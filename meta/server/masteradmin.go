@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/group"
+	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -46,7 +47,7 @@ func (s *Server) masterByName(ctx context.Context, name string) (meta.Master, er
 	if err := s.read(ctx, func(v meta.View) (err error) { masters, err = v.Masters(); return err }); err != nil {
 		return meta.Master{}, err
 	}
-	i := indexByName(masters, name, func(m meta.Master) string { return m.Name })
+	i := repair.IndexByName(masters, name, func(m meta.Master) string { return m.Name })
 	if i < 0 {
 		return meta.Master{}, status.Errorf(codes.NotFound, "no master is named %s", name)
 	}

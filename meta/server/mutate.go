@@ -109,7 +109,7 @@ func (m *mutation) decode(ctx context.Context) error {
 		}
 		m.wanted = append(m.wanted, x.Wanted[:min(len(x.Wanted), wantedMax-len(m.wanted))]...)
 		if policy, ok := op.(*meta.SetPolicy); ok {
-			refused, err := l.s.prepareLayout(ctx, policy.Layout, policy.KeepTimes)
+			refused, err := l.keeper.PrepareLayout(ctx, policy.Layout, policy.KeepTimes)
 			if err != nil {
 				return err
 			}

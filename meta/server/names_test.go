@@ -8,13 +8,7 @@ import (
 	"dfs/meta"
 )
 
-func TestNamesInAnyCase(t *testing.T) {
-	list := []string{"a", "B", "Cc", "cC"}
-	for name, want := range map[string]int{"A": 0, "b": 1, "cC": 3, "cc": -1, "d": -1} {
-		if got := indexByName(list, name, func(s string) string { return s }); got != want {
-			t.Errorf("%s: got %d, want %d", name, got, want)
-		}
-	}
+func TestNamesHaveNoControlCharacters(t *testing.T) {
 	if checkNames("db-1", "zone ä") != nil || checkNames("a", "b\nhealth    ok") == nil {
 		t.Error("want names without control characters")
 	}

@@ -13,6 +13,7 @@ import (
 	"dfs"
 	"dfs/internal/text"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/proto/adminpb"
 )
 
@@ -75,10 +76,10 @@ func (r *relief) shortening() meta.Shortening {
 
 // noteComing returns the bytes that the servers will free without a plan. The disks show them some time after the index.
 func (r *relief) noteComing() map[dfs.NodeID]uint64 {
-	if !r.l.reclaims.busy() {
+	if !r.l.keeper.Reclaiming() {
 		r.coming = slices.DeleteFunc(r.coming, func(c comingSpace) bool { return time.Since(c.at) > reliefLag })
 	}
-	most := r.l.chunks.comingBytes()
+	most := r.l.keeper.ComingBytes()
 	if n := len(r.coming); n == 0 || time.Since(r.coming[n-1].at) >= yieldEvery && n < int(roomTime/yieldEvery) {
 		r.coming = append(r.coming, comingSpace{time.Now(), maps.Clone(most)})
 	} else if n >= int(roomTime/yieldEvery) {
@@ -95,23 +96,23 @@ func (r *relief) noteComing() map[dfs.NodeID]uint64 {
 // endShortage frees history if that ends the shortage, or gives refused writers some room.
 func (r *relief) endShortage() error {
 	l := r.l
-	if err := l.chunks.update(l.ctx); err != nil {
+	if err := l.keeper.Update(l.ctx); err != nil {
 		return err
 	}
 	if l.room.hurries() {
-		l.reclaims.kick.Wake() // mounts seal their chunks when the servers are full
+		l.keeper.WakeReclaim() // mounts seal their chunks when the servers are full
 	}
 	coming, refused, masters := r.noteComing(), within(&l.room.asked, roomAsked), l.s.space.full.Load()
 	if waits := refused && !masters && !l.room.useless.Load(); !waits && time.Now().Before(r.next) || l.snapshots.restoring.Load() > 0 {
 		return nil
 	}
-	base := spaceGoal{freeSpace: freeSpaceOf(l.s.gossipNode(), l.s.mapNow()), m: l.s.mapNow(), index: l.chunks, stored: l.chunks.storedBytes(), live: l.chunks.repairState().usage.live}
+	base := spaceGoal{freeSpace: freeSpaceOf(l.s.gossipNode(), l.s.mapNow()), m: l.s.mapNow(), stored: l.keeper.StoredBytes(), live: l.keeper.State().Usage.Live}
 	goal := func(writers bool) meta.Goal {
 		if masters {
 			return new(bytesGoal(l.s.space.lacking.Load()))
 		}
 		g := base
-		g.writers, g.gain, g.records = writers, maps.Clone(coming), map[dfs.ChunkID]chunkRecord{}
+		g.writers, g.gain, g.forecast = writers, maps.Clone(coming), l.keeper.Forecast()
 		return &g
 	}
 	writers := refused && !base.short()
@@ -187,7 +188,7 @@ func (r *relief) holdings(v meta.View, masters bool) (*meta.Holdings, error) {
 		store, _ := r.l.s.node.Usage()
 		return v.RowHoldings(uint64(store) / 2)
 	}
-	all, err := oldBytes(v, r.l.chunks)
+	all, err := oldBytes(v, r.l.keeper)
 	if err != nil {
 		return nil, err
 	}
@@ -195,9 +196,9 @@ func (r *relief) holdings(v meta.View, masters bool) (*meta.Holdings, error) {
 }
 
 // oldBytes returns the bytes of all old extents, by the index of chunks.
-func oldBytes(v meta.View, x *chunkIndex) (uint64, error) {
+func oldBytes(v meta.View, kp *repair.Keeper) (uint64, error) {
 	c, err := v.Counters()
-	live := x.repairState().usage.live
+	live := kp.State().Usage.Live
 	return live - min(live, c.Bytes), err
 }
 

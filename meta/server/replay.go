@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/proto/chunkpb"
 )
 
@@ -194,7 +195,7 @@ func (l *leadership) sealCopies(ctx context.Context, m *dfs.ClusterMap, c *meta.
 			continue
 		}
 		expected++
-		if !serves(m, id) {
+		if !repair.Serves(m, id) {
 			copies[i].err = errors.New("its servers are down")
 			continue
 		}

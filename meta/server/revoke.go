@@ -91,7 +91,7 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 		}
 		out.Sessions += l.endSessionsOf(ctx, id)
 	}
-	l.look.Wake() // a revoked chunk server counts as down
+	l.keeper.WakeServers() // a revoked chunk server counts as down
 	a.note(ctx, "revoked %v", out.Revoked)
 	return out, nil
 }

@@ -50,7 +50,7 @@ func (l *leadership) hurry() error {
 	l.reapNow(false)
 	err := l.sweepAll()
 	l.room.hurried.Store(time.Now().UnixNano())
-	l.reclaims.kick.Wake()
+	l.keeper.WakeReclaim()
 	return err
 }
 
@@ -71,7 +71,7 @@ func (s *Server) MakeRoom(context.Context, *metapb.MakeRoomRequest) (*metapb.Mak
 		left, err = v.HasHistory()
 		return err
 	})
-	if left && l.shortOfSpace() {
+	if left && l.keeper.ShortOfSpace() {
 		l.room.asked.Store(time.Now().UnixNano())
 		l.room.kick.Wake()
 	}

@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/repair"
 )
 
 // Mover moves the bytes of files. It is a client of the cluster in the process of a master.
@@ -38,7 +39,7 @@ type jobs struct {
 	stop    context.CancelFunc
 	bytes   uint64 // converted by it
 	files   uint64 // looked at by it
-	lately  []progress
+	lately  []repair.Progress
 	trouble string // why the job of waits
 	of      uint64 // the job that trouble is about
 }

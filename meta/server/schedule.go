@@ -128,7 +128,7 @@ func (l *leadership) createScheduled(name string) error {
 
 // thin removes one snapshot that the schedule does not keep. A repair goes first.
 func (l *leadership) thin(s schedule, now time.Time) error {
-	if l.snapshots.restoring.Load() > 0 || l.chunks.repairState().bytes > 0 {
+	if l.snapshots.restoring.Load() > 0 || l.keeper.State().Bytes > 0 {
 		return nil
 	}
 	list, err := l.scheduled()

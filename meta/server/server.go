@@ -24,6 +24,7 @@ import (
 	"dfs/internal/page"
 	"dfs/meta"
 	"dfs/meta/group"
+	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
@@ -161,16 +162,16 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		cfg.Now = time.Now
 	}
 	if cfg.DropWait == 0 {
-		cfg.DropWait = dropWait
+		cfg.DropWait = repair.DefaultDropWait
 	}
 	if cfg.UnevenAfter == 0 {
-		cfg.UnevenAfter = defaultUnevenAfter
+		cfg.UnevenAfter = repair.DefaultUnevenAfter
 	}
 	if cfg.RestAfter == 0 {
 		cfg.RestAfter = defaultRestAfter
 	}
 	if cfg.ReclaimEvery == 0 {
-		cfg.ReclaimEvery = defaultReclaimEvery
+		cfg.ReclaimEvery = repair.DefaultReclaimEvery
 	}
 	if cfg.RepairAfter == 0 {
 		cfg.RepairAfter = dfs.DefaultRepairAfter

@@ -486,35 +486,6 @@ func TestChunkServerOfAnotherClusterIsRefused(t *testing.T) {
 	}
 }
 
-// The whole of a map change is proposed, however many homes it has.
-func TestManyHomesComeInSeveralChanges(t *testing.T) {
-	s := startMaster(t, func(c *Config) { c.Buckets = bucketsMax })
-	l := leads(t, s)
-	for i := range uint64(5) {
-		joinServer(t, s, 100+i, "127.0.0.1:1")
-	}
-	var layouts []dfs.Layout
-	for n := 1; n <= dfs.CopiesMax; n++ {
-		layout, err := dfs.Copies(n)
-		if err != nil {
-			t.Fatal(err)
-		}
-		layouts = append(layouts, layout)
-	}
-	if len(layouts)*bucketsMax <= homesMax {
-		t.Fatal("this is no test")
-	}
-	l.mapMu.Lock()
-	_, err := l.changeMapLocked(t.Context(), layouts, nil)
-	l.mapMu.Unlock()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := len(mapOf(t, s).Home); got != len(layouts)*bucketsMax {
-		t.Errorf("%d homes, want %d", got, len(layouts)*bucketsMax)
-	}
-}
-
 func TestIdentitySurvivesAndDamageIsFound(t *testing.T) {
 	dir := t.TempDir()
 	want := identity{Format: identityFormat, Version: identityVersion, Cluster: 7, Node: 9, Name: "master-1", Founder: true}
@@ -613,6 +584,43 @@ func TestMapIsWatched(t *testing.T) {
 			if len(m.Servers) == int(i)+1 {
 				break
 			}
+		}
+	}
+}
+
+// A share that the masters have set holds when the server joins again, unless its disks have another size or an
+// admin sets the share.
+func TestSharesOutliveARestart(t *testing.T) {
+	s := startMaster(t)
+	l := leads(t, s)
+	for _, step := range []struct {
+		what         string
+		size         uint32
+		given        bool
+		weight, left uint32
+	}{
+		{"the same size", 100, false, 40, 100},
+		{"other disks", 200, false, 200, 0},
+		{"--weight", 100, true, 100, 0},
+	} {
+		join := func(weight uint32, given bool) {
+			t.Helper()
+			_, err := s.Join(t.Context(), &metapb.JoinRequest{Server: &metapb.Server{Id: 5, Name: "chunk-5", Addr: "127.0.0.1:1", Weight: weight}, Weighted: given})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		join(100, false)
+		_, err := l.keeper.ChangeMap(t.Context(), func(servers []dfs.Server) ([]dfs.Server, error) {
+			servers[0].Weight, servers[0].Told = 40, 100
+			return servers, nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		join(step.size, step.given)
+		if x := mapOf(t, s).Servers[0]; x.Weight != step.weight || x.Told != step.left {
+			t.Errorf("%s: it has %d of %d, want %d of %d", step.what, x.Weight, x.Told, step.weight, step.left)
 		}
 	}
 }

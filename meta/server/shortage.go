@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/gossip"
+	"dfs/meta/repair"
 )
 
 // This file says when the chunk servers are short of space, and what would end that.
@@ -31,7 +32,7 @@ func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap) (f freeSpace) {
 			f.servers = append(f.servers, x)
 		}
 	}
-	if slices.ContainsFunc(f.servers, nearlyFull) {
+	if slices.ContainsFunc(f.servers, repair.NearlyFull) {
 		for pg := range m.Home {
 			f.width = max(f.width, pg.Layout().Width())
 		}
@@ -39,10 +40,8 @@ func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap) (f freeSpace) {
 	return f
 }
 
-func nearlyFull(m gossip.Member) bool { return m.Free < m.Total/reclaimShort }
-
 // short reports whether too few servers have room. Writers go round some full servers, so those alone are no shortage.
-func (f freeSpace) short() bool { return f.tooFew(nearlyFull) }
+func (f freeSpace) short() bool { return f.tooFew(repair.NearlyFull) }
 
 func (f freeSpace) tooFew(full func(gossip.Member) bool) bool {
 	n := 0
@@ -59,13 +58,12 @@ type spaceGoal struct {
 	freeSpace
 	writers bool // some room for refused writers is enough
 	m       *dfs.ClusterMap
-	index   *chunkIndex
 	stored  map[dfs.NodeID]uint64
 	live    uint64 // of all chunks
 
-	gain    map[dfs.NodeID]uint64
-	spread  uint64                      // bytes that are freed in any chunks
-	records map[dfs.ChunkID]chunkRecord // as the plan leaves them
+	gain     map[dfs.NodeID]uint64
+	spread   uint64 // bytes that are freed in any chunks
+	forecast *repair.Forecast
 }
 
 // Gain implements meta.Goal.
@@ -74,15 +72,9 @@ func (g *spaceGoal) Gain(id dfs.ChunkID, bytes uint64) {
 		g.spread += bytes
 		return
 	}
-	k, has := g.records[id]
-	if !has {
-		k = g.index.record(id)
-	}
-	before := k.coming(id)
-	k.live, k.repeated = k.live-min(k.live, bytes), k.repeated-min(k.repeated, bytes)
-	g.records[id] = k
+	gain := g.forecast.Die(id, bytes)
 	for _, server := range g.m.Home[id.PG(g.m.Buckets)] {
-		g.gain[server] += max(k.coming(id), before) - before
+		g.gain[server] += gain
 	}
 }
 
@@ -95,14 +87,14 @@ func (g *spaceGoal) gained(server dfs.NodeID) uint64 {
 func (g *spaceGoal) Reached(ample bool) bool {
 	if g.writers {
 		return slices.ContainsFunc(g.servers, func(m gossip.Member) bool {
-			return nearlyFull(m) && g.gained(m.ID) >= min(reliefBytes, m.Total/reliefPart)
+			return repair.NearlyFull(m) && g.gained(m.ID) >= min(reliefBytes, m.Total/reliefPart)
 		})
 	}
 	return !g.tooFew(func(m gossip.Member) bool {
 		if m.Free += g.gained(m.ID); ample {
 			m.Free -= min(m.Free, m.Total/reliefMargin)
 		}
-		return nearlyFull(m)
+		return repair.NearlyFull(m)
 	})
 }
 
@@ -114,16 +106,3 @@ func (g *bytesGoal) Gain(_ dfs.ChunkID, bytes uint64) { *g -= min(*g, bytesGoal(
 
 // Reached implements meta.Goal.
 func (g *bytesGoal) Reached(bool) bool { return *g == 0 }
-
-// shortServers lists the chunk servers with little free space.
-func shortServers(g *gossip.Node) (short []gossip.Member) {
-	if g == nil {
-		return nil
-	}
-	for _, m := range g.Members() {
-		if m.Alive && m.Total > 0 && nearlyFull(m) {
-			short = append(short, m)
-		}
-	}
-	return short
-}

@@ -78,7 +78,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	}
 	s.addMasters(out, &snap, peers, members)
 	addServers(out, &snap, members)
-	addSpace(out, &snap, l.chunks.repairState().usage)
+	addSpace(out, &snap, l.keeper.State().Usage)
 	addGroups(out, &snap)
 	l.addSessions(out, &snap)
 	l.addWork(out)
@@ -197,7 +197,7 @@ func (l *leadership) addSessions(out *adminpb.StatusReply, snap *overview) {
 }
 
 func (l *leadership) addRepair(out *adminpb.StatusReply) {
-	st, rate := l.chunks.repairState(), l.repairs.rate()
-	out.Backlog = &adminpb.Backlog{Chunks: st.dead, Bytes: st.deadRaw, DeadBytes: st.dyingRaw}
-	out.Repair = &adminpb.Repair{Chunks: st.chunks, Critical: st.critical, Lost: st.lost, Waiting: st.waiting, Bytes: st.bytes, BytesPerSecond: rate, Epoch: uint64(st.epoch)}
+	st, rate := l.keeper.State(), l.keeper.Rate()
+	out.Backlog = &adminpb.Backlog{Chunks: st.Dead, Bytes: st.DeadRaw, DeadBytes: st.DyingRaw}
+	out.Repair = &adminpb.Repair{Chunks: st.Chunks, Critical: st.Critical, Lost: st.Lost, Waiting: st.Waiting, Bytes: st.Bytes, BytesPerSecond: rate, Epoch: uint64(st.Epoch)}
 }

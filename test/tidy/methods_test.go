@@ -11,8 +11,8 @@ import (
 var methodsMax = map[string]int{
 	"client.FS":              241,
 	"client.leases":          122,
-	"meta/server.Server":     170,
-	"meta/server.leadership": 160,
+	"meta/server.Server":     164,
+	"meta/server.leadership": 114,
 }
 
 func TestLargeTypesGainNoMethods(t *testing.T) {

@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"cmp"
@@ -38,7 +38,7 @@ type chunkIndex struct {
 	coming      map[dfs.PG]uint64                     // see chunkRecord.coming
 	reread      map[dfs.ChunkID]struct{}              // for the next update
 	losses      uint64                                // how often a server has reported a loss
-	state       repairState                           // except pinned
+	state       State                                 // except pinned
 }
 
 // chunkRecord is what the index keeps of a chunk's record.
@@ -55,7 +55,7 @@ type chunkRecord struct {
 // readable returns the positions whose fragment is on a server that can be read, as bits.
 func (k *chunkRecord) readable(m *dfs.ClusterMap, home []dfs.NodeID) (there uint32) {
 	for i, id := range home {
-		if k.present>>i&1 == 1 && serves(m, id) {
+		if k.present>>i&1 == 1 && Serves(m, id) {
 			there |= 1 << i
 		}
 	}
@@ -118,7 +118,7 @@ func (x *chunkIndex) close() { x.feed.Close() }
 
 // +checklocks:x.mu
 func (x *chunkIndex) clearLocked() {
-	x.m, x.state, x.coming = nil, repairState{}, map[dfs.PG]uint64{}
+	x.m, x.state, x.coming = nil, State{}, map[dfs.PG]uint64{}
 	x.groups, x.missing = map[dfs.PG]map[dfs.ChunkID]chunkRecord{}, map[dfs.ChunkID]missingPart{}
 	x.repairs, x.pins = map[dfs.NodeID][]map[dfs.ChunkID]bool{}, map[dfs.PG]int{}
 	x.reclaimable, x.reread = map[dfs.ChunkID]struct{}{}, map[dfs.ChunkID]struct{}{}
@@ -160,12 +160,12 @@ func (x *chunkIndex) update(ctx context.Context) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err != nil || m == nil {
-		x.m, x.state.epoch = nil, 0 // the changes are lost, so the next update reads everything
+		x.m, x.state.Epoch = nil, 0 // the changes are lost, so the next update reads everything
 		return err
 	}
-	x.m, x.state.epoch = m, m.Epoch
+	x.m, x.state.Epoch = m, m.Epoch
 	if x.losses != lacks {
-		x.state.epoch = 0 // the loss may not be in the records yet
+		x.state.Epoch = 0 // the loss may not be in the records yet
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func altered(old, now *dfs.ClusterMap) map[dfs.PG]bool {
 	}
 	for pg, home := range now.Home {
 		was := old.Home[pg]
-		out[pg] = !slices.Equal(home, was) || slices.ContainsFunc(home, func(id dfs.NodeID) bool { return serves(old, id) != serves(now, id) })
+		out[pg] = !slices.Equal(home, was) || slices.ContainsFunc(home, func(id dfs.NodeID) bool { return Serves(old, id) != Serves(now, id) })
 	}
 	maps.DeleteFunc(out, func(_ dfs.PG, yes bool) bool { return !yes })
 	return out
@@ -311,14 +311,14 @@ func (x *chunkIndex) dropLocked(m *dfs.ClusterMap, id dfs.ChunkID) {
 //
 // +checklocks:x.mu
 func (x *chunkIndex) freeLocked(id dfs.ChunkID, k chunkRecord, n int) {
-	x.state.usage.add(k, n)
+	x.state.Usage.add(k, n)
 	width := id.Layout().Width()
 	switch {
 	case k.sealed && k.live == 0:
-		x.state.dead += uint64(n)
-		x.state.deadRaw += uint64(n * width * int(k.committed))
+		x.state.Dead += uint64(n)
+		x.state.DeadRaw += uint64(n * width * int(k.committed))
 	case k.isReclaimable(id):
-		x.state.dyingRaw += uint64(n * width * int(k.dead(id)+int64(k.left)))
+		x.state.DyingRaw += uint64(n * width * int(k.dead(id)+int64(k.left)))
 	}
 }
 

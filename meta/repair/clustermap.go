@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"context"
@@ -12,32 +12,32 @@ import (
 	"dfs/rpc"
 )
 
-// changeMap changes the servers of the map, and the homes that follow from it.
-func (l *leadership) changeMap(ctx context.Context, change func([]dfs.Server) ([]dfs.Server, error)) (dfs.Epoch, error) {
-	l.mapMu.Lock()
-	defer l.mapMu.Unlock()
-	return l.changeMapLocked(ctx, nil, change)
+// ChangeMap changes the servers of the map, and the homes that follow from it.
+func (kp *Keeper) ChangeMap(ctx context.Context, change func([]dfs.Server) ([]dfs.Server, error)) (dfs.Epoch, error) {
+	kp.mapMu.Lock()
+	defer kp.mapMu.Unlock()
+	return kp.changeMapLocked(ctx, nil, change)
 }
 
-// +checklocks:l.mapMu
-func (l *leadership) changeMapLocked(ctx context.Context, layouts []dfs.Layout, change func([]dfs.Server) ([]dfs.Server, error)) (dfs.Epoch, error) {
+// +checklocks:kp.mapMu
+func (kp *Keeper) changeMapLocked(ctx context.Context, layouts []dfs.Layout, change func([]dfs.Server) ([]dfs.Server, error)) (dfs.Epoch, error) {
 	for tries := 0; tries < mapRetries; {
-		op, epoch, err := l.planMap(ctx, layouts, change)
+		op, epoch, err := kp.planMap(ctx, layouts, change)
 		if err != nil {
 			return 0, err
 		}
 		if op == nil {
-			l.planned, l.plannedAt = epoch, time.Now()
+			kp.planned, kp.plannedAt = epoch, time.Now()
 			return epoch, nil
 		}
-		r, err := l.s.propose(ctx, op)
+		r, err := kp.group.Propose(ctx, op)
 		if err != nil {
 			return 0, err
 		}
 		switch r.Errno {
 		case dfs.OK:
-			l.repairs.kick.Wake()
-			l.s.logger.Info("cluster map", "epoch", r.Epoch, "servers", len(op.Servers), "homes", len(op.Acting))
+			kp.repairs.kick.Wake()
+			kp.logger.Info("cluster map", "epoch", r.Epoch, "servers", len(op.Servers), "homes", len(op.Acting))
 			if len(op.Acting) < homesMax {
 				return r.Epoch, nil
 			}
@@ -65,12 +65,12 @@ func filledGroups(v meta.View, m *dfs.ClusterMap) (map[dfs.PG]bool, error) {
 }
 
 // planMap returns the change that brings the map to what it should be; nil when it is so.
-func (l *leadership) planMap(ctx context.Context, layouts []dfs.Layout, change func([]dfs.Server) ([]dfs.Server, error)) (*meta.PutMap, dfs.Epoch, error) {
+func (kp *Keeper) planMap(ctx context.Context, layouts []dfs.Layout, change func([]dfs.Server) ([]dfs.Server, error)) (*meta.PutMap, dfs.Epoch, error) {
 	var m *dfs.ClusterMap
 	var used []dfs.Layout
 	var filled map[dfs.PG]bool
 	// Compute after the read, because nothing is applied while a View is open.
-	err := l.s.node.Read(ctx, func(v meta.View) (err error) {
+	err := kp.node.Read(ctx, func(v meta.View) (err error) {
 		if m, err = v.Map(); err != nil {
 			return err
 		}
@@ -93,11 +93,11 @@ func (l *leadership) planMap(ctx context.Context, layouts []dfs.Layout, change f
 			op.Servers, m.Servers = servers, servers
 		}
 	}
-	changed, homes := placement.Next(m, slices.Concat(used, []dfs.Layout{dfs.DefaultLayout}, layouts), func(pg dfs.PG) bool { return !filled[pg] }, l.replaceable(m))
+	changed, homes := placement.Next(m, slices.Concat(used, []dfs.Layout{dfs.DefaultLayout}, layouts), func(pg dfs.PG) bool { return !filled[pg] }, kp.replaceable(m))
 	for _, pg := range changed[:min(len(changed), homesMax)] {
 		h := meta.Home{PG: pg, Servers: homes[pg]}
 		if !filled[pg] {
-			h.Seen = l.seen(0)
+			h.Seen = kp.seen(0)
 		}
 		op.Acting = append(op.Acting, h)
 	}
@@ -108,41 +108,37 @@ func (l *leadership) planMap(ctx context.Context, layouts []dfs.Layout, change f
 }
 
 // seen returns meta.Home.Seen for a group with a number of chunks.
-func (l *leadership) seen(chunks int) uint64 {
-	if l.s.node.Level() < meta.LevelOf(&meta.PutMap{Acting: []meta.Home{{Seen: 1}}}) {
+func (kp *Keeper) seen(chunks int) uint64 {
+	if kp.node.Level() < meta.LevelOf(&meta.PutMap{Acting: []meta.Home{{Seen: 1}}}) {
 		return 0
 	}
 	return uint64(chunks) + 1
 }
 
-// prepareLayout makes sure that a layout has homes before something is stored in it. It returns EINVAL when there
+// PrepareLayout makes sure that a layout has homes before something is stored in it. It returns EINVAL when there
 // are too few servers for it. With keeps, a file only gets the layout of its folder. A layout in use is then
 // allowed even if a server was removed since, because new files of the folder get it too.
-func (s *Server) prepareLayout(ctx context.Context, layout dfs.Layout, keeps bool) (dfs.Errno, error) {
-	l := s.leading.Load()
-	if l == nil {
-		return 0, s.notReady()
-	}
+func (kp *Keeper) PrepareLayout(ctx context.Context, layout dfs.Layout, keeps bool) (dfs.Errno, error) {
 	if !layout.Valid() {
 		return dfs.EINVAL, nil
 	}
 	var m *dfs.ClusterMap
-	if err := s.read(ctx, func(v meta.View) (err error) { m, err = v.Map(); return err }); err != nil {
+	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = v.Map(); return err }); err != nil {
 		return 0, err
 	}
 	if err := placement.Holds(m.Servers, layout); err != nil && (!keeps || !layoutsOf(m)[layout]) {
-		s.logger.Info("policy refused", "policy", layout, "err", err)
+		kp.logger.Info("policy refused", "policy", layout, "err", err)
 		return dfs.EINVAL, nil
 	}
-	l.mapMu.Lock()
-	defer l.mapMu.Unlock()
-	_, err := l.changeMapLocked(ctx, []dfs.Layout{layout}, nil)
-	return dfs.OK, s.failure(err)
+	kp.mapMu.Lock()
+	defer kp.mapMu.Unlock()
+	_, err := kp.changeMapLocked(ctx, []dfs.Layout{layout}, nil)
+	return dfs.OK, kp.group.Failure(err)
 }
 
 // setState changes the state of a server, unless the server has changed since it was looked at.
-func (l *leadership) setState(ctx context.Context, was *dfs.Server, state dfs.ServerState) (dfs.Epoch, error) {
-	return l.changeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
+func (kp *Keeper) setState(ctx context.Context, was *dfs.Server, state dfs.ServerState) (dfs.Epoch, error) {
+	return kp.ChangeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
 		for i := range servers {
 			if servers[i] == *was {
 				servers[i].State = state
@@ -154,8 +150,8 @@ func (l *leadership) setState(ctx context.Context, was *dfs.Server, state dfs.Se
 
 // planStands reports whether the plan of a map is recent. A plan looks at all groups, so causes that change no map,
 // such as a group that lost its last chunk, wait for the next one.
-func (l *leadership) planStands(e dfs.Epoch) bool {
-	l.mapMu.Lock()
-	defer l.mapMu.Unlock()
-	return l.planned == e && time.Since(l.plannedAt) < planEvery
+func (kp *Keeper) planStands(e dfs.Epoch) bool {
+	kp.mapMu.Lock()
+	defer kp.mapMu.Unlock()
+	return kp.planned == e && time.Since(kp.plannedAt) < planEvery
 }

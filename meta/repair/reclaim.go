@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dfs"
+	"dfs/gossip"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/metapb"
@@ -18,7 +19,7 @@ import (
 
 // Times and bounds of reclaiming dead bytes.
 const (
-	defaultReclaimEvery = 10 * time.Minute
+	DefaultReclaimEvery = 10 * time.Minute
 	reclaimChunks       = 4096     // in one look, those with the most dead bytes first; 2 KiB of memory each
 	reclaimPart         = 4        // a chunk is reclaimed when this part of it is dead
 	reclaimMin          = 1 << 20  // dead bytes that this needs at least
@@ -33,7 +34,7 @@ const (
 	gatherExtents = 512 << 10 // found in one look: 100 MiB of memory
 	gatherBytes   = 1 << 30   // rewritten after one look
 	gatherBatch   = 4 << 20   // bytes rewritten together
-	gatherPieces  = 4096      // pieces rewritten together
+	GatherPieces  = 4096      // pieces rewritten together
 	gatherRate    = 128 << 20 // bytes a second, while repair-rate is not set
 	gatherFails   = 3         // failed batches before the leader gives up
 	gatherShare   = 8         // part of the rate that rewriting takes, as repair does while programs work
@@ -62,12 +63,12 @@ type reclaim struct {
 }
 
 // reclaimDead reclaims dead bytes from time to time.
-func (l *leadership) reclaimDead() {
-	for l.reclaims.kick.Wait(l.ctx, l.s.cfg.ReclaimEvery) {
+func (kp *Keeper) reclaimDead() {
+	for kp.reclaims.kick.Wait(kp.ctx, kp.cfg.ReclaimEvery) {
 		for more := true; more; {
 			var err error
-			more, err = l.reclaimOnce()
-			l.log("cannot reclaim dead bytes", err)
+			more, err = kp.reclaimOnce()
+			kp.term.Log("cannot reclaim dead bytes", err)
 		}
 	}
 }
@@ -78,22 +79,22 @@ func (l *leadership) reclaimDead() {
 //
 // A look reads all extents. It waits until enough bytes have died, so that the work grows with what programs remove
 // and overwrite, and not with what is stored.
-func (l *leadership) reclaimOnce() (more bool, err error) {
-	if l.s.keepsUnknown() { // bytes that look dead may be of changes that the metadata has lost
+func (kp *Keeper) reclaimOnce() (more bool, err error) {
+	if kp.cfg.KeepsUnknown() { // bytes that look dead may be of changes that the metadata has lost
 		return false, nil
 	}
-	if err := l.chunks.update(l.ctx); err != nil {
+	if err := kp.chunks.update(kp.ctx); err != nil {
 		return false, err
 	}
-	if !l.spaceIsShort() {
-		l.chunks.rewritten(l.reclaims.cramped)
-		l.reclaims.cramped = nil
+	if !kp.cfg.SpaceIsShort() {
+		kp.chunks.rewritten(kp.reclaims.cramped)
+		kp.reclaims.cramped = nil
 	}
-	pays, err := l.reclaimWorth()
+	pays, err := kp.reclaimWorth()
 	if err != nil || !pays {
 		return false, err
 	}
-	list, gathered, err := l.findLive()
+	list, gathered, err := kp.findLive()
 	if err != nil || len(list) == 0 {
 		return false, err
 	}
@@ -110,43 +111,43 @@ func (l *leadership) reclaimOnce() (more bool, err error) {
 	}
 	var packing errgroup.Group
 	if len(sparse) > 0 {
-		packing.Go(func() error { return l.gather(gathered) })
+		packing.Go(func() error { return kp.gather(gathered) })
 	}
 	// A reader may still use older extents. A reader that takes longer than this begins again.
-	if wait.For(l.ctx, l.dropWait()) {
-		l.orderHoles(holes)
+	if wait.For(kp.ctx, kp.dropWait()) {
+		kp.orderHoles(holes)
 	}
-	err = cmp.Or(packing.Wait(), l.ctx.Err())
+	err = cmp.Or(packing.Wait(), kp.ctx.Err())
 	// What could not be rewritten, for instance of a file that changes all the time, stays until the next look.
-	l.orderHoles(l.stillLive(sparse))
+	kp.orderHoles(kp.stillLive(sparse))
 	return more && err == nil, err
 }
 
 // reclaimWorth reports whether enough bytes are dead for a look.
-func (l *leadership) reclaimWorth() (bool, error) {
-	dead := l.chunks.repairState().dyingRaw
+func (kp *Keeper) reclaimWorth() (bool, error) {
+	dead := kp.chunks.repairState().DyingRaw
 	if dead == 0 {
 		return false, nil
 	}
-	if l.reclaims.extents == 0 { // the first look of this leader: a file has about one extent
-		err := l.s.node.LocalRead(func(v meta.View) error {
+	if kp.reclaims.extents == 0 { // the first look of this leader: a file has about one extent
+		err := kp.node.LocalRead(func(v meta.View) error {
 			c, err := v.Counters()
-			l.reclaims.extents = c.Inodes
+			kp.reclaims.extents = c.Inodes
 			return err
 		})
 		if err != nil {
 			return false, err
 		}
 	}
-	if l.shortOfSpace() {
+	if kp.ShortOfSpace() {
 		dead *= reclaimShort
 	}
-	return l.room.hurries() || dead >= l.reclaims.extents*reclaimPays, nil
+	return kp.cfg.Hurries() || dead >= kp.reclaims.extents*reclaimPays, nil
 }
 
-// shortOfSpace reports whether a chunk server has little free space.
-func (l *leadership) shortOfSpace() bool {
-	return len(shortServers(l.s.gossipNode())) > 0
+// ShortOfSpace reports whether a chunk server has little free space.
+func (kp *Keeper) ShortOfSpace() bool {
+	return len(ShortServers(kp.cfg.Gossip())) > 0
 }
 
 // dying is a chunk with many dead bytes.
@@ -171,10 +172,10 @@ const (
 
 // findLive finds the live bytes of the chunks that can be reclaimed, in one frozen state. It also returns the
 // pieces to rewrite.
-func (l *leadership) findLive() (list []*dying, gathered []piece, err error) {
-	mayMove := l.s.cfg.Mover != nil && l.s.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}})
-	err = l.s.node.Frozen(func(v meta.View) error {
-		if list, err = l.dyingChunks(v); err != nil || len(list) == 0 {
+func (kp *Keeper) findLive() (list []*dying, gathered []piece, err error) {
+	mayMove := kp.cfg.OpenMover != nil && kp.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}})
+	err = kp.node.Frozen(func(v meta.View) error {
+		if list, err = kp.dyingChunks(v); err != nil || len(list) == 0 {
 			return err
 		}
 		found := map[dfs.ChunkID]*dying{}
@@ -188,30 +189,30 @@ func (l *leadership) findLive() (list []*dying, gathered []piece, err error) {
 		extents, began, noted := uint64(0), time.Now(), gatherable{list: list}
 		err := v.EachExtentRow(func(r meta.ExtentRow) error {
 			if extents++; extents%reclaimStep == 0 {
-				wait.For(l.ctx, time.Since(began))
+				wait.For(kp.ctx, time.Since(began))
 				began = time.Now()
 			}
 			if d := found[r.Chunk]; d != nil {
 				d.mark(&r.Extent)
 				noted.add(d, r)
 			}
-			return l.ctx.Err()
+			return kp.ctx.Err()
 		})
 		if err != nil {
 			return err
 		}
-		l.reclaims.extents = extents
-		gathered, err = l.reclaims.choose(v, list, l.s.node.Level() >= meta.ExactLevel, roomToPack(l))
+		kp.reclaims.extents = extents
+		gathered, err = kp.reclaims.choose(v, list, kp.node.Level() >= meta.ExactLevel, roomToPack(kp))
 		return err
 	})
 	return list, gathered, err
 }
 
 // roomToPack returns how many bytes the leader may copy after one look. Copies must not take the room that writers wait for.
-func roomToPack(l *leadership) uint64 {
+func roomToPack(kp *Keeper) uint64 {
 	room := uint64(gatherBytes)
-	if l.spaceIsShort() {
-		for _, m := range shortServers(l.s.gossipNode()) {
+	if kp.cfg.SpaceIsShort() {
+		for _, m := range ShortServers(kp.cfg.Gossip()) {
 			room = min(room, m.Free/2)
 		}
 	}
@@ -251,10 +252,10 @@ func (r *reclaims) choose(v meta.View, list []*dying, exact bool, room uint64) (
 }
 
 // dyingChunks lists the chunks with enough dead bytes to reclaim.
-func (l *leadership) dyingChunks(v meta.View) ([]*dying, error) {
-	r := &l.reclaims
+func (kp *Keeper) dyingChunks(v meta.View) ([]*dying, error) {
+	r := &kp.reclaims
 	var list []*dying
-	for _, id := range l.chunks.mostDead() {
+	for _, id := range kp.chunks.mostDead() {
 		if len(list) == reclaimChunks {
 			break
 		}
@@ -266,7 +267,7 @@ func (l *leadership) dyingChunks(v meta.View) ([]*dying, error) {
 			return nil, err
 		}
 		if ok && c.Sealed && c.Live > 0 {
-			list = append(list, &dying{chunk: c, distinct: c.Live - min(c.Live, l.chunks.record(id).repeated)})
+			list = append(list, &dying{chunk: c, distinct: c.Live - min(c.Live, kp.chunks.record(id).repeated)})
 		}
 	}
 	return list, nil
@@ -333,11 +334,11 @@ func (g *gatherable) add(d *dying, r meta.ExtentRow) {
 }
 
 // orderHoles has servers punch holes in place of dead records.
-func (l *leadership) orderHoles(list []*dying) {
+func (kp *Keeper) orderHoles(list []*dying) {
 	if len(list) == 0 {
 		return
 	}
-	r := &l.reclaims
+	r := &kp.reclaims
 	found := map[dfs.ChunkID]looked{}
 	r.mu.Lock()
 	if r.orders == nil {
@@ -349,50 +350,50 @@ func (l *leadership) orderHoles(list []*dying) {
 		}
 	}
 	r.mu.Unlock()
-	l.chunks.reclaimed(found)
-	l.s.logger.Info("dead bytes are being reclaimed", "chunks", len(list))
+	kp.chunks.reclaimed(found)
+	kp.logger.Info("dead bytes are being reclaimed", "chunks", len(list))
 }
 
 // gather rewrites bytes of files, so that nothing needs their old chunks.
-func (l *leadership) gather(list []piece) (err error) {
-	mover, err := l.s.openMover(l.ctx)
+func (kp *Keeper) gather(list []piece) (err error) {
+	mover, err := kp.cfg.OpenMover(kp.ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, mover.Close()) }()
 	left, bytes := bytesOfPieces(list), uint64(0)
-	defer l.reclaims.gathering.Store(0)
+	defer kp.reclaims.gathering.Store(0)
 	for began, fails := time.Now(), 0; len(list) > 0; {
-		l.reclaims.gathering.Store(left - bytes)
+		kp.reclaims.gathering.Store(left - bytes)
 		n, size := 0, uint64(0)
-		for n < min(len(list), gatherPieces) && (n == 0 || size+uint64(list[n].Len) <= gatherBatch) {
+		for n < min(len(list), GatherPieces) && (n == 0 || size+uint64(list[n].Len) <= gatherBatch) {
 			size += uint64(list[n].Len)
 			n++
 		}
-		if err := movePieces(l, mover, list[:n]); err != nil {
-			if fails++; fails == gatherFails || l.ctx.Err() != nil {
+		if err := movePieces(kp, mover, list[:n]); err != nil {
+			if fails++; fails == gatherFails || kp.ctx.Err() != nil {
 				return err
 			}
-			l.log("some bytes of nearly dead chunks cannot be rewritten now", err)
+			kp.term.Log("some bytes of nearly dead chunks cannot be rewritten now", err)
 		}
 		list, bytes = list[n:], bytes+size
-		rate := float64(l.s.mapNow().Setting("repair-rate", gatherRate)) / gatherShare
-		if !wait.For(l.ctx, time.Until(began.Add(time.Duration(float64(bytes)/rate*float64(time.Second))))) {
-			return l.ctx.Err()
+		rate := float64(kp.group.Map().Setting("repair-rate", gatherRate)) / gatherShare
+		if !wait.For(kp.ctx, time.Until(began.Add(time.Duration(float64(bytes)/rate*float64(time.Second))))) {
+			return kp.ctx.Err()
 		}
 	}
-	l.s.logger.Info("rewrote the rest of nearly dead chunks", "bytes", bytes)
+	kp.logger.Info("rewrote the rest of nearly dead chunks", "bytes", bytes)
 	return nil
 }
 
 // movePieces copies pieces, and gives their rows the new place.
-func movePieces(l *leadership, mover Mover, pieces []piece) error {
-	if l.s.node.Level() < meta.ExactLevel {
-		return mover.Gather(l.ctx, extentsOf(pieces))
+func movePieces(kp *Keeper, mover Mover, pieces []piece) error {
+	if kp.node.Level() < meta.ExactLevel {
+		return mover.Gather(kp.ctx, extentsOf(pieces))
 	}
-	return mover.CopyBytes(l.ctx, extentsOf(pieces), func(holder dfs.Ino) error {
+	return mover.CopyBytes(kp.ctx, extentsOf(pieces), func(holder dfs.Ino) error {
 		for _, op := range repointsOf(holder, pieces) {
-			if _, err := l.keep(l.ctx, op); err != nil {
+			if err := kp.cfg.Keep(kp.ctx, op); err != nil {
 				return err
 			}
 		}
@@ -401,8 +402,8 @@ func movePieces(l *leadership, mover Mover, pieces []piece) error {
 }
 
 // stillLive returns those of the chunks that are still needed.
-func (l *leadership) stillLive(list []*dying) []*dying {
-	err := l.s.node.LocalRead(func(v meta.View) error {
+func (kp *Keeper) stillLive(list []*dying) []*dying {
+	err := kp.node.LocalRead(func(v meta.View) error {
 		for _, d := range list {
 			c, ok, err := v.Chunk(d.chunk.ID)
 			if err != nil {
@@ -415,7 +416,7 @@ func (l *leadership) stillLive(list []*dying) []*dying {
 		return nil
 	})
 	if err != nil {
-		l.log("cannot see what was rewritten", err)
+		kp.term.Log("cannot see what was rewritten", err)
 		return nil
 	}
 	return slices.DeleteFunc(list, func(d *dying) bool { return d.gather == gatherNot })
@@ -428,7 +429,7 @@ func (r *reclaims) next(m *dfs.ClusterMap, server dfs.NodeID) []*metapb.RepairsR
 	var out []*metapb.RepairsReply_Reclaim
 	for id, o := range r.orders {
 		home := m.Home[id.PG(m.Buckets)]
-		can := func(i int) bool { return o.todo>>i&1 == 1 && i < len(home) && serves(m, home[i]) }
+		can := func(i int) bool { return o.todo>>i&1 == 1 && i < len(home) && Serves(m, home[i]) }
 		if !can(o.turn) {
 			o.turn = 0
 			for o.turn < len(home) && !can(o.turn) {
@@ -489,4 +490,27 @@ func (r *reclaims) none() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.orders) == 0
+}
+
+// count returns the number of chunks that are being reclaimed.
+func (r *reclaims) count() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.orders)
+}
+
+// NearlyFull reports whether a server has little free space.
+func NearlyFull(m gossip.Member) bool { return m.Free < m.Total/reclaimShort }
+
+// ShortServers lists the chunk servers with little free space.
+func ShortServers(g *gossip.Node) (short []gossip.Member) {
+	if g == nil {
+		return nil
+	}
+	for _, m := range g.Members() {
+		if m.Alive && m.Total > 0 && NearlyFull(m) {
+			short = append(short, m)
+		}
+	}
+	return short
 }

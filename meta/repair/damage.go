@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"maps"
@@ -56,38 +56,38 @@ func (d *damages) take() (found map[dfs.ChunkID]dfs.NodeID, more int) {
 
 // nameDamaged logs which files had bytes in damaged or missing fragments. They are restored meanwhile, but an admin
 // may want to know.
-func (l *leadership) nameDamaged() {
+func (kp *Keeper) nameDamaged() {
 	for {
 		select {
-		case <-l.damages.kick:
-		case <-l.ctx.Done():
+		case <-kp.damages.kick:
+		case <-kp.ctx.Done():
 			return
 		}
-		if !wait.For(l.ctx, damageWait) {
+		if !wait.For(kp.ctx, damageWait) {
 			return
 		}
-		found, more := l.damages.take()
+		found, more := kp.damages.take()
 		if more > 0 {
-			l.s.logger.Warn("many fragments are missing or damaged, and are restored from other servers; dfs check --quick names the files until then", "fragments", len(found)+more)
+			kp.logger.Warn("many fragments are missing or damaged, and are restored from other servers; dfs check --quick names the files until then", "fragments", len(found)+more)
 		} else {
-			l.log("cannot find out which files had damaged bytes", l.nameFiles(found))
+			kp.term.Log("cannot find out which files had damaged bytes", kp.nameFiles(found))
 		}
-		if !wait.For(l.ctx, damageEvery) {
+		if !wait.For(kp.ctx, damageEvery) {
 			return
 		}
 	}
 }
 
-func (l *leadership) nameFiles(found map[dfs.ChunkID]dfs.NodeID) error {
+func (kp *Keeper) nameFiles(found map[dfs.ChunkID]dfs.NodeID) error {
 	chunks := map[dfs.ChunkID]bool{}
 	for id := range found {
 		chunks[id] = true
 	}
-	owners, paths, err := l.filesOf(chunks, map[dfs.Ino]bool{})
+	owners, paths, err := kp.cfg.FilesOf(chunks)
 	if err != nil {
 		return err
 	}
-	m := l.s.mapNow()
+	m := kp.group.Map()
 	for _, id := range slices.Sorted(maps.Keys(owners)) {
 		var files []string
 		for _, ino := range owners[id] {
@@ -100,7 +100,7 @@ func (l *leadership) nameFiles(found map[dfs.ChunkID]dfs.NodeID) error {
 		if s := m.Server(found[id]); s != nil {
 			name = s.Name
 		}
-		l.s.logger.Warn("data was damaged or missing at rest, and is restored from other servers", "chunk", id, "server", name, "files", len(files), "such_as", files[:min(len(files), damageFiles)])
+		kp.logger.Warn("data was damaged or missing at rest, and is restored from other servers", "chunk", id, "server", name, "files", len(files), "such_as", files[:min(len(files), damageFiles)])
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"maps"
@@ -12,27 +12,27 @@ import (
 
 // dropChunks drops the records of chunks that nothing refers to. The replies to their next reports then have the
 // chunk servers delete them.
-func (l *leadership) dropChunks() {
+func (kp *Keeper) dropChunks() {
 	since := map[dfs.ChunkID]time.Time{} // when each was first found dead
-	for wait.For(l.ctx, min(dropEvery, l.dropWait())) {
-		l.log("cannot drop chunks", l.dropDead(since))
+	for wait.For(kp.ctx, min(dropEvery, kp.dropWait())) {
+		kp.term.Log("cannot drop chunks", kp.dropDead(since))
 	}
 }
 
 // dropWait returns how long dead bytes stay for readers that are on their way. A reader that comes too late begins again.
-func (l *leadership) dropWait() time.Duration {
-	if l.room.hurries() {
-		return min(l.s.cfg.DropWait, time.Second)
+func (kp *Keeper) dropWait() time.Duration {
+	if kp.cfg.Hurries() {
+		return min(kp.cfg.DropWait, time.Second)
 	}
-	return l.s.cfg.DropWait
+	return kp.cfg.DropWait
 }
 
-func (l *leadership) dropDead(since map[dfs.ChunkID]time.Time) error {
+func (kp *Keeper) dropDead(since map[dfs.ChunkID]time.Time) error {
 	seen := map[dfs.ChunkID]bool{}
 	var ripe []dfs.ChunkID
 	for after := dfs.ChunkID(0); ; {
 		var page []dfs.ChunkID
-		err := l.s.node.Read(l.ctx, func(v meta.View) (err error) {
+		err := kp.node.Read(kp.ctx, func(v meta.View) (err error) {
 			page, err = v.Droppable(after, dropPage)
 			return err
 		})
@@ -47,14 +47,14 @@ func (l *leadership) dropDead(since map[dfs.ChunkID]time.Time) error {
 			seen[id] = true
 			if t, ok := since[id]; !ok {
 				since[id] = time.Now()
-			} else if time.Since(t) >= l.dropWait() {
+			} else if time.Since(t) >= kp.dropWait() {
 				ripe = append(ripe, id)
 			}
 		}
 	}
 	maps.DeleteFunc(since, func(id dfs.ChunkID, _ time.Time) bool { return !seen[id] })
 	for batch := range slices.Chunk(ripe, dropPage) {
-		if err := l.drop(batch); err != nil {
+		if err := kp.drop(batch); err != nil {
 			return err
 		}
 	}
@@ -62,17 +62,17 @@ func (l *leadership) dropDead(since map[dfs.ChunkID]time.Time) error {
 }
 
 // drop drops the records of dead chunks. It waits while placement groups get other servers: see advanceMoves.
-func (l *leadership) drop(chunks []dfs.ChunkID) error {
-	l.mapMu.Lock()
-	defer l.mapMu.Unlock()
-	_, err := l.s.propose(l.ctx, &meta.DropChunks{Chunks: chunks})
+func (kp *Keeper) drop(chunks []dfs.ChunkID) error {
+	kp.mapMu.Lock()
+	defer kp.mapMu.Unlock()
+	_, err := kp.group.Propose(kp.ctx, &meta.DropChunks{Chunks: chunks})
 	return err
 }
 
 // Times and bounds of dropping chunks.
 const (
-	dropWait  = 30 * time.Second // a reader may still be on its way to a dead chunk
-	dropEvery = 5 * time.Second
-	dropPage  = 1024
-	dropSeen  = 64 << 10 // dead chunks that wait for this at a time
+	DefaultDropWait = 30 * time.Second // a reader may still be on its way to a dead chunk
+	dropEvery       = 5 * time.Second
+	dropPage        = 1024
+	dropSeen        = 64 << 10 // dead chunks that wait for this at a time
 )

@@ -1,9 +1,10 @@
-package server
+package repair
 
 import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -19,27 +20,23 @@ import (
 const maintenanceMax = 7 * 24 * time.Hour
 
 // SetServer changes the role of a chunk server: drain, replace, resume, remove, maintenance or weight.
-func (s *Server) SetServer(ctx context.Context, req *adminpb.SetServerRequest) (*adminpb.SetServerReply, error) {
-	l := s.leading.Load()
-	if l == nil {
-		return nil, s.notReady()
-	}
+func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) (*adminpb.SetServerReply, error) {
 	if req.Change == adminpb.SetServerRequest_MAINTENANCE && req.ForNanos > 0 {
 		// Look now at what is missing.
-		if err := l.chunks.update(ctx); err != nil {
-			return nil, s.failure(err)
+		if err := kp.chunks.update(ctx); err != nil {
+			return nil, kp.group.Failure(err)
 		}
 	}
-	_, err := l.changeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
+	_, err := kp.ChangeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
 		x, err := named(servers, req.Name)
 		if err != nil {
 			return nil, err
 		}
 		// Look now, because this change may have waited for other changes by which the server got data.
-		st := l.chunks.repairState()
+		st := kp.chunks.repairState()
 		var m *dfs.ClusterMap
 		var level uint32
-		err = s.read(ctx, func(v meta.View) (err error) {
+		err = kp.group.Read(ctx, func(v meta.View) (err error) {
 			if level, _, err = v.Level(); err != nil {
 				return err
 			}
@@ -49,18 +46,18 @@ func (s *Server) SetServer(ctx context.Context, req *adminpb.SetServerRequest) (
 		if err != nil {
 			return nil, err
 		}
-		err = l.changeServer(m, &st, servers, x, req)
+		err = kp.changeServer(m, &st, servers, x, req)
 		if level < 2 && x.Leaving && x.State == dfs.ServerDrain {
 			x.Leaving = false // old masters could not read it; with them, a drain ends when the server goes down
 		}
 		return servers, err
 	})
-	return &adminpb.SetServerReply{}, s.failure(err)
+	return &adminpb.SetServerReply{}, kp.group.Failure(err)
 }
 
 // changeServer carries out the change of server x, which is one of servers. m is the present map, and st says what is
 // missing.
-func (l *leadership) changeServer(m *dfs.ClusterMap, st *repairState, servers []dfs.Server, x *dfs.Server, req *adminpb.SetServerRequest) error {
+func (kp *Keeper) changeServer(m *dfs.ClusterMap, st *State, servers []dfs.Server, x *dfs.Server, req *adminpb.SetServerRequest) error {
 	switch req.Change {
 	case adminpb.SetServerRequest_DRAIN:
 		return drain(m, servers, x)
@@ -78,9 +75,9 @@ func (l *leadership) changeServer(m *dfs.ClusterMap, st *repairState, servers []
 		// The id stays known, so that the server cannot come back as before. Its name is free.
 		x.State, x.Name = dfs.ServerGone, fmt.Sprintf("%s removed %s", x.Name, x.ID)
 	case adminpb.SetServerRequest_MAINTENANCE:
-		return maintain(m, x, st, time.Duration(req.ForNanos), l.s.cfg.Now())
+		return maintain(m, x, st, time.Duration(req.ForNanos), kp.cfg.Now())
 	case adminpb.SetServerRequest_WEIGHT:
-		switch size := l.sizeOf(x.ID); {
+		switch size := kp.sizeOf(x.ID); {
 		case req.Weight > 0:
 			x.Weight, x.Weighted, x.Told = req.Weight, true, 0
 		case x.Weighted && size > 0:
@@ -96,7 +93,7 @@ func (l *leadership) changeServer(m *dfs.ClusterMap, st *repairState, servers []
 
 // named finds a server of the cluster by its name.
 func named(servers []dfs.Server, name string) (*dfs.Server, error) {
-	i := indexByName(servers, name, usedName)
+	i := IndexByName(servers, name, UsedName)
 	if i < 0 || name == "" {
 		return nil, status.Errorf(codes.NotFound, "no chunk server is named %s", name)
 	}
@@ -143,7 +140,7 @@ func replaced(m *dfs.ClusterMap, servers []dfs.Server, x *dfs.Server, successor 
 }
 
 // maintain allows a server to be down for a while without being replaced.
-func maintain(m *dfs.ClusterMap, x *dfs.Server, st *repairState, d time.Duration, now time.Time) error {
+func maintain(m *dfs.ClusterMap, x *dfs.Server, st *State, d time.Duration, now time.Time) error {
 	switch {
 	case d <= 0:
 		x.Until = 0
@@ -152,7 +149,7 @@ func maintain(m *dfs.ClusterMap, x *dfs.Server, st *repairState, d time.Duration
 		return status.Errorf(codes.InvalidArgument, "%v is too long: at most %v", d, maintenanceMax)
 	case x.State == dfs.ServerDown: // it is down already, so nothing depends on this
 	default:
-		if err := sparable(m, st, map[dfs.NodeID]bool{x.ID: true}); err != nil {
+		if err := Sparable(m, st, map[dfs.NodeID]bool{x.ID: true}); err != nil {
 			return err
 		}
 	}
@@ -160,14 +157,14 @@ func maintain(m *dfs.ClusterMap, x *dfs.Server, st *repairState, d time.Duration
 	return nil
 }
 
-// sparable returns an error when the cluster cannot do without some servers for a while, because data depends on
+// Sparable returns an error when the cluster cannot do without some servers for a while, because data depends on
 // them, or writes.
-func sparable(m *dfs.ClusterMap, st *repairState, without map[dfs.NodeID]bool) error {
+func Sparable(m *dfs.ClusterMap, st *State, without map[dfs.NodeID]bool) error {
 	switch {
-	case st.epoch != m.Epoch:
+	case st.Epoch != m.Epoch:
 		return status.Error(codes.FailedPrecondition, "the leader is still checking which copies are missing: try again in a few seconds")
-	case st.chunks > 0:
-		return status.Errorf(codes.FailedPrecondition, "%d chunks lack copies or fragments already: wait until they are restored (dfs status)", st.chunks)
+	case st.Chunks > 0:
+		return status.Errorf(codes.FailedPrecondition, "%d chunks lack copies or fragments already: wait until they are restored (dfs status)", st.Chunks)
 	}
 	groups := 0
 	for pg, acting := range m.Acting {
@@ -188,7 +185,7 @@ func sparable(m *dfs.ClusterMap, st *repairState, without map[dfs.NodeID]bool) e
 }
 
 // removable returns an error when a server must not be removed.
-func removable(m *dfs.ClusterMap, x *dfs.Server, st *repairState, force bool) error {
+func removable(m *dfs.ClusterMap, x *dfs.Server, st *State, force bool) error {
 	groups, pinned := 0, 0
 	for pg, home := range m.Home {
 		if slices.Contains(home, x.ID) {
@@ -203,10 +200,31 @@ func removable(m *dfs.ClusterMap, x *dfs.Server, st *repairState, force bool) er
 		return nil
 	case x.State != dfs.ServerDown:
 		return status.Errorf(codes.FailedPrecondition, "chunk server %s is in %d placement groups: drain it first", x.Name, groups)
-	case st.epoch != m.Epoch:
+	case st.Epoch != m.Epoch:
 		return status.Errorf(codes.FailedPrecondition, "the leader is still checking what depends on chunk server %s: try again in a few seconds", x.Name)
 	case pinned > 0:
 		return status.Errorf(codes.FailedPrecondition, "chunk server %[2]s may have the only copy of some data, in %[1]d placement groups: bring it or other servers back, or lose that data with --force", pinned, x.Name)
 	}
 	return nil
+}
+
+// UsedName returns the name of a server; empty if it was removed.
+func UsedName(x dfs.Server) string {
+	if x.State == dfs.ServerGone {
+		return ""
+	}
+	return x.Name
+}
+
+// IndexByName finds the entry with a name: in that case, or else the only one in any case. It returns -1 if there is none.
+func IndexByName[T any](list []T, name string, nameOf func(T) string) int {
+	if i := slices.IndexFunc(list, func(x T) bool { return nameOf(x) == name }); i >= 0 {
+		return i
+	}
+	alike := func(x T) bool { return strings.EqualFold(nameOf(x), name) }
+	i := slices.IndexFunc(list, alike)
+	if i >= 0 && slices.ContainsFunc(list[i+1:], alike) {
+		return -1
+	}
+	return i
 }

@@ -1,7 +1,6 @@
-package server
+package repair
 
 import (
-	"log/slog"
 	"slices"
 	"testing"
 
@@ -12,26 +11,24 @@ import (
 func TestLookForDeadBytesIsPaidForByThem(t *testing.T) {
 	s := newStored(t)
 	s.write(8, true) // of which a quarter lives
-	l := newTerm()
-	l.s, l.ctx, l.chunks = &Server{group: l.Group(), node: s.node, logger: slog.New(slog.DiscardHandler)}, t.Context(), newChunkIndex(s.node)
-	defer l.chunks.close()
+	kp := s.keeper()
 	pays := func(want bool) {
 		t.Helper()
-		if err := l.chunks.update(t.Context()); err != nil {
+		if err := kp.chunks.update(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := l.reclaimWorth(); err != nil || got != want {
-			t.Fatalf("%d bytes are dead, %d extents to be read: worth it %v, %v", l.chunks.repairState().dyingRaw, l.reclaims.extents, got, err)
+		if got, err := kp.reclaimWorth(); err != nil || got != want {
+			t.Fatalf("%d bytes are dead, %d extents to be read: worth it %v, %v", kp.chunks.repairState().DyingRaw, kp.reclaims.extents, got, err)
 		}
 	}
 	pays(true)
-	l.reclaims.extents = l.chunks.repairState().dyingRaw/reclaimPays + 1
+	kp.reclaims.extents = kp.chunks.repairState().DyingRaw/reclaimPays + 1
 	pays(false)
-	l.reclaims.extents--
+	kp.reclaims.extents--
 	pays(true)
-	list, _, err := l.findLive()
-	if err != nil || len(list) != 8 || l.reclaims.extents != 8 {
-		t.Fatalf("%d chunks are dying among %d extents, %v", len(list), l.reclaims.extents, err)
+	list, _, err := kp.findLive()
+	if err != nil || len(list) != 8 || kp.reclaims.extents != 8 {
+		t.Fatalf("%d chunks are dying among %d extents, %v", len(list), kp.reclaims.extents, err)
 	}
 	for _, d := range list {
 		end := dfs.FirstRecord + uint32(dfs.RecordSpace(d.chunk.ID.Layout().FragmentLen(1<<20)))
@@ -39,8 +36,8 @@ func TestLookForDeadBytesIsPaidForByThem(t *testing.T) {
 			t.Errorf("%v: %v is live, want up to %d", d.chunk.ID, got, end)
 		}
 	}
-	l.orderHoles(list)
-	if st := l.chunks.repairState(); st.dyingRaw != 0 || len(l.chunks.mostDead()) != 0 {
+	kp.orderHoles(list)
+	if st := kp.chunks.repairState(); st.DyingRaw != 0 || len(kp.chunks.mostDead()) != 0 {
 		t.Errorf("reclaimed bytes still count as dead: %+v", st)
 	}
 	pays(false)

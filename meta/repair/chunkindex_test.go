@@ -1,7 +1,8 @@
-package server
+package repair
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/bits"
 	"math/rand/v2"
@@ -10,13 +11,16 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/gossip"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/meta/replica"
 )
 
 // stored is a master by itself, with chunks that a test makes.
 type stored struct {
 	t       testing.TB
+	group   *group.Group
 	node    *replica.Node
 	session dfs.SessionID
 	seq     uint64
@@ -29,21 +33,25 @@ type stored struct {
 
 const storedServers = 6
 
-func newStored(t testing.TB) *stored {
+func newStored(t testing.TB) *stored { return newStoredIn(t, 16) }
+
+func newStoredIn(t testing.TB, buckets uint32) *stored {
 	t.Helper()
-	n, err := replica.Start(replica.Config{ID: 1, Dir: t.TempDir(), Bootstrap: true, Tick: 10 * time.Millisecond})
+	g := group.New(t.Context(), group.Config{ID: 1, Logger: slog.New(slog.DiscardHandler), Now: time.Now, Refused: func(string) {}, Gone: func() bool { return false }})
+	n, err := g.Start(replica.Config{ID: 1, Dir: t.TempDir(), Bootstrap: true, Tick: 10 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = n.Close() })
-	eventually(t, "the node to lead", func() error {
-		if !n.Status().Leading {
-			return fmt.Errorf("it does not")
+	for changed := n.Changed(); !n.Status().Leading; changed = n.Changed() {
+		select {
+		case <-changed:
+		case <-time.After(time.Minute):
+			t.Fatal("the node does not lead")
 		}
-		return nil
-	})
-	s := &stored{t: t, node: n, file: 16, rand: rand.New(rand.NewPCG(1, 2))}
-	s.own(&meta.Bootstrap{Cluster: 7, Buckets: 16})
+	}
+	s := &stored{t: t, group: g, node: n, file: 16, rand: rand.New(rand.NewPCG(1, 2))}
+	s.own(&meta.Bootstrap{Cluster: 7, Buckets: buckets})
 	s.session = s.own(&meta.OpenSession{Nonce: 1}).Session
 	grant := s.do(&meta.GrantIDs{Inodes: true}).Inodes
 	s.file = dfs.Ino(grant.From)
@@ -64,6 +72,16 @@ func newStored(t testing.TB) *stored {
 	}
 	s.own(op)
 	return s
+}
+
+// keeper returns a keeper whose duties do not run.
+func (s *stored) keeper() *Keeper {
+	no := func() bool { return false }
+	kp := New(s.group.NewTerm(s.t.Context(), s.node.Status().Term), Config{
+		Now: time.Now, Silent: &Silent{}, Gossip: func() *gossip.Node { return nil }, KeepsUnknown: no, SpaceIsShort: no, Hurries: no,
+	})
+	s.t.Cleanup(kp.Close)
+	return kp
 }
 
 func (s *stored) layouts() []dfs.Layout {
@@ -124,7 +142,7 @@ func (s *stored) write(n int, sealed bool) {
 		id := dfs.MakeChunkID(s.layouts()[s.rand.IntN(2)], s.grant.From)
 		s.grant.From++
 		servers := slices.Clone(m.ActingOf(id))
-		if have := len(servers) - count(servers, 0); have < id.Layout().MinWrite() {
+		if have := len(servers) - len(slices.DeleteFunc(slices.Clone(servers), func(id dfs.NodeID) bool { return id != 0 })); have < id.Layout().MinWrite() {
 			continue
 		}
 		op.Chunks = append(op.Chunks, meta.ChunkCommit{Chunk: id, Committed: 4 << 20, Servers: servers, Sealed: sealed})
@@ -179,7 +197,7 @@ func (s *stored) change() {
 
 // full returns what a read of all records finds.
 type full struct {
-	state repairState
+	state State
 	tasks map[dfs.NodeID]map[dfs.ChunkID]int // with the rank of each
 	dying map[dfs.ChunkID]bool
 	kept  map[dfs.ChunkID]chunkRecord
@@ -188,7 +206,7 @@ type full struct {
 func (s *stored) full() full {
 	s.t.Helper()
 	m := s.theMap()
-	out := full{repairState{epoch: m.Epoch, pinned: map[dfs.PG]bool{}}, map[dfs.NodeID]map[dfs.ChunkID]int{}, map[dfs.ChunkID]bool{}, map[dfs.ChunkID]chunkRecord{}}
+	out := full{State{Epoch: m.Epoch, pinned: map[dfs.PG]bool{}}, map[dfs.NodeID]map[dfs.ChunkID]int{}, map[dfs.ChunkID]bool{}, map[dfs.ChunkID]chunkRecord{}}
 	var all []meta.Chunk
 	if err := s.node.LocalRead(func(v meta.View) (err error) { all, err = v.Chunks(0, 1<<30); return err }); err != nil {
 		s.t.Fatal(err)
@@ -198,20 +216,20 @@ func (s *stored) full() full {
 		c := &all[i]
 		k := recordOf(c)
 		out.kept[c.ID] = k
-		st.usage.live += c.Live
-		st.usage.stored += uint64(bits.OnesCount32(c.Present)) * uint64(c.Committed)
+		st.Usage.Live += c.Live
+		st.Usage.Stored += uint64(bits.OnesCount32(c.Present)) * uint64(c.Committed)
 		switch width := uint64(c.ID.Layout().Width()); {
 		case k.isReclaimable(c.ID):
 			out.dying[c.ID] = true
-			st.dyingRaw += width * uint64(k.dead(c.ID))
+			st.DyingRaw += width * uint64(k.dead(c.ID))
 		case c.Sealed && c.Live == 0:
-			st.dead++
-			st.deadRaw += width * uint64(c.Committed)
+			st.Dead++
+			st.DeadRaw += width * uint64(c.Committed)
 		}
 		pg, layout, have := c.ID.PG(m.Buckets), c.ID.Layout(), 0
 		var lacks []int
 		for i, id := range m.Home[pg] {
-			if c.Present>>i&1 == 1 && serves(m, id) {
+			if c.Present>>i&1 == 1 && Serves(m, id) {
 				have++
 			} else {
 				lacks = append(lacks, i)
@@ -226,21 +244,21 @@ func (s *stored) full() full {
 			}
 			continue
 		}
-		st.chunks++
+		st.Chunks++
 		if have == layout.Data() {
-			st.critical++
+			st.Critical++
 		}
 		if have < layout.Data() {
-			st.lost++
+			st.Lost++
 			st.pinned[pg] = true
 		}
 		for _, i := range lacks {
 			id := m.Home[pg][i]
 			switch {
-			case id == 0 || !serves(m, id):
-				st.waiting++
+			case id == 0 || !Serves(m, id):
+				st.Waiting++
 			case c.Sealed:
-				st.bytes += uint64(c.Committed)
+				st.Bytes += uint64(c.Committed)
 				if out.tasks[id] == nil {
 					out.tasks[id] = map[dfs.ChunkID]int{}
 				}
@@ -322,13 +340,13 @@ func TestRestoredFragmentsLeaveTheChunkIndex(t *testing.T) {
 	if n := g.restored(server, []uint64{uint64(id)}); n != 4<<20 || len(g.nextRepairs(server)) != 0 {
 		t.Fatalf("%d bytes made, %d are left", n, len(g.nextRepairs(server)))
 	}
-	if st := g.repairState(); st.bytes != 0 || st.chunks != 1 {
+	if st := g.repairState(); st.Bytes != 0 || st.Chunks != 1 {
 		t.Fatalf("%+v", st)
 	}
 	look(1) // the masters do not know it yet
 	s.own(&meta.SetPresent{Server: server, Have: []dfs.ChunkID{id}})
 	look(0)
-	if st := g.repairState(); st.chunks != 0 || st.bytes != 0 {
+	if st := g.repairState(); st.Chunks != 0 || st.Bytes != 0 {
 		t.Fatalf("%+v", st)
 	}
 }
@@ -369,18 +387,17 @@ func BenchmarkChunkIndex(b *testing.B) {
 
 // A server in maintenance is not replaced until its time is over.
 func TestServerInMaintenanceIsNotReplaced(t *testing.T) {
-	l := newTerm()
-	l.s = &Server{group: l.Group(), cfg: Config{Now: time.Now}} // replaces at once
+	kp := newStored(t).keeper() // replaces at once
 	m := &dfs.ClusterMap{Servers: []dfs.Server{
 		{ID: 1, State: dfs.ServerDown, Until: time.Now().Add(time.Hour).Unix()}, {ID: 2, State: dfs.ServerDown}, {ID: 3, State: dfs.ServerUp},
 	}}
-	l.noteAway(m)
-	if late := l.absent(); len(late) != 1 || !late[2] {
+	kp.noteAway(m)
+	if late := kp.absent(); len(late) != 1 || !late[2] {
 		t.Errorf("replaced: %v, want 2 alone", late)
 	}
 	m.Servers[0].Until = time.Now().Add(-time.Second).Unix()
-	l.noteAway(m)
-	if late := l.absent(); len(late) != 2 {
+	kp.noteAway(m)
+	if late := kp.absent(); len(late) != 2 {
 		t.Errorf("replaced when its time is over: %v", late)
 	}
 }

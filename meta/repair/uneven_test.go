@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 
 	"dfs"
 	"dfs/placement"
-	"dfs/proto/metapb"
 )
 
 // gib returns the figures of a disk.
@@ -130,43 +129,6 @@ func TestSharesComeToRest(t *testing.T) {
 					t.Errorf("shares changed %d times", changes)
 				}
 			})
-		}
-	}
-}
-
-// A share that the masters have set holds when the server joins again, unless its disks have another size or an
-// admin sets the share.
-func TestSharesOutliveARestart(t *testing.T) {
-	s := startMaster(t)
-	l := leads(t, s)
-	for _, step := range []struct {
-		what         string
-		size         uint32
-		given        bool
-		weight, left uint32
-	}{
-		{"the same size", 100, false, 40, 100},
-		{"other disks", 200, false, 200, 0},
-		{"--weight", 100, true, 100, 0},
-	} {
-		join := func(weight uint32, given bool) {
-			t.Helper()
-			_, err := s.Join(t.Context(), &metapb.JoinRequest{Server: &metapb.Server{Id: 5, Name: "chunk-5", Addr: "127.0.0.1:1", Weight: weight}, Weighted: given})
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-		join(100, false)
-		_, err := l.changeMap(t.Context(), func(servers []dfs.Server) ([]dfs.Server, error) {
-			servers[0].Weight, servers[0].Told = 40, 100
-			return servers, nil
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		join(step.size, step.given)
-		if x := mapOf(t, s).Servers[0]; x.Weight != step.weight || x.Told != step.left {
-			t.Errorf("%s: it has %d of %d, want %d of %d", step.what, x.Weight, x.Told, step.weight, step.left)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"context"
@@ -27,7 +27,7 @@ type repairs struct {
 	kick wait.Kick // wakes findRepairs
 
 	mu   sync.Mutex
-	done []progress               // restored lately
+	done []Progress               // restored lately
 	away map[dfs.NodeID]time.Time // servers that are down, and since when at the latest
 
 	scrubs map[dfs.NodeID]scrubbing // the last report of each server
@@ -66,33 +66,33 @@ func (r *repairs) scrubOf(server dfs.NodeID) *metapb.Scrub {
 	return nil
 }
 
-// progress is a number of bytes at a time.
-type progress struct {
-	at    time.Time
-	bytes uint64
+// Progress is a number of bytes at a time.
+type Progress struct {
+	At    time.Time
+	Bytes uint64
 }
 
 // findRepairs keeps the index of chunks up to date.
-func (l *leadership) findRepairs() {
+func (kp *Keeper) findRepairs() {
 	for {
-		l.log("cannot find out what has to be restored", l.chunks.update(l.ctx))
+		kp.term.Log("cannot find out what has to be restored", kp.chunks.update(kp.ctx))
 		t := time.NewTimer(repairsEvery)
 		select {
 		case <-t.C:
-		case <-l.repairs.kick:
+		case <-kp.repairs.kick:
 			t.Stop()
-			if !wait.For(l.ctx, repairsEvery/10) {
+			if !wait.For(kp.ctx, repairsEvery/10) {
 				return
 			}
-		case <-l.ctx.Done():
+		case <-kp.ctx.Done():
 			t.Stop()
 			return
 		}
 	}
 }
 
-// serves reports whether a server's fragments can be read.
-func serves(m *dfs.ClusterMap, id dfs.NodeID) bool {
+// Serves reports whether a server's fragments can be read.
+func Serves(m *dfs.ClusterMap, id dfs.NodeID) bool {
 	s := m.Server(id)
 	return s != nil && (s.State == dfs.ServerUp || s.State == dfs.ServerDrain)
 }
@@ -101,37 +101,37 @@ func serves(m *dfs.ClusterMap, id dfs.NodeID) bool {
 func (r *repairs) rate() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return rateOf(&r.done)
+	return RateOf(&r.done)
 }
 
-// rateOf returns the bytes a second of the last rateOver, and forgets older ones.
-func rateOf(done *[]progress) uint64 {
+// RateOf returns the bytes a second of the last rateOver, and forgets older ones.
+func RateOf(done *[]Progress) uint64 {
 	since := time.Now().Add(-rateOver)
-	*done = slices.DeleteFunc(*done, func(p progress) bool { return p.at.Before(since) })
+	*done = slices.DeleteFunc(*done, func(p Progress) bool { return p.At.Before(since) })
 	sum := uint64(0)
 	for _, p := range *done {
-		sum += p.bytes
+		sum += p.Bytes
 	}
 	return sum / uint64(rateOver/time.Second)
 }
 
 // noteRestored takes restored fragments off the list.
-func (l *leadership) noteRestored(server dfs.NodeID, chunks []uint64) {
-	if bytes := l.chunks.restored(server, chunks); bytes > 0 {
-		l.repairs.mu.Lock()
-		defer l.repairs.mu.Unlock()
-		l.repairs.done = append(l.repairs.done, progress{time.Now(), bytes})
+func (kp *Keeper) noteRestored(server dfs.NodeID, chunks []uint64) {
+	if bytes := kp.chunks.restored(server, chunks); bytes > 0 {
+		kp.repairs.mu.Lock()
+		defer kp.repairs.mu.Unlock()
+		kp.repairs.done = append(kp.repairs.done, Progress{time.Now(), bytes})
 	}
 }
 
 // noteAway notes which servers are down, except for maintenance.
-func (l *leadership) noteAway(m *dfs.ClusterMap) {
-	r := &l.repairs
+func (kp *Keeper) noteAway(m *dfs.ClusterMap) {
+	r := &kp.repairs
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	away := map[dfs.NodeID]time.Time{}
 	for i := range m.Servers {
-		if s := &m.Servers[i]; s.State == dfs.ServerDown && l.s.cfg.Now().Unix() >= s.Until {
+		if s := &m.Servers[i]; s.State == dfs.ServerDown && kp.cfg.Now().Unix() >= s.Until {
 			since, known := r.away[s.ID]
 			if !known {
 				since = time.Now()
@@ -145,17 +145,17 @@ func (l *leadership) noteAway(m *dfs.ClusterMap) {
 // replaceable returns a function that says whether a placement group may replace a server, because it has been down
 // for long. It may not while the server may have the only copy of something, because then only its return helps, or
 // while the leader is still looking at the chunks.
-func (l *leadership) replaceable(m *dfs.ClusterMap) func(dfs.PG, dfs.NodeID) bool {
-	late := l.absent()
-	st := l.chunks.repairState()
-	known, pinned := st.epoch == m.Epoch, st.pinned
+func (kp *Keeper) replaceable(m *dfs.ClusterMap) func(dfs.PG, dfs.NodeID) bool {
+	late := kp.absent()
+	st := kp.chunks.repairState()
+	known, pinned := st.Epoch == m.Epoch, st.pinned
 	return func(pg dfs.PG, id dfs.NodeID) bool { return known && late[id] && !pinned[pg] }
 }
 
 // Expect lists the fragments that a server should have.
-func (s *Server) Expect(ctx context.Context, req *metapb.ExpectRequest) (*metapb.ExpectReply, error) {
+func (kp *Keeper) Expect(ctx context.Context, req *metapb.ExpectRequest) (*metapb.ExpectReply, error) {
 	var out *metapb.ExpectReply
-	err := s.read(ctx, func(v meta.View) error {
+	err := kp.group.Read(ctx, func(v meta.View) error {
 		out = &metapb.ExpectReply{}
 		m, err := v.Map()
 		if err != nil {
@@ -181,37 +181,33 @@ func (s *Server) Expect(ctx context.Context, req *metapb.ExpectRequest) (*metapb
 }
 
 // Repairs takes over a server's report of restored and lost fragments, and returns what it has to restore.
-func (s *Server) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*metapb.RepairsReply, error) {
-	l := s.leading.Load()
-	if l == nil {
-		return nil, s.notReady()
-	}
+func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*metapb.RepairsReply, error) {
 	if err := bound("fragments", len(req.Have)+len(req.Lack), reportsMax); err != nil {
 		return nil, err
 	}
-	if err := s.group.FromServer(ctx, req.Server); err != nil {
+	if err := kp.group.FromServer(ctx, req.Server); err != nil {
 		return nil, err
 	}
 	server := dfs.NodeID(req.Server)
-	l.repairs.noteScrub(server, req.Scrub)
-	if err := l.takeReport(ctx, server, req); err != nil {
-		return nil, s.failure(err)
+	kp.repairs.noteScrub(server, req.Scrub)
+	if err := kp.takeReport(ctx, server, req); err != nil {
+		return nil, kp.group.Failure(err)
 	}
 	out := &metapb.RepairsReply{}
-	wanted := l.chunks.nextRepairs(server)
-	moving := l.moves.next(server, repairsAsked-len(wanted))
-	if len(wanted)+len(moving)+len(req.Reclaimed) == 0 && l.reclaims.none() {
+	wanted := kp.chunks.nextRepairs(server)
+	moving := kp.moves.next(server, repairsAsked-len(wanted))
+	if len(wanted)+len(moving)+len(req.Reclaimed) == 0 && kp.reclaims.none() {
 		return out, nil
 	}
 	var moot []uint64
-	err := s.read(ctx, func(v meta.View) error {
+	err := kp.group.Read(ctx, func(v meta.View) error {
 		out.Repairs, moot = nil, nil
 		m, err := v.Map()
 		if err != nil {
 			return err
 		}
-		l.reclaims.made(m, server, req.Reclaimed)
-		out.Reclaims = l.reclaims.next(m, server)
+		kp.reclaims.made(m, server, req.Reclaimed)
+		out.Reclaims = kp.reclaims.next(m, server)
 		for _, id := range wanted {
 			c, ok, err := v.Chunk(id)
 			if err != nil {
@@ -234,38 +230,38 @@ func (s *Server) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*meta
 		}
 		return nil
 	})
-	l.noteRestored(server, moot)
+	kp.noteRestored(server, moot)
 	return out, err
 }
 
 // takeReport takes over which fragments a server has restored and lost.
-func (l *leadership) takeReport(ctx context.Context, server dfs.NodeID, req *metapb.RepairsRequest) error {
+func (kp *Keeper) takeReport(ctx context.Context, server dfs.NodeID, req *metapb.RepairsRequest) error {
 	if len(req.Have)+len(req.Lack) == 0 {
 		return nil
 	}
-	l.chunks.rewritten(req.Have)
-	op := &meta.SetPresent{Server: server, Have: l.moves.copied(server, l.s.buckets(), req.Have)}
+	kp.chunks.rewritten(req.Have)
+	op := &meta.SetPresent{Server: server, Have: kp.moves.copied(server, kp.buckets(), req.Have)}
 	for _, c := range req.Lack {
 		op.Lack = append(op.Lack, dfs.ChunkID(c))
 	}
 	if len(op.Have)+len(op.Lack) == 0 {
 		return nil
 	}
-	if _, err := l.s.propose(ctx, op); err != nil {
+	if _, err := kp.group.Propose(ctx, op); err != nil {
 		return err
 	}
-	l.noteRestored(server, req.Have)
+	kp.noteRestored(server, req.Have)
 	if len(req.Lack) > 0 {
-		l.damages.add(server, req.Lack)
-		l.chunks.noteLoss()
-		l.repairs.kick.Wake()
+		kp.damages.add(server, req.Lack)
+		kp.chunks.noteLoss()
+		kp.repairs.kick.Wake()
 	}
 	return nil
 }
 
 // buckets returns the number of placement groups of each layout.
-func (s *Server) buckets() (n uint32) {
-	_ = s.node.LocalRead(func(v meta.View) (err error) { n, err = v.Buckets(); return err })
+func (kp *Keeper) buckets() (n uint32) {
+	_ = kp.node.LocalRead(func(v meta.View) (err error) { n, err = v.Buckets(); return err })
 	return max(n, 1)
 }
 

@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 // on each server. Otherwise one server would be full while the rest have room.
 const (
 	unevenLook         = 10               // rounds of rebalance between looks
-	defaultUnevenAfter = 10 * time.Minute // a shorter difference moves nothing
+	DefaultUnevenAfter = 10 * time.Minute // a shorter difference moves nothing
 
 	unevenPart  = 0.25 // a server is worse off with this much less room than its share,
 	unevenTight = 0.10 // or with this much less when it is nearly full,
@@ -84,46 +84,46 @@ func evenShares(servers []dfs.Server, rooms map[dfs.NodeID]room) []dfs.Server {
 
 // evenOut changes the shares after one server has been worse off for a while. since is when that began, or the last
 // look that found all even.
-func (l *leadership) evenOut(since *time.Time) error {
-	m := l.s.mapNow()
+func (kp *Keeper) evenOut(since *time.Time) error {
+	m := kp.group.Map()
 	// A server that is worse off has less free space. While there is none, skip the look at all chunks.
-	if !uneven(m.Servers, l.rooms(m, nil)) {
+	if !uneven(m.Servers, kp.rooms(m, nil)) {
 		*since = time.Now()
 		return nil
 	}
-	rooms := l.rooms(m, l.chunks.storedBytes())
+	rooms := kp.rooms(m, kp.chunks.storedBytes())
 	even := evenShares(m.Servers, rooms)
 	// While data moves or is repaired, the result is not known yet.
-	if slices.Equal(even, m.Servers) || l.moving(m) || meta.LevelOf(&meta.PutMap{Servers: even}) > l.s.node.Level() {
+	if slices.Equal(even, m.Servers) || kp.moving(m) || meta.LevelOf(&meta.PutMap{Servers: even}) > kp.node.Level() {
 		*since = time.Now()
 		return nil
 	}
-	if time.Since(*since) < l.s.cfg.UnevenAfter {
+	if time.Since(*since) < kp.cfg.UnevenAfter {
 		return nil
 	}
 	*since = time.Now()
-	if err := l.confirm(m, rooms); err != nil {
+	if err := kp.confirm(m, rooms); err != nil {
 		return err
 	}
-	_, err := l.changeMap(l.ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
+	_, err := kp.ChangeMap(kp.ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
 		even := evenShares(servers, rooms)
 		for i := range even {
 			if even[i].Weight != servers[i].Weight {
-				l.s.logger.Info("a chunk server gets another share of the data, to match its room",
+				kp.logger.Info("a chunk server gets another share of the data, to match its room",
 					"server", even[i].Name, "was", servers[i].Weight, "is", even[i].Weight)
 			}
 		}
 		return even, nil
 	})
 	// Moves to a server without room would never end.
-	l.moves.cancel()
+	kp.moves.cancel()
 	return err
 }
 
 // confirm replaces what gossip says of the servers' disks by what each server says itself.
-func (l *leadership) confirm(m *dfs.ClusterMap, rooms map[dfs.NodeID]room) error {
+func (kp *Keeper) confirm(m *dfs.ClusterMap, rooms map[dfs.NodeID]room) error {
 	for id, r := range rooms {
-		reply, err := l.s.condition(l.ctx, m.Server(id))
+		reply, err := kp.condition(kp.ctx, m.Server(id))
 		if err != nil {
 			return fmt.Errorf("chunk server %v does not say how full it is: %w", id, err)
 		}
@@ -134,9 +134,9 @@ func (l *leadership) confirm(m *dfs.ClusterMap, rooms map[dfs.NodeID]room) error
 }
 
 // rooms returns the room of the servers whose shares no admin has set. held is what dfs stores there.
-func (l *leadership) rooms(m *dfs.ClusterMap, held map[dfs.NodeID]uint64) map[dfs.NodeID]room {
+func (kp *Keeper) rooms(m *dfs.ClusterMap, held map[dfs.NodeID]uint64) map[dfs.NodeID]room {
 	rooms := map[dfs.NodeID]room{}
-	for _, x := range l.chunkServers() {
+	for _, x := range kp.chunkServers() {
 		if s := m.Server(x.ID); x.Sized && x.Trouble&gossip.DiskHung == 0 && s != nil && s.State == dfs.ServerUp && !s.Weighted {
 			rooms[x.ID] = room{disk: x.Total, free: x.Free, held: held[x.ID]}
 		}
@@ -145,8 +145,8 @@ func (l *leadership) rooms(m *dfs.ClusterMap, held map[dfs.NodeID]uint64) map[df
 }
 
 // sizeOf returns the weight of a server by the size of its disks; 0 when that is not known.
-func (l *leadership) sizeOf(id dfs.NodeID) uint32 {
-	for _, x := range l.chunkServers() {
+func (kp *Keeper) sizeOf(id dfs.NodeID) uint32 {
+	for _, x := range kp.chunkServers() {
 		if x.ID == id && x.Sized {
 			return uint32(max(x.Total/gibibyte, 1))
 		}
@@ -155,7 +155,7 @@ func (l *leadership) sizeOf(id dfs.NodeID) uint32 {
 }
 
 // moving reports whether data is moving to servers that have room for it.
-func (l *leadership) moving(m *dfs.ClusterMap) bool {
-	full := l.fullServers()
-	return l.repairing(m, full) || l.moves.anyTo(full)
+func (kp *Keeper) moving(m *dfs.ClusterMap) bool {
+	full := kp.fullServers()
+	return kp.repairing(m, full) || kp.moves.anyTo(full)
 }

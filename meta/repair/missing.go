@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"math/bits"
@@ -18,18 +18,18 @@ type missingPart struct {
 	bytes   uint32 // of a fragment
 }
 
-// repairState sums up what is missing of all chunks.
-type repairState struct {
-	epoch    dfs.Epoch // of the map that it is by; 0: it may be outdated
-	chunks   uint64    // with missing fragments
-	critical uint64    // of these, chunks that the next loss makes unreadable
-	lost     uint64    // of these, chunks that cannot be read now
-	waiting  uint64    // missing fragments whose position has no server that is up
-	bytes    uint64    // to restore now
-	dead     uint64    // chunks without live bytes
-	deadRaw  uint64    // bytes that they take on all servers
-	dyingRaw uint64    // reclaimable bytes of the rest
-	usage    usage
+// State sums up what is missing of all chunks.
+type State struct {
+	Epoch    dfs.Epoch // of the map that it is by; 0: it may be outdated
+	Chunks   uint64    // with missing fragments
+	Critical uint64    // of these, chunks that the next loss makes unreadable
+	Lost     uint64    // of these, chunks that cannot be read now
+	Waiting  uint64    // missing fragments whose position has no server that is up
+	Bytes    uint64    // to restore now
+	Dead     uint64    // chunks without live bytes
+	DeadRaw  uint64    // bytes that they take on all servers
+	DyingRaw uint64    // reclaimable bytes of the rest
+	Usage    Usage
 	pinned   map[dfs.PG]bool
 }
 
@@ -57,7 +57,7 @@ func (x *chunkIndex) judgeLocked(m *dfs.ClusterMap, pg dfs.PG, id dfs.ChunkID, k
 		for i, server := range home {
 			switch {
 			case there>>i&1 == 1:
-			case server == 0 || !serves(m, server):
+			case server == 0 || !Serves(m, server):
 				l.waiting++
 			case k.sealed:
 				l.repairs |= 1 << i
@@ -101,15 +101,15 @@ func (x *chunkIndex) countLocked(pg dfs.PG, l *missingPart, n int) {
 		return
 	}
 	st := &x.state
-	st.chunks += uint64(n)
+	st.Chunks += uint64(n)
 	switch {
 	case l.spare < 0:
-		st.lost += uint64(n)
+		st.Lost += uint64(n)
 	case l.spare == 0:
-		st.critical += uint64(n)
+		st.Critical += uint64(n)
 	}
-	st.waiting += uint64(n * int(l.waiting))
-	st.bytes += uint64(n * bits.OnesCount32(l.repairs) * int(l.bytes))
+	st.Waiting += uint64(n * int(l.waiting))
+	st.Bytes += uint64(n * bits.OnesCount32(l.repairs) * int(l.bytes))
 }
 
 // eachRepairLocked calls fn with the list of each server that has to restore a fragment of a chunk.
@@ -175,11 +175,11 @@ func (x *chunkIndex) noteLoss() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.losses++
-	x.state.epoch = 0
+	x.state.Epoch = 0
 }
 
 // repairState returns what was missing at the last update.
-func (x *chunkIndex) repairState() repairState {
+func (x *chunkIndex) repairState() State {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	st := x.state
@@ -194,7 +194,7 @@ func (x *chunkIndex) repairState() repairState {
 func (x *chunkIndex) repairBytes(full map[dfs.NodeID]bool) (epoch dfs.Epoch, bytes uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	bytes = x.state.bytes
+	bytes = x.state.Bytes
 	for server := range full {
 		for _, tasks := range x.repairs[server] {
 			for id := range tasks {
@@ -202,5 +202,17 @@ func (x *chunkIndex) repairBytes(full map[dfs.NodeID]bool) (epoch dfs.Epoch, byt
 			}
 		}
 	}
-	return x.state.epoch, bytes
+	return x.state.Epoch, bytes
+}
+
+// Usage sums up the chunk records.
+type Usage struct {
+	Stored uint64 // raw bytes of the fragments that are there
+	Live   uint64 // bytes that extents of files and snapshots refer to
+}
+
+// add adds a chunk, or takes it away with n -1.
+func (u *Usage) add(k chunkRecord, n int) {
+	u.Stored += uint64(n * bits.OnesCount32(k.present) * int(k.committed-min(k.reclaimed, k.committed)))
+	u.Live += uint64(n) * k.live
 }

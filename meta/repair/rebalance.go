@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"fmt"
@@ -204,23 +204,23 @@ func (v *moves) left(m *dfs.ClusterMap) (groups, chunks int) {
 }
 
 // rebalance moves placement groups to where the ring wants them.
-func (l *leadership) rebalance() {
+func (kp *Keeper) rebalance() {
 	quiet := dfs.Epoch(0) // of the last map in which all was in place
 	even := time.Now()
-	for round := 1; wait.For(l.ctx, rebalanceEvery); round++ {
-		l.log("cannot rebalance", l.rebalanceOnce(&quiet))
+	for round := 1; wait.For(kp.ctx, rebalanceEvery); round++ {
+		kp.term.Log("cannot rebalance", kp.rebalanceOnce(&quiet))
 		if round%unevenLook == 0 {
-			l.log("cannot give the chunk servers other shares", l.evenOut(&even))
+			kp.term.Log("cannot give the chunk servers other shares", kp.evenOut(&even))
 		}
 	}
 }
 
-func (l *leadership) rebalanceOnce(quiet *dfs.Epoch) error {
+func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 	var m *dfs.ClusterMap
 	var filled map[dfs.PG]bool
-	late := l.absent()
+	late := kp.absent()
 	same := false
-	err := l.s.node.Read(l.ctx, func(v meta.View) error {
+	err := kp.node.Read(kp.ctx, func(v meta.View) error {
 		epoch, err := v.Epoch()
 		if same = err == nil && epoch == *quiet && len(late) == 0; same || err != nil {
 			return err
@@ -234,9 +234,9 @@ func (l *leadership) rebalanceOnce(quiet *dfs.Epoch) error {
 	if err != nil || same {
 		return err
 	}
-	full := l.fullServers()
-	repairing := l.repairing(m, full)
-	active := l.moves.keep(m)
+	full := kp.fullServers()
+	repairing := kp.repairing(m, full)
+	active := kp.moves.keep(m)
 	if !repairing && active < movesMax {
 		fresh, empty := wantedMoves(m, filled, late)
 		if len(fresh) == 0 && active == 0 {
@@ -246,20 +246,20 @@ func (l *leadership) rebalanceOnce(quiet *dfs.Epoch) error {
 			return nil
 		}
 		var added []*move
-		added, active = l.moves.begin(fresh, full)
+		added, active = kp.moves.begin(fresh, full)
 		for _, mv := range added {
-			l.s.logger.Info("a placement group moves", "group", mv.pg, "from", mv.from, "to", mv.to)
+			kp.logger.Info("a placement group moves", "group", mv.pg, "from", mv.from, "to", mv.to)
 		}
 	}
 	if active == 0 {
 		return nil
 	}
-	return l.advanceMoves(m)
+	return kp.advanceMoves(m)
 }
 
 // chunkServers lists the chunk servers that are alive and whose size gossip knows.
-func (l *leadership) chunkServers() []gossip.Member {
-	g := l.s.gossipNode()
+func (kp *Keeper) chunkServers() []gossip.Member {
+	g := kp.cfg.Gossip()
 	if g == nil {
 		return nil
 	}
@@ -267,9 +267,9 @@ func (l *leadership) chunkServers() []gossip.Member {
 }
 
 // fullServers returns the servers without room for missing fragments or for moves.
-func (l *leadership) fullServers() map[dfs.NodeID]bool {
+func (kp *Keeper) fullServers() map[dfs.NodeID]bool {
 	full := map[dfs.NodeID]bool{}
-	for _, x := range l.chunkServers() {
+	for _, x := range kp.chunkServers() {
 		if x.Free < fullBelow && x.Trouble&gossip.DiskHung == 0 {
 			full[x.ID] = true
 		}
@@ -279,15 +279,15 @@ func (l *leadership) fullServers() map[dfs.NodeID]bool {
 
 // repairing reports whether a repair has to end before groups move. Repairs on full servers do not count, because
 // only moves make room there.
-func (l *leadership) repairing(m *dfs.ClusterMap, full map[dfs.NodeID]bool) bool {
-	epoch, bytes := l.chunks.repairBytes(full)
+func (kp *Keeper) repairing(m *dfs.ClusterMap, full map[dfs.NodeID]bool) bool {
+	epoch, bytes := kp.chunks.repairBytes(full)
 	return epoch != m.Epoch || bytes > 0
 }
 
 // absent lists the servers that have been down so long that they are replaced.
-func (l *leadership) absent() map[dfs.NodeID]bool {
-	r := &l.repairs
-	after := l.s.duration("repair-after", l.s.cfg.RepairAfter)
+func (kp *Keeper) absent() map[dfs.NodeID]bool {
+	r := &kp.repairs
+	after := time.Duration(kp.group.Map().Setting("repair-after", int64(kp.cfg.RepairAfter)))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	late := map[dfs.NodeID]bool{}
@@ -344,7 +344,7 @@ func moveOf(m *dfs.ClusterMap, pg dfs.PG, target []dfs.NodeID) *move {
 		return s != nil && s.State == dfs.ServerUp && !slices.Contains(home, id)
 	})
 	// Repair replaces a server that is down.
-	from := slices.IndexFunc(home, func(id dfs.NodeID) bool { return serves(m, id) && !slices.Contains(target, id) })
+	from := slices.IndexFunc(home, func(id dfs.NodeID) bool { return Serves(m, id) && !slices.Contains(target, id) })
 	if to < 0 || from < 0 || slices.Contains(target, 0) {
 		return nil
 	}
@@ -352,32 +352,32 @@ func moveOf(m *dfs.ClusterMap, pg dfs.PG, target []dfs.NodeID) *move {
 }
 
 // advanceMoves looks for what is left to copy, and changes the homes of the groups whose new server has everything.
-func (l *leadership) advanceMoves(m *dfs.ClusterMap) error {
-	if err := l.chunks.update(l.ctx); err != nil { // may take long, so first without the lock
+func (kp *Keeper) advanceMoves(m *dfs.ClusterMap) error {
+	if err := kp.chunks.update(kp.ctx); err != nil { // may take long, so first without the lock
 		return err
 	}
 	// Under mapMu no chunk is dropped. So between this look and the change of the homes, the number of a group's chunks
 	// tells whether the group has got another one, which the new server lacks.
-	l.mapMu.Lock()
-	defer l.mapMu.Unlock()
-	if err := l.chunks.update(l.ctx); err != nil {
+	kp.mapMu.Lock()
+	defer kp.mapMu.Unlock()
+	if err := kp.chunks.update(kp.ctx); err != nil {
 		return err
 	}
 	found := map[dfs.PG]*groupLook{}
-	for pg, position := range l.moves.positions() {
-		found[pg] = l.lookAtGroup(pg, position)
+	for pg, position := range kp.moves.positions() {
+		found[pg] = kp.lookAtGroup(pg, position)
 	}
-	copied := l.moves.looked(found)
+	copied := kp.moves.looked(found)
 	if len(copied) == 0 {
 		return nil
 	}
-	return l.endMoves(m.Epoch, copied)
+	return kp.endMoves(m.Epoch, copied)
 }
 
 // lookAtGroup finds the chunks that a server needs to take over a position of a group.
-func (l *leadership) lookAtGroup(pg dfs.PG, position int) *groupLook {
+func (kp *Keeper) lookAtGroup(pg dfs.PG, position int) *groupLook {
 	look := &groupLook{}
-	l.chunks.eachOfGroup(pg, func(id dfs.ChunkID, k chunkRecord, there uint32) {
+	kp.chunks.eachOfGroup(pg, func(id dfs.ChunkID, k chunkRecord, there uint32) {
 		look.chunks++
 		switch {
 		case k.sealed && k.committed > 0 && k.live > 0:
@@ -393,15 +393,15 @@ func (l *leadership) lookAtGroup(pg dfs.PG, position int) *groupLook {
 
 // endMoves changes the homes, and reports the copies as present.
 //
-// +checklocks:l.mapMu
-func (l *leadership) endMoves(epoch dfs.Epoch, copied []*move) error {
+// +checklocks:kp.mapMu
+func (kp *Keeper) endMoves(epoch dfs.Epoch, copied []*move) error {
 	op := &meta.PutMap{Epoch: epoch}
 	for _, mv := range copied {
 		home := slices.Clone(mv.home)
 		home[mv.position] = mv.to
-		op.Acting = append(op.Acting, meta.Home{PG: mv.pg, Servers: home, Seen: l.seen(mv.chunks)})
+		op.Acting = append(op.Acting, meta.Home{PG: mv.pg, Servers: home, Seen: kp.seen(mv.chunks)})
 	}
-	reply, err := l.s.propose(l.ctx, op)
+	reply, err := kp.group.Propose(kp.ctx, op)
 	switch {
 	case err != nil:
 		return err
@@ -410,15 +410,15 @@ func (l *leadership) endMoves(epoch dfs.Epoch, copied []*move) error {
 	case reply.Errno != dfs.OK:
 		return fmt.Errorf("change the homes of placement groups: %w", reply.Errno)
 	}
-	l.s.logger.Info("placement groups have moved", "epoch", reply.Epoch, "groups", len(copied))
-	for server, chunks := range l.moves.end(copied) {
+	kp.logger.Info("placement groups have moved", "epoch", reply.Epoch, "groups", len(copied))
+	for server, chunks := range kp.moves.end(copied) {
 		for part := range slices.Chunk(chunks, reportsMax) {
-			if _, err := l.s.propose(l.ctx, &meta.SetPresent{Server: server, Have: part}); err != nil {
+			if _, err := kp.group.Propose(kp.ctx, &meta.SetPresent{Server: server, Have: part}); err != nil {
 				return err
 			}
 		}
 	}
-	l.repairs.kick.Wake()
+	kp.repairs.kick.Wake()
 	return nil
 }
 
@@ -426,7 +426,7 @@ func (l *leadership) endMoves(epoch dfs.Epoch, copied []*move) error {
 func repairFor(m *dfs.ClusterMap, c *meta.Chunk, position int) *metapb.RepairsReply_Repair {
 	r := &metapb.RepairsReply_Repair{Fragment: &metapb.Fragment{Chunk: uint64(c.ID), Fragment: uint32(position), End: c.Committed}}
 	for i, id := range m.Home[c.ID.PG(m.Buckets)] {
-		if !serves(m, id) {
+		if !Serves(m, id) {
 			continue
 		}
 		src := &metapb.RepairsReply_Source{Fragment: uint32(i), Addr: m.Server(id).Addr}

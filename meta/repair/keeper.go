@@ -1,0 +1,155 @@
+package repair
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/gossip"
+	"dfs/internal/turn"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/meta/group"
+	"dfs/meta/replica"
+	"dfs/proto/metapb"
+)
+
+// Mover rewrites the live bytes of nearly dead chunks.
+type Mover interface {
+	// Gather rewrites bytes of files, packed together. It leaves out what was overwritten or removed meanwhile.
+	Gather(ctx context.Context, list []dfs.FileExtent) error
+	// CopyBytes writes bytes one after the other into a file without a name, which exists while use runs.
+	CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error
+	// Close ends the client. No other method may be called after it.
+	Close() error
+}
+
+// Config is what a Keeper needs of its master.
+type Config struct {
+	DropWait     time.Duration    // how long a dead chunk's record stays
+	ReclaimEvery time.Duration    // between looks for dead bytes
+	UnevenAfter  time.Duration    // a server has clearly less room than its share for this long before the shares change
+	RepairAfter  time.Duration    // a server that is down for this long is replaced, unless a setting says otherwise
+	Now          func() time.Time // the wall clock
+	Silent       *Silent          // the keeper notes in it which servers it does not hear
+
+	OpenMover    func(context.Context) (Mover, error) // nil: this master rewrites nothing
+	Keep         func(context.Context, meta.Op) error // makes a change of extents that snapshots may have
+	Gossip       func() *gossip.Node                  // returns nil while there is no gossip
+	KeepsUnknown func() bool                          // nothing may be deleted, because the metadata was restored
+	SpaceIsShort func() bool
+	Hurries      func() bool // something was just freed whose space is needed now
+	// FilesOf finds the files that have bytes in chunks, and a path of each.
+	FilesOf func(map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, map[dfs.Ino]string, error)
+}
+
+// Keeper looks after the chunks and their servers for one term.
+type Keeper struct {
+	cfg    Config
+	term   *group.Term
+	group  *group.Group
+	node   *replica.Node
+	ctx    context.Context
+	logger *slog.Logger
+
+	look     wait.Kick // wakes watchServers: something about the chunk servers may have changed
+	chunks   *chunkIndex
+	repairs  repairs
+	moves    moves
+	reclaims reclaims
+	damages  damages
+	probes   singleflight.Group // of servers that clients have reported
+
+	mapMu     turn.Mutex // held while the map changes or chunks are dropped, over proposals, which are bounded
+	planned   dfs.Epoch  // the last map that was as it should be
+	plannedAt time.Time  // when it was so
+}
+
+// New returns a keeper that follows the applied commands until Close.
+func New(t *group.Term, cfg Config) *Keeper {
+	g := t.Group()
+	kp := &Keeper{cfg: cfg, term: t, group: g, node: g.Node(), ctx: t.Context(), logger: t.Logger(), look: wait.NewKick(), chunks: newChunkIndex(g.Node())}
+	kp.repairs.kick, kp.damages.kick, kp.reclaims.kick = wait.NewKick(), wait.NewKick(), wait.NewKick()
+	return kp
+}
+
+// Run begins the duties, which end with the term.
+func (kp *Keeper) Run() {
+	for _, duty := range []func(){kp.dropChunks, kp.watchServers, kp.findRepairs, kp.rebalance, kp.reclaimDead, kp.nameDamaged} {
+		kp.term.Go(duty)
+	}
+}
+
+// Close stops following the commands, after the term.
+func (kp *Keeper) Close() { kp.chunks.close() }
+
+// WakeServers has the keeper look at the chunk servers now.
+func (kp *Keeper) WakeServers() { kp.look.Wake() }
+
+// WakeReclaim has the keeper look for dead bytes now.
+func (kp *Keeper) WakeReclaim() { kp.reclaims.kick.Wake() }
+
+// Update brings State up to date with the applied commands.
+func (kp *Keeper) Update(ctx context.Context) error { return kp.chunks.update(ctx) }
+
+// State returns what was missing and dead at the last update.
+func (kp *Keeper) State() State { return kp.chunks.repairState() }
+
+// Rate returns the restored bytes a second.
+func (kp *Keeper) Rate() uint64 { return kp.repairs.rate() }
+
+// ScrubOf returns the last report of a server's scrub; nil when it does none.
+func (kp *Keeper) ScrubOf(server dfs.NodeID) *metapb.Scrub { return kp.repairs.scrubOf(server) }
+
+// MovesLeft returns the number of moving groups, and of the chunks to copy for them. A drain does not count.
+func (kp *Keeper) MovesLeft(m *dfs.ClusterMap) (groups, chunks int) { return kp.moves.left(m) }
+
+// ReclaimsLeft returns the number of chunks that get holes, and the bytes that are still to be rewritten.
+func (kp *Keeper) ReclaimsLeft() (chunks int, bytes uint64) {
+	return kp.reclaims.count(), kp.reclaims.gathering.Load()
+}
+
+// Reclaiming reports whether servers that are up have holes to punch.
+func (kp *Keeper) Reclaiming() bool { return kp.reclaims.busy() }
+
+// StoredBytes returns the bytes that each server stores.
+func (kp *Keeper) StoredBytes() map[dfs.NodeID]uint64 { return kp.chunks.storedBytes() }
+
+// ComingBytes returns the bytes that each server will free.
+func (kp *Keeper) ComingBytes() map[dfs.NodeID]uint64 { return kp.chunks.comingBytes() }
+
+// Forecast says what the servers would free if more bytes died.
+type Forecast struct {
+	index   *chunkIndex
+	records map[dfs.ChunkID]chunkRecord // as the deaths leave them
+}
+
+// Forecast returns a forecast in which nothing has died yet.
+func (kp *Keeper) Forecast() *Forecast {
+	return &Forecast{index: kp.chunks, records: map[dfs.ChunkID]chunkRecord{}}
+}
+
+// Die notes that bytes of a chunk die. It returns how much more each of its servers then frees.
+func (f *Forecast) Die(id dfs.ChunkID, bytes uint64) uint64 {
+	k, has := f.records[id]
+	if !has {
+		k = f.index.record(id)
+	}
+	before := k.coming(id)
+	k.live, k.repeated = k.live-min(k.live, bytes), k.repeated-min(k.repeated, bytes)
+	f.records[id] = k
+	return max(k.coming(id), before) - before
+}
+
+// bound refuses a list that is too long.
+func bound(what string, n, most int) error {
+	if n > most {
+		return status.Errorf(codes.InvalidArgument, "%s of %d: at most %d", what, n, most)
+	}
+	return nil
+}
