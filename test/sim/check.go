@@ -21,6 +21,7 @@ import (
 func (c *cluster) whole() error {
 	var chunks []meta.Chunk
 	var m *dfs.ClusterMap
+	live := map[dfs.ChunkID][]uint32{}
 	_, err := c.masters[0].master.Inspect(func(v meta.View) (err error) {
 		if err = c.left(v); err != nil {
 			return err
@@ -29,14 +30,20 @@ func (c *cluster) whole() error {
 			return err
 		}
 		chunks, err = v.Chunks(0, 1<<20)
-		return errors.Join(err, complete(m, chunks))
+		if err = errors.Join(err, complete(m, chunks)); err != nil {
+			return err
+		}
+		return v.EachExtentRow(func(r meta.ExtentRow) error {
+			live[r.Chunk] = append(live[r.Chunk], r.Record)
+			return nil
+		})
 	})
 	if err != nil {
 		return err
 	}
 	// The scrub finds damage, which takes minutes. So look at the damaged chunk first.
 	slices.SortFunc(chunks, func(a, b meta.Chunk) int { return cmp.Compare(btoi(b.ID == c.damaged), btoi(a.ID == c.damaged)) })
-	if err := c.chunksWhole(m, chunks); err != nil {
+	if err := c.chunksWhole(m, chunks, live); err != nil {
 		return err
 	}
 	return c.rows()
@@ -125,8 +132,8 @@ func complete(m *dfs.ClusterMap, chunks []meta.Chunk) error {
 	return nil
 }
 
-// chunksWhole returns which chunks lack a fragment on the servers' disks.
-func (c *cluster) chunksWhole(m *dfs.ClusterMap, chunks []meta.Chunk) error {
+// chunksWhole returns which chunks lack a fragment on the servers' disks. live has the records that extents name.
+func (c *cluster) chunksWhole(m *dfs.ClusterMap, chunks []meta.Chunk, live map[dfs.ChunkID][]uint32) error {
 	servers := map[dfs.NodeID]*daemon{}
 	for _, d := range c.servers() {
 		servers[d.chunk.ID()] = d
@@ -146,7 +153,7 @@ func (c *cluster) chunksWhole(m *dfs.ClusterMap, chunks []meta.Chunk) error {
 			}
 			fragments = append(fragments, f)
 		}
-		if err := agree(k.ID.Layout(), fragments); err != nil {
+		if err := cmp.Or(dropHoles(fragments, live[k.ID]), agree(k.ID.Layout(), fragments)); err != nil {
 			return fmt.Errorf("chunk %v on servers %v: %w", k.ID, home, err)
 		}
 	}
@@ -159,18 +166,38 @@ type piece struct {
 	data           []byte
 }
 
+func (p piece) String() string {
+	if p.hole > 0 {
+		return fmt.Sprintf("%d: hole of %d", p.at, p.hole)
+	}
+	return fmt.Sprintf("%d: %d", p.at, p.size)
+}
+
+// dropHoles takes out of all fragments what is a hole in one, and fails if that is a live record. The holes may differ: a
+// server that repairs its fragment can copy dead records from one that has not made its holes yet.
+func dropHoles(fragments [][]piece, live []uint32) error {
+	holes := slices.DeleteFunc(slices.Concat(fragments...), func(p piece) bool { return p.hole == 0 })
+	for _, h := range holes {
+		within := func(at uint32) bool { return at >= h.at && at < h.at+h.hole }
+		if i := slices.IndexFunc(live, within); i >= 0 {
+			return fmt.Errorf("the live record at %d is in a hole (%v)", live[i], h)
+		}
+		for i := range fragments {
+			fragments[i] = slices.DeleteFunc(fragments[i], func(p piece) bool { return within(p.at) })
+		}
+	}
+	return nil
+}
+
 // agree returns where fragments do not belong together. Copies must be equal, and parity must fit the data.
 func agree(l dfs.Layout, fragments [][]piece) error {
 	for i, first := range fragments[0] {
 		record := make([][]byte, len(fragments))
 		for k, f := range fragments {
-			if len(f) != len(fragments[0]) || f[i].at != first.at || f[i].hole != first.hole || f[i].size != first.size {
-				return fmt.Errorf("fragment %d has other records than the first", k)
+			if len(f) != len(fragments[0]) || f[i].at != first.at || f[i].size != first.size {
+				return fmt.Errorf("fragment %d has other records than the first:\n%v\n%v", k, f, fragments[0])
 			}
 			record[k] = f[i].data
-		}
-		if first.hole > 0 {
-			continue
 		}
 		for k := l.Data(); k < len(record); k++ {
 			want, err := code.Rebuild(l, record, k)
@@ -200,10 +227,6 @@ func pieces(d *daemon, k meta.Chunk) (out []piece, err error) {
 		h, data, err := in.Next()
 		if err != nil {
 			return nil, err
-		}
-		if n := len(out); n > 0 && h.Hole > 0 && out[n-1].hole > 0 {
-			out[n-1].hole += h.Hole // two that lie side by side are as good as one
-			continue
 		}
 		out = append(out, piece{h.Offset, h.Hole, h.Len, slices.Clone(data)})
 	}

@@ -35,6 +35,7 @@ var fixed = []uint64{1, 2, 14, 20017, 400034, 400037, 500001, 500004, 1010809, 1
 const (
 	andMore       = 100
 	andSecured    = 10 // of so many, one cluster has certificates: handshakes double the time of a run
+	andFull       = 4  // of so many, one fills all disks while its jobs run
 	andMoreLength = 20 * time.Second
 )
 
@@ -80,6 +81,7 @@ func TestSimulation(t *testing.T) {
 			if !chosen && i >= len(fixed) {
 				r.length = min(r.length, andMoreLength)
 				r.secured = r.secured || i%andSecured == 0
+				r.fills = r.fills || seed%andFull == 1
 			}
 			if r.switches = switches; r.switches {
 				r.secured, r.only = false, switchKinds
