@@ -226,8 +226,8 @@ func (v View) SnapshotAreas() (list []dfs.Ino, err error) {
 	return list, err
 }
 
-// SnapshotsOf lists the snapshots that have the inodes of an area, the oldest first. Of several with one name, that of the
-// nearest area keeps it, and the others have their aliases.
+// SnapshotsOf lists the snapshots that have the inodes of an area, the oldest first. Several may have the same
+// name. Then the snapshot of the nearest area keeps that name, and the others show their aliases.
 func (v View) SnapshotsOf(area dfs.Ino) (list []Snapshot, err error) {
 	var gaps []gap
 	add := func(at dfs.Ino) (bool, error) {

@@ -54,7 +54,7 @@ on. Each folder shows its old versions in the hidden folder .dfs-snapshots. A na
 func timeOf(s *adminpb.Snapshot) time.Time { return time.Unix(0, s.TimeNanos) }
 
 // timeText is a time for people, in the zone of this machine.
-// timeText shows the zone, because a mount may have another one, and Go takes UTC for a TZ that it cannot read.
+// It shows the zone, because a mount may have another one, and Go takes UTC for a TZ that it cannot read.
 func timeText(t time.Time) string { return t.Local().Format(time.DateTime + "Z07:00") }
 
 // createSnapshot waits until the mounts have flushed, which the leader bounds. Folder 0 is the whole file system.
@@ -220,7 +220,7 @@ also those of a folder that is gone.`,
 			v, t := snapshotsView{Schema: "dfs.snapshots/v1", Snapshots: []snapshotView{}}, table{columns: []string{"NAME", "TIME", "BY"}}
 			for _, s := range list {
 				x := snapshotView{Name: s.Name, Time: timeOf(s).UTC(), By: cmp.Or(s.By, "schedule"), Path: string(s.Path), Exact: cli.Bytes(string(s.Path))}
-				row := []string{x.Name, x.Time.Local().Format(time.DateTime + "Z07:00"), x.By} // a mount may have another zone
+				row := []string{x.Name, timeText(x.Time), x.By}
 				if x.Held = s.Held; s.Held {
 					row[2] += ", held"
 				}
