@@ -95,6 +95,7 @@ func (c *cutter) report() {
 }
 
 // BenchmarkCommandsOnAMillionExtents reports the longest that one command holds up others, in a state with a snapshot.
+// The garbage collector stretches other commands in each run. So with several runs, the last figure is of the commands alone.
 func BenchmarkCommandsOnAMillionExtents(b *testing.B) {
 	const extents, size, file, other = 1 << 20, 16 << 20, dfs.FirstIno, dfs.FirstIno + 1
 	commit := func(list ...dfs.Extent) *meta.Commit {
@@ -151,12 +152,21 @@ func BenchmarkCommandsOnAMillionExtents(b *testing.B) {
 		b.Run(x.name, func(b *testing.B) {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
-			c := &cutter{b: b, s: mustOpen(b, b.TempDir())}
-			defer mustClose(b, c.s)
-			fill(c)
-			b.ResetTimer()
-			x.do(c)
-			c.report()
+			all, least := &cutter{b: b}, []time.Duration(nil)
+			for b.Loop() {
+				c := &cutter{b: b, s: mustOpen(b, b.TempDir())}
+				fill(c)
+				x.do(c)
+				mustClose(b, c.s)
+				if all.took = append(all.took, c.took...); least == nil {
+					least = c.took
+				}
+				for i := range least {
+					least[i] = min(least[i], c.took[i])
+				}
+			}
+			all.report()
+			b.ReportMetric(slices.Max(least).Seconds()*1000, "longest-in-each-run-ms")
 		})
 	}
 }

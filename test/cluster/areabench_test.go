@@ -14,7 +14,7 @@ import (
 
 var benchAreas = flag.Int("snapshot.areas", 100, "areas of BenchmarkManyAreas")
 
-// BenchmarkManyAreas gives each area ten snapshots, and writes its file anew before each. Then a new leader serves them.
+// BenchmarkManyAreas gives each area ten snapshots, and writes its file anew after each. Then a new leader serves them.
 func BenchmarkManyAreas(b *testing.B) {
 	const snapshots, callers = 10, 16
 	c := Start(b, Options{ChunkServers: 3})
@@ -42,9 +42,6 @@ func BenchmarkManyAreas(b *testing.B) {
 		return err
 	})
 	for round := range snapshots {
-		eachArea(func(area int) error {
-			return fs.WriteFile(b.Context(), root, fmt.Sprint("/", area, "/f"), fmt.Append(nil, area, round), 0o644)
-		})
 		took := eachArea(func(area int) error {
 			return c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
 				_, err := a.CreateFolderSnapshot(ctx, &adminpb.CreateFolderSnapshotRequest{
@@ -56,11 +53,14 @@ func BenchmarkManyAreas(b *testing.B) {
 		if unit := map[int]string{0: "ms/first-create", snapshots - 1: "ms/tenth-create"}[round]; unit != "" {
 			b.ReportMetric(took, unit)
 		}
+		eachArea(func(area int) error {
+			return fs.WriteFile(b.Context(), root, fmt.Sprint("/", area, "/f"), fmt.Append(nil, area, round), 0o644)
+		})
 	}
 	c.replaceLeader()
 	b.ReportMetric(eachArea(func(area int) error {
-		round := area % snapshots
-		got, err := fs.ReadFile(b.Context(), root, fmt.Sprint("/", area, "/", dfs.SnapshotsLongName, "/s", round, "/f"))
+		round := area % (snapshots - 1)
+		got, err := fs.ReadFile(b.Context(), root, fmt.Sprint("/", area, "/", dfs.SnapshotsLongName, "/s", round+1, "/f"))
 		if want := fmt.Sprint(area, round); err == nil && string(got) != want {
 			err = fmt.Errorf("it has %q, want %q", got, want)
 		}
