@@ -82,6 +82,7 @@ func (s *Store) submit(r Record, done func(end uint32, err error)) (loop func())
 		return nil
 	}
 	c, err := s.obtain(r)
+	defer s.done(c)
 	if err == nil {
 		err = c.volume.answers()
 	}
@@ -126,15 +127,24 @@ func check(r Record) error {
 	return nil
 }
 
-// obtain finds the fragment of a record. For the first record it makes the fragment.
+// obtain returns the fragment of a record as use does. For the first record it makes the fragment.
 func (s *Store) obtain(r Record) (*fragment, error) {
-	if c := s.find(r.Chunk); c != nil {
-		return c, nil
+	for {
+		if c := s.use(r.Chunk); c != nil {
+			return c, nil
+		}
+		if c, err := s.begin(r); c != nil || err != nil {
+			return c, err
+		}
 	}
+}
+
+// begin makes the fragment of a first record. It returns nil if another request has made it meanwhile.
+func (s *Store) begin(r Record) (*fragment, error) {
 	if r.Offset != dfs.FirstRecord {
 		return nil, fmt.Errorf("chunk %s is not here, so no record begins at %d: %w", r.Chunk, r.Offset, dfs.EINVAL)
 	}
-	v, err := s.choose()
+	v, err := s.spread.choose(s.volumes)
 	if err != nil {
 		return nil, err
 	}
@@ -145,19 +155,20 @@ func (s *Store) obtain(r Record) (*fragment, error) {
 		id: r.Chunk, fragment: r.Fragment, session: r.Session, volume: v,
 		end: dfs.FirstRecord, synced: dfs.FirstRecord, zeroed: dfs.FirstRecord,
 	}
+	c.users.Store(1)
 	// Another append finds the fragment in the map at once, and waits for writeMu until it has a file.
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
 	s.mu.Lock()
-	if other := s.fragments[r.Chunk]; other != nil || s.closed {
+	if _, shelved := s.shelf[r.Chunk]; shelved || s.fragments[r.Chunk] != nil || s.closed {
 		closed := s.closed
 		s.mu.Unlock()
 		if closed {
 			return nil, verdict(ErrClosed)
 		}
-		return other, nil
+		return nil, nil
 	}
-	s.fragments[r.Chunk] = c
+	s.keepLocked(c)
 	s.mu.Unlock()
 	if err := s.create(c); err != nil {
 		v.suspectAfter(err)

@@ -4,7 +4,10 @@
 // Guarantees:
 //   - A record is on disk, with the name of its file, when Append returns nil. It stays readable byte for byte.
 //   - Read returns bytes that match their checksums, or an error.
-//   - Open cuts off what a crash tore. One damaged file does not affect the others.
+//   - The first use of a fragment cuts off what a crash tore. One damaged file does not affect the others.
+//
+// Open lists the names of the files, and reads only the newest few. A fragment that nobody uses takes a few bytes
+// of memory, on the shelf.
 //
 // A chunk has one writer, which appends record after record. Appends that arrive during a sync share
 // the next one. A failed sync ends the chunk for as long as the store is open: the kernel forgets which

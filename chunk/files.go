@@ -34,15 +34,28 @@ func (f *files) acquire(c *fragment) (disk.File, error) {
 	if file := f.use(c, nil); file != nil {
 		return file, nil
 	}
-	file, err := c.volume.fs.OpenFile(c.path(), os.O_RDWR)
-	if errors.Is(err, syscall.EROFS) {
-		c.volume.suspectAfter(err)
-		file, err = c.volume.fs.OpenFile(c.path(), os.O_RDONLY)
-	}
+	file, _, err := c.open()
 	if err != nil {
 		return nil, err
 	}
 	return f.use(c, file), nil
+}
+
+// open opens the fragment's file, for reading only if the disk takes no writes.
+func (c *fragment) open() (file disk.File, readOnly bool, err error) {
+	file, err = c.volume.fs.OpenFile(c.path(), os.O_RDWR)
+	if readOnly = errors.Is(err, syscall.EROFS); readOnly {
+		c.volume.suspectAfter(err)
+		file, err = c.volume.fs.OpenFile(c.path(), os.O_RDONLY)
+	}
+	return file, readOnly, err
+}
+
+// holds reports whether the fragment's file is open.
+func (f *files) holds(c *fragment) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return c.handle.file != nil
 }
 
 // use takes a reference to the fragment's open file. If none is open, it takes file, which may be nil.

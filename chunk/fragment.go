@@ -19,16 +19,19 @@ import (
 //
 //	open --append--> open --seal--> sealed
 //	open --failed sync--> failed --seal--> sealed at the last acknowledged record
-//	damaged: Open has found it so; only Delete changes it
+//	damaged: its recovery has found it so; only Delete and Restore change it
 type fragment struct {
 	id        dfs.ChunkID
 	fragment  uint32
 	session   dfs.SessionID
 	volume    *volume
 	damaged   bool
-	unread    bool   // Open could not read the file behind end, so no seal may cut it there
-	recovered uint32 // Open found the records below this: of some, a crash may have left the header only
+	again     bool          // it counts as damaged only because the file could not be read: the next use tries again
+	loading   chan struct{} // not nil: it stands in for a file that is being recovered; closed afterwards
+	unread    bool          // the recovery could not read the file behind end, so no seal may cut it there
+	recovered uint32        // of the records below this, a crash may have left the header only
 
+	users  atomic.Int32  // see Store.use
 	handle handle        // guarded by files.mu
 	key    atomic.Uint64 // of the writer; 0: none, or not known since the start
 	holed  atomic.Uint64 // odd while holes are being made: Reclaim adds one before and one after
@@ -86,9 +89,11 @@ func (s *Store) enqueue(c *fragment, w waiter) (loop func()) {
 		return nil
 	}
 	c.syncing = true
+	c.users.Add(1)
 	s.wg.Add(1)
 	return func() {
 		defer s.wg.Done()
+		defer s.done(c)
 		s.syncLoop(c)
 	}
 }

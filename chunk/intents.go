@@ -31,10 +31,11 @@ type IntentList struct {
 }
 
 // Intents lists the intents in the records of a sealed chunk, from an offset on. It skips records that a
-// crash tore: of a record that Open found, only the header may have reached the disk.
+// crash tore: of a record that a recovery found, only the header may have reached the disk.
 // Errors wrap a dfs.Errno: ENOENT if the chunk is not here, EINVAL if it is not sealed, or EIO.
 func (s *Store) Intents(id dfs.ChunkID, from uint32) (IntentList, error) {
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	if c == nil {
 		return IntentList{}, fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
 	}

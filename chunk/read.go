@@ -14,7 +14,8 @@ import (
 //   - EINVAL: the piece is malformed.
 func (s *Store) Read(p record.Piece, buf []byte) (record.Pages, error) {
 	s.stats.reads.Add(1)
-	c := s.find(p.Chunk)
+	c := s.use(p.Chunk)
+	defer s.done(c)
 	if c == nil || c.fragment != p.Fragment && p.Chunk.Layout().Data() > 1 {
 		return record.Pages{}, fmt.Errorf("fragment %d of chunk %s is not here: %w", p.Fragment, p.Chunk, dfs.ENOENT)
 	}
@@ -46,7 +47,7 @@ func (s *Store) read(c *fragment, p record.Piece, buf []byte) (record.Pages, err
 	}
 	file, err := s.files.acquire(c)
 	if err != nil {
-		if isNotExist(err) && s.find(p.Chunk) != c {
+		if isNotExist(err) && !s.serves(p.Chunk, c) {
 			err = fmt.Errorf("it was deleted: %w", dfs.ENOENT)
 		}
 		return record.Pages{}, err

@@ -32,7 +32,8 @@ func (s *Store) Reclaim(id dfs.ChunkID, end uint32, live []Span) (freed int64, e
 	if _, err := s.Seal(id); err != nil { // after a crash, a start must not read this file from its first record
 		return 0, err
 	}
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	if c == nil {
 		return 0, fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
 	}

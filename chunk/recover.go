@@ -6,127 +6,84 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path"
 	"slices"
-	"strings"
-	"sync"
+	"syscall"
 
 	"dfs"
 	"dfs/chunk/record"
 	"dfs/internal/disk"
 )
 
-// recover loads all fragment files.
-func (s *Store) recover() error {
-	type job struct {
-		volume *volume
-		shard  string
-		name   string
-	}
-	jobs := make(chan job, 64)
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	var failed error
-	for range recoverWorkers {
-		wg.Go(func() {
-			var window []byte
-			for j := range jobs {
-				if window == nil {
-					window = make([]byte, scanBytes)
-				}
-				err := s.load(j.volume, j.shard, j.name, window)
-				if err != nil && !s.goOn(j.volume, err) {
-					mu.Lock()
-					failed = errors.Join(failed, err)
-					mu.Unlock()
-				}
-			}
-		})
-	}
-	err := s.walk(func(v *volume, shard, name string) { jobs <- job{v, shard, name} })
-	close(jobs)
-	wg.Wait()
-	return errors.Join(err, failed)
-}
-
-// walk calls fn for each file in the shard folders. First it syncs the names: after a process was killed
-// they may be in the kernel's memory only, and appends to these chunks do not sync them again.
-func (s *Store) walk(fn func(v *volume, shard, name string)) error {
-	for _, v := range s.volumes {
-		for i := range shards {
-			shard := fmt.Sprintf("%02x", i)
-			dir := path.Join(v.dir, chunksName, shard)
-			list, err := v.fs.ReadDir(dir)
-			if err == nil && len(list) > 0 {
-				err = v.fs.SyncDir(dir)
-			}
-			if err != nil && s.goOn(v, err) {
-				break
-			}
-			if err != nil {
-				return err
-			}
-			for _, e := range list {
-				fn(v, shard, e.Name)
-			}
+// load recovers the files of a chunk at its first use, and puts the best one in the place of the stand-in. It returns
+// that one as use does, or nil if the chunk has no fragment or another one by now.
+//
+// +checklocks:standIn.writeMu
+func (s *Store) load(standIn *fragment, spares []*fragment) *fragment {
+	id := standIn.id
+	var found []*fragment
+	for _, name := range append([]*fragment{standIn}, spares...) {
+		c := &fragment{id: id, fragment: name.fragment, volume: name.volume, named: true}
+		if standIn.closed || c.volume.hung.Load() {
+			c.damaged, c.again = true, true
+		} else if !s.loadFile(c) {
+			continue
 		}
+		found = append(found, c)
 	}
-	return nil
-}
-
-// goOn reports whether the store can open without the rest of a data folder whose disk fails. It can if
-// it has another folder.
-func (s *Store) goOn(v *volume, err error) bool {
-	others := slices.ContainsFunc(s.volumes, func(o *volume) bool { return o != v && !o.broken.Load() })
-	if !unreadable(err) || !others {
-		return false
-	}
-	if !v.broken.Swap(true) {
-		s.logger.Error("data folder cannot be read: going on without it", "dir", v.dir, "err", err)
-	}
-	return true
-}
-
-// load adds a fragment file to the store. A damaged or foreign file is no error: load logs it, and marks
-// the fragment as damaged or leaves the file alone.
-func (s *Store) load(v *volume, shard, name string, window []byte) error {
-	file := path.Join(v.dir, chunksName, shard, name)
-	if strings.HasSuffix(name, partSuffix) {
-		return v.fs.Remove(file) // a crash cut off its restoration
-	}
-	id, fragmentIndex, ok := parseName(name)
-	if !ok || shardName(id) != shard {
-		s.logger.Warn("unknown file in a data folder; ignored", "file", file)
-		return nil
-	}
-	c := &fragment{id: id, fragment: fragmentIndex, volume: v, named: true}
-	kept, err := s.restore(c, window)
-	switch {
-	case errors.Is(err, errForeign):
-		s.logger.Error("fragment file does not match its name; ignored", "file", file, "err", err)
-		return nil
-	case err != nil:
-		c.damaged = true
-		s.stats.damaged.Add(1)
-		s.logger.Error("fragment file damaged; reads of this chunk fail on this server", "file", file, "err", err)
-	case !kept:
-		s.logger.Info("removed a fragment file that a crash left incomplete", "file", file)
-		return nil
-	}
+	slices.SortStableFunc(found, func(a, b *fragment) int {
+		return cmp.Or(cmp.Compare(b.worth(), a.worth()), cmp.Compare(a.volume.index, b.volume.index))
+	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if other := s.fragments[id]; other != nil {
-		served, spare := c, other
-		if c.damaged || !other.damaged && other.end >= c.end { // +checklocksignore: nothing is written before Open returns
-			served, spare = other, c
-		}
-		s.logger.Warn("two data folders have a file of the same chunk; the surplus goes after the other file is verified", "file", served.path(), "surplus", spare.path())
-		s.surplus[id] = append(s.surplus[id], spare)
-		c = served
+	if s.fragments[id] != standIn {
+		return nil // its disk was given up, and it was restored on another one
 	}
+	delete(s.fragments, id)
+	delete(s.surplus, id)
+	if len(found) == 0 {
+		return nil
+	}
+	c := found[0]
+	c.users.Store(1)
+	c.closed = s.closed // +checklocksignore: no other goroutine has the fragment yet
 	s.fragments[id] = c
-	return nil
+	if len(found) > 1 {
+		s.logger.Warn("two data folders have a file of the same chunk; the surplus goes after the other file is verified", "file", c.path(), "surplus", found[1].path())
+		s.surplus[id] = found[1:]
+	}
+	return c
+}
+
+// worth ranks the files of one chunk: the longest whole one first, and one that is known to be damaged last.
+func (c *fragment) worth() int64 {
+	switch {
+	case c.again:
+		return -1
+	case c.damaged:
+		return -2
+	}
+	return int64(c.info().End)
+}
+
+// loadFile gives a new fragment the state of its file. It returns false if the file is no fragment of this store.
+// A damaged or foreign file is no error: loadFile logs it, and marks the fragment as damaged or leaves the file alone.
+func (s *Store) loadFile(c *fragment) bool {
+	kept, err := s.restore(c)
+	switch {
+	case errors.Is(err, errForeign):
+		s.logger.Error("fragment file does not match its name; ignored", "file", c.path(), "err", err)
+		return false
+	case errors.Is(err, record.ErrFormat), errors.Is(err, record.ErrTooNew):
+		c.damaged = true
+		s.logger.Error("fragment file damaged; reads of this chunk fail on this server", "file", c.path(), "err", err)
+	case err != nil:
+		c.damaged, c.again = true, true
+		s.logger.Error("fragment file cannot be read; its next use tries again", "file", c.path(), "err", err)
+	case !kept:
+		s.logger.Info("removed a fragment file that a crash left incomplete", "file", c.path())
+		return false
+	}
+	return true
 }
 
 // errForeign says that a file is whole, and that it does not belong to this store.
@@ -137,8 +94,8 @@ var errForeign = errors.New("it does not belong to this store")
 // acknowledged, so restore removes the file.
 //
 // +checklocksignore: the caller has just made the fragment
-func (s *Store) restore(c *fragment, window []byte) (kept bool, err error) {
-	file, err := c.volume.fs.OpenFile(c.path(), os.O_RDWR)
+func (s *Store) restore(c *fragment) (kept bool, err error) {
+	file, readOnly, err := c.open()
 	if err != nil {
 		return false, err
 	}
@@ -151,7 +108,7 @@ func (s *Store) restore(c *fragment, window []byte) (kept bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if !m.whole() && size > int64(m.from) {
+	if !m.whole() && size > int64(m.from) && !readOnly {
 		// Some bytes may be in the kernel's memory only: a process was killed before it synced them, or
 		// its sync failed, and then no later sync saves them. The same holds for the marks.
 		if err := disk.Secure(file, int64(m.from), size, true); err != nil {
@@ -187,7 +144,10 @@ func (s *Store) restore(c *fragment, window []byte) (kept bool, err error) {
 	if int64(from) > size {
 		from = 0
 	}
-	end, last, err := scan(file, c, scanRange{max(int64(from), dfs.FirstRecord), min(size, dfs.ChunkBytes)}, window)
+	end, last, err := scan(file, c, scanRange{max(int64(from), dfs.FirstRecord), min(size, dfs.ChunkBytes)})
+	if err == nil && readOnly && size > int64(from) {
+		err = fmt.Errorf("%w: %w", errUnread, syscall.EROFS) // the tail can be neither synced nor cut
+	}
 	if errors.Is(err, errUnread) && !lost && end > dfs.FirstRecord {
 		// Some kernels refuse to read what they could not write. But the rest may also hold acknowledged records,
 		// so the file stays as it is for the next start.
@@ -279,8 +239,9 @@ type scanRange struct{ from, to int64 }
 // scan finds the end of the last whole record. It skips pages in which no record begins: a crash tore that
 // record, or it was damaged later. It keeps the records behind, because they may have been acknowledged.
 // Reads of the skipped pages fail by their checksums.
-func scan(file disk.File, c *fragment, r scanRange, window []byte) (end uint32, last *record.Header, err error) {
+func scan(file disk.File, c *fragment, r scanRange) (end uint32, last *record.Header, err error) {
 	end = uint32(r.from)
+	window := make([]byte, min(max(r.to-r.from, 0), scanBytes))
 	var base, have int64 // the part of the file that window holds
 	var unread error
 	for off, size := r.from, r.to; off < size; {

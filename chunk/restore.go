@@ -22,6 +22,8 @@ type Lost struct {
 	Fragment uint32
 	Session  dfs.SessionID // of the chunk
 	End      uint32        // offset up to which the chunk's records were committed
+	// Pace is called with the data folder and the size of each record before it is written. An error ends Restore. It may be nil.
+	Pace func(dir string, bytes int) error
 }
 
 // Restore writes a fragment of a sealed chunk from its records, and replaces what the store has of this
@@ -33,7 +35,8 @@ func (s *Store) Restore(l Lost, next func() (record.Header, []byte, error)) erro
 	if layout := l.Chunk.Layout(); !layout.Valid() || int64(l.Fragment) >= int64(layout.Width()) || l.End < dfs.FirstRecord || l.End > dfs.ChunkBytes {
 		return fmt.Errorf("fragment %d of chunk %s up to %d: %w", l.Fragment, l.Chunk, l.End, dfs.EINVAL)
 	}
-	old := s.find(l.Chunk)
+	old := s.use(l.Chunk)
+	defer s.done(old)
 	if old != nil && !old.volume.broken.Load() {
 		if err := old.volume.answers(); err != nil { // it will be replaced
 			return fmt.Errorf("restore chunk %s: %w", l.Chunk, err)
@@ -44,7 +47,7 @@ func (s *Store) Restore(l Lost, next func() (record.Header, []byte, error)) erro
 		v = old.volume
 	} else {
 		var err error
-		if v, err = s.choose(); err != nil {
+		if v, err = s.spread.choose(s.volumes); err != nil {
 			return err
 		}
 	}
@@ -112,6 +115,11 @@ func (s *Store) writePart(v *volume, part string, l Lost, next func() (record.He
 		if h.Chunk != l.Chunk || h.Session != l.Session || h.Offset != off || int64(off)+int64(h.Space()) > int64(l.End) {
 			return fmt.Errorf("record of chunk %s and session %s at %d, where the one at %d belongs: %w", h.Chunk, h.Session, h.Offset, off, dfs.EIO)
 		}
+		if l.Pace != nil {
+			if err := l.Pace(v.dir, int(h.Space())); err != nil {
+				return err
+			}
+		}
 		if err := c.write(file, h, data); err != nil {
 			return err
 		}
@@ -141,12 +149,12 @@ func (s *Store) replace(old *fragment, v *volume, part string, l Lost) error {
 		defer old.writeMu.Unlock()
 	}
 	s.mu.RLock()
-	now, closed := s.fragments[l.Chunk], s.closed
+	closed := s.closed
 	s.mu.RUnlock()
 	switch {
 	case closed:
 		return ErrClosed
-	case now != old:
+	case !s.serves(l.Chunk, old):
 		return fmt.Errorf("another request has changed it meanwhile: %w", dfs.ESTALE)
 	}
 	if old == nil { // a file that is not what its name says may be in the way
@@ -161,7 +169,7 @@ func (s *Store) replace(old *fragment, v *volume, part string, l Lost) error {
 		return err
 	}
 	s.mu.Lock()
-	s.fragments[l.Chunk] = c
+	s.keepLocked(c)
 	s.mu.Unlock()
 	s.heads.Drop(l.Chunk)
 	if old == nil {
@@ -170,9 +178,6 @@ func (s *Store) replace(old *fragment, v *volume, part string, l Lost) error {
 	old.mu.Lock()
 	old.deleted = true
 	old.mu.Unlock()
-	if old.damaged {
-		s.stats.damaged.Add(^uint64(0))
-	}
 	if left {
 		return nil
 	}
@@ -189,15 +194,16 @@ func (s *Store) replace(old *fragment, v *volume, part string, l Lost) error {
 // record, and stops if pace returns an error. Errors wrap ErrHung, or a dfs.Errno: ENOENT if the chunk is
 // not here, EIO if the fragment is not whole.
 func (s *Store) Verify(id dfs.ChunkID, end uint32, pace func(bytes int) error) error {
-	c := s.find(id)
-	switch {
-	case c == nil:
+	c := s.use(id)
+	defer s.done(c)
+	if c == nil {
 		return fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
-	case c.damaged:
-		return fmt.Errorf("chunk %s is damaged here: %w", id, dfs.EIO)
 	}
 	if err := c.volume.answers(); err != nil {
 		return fmt.Errorf("chunk %s: %w", id, err)
+	}
+	if c.damaged {
+		return fmt.Errorf("chunk %s is damaged here: %w", id, dfs.EIO)
 	}
 	c.mu.Lock()
 	synced := c.synced
@@ -238,7 +244,8 @@ func (s *Store) Look(id dfs.ChunkID, end uint32) error {
 	if err := s.Verify(id, dfs.FirstRecord, func(int) error { return nil }); err != nil {
 		return err
 	}
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	if c == nil {
 		return fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
 	}
@@ -284,7 +291,8 @@ type Raw struct {
 // the records. The result is shorter than p at the end of the file, and before a part that cannot be read.
 // Errors wrap a dfs.Errno: ENOENT or EIO.
 func (s *Store) ReadRaw(id dfs.ChunkID, off uint32, p []byte) (Raw, error) {
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	switch {
 	case c == nil:
 		return Raw{}, fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)

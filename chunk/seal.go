@@ -11,7 +11,8 @@ import (
 // wait for their sync belong to the chunk. A failed chunk ends after its last acknowledged record. A second
 // Seal returns the same. The error is ENOENT if the chunk is not here.
 func (s *Store) Seal(id dfs.ChunkID) (end uint32, err error) {
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	if c == nil {
 		return 0, fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
 	}
@@ -37,7 +38,7 @@ func (s *Store) Seal(id dfs.ChunkID) (end uint32, err error) {
 
 // Key returns the number that the writer of a chunk has sent with its last record, or 0.
 func (s *Store) Key(id dfs.ChunkID) uint64 {
-	if c := s.find(id); c != nil {
+	if c := s.peek(id); c != nil {
 		return c.key.Load()
 	}
 	return 0

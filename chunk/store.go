@@ -22,12 +22,12 @@ import (
 
 // Bounds and times.
 const (
-	openFilesMax   = 1024        // fragment files that are open at once
-	recoverWorkers = 4           // fragment files that Open reads at once
-	lookInterval   = time.Second // between looks at the free space
-	reserveMax     = 1 << 30     // bytes, if no reserve is configured
-	reservePart    = 20          // the reserve is a twentieth of the disk then
-	markFor        = time.Second // Close spends at most this on scan marks, see markAll
+	openFilesMax = 1024        // fragment files that are open at once
+	startWorkers = 4           // folders or files of one disk that Open reads at once
+	lookInterval = time.Second // between looks at the free space
+	reserveMax   = 1 << 30     // bytes, if no reserve is configured
+	reservePart  = 20          // the reserve is a twentieth of the disk then
+	markFor      = time.Second // Close spends at most this on scan marks, see markAll
 )
 
 // ErrClosed is returned by a store after Close.
@@ -48,7 +48,7 @@ type Config struct {
 	Absent map[string]error
 
 	HangAfter    time.Duration // a disk hangs if an operation takes longer; 0: 10 s
-	FilesMax     int           // fragment files that are open at once; 0: 1024
+	FilesMax     int           // fragment files that are open at once; 0: 1024. Open recovers half as many
 	LookInterval time.Duration // between looks at the free space; 0: 1 s
 }
 
@@ -60,13 +60,16 @@ type Store struct {
 	judged  time.Time // the last call of GiveUp
 	others  time.Time // at least one disk has worked at each call of GiveUp since then
 	files   files
+	spread  spread
 	heads   record.Cache
 	stats   counters
 	stop    chan struct{}
 	wg      sync.WaitGroup // sync loops, and the loops that watch the disks
 
 	mu        sync.RWMutex
-	fragments map[dfs.ChunkID]*fragment
+	fragments map[dfs.ChunkID]*fragment   // those in use, or used lately
+	shelf     map[dfs.ChunkID]shelved     // all others
+	shelveAt  int                         // the size of fragments at which the next ones go to the shelf
 	surplus   map[dfs.ChunkID][]*fragment // more files of the same chunks, which are not served
 	closed    bool
 }
@@ -79,6 +82,7 @@ type Info struct {
 	Sealed   bool
 	Damaged  bool   // it can neither be read nor written, and stays as it is
 	Failing  bool   // its disk does not work, so it has to be restored in another data folder
+	Unopened bool   // only from Peek: End, Sealed and Damaged are not known
 	Dir      string // its data folder
 }
 
@@ -90,16 +94,16 @@ type Stats struct {
 	BadReads               uint64 // reads that failed by a checksum or by the disk
 	Failed                 uint64 // chunks that a failed sync has ended
 	Fragments              uint64 // all that the store has
-	Damaged                uint64 // fragments that cannot be served
+	Damaged                uint64 // fragments that were found to be damaged
 	OpenFiles              uint64
 	Total, Free            uint64 // bytes of the disks; Free does not count the reserve
 }
 
 type counters struct {
-	appends, appendedBytes, syncs, reads, readBytes, badReads, failed, damaged atomic.Uint64
+	appends, appendedBytes, syncs, reads, readBytes, badReads, failed atomic.Uint64
 }
 
-// Open opens the data folders, formats empty ones, and recovers all fragments: each has at least its
+// Open opens the data folders, formats empty ones, and lists the fragments: each has at least its
 // acknowledged records. It refuses a folder of another cluster, another server or a newer format, and a
 // folder with other files. It changes nothing in such a folder.
 func Open(cfg Config) (*Store, error) {
@@ -111,13 +115,16 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s := &Store{
 		logger: cfg.Logger, stop: make(chan struct{}), fragments: map[dfs.ChunkID]*fragment{}, surplus: map[dfs.ChunkID][]*fragment{},
-		files: files{max: cmp.Or(cfg.FilesMax, openFilesMax)},
+		shelf: map[dfs.ChunkID]shelved{}, files: files{max: cmp.Or(cfg.FilesMax, openFilesMax)},
 	}
 	if err := s.openVolumes(cfg); err != nil {
 		s.unlock()
 		return nil, err
 	}
-	if err := s.recover(); err != nil {
+	for i, v := range s.volumes {
+		v.index = uint16(i)
+	}
+	if err := s.start(); err != nil {
 		s.unlock()
 		return nil, err
 	}
@@ -274,17 +281,11 @@ func (s *Store) SetCluster(id dfs.ClusterID) error {
 	return nil
 }
 
-// find returns the fragment of a chunk, or nil.
-func (s *Store) find(id dfs.ChunkID) *fragment {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.fragments[id]
-}
-
 // Path returns the name of a fragment's file. A program on the same machine may read the acknowledged
 // records in it. The file may be deleted at any time. A program that has it open can read on.
 func (s *Store) Path(id dfs.ChunkID, fragment uint32) (string, error) {
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	switch {
 	case c == nil || c.fragment != fragment:
 		return "", fmt.Errorf("fragment %d of chunk %s is not here: %w", fragment, id, dfs.ENOENT)
@@ -294,35 +295,31 @@ func (s *Store) Path(id dfs.ChunkID, fragment uint32) (string, error) {
 	return c.path(), nil
 }
 
-// Stat returns the state of a chunk's fragment.
+// Stat returns the state of a chunk's fragment. At the first use it reads the file.
 func (s *Store) Stat(id dfs.ChunkID) (Info, bool) {
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	if c == nil {
 		return Info{}, false
 	}
 	return c.info(), true
 }
 
-// List calls fn for each fragment, in no particular order, until fn returns false.
+// List calls fn with the Stat of each fragment, until fn returns false.
 func (s *Store) List(fn func(Info) bool) {
-	s.mu.RLock()
-	all := make([]*fragment, 0, len(s.fragments))
-	for _, c := range s.fragments {
-		all = append(all, c)
-	}
-	s.mu.RUnlock()
-	for _, c := range all {
-		if !fn(c.info()) {
+	for _, id := range s.Chunks() {
+		if info, ok := s.Stat(id); ok && !fn(info) {
 			return
 		}
 	}
 }
 
-// Chunks returns the ids of all chunks in order, also of damaged ones.
+// Chunks returns the ids of all chunks in order, also of damaged ones. It opens no file. So a chunk may vanish at its
+// first use, if its file is no fragment.
 func (s *Store) Chunks() []dfs.ChunkID {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return slices.Sorted(maps.Keys(s.fragments))
+	ids := s.chunksOn(nil)
+	slices.Sort(ids)
+	return ids
 }
 
 // Usage returns the size of the disks, and how many bytes can be appended. A disk with two data folders
@@ -379,19 +376,25 @@ func (s *Store) Stats() Stats {
 	st := Stats{
 		Appends: s.stats.appends.Load(), AppendedBytes: s.stats.appendedBytes.Load(), Syncs: s.stats.syncs.Load(),
 		Reads: s.stats.reads.Load(), ReadBytes: s.stats.readBytes.Load(), BadReads: s.stats.badReads.Load(),
-		Failed: s.stats.failed.Load(), Damaged: s.stats.damaged.Load(), OpenFiles: uint64(s.files.count()),
+		Failed: s.stats.failed.Load(), OpenFiles: uint64(s.files.count()),
 	}
 	st.Total, st.Free = s.Usage()
 	s.mu.RLock()
-	st.Fragments = uint64(len(s.fragments))
-	s.mu.RUnlock()
+	defer s.mu.RUnlock()
+	st.Fragments = uint64(len(s.fragments) + len(s.shelf))
+	for _, c := range s.fragments {
+		if c.damaged && !c.again {
+			st.Damaged++
+		}
+	}
 	return st
 }
 
 // Delete removes a chunk. A chunk that is not here is no error. The removal is not synced: after a crash
 // the chunk may be back, and the leader asks to delete it again. Appends under way fail.
 func (s *Store) Delete(id dfs.ChunkID) error {
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	if c == nil {
 		return nil
 	}
@@ -400,6 +403,12 @@ func (s *Store) Delete(id dfs.ChunkID) error {
 	}
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
+	if s.serves(id, nil) {
+		return nil
+	}
+	if !s.serves(id, c) {
+		return fmt.Errorf("delete chunk %s: another request has changed it meanwhile: %w", id, dfs.ESTALE)
+	}
 	if err := s.removeSurplus(c); err != nil {
 		return fmt.Errorf("delete: %w", err)
 	}
@@ -414,9 +423,6 @@ func (s *Store) Delete(id dfs.ChunkID) error {
 		delete(s.fragments, id)
 	}
 	s.mu.Unlock()
-	if c.damaged {
-		s.stats.damaged.Add(^uint64(0))
-	}
 	s.files.forget(c)
 	s.heads.Drop(id)
 	return nil
@@ -472,18 +478,4 @@ func (s *Store) unlock() error {
 		errs = append(errs, v.lock.Close())
 	}
 	return errors.Join(errs...)
-}
-
-// choose returns the data folder with the most free space, for a new chunk.
-func (s *Store) choose() (*volume, error) {
-	var best *volume
-	for _, v := range s.volumes {
-		if v.works() && (best == nil || v.spare() > best.spare()) {
-			best = v
-		}
-	}
-	if best == nil {
-		return nil, fmt.Errorf("no data folder can be written: %w", dfs.EIO)
-	}
-	return best, nil
 }

@@ -22,7 +22,8 @@ func (s *Store) Surplus() []dfs.ChunkID {
 // DropSurplus verifies the served file of a chunk, and removes the others if it is whole. pace and the
 // errors are those of Verify. After an error all files stay.
 func (s *Store) DropSurplus(id dfs.ChunkID, pace func(bytes int) error) error {
-	c := s.find(id)
+	c := s.use(id)
+	defer s.done(c)
 	if c == nil {
 		return fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
 	}
@@ -30,6 +31,9 @@ func (s *Store) DropSurplus(id dfs.ChunkID, pace func(bytes int) error) error {
 	extra := s.surplus[id]
 	s.mu.RUnlock()
 	for _, x := range extra {
+		if x.again && !x.volume.reads() { // it may be the better file
+			return fmt.Errorf("chunk %s: folder %s cannot be read: %w", id, x.volume.dir, dfs.EIO)
+		}
 		if x.fragment != c.fragment && id.Layout().Data() > 1 {
 			return fmt.Errorf("chunk %s: folder %s has fragment %d, and %d is served: %w", id, x.volume.dir, x.fragment, c.fragment, dfs.ESTALE)
 		}
@@ -39,7 +43,7 @@ func (s *Store) DropSurplus(id dfs.ChunkID, pace func(bytes int) error) error {
 	}
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
-	if s.find(id) != c {
+	if !s.serves(id, c) {
 		return fmt.Errorf("another request has changed chunk %s meanwhile: %w", id, dfs.ESTALE)
 	}
 	return s.removeSurplus(c)
@@ -58,11 +62,6 @@ func (s *Store) removeSurplus(c *fragment) error {
 		}
 		if err := x.volume.fs.Remove(x.path()); err != nil && !isNotExist(err) {
 			return fmt.Errorf("chunk %s: %w", c.id, verdict(err))
-		}
-	}
-	for _, x := range extra {
-		if x.damaged {
-			s.stats.damaged.Add(^uint64(0))
 		}
 	}
 	s.mu.Lock()

@@ -25,6 +25,7 @@ const (
 type volume struct {
 	fs      *disk.Watch
 	dir     string
+	index   uint16   // in Store.volumes
 	id      identity // the cluster changes once, under Store.mu
 	reserve uint64   // bytes that appends leave free
 	lock    io.Closer

@@ -60,7 +60,7 @@ func (s *Store) Condition() Condition {
 
 // Hung returns an error while the disk of a chunk does not answer.
 func (s *Store) Hung(id dfs.ChunkID) error {
-	if c := s.find(id); c != nil {
+	if c := s.peek(id); c != nil {
 		return c.volume.answers()
 	}
 	return nil
@@ -142,7 +142,7 @@ func (v *volume) idle(now time.Time) time.Duration {
 // another folder. One goroutine calls it every few seconds.
 func (s *Store) GiveUp(after time.Duration) (failing []dfs.ChunkID) {
 	now := time.Now()
-	if _, err := s.choose(); err != nil || now.Sub(s.judged) > judgeEvery {
+	if !slices.ContainsFunc(s.volumes, (*volume).works) || now.Sub(s.judged) > judgeEvery {
 		s.others = now // if all disks failed, or the process stood still, no single disk is to blame
 	}
 	s.judged = now
@@ -151,13 +151,7 @@ func (s *Store) GiveUp(after time.Duration) (failing []dfs.ChunkID) {
 			continue
 		}
 		s.logger.Error("data folder given up: its disk has not worked for too long; restoring its fragments elsewhere", "dir", v.dir, "for", after)
-		s.mu.RLock()
-		for id, c := range s.fragments {
-			if c.volume == v {
-				failing = append(failing, id)
-			}
-		}
-		s.mu.RUnlock()
+		failing = append(failing, s.chunksOn(v)...)
 	}
 	return failing
 }

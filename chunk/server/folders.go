@@ -94,7 +94,7 @@ func (f folders) survey() (absent map[string]error, next *mountList) {
 
 // openStore opens the data folders that have their disks.
 func (s *Server) openStore() (err error) {
-	cfg := chunk.Config{Dirs: s.cfg.Dirs, FS: s.cfg.FS, Reserve: s.cfg.ReserveBytes, Logger: s.logger}
+	cfg := chunk.Config{Dirs: s.cfg.Dirs, FS: s.cfg.FS, Reserve: s.cfg.ReserveBytes, FilesMax: s.cfg.FilesMax, Logger: s.logger}
 	var list *mountList
 	if s.cfg.FS == nil {
 		cfg.Absent, list = machineFolders(s.cfg.Dirs).survey()

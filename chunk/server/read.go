@@ -129,11 +129,13 @@ func (s *Server) List(req *chunkpb.ListRequest, out grpc.ServerStreamingServer[c
 	}
 	var err error
 	page := make([]*chunkpb.ChunkInfo, 0, listPage)
+	sent := time.Now()
 	s.store.List(func(i chunk.Info) bool {
 		if !i.Damaged {
 			page = append(page, infoToProto(i))
 		}
-		if len(page) == listPage {
+		if len(page) == listPage || time.Since(sent) >= listPause {
+			sent = time.Now()
 			err = out.Send(&chunkpb.ListReply{Chunks: page})
 			page = make([]*chunkpb.ChunkInfo, 0, listPage) // gRPC may still read the old one
 		}

@@ -351,35 +351,6 @@ func (s *Server) expected(ctx context.Context, after dfs.ChunkID, fn func([]*met
 	}
 }
 
-// lacks reports whether a fragment is missing or damaged, as far as the store knows without reading it.
-func (s *Server) lacks(f *metapb.Fragment) bool {
-	id := dfs.ChunkID(f.Chunk)
-	info, ok := s.store.Stat(id)
-	return !ok || info.Damaged || info.Failing || info.End < f.End || info.Fragment != f.Fragment && id.Layout().Data() > 1
-}
-
-// audit compares the fragments that the leader expects here with those in the store. It returns false if the
-// leader did not answer.
-func (s *Server) audit(ctx context.Context) bool {
-	n, example := 0, dfs.ChunkID(0)
-	err := s.expected(ctx, 0, func(page []*metapb.Fragment) error {
-		for _, f := range page {
-			if s.lacks(f) {
-				n, example = n+1, dfs.ChunkID(f.Chunk)
-				s.repairs.noteMissing(example)
-			}
-		}
-		return nil
-	})
-	if n > 0 {
-		s.logger.Warn("fragments missing or damaged; restoring them from other servers", "fragments", n, "one_is_of", example)
-	}
-	if err != nil && ctx.Err() == nil {
-		s.logger.Debug("fragments could not be compared with the leader's list; trying again", "err", err)
-	}
-	return err == nil
-}
-
 // suspect schedules the verification of a chunk after a failed read.
 func (s *Server) suspect(id dfs.ChunkID) {
 	m := &s.repairs
@@ -419,14 +390,12 @@ var errOnce = errors.New("that was all that was asked for")
 // inspect verifies a fragment that should be here, and has it restored if it is not whole.
 func (s *Server) inspect(ctx context.Context, f *metapb.Fragment, p *pacer) {
 	id := dfs.ChunkID(f.Chunk)
-	var err error
-	if s.lacks(f) {
-		err = fmt.Errorf("it is not here up to %d: %w", f.End, dfs.ENOENT)
-	} else {
-		err = s.unlessHung(ctx, func(ctx context.Context, progress func()) error {
-			return s.store.Verify(id, f.End, func(n int) error { progress(); return p.wait(ctx, n) })
-		})
-	}
+	err := s.unlessHung(ctx, func(ctx context.Context, progress func()) error {
+		if s.lacks(f) {
+			return fmt.Errorf("it is not here up to %d: %w", f.End, dfs.ENOENT)
+		}
+		return s.store.Verify(id, f.End, func(n int) error { progress(); return p.wait(ctx, n) })
+	})
 	if err != nil && ctx.Err() == nil && !errors.Is(err, chunk.ErrHung) { // if the disk hangs for long, update restores all that it has
 		s.logger.Error("fragment damaged; restoring it from other servers", "chunk", id, "err", err)
 		s.repairs.noteMissing(id)

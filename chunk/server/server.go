@@ -28,12 +28,13 @@ import (
 
 // Times and limits.
 const (
-	readBytesMax   = 64 << 20  // of all replies to reads at once
-	appendBytesMax = 512 << 20 // of all appends at once that go on to the same number of servers
-	streamPending  = 1024      // appends of one stream without a reply
-	hopQueue       = 8         // appends of one stream that wait for the next hop
-	statMax        = 65536     // chunks in one Stat
-	listPage       = 4096      // chunks in one message of List
+	readBytesMax   = 64 << 20    // of all replies to reads at once
+	appendBytesMax = 512 << 20   // of all appends at once that go on to the same number of servers
+	streamPending  = 1024        // appends of one stream without a reply
+	hopQueue       = 8           // appends of one stream that wait for the next hop
+	statMax        = 65536       // chunks in one Stat
+	listPage       = 4096        // chunks in one message of List
+	listPause      = time.Second // at most between two messages of List, which may have to open each file
 	defaultHopTime = 3 * time.Second
 )
 
@@ -71,6 +72,7 @@ type Config struct {
 	Listener       net.Listener  // nil: TCP on Listen
 	Dialer         rpc.Dialer    // nil: TCP
 	ReportInterval time.Duration // between reports of all chunks; 0: 10 s
+	FilesMax       int           // see chunk.Config
 	HopTimeout     time.Duration // for a reply of the next server of a chain; 0: 3 s
 }
 
