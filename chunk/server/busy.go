@@ -48,13 +48,10 @@ func (b *busy) is(at time.Time) bool {
 	return b.now+b.before >= busyRequests
 }
 
-// yielding returns a rate that is lower while programs use the server.
-func (s *Server) yielding(rate func() int64) func() int64 {
-	return func() int64 {
-		full := rate()
-		if !s.busy.is(time.Now()) {
-			return full
-		}
-		return min(full, max(full/busyShare, busyLeast))
+// yield returns a part of a rate while programs use the server, and else all of it.
+func (b *busy) yield(rate int64) int64 {
+	if !b.is(time.Now()) {
+		return rate
 	}
+	return min(rate, max(rate/busyShare, busyLeast))
 }

@@ -13,7 +13,7 @@ import (
 func TestRepairYieldsToPrograms(t *testing.T) {
 	s := &Server{}
 	for _, rate := range []int64{64 << 10, 3 << 20, 120 << 20} {
-		yielding := s.yielding(func() int64 { return rate })
+		yielding := func() int64 { return s.busy.yield(rate) }
 		s.busy = busy{}
 		if got := yielding(); got != rate {
 			t.Errorf("of %d bytes a second %d are left when nothing is to do", rate, got)
@@ -94,15 +94,14 @@ func TestEndangeredChunksDoNotYield(t *testing.T) {
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
 			const rate, bytes = 64 << 20, 256 << 20
-			s := &Server{cfg: Config{RepairRate: rate}}
-			s.repairs.pace.rate = s.yielding(s.repairRate())
+			s := &Server{}
+			s.repairs.pace = throttle{whole: s.rate("repair-rate", rate)}
 			began, r := time.Now(), repair(c.layout, c.sources)
-			pace := s.paceOf(t.Context(), r)
 			for range bytes / dfs.RecordBytes {
 				for range busyRequests {
 					s.busy.note(time.Now())
 				}
-				if err := pace(dfs.RecordBytes); err != nil {
+				if err := s.paceRepair(t.Context(), "/data", dfs.RecordBytes, endangered(r)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -114,11 +113,11 @@ func TestEndangeredChunksDoNotYield(t *testing.T) {
 				t.Errorf("%v with %d left took %v, want %v", c.layout, c.sources, took, want)
 			}
 			other := repair(dfs.DefaultLayout, 2)
-			first := s.nextWork([]*metapb.RepairsReply_Repair{r, other, other, other}, time.Now())
+			first := s.nextWork([]*metapb.RepairsReply_Repair{r, other, other, other}, 1, time.Now())
 			if c.urgent && len(first) != 1 || !c.urgent && len(first) != repairWorkers {
 				t.Errorf("%v with %d left: %d of 4 are made first", c.layout, c.sources, len(first))
 			}
-			if all := s.nextWork([]*metapb.RepairsReply_Repair{r, other, other, other}, time.Now().Add(time.Minute)); len(all) != 4 {
+			if all := s.nextWork([]*metapb.RepairsReply_Repair{r, other, other, other}, 1, time.Now().Add(time.Minute)); len(all) != 4 {
 				t.Errorf("%d of 4 are made when nobody else wants anything", len(all))
 			}
 		})

@@ -20,24 +20,23 @@ import (
 
 // Times and limits of repair.
 const (
-	repairIdle    = time.Second      // between requests for work, while there is none
-	repairRetry   = 2 * time.Second  // after a first failure
-	repairPatient = time.Minute      // after further failures
-	repairWorkers = 2                // fragments that are restored at once
-	repairTimeout = 30 * time.Second // one request to the masters
-	sourceTimeout = 20 * time.Second // for the next bytes of a source, whose disk may hang
-	stuckAfter    = 2 * time.Minute  // without progress, while a disk here hangs: some sources may take longer than sourceTimeout
-	reportMax     = 4096             // chunks in one report
-	repairBurst   = 4 << 20          // bytes that may pass at once, whatever the rate
-
-	defaultRepairRate = 128 << 20 // bytes a second
+	repairIdle     = time.Second      // between requests for work, while there is none
+	repairRetry    = 2 * time.Second  // after a first failure
+	repairPatient  = time.Minute      // after further failures
+	repairWorkers  = 2                // fragments that are restored at once, for each disk
+	repairsWanted  = 8                // fragments that the server asks for at once, for each disk
+	repairDisksMax = 32               // more disks add no workers, because each worker has buffers
+	repairTimeout  = 30 * time.Second // one request to the masters
+	sourceTimeout  = 20 * time.Second // for the next bytes of a source, whose disk may hang
+	stuckAfter     = 2 * time.Minute  // without progress, while a disk here hangs: some sources may take longer than sourceTimeout
+	reportMax      = 4096             // chunks in one report
 )
 
 // repairs is the state of repair: what the server has to report of its fragments, and which ones could not be
 // restored.
 type repairs struct {
 	kick wait.Kick
-	pace pacer
+	pace throttle
 
 	mu       sync.Mutex
 	restored []dfs.ChunkID // restored, and not reported yet
@@ -47,7 +46,7 @@ type repairs struct {
 	failed   map[dfs.ChunkID]repairFailed
 	claims   map[dfs.ChunkID]bool // chunks that are being restored, or that will be reported as restored; true: they have been reported
 	erased   dfs.ChunkID          // the chunk that is being deleted; 0: none
-	scrub    *metapb.Scrub        // the scrub under way; replaced, not changed
+	scrub    func() *metapb.Scrub // returns the progress of the scrub; nil: none is under way
 }
 
 // repairFailed says when to try a fragment again.
@@ -80,7 +79,7 @@ func (s *Server) repair(ctx context.Context) {
 		}
 		work = slices.DeleteFunc(work, func(r *metapb.RepairsReply_Repair) bool { return !s.repairs.due(dfs.ChunkID(r.Fragment.GetChunk())) })
 		s.makeHoles(ctx, reclaims)
-		work = s.nextWork(work, time.Now())
+		work = s.nextWork(work, s.repairDisks(), time.Now())
 		if len(work) > 0 {
 			s.restoreAll(ctx, work)
 		}
@@ -93,7 +92,7 @@ func (s *Server) repair(ctx context.Context) {
 
 // nextWork returns the part of the work to do before the next request. If repair is slow because programs use
 // the server, the part is small: a chunk that becomes endangered then gets its turn soon.
-func (s *Server) nextWork(work []*metapb.RepairsReply_Repair, at time.Time) []*metapb.RepairsReply_Repair {
+func (s *Server) nextWork(work []*metapb.RepairsReply_Repair, disks int, at time.Time) []*metapb.RepairsReply_Repair {
 	if !s.busy.is(at) {
 		return work
 	}
@@ -101,16 +100,20 @@ func (s *Server) nextWork(work []*metapb.RepairsReply_Repair, at time.Time) []*m
 	if len(urgent) > 0 {
 		return urgent
 	}
-	return work[:min(len(work), repairWorkers)]
+	return work[:min(len(work), repairWorkers*disks)]
 }
 
 // askRepairs reports what was restored and what is missing, and asks the leader for work.
 func (s *Server) askRepairs(ctx context.Context) (work []*metapb.RepairsReply_Repair, reclaims []*metapb.RepairsReply_Reclaim, err error) {
 	m := &s.repairs
+	req := &metapb.RepairsRequest{Server: uint64(s.store.Node()), Wanted: uint32(repairsWanted * s.repairDisks())}
 	m.mu.Lock()
-	req := &metapb.RepairsRequest{Server: uint64(s.store.Node()), Scrub: m.scrub}
+	scrub := m.scrub
 	restored, missing, holed := m.restored[:min(len(m.restored), reportMax)], m.missing[:min(len(m.missing), reportMax)], m.holed[:min(len(m.holed), reportMax)]
 	m.mu.Unlock()
+	if scrub != nil {
+		req.Scrub = scrub()
+	}
 	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
 	defer cancel()
 	for _, id := range restored {
@@ -173,7 +176,7 @@ func (s *Server) makeHoles(ctx context.Context, reclaims []*metapb.RepairsReply_
 func (s *Server) restoreAll(ctx context.Context, work []*metapb.RepairsReply_Repair) {
 	todo := make(chan *metapb.RepairsReply_Repair)
 	var wg sync.WaitGroup
-	for range min(repairWorkers, len(work)) {
+	for range min(repairWorkers*s.repairDisks(), len(work)) {
 		wg.Go(func() {
 			for r := range todo {
 				id := dfs.ChunkID(r.Fragment.Chunk)
@@ -295,10 +298,10 @@ func (s *Server) unlessHung(ctx context.Context, fn func(ctx context.Context, pr
 func (s *Server) restore(ctx context.Context, r *metapb.RepairsReply_Repair, progress func()) error {
 	f := r.Fragment
 	id := dfs.ChunkID(f.Chunk)
-	slow := s.paceOf(ctx, r)
-	pace := func(n int) error { progress(); return slow(n) }
+	pace := func(dir string, n int) error { progress(); return s.paceRepair(ctx, dir, n, endangered(r)) }
 	if !s.lacks(f) {
-		if err := s.store.Verify(id, f.End, pace); err == nil {
+		info, _ := s.store.Peek(id)
+		if err := s.store.Verify(id, f.End, func(n int) error { return pace(info.Dir, n) }); err == nil {
 			return nil
 		} else if ctx.Err() != nil || errors.Is(err, chunk.ErrHung) {
 			return err
@@ -318,17 +321,25 @@ func endangered(r *metapb.RepairsReply_Repair) bool {
 	return len(r.Sources) <= layout.Data() && layout.Data() < layout.Width()
 }
 
-// paceOf limits how fast a fragment is restored. Repair yields to programs, unless the chunk is endangered.
-func (s *Server) paceOf(ctx context.Context, r *metapb.RepairsReply_Repair) func(bytes int) error {
-	rate := s.repairs.pace.rate
-	if endangered(r) {
-		rate = s.repairRate()
+// paceRepair waits until repair may read or write n bytes in a data folder. It yields to programs, unless it is urgent.
+func (s *Server) paceRepair(ctx context.Context, dir string, n int, urgent bool) error {
+	p, rate, _ := s.repairs.pace.of(dir)
+	if !urgent {
+		rate = s.busy.yield(rate)
 	}
-	return func(n int) error { return s.repairs.pace.waitAt(ctx, n, rate()) }
+	return p.wait(ctx, n, rate)
 }
 
-// repairRate returns the rate of repair while no program uses the server.
-func (s *Server) repairRate() func() int64 { return s.rate("repair-rate", s.cfg.RepairRate) }
+// paceRead limits the verification of a chunk to the rate of repair.
+func (s *Server) paceRead(ctx context.Context, id dfs.ChunkID) func(bytes int) error {
+	info, _ := s.store.Peek(id)
+	return func(n int) error { return s.paceRepair(ctx, info.Dir, n, false) }
+}
+
+// repairDisks returns the number of disks for which repair has workers.
+func (s *Server) repairDisks() int {
+	return s.repairs.pace.disks(min(len(s.store.Dirs()), repairDisksMax))
+}
 
 // expected calls fn, page by page, for the fragments that the leader expects here, in the order of their
 // chunks and behind a given one.
@@ -373,7 +384,7 @@ func (s *Server) checkSuspects(ctx context.Context) {
 	for id := range suspects {
 		err := s.expected(ctx, id-1, func(page []*metapb.Fragment) error {
 			if len(page) > 0 && dfs.ChunkID(page[0].Chunk) == id {
-				s.inspect(ctx, page[0], &m.pace)
+				s.inspect(ctx, page[0], s.paceRead(ctx, id))
 			}
 			return errOnce
 		})
@@ -388,13 +399,13 @@ func (s *Server) checkSuspects(ctx context.Context) {
 var errOnce = errors.New("that was all that was asked for")
 
 // inspect verifies a fragment that should be here, and has it restored if it is not whole.
-func (s *Server) inspect(ctx context.Context, f *metapb.Fragment, p *pacer) {
+func (s *Server) inspect(ctx context.Context, f *metapb.Fragment, pace func(bytes int) error) {
 	id := dfs.ChunkID(f.Chunk)
 	err := s.unlessHung(ctx, func(ctx context.Context, progress func()) error {
 		if s.lacks(f) {
 			return fmt.Errorf("it is not here up to %d: %w", f.End, dfs.ENOENT)
 		}
-		return s.store.Verify(id, f.End, func(n int) error { progress(); return p.wait(ctx, n) })
+		return s.store.Verify(id, f.End, func(n int) error { progress(); return pace(n) })
 	})
 	if err != nil && ctx.Err() == nil && !errors.Is(err, chunk.ErrHung) { // if the disk hangs for long, update restores all that it has
 		s.logger.Error("fragment damaged; restoring it from other servers", "chunk", id, "err", err)
@@ -408,7 +419,7 @@ func (s *Server) inspect(ctx context.Context, f *metapb.Fragment, p *pacer) {
 func (s *Server) dropSurplus(ctx context.Context) {
 	for list := s.store.Surplus(); len(list) > 0; list = s.store.Surplus() {
 		for _, id := range list {
-			err := s.store.DropSurplus(id, func(n int) error { return s.repairs.pace.wait(ctx, n) })
+			err := s.store.DropSurplus(id, s.paceRead(ctx, id))
 			switch {
 			case ctx.Err() != nil:
 				return
@@ -428,32 +439,4 @@ func (s *Server) dropSurplus(ctx context.Context) {
 // rate returns a setting of the cluster in bytes a second, or own if it is not set.
 func (s *Server) rate(name string, own int64) func() int64 {
 	return func() int64 { return s.Map().Setting(name, own) }
-}
-
-// pacer limits a rate of bytes.
-type pacer struct {
-	rate func() int64 // bytes a second
-
-	mu   sync.Mutex
-	next time.Time // when the bytes so far would have passed at the rate
-}
-
-// wait waits until n bytes may pass.
-func (p *pacer) wait(ctx context.Context, n int) error { return p.waitAt(ctx, n, p.rate()) }
-
-// waitAt is wait with another rate.
-func (p *pacer) waitAt(ctx context.Context, n int, perSecond int64) error {
-	p.mu.Lock()
-	now, rate := time.Now(), float64(perSecond)
-	burst := time.Duration(float64(repairBurst) / rate * float64(time.Second))
-	if earliest := now.Add(-burst); p.next.Before(earliest) {
-		p.next = earliest
-	}
-	p.next = p.next.Add(time.Duration(float64(n) / rate * float64(time.Second)))
-	left := p.next.Sub(now)
-	p.mu.Unlock()
-	if left > time.Millisecond {
-		wait.For(ctx, left)
-	}
-	return ctx.Err()
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"dfs"
@@ -16,15 +17,15 @@ import (
 
 // Times and limits of the scrub.
 const (
-	defaultScrubRate  = 32 << 20 // bytes a second
 	defaultScrubEvery = 7 * 24 * time.Hour
-	scrubLook         = time.Minute // between checks whether the setting has changed
-	scrubSave         = time.Minute // between notes of the progress
-	scrubSpare        = 1.25        // the scrub reads so much faster than it has to
+	scrubLook         = time.Minute      // between checks whether the setting has changed
+	scrubSave         = time.Minute      // between notes of the progress
+	scrubSpare        = 1.25             // the scrub reads so much faster than it has to
+	scrubSlack        = 10 * time.Minute // a scrub that ends less than this after the next one is due is not late
 
 	scrubName     = "scrub" // file in a data folder
 	scrubVersion  = 1
-	scrubBytesMax = 4096
+	scrubBytesMax = 1 << 20
 )
 
 // scrubbed is the progress of the scrub. A file keeps it, so that a restarted server goes on. Otherwise a
@@ -34,7 +35,9 @@ type scrubbed struct {
 	Began   int64       `json:"began"` // Unix seconds when the present scrub began, or the last one
 	Over    bool        `json:"over"`
 	After   dfs.ChunkID `json:"after"` // fragments up to this chunk were read
-	Bytes   uint64      `json:"bytes"` // size of these fragments
+	Bytes   uint64      `json:"bytes"` // size of the fragments that were read
+	// Disks has After for each data folder that is further.
+	Disks map[string]dfs.ChunkID `json:"disks,omitempty"`
 }
 
 // scrub reads all fragments that should be here, again and again. So it finds damage while the other servers
@@ -50,8 +53,8 @@ func (s *Server) scrub(ctx context.Context) {
 			s.saveScrub(at)
 		}
 		err := s.scrubOn(ctx, &at)
-		s.repairs.scrubbed(0, 0, 0)
 		if at.Over = err == nil; at.Over {
+			at.Disks = nil
 			s.logger.Info("scrub finished", "bytes", at.Bytes, "took", time.Since(time.Unix(at.Began, 0)))
 		}
 		s.saveScrub(at)
@@ -61,30 +64,52 @@ func (s *Server) scrub(ctx context.Context) {
 	}
 }
 
-// scrubOn reads the rest of the present scrub.
+// scrubOn reads the rest of the present scrub, on all disks at once.
 func (s *Server) scrubOn(ctx context.Context, at *scrubbed) error {
-	began, before, saved := time.Now(), at.Bytes, time.Now()
-	rate, left := s.rate("scrub-rate", s.cfg.ScrubRate), s.expectedBytes(ctx, at.After)
-	total := before + left
-	due := time.Unix(at.Began, 0).Add(s.scrubEvery())
-	p := &pacer{rate: func() int64 { return s.inTime(rate(), total-min(at.Bytes, total), time.Until(due)) }}
-	return s.expected(ctx, at.After, func(page []*metapb.Fragment) error {
+	run := newScrubRun(*at, &s.scrubPace)
+	err := s.expected(ctx, at.After, func(page []*metapb.Fragment) error {
 		for _, f := range page {
-			if left > 0 {
-				s.repairs.scrubbed(at.Bytes, total, float64(at.Bytes-before)/max(time.Since(began).Seconds(), 1e-3))
-			}
-			s.inspect(ctx, f, p)
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			at.After, at.Bytes = dfs.ChunkID(f.Chunk), at.Bytes+uint64(f.End)
-			if time.Since(saved) >= scrubSave {
-				saved = time.Now()
-				s.saveScrub(*at)
+			if info, ok := s.store.Peek(dfs.ChunkID(f.Chunk)); ok {
+				run.add(info.Dir, f)
+			} else {
+				s.inspect(ctx, f, func(int) error { return nil }) // it has the fragment restored
 			}
 		}
-		return nil
+		return ctx.Err()
 	})
+	if err != nil || len(run.dirs()) == 0 {
+		return err
+	}
+	began := time.Unix(at.Began, 0)
+	due := func() time.Time { return began.Add(s.scrubEvery()) }
+	s.repairs.scrubbing(func() *metapb.Scrub { return run.report(due()) })
+	defer s.repairs.scrubbing(nil)
+	var wg sync.WaitGroup
+	for _, dir := range run.dirs() {
+		wg.Go(func() { s.scrubDisk(ctx, run, dir, due) })
+	}
+	wg.Wait()
+	*at = run.progress()
+	return ctx.Err()
+}
+
+// scrubDisk reads the fragments of one data folder.
+func (s *Server) scrubDisk(ctx context.Context, run *scrubRun, dir string, due func() time.Time) {
+	pace := func(n int) error {
+		p, rate, left := run.rest(dir)
+		return p.wait(ctx, n, s.inTime(rate, left, time.Until(due())))
+	}
+	for f := run.next(dir); f != nil; f = run.next(dir) {
+		if _, still := s.store.Peek(dfs.ChunkID(f.Chunk)); still { // the list may be days old
+			s.inspect(ctx, f, pace)
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		if run.read(dir) {
+			s.saveScrub(run.progress())
+		}
+	}
 }
 
 // inTime returns the rate while programs use the server: a part of the full rate, or as much as the scrub needs
@@ -135,27 +160,11 @@ func (s *Server) saveScrub(at scrubbed) {
 	s.logger.Warn("progress of the scrub cannot be saved: after a restart the scrub repeats some work", "err", err)
 }
 
-// expectedBytes returns how much the scrub has to read behind a chunk, or 0 if that is not known.
-func (s *Server) expectedBytes(ctx context.Context, after dfs.ChunkID) (total uint64) {
-	err := s.expected(ctx, after, func(page []*metapb.Fragment) error {
-		for _, f := range page {
-			total += uint64(f.End)
-		}
-		return ctx.Err()
-	})
-	if err != nil {
-		return 0
-	}
-	return total
-}
-
-// scrubbed notes the progress of the scrub for the next report. A total of 0 means that no scrub is under way.
-func (m *repairs) scrubbed(bytes, total uint64, perSecond float64) {
+// scrubbing sets the function that returns the progress of the scrub for each report. nil means that none is under way.
+func (m *repairs) scrubbing(report func() *metapb.Scrub) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.scrub = nil; total > 0 {
-		m.scrub = &metapb.Scrub{Done: bytes, Total: total, PerSecond: uint64(perSecond)}
-	}
+	m.scrub = report
 }
 
 // scrubEvery returns the time between the beginnings of two scrubs.

@@ -54,8 +54,8 @@ type Config struct {
 	// Appends leave ReserveBytes of each disk free. 0: the default of chunk.Config.
 	ReserveBytes uint64
 	Version      string        // of the program
-	RepairRate   int64         // bytes a second that repair may read and write; 0: 128 MiB
-	ScrubRate    int64         // bytes a second that the scrub reads; 0: 32 MiB
+	RepairRate   int64         // bytes a second that repair may read and write; 0: 128 MiB for each disk
+	ScrubRate    int64         // bytes a second that the scrub reads; 0: 32 MiB for each disk
 	ScrubEvery   time.Duration // between the beginnings of two scrubs; 0: 7 days
 
 	AdminListen     string // host:port of /metrics, /healthz and pprof; empty: none
@@ -99,6 +99,7 @@ type Server struct {
 	mapSecures wait.Kick // wakes followSecurity
 	revoked    revocations
 	repairs    repairs
+	scrubPace  throttle
 	busy       busy
 	backups    backups
 	joined     atomic.Bool
@@ -134,8 +135,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	cfg.ReportInterval = cmp.Or(cfg.ReportInterval, reportInterval)
 	cfg.HopTimeout = cmp.Or(cfg.HopTimeout, defaultHopTime)
-	cfg.RepairRate = cmp.Or(cfg.RepairRate, defaultRepairRate)
-	cfg.ScrubRate, cfg.ScrubEvery = cmp.Or(cfg.ScrubRate, defaultScrubRate), cmp.Or(cfg.ScrubEvery, defaultScrubEvery)
+	cfg.ScrubEvery = cmp.Or(cfg.ScrubEvery, defaultScrubEvery)
 	s := &Server{
 		Life: daemon.Begin(), cfg: cfg, logger: cfg.Logger, reading: newShare(readBytesMax),
 		mapChanged: wait.NewKick(), mapSecures: wait.NewKick(), secret: newFilesSecret(),
@@ -144,7 +144,9 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		s.appending = append(s.appending, newShare(appendBytesMax))
 	}
 	s.revoked.kick = wait.NewKick()
-	s.repairs.kick, s.repairs.pace.rate = wait.NewKick(), s.yielding(s.repairRate())
+	s.repairs.kick = wait.NewKick()
+	s.repairs.pace = throttle{each: defaultRepairRate, whole: s.rate("repair-rate", cfg.RepairRate)}
+	s.scrubPace = throttle{each: defaultScrubRate, whole: s.rate("scrub-rate", cfg.ScrubRate)}
 	if err := s.start(ctx); err != nil {
 		s.Close()
 		return nil, err

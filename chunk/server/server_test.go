@@ -51,6 +51,10 @@ func startMaster(t testing.TB, addr string) *master {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return serveMaster(t, l)
+}
+
+func serveMaster(t testing.TB, l net.Listener) *master {
 	m := &master{
 		addr: l.Addr().String(), cluster: testCluster, changed: make(chan struct{}),
 		m:        &dfs.ClusterMap{Cluster: testCluster, Epoch: 1, Buckets: 1, Home: map[dfs.PG][]dfs.NodeID{}},

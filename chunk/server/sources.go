@@ -32,7 +32,7 @@ type sources struct {
 }
 
 // rebuild restores a fragment from the others of its chunk.
-func (s *Server) rebuild(ctx context.Context, r *metapb.RepairsReply_Repair, pace func(bytes int) error) error {
+func (s *Server) rebuild(ctx context.Context, r *metapb.RepairsReply_Repair, pace func(dir string, bytes int) error) error {
 	in := &sources{s: s, lost: r.Fragment, off: dfs.FirstRecord, stop: func() {}}
 	defer func() { in.stop() }()
 	for _, src := range slices.Concat(r.Sources, r.Partial) {
@@ -41,14 +41,8 @@ func (s *Server) rebuild(ctx context.Context, r *metapb.RepairsReply_Repair, pac
 	if err := in.choose(ctx); err != nil {
 		return err
 	}
-	l := chunk.Lost{Chunk: dfs.ChunkID(r.Fragment.Chunk), Fragment: r.Fragment.Fragment, Session: in.chosen[0].session, End: r.Fragment.End}
-	return s.store.Restore(l, func() (record.Header, []byte, error) {
-		h, data, err := in.next(ctx)
-		if err != nil || h.Hole > 0 {
-			return h, nil, err
-		}
-		return h, data, pace(int(h.Space()))
-	})
+	l := chunk.Lost{Chunk: dfs.ChunkID(r.Fragment.Chunk), Fragment: r.Fragment.Fragment, Session: in.chosen[0].session, End: r.Fragment.End, Pace: pace}
+	return s.store.Restore(l, func() (record.Header, []byte, error) { return in.next(ctx) })
 }
 
 // choose picks as many sources as the layout needs, and begins to read them at the next record. It prefers

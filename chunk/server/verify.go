@@ -39,7 +39,7 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 		case req.Quick:
 			err = s.store.Look(id, f.End)
 		default:
-			err = s.store.Verify(id, f.End, func(n int) error { return s.repairs.pace.wait(ctx, n) })
+			err = s.store.Verify(id, f.End, s.paceRead(ctx, id))
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
