@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"iter"
 	"math/bits"
 	"slices"
 
@@ -58,15 +59,15 @@ func newAssignment(r *Ring, l dfs.Layout, buckets uint32) *assignment {
 	return a
 }
 
-// row has the servers of one group, and the order in which the group meets all servers.
+// row has the servers of one group, and the order in which the group meets the servers.
 type row struct {
 	servers []int // by position
-	order   []int // walk
+	walk    *walk
 }
 
 // row fills the row of a group up to its width. It begins with the servers in have.
 func (a *assignment) row(pg dfs.PG, have []int) row {
-	w := row{servers: have, order: a.ring.walk(pg)}
+	w := row{servers: have, walk: a.ring.walk(pg)}
 	for len(w.servers) < a.width {
 		s := a.pick(w)
 		w.servers = append(w.servers, s)
@@ -79,17 +80,17 @@ func (a *assignment) row(pg dfs.PG, have []int) row {
 // server on the walk that is below its limit. If none is, it takes the one that is least above. It
 // returns -1 if the row has all servers.
 func (a *assignment) pick(w row) int {
-	used := a.ring.count(w.servers)
-	best, bestNear := -1, nearness{}
-	for _, s := range w.order {
-		if used.server[s] {
-			continue
-		}
-		near := used.near(a.ring.domains[s])
+	far, ok := a.ring.farthest(w.servers)
+	if !ok {
+		return -1
+	}
+	best := -1
+	for s := range w.walk.servers() {
 		switch {
-		case best < 0 || near.less(bestNear):
-			best, bestNear = s, near
-		case near == bestNear && a.load[best] >= a.limit[best] && a.excess(s, best) < 0:
+		case slices.Contains(w.servers, s) || a.ring.near(w.servers, s) != far:
+		case a.load[s] < a.limit[s]:
+			return s
+		case best < 0 || a.excess(s, best) < 0:
 			best = s
 		}
 	}
@@ -151,7 +152,7 @@ func (a *assignment) relieve(rows []row, s int) bool {
 				if t != from {
 					continue
 				}
-				for _, t := range a.replacements(rows[b], i) {
+				for t := range a.replacements(rows[b], i) {
 					if seen[t] {
 						continue
 					}
@@ -171,7 +172,7 @@ func (a *assignment) relieve(rows []row, s int) bool {
 func (a *assignment) moveAlong(rows []row, hops []hop, s, t int) {
 	for t != s {
 		h := hops[t]
-		if !slices.Contains(a.replacements(rows[h.bucket], h.position), t) {
+		if !a.replaces(rows[h.bucket], h.position)(t) {
 			return
 		}
 		rows[h.bucket].servers[h.position] = t
@@ -181,37 +182,23 @@ func (a *assignment) moveAlong(rows []row, hops []hop, s, t int) {
 	}
 }
 
-// replacements returns the servers that could take position i of a row without making it less spread.
-// They are in the order of the walk.
-func (a *assignment) replacements(w row, i int) []int {
-	others := make([]int, 0, len(w.servers))
-	others = append(append(others, w.servers[:i]...), w.servers[i+1:]...)
-	used := a.ring.count(others)
-	now := used.near(a.ring.domains[w.servers[i]])
-	var out []int
-	for _, t := range w.order {
-		if !used.server[t] && t != w.servers[i] && !now.less(used.near(a.ring.domains[t])) {
-			out = append(out, t)
+// replacements yields the servers that could take position i of a row, in the order of the walk.
+func (a *assignment) replacements(w row, i int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		can := a.replaces(w, i)
+		for t := range w.walk.servers() {
+			if can(t) && !yield(t) {
+				return
+			}
 		}
 	}
-	return out
 }
 
-// usage counts the servers of a row by domain.
-type usage struct {
-	server map[int]bool
-	zone   map[int]int
-	host   map[int]int
-}
-
-func (r *Ring) count(servers []int) usage {
-	u := usage{server: map[int]bool{}, zone: map[int]int{}, host: map[int]int{}}
-	for _, s := range servers {
-		u.server[s] = true
-		u.zone[r.domains[s].zone]++
-		u.host[r.domains[s].host]++
-	}
-	return u
+// replaces returns whether a server could take position i of a row without making it less spread.
+func (a *assignment) replaces(w row, i int) func(int) bool {
+	others := slices.Concat(w.servers[:i], w.servers[i+1:])
+	now := a.ring.near(others, w.servers[i])
+	return func(t int) bool { return !slices.Contains(w.servers, t) && !now.less(a.ring.near(others, t)) }
 }
 
 // nearness counts the servers of a row in the same zone and on the same host as a server.
@@ -221,7 +208,18 @@ func (n nearness) less(m nearness) bool {
 	return n.zone < m.zone || n.zone == m.zone && n.host < m.host
 }
 
-func (u usage) near(d domain) nearness { return nearness{u.zone[d.zone], u.host[d.host]} }
+func (r *Ring) near(row []int, s int) (n nearness) {
+	d := r.domains[s]
+	for _, o := range row {
+		if r.domains[o].zone == d.zone {
+			n.zone++
+		}
+		if r.domains[o].host == d.host {
+			n.host++
+		}
+	}
+	return n
+}
 
 // shareUnit is one fragment per group in a share. Shares are fixed-point numbers, because floats differ
 // between machines.

@@ -104,7 +104,12 @@ func Holds(servers []dfs.Server, l dfs.Layout) error {
 	if !l.Valid() {
 		return fmt.Errorf("layout %#04x is unknown to this version", uint16(l))
 	}
-	n := NewRing(servers).takers
+	n := 0
+	for _, s := range servers {
+		if upOrDown(s.State) {
+			n++
+		}
+	}
 	if n >= l.Width() {
 		return nil
 	}
@@ -122,9 +127,12 @@ func Holds(servers []dfs.Server, l dfs.Layout) error {
 
 // Misplaced counts the groups of a layout that do not live on the servers that the ring wants. It ignores
 // the positions.
-func Misplaced(m *dfs.ClusterMap, l dfs.Layout) int {
+func Misplaced(m *dfs.ClusterMap, l dfs.Layout) int { return new(Memo).Misplaced(m, l) }
+
+// Misplaced is the function Misplaced.
+func (memo *Memo) Misplaced(m *dfs.ClusterMap, l dfs.Layout) int {
 	n := 0
-	for b, want := range Assign(m.Servers, l, m.Buckets) {
+	for b, want := range memo.Assign(m.Servers, l, m.Buckets) {
 		home, ok := m.Home[dfs.MakePG(l, uint16(b))]
 		if !ok {
 			continue

@@ -23,20 +23,24 @@ import (
 //
 // It does not use Acting. The returned rows are new.
 func Next(m *dfs.ClusterMap, layouts []dfs.Layout, empty func(dfs.PG) bool, leaves func(dfs.PG, dfs.NodeID) bool) (changed []dfs.PG, home map[dfs.PG][]dfs.NodeID) {
+	return new(Memo).Next(m, layouts, empty, leaves)
+}
+
+// Next is the function Next.
+func (memo *Memo) Next(m *dfs.ClusterMap, layouts []dfs.Layout, empty func(dfs.PG) bool, leaves func(dfs.PG, dfs.NodeID) bool) (changed []dfs.PG, home map[dfs.PG][]dfs.NodeID) {
 	home = map[dfs.PG][]dfs.NodeID{}
-	ring := newRing(m.Servers, func(s dfs.ServerState) bool { return s == dfs.ServerUp })
 	layouts = slices.Clone(layouts)
 	slices.Sort(layouts)
 	for _, l := range slices.Compact(layouts) {
-		maps.Copy(home, nextOf(m, ring, l, empty, leaves))
+		maps.Copy(home, memo.nextOf(m, l, empty, leaves))
 	}
 	return slices.Sorted(maps.Keys(home)), home
 }
 
-func nextOf(m *dfs.ClusterMap, ring *Ring, l dfs.Layout, empty func(dfs.PG) bool, leaves func(dfs.PG, dfs.NodeID) bool) map[dfs.PG][]dfs.NodeID {
+func (memo *Memo) nextOf(m *dfs.ClusterMap, l dfs.Layout, empty func(dfs.PG) bool, leaves func(dfs.PG, dfs.NodeID) bool) map[dfs.PG][]dfs.NodeID {
 	out := map[dfs.PG][]dfs.NodeID{}
-	target := ring.Assign(l, m.Buckets)
-	fill := newAssignment(ring, l, m.Buckets)
+	ring, target := memo.place(m.Servers, func(s dfs.ServerState) bool { return s == dfs.ServerUp }, l, m.Buckets)
+	load := make([]int, len(ring.servers))
 	var holes []dfs.PG
 	for b := range m.Buckets {
 		pg := dfs.MakePG(l, uint16(b))
@@ -52,7 +56,7 @@ func nextOf(m *dfs.ClusterMap, ring *Ring, l dfs.Layout, empty func(dfs.PG) bool
 		}
 		for _, id := range row {
 			if s := ring.index(id); s >= 0 {
-				fill.load[s]++
+				load[s]++
 			}
 		}
 		if slices.Contains(row, 0) {
@@ -60,9 +64,13 @@ func nextOf(m *dfs.ClusterMap, ring *Ring, l dfs.Layout, empty func(dfs.PG) bool
 		}
 		out[pg] = row
 	}
-	for _, pg := range holes {
-		fill.holes(pg, out[pg])
-		stay(m, pg, out[pg])
+	if len(holes) > 0 {
+		fill := newAssignment(ring, l, m.Buckets)
+		fill.load = load
+		for _, pg := range holes {
+			fill.holes(pg, out[pg])
+			stay(m, pg, out[pg])
+		}
 	}
 	maps.DeleteFunc(out, func(pg dfs.PG, row []dfs.NodeID) bool { return slices.Equal(row, m.Home[pg]) })
 	return out
@@ -114,7 +122,7 @@ func reorder(old, target []dfs.NodeID) []dfs.NodeID {
 
 // holes fills the zero positions of a row with servers that take data and are not in the row.
 func (a *assignment) holes(pg dfs.PG, home []dfs.NodeID) {
-	w := row{order: a.ring.walk(pg)}
+	w := row{walk: a.ring.walk(pg)}
 	for _, id := range home {
 		if s := a.ring.index(id); s >= 0 {
 			w.servers = append(w.servers, s)

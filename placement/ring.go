@@ -14,6 +14,7 @@ package placement
 
 import (
 	"cmp"
+	"math/bits"
 	"slices"
 
 	"dfs"
@@ -25,7 +26,8 @@ type Ring struct {
 	takes   []bool       // which servers take data and have points
 	takers  int          // number of servers that take data
 	domains []domain     // of each server
-	points  []point      // sorted by hash
+	census  census
+	points  []point // sorted by hash
 }
 
 type point struct {
@@ -43,8 +45,10 @@ const pointsMax = 512
 // NewRing returns the ring of the servers that are up or down. A server that drains or is gone gets no
 // data. The order of servers does not matter.
 func NewRing(servers []dfs.Server) *Ring {
-	return newRing(servers, func(s dfs.ServerState) bool { return s == dfs.ServerUp || s == dfs.ServerDown })
+	return newRing(servers, upOrDown)
 }
+
+func upOrDown(s dfs.ServerState) bool { return s == dfs.ServerUp || s == dfs.ServerDown }
 
 func newRing(servers []dfs.Server, takes func(dfs.ServerState) bool) *Ring {
 	r := &Ring{}
@@ -70,10 +74,32 @@ func newRing(servers []dfs.Server, takes func(dfs.ServerState) bool) *Ring {
 			r.points = append(r.points, point{mix(base + n), int32(i)})
 		}
 	}
-	slices.SortFunc(r.points, func(a, b point) int {
-		return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.server, b.server))
-	})
+	r.points, r.census = sorted(r.points), r.takeCensus()
 	return r
+}
+
+// sorted returns points in the order of their hashes. These are evenly spread, so their top bits nearly sort them.
+func sorted(points []point) []point {
+	top := bits.Len(uint(len(points) / 8))
+	ends := make([]int32, 1<<top+1)
+	for _, p := range points {
+		ends[p.hash>>(64-top)+1]++
+	}
+	for i := 1; i < len(ends); i++ {
+		ends[i] += ends[i-1]
+	}
+	out := make([]point, len(points))
+	for _, p := range points {
+		end := &ends[p.hash>>(64-top)]
+		out[*end] = p
+		*end++
+	}
+	from := int32(0)
+	for _, end := range ends {
+		slices.SortFunc(out[from:end], func(a, b point) int { return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.server, b.server)) })
+		from = end
+	}
+	return out
 }
 
 // shift returns the scale from weights to numbers of points, weight<<16>>shift. It changes by powers of
@@ -122,21 +148,6 @@ func mix(z uint64) uint64 {
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
 	z = (z ^ z>>27) * 0x94d049bb133111eb
 	return z ^ z>>31
-}
-
-// walk returns all servers that take data, in the clockwise order from the group's point.
-func (r *Ring) walk(pg dfs.PG) []int {
-	order := make([]int, 0, r.takers)
-	seen := make([]bool, len(r.servers))
-	from, _ := slices.BinarySearchFunc(r.points, mix(uint64(pg)<<32), func(p point, h uint64) int { return cmp.Compare(p.hash, h) })
-	for i := 0; i < len(r.points) && len(order) < r.takers; i++ {
-		s := int(r.points[(from+i)%len(r.points)].server)
-		if !seen[s] {
-			seen[s] = true
-			order = append(order, s)
-		}
-	}
-	return order
 }
 
 // index returns the index of a server in the ring, or -1.
