@@ -244,7 +244,7 @@ func (g *group) trouble(t *testing.T, rng *rand.Rand, size int) string {
 		g.stop(id, true)
 	case 8:
 		what = "compact"
-		if err := n.Compact(rng.Uint64N(20)); err != nil && !errors.Is(err, ErrStopped) {
+		if err := n.compact(rng.Uint64N(20), rng.IntN(3) > 0); err != nil && !errors.Is(err, ErrStopped) {
 			t.Errorf("compact: %v", err)
 		}
 	}

@@ -32,7 +32,7 @@ func TestWhatIsKeptForFollowersIsBoundedInBytes(t *testing.T) {
 				e.Data = make([]byte, c.each)
 			}
 			mustSave(t, s, hardState(1, 1, 1), entries)
-			if err := s.compact(100, c.keep, c.hold); err != nil {
+			if err := s.shorten(100, c.keep, c.hold); err != nil {
 				t.Fatal(err)
 			}
 			first, err := s.FirstIndex()

@@ -3,7 +3,8 @@
 //
 // A Node runs etcd's raft in one goroutine (run), which owns the RawNode and the log on disk. A second goroutine (applier)
 // applies committed entries, and alone writes to the store. Proposals that arrive while the log is being synced share the
-// next entry. A master that lags behind the log gets a snapshot, which is a checkpoint of the store.
+// next entry. For a master that lags, the leader keeps old entries on disk, in its backlog. A master that lags further gets a
+// snapshot, which is a checkpoint of the store.
 //
 // Reads are linearizable. The leader answers under a read lease that it renews by ReadIndex, or else asks a majority each
 // time. The read lease counts from before the leader asked, and ends before an election timeout. Its clock runs during
@@ -12,6 +13,7 @@
 //
 // Lock order:
 //
+//	compaction.one > Node.use, Node.mu
 //	Node.use > meta/store.Store.mu, wal.mu
 //	Node.followMu > Follower.mu
 package replica

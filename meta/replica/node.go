@@ -40,6 +40,7 @@ const (
 	batchBytesMax     = 4 << 20  // approximate bytes of commands in one entry
 	messageBytesMax   = 1 << 20  // entries in one message
 	inflightMax       = 256      // unanswered messages to one follower
+	inflightBytesMax  = 16 << 20 // and their bytes: raft's goroutine may have to read them from the backlog at once
 	applyBytesMax     = 4 << 20  // bytes of entries handed to the applier at once
 	applyQueueMax     = 16       // such hand-overs that wait
 	uncommittedMax    = 64 << 20 // bytes of proposals under way; more are refused as busy
@@ -78,6 +79,7 @@ type Config struct {
 	Level        uint32        // format level that the program understands; 0: meta.Level
 	Clock        clock.Clock   // of read leases; nil: the machine's
 	SegmentBytes int64         // of the log's files; 0: SegmentBytes
+	Reserve      uint64        // bytes of the disk that the backlog leaves free; 0: 1 GiB
 
 	// Committed is called for each Commit that this node applies, and must not wait; may be nil.
 	Committed func(*meta.Commit)
@@ -237,7 +239,7 @@ func (n *Node) open() error {
 		ID: uint64(n.cfg.ID), ElectionTick: electionTicks, HeartbeatTick: heartbeatTicks,
 		Storage: s, Applied: p.Index,
 		MaxSizePerMsg: messageBytesMax, MaxCommittedSizePerReady: applyBytesMax, MaxUncommittedEntriesSize: uncommittedMax,
-		MaxInflightMsgs: inflightMax, CheckQuorum: true, PreVote: true, ReadOnlyOption: raft.ReadOnlySafe,
+		MaxInflightMsgs: inflightMax, MaxInflightBytes: inflightBytesMax, CheckQuorum: true, PreVote: true, ReadOnlyOption: raft.ReadOnlySafe,
 		DisableProposalForwarding: true, StepDownOnRemoval: true, Logger: raftLogger{n.logger},
 	})
 	if err != nil {
@@ -352,6 +354,7 @@ func (n *Node) run() {
 			n.quiet = false
 			n.raft.Tick()
 			n.askLease()
+			n.trimBacklog()
 		case m := <-n.received:
 			n.step(m)
 			n.stepMore()

@@ -14,10 +14,11 @@ import (
 
 	"dfs"
 	"dfs/internal/disk"
+	"dfs/internal/turn"
 	"dfs/meta/store"
 )
 
-// outgoingDir is the folder, in a node's folder, of the checkpoints that are being sent.
+// outgoingDir is the folder, in a node's folder, of the checkpoints that are being sent and of the backlog.
 const outgoingDir = "outgoing"
 
 // sendSnapshot sends a checkpoint of the present rows. They are at or after the index that raft asked for.
@@ -113,6 +114,7 @@ type compaction struct {
 	bytes   atomic.Int64
 	entries atomic.Int64
 	running atomic.Bool
+	one     turn.Mutex // held by the compaction under way
 }
 
 // maybeCompact flushes the rows and shortens the log, in the background, when enough was applied.
@@ -125,14 +127,19 @@ func (n *Node) maybeCompact() {
 	c.entries.Store(0)
 	n.wg.Go(func() {
 		defer c.running.Store(false)
-		if err := n.Compact(keepEntries); err != nil && n.ctx.Err() == nil {
+		if err := n.compact(keepEntries, true); err != nil && n.ctx.Err() == nil {
 			n.fail(fmt.Errorf("compact the log: %w", err))
 		}
 	})
 }
 
 // Compact makes the rows durable. Then it removes their entries from the log, except for the last keep.
-func (n *Node) Compact(keep uint64) error {
+func (n *Node) Compact(keep uint64) error { return n.compact(keep, false) }
+
+// compact is Compact. With spill, a leader keeps on disk what masters that lag still need.
+func (n *Node) compact(keep uint64, spill bool) error {
+	n.compactAt.one.Lock()
+	defer n.compactAt.one.Unlock()
 	if err := n.using(n.store.Flush); err != nil {
 		return err
 	}
@@ -146,7 +153,19 @@ func (n *Node) Compact(keep uint64) error {
 	}
 	n.mu.Unlock()
 	var failed error
-	err := n.do(n.ctx, func() { failed = n.storage.compact(index, keep, hold) })
+	var old expired
+	err := n.do(n.ctx, func() {
+		old, failed = n.storage.expire(index, keep, hold)
+		old.needed = n.needed()
+	})
+	if err != nil || failed != nil {
+		return errors.Join(err, failed)
+	}
+	var p *part
+	if spill {
+		p = n.spill(old)
+	}
+	err = n.do(n.ctx, func() { failed = n.storage.compact(old, p) })
 	return errors.Join(err, failed)
 }
 

@@ -21,13 +21,15 @@ const (
 	kindReset  = 2 // hard state, then index and term of a snapshot, which replaces all earlier entries
 )
 
-// storage is the log as raft reads it: recent entries are in memory, and all are in files. Only raft's goroutine
-// writes it.
+// storage is the log as raft reads it: recent entries are in memory and in the files of the wal. A leader may have
+// older ones in its backlog. Only raft's goroutine writes it.
 type storage struct {
 	*raft.MemoryStorage
-	wal      *wal
-	state    *raftpb.HardState
-	position atomic.Pointer[store.Position] // the membership that a snapshot would have now
+	wal       *wal
+	backlog   backlog
+	holdBytes int // tests lower it
+	state     *raftpb.HardState
+	position  atomic.Pointer[store.Position] // the membership that a snapshot would have now
 }
 
 // openStorage reads the log, and joins it with the store. The store may lag behind the log or, after a snapshot, be
@@ -43,7 +45,7 @@ func openStorage(fs disk.FS, dir string, segmentBytes int64, p store.Position) (
 		// lost, so this master must not take part under its old identity.
 		return nil, errors.Join(fmt.Errorf("%s: the rows are at %d, and the raft log is missing: %w", dir, p.Index, ErrCorrupt), w.close())
 	}
-	s := &storage{MemoryStorage: raft.NewMemoryStorage(), wal: w, state: r.state}
+	s := &storage{MemoryStorage: raft.NewMemoryStorage(), wal: w, holdBytes: holdBytes, backlog: backlog{fs: fs}, state: r.state}
 	if err := s.load(&r, p); err != nil {
 		return nil, errors.Join(fmt.Errorf("raft log in %s: %w", dir, err), w.close())
 	}
@@ -225,6 +227,7 @@ func (s *storage) reset(snapshot *raftpb.Snapshot) error {
 	if err := s.wal.append(kindReset, s.resetRecord(m.GetIndex(), m.GetTerm()), m.GetIndex()); err != nil {
 		return err
 	}
+	s.backlog.drop(math.MaxUint64)
 	return s.ApplySnapshot(snapshot)
 }
 
@@ -252,33 +255,60 @@ func snapshotAt(p store.Position) (*raftpb.Snapshot, error) {
 	}}, nil
 }
 
-// compact drops entries up to index, in memory and in the files. It keeps the last keep of them within keepBytes,
-// and those after hold within holdBytes.
-func (s *storage) compact(index, keep, hold uint64) error {
-	first, err := s.FirstIndex()
+// expired is the oldest entries in memory, which a compaction takes out.
+type expired struct {
+	entries []*raftpb.Entry
+	before  uint64 // the term of the entry before them
+	needed  uint64 // see Node.needed
+	backlog int64  // its bytes
+}
+
+func (e expired) last() uint64 { return e.entries[len(e.entries)-1].GetIndex() }
+
+// expire returns the entries in memory up to index. It leaves out the last keep of them within keepBytes, and those
+// after hold within holdBytes.
+func (s *storage) expire(index, keep, hold uint64) (expired, error) {
+	first, err := s.MemoryStorage.FirstIndex()
 	if err != nil || index < first {
-		return err
+		return expired{}, err
 	}
-	entries, err := s.Entries(first, index+1, math.MaxUint64) // shares the memory
+	entries, err := s.MemoryStorage.Entries(first, index+1, math.MaxUint64) // shares the memory
 	if err != nil {
-		return err
+		return expired{}, err
 	}
 	n := len(entries)
 	for bytes := 0; n > 0; n-- {
 		bytes += len(entries[n-1].GetData())
 		kept := uint64(len(entries)-n) < keep && bytes <= keepBytes
-		held := entries[n-1].GetIndex() > hold && bytes <= holdBytes
+		held := entries[n-1].GetIndex() > hold && bytes <= s.holdBytes
 		if !kept && !held {
 			break
 		}
 	}
-	if index = first + uint64(n) - 1; n == 0 {
-		return nil
-	}
-	if err := s.Compact(index); err != nil {
+	before, err := s.Term(first - 1)
+	return expired{entries: entries[:n], before: before, backlog: s.backlog.bytes()}, err
+}
+
+// compact drops expired entries from memory and from the wal. p has them for the backlog. If it is nil, the backlog ends.
+func (s *storage) compact(old expired, p *part) error {
+	first, err := s.MemoryStorage.FirstIndex()
+	if err != nil || len(old.entries) == 0 {
 		return err
 	}
-	return s.wal.compact(index)
+	if p != nil {
+		s.backlog.parts = append(s.backlog.parts, p)
+	}
+	overtaken := first != old.entries[0].GetIndex() // by a snapshot from a new leader
+	if p == nil || overtaken {
+		s.backlog.drop(math.MaxUint64)
+	}
+	if overtaken {
+		return nil
+	}
+	if err := s.Compact(old.last()); err != nil {
+		return err
+	}
+	return s.wal.compact(old.last())
 }
 
 func encodeState(b []byte, s *raftpb.HardState) []byte {
