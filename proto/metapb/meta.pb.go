@@ -7532,6 +7532,7 @@ type RepairsRequest struct {
 	Lack          []uint64               `protobuf:"fixed64,3,rep,packed,name=lack,proto3" json:"lack,omitempty"`           // chunks whose fragment is missing or damaged
 	Reclaimed     []uint64               `protobuf:"fixed64,4,rep,packed,name=reclaimed,proto3" json:"reclaimed,omitempty"` // chunks whose dead records are freed, or cannot be freed
 	Scrub         *Scrub                 `protobuf:"bytes,5,opt,name=scrub,proto3" json:"scrub,omitempty"`                  // the scrub in progress
+	Wanted        uint32                 `protobuf:"varint,10,opt,name=wanted,proto3" json:"wanted,omitempty"`              // fragments that the server can restore before its next request; 0: as for one disk
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7601,12 +7602,20 @@ func (x *RepairsRequest) GetScrub() *Scrub {
 	return nil
 }
 
+func (x *RepairsRequest) GetWanted() uint32 {
+	if x != nil {
+		return x.Wanted
+	}
+	return 0
+}
+
 // Scrub is the progress of a server that checks all its data.
 type Scrub struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Done          uint64                 `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"` // bytes
 	Total         uint64                 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
-	PerSecond     uint64                 `protobuf:"varint,3,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"` // lately
+	PerSecond     uint64                 `protobuf:"varint,3,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`       // lately
+	LateSeconds   uint64                 `protobuf:"varint,4,opt,name=late_seconds,json=lateSeconds,proto3" json:"late_seconds,omitempty"` // it ends at least so long after the next one is due; 0: it is in time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7658,6 +7667,13 @@ func (x *Scrub) GetTotal() uint64 {
 func (x *Scrub) GetPerSecond() uint64 {
 	if x != nil {
 		return x.PerSecond
+	}
+	return 0
+}
+
+func (x *Scrub) GetLateSeconds() uint64 {
+	if x != nil {
+		return x.LateSeconds
 	}
 	return 0
 }
@@ -9106,18 +9122,21 @@ const file_meta_proto_rawDesc = "" +
 	"\x05after\x18\x02 \x01(\x06R\x05after\"V\n" +
 	"\vExpectReply\x123\n" +
 	"\tfragments\x18\x01 \x03(\v2\x15.dfs.meta.v1.FragmentR\tfragments\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x06R\x04next\"\x98\x01\n" +
+	"\x04next\x18\x02 \x01(\x06R\x04next\"\xb0\x01\n" +
 	"\x0eRepairsRequest\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x12\n" +
 	"\x04have\x18\x02 \x03(\x06R\x04have\x12\x12\n" +
 	"\x04lack\x18\x03 \x03(\x06R\x04lack\x12\x1c\n" +
 	"\treclaimed\x18\x04 \x03(\x06R\treclaimed\x12(\n" +
-	"\x05scrub\x18\x05 \x01(\v2\x12.dfs.meta.v1.ScrubR\x05scrub\"P\n" +
+	"\x05scrub\x18\x05 \x01(\v2\x12.dfs.meta.v1.ScrubR\x05scrub\x12\x16\n" +
+	"\x06wanted\x18\n" +
+	" \x01(\rR\x06wanted\"s\n" +
 	"\x05Scrub\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x04R\x04done\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12\x1d\n" +
 	"\n" +
-	"per_second\x18\x03 \x01(\x04R\tperSecond\"\xcb\x03\n" +
+	"per_second\x18\x03 \x01(\x04R\tperSecond\x12!\n" +
+	"\flate_seconds\x18\x04 \x01(\x04R\vlateSeconds\"\xcb\x03\n" +
 	"\fRepairsReply\x12:\n" +
 	"\arepairs\x18\x01 \x03(\v2 .dfs.meta.v1.RepairsReply.RepairR\arepairs\x12=\n" +
 	"\breclaims\x18\x02 \x03(\v2!.dfs.meta.v1.RepairsReply.ReclaimR\breclaims\x1a8\n" +
