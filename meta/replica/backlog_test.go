@@ -45,7 +45,7 @@ type lag struct {
 }
 
 // valueBytes is the size of each change.
-const valueBytes = 32 << 10
+const valueBytes = 16 << 10
 
 func newLag(t *testing.T, rows int) *lag {
 	g := newGroup(t)
@@ -154,7 +154,7 @@ func TestMasterThatWasAwayGetsTheLogOrASnapshot(t *testing.T) {
 		{name: "larger than the rows", changes: 160, snapshots: 1},
 		{name: "little room", changes: 40, snapshots: 1, before: func(x *lag) { mem(x).SetCapacity(backlogReserve) }},
 		{name: "write fails", changes: 40, snapshots: 1, before: func(x *lag) {
-			mem(x).Fail(disk.Rule{Op: disk.OpWrite, Path: "*.entries", After: 2, Times: 1, Err: syscall.EIO})
+			mem(x).Fail(disk.Rule{Op: disk.OpWrite, Path: "*.entries", After: 1, Times: 1, Err: syscall.EIO})
 		}},
 		{name: "damaged", changes: 40, snapshots: 1, after: func(x *lag) {
 			if err := mem(x).Flip(x.files()[1], 1000, 1); err != nil {

@@ -33,8 +33,13 @@ func (n *Node) sendSnapshot(m *raftpb.Message) {
 	if busy {
 		return // raft asks again when the present one has ended
 	}
+	handed := n.raft.BasicStatus().Applied
 	n.wg.Go(func() {
-		err := n.sendCheckpoint(m)
+		// A new member refuses rows that do not name it yet, and would need them all again.
+		err := n.applied.wait(n.ctx, n.ctx, handed)
+		if err == nil {
+			err = n.sendCheckpoint(m)
+		}
 		n.mu.Lock()
 		delete(n.sendings, to)
 		n.mu.Unlock()
