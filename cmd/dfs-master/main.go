@@ -52,7 +52,7 @@ const example = `  dfs-master --name master-1 --dir /var/lib/dfs/master --listen
 func newCommand() *cobra.Command {
 	var cfg server.Config
 	var join []string
-	var peers, reserve, logLevel, onHealth string
+	var peers, reserve, memory, logLevel, onHealth string
 	var secure, insecure bool
 	cmd := &cobra.Command{
 		Use:     "dfs-master",
@@ -96,6 +96,12 @@ func newCommand() *cobra.Command {
 			if cfg.Reserve, err = cli.ParseSize(reserve); err != nil {
 				return cli.Usagef("--reserve=%s: %w", reserve, err)
 			}
+			if cfg.Memory, err = cli.ParseSize(memory); err != nil {
+				return cli.Usagef("--memory=%s: %w", memory, err)
+			}
+			if memory != "" && cfg.Memory < server.DefaultMemory {
+				return cli.Usagef("--memory=%s: want at least 1GiB, for example 8GiB", memory)
+			}
 			if !cmd.Flags().Changed("page-listen") {
 				cfg.PageListen = pageBeside(cfg.Listen)
 			}
@@ -133,6 +139,7 @@ func newCommand() *cobra.Command {
 	f.Uint32Var(&cfg.FormatLevel, "format-level", dfs.FormatLevel, "with --bootstrap: format level of the new cluster; a lower one lets masters of older versions join")
 	f.DurationVar(&cfg.RepairAfter, "repair-after", dfs.DefaultRepairAfter, "restore a chunk server's data on other servers after it has been down this long")
 	f.StringVar(&reserve, "reserve", "", "free space to keep on the disk, such as 2GiB; below it a master with room takes the lead (default: a twentieth, at most 1GiB)")
+	f.StringVar(&memory, "memory", "1GiB", "memory that this master may use for caches and its own work; give 1GiB for each 10 million files")
 	f.StringVar(&cfg.Zone, "zone", "", "zone of the machine: room, rack or data centre")
 	f.StringVar(&cfg.Host, "host", host, "name of the machine")
 	f.StringVar(&onHealth, "on-health", "", "web hook (https://...) or path of a program that the master calls when the health of the cluster changes")

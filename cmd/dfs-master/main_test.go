@@ -27,6 +27,8 @@ func TestMistakesOnTheCommandLineAreUsageErrors(t *testing.T) {
 		{"--name m --dir DIR --bootstrap --expected 16", "0 to 15"},
 		{"--name m --dir DIR --bootstrap --session-ttl 1ms", "at least 1s"},
 		{"--name m --dir DIR --log-level loud", "debug, info"},
+		{"--name m --dir DIR --memory 8", "at least 1GiB"},
+		{"--name m --dir DIR --memory plenty", "--memory=plenty"},
 		{"--name m --dir DIR --join 127.0.0.1:1,a/b", "want HOST:PORT"},
 		{"--name m --dir DIR --session-ttl 30", "for example 30s"},
 		{"--name m --dir DIR --expected three", "want a whole number"},

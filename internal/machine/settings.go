@@ -21,7 +21,7 @@ import (
 // Flags of the daemons, without those that describe the program. The tests of the daemons compare them.
 const (
 	sharedFlags = "admin-listen admin-open advertise dir gossip-advertise gossip-listen host listen log-level name reserve zone "
-	masterFlags = sharedFlags + "backup-every bootstrap expected format-level insecure join on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
+	masterFlags = sharedFlags + "backup-every bootstrap expected format-level insecure join memory on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
 	chunkFlags  = sharedFlags + "masters repair-rate scrub-every scrub-rate weight"
 )
 

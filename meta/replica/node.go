@@ -80,6 +80,7 @@ type Config struct {
 	Clock        clock.Clock   // of read leases; nil: the machine's
 	SegmentBytes int64         // of the log's files; 0: SegmentBytes
 	Reserve      uint64        // bytes of the disk that the backlog leaves free; 0: 1 GiB
+	CacheBytes   int64         // of the rows; 0: store.CacheBytes
 
 	// Committed is called for each Commit that this node applies, and must not wait; may be nil.
 	Committed func(*meta.Commit)
@@ -178,7 +179,7 @@ func Start(cfg Config) (*Node, error) {
 	if err := disk.RemoveAll(cfg.FS, filepath.Join(cfg.Dir, outgoingDir)); err != nil {
 		return nil, err
 	}
-	rows, err := store.Open(cfg.FS, filepath.Join(cfg.Dir, RowsDir), cfg.Logger)
+	rows, err := store.OpenCached(cfg.FS, filepath.Join(cfg.Dir, RowsDir), cfg.Logger, cfg.CacheBytes)
 	if err != nil {
 		return nil, err
 	}

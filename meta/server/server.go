@@ -67,6 +67,7 @@ type Config struct {
 	Zone, Host string
 	Version    string // of the program
 	Reserve    uint64 // bytes of its disk below which the metadata may not grow; 0: a twentieth, at most 1 GiB
+	Memory     uint64 // bytes of the process, of which the cache of the rows gets a share; 0: DefaultMemory
 
 	SnapshotEvery time.Duration // the setting snapshot-every of the new cluster, with Bootstrap; 0: no schedule
 	FormatLevel   uint32        // of the new cluster, with Bootstrap; 0: meta.BaseLevel
@@ -221,7 +222,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.group = newGroup(s)
 	if s.node, err = s.group.Start(replica.Config{
 		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, Bootstrap: s.cfg.Bootstrap, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
-		Level: s.cfg.Level, Committed: s.scatter.committed,
+		Reserve: s.cfg.Reserve, CacheBytes: cacheShare(s.cfg.Memory), Level: s.cfg.Level, Committed: s.scatter.committed,
 	}); err != nil {
 		return err
 	}

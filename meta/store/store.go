@@ -11,6 +11,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -32,14 +34,27 @@ import (
 	"dfs/meta"
 )
 
-// Bytes that Pebble keeps in memory. With these, a master with five million files stays below 1 GiB.
+// Bytes that Pebble keeps in memory. CacheBytes is the default, and includes the memtables. With these, a master with five million files stays below 1 GiB.
 const (
 	CacheBytes    = 192 << 20
 	memtableBytes = 32 << 20
 	memtables     = 4
 )
 
-// The same for a store that is read once from end to end, where keeping rows is of no use.
+// Bounds of the work beside commits and reads.
+const (
+	compactionsMax = 8 // at once
+	// A table that is not open costs a lookup several more reads. So the open ones grow with the cache.
+	cachePerTable = 192 << 10
+	tablesMin     = 1000
+	tablesMax     = 16 << 10
+)
+
+// compactions returns how many compactions may run at once. Pebble uses more than one only while it is behind.
+// Half of the cores stay for requests.
+func compactions() (least, most int) { return 1, min(max(runtime.GOMAXPROCS(0)/2, 2), compactionsMax) }
+
+// The bytes for a store that is read once from end to end, where keeping rows is of no use.
 const (
 	smallCacheBytes    = 8 << 20
 	smallMemtableBytes = 8 << 20
@@ -114,7 +129,8 @@ type Store struct {
 	fs       disk.FS
 	dir      string
 	logger   *slog.Logger
-	small    bool // keeps little in memory
+	cache    int64  // bytes
+	memtable uint64 // bytes
 	troubles *troubles
 	flushed  atomic.Uint64 // index up to which the rows survive a crash
 
@@ -131,13 +147,20 @@ type Store struct {
 // Open opens the store in a folder, and makes it if there is none. The rows are at Position. That may be earlier
 // than when the last process ended.
 func Open(fs disk.FS, dir string, logger *slog.Logger) (*Store, error) {
-	return open(fs, dir, logger, false)
+	return OpenCached(fs, dir, logger, 0)
+}
+
+// OpenCached is Open with a cache of so many bytes; 0: CacheBytes.
+func OpenCached(fs disk.FS, dir string, logger *slog.Logger, cacheBytes int64) (*Store, error) {
+	return open(fs, dir, logger, cmp.Or(cacheBytes, CacheBytes), memtableBytes)
 }
 
 // OpenSmall is Open for reading all rows once, in order, with little memory.
-func OpenSmall(fs disk.FS, dir string) (*Store, error) { return open(fs, dir, nil, true) }
+func OpenSmall(fs disk.FS, dir string) (*Store, error) {
+	return open(fs, dir, nil, smallCacheBytes, smallMemtableBytes)
+}
 
-func open(fs disk.FS, dir string, logger *slog.Logger, small bool) (*Store, error) {
+func open(fs disk.FS, dir string, logger *slog.Logger, cache int64, memtable uint64) (*Store, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
@@ -147,7 +170,7 @@ func open(fs disk.FS, dir string, logger *slog.Logger, small bool) (*Store, erro
 	if err := finishInstall(fs, dir); err != nil {
 		return nil, err
 	}
-	s := &Store{fs: fs, dir: dir, logger: logger, small: small, troubles: newTroubles(dir, logger)}
+	s := &Store{fs: fs, dir: dir, logger: logger, cache: cache, memtable: memtable, troubles: newTroubles(dir, logger)}
 	db, err := s.open()
 	if err != nil {
 		return nil, err
@@ -176,17 +199,15 @@ func finishInstall(fs disk.FS, dir string) error {
 }
 
 func (s *Store) open() (*pebble.DB, error) {
-	cacheBytes, memtable := int64(CacheBytes), uint64(memtableBytes)
-	if s.small {
-		cacheBytes, memtable = smallCacheBytes, smallMemtableBytes
-	}
-	cache := pebble.NewCache(cacheBytes)
+	cache := pebble.NewCache(s.cache)
 	defer cache.Unref() // the DB has its own reference
 	opts := &pebble.Options{
 		FS:                          &patientFS{FS: pebbleFS(s.fs), troubles: s.troubles},
 		Cache:                       cache,
 		DisableWAL:                  true, // the Raft log is applied again instead
-		MemTableSize:                memtable,
+		MemTableSize:                s.memtable,
+		MaxOpenFiles:                int(min(max(s.cache/cachePerTable, tablesMin), tablesMax)),
+		CompactionConcurrencyRange:  compactions,
 		MemTableStopWritesThreshold: memtables,
 		FormatMajorVersion:          formatVersion,
 		Logger:                      pebbleLogger{s.logger},

@@ -1,0 +1,13 @@
+package server
+
+// DefaultMemory is the default of Config.Memory, and the least that makes sense.
+const DefaultMemory = 1 << 30
+
+// baseMemory is what a master needs in any case: the Raft log, requests under way, and the program.
+const baseMemory = 512 << 20
+
+// cacheShare returns the bytes of the store's cache. The garbage collector lets them double, so they take three quarters
+// of the memory above baseMemory.
+func cacheShare(memory uint64) int64 {
+	return int64((max(memory, DefaultMemory) - baseMemory) / 8 * 3)
+}
