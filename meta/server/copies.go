@@ -13,16 +13,19 @@ import (
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/internal/wait"
+	"dfs/meta/store"
 	"dfs/proto/chunkpb"
+	"dfs/rpc"
 )
 
 // The leader copies the metadata to chunk servers. So the names survive the loss of the disks of all masters.
 const (
 	DefaultBackupEvery = time.Hour
 	backupCopies       = 3
-	backupLook         = time.Second      // between looks whether a copy is due
-	backupRetry        = time.Minute      // after a failure, at most
-	backupTimeout      = 10 * time.Minute // to send one copy
+	backupLook         = time.Second        // between looks whether a copy is due
+	backupRetry        = time.Minute        // after a failure, at most
+	backupTimeout      = 10 * time.Minute   // to send one part of a copy
+	backupRenew        = 7 * 24 * time.Hour // no scrub reads a copy, so even a current one is written anew
 	backupKeep         = 3
 	backupListTimeout  = 5 * time.Second
 )
@@ -30,7 +33,7 @@ const (
 // copies has what the leader knows of the copies of the metadata.
 type copies struct {
 	mu     sync.Mutex
-	last   time.Time // the newest copy; zero: none is known
+	last   time.Time // when a copy was last known to be current; zero: none is known
 	failed time.Time // the last failure
 	why    error
 }
@@ -77,6 +80,10 @@ func (l *leadership) keepCopies() {
 		if !l.copies.due(l.began, l.s.duration("backup-every", l.s.cfg.BackupEvery)) || len(l.s.mapNow().Servers) == 0 {
 			continue
 		}
+		if now := time.Now(); copiesAreCurrent(l.ctx, l.s.pool, l.s.mapNow(), l.s.node.Position()) {
+			l.copies.note(now, nil)
+			continue
+		}
 		made, err := l.copyOnce(l.ctx)
 		l.copies.note(made, err)
 		l.log("cannot copy the metadata to chunk servers", err)
@@ -93,24 +100,39 @@ func (l *leadership) findCopies() {
 			continue
 		}
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(l.ctx, backupListTimeout)
-			defer cancel()
-			conn, err := l.s.pool.ConnTo(server.Addr, server.ID)
-			if err != nil {
-				return
-			}
-			r, err := chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{})
-			if err != nil {
-				return // an older version, or the server is down
-			}
-			for _, b := range r.Backups {
-				if dfs.ClusterID(b.Cluster) == m.Cluster {
-					l.copies.note(time.Unix(int64(b.MadeUnix), 0), nil)
-				}
+			for _, b := range copiesOn(l.ctx, l.s.pool, m, server) {
+				l.copies.note(time.Unix(int64(b.MadeUnix), 0), nil)
 			}
 		})
 	}
 	wg.Wait()
+}
+
+// copiesOn lists the cluster's copies on one server. A server that is down, or of an older version, has none.
+func copiesOn(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, server *dfs.Server) []*chunkpb.BackupInfo {
+	ctx, cancel := context.WithTimeout(ctx, backupListTimeout)
+	defer cancel()
+	conn, err := pool.ConnTo(server.Addr, server.ID)
+	if err != nil {
+		return nil
+	}
+	r, _ := chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{}) // after an error the list is empty
+	return slices.DeleteFunc(r.GetBackups(), func(b *chunkpb.BackupInfo) bool { return dfs.ClusterID(b.Cluster) != m.Cluster })
+}
+
+// copiesAreCurrent reports whether the servers that would get a copy have one of this position in the log. So an idle
+// cluster copies nothing.
+func copiesAreCurrent(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, at store.Position) bool {
+	current := func(b *chunkpb.BackupInfo) bool {
+		return b.Index == at.Index && b.Term == at.Term && time.Since(time.Unix(int64(b.MadeUnix), 0)) < backupRenew
+	}
+	servers := copyServers(m)
+	for i := range min(backupCopies, len(servers)) {
+		if !slices.ContainsFunc(copiesOn(ctx, pool, m, &servers[i]), current) {
+			return false
+		}
+	}
+	return len(servers) > 0
 }
 
 // copyOnce writes a copy to a local file, and sends it to some servers.
@@ -164,8 +186,10 @@ func copyServers(m *dfs.ClusterMap) (list []dfs.Server) {
 }
 
 func (l *leadership) sendCopy(ctx context.Context, server dfs.Server, info *chunkpb.BackupInfo, f disk.File) error {
-	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	stalled := time.AfterFunc(backupTimeout, cancel)
+	defer stalled.Stop()
 	conn, err := l.s.pool.ConnTo(server.Addr, server.ID)
 	if err != nil {
 		return err
@@ -179,6 +203,7 @@ func (l *leadership) sendCopy(ctx context.Context, server dfs.Server, info *chun
 			_, cause := out.CloseAndRecv()
 			return errors.Join(err, cause)
 		}
+		stalled.Reset(backupTimeout)
 		return nil
 	}
 	keep := l.s.mapNow().Setting("backup-keep", backupKeep)

@@ -6,9 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"dfs"
+	"dfs/internal/disk"
 	metaserver "dfs/meta/server"
 )
 
@@ -93,6 +97,31 @@ func TestAllMastersDisksAreLost(t *testing.T) {
 	if got, err := fresh.ReadFile(ctx, root, "/after"); err != nil || string(got) != "after" {
 		t.Errorf("/after: %q, %v", got, err)
 	}
+}
+
+func TestIdleClusterCopiesNoMetadata(t *testing.T) {
+	inMemory(t, Options{Masters: 1, BackupEvery: 2 * time.Second}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		s := c.chunks[0]
+		dir := filepath.Join(s.dir, "backups")
+		newestAfter := func(pause time.Duration) string {
+			time.Sleep(pause)
+			list, err := s.fs.ReadDir(dir)
+			if c.ok(err); len(list) == 0 {
+				t.Fatal("there is no copy")
+			}
+			return slices.MaxFunc(list, func(a, b disk.Entry) int { return strings.Compare(a.Name, b.Name) }).Name
+		}
+		first := newestAfter(15 * time.Second)
+		is(a, "the copy of an idle cluster", newestAfter(15*time.Second), first)
+		is(a, "the reasons", c.reasons(), "")
+		c.ok(s.fs.Remove(filepath.Join(dir, first)))
+		second := newestAfter(5 * time.Second)
+		a.mkdir(dfs.RootIno, "new")
+		if third := newestAfter(5 * time.Second); second <= first || third <= second {
+			t.Errorf("after the loss of %s the newest copy is %s, and after a change %s", first, second, third)
+		}
+	})
 }
 
 // damage flips a bit in the middle of a file.

@@ -25,6 +25,7 @@ func TestSecuredClusterIsRestored(t *testing.T) {
 	c.says(t, 0, "", "meta", "backup", file)
 	must(t, os.Link(filepath.Join(c.masterDir(0), "authority.pem"), authority))
 	written := time.Now()
+	c.do(t, "config", "set", "backup-keep=4") // without a change the leader makes no copy
 	c.says(t, 0, "", "config", "set", "backup-every=1s")
 	must(t, eventually(healthyTimeout, "a copy of the metadata with the file", func() error {
 		copies, err := filepath.Glob(filepath.Join(c.dir, "chunk-*", "backups", "*.backup"))
