@@ -160,6 +160,11 @@ var Codes = []Code{
 		Next:    "free some space if it is short; else read the leader's log",
 	},
 	{
+		Name: "SCRUB_LATE", Severity: Note, AlertAfter: time.Hour,
+		Meaning: "A chunk server cannot read and check all its data within scrub-every. Damage in data that no program reads stays unnoticed for longer.",
+		Next:    "raise or unset scrub-rate, or raise scrub-every, with 'dfs config set'; 'dfs jobs list' shows how far each scrub is",
+	},
+	{
 		Name: "BACKUP_OLD", Severity: Warning, AlertAfter: 3 * time.Minute,
 		Meaning: "The masters copy the metadata to chunk servers every hour (backup-every). No copy has succeeded for three times as long. If the disks of all masters were lost now, the changes since then would be lost too.",
 		Next:    "read the reason in dfs status; 'dfs meta backup FILE' makes a copy by hand",

@@ -332,13 +332,13 @@ func TestRestoredFragmentsLeaveTheChunkIndex(t *testing.T) {
 		if err := g.update(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := g.nextRepairs(server); len(got) != want {
+		if got := g.nextRepairs(server, repairsAsked); len(got) != want {
 			t.Fatalf("%d to make, want %d", len(got), want)
 		}
 	}
 	look(1)
-	if n := g.restored(server, []uint64{uint64(id)}); n != 4<<20 || len(g.nextRepairs(server)) != 0 {
-		t.Fatalf("%d bytes made, %d are left", n, len(g.nextRepairs(server)))
+	if n := g.restored(server, []uint64{uint64(id)}); n != 4<<20 || len(g.nextRepairs(server, repairsAsked)) != 0 {
+		t.Fatalf("%d bytes made, %d are left", n, len(g.nextRepairs(server, repairsAsked)))
 	}
 	if st := g.repairState(); st.Bytes != 0 || st.Chunks != 1 {
 		t.Fatalf("%+v", st)

@@ -93,7 +93,7 @@ func (kp *Keeper) planMap(ctx context.Context, layouts []dfs.Layout, change func
 			op.Servers, m.Servers = servers, servers
 		}
 	}
-	changed, homes := placement.Next(m, slices.Concat(used, []dfs.Layout{dfs.DefaultLayout}, layouts), func(pg dfs.PG) bool { return !filled[pg] }, kp.replaceable(m))
+	changed, homes := kp.placed.Next(m, slices.Concat(used, []dfs.Layout{dfs.DefaultLayout}, layouts), func(pg dfs.PG) bool { return !filled[pg] }, kp.replaceable(m))
 	for _, pg := range changed[:min(len(changed), homesMax)] {
 		h := meta.Home{PG: pg, Servers: homes[pg]}
 		if !filled[pg] {

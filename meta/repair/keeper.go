@@ -16,6 +16,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/group"
 	"dfs/meta/replica"
+	"dfs/placement"
 	"dfs/proto/metapb"
 )
 
@@ -63,6 +64,7 @@ type Keeper struct {
 	moves    moves
 	reclaims reclaims
 	damages  damages
+	placed   placement.Memo
 	probes   singleflight.Group // of servers that clients have reported
 
 	mapMu     turn.Mutex // held while the map changes or chunks are dropped, over proposals, which are bounded
@@ -102,6 +104,9 @@ func (kp *Keeper) State() State { return kp.chunks.repairState() }
 
 // Rate returns the restored bytes a second.
 func (kp *Keeper) Rate() uint64 { return kp.repairs.rate() }
+
+// Misplaced counts the groups of a layout that are not where the ring wants them.
+func (kp *Keeper) Misplaced(m *dfs.ClusterMap, l dfs.Layout) int { return kp.placed.Misplaced(m, l) }
 
 // ScrubOf returns the last report of a server's scrub; nil when it does none.
 func (kp *Keeper) ScrubOf(server dfs.NodeID) *metapb.Scrub { return kp.repairs.scrubOf(server) }

@@ -133,12 +133,12 @@ func (x *chunkIndex) eachRepairLocked(id dfs.ChunkID, l *missingPart, fn func(ta
 }
 
 // nextRepairs returns what a server should restore, the most endangered chunks first.
-func (x *chunkIndex) nextRepairs(server dfs.NodeID) (list []dfs.ChunkID) {
+func (x *chunkIndex) nextRepairs(server dfs.NodeID, most int) (list []dfs.ChunkID) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, tasks := range x.repairs[server] {
 		for id := range tasks {
-			if len(list) == repairsAsked {
+			if len(list) == most {
 				return list
 			}
 			list = append(list, id)

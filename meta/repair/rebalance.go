@@ -238,7 +238,7 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 	repairing := kp.repairing(m, full)
 	active := kp.moves.keep(m)
 	if !repairing && active < movesMax {
-		fresh, empty := wantedMoves(m, filled, late)
+		fresh, empty := wantedMoves(&kp.placed, m, filled, late)
 		if len(fresh) == 0 && active == 0 {
 			if empty == 0 {
 				*quiet = m.Epoch
@@ -302,7 +302,7 @@ func (kp *Keeper) absent() map[dfs.NodeID]bool {
 // wantedMoves lists one move for each group that has chunks and is not where the ring wants it, first those off a
 // draining server. empty is the number of misplaced groups without chunks. The next plan of the map moves these,
 // unless they get chunks before.
-func wantedMoves(m *dfs.ClusterMap, filled map[dfs.PG]bool, late map[dfs.NodeID]bool) (moves []*move, empty int) {
+func wantedMoves(placed *placement.Memo, m *dfs.ClusterMap, filled map[dfs.PG]bool, late map[dfs.NodeID]bool) (moves []*move, empty int) {
 	servers := slices.Clone(m.Servers)
 	for i := range servers {
 		if late[servers[i].ID] {
@@ -311,7 +311,7 @@ func wantedMoves(m *dfs.ClusterMap, filled map[dfs.PG]bool, late map[dfs.NodeID]
 	}
 	var draining []*move
 	for _, layout := range slices.Sorted(maps.Keys(layoutsOf(m))) {
-		for b, target := range placement.Assign(servers, layout, m.Buckets) {
+		for b, target := range placed.Assign(servers, layout, m.Buckets) {
 			pg := dfs.MakePG(layout, uint16(b))
 			switch mv := moveOf(m, pg, target); {
 			case mv == nil:

@@ -17,11 +17,11 @@ func TestEmptyGroupOutOfPlaceIsNotForgotten(t *testing.T) {
 	for b, home := range placement.Assign(m.Servers, dfs.DefaultLayout, m.Buckets) {
 		m.Home[dfs.MakePG(dfs.DefaultLayout, uint16(b))] = home
 	}
-	if moves, empty := wantedMoves(m, nil, nil); len(moves) != 0 || empty != 0 {
+	if moves, empty := wantedMoves(new(placement.Memo), m, nil, nil); len(moves) != 0 || empty != 0 {
 		t.Fatalf("all is in place: %d moves, %d empty groups elsewhere", len(moves), empty)
 	}
 	m.Servers[0].Weight = 1
-	moves, empty := wantedMoves(m, nil, nil)
+	moves, empty := wantedMoves(new(placement.Memo), m, nil, nil)
 	if len(moves) != 0 || empty == 0 {
 		t.Errorf("no group has chunks: %d moves, %d empty groups elsewhere", len(moves), empty)
 	}
@@ -29,7 +29,7 @@ func TestEmptyGroupOutOfPlaceIsNotForgotten(t *testing.T) {
 	for pg := range m.Home {
 		filled[pg] = true
 	}
-	if moves, none := wantedMoves(m, filled, nil); len(moves) != empty || none != 0 {
+	if moves, none := wantedMoves(new(placement.Memo), m, filled, nil); len(moves) != empty || none != 0 {
 		t.Errorf("all groups have chunks: %d moves, want %d; %d empty groups elsewhere", len(moves), empty, none)
 	}
 }

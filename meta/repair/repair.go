@@ -17,6 +17,7 @@ const (
 	repairsEvery = 2 * time.Second // between looks at the changes
 	repairsPage  = 4096            // chunk records read at once
 	repairsAsked = 8               // fragments that a server is asked to restore before it reports them
+	repairsMax   = 256             // the same at most, for a server with many disks that wants more
 	rateOver     = 10 * time.Second
 )
 
@@ -180,6 +181,11 @@ func (kp *Keeper) Expect(ctx context.Context, req *metapb.ExpectRequest) (*metap
 	return out, err
 }
 
+// asked returns how many fragments a server is asked to restore. Servers of older versions name no number.
+func asked(req *metapb.RepairsRequest) int {
+	return int(min(max(req.Wanted, repairsAsked), repairsMax))
+}
+
 // Repairs takes over a server's report of restored and lost fragments, and returns what it has to restore.
 func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*metapb.RepairsReply, error) {
 	if err := bound("fragments", len(req.Have)+len(req.Lack), reportsMax); err != nil {
@@ -194,8 +200,9 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 		return nil, kp.group.Failure(err)
 	}
 	out := &metapb.RepairsReply{}
-	wanted := kp.chunks.nextRepairs(server)
-	moving := kp.moves.next(server, repairsAsked-len(wanted))
+	most := asked(req)
+	wanted := kp.chunks.nextRepairs(server, most)
+	moving := kp.moves.next(server, most-len(wanted))
 	if len(wanted)+len(moving)+len(req.Reclaimed) == 0 && kp.reclaims.none() {
 		return out, nil
 	}

@@ -52,6 +52,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	}
 	d.servers()
 	d.disks()
+	d.scrubs()
 	if len(out.Servers) > 0 {
 		d.groups(snap.unused)
 	}
@@ -228,6 +229,29 @@ func (d *diagnosis) disks() {
 		if usual, slow := slower(d.Servers, x); slow {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync that takes the others %v", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond), usual.Round(time.Microsecond))
 		}
+	}
+}
+
+// scrubs looks for servers that cannot check their data once in each scrub-every. One reason stands for all, because
+// they have the same settings.
+func (d *diagnosis) scrubs() {
+	l := d.s.leading.Load()
+	if l == nil {
+		return
+	}
+	late, worst, name := 0, uint64(0), ""
+	for _, x := range d.Servers {
+		seconds := l.keeper.ScrubOf(dfs.NodeID(x.Id)).GetLateSeconds()
+		if seconds > 0 {
+			late++
+		}
+		if seconds > worst {
+			worst, name = seconds, x.Name
+		}
+	}
+	if late > 0 {
+		d.say("SCRUB_LATE", note, "raise or unset scrub-rate, or raise scrub-every, with 'dfs config set'",
+			"chunk servers whose scrub ends late: %d; that of %s by %v at least", late, name, time.Duration(min(worst, 1<<32))*time.Second)
 	}
 }
 

@@ -79,7 +79,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	s.addMasters(out, &snap, peers, members)
 	addServers(out, &snap, members)
 	addSpace(out, &snap, l.keeper.State().Usage)
-	addGroups(out, &snap)
+	addGroups(out, &snap, l.keeper.Misplaced)
 	l.addSessions(out, &snap)
 	l.addWork(out)
 	l.addRepair(out)
@@ -151,13 +151,13 @@ func addServers(out *adminpb.StatusReply, snap *overview, members map[dfs.NodeID
 	slices.SortFunc(out.Servers, func(a, b *adminpb.Server) int { return strings.Compare(a.Name, b.Name) })
 }
 
-func addGroups(out *adminpb.StatusReply, snap *overview) {
+func addGroups(out *adminpb.StatusReply, snap *overview, misplaced func(*dfs.ClusterMap, dfs.Layout) int) {
 	byLayout := map[dfs.Layout]*adminpb.Group{}
 	for pg, acting := range snap.m.Acting {
 		l := pg.Layout()
 		g := byLayout[l]
 		if g == nil {
-			g = &adminpb.Group{Layout: uint32(l), Misplaced: uint32(placement.Misplaced(snap.m, l))}
+			g = &adminpb.Group{Layout: uint32(l), Misplaced: uint32(misplaced(snap.m, l))}
 			byLayout[l] = g
 		}
 		have := len(acting) - count(acting, 0)

@@ -24,7 +24,7 @@ import (
 var firedBy = map[string][]string{
 	"TestPrometheusFiresAlertsAndFillsTheBoards": {"QUOTA_NEAR", "QUOTA_SOFT", "OPEN_TO_ALL", "SERVER_DOWN", "MASTER_DOWN", "PG_DEGRADED", "REPAIRING", "PG_UNWRITABLE", "CHUNKS_UNREADABLE", "NO_LEADER"},
 	"TestAlertsOfAClusterThatIsHalfSetUp":        {"MASTER_FEW", "NO_CHUNK_SERVERS", "POLICY_UNSATISFIED", "OLD_AUTHORITY", "BACKUP_OLD"},
-	"TestAlertsOfAnAdminsWork":                   {"SERVER_MAINTENANCE", "SERVER_DRAINING", "SERVER_DRAINED", "WAITING_FOR_CLIENTS"},
+	"TestAlertsOfAnAdminsWork":                   {"SERVER_MAINTENANCE", "SERVER_DRAINING", "SERVER_DRAINED", "SCRUB_LATE", "WAITING_FOR_CLIENTS"},
 	"TestAlertsOfFullDisks":                      {"DfsSpaceLow", "SERVER_FULL", "HISTORY_SHORTENED", "HISTORY_AT_FLOOR", "SNAPSHOT_OLD", "MASTER_FULL"},
 	"TestAlertsOfFailingDisks":                   {"DfsBadReads", "SERVER_SLOW", "DISK_HUNG", "DISK_UNREADABLE"},
 }
@@ -92,6 +92,10 @@ func TestAlertsOfAnAdminsWork(t *testing.T) {
 	p.fires(t, "SERVER_DRAINING")
 	c.says(t, 0, "", "config", "set", "repair-rate=")
 	p.fires(t, "SERVER_DRAINED")
+	c.says(t, 0, "", "config", "set", "scrub-rate=64KiB")
+	c.says(t, 0, "", "config", "set", "scrub-every=1m")
+	p.fires(t, "SCRUB_LATE")
+	c.says(t, 0, "", "config", "set", "scrub-rate=")
 
 	// The next leader waits for a mount that stands still.
 	_, err := os.Stat(m.dir + "/large")
