@@ -10,7 +10,6 @@ import (
 // shelved is a fragment that nobody uses.
 type shelved struct {
 	session     dfs.SessionID
-	key         uint64
 	end         uint32 // 0: the store knows only the name of the file
 	volume      uint16 // index in Store.volumes
 	fragment    uint8
@@ -94,7 +93,6 @@ func (c *fragment) expand(e shelved) {
 	}
 	c.session, c.sealed, c.sealDurable = e.session, e.sealed, e.sealDurable
 	c.end, c.synced, c.recovered, c.zeroed = e.end, e.end, e.end, e.end
-	c.key.Store(e.key)
 	if e.marked {
 		c.marked = e.end
 	}
@@ -105,10 +103,11 @@ func (c *fragment) expand(e shelved) {
 // +checklocksignore: the fragment has no user, and the caller holds Store.mu, so it gets none
 func (c *fragment) short() (e shelved, ok bool) {
 	e = shelved{
-		session: c.session, key: c.key.Load(), end: c.end, volume: c.volume.index, fragment: uint8(c.fragment),
+		session: c.session, end: c.end, volume: c.volume.index, fragment: uint8(c.fragment),
 		sealed: c.sealed, sealDurable: c.sealDurable, marked: c.marked >= c.end,
 	}
-	return e, !c.damaged && c.failed == nil && c.named && c.synced == c.end
+	guarded := !c.sealed && c.key.Load() != 0 // the key keeps other clients from sealing it
+	return e, !guarded && !c.damaged && c.failed == nil && c.named && c.synced == c.end
 }
 
 // keepLocked makes c the fragment of its chunk. From time to time it shelves those whose files are closed. So the

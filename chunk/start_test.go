@@ -235,7 +235,9 @@ func TestFirstUseThatHangsHindersNoRestore(t *testing.T) {
 func TestFragmentComesBackFromTheShelfAsItWas(t *testing.T) {
 	s := open(t, disk.NewMem(), lazy)
 	first, sealed := testRecord(1, 1, dfs.FirstRecord, 100), testRecord(1, 2, dfs.FirstRecord, 100)
-	first.Key = 77
+	keyed := testRecord(1, 3, dfs.FirstRecord, 100)
+	keyed.Key = 77
+	appendOK(t, s, keyed)
 	appendOK(t, s, first)
 	appendOK(t, s, sealed)
 	if _, err := s.Seal(sealed.Chunk); err != nil {
@@ -244,7 +246,7 @@ func TestFragmentComesBackFromTheShelfAsItWas(t *testing.T) {
 	for seq := range uint64(20) {
 		appendOK(t, s, testRecord(1, 10+seq, dfs.FirstRecord, 100))
 	}
-	if key := s.Key(first.Chunk); key != first.Key {
+	if key := s.Key(keyed.Chunk); key != keyed.Key {
 		t.Errorf("the key is %d", key)
 	}
 	if list, err := s.Intents(sealed.Chunk, 0); err != nil || len(list.Records) != 1 {

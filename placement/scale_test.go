@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"syscall"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -110,6 +112,7 @@ func BenchmarkScalePlace(b *testing.B) {
 	for _, n := range []int{100, 1000} {
 		m := equal(n, 5, 4000)
 		b.Run(fmt.Sprint("change/servers=", n), func(b *testing.B) {
+			defer reportProcessor(b, processorTime(b))
 			for b.Loop() {
 				Misplaced(m, dfs.DefaultLayout)
 			}
@@ -117,6 +120,7 @@ func BenchmarkScalePlace(b *testing.B) {
 		b.Run(fmt.Sprint("status/servers=", n), func(b *testing.B) {
 			var memo Memo
 			memo.Misplaced(m, dfs.DefaultLayout)
+			defer reportProcessor(b, processorTime(b))
 			for b.Loop() {
 				if memo.Misplaced(m, dfs.DefaultLayout) > 0 || Holds(m.Servers, dfs.DefaultLayout) != nil {
 					b.Fatal("groups are misplaced")
@@ -124,4 +128,16 @@ func BenchmarkScalePlace(b *testing.B) {
 			}
 		})
 	}
+}
+
+func processorTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+func reportProcessor(b *testing.B, began time.Duration) {
+	b.ReportMetric((processorTime(b)-began).Seconds()*1000/float64(b.N), "cpu-ms")
 }

@@ -3,19 +3,16 @@ package repair
 import (
 	"testing"
 
-	"dfs"
 	"dfs/meta"
 	"dfs/proto/metapb"
 )
 
 func TestServerWithManyDisksGetsMoreRepairsAtOnce(t *testing.T) {
 	s := newStored(t)
-	for range 40 {
-		s.write(1, true)
-	}
+	s.write(100, true)
 	m := s.theMap()
 	server := m.Home[s.chunks[0].PG(16)][0]
-	s.own(&meta.SetPresent{Server: server, Lack: append([]dfs.ChunkID(nil), s.chunks...)})
+	s.own(&meta.SetPresent{Server: server, Lack: s.chunks})
 	x := newChunkIndex(s.node)
 	defer x.close()
 	if err := x.update(t.Context()); err != nil {

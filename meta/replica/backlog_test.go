@@ -47,7 +47,7 @@ type lag struct {
 // valueBytes is the size of each change.
 const valueBytes = 16 << 10
 
-func newLag(t *testing.T, rows int) *lag {
+func newLag(t testing.TB, rows int) *lag {
 	g := newGroup(t)
 	g.logs = map[dfs.NodeID]*disk.Mem{}
 	x := &lag{}
@@ -137,6 +137,30 @@ func TestMasterCatchesUpFromTheLogOnDisk(t *testing.T) {
 				x.work(20)
 				x.end(1)
 			})
+		})
+	}
+}
+
+// BenchmarkScaleCatchUp has rows of 10 and 100 times the log in memory. Half as many bytes change during the snapshot,
+// and the changes go on until the master has caught up.
+func BenchmarkScaleCatchUp(b *testing.B) {
+	for _, rows := range []int{200, 2000} {
+		b.Run(fmt.Sprint("rows=", rows/20, "logs"), func(b *testing.B) {
+			for b.Loop() {
+				x := newLag(b, rows)
+				x.join()
+				x.work(rows / 2)
+				x.onRaft(func() { b.ReportMetric(float64(x.l.storage.backlog.bytes())/(1<<20), "backlog-MiB") })
+				close(x.port.free)
+				changes := 0
+				for ; x.nodes()[2].Applied()+20 < x.l.Applied(); changes += 20 {
+					if x.work(20); changes > 10*rows {
+						b.Fatal("the master does not catch up")
+					}
+				}
+				b.ReportMetric(float64(changes), "changes-until-caught-up")
+				b.ReportMetric(float64(x.port.snapshots.Load()), "snapshots")
+			}
 		})
 	}
 }

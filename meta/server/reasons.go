@@ -325,6 +325,9 @@ const (
 
 // slower reports whether a server is slow, and what is usual for the rest.
 func slower(all []*adminpb.Server, x *adminpb.Server) (usual time.Duration, slow bool) {
+	if time.Duration(x.SyncNanos) < slowSync {
+		return 0, false // most servers end here, so a status does not compare each with all
+	}
 	var others []int64
 	for _, o := range all {
 		if o != x && o.Alive && o.SyncNanos > 0 {
