@@ -169,6 +169,7 @@ func (s *Store) begin(r Record) (*fragment, error) {
 		return nil, nil
 	}
 	s.keepLocked(c)
+	s.noteAddedLocked(c.id)
 	s.mu.Unlock()
 	if err := s.create(c); err != nil {
 		v.suspectAfter(err)

@@ -170,6 +170,7 @@ func (s *Store) replace(old *fragment, v *volume, part string, l Lost) error {
 	}
 	s.mu.Lock()
 	s.keepLocked(c)
+	s.noteAddedLocked(c.id)
 	s.mu.Unlock()
 	s.heads.Drop(l.Chunk)
 	if old == nil {

@@ -71,6 +71,7 @@ type Store struct {
 	shelf     map[dfs.ChunkID]shelved     // all others
 	shelveAt  int                         // the size of fragments at which the next ones go to the shelf
 	surplus   map[dfs.ChunkID][]*fragment // more files of the same chunks, which are not served
+	added     []dfs.ChunkID               // see TakeAdded
 	closed    bool
 }
 

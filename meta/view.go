@@ -377,6 +377,31 @@ func (v View) Chunks(after dfs.ChunkID, limit int) ([]Chunk, error) {
 	return list, err
 }
 
+// EachChunk calls fn for all chunk records in order, until fn fails. It reads each home once.
+func (v View) EachChunk(fn func(Chunk) error) error {
+	cl, err := v.cluster()
+	if err != nil {
+		return err
+	}
+	homes := map[dfs.PG][]position{}
+	return v.r.Scan(key0(kindChunk), key0(kindChunk+1), func(k, b []byte) (bool, error) {
+		id := dfs.ChunkID(number(k, 0))
+		c, err := decodeChunk(b)
+		if err != nil {
+			return false, err
+		}
+		pg := id.PG(cl.buckets)
+		home, known := homes[pg]
+		if !known {
+			if home, err = v.home(pg); err != nil {
+				return false, err
+			}
+			homes[pg] = home
+		}
+		return true, fn(c.exported(id, home))
+	})
+}
+
 // EachExtent calls fn for all extents of all files, until fn fails. ino is the number under which the extent is
 // kept. That is the number of its file, unless much was truncated at once: see truncate.
 func (v View) EachExtent(fn func(ino dfs.Ino, e dfs.Extent) error) error {
@@ -396,9 +421,11 @@ func (v View) export(id dfs.ChunkID, c *chunk) (Chunk, error) {
 		return Chunk{}, err
 	}
 	home, err := v.home(id.PG(cl.buckets))
-	return Chunk{
-		ID: id, Present: c.presentNow(home), Committed: c.committed, Live: c.live, Sealed: c.sealed, Shared: c.shared, Owner: c.owner,
-	}, err
+	return c.exported(id, home), err
+}
+
+func (c *chunk) exported(id dfs.ChunkID, home []position) Chunk {
+	return Chunk{ID: id, Present: c.presentNow(home), Committed: c.committed, Live: c.live, Sealed: c.sealed, Shared: c.shared, Owner: c.owner}
 }
 
 // Unsealed lists the chunks that a session may still write, if it has committed some bytes of them.

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
-	"dfs/chunk"
 	"dfs/gossip"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
@@ -22,14 +21,11 @@ import (
 
 // Times of a cluster member.
 const (
-	reportInterval = 10 * time.Second // between reports of all chunks
-	reportPage     = 4096             // chunks in one report
-	reportTimeout  = 30 * time.Second // one report
-	updateInterval = 2 * time.Second  // between gossip updates of the free space
-	deadAfter      = time.Minute      // a server counts as down if none of its disks has worked for so long
-	joinRetry      = 2 * time.Second  // after a refused join
-	firstMapWait   = 2 * time.Second  // for a map, before the server takes part in gossip
-	rejoinInterval = 2 * time.Second  // at least between joins, while the map has wrong facts about this server
+	updateInterval = 2 * time.Second // between gossip updates of the free space
+	deadAfter      = time.Minute     // a server counts as down if none of its disks has worked for so long
+	joinRetry      = 2 * time.Second // after a refused join
+	firstMapWait   = 2 * time.Second // for a map, before the server takes part in gossip
+	rejoinInterval = 2 * time.Second // at least between joins, while the map has wrong facts about this server
 	watchRetry     = 200 * time.Millisecond
 	gibibyte       = 1 << 30
 	weightMax      = 1 << 20
@@ -314,65 +310,3 @@ func (s *Server) setMap(m *dfs.ClusterMap) {
 
 // Map returns the newest cluster map that the server has, or nil.
 func (s *Server) Map() *dfs.ClusterMap { return s.clusterMap.Load() }
-
-// report sends the masters the list of all chunks, and deletes those that they do not need.
-func (s *Server) report(ctx context.Context) {
-	for {
-		if err := s.reportAll(ctx); err != nil && ctx.Err() == nil {
-			s.logger.Warn("chunks could not be reported to the masters; trying again", "err", err)
-		}
-		if !wait.For(ctx, s.cfg.ReportInterval) {
-			return
-		}
-	}
-}
-
-func (s *Server) reportAll(ctx context.Context) error {
-	for page := range slices.Chunk(s.store.Chunks(), reportPage) {
-		s.repairs.reporting()
-		free, err := s.reportSome(ctx, page)
-		if err != nil {
-			return err
-		}
-		var failed error
-		for _, id := range free {
-			// The reply is about this page only. A chunk that arrived later is not in it.
-			if _, asked := slices.BinarySearch(page, id); !asked {
-				continue
-			}
-			if err := s.repairs.erase(id, s.store.Delete); err != nil && !errors.Is(err, chunk.ErrHung) { // the log has that already
-				failed = err
-			}
-		}
-		if failed != nil {
-			s.logger.Error("dead chunks could not be deleted; trying again", "one_of_them", failed)
-		}
-		if len(free) > 0 {
-			s.logger.Info("dead chunks deleted", "chunks", len(free))
-		}
-	}
-	return nil
-}
-
-func (s *Server) reportSome(ctx context.Context, page []dfs.ChunkID) ([]dfs.ChunkID, error) {
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
-	defer cancel()
-	req := &metapb.ReportChunksRequest{Server: uint64(s.store.Node()), Chunks: make([]uint64, len(page))}
-	for i, id := range page {
-		req.Chunks[i] = uint64(id)
-	}
-	var reply *metapb.ReportChunksReply
-	err := s.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		var err error
-		reply, err = metapb.NewClusterClient(conn).ReportChunks(ctx, req)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	free := make([]dfs.ChunkID, len(reply.Free))
-	for i, id := range reply.Free {
-		free[i] = dfs.ChunkID(id)
-	}
-	return free, nil
-}

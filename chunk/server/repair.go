@@ -236,7 +236,7 @@ func (m *repairs) claim(id dfs.ChunkID) error {
 	return nil
 }
 
-// reporting is called before each report of all chunks. The leader's reply takes into account what was
+// reporting is called before each report of chunks. The leader's reply takes into account what was
 // reported before.
 func (m *repairs) reporting() {
 	m.mu.Lock()

@@ -71,7 +71,7 @@ type Config struct {
 	FS             disk.FS       // nil: the operating system's
 	Listener       net.Listener  // nil: TCP on Listen
 	Dialer         rpc.Dialer    // nil: TCP
-	ReportInterval time.Duration // between reports of all chunks; 0: 10 s
+	ReportInterval time.Duration // between reports of chunks; 0: 10 s
 	FilesMax       int           // see chunk.Config
 	HopTimeout     time.Duration // for a reply of the next server of a chain; 0: 3 s
 }

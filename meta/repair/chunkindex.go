@@ -6,36 +6,38 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"dfs"
 	"dfs/internal/turn"
-	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/replica"
 )
 
 // indexPage is the number of chunk records read at once. The master applies no commands meanwhile.
-const indexPage = 4096
+const indexPage = 512
 
 // chunkIndex has a summary of all chunk records: where fragments are, which are missing, and how many bytes are
 // dead. It reads all records once, when the leader's term begins. Then each update reads only what commands have
 // changed: their records, the groups with a new home, and the groups of servers that came or went. A chunk takes
-// some 50 bytes of memory.
+// some 42 bytes of memory.
 type chunkIndex struct {
 	node *replica.Node
 	feed *replica.Follower
+
+	begun chan struct{} // closed when the first update has read all records
+	begin sync.Once
 
 	updating turn.Mutex // held by update, over reads
 
 	mu          sync.Mutex
 	m           *dfs.ClusterMap // the map of the last update; nil before the first one is done
-	groups      map[dfs.PG]map[dfs.ChunkID]chunkRecord
+	groups      map[dfs.PG]*chunkGroup
+	seats       map[dfs.NodeID][]seat // by m; nil until they are needed
+	notices     map[dfs.NodeID]*notices
 	missing     map[dfs.ChunkID]missingPart           // chunks that are not whole
 	repairs     map[dfs.NodeID][]map[dfs.ChunkID]bool // fragments to restore, by server and by rank
 	pins        map[dfs.PG]int                        // the number of a group's chunks of which an absent server may have the only copy
 	reclaimable map[dfs.ChunkID]struct{}              // chunks with enough dead bytes to reclaim
-	coming      map[dfs.PG]uint64                     // see chunkRecord.coming
 	reread      map[dfs.ChunkID]struct{}              // for the next update
 	losses      uint64                                // how often a server has reported a loss
 	state       State                                 // except pinned
@@ -50,16 +52,6 @@ type chunkRecord struct {
 	reclaimed uint32 // dead bytes of each fragment that were reclaimed, as far as this leader knows
 	left      uint32 // dead bytes of each fragment that the last look left in live records
 	sealed    bool
-}
-
-// readable returns the positions whose fragment is on a server that can be read, as bits.
-func (k *chunkRecord) readable(m *dfs.ClusterMap, home []dfs.NodeID) (there uint32) {
-	for i, id := range home {
-		if k.present>>i&1 == 1 && Serves(m, id) {
-			there |= 1 << i
-		}
-	}
-	return there
 }
 
 // isReclaimable reports whether a chunk has enough dead bytes to reclaim. A chunk that is all dead does not count,
@@ -107,7 +99,7 @@ func recordOf(c *meta.Chunk) chunkRecord {
 
 // newChunkIndex returns an index that follows the applied commands until close.
 func newChunkIndex(n *replica.Node) *chunkIndex {
-	x := &chunkIndex{node: n, feed: n.Follow()}
+	x := &chunkIndex{node: n, feed: n.Follow(), begun: make(chan struct{})}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.clearLocked()
@@ -118,8 +110,8 @@ func (x *chunkIndex) close() { x.feed.Close() }
 
 // +checklocks:x.mu
 func (x *chunkIndex) clearLocked() {
-	x.m, x.state, x.coming = nil, State{}, map[dfs.PG]uint64{}
-	x.groups, x.missing = map[dfs.PG]map[dfs.ChunkID]chunkRecord{}, map[dfs.ChunkID]missingPart{}
+	x.m, x.state, x.notices = nil, State{}, map[dfs.NodeID]*notices{}
+	x.groups, x.missing = map[dfs.PG]*chunkGroup{}, map[dfs.ChunkID]missingPart{}
 	x.repairs, x.pins = map[dfs.NodeID][]map[dfs.ChunkID]bool{}, map[dfs.PG]int{}
 	x.reclaimable, x.reread = map[dfs.ChunkID]struct{}{}, map[dfs.ChunkID]struct{}{}
 }
@@ -129,18 +121,11 @@ func (x *chunkIndex) update(ctx context.Context) error {
 	x.updating.Lock()
 	defer x.updating.Unlock()
 	// Read the map before the changes. Changes that the map lacks do no harm, but a map without its changes would.
-	var m *dfs.ClusterMap
-	err := x.node.LocalRead(func(v meta.View) (err error) {
-		is, err := v.Bootstrapped()
-		if err == nil && is {
-			m, err = v.Map()
-		}
-		return err
-	})
+	m, err := x.readMap()
 	changes, all := x.feed.Take()
 	x.mu.Lock()
 	lacks := x.losses
-	begun := x.m != nil && !all
+	begun := x.m != nil && !all && m != nil && m.Buckets == x.m.Buckets
 	if begun {
 		for id := range x.reread {
 			changes.Chunks = append(changes.Chunks, id)
@@ -163,37 +148,79 @@ func (x *chunkIndex) update(ctx context.Context) error {
 		x.m, x.state.Epoch = nil, 0 // the changes are lost, so the next update reads everything
 		return err
 	}
+	if x.m != m {
+		x.seats = nil
+	}
 	x.m, x.state.Epoch = m, m.Epoch
+	x.begin.Do(func() { close(x.begun) })
 	if x.losses != lacks {
 		x.state.Epoch = 0 // the loss may not be in the records yet
 	}
 	return nil
 }
 
-// readAll reads all records.
-func (x *chunkIndex) readAll(ctx context.Context, m *dfs.ClusterMap) error {
-	for after := dfs.ChunkID(0); ; {
-		var page []meta.Chunk
-		err := x.node.LocalRead(func(v meta.View) (err error) {
-			page, err = v.Chunks(after, indexPage)
-			return err
-		})
-		if err != nil {
+// readMap returns the present map; nil before the cluster has one.
+func (x *chunkIndex) readMap() (m *dfs.ClusterMap, err error) {
+	x.mu.Lock()
+	last := x.m
+	x.mu.Unlock()
+	err = x.node.LocalRead(func(v meta.View) error {
+		if is, err := v.Bootstrapped(); err != nil || !is {
 			return err
 		}
+		epoch, err := v.Epoch()
+		if m = last; err == nil && (last == nil || last.Epoch != epoch) {
+			m, err = v.Map()
+		}
+		return err
+	})
+	return m, err
+}
+
+// awaitBegun waits for the first update, or until a request or the term ends.
+func (x *chunkIndex) awaitBegun(request, term context.Context) error {
+	select {
+	case <-x.begun:
+		return nil
+	case <-request.Done():
+		return request.Err()
+	case <-term.Done():
+		return term.Err()
+	}
+}
+
+// readAll reads all records of one moment. The master applies commands meanwhile.
+func (x *chunkIndex) readAll(ctx context.Context, m *dfs.ClusterMap) error {
+	page := make([]meta.Chunk, 0, indexPage)
+	put := func() error {
 		x.mu.Lock()
+		defer x.mu.Unlock()
 		for i := range page {
 			x.putLocked(m, &page[i])
 		}
-		x.mu.Unlock()
-		if len(page) < indexPage {
-			return ctx.Err()
-		}
-		after = page[len(page)-1].ID
-		if !wait.For(ctx, time.Millisecond) {
-			return ctx.Err()
-		}
+		page = page[:0]
+		return ctx.Err()
 	}
+	return x.node.Frozen(func(v meta.View) error {
+		groups := map[dfs.PG]*chunkGroup{}
+		for pg := range m.Home {
+			n, err := v.GroupChunks(pg)
+			if err != nil {
+				return err
+			}
+			groups[pg] = newChunkGroup(pg, n)
+		}
+		x.mu.Lock()
+		x.groups = groups
+		x.mu.Unlock()
+		err := v.EachChunk(func(c meta.Chunk) error {
+			if page = append(page, c); len(page) < indexPage {
+				return nil
+			}
+			return put()
+		})
+		return cmp.Or(err, put())
+	})
 }
 
 // follow takes over what has changed.
@@ -202,13 +229,13 @@ func (x *chunkIndex) follow(ctx context.Context, m *dfs.ClusterMap, changes meta
 	old := x.m
 	// The present fragments of a group depend on when its home changed, so read the group's records again.
 	for _, pg := range changes.Groups {
-		for id := range x.groups[pg] {
+		for id := range x.groups[pg].all() {
 			changes.Chunks = append(changes.Chunks, id)
 		}
 	}
 	for pg := range altered(old, m) {
-		for id, k := range x.groups[pg] {
-			x.judgeLocked(m, pg, id, k)
+		for id, k := range x.groups[pg].all() {
+			x.judgeLocked(m, x.groups[pg], pg, id, k)
 		}
 	}
 	x.mu.Unlock()
@@ -266,29 +293,28 @@ func altered(old, now *dfs.ClusterMap) map[dfs.PG]bool {
 // +checklocks:x.mu
 func (x *chunkIndex) putLocked(m *dfs.ClusterMap, c *meta.Chunk) {
 	pg := c.ID.PG(m.Buckets)
-	if x.groups[pg] == nil {
-		x.groups[pg] = map[dfs.ChunkID]chunkRecord{}
+	g := x.groups[pg]
+	if g == nil {
+		g = newChunkGroup(pg, 0)
+		x.groups[pg] = g
 	}
 	k := recordOf(c)
-	was := x.groups[pg][c.ID]
+	was, _ := g.get(c.ID)
 	k.reclaimed, k.left = was.reclaimed, was.left
 	// Until a look counts them, new live bytes may be repeats, and lost ones may have been the last of their kind.
 	if c.Shared || was.repeated > 0 || c.Live > uint64(c.Committed)*uint64(c.ID.Layout().Data()) {
 		k.repeated = min(k.live, was.repeated+k.live-min(was.live, k.live))
 	}
-	x.keepLocked(pg, c.ID, k)
-	x.judgeLocked(m, pg, c.ID, k)
+	x.keepLocked(g, c.ID, k)
+	x.judgeLocked(m, g, pg, c.ID, k)
 }
 
 // keepLocked replaces the summary of a chunk.
 //
 // +checklocks:x.mu
-func (x *chunkIndex) keepLocked(pg dfs.PG, id dfs.ChunkID, k chunkRecord) {
-	x.freeLocked(id, x.groups[pg][id], -1)
+func (x *chunkIndex) keepLocked(g *chunkGroup, id dfs.ChunkID, k chunkRecord) {
+	x.freeLocked(id, g.put(id, k), -1)
 	x.freeLocked(id, k, 1)
-	was := x.groups[pg][id]
-	x.coming[pg] += k.coming(id) - was.coming(id)
-	x.groups[pg][id] = k
 	if k.isReclaimable(id) {
 		x.reclaimable[id] = struct{}{}
 	} else {
@@ -299,10 +325,10 @@ func (x *chunkIndex) keepLocked(pg dfs.PG, id dfs.ChunkID, k chunkRecord) {
 // +checklocks:x.mu
 func (x *chunkIndex) dropLocked(m *dfs.ClusterMap, id dfs.ChunkID) {
 	pg := id.PG(m.Buckets)
-	x.freeLocked(id, x.groups[pg][id], -1)
-	was := x.groups[pg][id]
-	x.coming[pg] -= was.coming(id)
-	delete(x.groups[pg], id)
+	if g := x.groups[pg]; g != nil {
+		x.freeLocked(id, g.remove(id), -1)
+	}
+	x.noteDroppedLocked(m.Home[pg], id)
 	delete(x.reclaimable, id)
 	x.setMissingLocked(pg, id, missingPart{})
 }
@@ -330,13 +356,10 @@ func (x *chunkIndex) storedBytes() map[dfs.NodeID]uint64 {
 	if x.m == nil {
 		return held
 	}
-	for pg, chunks := range x.groups {
-		home := x.m.Home[pg]
-		for _, k := range chunks {
-			for i, server := range home {
-				if k.present>>i&1 == 1 {
-					held[server] += uint64(k.committed - min(k.reclaimed, k.committed))
-				}
+	for pg, g := range x.groups {
+		for i, server := range x.m.Home[pg] {
+			if g.stored[i] > 0 {
+				held[server] += g.stored[i]
 			}
 		}
 	}
@@ -351,9 +374,9 @@ func (x *chunkIndex) comingBytes() map[dfs.NodeID]uint64 {
 	if x.m == nil {
 		return coming
 	}
-	for pg, n := range x.coming {
+	for pg, g := range x.groups {
 		for _, server := range x.m.Home[pg] {
-			coming[server] += n
+			coming[server] += g.coming
 		}
 	}
 	return coming
@@ -363,11 +386,13 @@ func (x *chunkIndex) comingBytes() map[dfs.NodeID]uint64 {
 func (x *chunkIndex) eachOfGroup(pg dfs.PG, fn func(id dfs.ChunkID, k chunkRecord, there uint32)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.m == nil {
+	g := x.groups[pg]
+	if x.m == nil || g == nil {
 		return
 	}
-	for id, k := range x.groups[pg] {
-		fn(id, k, k.readable(x.m, x.m.Home[pg]))
+	_, serving := g.place(x.m, pg)
+	for id, k := range g.all() {
+		fn(id, k, k.present&serving)
 	}
 }
 
@@ -380,7 +405,7 @@ func (x *chunkIndex) mostDead() []dfs.ChunkID {
 	}
 	dead := make(map[dfs.ChunkID]int64, len(x.reclaimable))
 	for id := range x.reclaimable {
-		k := x.groups[id.PG(x.m.Buckets)][id]
+		k, _ := x.groups[id.PG(x.m.Buckets)].get(id)
 		dead[id] = k.dead(id)
 	}
 	return slices.SortedFunc(maps.Keys(x.reclaimable), func(a, b dfs.ChunkID) int { return cmp.Or(cmp.Compare(dead[b], dead[a]), cmp.Compare(a, b)) })
@@ -393,7 +418,8 @@ func (x *chunkIndex) record(id dfs.ChunkID) chunkRecord {
 	if x.m == nil {
 		return chunkRecord{}
 	}
-	return x.groups[id.PG(x.m.Buckets)][id]
+	k, _ := x.groups[id.PG(x.m.Buckets)].get(id)
+	return k
 }
 
 // rewritten notes that fragments were restored. The restored ones may have dead bytes again that were reclaimed
@@ -406,10 +432,10 @@ func (x *chunkIndex) rewritten(chunks []uint64) {
 	}
 	for _, n := range chunks {
 		id := dfs.ChunkID(n)
-		pg := id.PG(x.m.Buckets)
-		if k, ok := x.groups[pg][id]; ok && k.reclaimed+k.left > 0 {
+		g := x.groups[id.PG(x.m.Buckets)]
+		if k, ok := g.get(id); ok && k.reclaimed+k.left > 0 {
 			k.reclaimed, k.left = 0, 0
-			x.keepLocked(pg, id, k)
+			x.keepLocked(g, id, k)
 		}
 	}
 }
@@ -428,12 +454,12 @@ func (x *chunkIndex) reclaimed(found map[dfs.ChunkID]looked) {
 		return // the next update reads everything
 	}
 	for id, then := range found {
-		pg := id.PG(x.m.Buckets)
-		if k, ok := x.groups[pg][id]; ok {
+		g := x.groups[id.PG(x.m.Buckets)]
+		if k, ok := g.get(id); ok {
 			was := chunkRecord{committed: k.committed, live: then.distinct, reclaimed: then.holes}
 			k.reclaimed, k.left = then.holes, uint32(max(was.dead(id), 0))
 			k.repeated = min(k.live, max(k.live, then.live)-then.distinct)
-			x.keepLocked(pg, id, k)
+			x.keepLocked(g, id, k)
 		}
 	}
 }

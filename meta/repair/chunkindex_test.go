@@ -278,7 +278,7 @@ func indexed(g *chunkIndex) full {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, chunks := range g.groups {
-		maps.Copy(out.kept, chunks)
+		maps.Insert(out.kept, chunks.all())
 	}
 	for server, lists := range g.repairs {
 		for rank, list := range lists {

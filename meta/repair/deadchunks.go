@@ -66,6 +66,7 @@ func (kp *Keeper) drop(chunks []dfs.ChunkID) error {
 	kp.mapMu.Lock()
 	defer kp.mapMu.Unlock()
 	_, err := kp.group.Propose(kp.ctx, &meta.DropChunks{Chunks: chunks})
+	kp.repairs.kick.Wake() // the index has the servers told
 	return err
 }
 

@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -65,6 +66,7 @@ type Keeper struct {
 	reclaims reclaims
 	damages  damages
 	placed   placement.Memo
+	rowsRead atomic.Uint64      // chunks that reports have had looked up in the rows
 	probes   singleflight.Group // of servers that clients have reported
 
 	mapMu     turn.Mutex // held while the map changes or chunks are dropped, over proposals, which are bounded

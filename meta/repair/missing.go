@@ -39,9 +39,9 @@ const ranksMax = 8
 // judgeLocked finds out what a chunk lacks.
 //
 // +checklocks:x.mu
-func (x *chunkIndex) judgeLocked(m *dfs.ClusterMap, pg dfs.PG, id dfs.ChunkID, k chunkRecord) {
-	home := m.Home[pg]
-	there := k.readable(m, home)
+func (x *chunkIndex) judgeLocked(m *dfs.ClusterMap, g *chunkGroup, pg dfs.PG, id dfs.ChunkID, k chunkRecord) {
+	home, serving := g.place(m, pg)
+	there := k.present & serving
 	layout := id.Layout()
 	have := bits.OnesCount32(there)
 	l := missingPart{home: home, bytes: k.committed}
@@ -54,10 +54,10 @@ func (x *chunkIndex) judgeLocked(m *dfs.ClusterMap, pg dfs.PG, id dfs.ChunkID, k
 		l.counts, l.spare = true, int8(have-layout.Data())
 		// An absent server may have the only copy.
 		l.pins = l.spare < 0
-		for i, server := range home {
+		for i := range home {
 			switch {
 			case there>>i&1 == 1:
-			case server == 0 || !Serves(m, server):
+			case serving>>i&1 == 0:
 				l.waiting++
 			case k.sealed:
 				l.repairs |= 1 << i

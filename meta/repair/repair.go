@@ -15,7 +15,6 @@ import (
 // Times and bounds of repair.
 const (
 	repairsEvery = 2 * time.Second // between looks at the changes
-	repairsPage  = 4096            // chunk records read at once
 	repairsAsked = 8               // fragments that a server is asked to restore before it reports them
 	repairsMax   = 256             // the same at most, for a server with many disks that wants more
 	rateOver     = 10 * time.Second
@@ -151,34 +150,6 @@ func (kp *Keeper) replaceable(m *dfs.ClusterMap) func(dfs.PG, dfs.NodeID) bool {
 	st := kp.chunks.repairState()
 	known, pinned := st.Epoch == m.Epoch, st.pinned
 	return func(pg dfs.PG, id dfs.NodeID) bool { return known && late[id] && !pinned[pg] }
-}
-
-// Expect lists the fragments that a server should have.
-func (kp *Keeper) Expect(ctx context.Context, req *metapb.ExpectRequest) (*metapb.ExpectReply, error) {
-	var out *metapb.ExpectReply
-	err := kp.group.Read(ctx, func(v meta.View) error {
-		out = &metapb.ExpectReply{}
-		m, err := v.Map()
-		if err != nil {
-			return err
-		}
-		page, err := v.Chunks(dfs.ChunkID(req.After), repairsPage)
-		if err != nil {
-			return err
-		}
-		for i := range page {
-			c := &page[i]
-			p := slices.Index(m.Home[c.ID.PG(m.Buckets)], dfs.NodeID(req.Server))
-			if p >= 0 && c.Present>>p&1 == 1 && c.Committed > 0 {
-				out.Fragments = append(out.Fragments, &metapb.Fragment{Chunk: uint64(c.ID), Fragment: uint32(p), End: c.Committed})
-			}
-		}
-		if len(page) == repairsPage {
-			out.Next = uint64(page[len(page)-1].ID)
-		}
-		return nil
-	})
-	return out, err
 }
 
 // asked returns how many fragments a server is asked to restore. Servers of older versions name no number.

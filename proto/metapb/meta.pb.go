@@ -7269,6 +7269,8 @@ type ReportChunksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        uint64                 `protobuf:"fixed64,1,opt,name=server,proto3" json:"server,omitempty"`
 	Chunks        []uint64               `protobuf:"fixed64,2,rep,packed,name=chunks,proto3" json:"chunks,omitempty"`
+	Follows       bool                   `protobuf:"varint,3,opt,name=follows,proto3" json:"follows,omitempty"` // the server follows notices, and does not report all its chunks
+	Digests       []*GroupDigest         `protobuf:"bytes,4,rep,name=digests,proto3" json:"digests,omitempty"`  // to compare
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7317,16 +7319,88 @@ func (x *ReportChunksRequest) GetChunks() []uint64 {
 	return nil
 }
 
+func (x *ReportChunksRequest) GetFollows() bool {
+	if x != nil {
+		return x.Follows
+	}
+	return false
+}
+
+func (x *ReportChunksRequest) GetDigests() []*GroupDigest {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+// GroupDigest sums up the chunks that a server has of a placement group.
+type GroupDigest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Digest        uint64                 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"` // placement.Digest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupDigest) Reset() {
+	*x = GroupDigest{}
+	mi := &file_meta_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupDigest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupDigest) ProtoMessage() {}
+
+func (x *GroupDigest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupDigest.ProtoReflect.Descriptor instead.
+func (*GroupDigest) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *GroupDigest) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *GroupDigest) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
 type ReportChunksReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Free          []uint64               `protobuf:"fixed64,1,rep,packed,name=free,proto3" json:"free,omitempty"` // delete these
+	Free          []uint64               `protobuf:"fixed64,1,rep,packed,name=free,proto3" json:"free,omitempty"`       // delete these
+	Notifies      bool                   `protobuf:"varint,2,opt,name=notifies,proto3" json:"notifies,omitempty"`       // the leader sets the fields below; without it the server reports all its chunks
+	Later         []uint64               `protobuf:"fixed64,3,rep,packed,name=later,proto3" json:"later,omitempty"`     // report these again
+	Dropped       []uint64               `protobuf:"fixed64,4,rep,packed,name=dropped,proto3" json:"dropped,omitempty"` // notices: report these, because their records are gone
+	Serial        uint64                 `protobuf:"fixed64,5,opt,name=serial,proto3" json:"serial,omitempty"`          // one more than in the last reply, unless notices were lost; 0: no notices and no comparison yet
+	Differ        []uint32               `protobuf:"varint,6,rep,packed,name=differ,proto3" json:"differ,omitempty"`    // groups of which the leader has another digest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportChunksReply) Reset() {
 	*x = ReportChunksReply{}
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7338,7 +7412,7 @@ func (x *ReportChunksReply) String() string {
 func (*ReportChunksReply) ProtoMessage() {}
 
 func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7351,12 +7425,47 @@ func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksReply.ProtoReflect.Descriptor instead.
 func (*ReportChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ReportChunksReply) GetFree() []uint64 {
 	if x != nil {
 		return x.Free
+	}
+	return nil
+}
+
+func (x *ReportChunksReply) GetNotifies() bool {
+	if x != nil {
+		return x.Notifies
+	}
+	return false
+}
+
+func (x *ReportChunksReply) GetLater() []uint64 {
+	if x != nil {
+		return x.Later
+	}
+	return nil
+}
+
+func (x *ReportChunksReply) GetDropped() []uint64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return nil
+}
+
+func (x *ReportChunksReply) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *ReportChunksReply) GetDiffer() []uint32 {
+	if x != nil {
+		return x.Differ
 	}
 	return nil
 }
@@ -7372,7 +7481,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7384,7 +7493,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7397,7 +7506,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Fragment) GetChunk() uint64 {
@@ -7431,7 +7540,7 @@ type ExpectRequest struct {
 
 func (x *ExpectRequest) Reset() {
 	*x = ExpectRequest{}
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7443,7 +7552,7 @@ func (x *ExpectRequest) String() string {
 func (*ExpectRequest) ProtoMessage() {}
 
 func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7456,7 +7565,7 @@ func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectRequest.ProtoReflect.Descriptor instead.
 func (*ExpectRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ExpectRequest) GetServer() uint64 {
@@ -7483,7 +7592,7 @@ type ExpectReply struct {
 
 func (x *ExpectReply) Reset() {
 	*x = ExpectReply{}
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7495,7 +7604,7 @@ func (x *ExpectReply) String() string {
 func (*ExpectReply) ProtoMessage() {}
 
 func (x *ExpectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7508,7 +7617,7 @@ func (x *ExpectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectReply.ProtoReflect.Descriptor instead.
 func (*ExpectReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ExpectReply) GetFragments() []*Fragment {
@@ -7539,7 +7648,7 @@ type RepairsRequest struct {
 
 func (x *RepairsRequest) Reset() {
 	*x = RepairsRequest{}
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7551,7 +7660,7 @@ func (x *RepairsRequest) String() string {
 func (*RepairsRequest) ProtoMessage() {}
 
 func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7564,7 +7673,7 @@ func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsRequest.ProtoReflect.Descriptor instead.
 func (*RepairsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RepairsRequest) GetServer() uint64 {
@@ -7622,7 +7731,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7634,7 +7743,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7647,7 +7756,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Scrub) GetDone() uint64 {
@@ -7688,7 +7797,7 @@ type RepairsReply struct {
 
 func (x *RepairsReply) Reset() {
 	*x = RepairsReply{}
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7700,7 +7809,7 @@ func (x *RepairsReply) String() string {
 func (*RepairsReply) ProtoMessage() {}
 
 func (x *RepairsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7713,7 +7822,7 @@ func (x *RepairsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply.ProtoReflect.Descriptor instead.
 func (*RepairsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RepairsReply) GetRepairs() []*RepairsReply_Repair {
@@ -7740,7 +7849,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7752,7 +7861,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7765,7 +7874,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RaftMessage) GetTo() uint64 {
@@ -7796,7 +7905,7 @@ type SnapshotPart struct {
 
 func (x *SnapshotPart) Reset() {
 	*x = SnapshotPart{}
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7808,7 +7917,7 @@ func (x *SnapshotPart) String() string {
 func (*SnapshotPart) ProtoMessage() {}
 
 func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7821,7 +7930,7 @@ func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPart.ProtoReflect.Descriptor instead.
 func (*SnapshotPart) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SnapshotPart) GetTo() uint64 {
@@ -7874,7 +7983,7 @@ type RaftDone struct {
 
 func (x *RaftDone) Reset() {
 	*x = RaftDone{}
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7886,7 +7995,7 @@ func (x *RaftDone) String() string {
 func (*RaftDone) ProtoMessage() {}
 
 func (x *RaftDone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7899,7 +8008,7 @@ func (x *RaftDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftDone.ProtoReflect.Descriptor instead.
 func (*RaftDone) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_proto_rawDescGZIP(), []int{109}
 }
 
 type LeaveRequest struct {
@@ -7912,7 +8021,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7924,7 +8033,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7937,7 +8046,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{109}
+	return file_meta_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -7962,7 +8071,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_meta_proto_msgTypes[110]
+	mi := &file_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7974,7 +8083,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[110]
+	mi := &file_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7987,7 +8096,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{110}
+	return file_meta_proto_rawDescGZIP(), []int{111}
 }
 
 type ConfirmRequest struct {
@@ -8000,7 +8109,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8012,7 +8121,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8025,7 +8134,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{111}
+	return file_meta_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ConfirmRequest) GetNode() uint64 {
@@ -8051,7 +8160,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8063,7 +8172,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8076,7 +8185,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{112}
+	return file_meta_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ConfirmReply) GetOwn() bool {
@@ -8097,7 +8206,7 @@ type Activity_Row struct {
 
 func (x *Activity_Row) Reset() {
 	*x = Activity_Row{}
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8109,7 +8218,7 @@ func (x *Activity_Row) String() string {
 func (*Activity_Row) ProtoMessage() {}
 
 func (x *Activity_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8166,7 +8275,7 @@ type Activity_Operation struct {
 
 func (x *Activity_Operation) Reset() {
 	*x = Activity_Operation{}
-	mi := &file_meta_proto_msgTypes[114]
+	mi := &file_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8178,7 +8287,7 @@ func (x *Activity_Operation) String() string {
 func (*Activity_Operation) ProtoMessage() {}
 
 func (x *Activity_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[114]
+	mi := &file_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8288,7 +8397,7 @@ type MissedNames_Name struct {
 
 func (x *MissedNames_Name) Reset() {
 	*x = MissedNames_Name{}
-	mi := &file_meta_proto_msgTypes[115]
+	mi := &file_meta_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8300,7 +8409,7 @@ func (x *MissedNames_Name) String() string {
 func (*MissedNames_Name) ProtoMessage() {}
 
 func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[115]
+	mi := &file_meta_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8340,7 +8449,7 @@ type RepairsReply_Source struct {
 
 func (x *RepairsReply_Source) Reset() {
 	*x = RepairsReply_Source{}
-	mi := &file_meta_proto_msgTypes[117]
+	mi := &file_meta_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8352,7 +8461,7 @@ func (x *RepairsReply_Source) String() string {
 func (*RepairsReply_Source) ProtoMessage() {}
 
 func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[117]
+	mi := &file_meta_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8365,7 +8474,7 @@ func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Source.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Source) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{105, 0}
+	return file_meta_proto_rawDescGZIP(), []int{106, 0}
 }
 
 func (x *RepairsReply_Source) GetFragment() uint32 {
@@ -8393,7 +8502,7 @@ type RepairsReply_Repair struct {
 
 func (x *RepairsReply_Repair) Reset() {
 	*x = RepairsReply_Repair{}
-	mi := &file_meta_proto_msgTypes[118]
+	mi := &file_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8405,7 +8514,7 @@ func (x *RepairsReply_Repair) String() string {
 func (*RepairsReply_Repair) ProtoMessage() {}
 
 func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[118]
+	mi := &file_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8418,7 +8527,7 @@ func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Repair.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Repair) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{105, 1}
+	return file_meta_proto_rawDescGZIP(), []int{106, 1}
 }
 
 func (x *RepairsReply_Repair) GetFragment() *Fragment {
@@ -8453,7 +8562,7 @@ type RepairsReply_Reclaim struct {
 
 func (x *RepairsReply_Reclaim) Reset() {
 	*x = RepairsReply_Reclaim{}
-	mi := &file_meta_proto_msgTypes[119]
+	mi := &file_meta_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8465,7 +8574,7 @@ func (x *RepairsReply_Reclaim) String() string {
 func (*RepairsReply_Reclaim) ProtoMessage() {}
 
 func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[119]
+	mi := &file_meta_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8478,7 +8587,7 @@ func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Reclaim.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Reclaim) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{105, 2}
+	return file_meta_proto_rawDescGZIP(), []int{106, 2}
 }
 
 func (x *RepairsReply_Reclaim) GetFragment() *Fragment {
@@ -9107,12 +9216,22 @@ const file_meta_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"9\n" +
 	"\x11ReportServerReply\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"E\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\x93\x01\n" +
 	"\x13ReportChunksRequest\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x16\n" +
-	"\x06chunks\x18\x02 \x03(\x06R\x06chunks\"'\n" +
+	"\x06chunks\x18\x02 \x03(\x06R\x06chunks\x12\x18\n" +
+	"\afollows\x18\x03 \x01(\bR\afollows\x122\n" +
+	"\adigests\x18\x04 \x03(\v2\x18.dfs.meta.v1.GroupDigestR\adigests\";\n" +
+	"\vGroupDigest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xa3\x01\n" +
 	"\x11ReportChunksReply\x12\x12\n" +
-	"\x04free\x18\x01 \x03(\x06R\x04free\"N\n" +
+	"\x04free\x18\x01 \x03(\x06R\x04free\x12\x1a\n" +
+	"\bnotifies\x18\x02 \x01(\bR\bnotifies\x12\x14\n" +
+	"\x05later\x18\x03 \x03(\x06R\x05later\x12\x18\n" +
+	"\adropped\x18\x04 \x03(\x06R\adropped\x12\x16\n" +
+	"\x06serial\x18\x05 \x01(\x06R\x06serial\x12\x16\n" +
+	"\x06differ\x18\x06 \x03(\rR\x06differ\"N\n" +
 	"\bFragment\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x1a\n" +
 	"\bfragment\x18\x02 \x01(\rR\bfragment\x12\x10\n" +
@@ -9240,7 +9359,7 @@ func file_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
+var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
 var file_meta_proto_goTypes = []any{
 	(Feature)(0),                   // 0: dfs.meta.v1.Feature
 	(TrashTakes)(0),                // 1: dfs.meta.v1.TrashTakes
@@ -9344,27 +9463,28 @@ var file_meta_proto_goTypes = []any{
 	(*ReportServerRequest)(nil),    // 99: dfs.meta.v1.ReportServerRequest
 	(*ReportServerReply)(nil),      // 100: dfs.meta.v1.ReportServerReply
 	(*ReportChunksRequest)(nil),    // 101: dfs.meta.v1.ReportChunksRequest
-	(*ReportChunksReply)(nil),      // 102: dfs.meta.v1.ReportChunksReply
-	(*Fragment)(nil),               // 103: dfs.meta.v1.Fragment
-	(*ExpectRequest)(nil),          // 104: dfs.meta.v1.ExpectRequest
-	(*ExpectReply)(nil),            // 105: dfs.meta.v1.ExpectReply
-	(*RepairsRequest)(nil),         // 106: dfs.meta.v1.RepairsRequest
-	(*Scrub)(nil),                  // 107: dfs.meta.v1.Scrub
-	(*RepairsReply)(nil),           // 108: dfs.meta.v1.RepairsReply
-	(*RaftMessage)(nil),            // 109: dfs.meta.v1.RaftMessage
-	(*SnapshotPart)(nil),           // 110: dfs.meta.v1.SnapshotPart
-	(*RaftDone)(nil),               // 111: dfs.meta.v1.RaftDone
-	(*LeaveRequest)(nil),           // 112: dfs.meta.v1.LeaveRequest
-	(*LeaveReply)(nil),             // 113: dfs.meta.v1.LeaveReply
-	(*ConfirmRequest)(nil),         // 114: dfs.meta.v1.ConfirmRequest
-	(*ConfirmReply)(nil),           // 115: dfs.meta.v1.ConfirmReply
-	(*Activity_Row)(nil),           // 116: dfs.meta.v1.Activity.Row
-	(*Activity_Operation)(nil),     // 117: dfs.meta.v1.Activity.Operation
-	(*MissedNames_Name)(nil),       // 118: dfs.meta.v1.MissedNames.Name
-	nil,                            // 119: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),    // 120: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),    // 121: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil),   // 122: dfs.meta.v1.RepairsReply.Reclaim
+	(*GroupDigest)(nil),            // 102: dfs.meta.v1.GroupDigest
+	(*ReportChunksReply)(nil),      // 103: dfs.meta.v1.ReportChunksReply
+	(*Fragment)(nil),               // 104: dfs.meta.v1.Fragment
+	(*ExpectRequest)(nil),          // 105: dfs.meta.v1.ExpectRequest
+	(*ExpectReply)(nil),            // 106: dfs.meta.v1.ExpectReply
+	(*RepairsRequest)(nil),         // 107: dfs.meta.v1.RepairsRequest
+	(*Scrub)(nil),                  // 108: dfs.meta.v1.Scrub
+	(*RepairsReply)(nil),           // 109: dfs.meta.v1.RepairsReply
+	(*RaftMessage)(nil),            // 110: dfs.meta.v1.RaftMessage
+	(*SnapshotPart)(nil),           // 111: dfs.meta.v1.SnapshotPart
+	(*RaftDone)(nil),               // 112: dfs.meta.v1.RaftDone
+	(*LeaveRequest)(nil),           // 113: dfs.meta.v1.LeaveRequest
+	(*LeaveReply)(nil),             // 114: dfs.meta.v1.LeaveReply
+	(*ConfirmRequest)(nil),         // 115: dfs.meta.v1.ConfirmRequest
+	(*ConfirmReply)(nil),           // 116: dfs.meta.v1.ConfirmReply
+	(*Activity_Row)(nil),           // 117: dfs.meta.v1.Activity.Row
+	(*Activity_Operation)(nil),     // 118: dfs.meta.v1.Activity.Operation
+	(*MissedNames_Name)(nil),       // 119: dfs.meta.v1.MissedNames.Name
+	nil,                            // 120: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),    // 121: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),    // 122: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil),   // 123: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
 	3,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
@@ -9383,8 +9503,8 @@ var file_meta_proto_depIdxs = []int32{
 	29,  // 13: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
 	9,   // 14: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
 	3,   // 15: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
-	116, // 16: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
-	117, // 17: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
+	117, // 16: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
+	118, // 17: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
 	37,  // 18: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
 	38,  // 19: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
 	9,   // 20: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
@@ -9428,7 +9548,7 @@ var file_meta_proto_depIdxs = []int32{
 	4,   // 58: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
 	62,  // 59: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
 	9,   // 60: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	118, // 61: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	119, // 61: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
 	69,  // 62: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
 	5,   // 63: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
 	4,   // 64: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
@@ -9454,100 +9574,101 @@ var file_meta_proto_depIdxs = []int32{
 	50,  // 84: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
 	89,  // 85: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
 	91,  // 86: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	119, // 87: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	120, // 87: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
 	89,  // 88: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	103, // 89: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	107, // 90: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	121, // 91: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	122, // 92: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	30,  // 93: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	29,  // 94: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	30,  // 95: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	103, // 96: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	120, // 97: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	120, // 98: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	103, // 99: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	23,  // 100: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	27,  // 101: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	33,  // 102: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	35,  // 103: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	10,  // 104: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	19,  // 105: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	22,  // 106: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	58,  // 107: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	60,  // 108: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	63,  // 109: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	65,  // 110: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	67,  // 111: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	70,  // 112: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	73,  // 113: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	75,  // 114: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	77,  // 115: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	87,  // 116: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	81,  // 117: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	83,  // 118: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	85,  // 119: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	79,  // 120: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	13,  // 121: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	15,  // 122: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	17,  // 123: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	31,  // 124: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	92,  // 125: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	94,  // 126: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	96,  // 127: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	98,  // 128: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	99,  // 129: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	101, // 130: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	104, // 131: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	106, // 132: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	25,  // 133: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	112, // 134: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	114, // 135: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	109, // 136: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	110, // 137: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	24,  // 138: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	28,  // 139: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	34,  // 140: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	36,  // 141: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	11,  // 142: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	21,  // 143: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	61,  // 144: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	59,  // 145: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	61,  // 146: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	64,  // 147: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	66,  // 148: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	68,  // 149: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	71,  // 150: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	74,  // 151: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	76,  // 152: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	78,  // 153: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	88,  // 154: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	82,  // 155: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	84,  // 156: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	86,  // 157: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	80,  // 158: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	14,  // 159: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	16,  // 160: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	18,  // 161: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	32,  // 162: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	93,  // 163: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	95,  // 164: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	97,  // 165: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	90,  // 166: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	100, // 167: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	102, // 168: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	105, // 169: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	108, // 170: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	26,  // 171: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	113, // 172: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	115, // 173: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	111, // 174: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	111, // 175: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	138, // [138:176] is the sub-list for method output_type
-	100, // [100:138] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	102, // 89: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
+	104, // 90: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	108, // 91: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	122, // 92: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	123, // 93: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	30,  // 94: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	29,  // 95: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	30,  // 96: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	104, // 97: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	121, // 98: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	121, // 99: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	104, // 100: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	23,  // 101: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	27,  // 102: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	33,  // 103: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	35,  // 104: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 105: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 106: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 107: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	58,  // 108: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	60,  // 109: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	63,  // 110: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	65,  // 111: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	67,  // 112: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	70,  // 113: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	73,  // 114: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	75,  // 115: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	77,  // 116: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	87,  // 117: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	81,  // 118: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	83,  // 119: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	85,  // 120: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	79,  // 121: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 122: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 123: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 124: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	31,  // 125: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	92,  // 126: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	94,  // 127: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	96,  // 128: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	98,  // 129: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	99,  // 130: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	101, // 131: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	105, // 132: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	107, // 133: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	25,  // 134: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	113, // 135: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	115, // 136: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	110, // 137: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	111, // 138: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	24,  // 139: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	28,  // 140: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	34,  // 141: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	36,  // 142: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 143: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 144: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	61,  // 145: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	59,  // 146: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	61,  // 147: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	64,  // 148: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	66,  // 149: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	68,  // 150: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	71,  // 151: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	74,  // 152: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	76,  // 153: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	78,  // 154: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	88,  // 155: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	82,  // 156: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	84,  // 157: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	86,  // 158: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	80,  // 159: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 160: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 161: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 162: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	32,  // 163: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	93,  // 164: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	95,  // 165: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	97,  // 166: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	90,  // 167: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	100, // 168: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	103, // 169: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	106, // 170: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	109, // 171: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	26,  // 172: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	114, // 173: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	116, // 174: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	112, // 175: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	112, // 176: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	139, // [139:177] is the sub-list for method output_type
+	101, // [101:139] is the sub-list for method input_type
+	101, // [101:101] is the sub-list for extension type_name
+	101, // [101:101] is the sub-list for extension extendee
+	0,   // [0:101] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -9574,15 +9695,15 @@ func file_meta_proto_init() {
 		(*Mutation_Access)(nil),
 	}
 	file_meta_proto_msgTypes[41].OneofWrappers = []any{}
-	file_meta_proto_msgTypes[113].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[114].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[115].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   120,
+			NumMessages:   121,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -1,0 +1,148 @@
+package server
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/proto/metapb"
+)
+
+// processorTimeOf returns the processor time that this process uses while fn runs.
+func processorTimeOf(b *testing.B, fn func()) time.Duration {
+	used := func() time.Duration {
+		var u syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+			b.Fatal(err)
+		}
+		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	}
+	before := used()
+	fn()
+	return used() - before
+}
+
+// commitChunks commits sealed chunks without bytes, each with one extent. It returns them in order.
+func commitChunks(b *testing.B, s *Server, n int) (chunks []uint64) {
+	session, seq, m := openSession(b, s, 1), uint64(0), mapOf(b, s)
+	file := dfs.Ino(session.Inodes.From)
+	do := func(ops ...meta.Op) []meta.Reply {
+		commands := make([]meta.Command, len(ops))
+		for i, op := range ops {
+			seq++
+			commands[i] = meta.Command{Time: s.now(), Session: dfs.SessionID(session.Session), Seq: seq, Acked: seq, Cred: dfs.Cred{Checked: true}, Op: op}
+		}
+		replies, err := s.leading.Load().ProposeAll(commands)
+		if err != nil || slices.ContainsFunc(replies, func(r meta.Reply) bool { return r.Errno != dfs.OK || r.StaleMap }) {
+			b.Fatal(replies, err)
+		}
+		if _, err := s.Heartbeat(b.Context(), &metapb.HeartbeatRequest{Session: session.Session}); err != nil {
+			b.Fatal(err)
+		}
+		return replies
+	}
+	do(&meta.Create{Parent: dfs.RootIno, Name: "f", Ino: file, Mode: dfs.TypeFile | 0o644})
+	for len(chunks) < n {
+		var commits []meta.Op
+		for _, grant := range do(slices.Repeat([]meta.Op{&meta.GrantIDs{Chunks: true}}, 32)...) {
+			op := &meta.Commit{Files: []meta.FileCommit{{Ino: file}}}
+			for number := grant.Chunks.From; number < grant.Chunks.To; number++ {
+				id := dfs.MakeChunkID(dfs.DefaultLayout, number)
+				op.Chunks = append(op.Chunks, meta.ChunkCommit{Chunk: id, Committed: 1<<20 + 2*dfs.PageBytes, Servers: m.ActingOf(id), Sealed: true})
+				op.Files[0].Extents = append(op.Files[0].Extents, dfs.Extent{Off: uint64(len(chunks)) << 20, Len: 1 << 20, Chunk: id, Record: dfs.FirstRecord, RecordLen: 1 << 20})
+				chunks = append(chunks, uint64(id))
+			}
+			commits = append(commits, op)
+		}
+		do(commits...)
+	}
+	return chunks
+}
+
+// BenchmarkScaleChunks measures what chunks cost a leader with three chunk servers, which only answer probes and report.
+// Run it with -benchtime 1x.
+func BenchmarkScaleChunks(b *testing.B) {
+	for _, size := range []int{200_000, 2_000_000} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL = 0, time.Hour })
+			l := leads(b, s)
+			for id := uint64(1); id <= 3; id++ {
+				joinServer(b, s, id, startFakeChunk(b, id).addr)
+			}
+			report := func(req *metapb.ReportChunksRequest) {
+				if r, err := s.ReportChunks(b.Context(), req); err != nil || len(r.Free) > 0 {
+					b.Fatal(r, err)
+				}
+			}
+			session, seq, free := openSession(b, s, 2), uint64(0), meta.Range{}
+			creates := func() float64 { // the median, in microseconds
+				var took []time.Duration
+				for range 1000 {
+					if free.Len() == 0 {
+						seq++
+						r, err := l.ProposeAll([]meta.Command{{Time: s.now(), Session: dfs.SessionID(session.Session), Seq: seq, Acked: seq, Op: &meta.GrantIDs{Inodes: true}}})
+						if err != nil {
+							b.Fatal(err)
+						}
+						free = r[0].Inodes
+					}
+					seq, free.From = seq+1, free.From+1
+					began := time.Now()
+					mutate(b, s, session.Session, seq, createOp(fmt.Sprint("n", seq), free.From-1, true, false))
+					took = append(took, time.Since(began))
+				}
+				slices.Sort(took)
+				return float64(took[len(took)/2]) / 1e3
+			}
+			b.ReportMetric(creates(), "µs/create-without")
+			chunks := commitChunks(b, s, size)
+			perChunk := func(fn func()) float64 { return float64(processorTimeOf(b, fn)) / float64(len(chunks)) }
+			time.Sleep(10 * time.Second) // the store compacts
+
+			const idle = 20 * time.Second
+			runtime.GC()
+			b.ReportMetric(100*float64(processorTimeOf(b, func() {
+				for i := range uint64(6) {
+					report(&metapb.ReportChunksRequest{Server: 1 + i%3, Follows: true})
+					time.Sleep(idle / 6)
+				}
+			}))/float64(idle), "%core-idle")
+			b.ReportMetric(creates(), "µs/create")
+			b.ReportMetric(perChunk(func() {
+				for page := range slices.Chunk(chunks, 4096) {
+					report(&metapb.ReportChunksRequest{Server: 1, Chunks: page})
+				}
+			}), "ns/old-report")
+			b.ReportMetric(perChunk(func() {
+				for req := (&metapb.ExpectRequest{Server: 1, After: 1}); req.After != 0; {
+					r, err := s.Expect(b.Context(), req)
+					if err != nil {
+						b.Fatal(err)
+					}
+					req.After = r.Next
+				}
+			}), "ns/expected")
+
+			heap := func() float64 {
+				var m runtime.MemStats
+				runtime.GC()
+				runtime.ReadMemStats(&m)
+				return float64(m.HeapAlloc)
+			}
+			before, next := heap(), newKeeper(l)
+			defer next.Close()
+			b.ReportMetric(perChunk(func() {
+				if err := next.Update(b.Context()); err != nil {
+					b.Fatal(err)
+				}
+			}), "ns/new-leader")
+			b.ReportMetric((heap()-before)/float64(len(chunks)), "B/chunk")
+			runtime.KeepAlive(chunks)
+		})
+	}
+}
