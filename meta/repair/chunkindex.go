@@ -33,6 +33,7 @@ type chunkIndex struct {
 	m           *dfs.ClusterMap // the map of the last update; nil before the first one is done
 	groups      map[dfs.PG]*chunkGroup
 	seats       map[dfs.NodeID][]seat // by m; nil until they are needed
+	small       smallChunks
 	notices     map[dfs.NodeID]*notices
 	missing     map[dfs.ChunkID]missingPart           // chunks that are not whole
 	repairs     map[dfs.NodeID][]map[dfs.ChunkID]bool // fragments to restore, by server and by rank
@@ -113,7 +114,7 @@ func (x *chunkIndex) clearLocked() {
 	x.m, x.state, x.notices = nil, State{}, map[dfs.NodeID]*notices{}
 	x.groups, x.missing = map[dfs.PG]*chunkGroup{}, map[dfs.ChunkID]missingPart{}
 	x.repairs, x.pins = map[dfs.NodeID][]map[dfs.ChunkID]bool{}, map[dfs.PG]int{}
-	x.reclaimable, x.reread = map[dfs.ChunkID]struct{}{}, map[dfs.ChunkID]struct{}{}
+	x.reclaimable, x.reread, x.small = map[dfs.ChunkID]struct{}{}, map[dfs.ChunkID]struct{}{}, smallChunks{}
 }
 
 // update brings the index up to date with the applied commands.
@@ -313,7 +314,9 @@ func (x *chunkIndex) putLocked(m *dfs.ClusterMap, c *meta.Chunk) {
 //
 // +checklocks:x.mu
 func (x *chunkIndex) keepLocked(g *chunkGroup, id dfs.ChunkID, k chunkRecord) {
-	x.freeLocked(id, g.put(id, k), -1)
+	was := g.put(id, k)
+	x.small.note(id, was, k)
+	x.freeLocked(id, was, -1)
 	x.freeLocked(id, k, 1)
 	if k.isReclaimable(id) {
 		x.reclaimable[id] = struct{}{}
@@ -326,7 +329,9 @@ func (x *chunkIndex) keepLocked(g *chunkGroup, id dfs.ChunkID, k chunkRecord) {
 func (x *chunkIndex) dropLocked(m *dfs.ClusterMap, id dfs.ChunkID) {
 	pg := id.PG(m.Buckets)
 	if g := x.groups[pg]; g != nil {
-		x.freeLocked(id, g.remove(id), -1)
+		was := g.remove(id)
+		x.small.note(id, was, chunkRecord{})
+		x.freeLocked(id, was, -1)
 	}
 	x.noteDroppedLocked(m.Home[pg], id)
 	delete(x.reclaimable, id)

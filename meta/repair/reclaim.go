@@ -3,6 +3,7 @@ package repair
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -98,6 +99,8 @@ func (kp *Keeper) reclaimOnce() (more bool, err error) {
 	if err != nil || len(list) == 0 {
 		return false, err
 	}
+	kp.chunks.triedSmall(list)
+	more = len(list) == reclaimChunks && list[len(list)-1].small
 	var holes, sparse []*dying
 	for _, d := range list {
 		switch {
@@ -123,10 +126,10 @@ func (kp *Keeper) reclaimOnce() (more bool, err error) {
 	return more && err == nil, err
 }
 
-// reclaimWorth reports whether enough bytes are dead for a look.
+// reclaimWorth reports whether enough bytes are dead for a look, or enough chunks are small.
 func (kp *Keeper) reclaimWorth() (bool, error) {
-	dead := kp.chunks.repairState().DyingRaw
-	if dead == 0 {
+	dead, small := kp.chunks.repairState().DyingRaw, uint64(kp.smallToPack())
+	if dead+small == 0 {
 		return false, nil
 	}
 	if kp.reclaims.extents == 0 { // the first look of this leader: a file has about one extent
@@ -142,7 +145,7 @@ func (kp *Keeper) reclaimWorth() (bool, error) {
 	if kp.ShortOfSpace() {
 		dead *= reclaimShort
 	}
-	return kp.cfg.Hurries() || dead >= kp.reclaims.extents*reclaimPays, nil
+	return kp.cfg.Hurries() || dead/reclaimPays+small*smallPays >= kp.reclaims.extents, nil
 }
 
 // ShortOfSpace reports whether a chunk server has little free space.
@@ -155,6 +158,7 @@ type dying struct {
 	chunk  meta.Chunk
 	pages  [dfs.ChunkBytes / dfs.PageBytes / 64]uint64 // of each fragment's file, with live records
 	gather gathering
+	small  bool // it is packed however much of it is live
 
 	distinct uint64           // bytes that extents name, at least
 	rows     []meta.ExtentRow // with gatherMaybe
@@ -173,7 +177,7 @@ const (
 // findLive finds the live bytes of the chunks that can be reclaimed, in one frozen state. It also returns the
 // pieces to rewrite.
 func (kp *Keeper) findLive() (list []*dying, gathered []piece, err error) {
-	mayMove := kp.cfg.OpenMover != nil && kp.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}})
+	mayMove := kp.mayMove()
 	err = kp.node.Frozen(func(v meta.View) error {
 		if list, err = kp.dyingChunks(v); err != nil || len(list) == 0 {
 			return err
@@ -182,7 +186,7 @@ func (kp *Keeper) findLive() (list []*dying, gathered []piece, err error) {
 		for _, d := range list {
 			found[d.chunk.ID] = d
 			// Half-dead records are only in chunks that are half dead.
-			if mayMove && d.distinct/uint64(d.chunk.ID.Layout().Data()) <= uint64(d.chunk.Committed)/2 {
+			if d.small || mayMove && d.distinct/uint64(d.chunk.ID.Layout().Data()) <= uint64(d.chunk.Committed)/2 {
 				d.gather = gatherMaybe
 			}
 		}
@@ -206,6 +210,11 @@ func (kp *Keeper) findLive() (list []*dying, gathered []piece, err error) {
 		return err
 	})
 	return list, gathered, err
+}
+
+// mayMove reports whether the leader can rewrite bytes.
+func (kp *Keeper) mayMove() bool {
+	return kp.cfg.OpenMover != nil && kp.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}})
 }
 
 // roomToPack returns how many bytes the leader may copy after one look. Copies must not take the room that writers wait for.
@@ -235,7 +244,7 @@ func (r *reclaims) choose(v meta.View, list []*dying, exact bool, room uint64) (
 			return nil, err
 		}
 		switch bytes := bytesOfPieces(pieces); {
-		case !packingPays(&d.chunk, pieces, whole):
+		case !packingPays(&d.chunk, pieces, whole) && !(d.small && whole):
 			d.gather = gatherNot
 		case bytes > room:
 			if d.gather = gatherNot; len(r.cramped) < reclaimChunks {
@@ -251,11 +260,18 @@ func (r *reclaims) choose(v meta.View, list []*dying, exact bool, room uint64) (
 	return gathered, nil
 }
 
-// dyingChunks lists the chunks with enough dead bytes to reclaim.
+// dyingChunks lists the chunks with enough dead bytes to reclaim, and then the small ones.
 func (kp *Keeper) dyingChunks(v meta.View) ([]*dying, error) {
 	r := &kp.reclaims
 	var list []*dying
-	for _, id := range kp.chunks.mostDead() {
+	ids, small := kp.chunks.mostDead(), map[dfs.ChunkID]bool{}
+	if kp.smallToPack() > 0 {
+		for _, id := range kp.chunks.someSmall(reclaimChunks) {
+			small[id] = true
+		}
+		ids = slices.AppendSeq(slices.DeleteFunc(ids, func(id dfs.ChunkID) bool { return small[id] }), maps.Keys(small))
+	}
+	for _, id := range ids {
 		if len(list) == reclaimChunks {
 			break
 		}
@@ -267,7 +283,7 @@ func (kp *Keeper) dyingChunks(v meta.View) ([]*dying, error) {
 			return nil, err
 		}
 		if ok && c.Sealed && c.Live > 0 {
-			list = append(list, &dying{chunk: c, distinct: c.Live - min(c.Live, kp.chunks.record(id).repeated)})
+			list = append(list, &dying{chunk: c, small: small[id], distinct: c.Live - min(c.Live, kp.chunks.record(id).repeated)})
 		}
 	}
 	return list, nil
