@@ -28,6 +28,7 @@ const (
 	tryTimeout   = 2 * time.Second        // first try of a call; doubles while the leader stays the same
 	tryMax       = 16 * time.Second       // longest try
 	suspectAfter = 600 * time.Millisecond // a try that takes longer starts a search for another leader
+	aliveFor     = 2 * suspectAfter       // a leader that has answered a later try is not suspected for so long
 	helloTimeout = time.Second            // one Hello
 	backoffMin   = 10 * time.Millisecond
 	backoffMax   = 200 * time.Millisecond
@@ -42,6 +43,9 @@ var ErrNoMasters = errors.New("no master address given: set --masters or DFS_MAS
 // NotLeader. If the leader does not answer, it asks all masters at once which one leads. It learns the
 // addresses of new masters. Its pool learns the cluster from the first master that answers. It is safe
 // for concurrent use, and all callers share one search.
+//
+// A call that is slow or fails never ends the other calls, and a slow leader stays the leader. Else one request that
+// waits would stop the heartbeats of its session, and they would have to wait for a Hello.
 type Masters struct {
 	pool    *Pool
 	seeds   []string
@@ -51,16 +55,18 @@ type Masters struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
-	mu      sync.Mutex
-	leader  string
-	term    uint64                // of leader; 0: not known
-	addrs   []string              // all known masters, seeds included
-	gossip  []string              // gossip addresses from Hello
-	trouble map[string]string     // last failure by address
-	changed wait.News             // of leader
-	running map[*running]struct{} // tries at leader
-	search  *search               // the search under way
-	listed  time.Time             // when the leader was last asked for all masters
+	mu       sync.Mutex
+	leader   string
+	doubted  bool                  // in the last search masters have answered, and none has named leader
+	answered time.Time             // the last answer of leader to a try
+	term     uint64                // of leader; 0: not known
+	addrs    []string              // all known masters, seeds included
+	gossip   []string              // gossip addresses from Hello
+	trouble  map[string]string     // last failure by address
+	changed  wait.News             // of leader
+	running  map[*running]struct{} // tries under way
+	search   *search               // the search under way
+	listed   time.Time             // when the leader was last asked for all masters
 }
 
 // search is one round of questions to all masters. done is closed at its end.
@@ -218,29 +224,31 @@ type attempt struct {
 // errLeaderChanged ends a try at a master that does not lead any more.
 var errLeaderChanged = errors.New("another master leads now")
 
-func (m *Masters) try(ctx context.Context, a attempt, fn func(context.Context, *grpc.ClientConn) error) error {
+func (m *Masters) try(ctx context.Context, a attempt, fn func(context.Context, *grpc.ClientConn) error) (err error) {
 	conn, err := m.pool.ConnToMaster(a.addr)
 	if err != nil {
 		return err
 	}
 	tryCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	t := &running{cancel: cancel}
-	if !m.begin(t, a.addr) {
+	t := &running{addr: a.addr, began: time.Now(), cancel: cancel}
+	if !m.begin(t) {
 		return errLeaderChanged
 	}
-	defer m.end(t)
+	defer func() { m.end(t, err == nil || IsVerdict(err)) }()
 	if a.timeout > 0 {
 		var stop context.CancelFunc
 		tryCtx, stop = context.WithTimeout(tryCtx, a.timeout)
 		defer stop()
 		// A leader that is stopped or cut off never answers. So Masters looks for another one during a
 		// long try.
-		again := time.AfterFunc(suspectAfter, func() { m.suspect(t, a.addr) })
+		again := time.AfterFunc(suspectAfter, func() { m.suspect(t) })
 		defer again.Stop()
 	}
 	err = fn(tryCtx, conn)
-	if err != nil && !IsVerdict(err) && ctx.Err() == nil && tryCtx.Err() != nil {
+	// The master has the timeout too, and may be the first to notice it.
+	late := a.timeout > 0 && time.Since(t.began) >= a.timeout && status.Code(err) == codes.Unavailable
+	if err != nil && !IsVerdict(err) && ctx.Err() == nil && (tryCtx.Err() != nil || late) {
 		if errors.Is(context.Cause(tryCtx), errLeaderChanged) {
 			return errLeaderChanged
 		}
@@ -249,20 +257,24 @@ func (m *Masters) try(ctx context.Context, a attempt, fn func(context.Context, *
 	return err
 }
 
-// running is a try under way. Masters cancels it when the leader changes.
-type running struct{ cancel context.CancelCauseFunc }
+// running is a try under way. Masters cancels it when another master leads.
+type running struct {
+	addr   string
+	began  time.Time
+	cancel context.CancelCauseFunc
+}
 
-// begin registers a try at addr. It returns false if addr does not lead any more.
-func (m *Masters) begin(t *running, addr string) bool {
+// begin registers a try. It returns false if its master does not lead any more.
+func (m *Masters) begin(t *running) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.leader != addr || m.ctx.Err() != nil {
+	if m.leader != t.addr || m.ctx.Err() != nil {
 		return false
 	}
 	m.running[t] = struct{}{}
 	if m.search == nil && time.Since(m.listed) > listEvery {
 		m.listed = time.Now()
-		m.wg.Go(func() { m.list(addr) })
+		m.wg.Go(func() { m.list(t.addr) })
 	}
 	return true
 }
@@ -281,19 +293,24 @@ func (m *Masters) list(leader string) {
 	m.learnLocked(h)
 }
 
-func (m *Masters) end(t *running) {
+func (m *Masters) end(t *running, answered bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.running, t)
+	if answered && t.addr == m.leader {
+		m.answered = time.Now()
+	}
 }
 
-// suspect searches for another leader until the try at addr ends.
-func (m *Masters) suspect(t *running, addr string) {
+// suspect searches for another leader until a try ends. It does not while other tries get answers: the leader
+// works then, and the request waits for something.
+func (m *Masters) suspect(t *running) {
 	m.mu.Lock()
 	_, on := m.running[t]
+	alive := m.answered.After(t.began) && time.Since(m.answered) < aliveFor
 	m.mu.Unlock()
-	if on && m.startSearch(addr) != nil {
-		time.AfterFunc(suspectAfter, func() { m.suspect(t, addr) })
+	if on && (alive || m.startSearch(t.addr) != nil) {
+		time.AfterFunc(suspectAfter, func() { m.suspect(t) })
 	}
 }
 
@@ -313,8 +330,16 @@ func (m *Masters) judge(addr string, err error) (again, now bool) {
 	if !Retryable(err) {
 		return false, false
 	}
+	if status.Code(err) == codes.Aborted { // it leads, and is busy
+		return true, false
+	}
 	m.note(addr, m.describe(addr, err))
-	m.move(addr, "")
+	m.mu.Lock()
+	slow := isTimeout(err) && !m.doubted
+	m.mu.Unlock()
+	if !slow {
+		m.move(addr, "")
+	}
 	return true, false
 }
 
@@ -334,10 +359,12 @@ func (m *Masters) setLeaderLocked(addr string, term uint64) {
 		return
 	}
 	for t := range m.running {
-		t.cancel(errLeaderChanged)
+		if addr != "" && t.addr != addr {
+			t.cancel(errLeaderChanged)
+			delete(m.running, t)
+		}
 	}
-	clear(m.running)
-	m.leader = addr
+	m.leader, m.doubted, m.answered = addr, false, time.Time{}
 	if addr != "" && !slices.Contains(m.addrs, addr) && len(m.addrs) < mastersMax {
 		m.addrs = append(m.addrs, addr)
 	}
@@ -392,7 +419,7 @@ func (m *Masters) startSearch(suspect string) *search {
 	if m.search != nil {
 		return m.search
 	}
-	if m.ctx.Err() != nil || suspect != "" && m.leader != suspect {
+	if m.ctx.Err() != nil || suspect != "" && m.leader != "" && m.leader != suspect {
 		return nil
 	}
 	s := &search{done: make(chan struct{})}
@@ -449,6 +476,7 @@ func (m *Masters) ask(addrs []string) error {
 	ctx, cancel := context.WithTimeout(m.ctx, helloTimeout)
 	defer cancel()
 	var hearsay answer
+	var named []string // by each master that has answered, as the leader
 	all, alien := 0, 0
 	var alienErr, revokedErr error
 	for a := range m.askAll(ctx, addrs) {
@@ -467,7 +495,9 @@ func (m *Masters) ask(addrs []string) error {
 			m.note(a.known, m.describe(a.addr, a.err))
 		default:
 			m.learn(a)
+			named = append(named, a.hello.LeaderAddr)
 			if a.hello.Leading || a.hello.Leader != 0 && a.hello.Leader == a.hello.Node {
+				named = append(named, a.addr)
 				m.elect(a.addr, a.hello.Term)
 			} else if a.hello.LeaderAddr != "" && (hearsay.hello == nil || a.hello.Term > hearsay.hello.Term) {
 				hearsay = a
@@ -479,6 +509,7 @@ func (m *Masters) ask(addrs []string) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.doubted = len(named) > 0 && !slices.Contains(named, m.leader)
 	if h := hearsay.hello; h != nil && m.leader == "" {
 		// No master says that it leads. The one that they name may be slow or gone. A try at it costs little.
 		if t := m.trouble[h.LeaderAddr]; t == "" || !slices.Contains(addrs, h.LeaderAddr) {

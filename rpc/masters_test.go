@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -36,13 +37,15 @@ type fakeCluster struct {
 	net     *MemNetwork
 	cluster dfs.ClusterID
 
-	mu      sync.Mutex
-	leader  string
-	term    uint64
-	addrs   []string
-	servers map[string]func() // stop
-	revoked map[string]bool   // masters that refuse the client's certificate
-	calls   map[string]int
+	mu        sync.Mutex
+	leader    string
+	term      uint64
+	addrs     []string
+	servers   map[string]func() // stop
+	revoked   map[string]bool   // masters that refuse the client's certificate
+	calls     map[string]int
+	hellos    int
+	slowHello string // the master that is too busy to answer Hello in time
 }
 
 func newFakeCluster(t *testing.T, n int) *fakeCluster {
@@ -104,8 +107,14 @@ func (c *fakeCluster) masters(seeds ...string) *Masters {
 	return m
 }
 
-func (m *fakeMaster) Hello(context.Context, *metapb.HelloRequest) (*metapb.HelloReply, error) {
+func (m *fakeMaster) Hello(ctx context.Context, _ *metapb.HelloRequest) (*metapb.HelloReply, error) {
 	m.c.mu.Lock()
+	m.c.hellos++
+	if m.c.slowHello == m.addr {
+		m.c.mu.Unlock()
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	defer m.c.mu.Unlock()
 	if m.c.revoked[m.addr] {
 		return nil, refusal(codes.PermissionDenied, revoked, "revoked")
@@ -367,5 +376,47 @@ func TestParseMasters(t *testing.T) {
 	want := []string{"a:1", "b:7400", "[::1]:5", "[fe80::1]:7400", "[2001:db8::1]:7400"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// A request may wait at the leader, for instance in a grace period. The heartbeats and streams of its client go on.
+func TestSlowCallDisturbsNoOtherCall(t *testing.T) {
+	for name, slow := range map[string]func(ctx context.Context) error{
+		"no answer":           func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		"the leader gives up": func(ctx context.Context) error { <-ctx.Done(); return Unavailable("waiting") },
+		"busy":                func(context.Context) error { return status.Error(codes.Aborted, "busy") },
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			c := newFakeCluster(t, 3)
+			c.elect("master-1:1")
+			m := c.masters(c.addrs...)
+			if _, err := ask(within(t, time.Second), m); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			c.mu.Lock()
+			c.slowHello, c.hellos = "master-1:1", 0
+			c.mu.Unlock()
+			ctx := within(t, 20*time.Second)
+			var wg sync.WaitGroup
+			streams := 0
+			wg.Go(func() {
+				_ = m.CallStream(ctx, func(ctx context.Context, _ *grpc.ClientConn) error { streams++; <-ctx.Done(); return ctx.Err() })
+			})
+			wg.Go(func() { _ = m.Call(ctx, func(ctx context.Context, _ *grpc.ClientConn) error { return slow(ctx) }) })
+			for i := range 19 {
+				time.Sleep(time.Second)
+				if _, err := ask(within(t, time.Millisecond), m); err != nil {
+					t.Errorf("%s: heartbeat %d: %v", name, i, err)
+					break
+				}
+			}
+			wg.Wait()
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			if streams != 1 || c.hellos > 15 {
+				t.Errorf("%s: %d streams and %d calls of Hello", name, streams, c.hellos)
+			}
+		})
 	}
 }
