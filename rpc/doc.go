@@ -13,6 +13,7 @@
 //
 //	memConn.mu > MemNetwork.mu
 //	line.mu > sealed.mu > joined.mu
+//	Pool.mu > lines.mu
 //
 // No other lock is held while one is taken, nor during a call or a dial. line.mu is held while a message
 // is written, so that messages do not mix.

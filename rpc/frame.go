@@ -46,10 +46,11 @@ const preface = "dfs line, version 1.\r\n\r\n"
 
 // line is one end of a line. One goroutine reads it, and many may write.
 type line struct {
-	conn   net.Conn
-	in     *bufio.Reader
-	caller callerInfo // on the server's side
-	held   int        // bytes of the last frame in caller.account; only the reader uses it
+	conn      net.Conn
+	in        *bufio.Reader
+	caller    callerInfo // on the server's side
+	held      int        // bytes of the last frame in caller.account; only the reader uses it
+	idleSince time.Time  // on the caller's side; lines.mu guards it
 
 	mu   sync.Mutex
 	out  []byte // scratch

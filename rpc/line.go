@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -54,7 +55,7 @@ type lines struct {
 	wg     sync.WaitGroup
 
 	mu      sync.Mutex
-	idle    []*line
+	idle    []*line // the one that has been idle for the longest time first
 	streams map[*line]struct{}
 	open    int // idle or in a call, without streams
 	dialing bool
@@ -98,6 +99,27 @@ func (ls *lines) drop() {
 	for _, l := range idle {
 		l.conn.Close()
 	}
+}
+
+// rest closes the lines that have been idle since before a time.
+func (ls *lines) rest(before time.Time) {
+	ls.mu.Lock()
+	var old []*line
+	for len(ls.idle) > 0 && ls.idle[0].idleSince.Before(before) {
+		old, ls.idle = append(old, ls.idle[0]), slices.Delete(ls.idle, 0, 1)
+	}
+	ls.open -= len(old)
+	ls.mu.Unlock()
+	for _, l := range old {
+		l.conn.Close()
+	}
+}
+
+// streaming reports whether a line carries a stream.
+func (ls *lines) streaming() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return len(ls.streams) > 0
 }
 
 // errNoLines says that the server does not support lines.
@@ -159,6 +181,7 @@ func (ls *lines) grow() {
 		l.conn.Close()
 	default:
 		ls.open++
+		l.idleSince = time.Now()
 		ls.idle = append(ls.idle, l)
 	}
 }
@@ -174,6 +197,7 @@ func (ls *lines) give(l *line, broken bool) {
 		ls.drop()
 		return
 	}
+	l.idleSince = time.Now()
 	ls.idle = append(ls.idle, l)
 	ls.mu.Unlock()
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -416,6 +417,46 @@ func TestSlowCallDisturbsNoOtherCall(t *testing.T) {
 			defer c.mu.Unlock()
 			if streams != 1 || c.hellos > 15 {
 				t.Errorf("%s: %d streams and %d calls of Hello", name, streams, c.hellos)
+			}
+		})
+	}
+}
+
+func TestIdleSocketsCloseExceptToMasters(t *testing.T) {
+	for _, n := range []int{2, 20} {
+		virtualtime.Test(t, func(t *testing.T) {
+			c := newFakeCluster(t, n)
+			var open atomic.Int64
+			p := NewPool(c.cluster, func(ctx context.Context, addr string) (net.Conn, error) {
+				conn, err := c.net.Dialer("client")(ctx, addr)
+				if err != nil {
+					return nil, err
+				}
+				open.Add(1)
+				return &begun{Conn: conn, leave: sync.OnceFunc(func() { open.Add(-1) })}, nil
+			})
+			defer p.Close()
+			call := func(conn *grpc.ClientConn, err error) {
+				if err == nil {
+					_, err = metapb.NewMetaClient(conn).StatFS(within(t, time.Second), &metapb.StatFSRequest{})
+				}
+				if _, _, answered := IsNotLeader(err); !answered {
+					t.Fatal(err)
+				}
+			}
+			for range 2 { // they open again
+				call(p.ConnToMaster(c.addrs[0]))
+				for _, addr := range c.addrs {
+					call(p.Conn(addr))
+				}
+				time.Sleep(poolRest / 2)
+				if got := open.Load(); got != int64(2*n+2) { // gRPC and a line
+					t.Errorf("%d sockets to %d servers and a master", got, n)
+				}
+				time.Sleep(2 * poolRest)
+				if got := open.Load(); got != 1 {
+					t.Errorf("%d sockets stay, want that of gRPC to the master", got)
+				}
 			}
 		})
 	}

@@ -19,8 +19,9 @@ import (
 
 // Times of a pool.
 const (
-	poolIdle  = 5 * time.Minute // a connection closes if Conn was not called for so long
-	poolSweep = time.Minute
+	poolRest  = time.Minute     // without a call, the sockets of a connection close; not those to a master
+	poolIdle  = 5 * time.Minute // the pool forgets a connection without sockets if Conn was not called for so long
+	poolSweep = poolRest / 4
 	poolRenew = 300 * time.Millisecond // between the renewals of two connections
 	poolAgain = 2 * time.Second        // between attempts to renew one
 	poolSpare = 5 * time.Second        // a connection that was renewed stays for calls that have begun
@@ -119,8 +120,14 @@ func (p *Pool) conn(t target) (*grpc.ClientConn, error) {
 	}
 	c := &pooled{pool: p, target: t, used: time.Now()}
 	c.lines = newLines(t.addr, c.dial)
+	// Else each client would cost each chunk server memory for ever. After an election all clients need another
+	// master at once, which could not make so many handshakes in time.
+	rest := poolRest
+	if t.role == auth.Master {
+		rest = 0
+	}
 	var err error
-	c.conn, err = Dial(t.addr, p.Cluster, c.dial, // does no I/O
+	c.conn, err = Dial(t.addr, p.Cluster, c.dial, grpc.WithIdleTimeout(rest), // does no I/O
 		grpc.WithChainUnaryInterceptor(p.signUnary, c.lines.unary), grpc.WithChainStreamInterceptor(p.signStream, c.lines.stream))
 	if err != nil {
 		return nil, err
@@ -186,6 +193,9 @@ func (p *Pool) sweep() {
 				continue
 			}
 			swept = now
+			for _, c := range p.all() {
+				c.lines.rest(now.Add(-poolRest))
+			}
 			for _, c := range p.idle(now) {
 				c.lines.close()
 				c.conn.Close()
@@ -194,14 +204,20 @@ func (p *Pool) sweep() {
 	}
 }
 
+func (p *Pool) all() []*pooled {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Values(p.conns))
+}
+
 // idle removes the connections that are not connected and were not asked for in a long time. It keeps
-// connected ones: they may carry a long stream, and cost a ping every ten seconds.
+// connected ones, which may carry a long stream.
 func (p *Pool) idle(now time.Time) []*pooled {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var out []*pooled
 	for t, c := range p.conns {
-		if now.Sub(c.used) > poolIdle && c.conn.GetState() != connectivity.Ready {
+		if now.Sub(c.used) > poolIdle && c.conn.GetState() != connectivity.Ready && !c.lines.streaming() {
 			out = append(out, c)
 			delete(p.conns, t)
 		}

@@ -21,11 +21,13 @@ const (
 	stallAfter  = 2 * time.Second        // without an answer: the appends have failed; doubles while the leader finds the server up
 	stallMax    = 16 * time.Second
 	answerMax   = 30 * time.Second // for one append, while the server answers later appends
+	linkIdle    = time.Minute      // without an append: the link closes, because it costs the server memory
 )
 
 var (
 	errStalled = errors.New("no answer to an append")
 	errAway    = errors.New("the server has left the cluster map")
+	errIdle    = errors.New("the link was idle")
 )
 
 // link is the stream to one chunk server.
@@ -35,6 +37,7 @@ type link struct {
 	addr   string
 	ctx    context.Context
 	cancel context.CancelFunc
+	used   time.Time // when Appender.link returned it last; Appender.mu guards it
 
 	mu      sync.Mutex
 	stream  grpc.BidiStreamingClient[chunkpb.AppendRequest, chunkpb.AppendReply] // nil: connecting
@@ -60,10 +63,11 @@ func (a *Appender) link(id dfs.NodeID, addr string) *link {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if l := a.links[id]; l != nil && l.addr == addr {
+		l.used = time.Now()
 		return l
 	}
 	ctx, cancel := context.WithCancel(a.ctx)
-	l := &link{a: a, server: id, addr: addr, ctx: ctx, cancel: cancel, waiting: map[uint64]*outgoing{}}
+	l := &link{a: a, server: id, addr: addr, ctx: ctx, cancel: cancel, used: time.Now(), waiting: map[uint64]*outgoing{}}
 	if a.closed {
 		l.dead = ErrClosed
 		cancel()
@@ -229,7 +233,7 @@ func (a *Appender) linkFailed(l *link, lost []*outgoing, err error) {
 			a.failedLocked(o.rec.chunk)
 		}
 	}
-	if a.closed || errors.Is(err, errAway) {
+	if a.closed || errors.Is(err, errAway) || errors.Is(err, errIdle) {
 		a.mu.Unlock()
 		return
 	}

@@ -7,8 +7,8 @@ import (
 	"dfs"
 )
 
-// tickLoop does what is timed: it finds stalled links, tries stuck layouts again, and seals idle
-// chunks. It sleeps while there is nothing to do.
+// tickLoop does what is timed: it finds stalled links, tries stuck layouts again, seals idle chunks,
+// and closes idle links. It sleeps while there is nothing to do.
 func (a *Appender) tickLoop() {
 	t := time.NewTimer(tick)
 	defer t.Stop()
@@ -38,10 +38,15 @@ func (a *Appender) tickLoop() {
 // tick checks everything once. It returns when to check again, 0 if there is nothing to check.
 func (a *Appender) tick(now time.Time) (next time.Duration) {
 	stuck, waiting, idle := false, false, false
-	var links []*link
+	var links, unused []*link
 	a.mu.Lock()
-	for _, l := range a.links {
-		links = append(links, l)
+	for id, l := range a.links {
+		if now.Sub(l.used) < linkIdle { // an append ends within answerMax, which is less
+			links, idle = append(links, l), true
+			continue
+		}
+		unused = append(unused, l)
+		delete(a.links, id)
 	}
 	for _, l := range a.queues {
 		stuck = stuck || len(l.queue) > 0
@@ -65,6 +70,9 @@ func (a *Appender) tick(now time.Time) (next time.Duration) {
 		}
 	}
 	a.mu.Unlock()
+	for _, l := range unused {
+		l.fail(errIdle)
+	}
 	for _, l := range links {
 		if a.inspect(l, now) {
 			waiting = true
