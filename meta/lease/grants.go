@@ -213,17 +213,16 @@ func (t *Table) RecallGrants() (done chan struct{}) {
 		}
 	}
 	clear(g.short)
-	for began := time.Now(); len(asked) > 0 && t.term.Context().Err() == nil && time.Since(began) < settleMax; {
-		for s, needed := range asked {
-			switch silent := !time.Now().Before(s.until); {
-			case s.state != sessionAttached || s.all.settle == nil, !needed && (silent || time.Since(began) > settleBrief):
-				delete(asked, s)
-			case silent:
+	began := time.Now()
+	for s, needed := range asked { // one at a time, as in Flush
+		for t.looks++; s.state == sessionAttached && s.all.settle != nil; t.looks++ {
+			silent, waited := !time.Now().Before(s.until), time.Since(began)
+			if silent && needed {
 				g.silent[s] = true
-				delete(asked, s)
 			}
-		}
-		if len(asked) > 0 {
+			if silent || waited >= settleMax || !needed && waited > settleBrief || t.term.Context().Err() != nil {
+				break
+			}
 			brief, cancel := context.WithTimeout(t.term.Context(), t.leaseSlack())
 			_ = t.returned.Wait(brief, &t.mu)
 			cancel()

@@ -75,6 +75,7 @@ type Table struct {
 	unusedAt  time.Time // of the last RETURN_UNUSED
 	cuts      []*Cut    // of the snapshots that are being created: see metapb.Recall.hold
 	grants    grantTable
+	looks     uint64 // at a lease or a session, by requests that wait for answers; tests count them
 }
 
 // uncoveredReply is a reply that the leader sent without a lease.
@@ -87,6 +88,7 @@ type uncoveredReply struct {
 type lease struct {
 	session   *session
 	exclusive bool
+	place     int32 // in leaseEntry.leases
 	serial    uint64
 	recalled  time.Time // since when the leader wants it back; zero: it does not
 	stays     stays     // what the session may keep of a recalled lease
@@ -107,15 +109,17 @@ const (
 
 // leaseEntry has all leases on one inode, and the changes of it that are under way.
 type leaseEntry struct {
-	leases        []*lease
-	changing      int        // changes under way: the leader grants no leases
-	guards        int        // those that change permissions: reads of other sessions wait
-	reads         int        // that wait for an exclusive lease to end
-	queue         []*waiter  // for the exclusive lease, in order
-	conflictUntil time.Time  // no exclusive lease before, because of a conflict
-	changed       wait.News  // a lease or a change has ended
-	uncovered     []*session // sessions with an uncovered reply
-	answered      time.Time  // the last uncovered reply
+	leases        []*lease               // an exclusive one is the first, because it was the only one when it became so
+	recalled      [staysShared + 1]int32 // counts the recalled leases, by what may stay
+	due           time.Time              // no recalled lease expires before
+	changing      int                    // changes under way: the leader grants no leases
+	guards        int                    // those that change permissions: reads of other sessions wait
+	reads         int                    // that wait for an exclusive lease to end
+	queue         []*waiter              // for the exclusive lease, in order
+	conflictUntil time.Time              // no exclusive lease before, because of a conflict
+	changed       wait.News              // a change, an exclusive lease, or one of the last recalls has ended
+	uncovered     map[*session]struct{}  // sessions with an uncovered reply
+	answered      time.Time              // the last uncovered reply
 }
 
 // serialBits is the number of bits of a serial that count the grants of one term.
@@ -158,14 +162,12 @@ func (t *Table) tidyLocked(ino dfs.Ino, le *leaseEntry) {
 // +checklocks:t.mu
 func (t *Table) removeLocked(ino dfs.Ino, h *lease) {
 	delete(h.session.leases, ino)
-	delete(h.session.recalls, ino)
-	delete(h.session.sentRecalls, ino)
 	le := t.inodes[ino]
-	if le == nil {
-		return
-	}
-	le.leases = slices.DeleteFunc(le.leases, func(o *lease) bool { return o == h })
-	t.signalLocked(ino, le)
+	last := len(le.leases) - 1
+	le.leases[h.place] = le.leases[last]
+	le.leases[h.place].place = h.place
+	le.leases[last], le.leases = nil, le.leases[:last]
+	t.settleLocked(ino, h)
 }
 
 // +checklocks:t.mu
@@ -218,7 +220,7 @@ func (le *leaseEntry) contested() bool {
 
 // add gives a session a lease.
 func (le *leaseEntry) add(s *session, ino dfs.Ino) *lease {
-	h := &lease{session: s}
+	h := &lease{session: s, place: int32(len(le.leases))}
 	s.leases[ino] = h
 	le.leases = append(le.leases, h)
 	return h
@@ -267,7 +269,7 @@ func (t *Table) readFor(ctx context.Context, session dfs.SessionID, guard time.D
 		patience := time.Now().Add(guard)
 		for {
 			le := t.inodes[ino]
-			if le != nil && le.guards > 0 && time.Now().Before(patience) && !le.pass(session) {
+			if le != nil && le.guards > 0 && time.Now().Before(patience) && !t.passLocked(session, ino) {
 				// A reply with the old permissions and without a lease could reach the kernel after the change. The
 				// kernel would then decide by the old permissions.
 				if err := t.waitLocked(ctx, le); err != nil {
@@ -308,16 +310,27 @@ func Present(ino dfs.Ino) dfs.Ino {
 	return ino
 }
 
-// pass reports whether a session's read may pass a change of permissions, because that change waits for the session's lease.
+// passLocked reports whether a session's read may pass a change of permissions, because that change waits for the session's lease.
 // The read may hold a lock in the kernel that the client needs to return the lease. A second recall then invalidates the reply.
-func (le *leaseEntry) pass(session dfs.SessionID) bool {
-	for _, h := range le.leases {
-		if h.session.id == session && !h.recalled.IsZero() && !h.second {
-			h.passed = true
-			return true
-		}
+//
+// +checklocks:t.mu
+func (t *Table) passLocked(session dfs.SessionID, ino dfs.Ino) bool {
+	h := t.leaseLocked(session, ino)
+	if h == nil || h.recalled.IsZero() || h.second {
+		return false
 	}
-	return false
+	h.passed = true
+	return true
+}
+
+// leaseLocked returns a session's lease on an inode; nil if it has none.
+//
+// +checklocks:t.mu
+func (t *Table) leaseLocked(session dfs.SessionID, ino dfs.Ino) *lease {
+	if s := t.sessions[session]; s != nil {
+		return s.leases[ino]
+	}
+	return nil
 }
 
 // noteUncoveredLocked notes that a session gets a reply without a lease.
@@ -327,10 +340,9 @@ func (t *Table) noteUncoveredLocked(s *session, ino dfs.Ino, le *leaseEntry) {
 	now := time.Now()
 	if len(le.uncovered) == 0 {
 		t.uncovered = append(t.uncovered, uncoveredReply{ino, now})
+		le.uncovered = map[*session]struct{}{}
 	}
-	if !slices.Contains(le.uncovered, s) {
-		le.uncovered = append(le.uncovered, s)
-	}
+	le.uncovered[s] = struct{}{}
 	le.answered = now
 	for now.Sub(t.uncovered[0].at) > answerMax {
 		first := t.uncovered[0].ino
@@ -351,7 +363,7 @@ func (t *Table) noteUncoveredLocked(s *session, ino dfs.Ino, le *leaseEntry) {
 //
 // +checklocks:t.mu
 func (t *Table) coverLocked(ino dfs.Ino, le *leaseEntry) {
-	for _, s := range le.uncovered {
+	for s := range le.uncovered {
 		if s.state != sessionAttached || !time.Now().Before(s.until) {
 			continue // a recall would end a session that is silent
 		}
@@ -403,10 +415,8 @@ func (t *Table) Shared(session dfs.SessionID, inos []dfs.Ino) bool {
 
 // exclusive returns another session's exclusive lease; nil if there is none.
 func (le *leaseEntry) exclusive(but dfs.SessionID) *lease {
-	for _, h := range le.leases {
-		if h.exclusive && h.session.id != but {
-			return h
-		}
+	if len(le.leases) > 0 && le.leases[0].exclusive && le.leases[0].session.id != but {
+		return le.leases[0]
 	}
 	return nil
 }
@@ -438,11 +448,8 @@ func (t *Table) ChangeKeeping(ctx context.Context, session dfs.SessionID, inos, 
 			if _, same := slices.BinarySearch(sameBytes, ino); same {
 				may = staysPages
 			}
-			for _, h := range le.leases {
-				if h.session.id != session && (may == staysNothing || !h.pagesOnly || !h.recalled.IsZero()) {
-					t.recallLocked(ino, le, h, may)
-					last = le
-				}
+			if t.recallOthersLocked(session, ino, le, may) {
+				last = le
 			}
 		}
 		if last == nil {

@@ -22,45 +22,93 @@ func (t *Table) recallLocked(ino dfs.Ino, le *leaseEntry, h *lease, may stays) {
 	if h.exclusive || may != staysShared {
 		le.conflictUntil = time.Now().Add(conflictPause)
 	}
+	if le.recalls() == 0 || h.session.until.Before(le.due) {
+		le.due = h.session.until
+	}
 	if h.recalled.IsZero() {
 		h.recalled = time.Now()
+	} else {
+		le.recalled[h.stays]--
 	}
 	h.stays = may
+	le.recalled[may]++
 	h.session.recalls[ino] = h
 	delete(h.session.sentRecalls, ino)
 	h.session.wake.Wake()
 }
 
-// waitLocked unlocks t.mu until a lease on the inode ends, or a recalled one has expired. It ends the sessions of
-// expired ones, so that none of their changes comes after those of other sessions.
+// recalls returns the number of recalled leases.
+func (le *leaseEntry) recalls() int32 {
+	return le.recalled[staysNothing] + le.recalled[staysPages] + le.recalled[staysShared]
+}
+
+// recallOthersLocked recalls the leases that stand in the way of a session's change, and reports whether there are any.
+//
+// +checklocks:t.mu
+func (t *Table) recallOthersLocked(session dfs.SessionID, ino dfs.Ino, le *leaseEntry, may stays) (some bool) {
+	others, asked := len(le.leases), 0
+	for _, n := range le.recalled[:may+1] {
+		asked += int(n)
+	}
+	if own := t.leaseLocked(session, ino); own != nil {
+		if others--; !own.recalled.IsZero() && own.stays <= may {
+			asked--
+		}
+	}
+	if asked == others { // an earlier change has recalled them
+		return others > 0
+	}
+	for _, h := range le.leases {
+		t.looks++
+		if h.session.id != session && (may == staysNothing || !h.pagesOnly || !h.recalled.IsZero()) {
+			t.recallLocked(ino, le, h, may)
+			some = true
+		}
+	}
+	return some
+}
+
+// lookEach is the least time between two looks for expired leases of an inode, for each lease.
+const lookEach = 10 * time.Microsecond
+
+// endLateLocked ends the sessions whose recalled leases have expired, so that none of their changes comes after those
+// of other sessions. It returns when to look again.
+//
+// +checklocks:t.mu
+func (t *Table) endLateLocked(le *leaseEntry) time.Time {
+	now := time.Now()
+	if le.recalls() == 0 {
+		return now.Add(t.leaseSlack())
+	}
+	if now.Before(le.due) {
+		return le.due
+	}
+	next := t.Longest()
+	for _, h := range le.leases {
+		t.looks++
+		switch s := h.session; {
+		case h.recalled.IsZero():
+		case now.Before(s.until):
+			next = min(next, s.until.Sub(now))
+		default:
+			next = min(next, t.leaseSlack())
+			if s.ends == 0 {
+				done := t.endingLocked(s)
+				t.term.Go(func() {
+					t.cfg.EndSession(s.id, done, "it did not return a lease in time, and another session needs it")
+				})
+			}
+		}
+	}
+	le.due = now.Add(max(next, time.Duration(len(le.leases))*lookEach))
+	return le.due
+}
+
+// waitLocked unlocks t.mu until something about the inode has changed, or a recalled lease may have expired.
 //
 // +checklocks:t.mu
 func (t *Table) waitLocked(ctx context.Context, le *leaseEntry) error {
-	var until time.Time
-	var late []*session
-	now := time.Now()
-	for _, h := range le.leases {
-		if h.recalled.IsZero() {
-			continue
-		}
-		if !now.Before(h.session.until) {
-			late = append(late, h.session)
-		} else if until.IsZero() || h.session.until.Before(until) {
-			until = h.session.until
-		}
-	}
-	if until.IsZero() {
-		until = now.Add(t.leaseSlack())
-	}
-	changed := le.changed.Next()
-	for _, s := range late {
-		if s.ends == 0 {
-			done := t.endingLocked(s)
-			t.term.Go(func() {
-				t.cfg.EndSession(s.id, done, "it did not return a lease in time, and another session needs it")
-			})
-		}
-	}
+	until, changed := t.endLateLocked(le), le.changed.Next()
 	t.mu.Unlock()
 	defer t.mu.Lock()
 	timer := time.NewTimer(time.Until(until))
@@ -147,14 +195,22 @@ func (t *Table) TakeBack(session dfs.SessionID, returned []*metapb.Returned) {
 	}
 }
 
-// settleLocked ends the recall of a lease of which a part stays.
+// fewRecalls is how many open recalls of an inode are so few that each answer wakes the requests that wait. A change
+// waits for all but one at most, so earlier answers are no news.
+const fewRecalls = 4
+
+// settleLocked ends the recall of a lease, which is shared if it stays.
 //
 // +checklocks:t.mu
 func (t *Table) settleLocked(ino dfs.Ino, h *lease) {
+	le, exclusive := t.inodes[ino], h.exclusive
+	if !h.recalled.IsZero() {
+		le.recalled[h.stays]--
+	}
 	h.exclusive, h.recalled, h.stays = false, time.Time{}, staysNothing
 	delete(h.session.recalls, ino)
 	delete(h.session.sentRecalls, ino)
-	if le := t.inodes[ino]; le != nil {
+	if exclusive || le.recalls() < fewRecalls {
 		t.signalLocked(ino, le)
 	}
 }

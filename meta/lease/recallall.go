@@ -68,32 +68,40 @@ func (t *Table) Flush(ctx context.Context, c *Cut) (late []dfs.SessionID) {
 	defer t.mu.Unlock()
 	t.flushes++
 	number := t.flushes
-	asked := map[*session]map[dfs.Ino]*lease{} // with the recalled leases of an older client
+	var asked []flushing
 	for _, s := range t.sessions {
 		if s.state == sessionAttached && c.sees(s) {
-			asked[s] = t.askFlushLocked(s, number)
+			asked = append(asked, flushing{s, t.askFlushLocked(s, number)})
 		}
 	}
-	for {
-		for s, leases := range asked {
-			for ino, h := range leases {
-				if s.leases[ino] == h && !h.recalled.IsZero() {
-					break
-				}
-				delete(leases, ino)
+	// All must answer, so it is enough to watch one at a time.
+	for _, f := range asked {
+		for t.looks++; !f.done(number); t.looks++ {
+			if ctx.Err() != nil {
+				late = append(late, f.id)
+				break
 			}
-			if s.state != sessionAttached || len(leases) == 0 && s.all.flushed >= number {
-				delete(asked, s)
-			}
+			_ = t.returned.Wait(ctx, &t.mu)
 		}
-		if len(asked) == 0 || t.returned.Wait(ctx, &t.mu) != nil {
-			break
-		}
-	}
-	for s := range asked {
-		late = append(late, s.id)
 	}
 	return late
+}
+
+// flushing is a session that was asked to flush.
+type flushing struct {
+	*session
+	recalled map[dfs.Ino]*lease // of an older client
+}
+
+// done reports whether the session has answered, or has ended. The caller holds Table.mu.
+func (f flushing) done(number uint64) bool {
+	for ino, h := range f.recalled {
+		if f.leases[ino] == h && !h.recalled.IsZero() {
+			break
+		}
+		delete(f.recalled, ino)
+	}
+	return f.state != sessionAttached || len(f.recalled) == 0 && f.all.flushed >= number
 }
 
 // askFlushLocked asks one session to flush. It returns the leases that it has recalled for that.

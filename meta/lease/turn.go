@@ -6,14 +6,18 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // returnWait is how long a session's turn waits for the lease that the session is returning.
 const returnWait = 20 * time.Millisecond
 
 // waiter is a request in the queue for an exclusive lease.
-type waiter struct{ session dfs.SessionID }
+type waiter struct {
+	first wait.News // it is the first now
+}
 
 // Acquire gives a session the exclusive lease on an inode, also right after a conflict. It grants none if another
 // change of the inode is under way then.
@@ -55,14 +59,14 @@ func (t *Table) enqueue(ctx context.Context, session dfs.SessionID, ino dfs.Ino)
 	if s == nil || !s.understands(metapb.Feature_FEATURE_TURNS) {
 		return func() {}, nil
 	}
-	le, w := t.entryLocked(ino), &waiter{session}
+	le, w := t.entryLocked(ino), &waiter{}
 	le.queue = append(le.queue, w)
-	for le.queue[0] != w && err == nil {
-		err = t.waitLocked(ctx, le)
-	}
-	if err != nil {
-		t.dequeueLocked(ino, le, w)
-		return nil, err
+	// The first request ends with the term, and so does each one after it.
+	for t.looks++; le.queue[0] != w; t.looks++ {
+		if err := w.first.Wait(ctx, &t.mu); err != nil {
+			t.dequeueLocked(ino, le, w)
+			return nil, rpc.Unavailable("waiting for a turn: %v", err)
+		}
 	}
 	// The request may have overtaken the return. The leader grants nothing on a recalled lease.
 	if h := s.leases[ino]; h != nil && !h.recalled.IsZero() {
@@ -88,6 +92,13 @@ func (t *Table) queuedLocked(ino dfs.Ino) bool {
 
 // +checklocks:t.mu
 func (t *Table) dequeueLocked(ino dfs.Ino, le *leaseEntry, w *waiter) {
-	le.queue = slices.DeleteFunc(le.queue, func(o *waiter) bool { return o == w })
+	if le.queue[0] == w {
+		le.queue = le.queue[1:]
+	} else {
+		le.queue = slices.DeleteFunc(le.queue, func(o *waiter) bool { return o == w })
+	}
+	if len(le.queue) > 0 {
+		le.queue[0].first.Wake()
+	}
 	t.signalLocked(ino, le)
 }

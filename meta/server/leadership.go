@@ -47,6 +47,7 @@ type leadership struct {
 
 	mu       sync.Mutex
 	open     map[dfs.SessionID]*openFiles
+	hosts    hostCounts
 	reaping  map[dfs.Ino]struct{} // orphans that are being freed: no session can open them any more
 	suspects []dfs.Ino            // may be orphans that no session has open
 	scan     bool                 // there may be more of them: look at all orphans
@@ -66,9 +67,9 @@ func (s *Server) serveTerm(t *group.Term) {
 	ctx, term := t.Context(), t.Number()
 	l := &leadership{
 		Term: t, s: s, term: term, ctx: ctx, open: map[dfs.SessionID]*openFiles{}, reaping: map[dfs.Ino]struct{}{},
-		began: time.Now(),
-		scan:  true, // orphans of earlier terms
-		reap:  wait.NewKick(),
+		began: time.Now(), hosts: hostCounts{},
+		scan: true, // orphans of earlier terms
+		reap: wait.NewKick(),
 	}
 	l.locks = lease.NewLocks(t)
 	l.leases = lease.NewTable(t, l.locks, lease.Config{

@@ -42,17 +42,27 @@ func (l *leadership) register(id dfs.SessionID, restrict dfs.Restrictions, compl
 	}
 }
 
+// hostCounts has the number of sessions of each machine.
+type hostCounts map[string]int
+
+// move counts a session for another machine. An empty name stands for none.
+func (c hostCounts) move(from, to string) {
+	if from == to {
+		return
+	}
+	if c[from]--; c[from] <= 0 {
+		delete(c, from)
+	}
+	if to != "" {
+		c[to]++
+	}
+}
+
 // sessionsOf returns the number of sessions of a machine.
 func (l *leadership) sessionsOf(host string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := 0
-	for _, f := range l.open {
-		if f.host == host && host != "" {
-			n++
-		}
-	}
-	return n
+	return l.hosts[host]
 }
 
 // forget closes all files of a session that has ended.
@@ -61,6 +71,7 @@ func (l *leadership) forget(id dfs.SessionID) {
 	defer l.mu.Unlock()
 	if f := l.open[id]; f != nil {
 		l.suspectLocked(slices.Collect(maps.Keys(f.inodes)))
+		l.hosts.move(f.host, "")
 		delete(l.open, id)
 	}
 }

@@ -26,6 +26,7 @@ func (l *leadership) noteCaller(ctx context.Context, id dfs.SessionID) error {
 	l.mu.Lock()
 	f := l.open[id]
 	if f != nil {
+		l.hosts.move(f.host, host)
 		f.host, f.caller, f.authority = host, caller, authority
 	}
 	first := f != nil && f.owner == 0 && caller.Role != auth.Stranger

@@ -1,0 +1,173 @@
+package lease
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dfs"
+	"dfs/internal/virtualtime"
+	"dfs/proto/metapb"
+)
+
+// crowd is a table with many sessions, which all have a shared lease on inode 7.
+type crowd struct {
+	*Table
+	tb   testing.TB
+	n    dfs.SessionID
+	rest func() // lets the requests that wait do all that they can
+}
+
+func newCrowd(tb testing.TB, n int, rest func()) crowd {
+	c := crowd{table(tb), tb, dfs.SessionID(n), rest}
+	for id := range c.n {
+		c.Attach(id+1, nil, nil)
+		c.NoteFeatures(id+1, Features)
+		c.GrantSpeculative(id+1, true, 7)
+	}
+	return c
+}
+
+// answers has each session answer its recalls, one after the other, until the requests have ended.
+func (c crowd) answers(requests *sync.WaitGroup) {
+	var streams sync.WaitGroup
+	ctx, cancel := context.WithCancel(c.tb.Context())
+	recalls := make(chan func(), c.n)
+	for id := dfs.SessionID(1); id <= c.n; id++ {
+		streams.Go(func() {
+			_ = c.SendRecalls(ctx, id, func(r *metapb.Recall) error {
+				recalls <- func() { c.answer(id, r) }
+				return nil
+			})
+		})
+	}
+	streams.Go(func() { requests.Wait(); cancel() })
+	for ctx.Err() == nil {
+		select {
+		case answer := <-recalls:
+			answer()
+			c.rest()
+		case <-ctx.Done():
+		}
+	}
+	streams.Wait()
+}
+
+func (c crowd) answer(id dfs.SessionID, r *metapb.Recall) {
+	switch r.Kind {
+	case metapb.Recall_FLUSH_ALL:
+		c.NoteFlushed(id, r.Number)
+	case metapb.Recall_RETURN_GRANTS:
+		c.NoteSettled(id, r.Number)
+	default:
+		c.TakeBack(id, []*metapb.Returned{{Ino: 7, Serial: r.Leases[0].Serial}})
+	}
+}
+
+func (c crowd) change(id dfs.SessionID) {
+	if err := c.Change(c.tb.Context(), id, []dfs.Ino{7}, false); err != nil {
+		c.tb.Error(err)
+		return
+	}
+	c.Done([]dfs.Ino{7}, false)
+}
+
+// crowdRequests is what concerns all sessions.
+var crowdRequests = []struct {
+	name  string
+	begin func(c crowd, wg *sync.WaitGroup)
+}{
+	{"change", func(c crowd, wg *sync.WaitGroup) { wg.Go(func() { c.change(0) }) }},
+	{"changes-by-all", func(c crowd, wg *sync.WaitGroup) {
+		for id := range c.n {
+			wg.Go(func() { c.change(id + 1) })
+		}
+	}},
+	{"turns-by-all", func(c crowd, wg *sync.WaitGroup) {
+		for id := range c.n {
+			wg.Go(func() {
+				if _, err := c.Acquire(c.tb.Context(), id+1, 7); err != nil {
+					c.tb.Error(err)
+				}
+			})
+		}
+	}},
+	{"flush", func(c crowd, wg *sync.WaitGroup) {
+		wg.Go(func() {
+			if late := c.FlushAll(c.tb.Context()); len(late) > 0 {
+				c.tb.Errorf("%d sessions are late", len(late))
+			}
+		})
+	}},
+	{"grants", func(c crowd, wg *sync.WaitGroup) { wg.Go(func() { close(c.RecallGrants()) }) }},
+}
+
+func TestAnswersToRecallsCostTheSameWithMoreSessions(t *testing.T) {
+	for _, r := range crowdRequests {
+		for _, n := range []int{40, 400} {
+			virtualtime.Test(t, func(t *testing.T) {
+				c := newCrowd(t, n, synctest.Wait)
+				var wg sync.WaitGroup
+				r.begin(c, &wg)
+				synctest.Wait()
+				c.answers(&wg)
+				if c.looks < uint64(n) || c.looks > 6*uint64(n) {
+					t.Errorf("%s: %d looks for %d sessions", r.name, c.looks, n)
+				}
+			})
+		}
+	}
+}
+
+// Each dead session ends when its own leases have expired, also while the leader is still ending another one.
+func TestDeadSessionsOfACrowdEndTogether(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newCrowd(t, 50, synctest.Wait)
+		const ending = 3 * time.Second
+		c.cfg.EndSession = func(id dfs.SessionID, done func(), _ string) {
+			time.Sleep(ending)
+			c.Drop(id)
+			done()
+		}
+		for id := range c.n {
+			time.Sleep(20 * time.Millisecond)
+			c.Attach(id+1, nil, nil)
+		}
+		began := time.Now()
+		c.change(0)
+		if took, want := time.Since(began), c.Longest()+ending; took != want {
+			t.Errorf("the change has waited %v, want %v", took, want)
+		}
+	})
+}
+
+// BenchmarkScaleRecalls reports the processor time that one request to all sessions takes for each of them.
+func BenchmarkScaleRecalls(b *testing.B) {
+	used := func() time.Duration {
+		var u syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+			b.Fatal(err)
+		}
+		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+	}
+	for _, r := range crowdRequests {
+		for _, n := range []int{1000, 10000} {
+			b.Run(fmt.Sprintf("%s/sessions=%d", r.name, n), func(b *testing.B) {
+				var total time.Duration
+				for range b.N {
+					c, before := newCrowd(b, n, runtime.Gosched), used()
+					var wg sync.WaitGroup
+					r.begin(c, &wg)
+					c.answers(&wg)
+					total += used() - before
+				}
+				b.ReportMetric(float64(total.Microseconds())/float64(b.N*n), "cpu-µs/session")
+			})
+		}
+	}
+}
