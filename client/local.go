@@ -22,7 +22,7 @@ func (fs *FS) local(cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bo
 	s := fs.session.Load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.valid() || fs.session.Load() != s {
+	if !l.valid() || fs.session.Load() != s || s.reader.Load() {
 		return false
 	}
 	at := fs.timeLocked()

@@ -103,6 +103,9 @@ func (fs *FS) change(ctx context.Context, inos []dfs.Ino, build func(ctx context
 	losses := uint64(anyLosses)
 	if len(inos) > 0 {
 		losses = fs.changes.lossCount()
+		if err := announce(ctx, fs); err != nil {
+			return nil, 0, err
+		}
 	}
 	for {
 		s := fs.session.Load()

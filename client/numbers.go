@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -23,19 +24,51 @@ func (fs *FS) takeIno(ctx context.Context, s *session) (dfs.Ino, error) {
 		}
 		granted := s.granted
 		s.mu.Unlock()
-		select {
-		case <-granted:
-		case <-ctx.Done():
-			return 0, context.Cause(ctx)
-		}
-		if fs.session.Load() != s {
-			return 0, errExpired
-		}
-		if fs.ctx.Err() != nil {
-			return 0, rpc.ErrClosed
-		}
-		if err := fs.revocation(); err != nil {
+		if err := s.awaitGrant(ctx, fs, granted); err != nil {
 			return 0, err
+		}
+	}
+}
+
+// awaitGrant waits until a request for inode numbers has ended. It fails if another one would not help.
+func (s *session) awaitGrant(ctx context.Context, fs *FS, granted <-chan struct{}) error {
+	select {
+	case <-granted:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	if fs.session.Load() != s {
+		return errExpired
+	}
+	if fs.ctx.Err() != nil {
+		return rpc.ErrClosed
+	}
+	return fs.revocation()
+}
+
+// announce ends the session's promise to change nothing in memory, by a request for inode numbers (package nonce).
+// A new leader answers reads without waiting for the sessions that have not done so.
+//
+// It comes before the client's first change, and before a file is open for writing: the client does not see stores in a mapping.
+func announce(ctx context.Context, fs *FS) error {
+	if !fs.session.Load().reader.Load() || fs.cfg.Restrict&dfs.ReadOnly != 0 {
+		return nil
+	}
+	defer fs.activity.Wait(ctx, activity.Leader).End()
+	ctx, cancel := fs.bound(ctx)
+	defer cancel()
+	for {
+		s := fs.session.Load()
+		s.mu.Lock()
+		if !s.reader.Load() {
+			s.mu.Unlock()
+			return nil
+		}
+		fs.grantLocked(s)
+		granted := s.granted
+		s.mu.Unlock()
+		if err := s.awaitGrant(ctx, fs, granted); err != nil && !errors.Is(err, errExpired) {
+			return err
 		}
 	}
 }
@@ -76,6 +109,7 @@ func (fs *FS) grantLocked(s *session) {
 		return
 	}
 	s.granting = true
+	s.writes.Store(true)
 	done := make(chan struct{})
 	s.granted = done
 	fs.wg.Go(func() {
@@ -91,6 +125,7 @@ func (fs *FS) grantLocked(s *session) {
 		defer s.mu.Unlock()
 		s.granting = false
 		if err == nil {
+			s.reader.Store(false)
 			s.inodes = append(s.inodes, r)
 			s.inodeLow = (r.to - r.from) / inodesShare
 		}

@@ -15,6 +15,11 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 	if ino.IsHidden() && flags&(flagAccess|flagTrunc) != flagRead {
 		return nil, dfs.EROFS
 	}
+	if flags&flagAccess != flagRead {
+		if err := announce(ctx, fs); err != nil {
+			return nil, err
+		}
+	}
 	in := fs.use(ino)
 	if attr, ok := fs.leases.attr(ino); ok && cred.Checked && attr.Nlink > 0 {
 		// Under a lease this needs no request: a session that removes the last name needs the lease

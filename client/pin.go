@@ -15,6 +15,9 @@ import (
 //
 // The result is for unpin. The file's cached attributes are valid as long as the lease.
 func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
+	if err := announce(ctx, l.fs); err != nil { // in case that has failed for an adopted file
+		return nil, err
+	}
 	for {
 		l.mu.Lock()
 		n := l.inodes[in.ino]

@@ -3,13 +3,14 @@ package client
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/nonce"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
@@ -35,6 +36,8 @@ type session struct {
 	ttl    time.Duration
 	over   context.Context // ends when another session has taken its place
 	finish context.CancelFunc
+	reader atomic.Bool // it has promised to change nothing in memory: see announce
+	writes atomic.Bool // it, or an earlier session of the client, has asked to end that promise
 
 	mu       sync.Mutex
 	next     uint64 // sequence number of the next change, from 1
@@ -50,7 +53,9 @@ type session struct {
 
 // openSession registers this client.
 func (fs *FS) openSession(ctx context.Context) (*session, error) {
-	req := &metapb.OpenSessionRequest{Host: fs.cfg.Host, Mountpoint: fs.cfg.Mountpoint, Version: fs.cfg.Version, Nonce: rand.Uint64() | 1, Restrict: uint32(fs.cfg.Restrict), Understands: features}
+	last := fs.session.Load()
+	writes := last != nil && last.writes.Load() // files may be open for writing
+	req := &metapb.OpenSessionRequest{Host: fs.cfg.Host, Mountpoint: fs.cfg.Mountpoint, Version: fs.cfg.Version, Nonce: nonce.New(!writes), Restrict: uint32(fs.cfg.Restrict), Understands: features}
 	var reply *metapb.OpenSessionReply
 	err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).OpenSession(ctx, req)
@@ -64,6 +69,8 @@ func (fs *FS) openSession(ctx context.Context) (*session, error) {
 		id: dfs.SessionID(reply.Session), ttl: max(time.Duration(reply.TtlNanos), ttlMin),
 		next: 1, low: 1, over: over, finish: finish, pending: map[uint64]struct{}{}, inodeLow: inodesLow,
 	}
+	s.reader.Store(!writes)
+	s.writes.Store(writes)
 	if reply.Area != 0 {
 		fs.root.Store(reply.Area)
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,6 +42,11 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 // cannot change them any more. If a file has lost bytes, or its creation was lost, the next fsync
 // or close of each File fails.
 func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
+	if slices.ContainsFunc(opens, func(o Adopted) bool { return o.Flags&flagAccess != flagRead }) {
+		if err := announce(ctx, fs); err != nil {
+			fs.cfg.Logger.Warn("cannot tell the leader yet that files are open for writing", "err", err)
+		}
+	}
 	lost := map[*inode]bool{}
 	first := map[*inode]int{}
 	for i, f := range files {

@@ -56,6 +56,11 @@ func (tx *tx) grant(t *tally, inodes, chunks uint64) (Reply, error) {
 	return rep, tx.t.Set(key0(kindCounters), c.encode(nil))
 }
 
+// HasFirstInodesOnly reports whether a session has got no inode numbers since it was opened.
+func (s *Session) HasFirstInodesOnly() bool {
+	return len(s.Inodes) == 1 && s.Inodes[0].Len() == inodesFirst
+}
+
 // addRange adds a range above all others.
 func addRange(list []Range, r Range) []Range {
 	if n := len(list); n > 0 && list[n-1].To == r.From {

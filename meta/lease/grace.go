@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/nonce"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/rpc"
@@ -18,15 +19,47 @@ func (t *Table) BeginGrace(sessions []meta.Session) {
 	for i := range sessions {
 		s := t.recordLocked(sessions[i].ID)
 		s.seen, s.intents, s.revoked = time.Now(), sessions[i].Intents, sessions[i].Void
+		s.reader = onlyReads(&sessions[i])
 		t.setStateLocked(s, sessionAwaited)
 	}
 	t.endGraceLocked()
 	if !t.over {
 		t.term.Go(func() {
-			wait.For(t.term.Context(), t.Longest())
+			began := time.Now()
+			for d := t.Longest(); d > 0 && wait.For(t.term.Context(), d); {
+				d = min(t.patience(), graceMax-time.Since(began))
+			}
 			t.endGrace()
 		})
 	}
+}
+
+// onlyReads reports whether a session cannot have changed anything in memory.
+func onlyReads(s *meta.Session) bool {
+	return s.Restrict&dfs.ReadOnly != 0 || nonce.OfReader(s.Nonce) && s.HasFirstInodesOnly() && !s.Intents
+}
+
+// graceMax bounds a grace period in which sessions keep coming.
+const graceMax = 30 * time.Second
+
+// stirLocked notes that a session has made a step towards attaching.
+//
+// +checklocks:t.mu
+func (t *Table) stirLocked(s *session) {
+	if s.state == sessionAwaited {
+		t.stirred = time.Now()
+	}
+}
+
+// patience returns how much longer the grace period lasts, although no old lease is valid any more. While sessions keep
+// coming, the rest may be alive too: they wait for a busy leader, or have much to send.
+func (t *Table) patience() time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.over || t.stirred.IsZero() {
+		return 0
+	}
+	return t.leaseTime()/2 - time.Since(t.stirred)
 }
 
 // endGrace ends the grace period although some sessions have not attached. It first ends those that may have
@@ -86,21 +119,54 @@ func (t *Table) AwaitedCount() int {
 
 // +checklocks:t.mu
 func (t *Table) endGraceLocked() {
+	if t.writers == 0 && !closed(t.readable) {
+		close(t.readable)
+	}
 	if t.awaiting == 0 && !t.over {
 		t.over = true
 		close(t.graceOver)
 	}
 }
 
-// Ready waits until the grace period is over.
-func (t *Table) Ready(ctx context.Context) error {
+func closed(c <-chan struct{}) bool {
 	select {
-	case <-t.graceOver:
-		return nil
+	case <-c:
+		return true
 	default:
+		return false
+	}
+}
+
+// Ready waits until the grace period is over.
+func (t *Table) Ready(ctx context.Context) error { return t.await(ctx, t.graceOver) }
+
+// Readable waits until the leader may answer the reads of a session: it has all changes that were made under the leases
+// of the last leader. Sessions that are still awaited may have cached anything, so nothing may change yet.
+func (t *Table) Readable(ctx context.Context, id dfs.SessionID) error {
+	if closed(t.graceOver) {
+		return nil
+	}
+	if err := t.await(ctx, t.readable); err != nil {
+		return err
+	}
+	// A reply would tell an awaited session that it has no leases, and its kernel would drop the pages that it can keep.
+	t.mu.Lock()
+	s := t.sessions[id]
+	if s == nil || s.state != sessionAwaited {
+		t.mu.Unlock()
+		return nil
+	}
+	moved := s.moved.Next()
+	t.mu.Unlock()
+	return t.await(ctx, moved)
+}
+
+func (t *Table) await(ctx context.Context, event <-chan struct{}) error {
+	if closed(event) {
+		return nil
 	}
 	select {
-	case <-t.graceOver:
+	case <-event:
 		return nil
 	case <-t.term.Context().Done():
 		return t.term.NotReady()

@@ -49,7 +49,8 @@ func (t *Table) leaseTime() time.Duration { return min(leaseMax, t.cfg.SessionTT
 func (t *Table) leaseSlack() time.Duration { return min(leaseSlackMax, t.cfg.SessionTTL/4) }
 
 // Table has the sessions and their leases. It lives in the leader's memory for one term. The next leader waits
-// in a grace period until every session has attached, or until no old lease can be valid.
+// in a grace period until every session has attached, or until no old lease can be valid. Reads wait only for the
+// sessions that may have changes.
 //
 // The rule: a change begins when no other session has a lease on the inodes that it changes, and the leader grants
 // none until it is done. A read begins when no other session has an exclusive lease on the inode.
@@ -60,12 +61,15 @@ type Table struct {
 	names [nameStripes]chan struct{} // taken while a change works on a name; one for many names
 	seed  maphash.Seed
 
+	readable  chan struct{} // closed when no awaited session can have changes
 	graceOver chan struct{} // closed when the grace period is over
 
 	mu        sync.Mutex
 	inodes    map[dfs.Ino]*leaseEntry
 	sessions  map[dfs.SessionID]*session
 	awaiting  int              // sessions in state awaited
+	writers   int              // those that may have changes
+	stirred   time.Time        // the last step of an awaited session towards attaching
 	serial    uint64           // of the last grant. The high bits are the term, so that no lease of another leader has the same
 	over      bool             // graceOver is closed
 	uncovered []uncoveredReply // the first reply of each inode without a lease, in order
@@ -128,7 +132,7 @@ const serialBits = 40
 // NewTable returns the empty table of a term.
 func NewTable(term *group.Term, locks *Locks, cfg Config) *Table {
 	t := &Table{
-		term: term, cfg: cfg, locks: locks, seed: maphash.MakeSeed(), graceOver: make(chan struct{}), serial: term.Number() << serialBits,
+		term: term, cfg: cfg, locks: locks, seed: maphash.MakeSeed(), readable: make(chan struct{}), graceOver: make(chan struct{}), serial: term.Number() << serialBits,
 		flushes: term.Number() << serialBits, inodes: map[dfs.Ino]*leaseEntry{}, sessions: map[dfs.SessionID]*session{},
 		grants: newGrantTable(term.Number()),
 	}
@@ -177,7 +181,8 @@ func (t *Table) signalLocked(ino dfs.Ino, le *leaseEntry) {
 }
 
 // grantLocked gives a session a lease. It gives none while the inode is being changed, except with must. The lease
-// is exclusive if no other session has one and there was no conflict just now, or with must.
+// is exclusive if no other session has one and there was no conflict just now, or with must. In the grace period the leader
+// does not know all leases.
 //
 // +checklocks:t.mu
 func (t *Table) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) *lease {
@@ -196,7 +201,7 @@ func (t *Table) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) 
 	}
 	t.serial++ // a return of an earlier grant must not end this one
 	h.serial, h.acquired, h.pagesOnly = t.serial, false, false
-	if len(le.leases) == 1 && (must || h.exclusive || !le.contested()) {
+	if len(le.leases) == 1 && (must || h.exclusive || t.over && !le.contested()) {
 		h.exclusive = true
 	}
 	return h

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dfs"
-	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -245,17 +244,9 @@ func (t *Table) unsentRecalls(s *session) []*metapb.Lease {
 
 // SendRecalls sends a session its recalls, until ctx, the session or the term ends.
 func (t *Table) SendRecalls(ctx context.Context, id dfs.SessionID, send func(*metapb.Recall) error) error {
-	attached := t.attached(id)
-	for ; attached == nil; attached = t.attached(id) {
-		if !wait.For(t.term.Context(), attachPoll) {
-			return t.term.NotReady()
-		}
-		if !t.Knows(id) {
-			return rpc.Unavailable("there is no such session")
-		}
-		if err := ctx.Err(); err != nil {
-			return err
-		}
+	attached, err := t.awaitAttached(ctx, id)
+	if err != nil {
+		return err
 	}
 	t.mu.Lock()
 	clear(attached.sentRecalls) // the last stream may have lost them
@@ -281,4 +272,23 @@ func (t *Table) SendRecalls(ctx context.Context, id dfs.SessionID, send func(*me
 	}
 }
 
-const attachPoll = 20 * time.Millisecond
+// awaitAttached waits until a session has attached.
+func (t *Table) awaitAttached(ctx context.Context, id dfs.SessionID) (*session, error) {
+	for {
+		t.mu.Lock()
+		s := t.sessions[id]
+		if s == nil || s.state == sessionGone || s.state == sessionAbandoned {
+			t.mu.Unlock()
+			return nil, rpc.Unavailable("there is no such session")
+		}
+		if s.state == sessionAttached {
+			t.mu.Unlock()
+			return s, nil
+		}
+		moved := s.moved.Next()
+		t.mu.Unlock()
+		if err := t.await(ctx, moved); err != nil {
+			return nil, err
+		}
+	}
+}

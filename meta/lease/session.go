@@ -33,6 +33,8 @@ func (s sessionState) String() string {
 type session struct {
 	id    dfs.SessionID
 	state sessionState // never silent or ending: see stateAt
+	moved wait.News    // to another state
+	met   bool         // this leader has had a heartbeat of it
 	seen  time.Time    // the last heartbeat
 	until time.Time    // no lease is valid after it
 
@@ -45,6 +47,7 @@ type session struct {
 	features    uint32  // of its client: see metapb.Feature
 	top         dfs.Ino // its programs reach only what is below this folder; 0: all
 
+	reader  bool   // it has changed nothing in memory under the leases of the last leader
 	intents bool   // it may have acknowledged an fsync that only chunk servers know of: see meta.Session
 	revoked uint64 // its leases from leaders of terms before this one are revoked: see meta.Session
 
@@ -93,11 +96,18 @@ func (t *Table) tidySessionLocked(s *session) {
 func (t *Table) setStateLocked(s *session, state sessionState) {
 	was := s.state
 	s.state = state
+	s.moved.Wake()
 	if state == sessionAwaited {
 		t.awaiting++
+		if !s.reader {
+			t.writers++
+		}
 	}
 	if was == sessionAwaited {
 		t.awaiting--
+		if !s.reader {
+			t.writers--
+		}
 		t.endGraceLocked()
 	}
 }
@@ -139,6 +149,10 @@ func (t *Table) Heard(id dfs.SessionID) {
 	if s.state == sessionAbandoned {
 		return
 	}
+	if !s.met {
+		s.met = true
+		t.stirLocked(s)
+	}
 	if s.seen = time.Now(); s.state == sessionGone {
 		t.setStateLocked(s, sessionDetached)
 	}
@@ -167,7 +181,7 @@ func (t *Table) Attach(id dfs.SessionID, keep, named []uint64) (valid time.Durat
 		return 0, nil
 	}
 	if s.state != sessionAttached {
-		if s.state == sessionAwaited {
+		if t.stirLocked(s); s.state == sessionAwaited {
 			for _, ino := range keep {
 				t.grantLocked(s, dfs.Ino(ino), t.entryLocked(dfs.Ino(ino)), true)
 			}
@@ -229,6 +243,7 @@ func (t *Table) Admit(id dfs.SessionID) (done func(), ok bool) {
 		return nil, false
 	}
 	s.changes++
+	t.stirLocked(s)
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -19,7 +20,7 @@ const (
 	nearMax       = 512 // inode numbers looked at
 )
 
-// serving returns the leadership that answers a client's read. It waits for the end of the grace period.
+// serving returns the leadership that answers a request. It waits for the end of the grace period.
 func (s *Server) serving(ctx context.Context) (*leadership, error) {
 	l := s.leading.Load()
 	if l == nil {
@@ -28,9 +29,18 @@ func (s *Server) serving(ctx context.Context) (*leadership, error) {
 	return l, l.leases.Ready(ctx)
 }
 
-// servingInode is serving for a request about an inode, which another session may have made in memory.
+// servingReads is serving for a session's request that changes nothing, and asks for no exclusive lease.
+func servingReads(ctx context.Context, s *Server, session uint64) (*leadership, error) {
+	l := s.leading.Load()
+	if l == nil {
+		return nil, s.notReady()
+	}
+	return l, l.leases.Readable(ctx, dfs.SessionID(session))
+}
+
+// servingInode is servingReads for a request about an inode, which another session may have made in memory.
 func (s *Server) servingInode(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, error) {
-	l, err := s.serving(ctx)
+	l, err := servingReads(ctx, s, session)
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +83,7 @@ func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := l.stepper.await(ctx, ino); err != nil {
+	if err := cmp.Or(l.leases.Ready(ctx), l.stepper.await(ctx, ino)); err != nil {
 		return nil, nil, err
 	}
 	leases, err := l.leases.Acquire(ctx, dfs.SessionID(session), ino)
@@ -220,7 +230,7 @@ func (s *Server) Acquire(ctx context.Context, req *metapb.AcquireRequest) (*meta
 // Open registers that a session has an inode open, then reads it.
 func (s *Server) Open(ctx context.Context, req *metapb.OpenRequest) (*metapb.OpenReply, error) {
 	session, ino := dfs.SessionID(req.Session), dfs.Ino(req.Ino)
-	l, err := s.serving(ctx)
+	l, err := servingReads(ctx, s, req.Session)
 	if err != nil {
 		return nil, err
 	}
@@ -305,7 +315,7 @@ func (s *Server) Extents(ctx context.Context, req *metapb.ExtentsRequest) (*meta
 // Near lists small files with inode numbers near each other. Files that were created one after the other are often
 // read one after the other.
 func (s *Server) Near(ctx context.Context, req *metapb.NearRequest) (*metapb.NearReply, error) {
-	l, err := s.serving(ctx)
+	l, err := servingReads(ctx, s, req.Session)
 	if err != nil {
 		return nil, err
 	}
@@ -391,7 +401,7 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 // prefetchDir is ReadDir for a client that expects requests for the entries. It grants speculative leases.
 func (s *Server) prefetchDir(ctx context.Context, req *metapb.ReadDirRequest) (*metapb.ReadDirReply, error) {
 	session, ino := dfs.SessionID(req.Session), dfs.Ino(req.Ino)
-	l, err := s.serving(ctx)
+	l, err := servingReads(ctx, s, req.Session)
 	if err != nil {
 		return nil, err
 	}

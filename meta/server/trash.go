@@ -92,7 +92,10 @@ func (l *leadership) expireTrash() {
 
 // SetTrash sets the rule of a folder.
 func (s *Server) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*adminpb.SetTrashReply, error) {
-	l, err := s.servingInode(ctx, 0, dfs.Ino(req.Ino))
+	l, err := s.serving(ctx)
+	if err == nil {
+		err = l.recallUnsent(ctx, 0, dfs.Ino(req.Ino))
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,7 @@ var table = []row{
 	{"meta/replica", ". meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
 	{"meta/group", ". meta meta/replica meta/store rpc proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/repair", ". gossip meta meta/group meta/replica placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait"},
-	{"meta/lease", ". meta meta/group rpc proto/metapb internal/wait"},
+	{"meta/lease", ". meta meta/group rpc proto/metapb internal/nonce internal/wait"},
 	{"meta/backup", ". meta"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
@@ -46,7 +46,7 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mountinfo internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/wait"},
+	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/nonce internal/wait"},
 	{"fuse", ". client internal/activity internal/input internal/mountinfo internal/wait"},
 	{"cmd/*", ". auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
