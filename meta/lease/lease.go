@@ -2,7 +2,6 @@ package lease
 
 import (
 	"context"
-	"hash/maphash"
 	"slices"
 	"sync"
 	"time"
@@ -22,9 +21,8 @@ const (
 	conflictPause  = 300 * time.Millisecond // after a conflict no session gets an exclusive lease, except by Acquire
 	PerSessionMax  = 512 << 10              // of one session
 	speculativeMax = PerSessionMax / 2      // with more leases a session gets no speculative ones
-	nameStripes    = 1024
-	guardMax       = time.Second      // a read waits this long for a change of permissions
-	answerMax      = 10 * time.Second // a reply reaches the kernel within this time
+	guardMax       = time.Second            // a read waits this long for a change of permissions
+	answerMax      = 10 * time.Second       // a reply reaches the kernel within this time
 )
 
 // Config is what a Table needs of its leader.
@@ -58,8 +56,7 @@ type Table struct {
 	term  *group.Term
 	cfg   Config
 	locks *Locks
-	names [nameStripes]chan struct{} // taken while a change works on a name; one for many names
-	seed  maphash.Seed
+	names nameLocks
 
 	readable  chan struct{} // closed when no awaited session can have changes
 	graceOver chan struct{} // closed when the grace period is over
@@ -131,15 +128,11 @@ const serialBits = 40
 
 // NewTable returns the empty table of a term.
 func NewTable(term *group.Term, locks *Locks, cfg Config) *Table {
-	t := &Table{
-		term: term, cfg: cfg, locks: locks, seed: maphash.MakeSeed(), readable: make(chan struct{}), graceOver: make(chan struct{}), serial: term.Number() << serialBits,
+	return &Table{
+		term: term, cfg: cfg, locks: locks, names: nameLocks{locks: map[Name]*nameLock{}}, readable: make(chan struct{}), graceOver: make(chan struct{}), serial: term.Number() << serialBits,
 		flushes: term.Number() << serialBits, inodes: map[dfs.Ino]*leaseEntry{}, sessions: map[dfs.SessionID]*session{},
 		grants: newGrantTable(term.Number()),
 	}
-	for i := range t.names {
-		t.names[i] = make(chan struct{}, 1)
-	}
-	return t
 }
 
 // entryLocked finds or makes the entry of an inode.

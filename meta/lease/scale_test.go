@@ -171,3 +171,31 @@ func BenchmarkScaleRecalls(b *testing.B) {
 		}
 	}
 }
+
+func TestChangeWaitsOnlyForTheSameName(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		lt := table(t)
+		lock := func(names ...Name) (func(), error) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			return lt.LockNames(ctx, names)
+		}
+		var unlocks []func()
+		for i := range 3000 {
+			unlock, err := lock(Name{7, fmt.Sprint(i)}, Name{7, fmt.Sprint(i)})
+			if err != nil {
+				t.Fatalf("name %d: %v", i, err)
+			}
+			unlocks = append(unlocks, unlock)
+		}
+		if _, err := lock(Name{8, "5"}, Name{7, "5"}, Name{6, "5"}); err == nil {
+			t.Error("two changes work on one name")
+		}
+		for _, unlock := range unlocks {
+			unlock()
+		}
+		if n := len(lt.names.locks); n != 0 {
+			t.Errorf("%d names are remembered", n)
+		}
+	})
+}

@@ -12,6 +12,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/group"
+	"dfs/meta/intake"
 	"dfs/meta/lease"
 	"dfs/meta/repair"
 	"dfs/proto/adminpb"
@@ -27,6 +28,7 @@ type leadership struct {
 	reap    wait.Kick       // wakes the reaper: there may be orphans to free
 	leases  *lease.Table
 	locks   *lease.Locks
+	intake  intake.Queue
 	keeper  *repair.Keeper
 	jobs    jobs
 	trees   *treeJobs

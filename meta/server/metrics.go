@@ -58,6 +58,13 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 		}
 		return float64(l.sessionCount())
 	})
+	gauge("changes_waiting", "Changes that wait for their turn at this leader; 0 on others.", func() float64 {
+		l := s.leading.Load()
+		if l == nil {
+			return 0
+		}
+		return float64(l.intake.Waiting())
+	})
 	gauge("map_epoch", "Epoch of the cluster map that this master has.", func() float64 { return float64(s.mapNow().Epoch) })
 	gauge("raft_queue", "Batches of Raft messages that wait to be sent.", func() float64 { return float64(s.group.Queued()) })
 	r.MustRegister(keepingMetrics{s}, statusMetrics{s})

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/intake"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -19,6 +21,7 @@ import (
 type mutation struct {
 	l        *leadership
 	req      *metapb.MutateRequest
+	size     int // of req, in bytes
 	session  dfs.SessionID
 	commands []meta.Command
 	inos     []dfs.Ino        // no other session has a lease on them; nil for changes that were made under leases
@@ -32,7 +35,8 @@ func (s *Server) Mutate(ctx context.Context, req *metapb.MutateRequest) (*metapb
 	if req.Session == 0 || len(req.Mutations) > mutationsMax {
 		return nil, status.Errorf(codes.InvalidArgument, "session %d with %d changes: want a session, and at most %d", req.Session, len(req.Mutations), mutationsMax)
 	}
-	if err := bound("bytes of changes", proto.Size(req), mutateBytesMax); err != nil {
+	size := proto.Size(req)
+	if err := bound("bytes of changes", size, mutateBytesMax); err != nil {
 		return nil, err
 	}
 	// Before the term is taken over, nothing notes which files are opened, and the clock may be behind that of the last
@@ -41,8 +45,19 @@ func (s *Server) Mutate(ctx context.Context, req *metapb.MutateRequest) (*metapb
 	if l == nil {
 		return nil, s.notReady()
 	}
-	defer s.metrics.mutate(len(req.Mutations), time.Now())
-	m := &mutation{l: l, req: req, session: dfs.SessionID(req.Session)}
+	reply, err := l.intake.Join(ctx, req, func() (*metapb.MutateReply, error) {
+		return (&mutation{l: l, req: req, size: size, session: dfs.SessionID(req.Session)}).serve(ctx)
+	})
+	if errors.Is(err, intake.ErrBusy) {
+		s.metrics.refused.WithLabelValues("busy").Inc()
+	}
+	return reply, err
+}
+
+// serve takes a client's request through all steps.
+func (m *mutation) serve(ctx context.Context) (*metapb.MutateReply, error) {
+	s := m.l.s
+	defer s.metrics.mutate(len(m.req.Mutations), time.Now())
 	defer m.end()
 	if expired, err := m.begin(ctx); err != nil || expired {
 		return &metapb.MutateReply{Expired: true}, err
@@ -149,7 +164,9 @@ func (m *mutation) lock(ctx context.Context) error {
 // It waits until the commands are applied or never will be, even if the client gives up. Until then the leader must grant
 // no lease on what they change, and the session's fence waits.
 func (m *mutation) propose(commands []meta.Command) ([]meta.Reply, error) {
+	done := m.l.intake.Turn(m.session, len(commands), m.size)
 	replies, err := m.l.s.node.ProposeIn(m.l.ctx, m.l.term, commands)
+	done()
 	m.l.leases.NoteChanged(m.commands)
 	if slices.ContainsFunc(commands, changesFiles) {
 		m.l.snapshots.current.Store(false)

@@ -36,6 +36,7 @@ var table = []row{
 	{"meta/group", ". meta meta/replica meta/store rpc proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/repair", ". gossip meta meta/group meta/replica placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait"},
 	{"meta/lease", ". meta meta/group rpc proto/metapb internal/nonce internal/wait"},
+	{"meta/intake", ". rpc proto/metapb"},
 	{"meta/backup", ". meta"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
@@ -59,7 +60,7 @@ var importers = map[string]string{
 	"go.etcd.io/raft":                        "meta/replica",
 	"github.com/google/go-containerregistry": "scripts/package.d/image",
 	"github.com/hanwen/go-fuse":              "fuse",
-	"google.golang.org/grpc":                 "rpc meta/group meta/repair meta/server chunk/server client client/append cmd/dfs proto/*",
+	"google.golang.org/grpc":                 "rpc meta/group meta/intake meta/repair meta/server chunk/server client client/append cmd/dfs proto/*",
 	"github.com/prometheus":                  "internal/admin rpc meta/server chunk/server client fuse cmd/*",
 	"github.com/spf13":                       "internal/cli cmd/*",
 	"google.golang.org/protobuf":             "rpc meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
