@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/nonce"
 	"dfs/internal/virtualtime"
+	"dfs/meta"
 	"dfs/proto/metapb"
 )
 
@@ -198,4 +200,62 @@ func TestChangeWaitsOnlyForTheSameName(t *testing.T) {
 			t.Errorf("%d names are remembered", n)
 		}
 	})
+}
+
+func TestReadsWaitOnlyForSessionsThatMayHaveChanges(t *testing.T) {
+	first, more := []meta.Range{{From: 1, To: 17}}, []meta.Range{{From: 1, To: 17 + 4096}}
+	for name, c := range map[string]struct {
+		dead  meta.Session
+		waits bool
+	}{
+		"reader":          {meta.Session{Nonce: nonce.New(true), Inodes: first}, false},
+		"read-only":       {meta.Session{Nonce: nonce.New(false), Inodes: first, Restrict: dfs.ReadOnly}, false},
+		"writer":          {meta.Session{Nonce: nonce.New(true), Inodes: more}, true},
+		"released client": {meta.Session{Nonce: nonce.New(false), Inodes: first}, true},
+	} {
+		virtualtime.Test(t, func(t *testing.T) {
+			lt := newTerm(t, 1)
+			c.dead.ID = 2
+			lt.BeginGrace([]meta.Session{{ID: 1, Restrict: dfs.ReadOnly}, c.dead})
+			readable := begins(func() { _ = lt.Readable(t.Context(), 1) })
+			ready := begins(func() { _ = lt.Ready(t.Context()) })
+			if readable() {
+				t.Errorf("%s: a session is answered before it has attached", name)
+			}
+			if lt.Attach(1, nil, nil); readable() == c.waits || ready() {
+				t.Errorf("%s: reads are answered: %v, and changes: %v", name, readable(), ready())
+			}
+			if read(t, lt, 1); mode(lt, 1) != "shared" {
+				t.Errorf("%s: the lease is %q, although the dead session may have one too", name, mode(lt, 1))
+			}
+			if time.Sleep(lt.Longest()); !readable() || !ready() {
+				t.Errorf("%s: the grace period goes on", name)
+			}
+		})
+	}
+}
+
+// A busy leader takes longer than a lease to hear from all sessions.
+func TestGracePeriodLastsWhileSessionsKeepComing(t *testing.T) {
+	for _, n := range []int{10, 100} {
+		virtualtime.Test(t, func(t *testing.T) {
+			lt := newTerm(t, 1)
+			late := 0
+			lt.cfg.GoOnWithout = func(ids []dfs.SessionID) bool { late = len(ids); return true }
+			sessions := make([]meta.Session, n)
+			for i := range sessions {
+				sessions[i].ID = dfs.SessionID(i + 1)
+			}
+			lt.BeginGrace(sessions)
+			time.Sleep(time.Second / 2)
+			for _, s := range sessions {
+				lt.Attach(s.ID, nil, nil)
+				time.Sleep(time.Second)
+			}
+			lt.term.Wait()
+			if want := max(0, n-int(graceMax/time.Second)); late != want {
+				t.Errorf("the leader goes on without %d of %d sessions, want %d", late, n, want)
+			}
+		})
+	}
 }
