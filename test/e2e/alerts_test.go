@@ -87,15 +87,14 @@ func TestAlertsOfAnAdminsWork(t *testing.T) {
 	must(t, c.waitHealthy(healthyTimeout))
 
 	must(t, writeSynced(m.dir+"/large", random(200<<20, 1))) // several chunks, so that the server has one
+	c.says(t, 0, "", "config", "set", "scrub-rate=64KiB")
+	c.says(t, 0, "", "config", "set", "scrub-every=1m")
 	c.says(t, 0, "", "config", "set", "repair-rate=64KiB")
 	c.allowed(t, "servers", "drain", "chunk-4")
 	p.fires(t, "SERVER_DRAINING")
 	c.says(t, 0, "", "config", "set", "repair-rate=")
 	p.fires(t, "SERVER_DRAINED")
-	c.says(t, 0, "", "config", "set", "scrub-rate=64KiB")
-	c.says(t, 0, "", "config", "set", "scrub-every=1m")
 	p.fires(t, "SCRUB_LATE")
-	c.says(t, 0, "", "config", "set", "scrub-rate=")
 
 	// The next leader waits for a mount that stands still.
 	_, err := os.Stat(m.dir + "/large")
