@@ -86,10 +86,19 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 	in, l := f.in, f.in.fs.leases
 	defer func() { l.endSpending(spent) }()
 	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageStore}
-	l.enterPages(in, u)
-	defer l.leavePages(in, u)
 	bounded, cancel := in.fs.bound(ctx)
 	defer cancel()
+	l.mu.Lock()
+	loose := in.pages.loose.any(u.pages())
+	l.mu.Unlock()
+	if loose {
+		if err := f.writeLoose(bounded, p, off); err != nil {
+			return 0, err
+		}
+		return len(p), nil
+	}
+	l.enterPages(in, u)
+	defer l.leavePages(in, u)
 	for !l.noLeases.Load() {
 		if n := l.coverStore(in, u); n != nil {
 			return f.writeUnder(bounded, n, p, off)

@@ -25,6 +25,7 @@ type pageGuard struct {
 
 	dropped time.Time // when the kernel was last made to drop pages
 	reread  []span    // pages that it may have read again since
+	loose   loosePages
 }
 
 // pageKind is what a request does with pages.
@@ -54,6 +55,7 @@ type pageUse struct {
 	state pageState
 	lease *cachedInode // that covers the request; nil while it waits
 	round uint64       // leases.round when the lease was there
+	got   []byte       // of a read of whole pages: the reply
 	old   bool         // of a write: the kernel has read bytes again that it writes over
 	free  []span       // of a write: pages that the kernel has read meanwhile, so that the write has none of them locked
 }

@@ -86,10 +86,19 @@ func (l *leases) leavePages(in *inode, u *pageUse) {
 	if !kept {
 		in.pages.dropped = time.Now()
 	}
+	var loose loosePages
+	if u.got != nil {
+		loose = in.pages.loose.read(u.pages(), u.got, !kept)
+	}
 	l.news.Wake()
 	l.mu.Unlock()
 	if !kept {
-		l.fs.wg.Go(func() { l.fs.dropSpans(l.fs.ctx, in.ino, []span{u.span}) })
+		l.fs.wg.Go(func() {
+			l.fs.dropSpans(l.fs.ctx, in.ino, []span{u.span})
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			in.pages.loose.dropped(loose)
+		})
 	}
 }
 
@@ -176,6 +185,9 @@ func (f *File) ReadPages(ctx context.Context, p []byte, off int64, direct bool) 
 		}
 		n, err := f.Read(ctx, p, off)
 		if err != nil || !covered || try >= readTries || l.replyToRead(in, u) {
+			if err == nil && off%pageBytes == 0 {
+				u.got = p[:n]
+			}
 			return n, err
 		}
 		state = pageFirm

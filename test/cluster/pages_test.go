@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/virtualtime"
 )
 
 const pageBytes = 4096
@@ -222,6 +223,29 @@ func TestStoresOfTwoClientsInOnePage(t *testing.T) {
 		k.same(got, want)
 		k.holds(k.file, want)
 	}
+}
+
+// A read that finds no lease in time is answered without one. A program stores in the page before the kernel drops it.
+func TestStoreInAPageWithoutALeaseUndoesNoOtherWrite(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
+		slow, wire := c.cuttable(t, "A")
+		b := user{t, "B", c.Client()}
+		f, want := b.file(dfs.RootIno, "mapped"), make([]byte, pageBytes)
+		b.syncs(f, want, 0)
+		a := boot(slow, f.Ino())
+		b.syncs(f, want, 0)
+		wire.cut(true)
+		time.AfterFunc(1200*time.Millisecond, wire.mend)
+		p := a.known(0)
+		b.syncs(f, []byte{2}, 2)
+		p.data[1], p.dirty = 1, true
+		<-p.lock
+		a.msync()
+		want[1], want[2] = 1, 2
+		b.holds(f, want)
+	})
 }
 
 // A kernel has locked a page for a read that has no reply yet, when another client needs the lease on the file.
