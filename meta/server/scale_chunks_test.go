@@ -67,10 +67,11 @@ func commitChunks(b *testing.B, s *Server, n int) (chunks []uint64) {
 // BenchmarkScaleChunks measures what chunks cost a leader with three chunk servers, which only answer probes and report.
 // Run it with -benchtime 1x.
 func BenchmarkScaleChunks(b *testing.B) {
-	for _, size := range []int{200_000, 2_000_000} {
+	for _, size := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL = 0, time.Hour })
 			l := leads(b, s)
+			l.copies.note(time.Now(), nil) // these servers take no copy of the metadata
 			for id := uint64(1); id <= 3; id++ {
 				joinServer(b, s, id, startFakeChunk(b, id).addr)
 			}
@@ -79,29 +80,30 @@ func BenchmarkScaleChunks(b *testing.B) {
 					b.Fatal(r, err)
 				}
 			}
-			session, seq, free := openSession(b, s, 2), uint64(0), meta.Range{}
-			creates := func() float64 { // the median, in microseconds
-				var took []time.Duration
-				for range 1000 {
-					if free.Len() == 0 {
-						seq++
-						r, err := l.ProposeAll([]meta.Command{{Time: s.now(), Session: dfs.SessionID(session.Session), Seq: seq, Acked: seq, Op: &meta.GrantIDs{Inodes: true}}})
-						if err != nil {
-							b.Fatal(err)
-						}
-						free = r[0].Inodes
-					}
-					seq, free.From = seq+1, free.From+1
-					began := time.Now()
-					mutate(b, s, session.Session, seq, createOp(fmt.Sprint("n", seq), free.From-1, true, false))
-					took = append(took, time.Since(began))
+			session, seq := openSession(b, s, 2), uint64(0)
+			creates := func() float64 { // processor time of one, in microseconds
+				const n = 2000
+				seq++
+				r, err := l.ProposeAll([]meta.Command{{Time: s.now(), Session: dfs.SessionID(session.Session), Seq: seq, Acked: seq, Op: &meta.GrantIDs{Inodes: true}}})
+				if err != nil {
+					b.Fatal(err)
 				}
-				slices.Sort(took)
-				return float64(took[len(took)/2]) / 1e3
+				runtime.GC()
+				return float64(processorTimeOf(b, func() {
+					for i := range uint64(n) {
+						seq++
+						if r := mutate(b, s, session.Session, seq, createOp(fmt.Sprint("n", seq), r[0].Inodes.From+i, true, false)); r.Errno != 0 {
+							b.Fatal(r)
+						}
+					}
+				})) / n / 1e3
 			}
 			b.ReportMetric(creates(), "µs/create-without")
 			chunks := commitChunks(b, s, size)
 			perChunk := func(fn func()) float64 { return float64(processorTimeOf(b, fn)) / float64(len(chunks)) }
+			if err := l.keeper.Update(b.Context()); err != nil {
+				b.Fatal(err)
+			}
 			time.Sleep(10 * time.Second) // the store compacts
 
 			const idle = 20 * time.Second
