@@ -61,9 +61,9 @@ func TestFallocateOfMoreThanThereIs(t *testing.T) {
 	must(t, unix.Fallocate(int(f.Fd()), 0, 0, 1<<30))
 }
 
-// TestCopyOfALargeFileTakesNoTime: a copy shares the bytes. So the test need not write 10 GiB either: it copies
+// TestCopyOfALargeFileWritesNoBytes: a copy shares the bytes. So the test need not write 10 GiB either: it copies
 // the beginning of the file again and again.
-func TestCopyOfALargeFileTakesNoTime(t *testing.T) {
+func TestCopyOfALargeFileWritesNoBytes(t *testing.T) {
 	dir := folder(t)
 	const size, first = 10 << 30, 64 << 20
 	f, err := os.Create(filepath.Join(dir, "large"))
@@ -84,8 +84,14 @@ func TestCopyOfALargeFileTakesNoTime(t *testing.T) {
 	for have := int64(first); have < size; have *= 2 {
 		part(f, 0, have, min(have, size-have))
 	}
-	best := time.Hour
-	for i := range 3 { // the machine may have other work too
+	storedMiB := func() (n int) {
+		command(t, dir, "sync", "-f", ".")
+		_, err := fmt.Sscan(command(t, shared.get(t).dir, "sh", "-c", "du -msc chunk-*/ 2>/dev/null | tail -n 1"), &n)
+		must(t, err)
+		return n
+	}
+	best, before := time.Hour, storedMiB()
+	for i := range 2 {
 		to, err := os.Create(filepath.Join(dir, fmt.Sprint("copy ", i)))
 		must(t, err)
 		defer to.Close()
@@ -107,8 +113,8 @@ func TestCopyOfALargeFileTakesNoTime(t *testing.T) {
 		}
 	}
 	t.Logf("10 GiB were copied in %v", best.Round(time.Millisecond))
-	if best > time.Second {
-		t.Errorf("10 GiB take %v to copy, want less than a second", best)
+	if more := storedMiB() - before; more > 1024 {
+		t.Errorf("the copies take %d MiB on the chunk servers", more)
 	}
 }
 
