@@ -213,9 +213,13 @@ func (c *cluster) startMaster(d *daemon, l net.Listener, t memberlist.Transport)
 }
 
 func (c *cluster) startChunk(d *daemon, l net.Listener, t memberlist.Transport) (*chunkserver.Server, error) {
+	files := 0
+	if c.seed%3 == 0 { // like a server with millions of fragments: it recovers each one at its first use
+		files = 1
+	}
 	return chunkserver.Start(context.Background(), chunkserver.Config{
 		Name: d.name, Dirs: []string{"/data"}, FS: d.disk, Listen: d.addr, Listener: l, Dialer: c.net.dialer(d.name),
-		GossipListen: "127.0.0.1:0", GossipTransport: t, Masters: c.addrs(), Host: d.name, Weight: 1,
+		GossipListen: "127.0.0.1:0", GossipTransport: t, Masters: c.addrs(), Host: d.name, Weight: 1, FilesMax: files,
 		ReserveBytes: 1 << 20, ScrubEvery: scrubEvery, Version: "test", Token: c.security.token, Logger: c.logger.With("node", d.name),
 	})
 }
