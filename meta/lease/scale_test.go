@@ -30,6 +30,7 @@ func newCrowd(tb testing.TB, n int, rest func()) crowd {
 	for id := range c.n {
 		c.Attach(id+1, nil, nil)
 		c.NoteFeatures(id+1, Features)
+		c.sessions[id+1].until = time.Now().Add(time.Hour) // a benchmark sends no heartbeats
 		c.GrantSpeculative(id+1, true, 7)
 	}
 	return c

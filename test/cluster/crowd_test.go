@@ -165,7 +165,7 @@ func BenchmarkScaleOverload(b *testing.B) {
 		}
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
-	for _, programs := range []int{20, 200} {
+	for _, programs := range []int{6, 60} {
 		b.Run(fmt.Sprint("programs=", clients*programs), func(b *testing.B) {
 			cr := newCrowd(b, Start(b, Options{Masters: 1}), clients)
 			var made [clients]atomic.Int64
