@@ -453,11 +453,33 @@ func TestIdleSocketsCloseExceptToMasters(t *testing.T) {
 				if got := open.Load(); got != int64(2*n+2) { // gRPC and a line
 					t.Errorf("%d sockets to %d servers and a master", got, n)
 				}
-				time.Sleep(2 * poolRest)
+				time.Sleep(poolIdle + poolRest)
 				if got := open.Load(); got != 1 {
 					t.Errorf("%d sockets stay, want that of gRPC to the master", got)
 				}
 			}
 		})
 	}
+}
+
+func TestConnectionStaysWhileItCarriesAStream(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 1)
+		p := NewPool(c.cluster, c.net.Dialer("client"))
+		defer p.Close()
+		conn, err := p.Conn(c.addrs[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		if _, err := metapb.NewMetaClient(conn).Recalls(ctx, &metapb.RecallsRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []int{1, 0} {
+			if time.Sleep(poolIdle + poolRest); len(p.all()) != want {
+				t.Errorf("%d connections, want %d", len(p.all()), want)
+			}
+			cancel()
+		}
+	})
 }

@@ -19,8 +19,8 @@ import (
 
 // Times of a pool.
 const (
-	poolRest  = time.Minute     // without a call, the sockets of a connection close; not those to a master
-	poolIdle  = 5 * time.Minute // the pool forgets a connection without sockets if Conn was not called for so long
+	poolRest  = time.Minute     // a line closes after so long without a call
+	poolIdle  = 5 * time.Minute // a connection closes if Conn was not called for so long: see Pool.idle
 	poolSweep = poolRest / 4
 	poolRenew = 300 * time.Millisecond // between the renewals of two connections
 	poolAgain = 2 * time.Second        // between attempts to renew one
@@ -66,6 +66,30 @@ type pooled struct {
 	failed error     // of the last attempt to connect
 	trust            // of the worst connection
 	tried  time.Time // to renew it
+
+	calls atomic.Int64 // under way, without the streams on lines
+	ended atomic.Int64 // the last one, in Unix nanoseconds
+}
+
+func (c *pooled) endCall() {
+	c.ended.Store(time.Now().UnixNano())
+	c.calls.Add(-1)
+}
+
+func (c *pooled) countUnary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	c.calls.Add(1)
+	defer c.endCall()
+	return invoke(ctx, method, req, reply, cc, opts...)
+}
+
+func (c *pooled) countStream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	c.calls.Add(1)
+	end := sync.OnceFunc(c.endCall)
+	s, err := open(ctx, desc, cc, method, append(slices.Clip(opts), grpc.OnFinish(func(error) { end() }))...)
+	if err != nil {
+		end()
+	}
+	return s, err
 }
 
 // NewPool returns an empty pool. If cluster is 0, the pool learns it. A nil dialer means TCP.
@@ -120,15 +144,9 @@ func (p *Pool) conn(t target) (*grpc.ClientConn, error) {
 	}
 	c := &pooled{pool: p, target: t, used: time.Now()}
 	c.lines = newLines(t.addr, c.dial)
-	// Else each client would cost each chunk server memory for ever. After an election all clients need another
-	// master at once, which could not make so many handshakes in time.
-	rest := poolRest
-	if t.role == auth.Master {
-		rest = 0
-	}
 	var err error
-	c.conn, err = Dial(t.addr, p.Cluster, c.dial, grpc.WithIdleTimeout(rest), // does no I/O
-		grpc.WithChainUnaryInterceptor(p.signUnary, c.lines.unary), grpc.WithChainStreamInterceptor(p.signStream, c.lines.stream))
+	c.conn, err = Dial(t.addr, p.Cluster, c.dial, // does no I/O
+		grpc.WithChainUnaryInterceptor(c.countUnary, p.signUnary, c.lines.unary), grpc.WithChainStreamInterceptor(p.signStream, c.lines.stream, c.countStream))
 	if err != nil {
 		return nil, err
 	}
@@ -210,14 +228,19 @@ func (p *Pool) all() []*pooled {
 	return slices.Collect(maps.Values(p.conns))
 }
 
-// idle removes the connections that are not connected and were not asked for in a long time. It keeps
-// connected ones, which may carry a long stream.
+// idle removes the connections that were not used in a long time. Else each client would cost each chunk server memory
+// for ever. Those to masters stay while they are connected: after an election all clients need another master at once.
+//
+// The idle mode of gRPC would not do: a call waits, without its deadline, while that closes a connection.
 func (p *Pool) idle(now time.Time) []*pooled {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var out []*pooled
 	for t, c := range p.conns {
-		if now.Sub(c.used) > poolIdle && c.conn.GetState() != connectivity.Ready && !c.lines.streaming() {
+		if now.Sub(c.used) <= poolIdle || c.calls.Load() > 0 || now.Sub(time.Unix(0, c.ended.Load())) <= poolIdle || c.lines.streaming() {
+			continue
+		}
+		if t.role != auth.Master || c.conn.GetState() != connectivity.Ready {
 			out = append(out, c)
 			delete(p.conns, t)
 		}

@@ -219,7 +219,7 @@ func TestIdleClientHasNoConnectionToChunkServers(t *testing.T) {
 		f := u.file(dfs.RootIno, "f")
 		u.syncs(f, []byte("old"), 0)
 		is(u, "a connection to each server", connections() >= 3, true)
-		time.Sleep(2 * time.Minute)
+		time.Sleep(5*time.Minute + 30*time.Second)
 		is(u, "the number of connections", connections(), 0)
 		u.syncs(f, []byte("new"), 3)
 		user{t, "B", c.Client()}.reads("/f", []byte("oldnew"))
