@@ -110,7 +110,9 @@ func eachFolder(ctx context.Context, top string, fn func(folder string) error) e
 func (g *global) existingFolder(ctx context.Context, args []string) (string, error) {
 	path := append(args, ".")[0]
 	folder, rest, err := g.deepest(ctx, filepath.Join(path, "x"))
-	if err == nil && rest == "" {
+	if errors.Is(err, errNotMounted) { // the error must name the user's path
+		err = &os.PathError{Op: "resolve", Path: path, Err: errNotMounted}
+	} else if err == nil && rest == "" {
 		folder, err = filepath.EvalSymlinks(path)
 	} else if err == nil && rest != "x" {
 		err = cli.Usagef("%s: want a folder that exists", path)
