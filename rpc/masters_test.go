@@ -472,6 +472,7 @@ func TestConnectionStaysWhileItCarriesAStream(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
 		if _, err := metapb.NewMetaClient(conn).Recalls(ctx, &metapb.RecallsRequest{}); err != nil {
 			t.Fatal(err)
 		}

@@ -219,7 +219,7 @@ func TestIdleClientHasNoConnectionToChunkServers(t *testing.T) {
 		f := u.file(dfs.RootIno, "f")
 		u.syncs(f, []byte("old"), 0)
 		is(u, "a connection to each server", connections() >= 3, true)
-		time.Sleep(5*time.Minute + 30*time.Second)
+		time.Sleep(6*time.Minute + 30*time.Second) // the client seals its chunk first
 		is(u, "the number of connections", connections(), 0)
 		u.syncs(f, []byte("new"), 3)
 		user{t, "B", c.Client()}.reads("/f", []byte("oldnew"))
