@@ -35,7 +35,9 @@ type FS struct {
 }
 
 // New returns a disk with so many files, which are spread over the data folders.
-func New(under disk.FS, dirs []string, files int) *FS { return &FS{FS: under, dirs: dirs, files: files} }
+func New(under disk.FS, dirs []string, files int) *FS {
+	return &FS{FS: under, dirs: dirs, files: files}
+}
 
 // Opens returns how often one of the files was opened.
 func (fs *FS) Opens() int64 { return fs.opens.Load() }
