@@ -210,11 +210,14 @@ func (w *world) restore(User) *move {
 	return &move{fmt.Sprintf("dfs snapshot restore %s --at %s", at, s.name), fits, func() error {
 		out, code := w.Tool(root, "snapshot", "restore", w.mount+at, "--at", s.name, "--yes")
 		undo := undoSnapshot.FindStringSubmatch(out)
-		if fits != (code == 0) || fits != (undo != nil) || !fits && !strings.Contains(out, "quota") {
+		// A restore that only brings a removed path back may need no snapshot of the present.
+		if fits != (code == 0) || fits != (undo != nil) && (now != nil || !fits) || !fits && !strings.Contains(out, "quota") {
 			return fmt.Errorf("exit code %d: %s", code, out)
 		}
-		if fits {
+		if undo != nil {
 			w.snapshots = append(w.snapshots, newSnapshot(undo[1], w.tree, w.tree.find(undo[2])))
+		}
+		if fits {
 			w.bringBack(folder, now, old)
 		}
 		return nil
