@@ -80,6 +80,9 @@ func (l *leadership) beginArea(ctx context.Context, folder dfs.Ino) (was, number
 	if err := l.need(ctx, meta.LevelOf(&meta.PutArea{})); err != nil {
 		return false, false, l.s.failure(err)
 	}
+	if _, err := areaOfFolder(ctx, l, folder); status.Code(err) == codes.InvalidArgument {
+		l.leases.FlushAll(ctx) // a mount may just have made it
+	}
 	r, err := l.putArea(ctx, &meta.PutArea{Ino: folder})
 	if err == nil && r.Errno == dfs.OK && r.Attr.Size == 0 { // what comes from now on gets its number
 		if r, err = l.putArea(ctx, &meta.PutArea{Ino: folder, Done: true}); err == nil && r.Errno == dfs.OK {

@@ -33,9 +33,6 @@ func awaitArea(ctx context.Context, l *leadership, folder dfs.Ino) error {
 		return l.s.failure(err)
 	}
 	l.snapshots.sweep.Wake() // a new level has earlier history to count
-	if _, err := areaOfFolder(ctx, l, folder); status.Code(err) == codes.InvalidArgument {
-		l.leases.FlushAll(ctx) // a mount may just have made it
-	}
 	for pause := areaPoll; ; pause = min(2*pause, time.Second) {
 		if _, numbered, err := l.beginArea(ctx, folder); err != nil || numbered {
 			return err
