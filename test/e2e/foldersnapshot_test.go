@@ -3,6 +3,7 @@ package e2e
 import "testing"
 
 func TestHistoryOfAFolder(t *testing.T) {
+	slowScenario(t, 37)
 	h := newHistory(t)
 	h.run(0, `mkdir -p site/sub scratch home/project; echo one >site/sub/f; echo x >scratch/f; chmod 700 home; echo secret >home/project/env
 		dfs snapshot create daily; echo two >site/sub/f
@@ -30,6 +31,7 @@ func TestHistoryOfAFolder(t *testing.T) {
 }
 
 func TestOldPathsWhoseFoldersHaveMoved(t *testing.T) {
+	slowScenario(t, 46)
 	h := newHistory(t)
 	h.run(0, `mkdir -p site/img other/img d; echo a >site/img/a; echo V1 >d/pw; ln -s other same; dfs snapshot create one
 		echo V2 >d/t; mv d/t d/pw; dfs snapshot create two; mv d e; dfs snapshot create three; rm -r e site; ln -s other site; echo new >other/img/new`,

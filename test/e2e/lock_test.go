@@ -34,6 +34,7 @@ func TestLocksOfTwoMounts(t *testing.T) {
 // TestLocksExcludeOverMounts has programs of two mounts count in one file, under a lock. Each number must be
 // there once.
 func TestLocksExcludeOverMounts(t *testing.T) {
+	slowScenario(t, 38)
 	c := shared.get(t)
 	mounts := []*mount{c.mount(t), c.mount(t)}
 	const programs, rounds = 2, 100

@@ -191,6 +191,7 @@ func TestBenchRunsOnAMount(t *testing.T) {
 
 // TestInstalledClusterTakesTheShortCuts has daemons of an ordinary user, and mounts of root by tokens.
 func TestInstalledClusterTakesTheShortCuts(t *testing.T) {
+	slowScenario(t, 36)
 	dir, err := os.MkdirTemp("", "dfs-e2e-")
 	must(t, errors.Join(err, os.Chmod(dir, 0o755)))
 	t.Cleanup(func() { script(t, "cluster", "down", "--dir", dir); os.RemoveAll(dir) })

@@ -377,6 +377,7 @@ func TestFioVerify(t *testing.T) {
 // TestManySubfoldersAndManyLinks goes beyond the limits of ext4, which has at most 65,000 links, and counts no more
 // subfolders in st_nlink.
 func TestManySubfoldersAndManyLinks(t *testing.T) {
+	slowScenario(t, 43)
 	folders, links := 3_000, 5_000
 	if *full {
 		folders, links = 70_000, 100_000
