@@ -485,7 +485,9 @@ var nameCases = []coherenceCase{
 			if now.Change <= before.Change || now.Mtime.Compare(before.Mtime) < 0 || now.Ctime.Compare(before.Ctime) < 0 {
 				b.t.Fatalf("after %s the folder is %+v, before it was %+v", what, now, before)
 			}
-			is(b, "a look by the one who made the change", a.attr(dir), now)
+			own := a.attr(dir)
+			own.Atime = now.Atime // that of an earlier listing reaches the masters at any moment
+			is(b, "a look by the one who made the change", own, now)
 			before = now
 		}
 		a.create(dir, "x")
