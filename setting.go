@@ -52,7 +52,7 @@ const DefaultSnapshotEvery = 5 * time.Minute
 const DefaultSnapshotFloor = 7 * 24 * time.Hour
 
 // FormatLevel is the highest format level of the metadata that this version knows. A new cluster has it.
-const FormatLevel = 9
+const FormatLevel = 10
 
 const keepMax = int64(20 * 365 * 24 * time.Hour)
 

@@ -18,6 +18,9 @@ import (
 // snapshots; Recover copies StepMax extents; a truncation to a small size sheds.
 const Level = dfs.FormatLevel
 
+// ScaleLevel is the level of the rows and commands that large clusters need.
+const ScaleLevel = 10
+
 // BaseLevel is the level that the leader gives every state by itself. It raises the state above it when something that
 // needs it is first used, or when an admin asks for it. So an upgrade alone can be undone.
 const BaseLevel = 5
