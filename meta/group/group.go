@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/disk"
+	"dfs/meta"
 	"dfs/meta/replica"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -96,3 +97,15 @@ func (g *Group) Queued() int { return g.transport.queued() }
 
 // Dropped returns the number of batches that a full queue did not take.
 func (g *Group) Dropped() int64 { return g.transport.dropped.Load() }
+
+// MasterAddrs returns the addresses of all masters.
+func (g *Group) MasterAddrs() (addrs []string, err error) {
+	err = g.node.LocalRead(func(v meta.View) error {
+		masters, err := v.Masters()
+		for _, m := range masters {
+			addrs = append(addrs, m.Addr)
+		}
+		return err
+	})
+	return addrs, err
+}

@@ -66,3 +66,11 @@ func (g *Group) Read(ctx context.Context, fn func(meta.View) error) error {
 	}
 	return g.Failure(g.node.Read(ctx, fn))
 }
+
+// Bound refuses a list of a request that is too long.
+func Bound(what string, n, most int) error {
+	if n > most {
+		return status.Errorf(codes.InvalidArgument, "%s of %d: at most %d", what, n, most)
+	}
+	return nil
+}

@@ -18,7 +18,6 @@ import (
 	"dfs/meta"
 	"dfs/meta/lease"
 	"dfs/meta/repair"
-	"dfs/proto/authpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -41,25 +40,6 @@ type areas struct {
 	numbered atomic.Uint64 // inodes, since this master leads
 	open     worklist[dfs.Ino]
 	empty    sync.Map // areas that had no entry when this leader made them, until their first count
-}
-
-// PrepareArea makes a folder an area.
-func (a authService) PrepareArea(ctx context.Context, req *authpb.PrepareAreaRequest) (*authpb.PrepareAreaReply, error) {
-	s, l := a.s, a.s.leading.Load()
-	if l == nil {
-		return nil, s.notReady()
-	}
-	if (guard{s}).Open() {
-		return nil, status.Error(codes.FailedPrecondition, "this cluster lets in programs without a certificate, which no limit holds: run 'dfs auth require' first")
-	}
-	was, numbered, err := l.beginArea(ctx, dfs.Ino(req.Ino))
-	if err != nil {
-		return nil, err
-	}
-	if !was {
-		a.note(ctx, "inode %d is prepared for certificates of its own", req.Ino)
-	}
-	return &authpb.PrepareAreaReply{Ready: numbered, Numbered: l.areas.numbered.Load()}, nil
 }
 
 // beginArea makes a folder an area, unless it was one. numbered says that the area is ready.
@@ -99,24 +79,6 @@ func (l *leadership) beginArea(ctx context.Context, folder dfs.Ino) (was, number
 		err = status.Errorf(codes.InvalidArgument, "inode %d: %v: want a folder below the root", folder, r.Errno)
 	}
 	return false, false, l.s.failure(err)
-}
-
-// readyArea refuses a token for a folder that is not ready, and returns the path of one that is.
-func (s *Server) readyArea(ctx context.Context, req *authpb.NewTokenRequest) (path string, err error) {
-	if req.Area == 0 {
-		return "", nil
-	}
-	numbered := false
-	err = s.read(ctx, func(v meta.View) (err error) {
-		if _, numbered, err = v.Area(dfs.Ino(req.Area)); err == nil {
-			path, err = v.Path(dfs.Ino(req.Area))
-		}
-		return err
-	})
-	if err == nil && !numbered {
-		err = status.Error(codes.FailedPrecondition, "the folder is not prepared for certificates of its own yet")
-	}
-	return path, err
 }
 
 // putArea proposes a change of numbers, while no session has a lease on the inodes.
@@ -354,7 +316,7 @@ func (s *Server) MayUse(_ context.Context, req *metapb.MayUseRequest) (*metapb.M
 // knowsAreas refuses a mount of an older version where there are areas: it would move files from one to another in memory.
 // A mount knows areas if it has a certificate or understands quotas.
 func (s *Server) knowsAreas(ctx context.Context, understands uint32) error {
-	if understands&uint32(metapb.Feature_FEATURE_QUOTAS) != 0 || rpc.Identity(ctx).Role != auth.Stranger || len(s.security.ring.All()) == 0 {
+	if understands&uint32(metapb.Feature_FEATURE_QUOTAS) != 0 || rpc.Identity(ctx).Role != auth.Stranger || len(s.certs.Ring().All()) == 0 {
 		return nil
 	}
 	has := false

@@ -25,7 +25,7 @@ func (a audited) audit(ctx context.Context, failed error, format string, args ..
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout) // a caller that hangs up is noted too
 	defer cancel()
-	authService{s: a.Server}.note(ctx, format, args...)
+	a.certs.Note(ctx, format, args...)
 }
 
 func (a audited) AddMaster(ctx context.Context, req *adminpb.AddMasterRequest) (*adminpb.AddMasterReply, error) {

@@ -9,10 +9,12 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"dfs/auth"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
+	"dfs/meta/certs"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 	"dfs/proto/metapb"
@@ -21,12 +23,12 @@ import (
 
 func TestLogOfSecurityIsBounded(t *testing.T) {
 	s := startMaster(t, func(c *Config) { c.Security = SecurityRequired })
-	l, a := leads(t, s), authService{s: s}
+	l, a := leads(t, s), s.certs
 	count := func(table uint32) (n int, last uint64) {
 		t.Helper()
 		var list []meta.Entry
 		if err := s.read(t.Context(), func(v meta.View) (err error) {
-			list, err = v.Entries(table, 0, entriesAll)
+			list, err = v.Entries(table, 0, certs.EntriesAll)
 			if found, e := v.LastEntry(table); e != nil || len(list) > 0 && found != list[len(list)-1].Key {
 				t.Errorf("the last key is %d, %v", found, e)
 			}
@@ -42,16 +44,16 @@ func TestLogOfSecurityIsBounded(t *testing.T) {
 	if err := l.need(t.Context(), meta.LevelOf(&meta.PutEntries{})); err != nil { // a new cluster gets its level in a moment
 		t.Fatal(err)
 	}
-	for table, kept := range map[uint32]uint64{meta.AuditTable: eventsKept, meta.UserJobTable: userJobsKept} {
+	for table, kept := range map[uint32]uint64{meta.AuditTable: certs.EventsKept, meta.UserJobTable: certs.UserJobsKept} {
 		_, have := count(table)
 		for key := have + 1; key <= kept; {
 			var changes []meta.Entry
 			for ; key <= kept && len(changes) < 250; key++ {
-				e, err := entryOf(meta.Entry{Table: table, Key: key}, &authpb.Event{At: 1, What: []byte("old")})
+				old, err := proto.Marshal(&authpb.Event{At: 1, What: []byte("old")})
 				if err != nil {
 					t.Fatal(err)
 				}
-				changes = append(changes, e)
+				changes = append(changes, meta.Entry{Table: table, Key: key, Revision: 1, Value: old})
 			}
 			if err := s.carry(t.Context(), &meta.PutEntries{Entries: changes}); err != nil {
 				t.Fatal(err)
@@ -60,20 +62,20 @@ func TestLogOfSecurityIsBounded(t *testing.T) {
 	}
 	eventually(t, "a user's event is in the log", func() error {
 		l.trees.audit(t.Context(), "a job") // it gives up on a busy machine
-		if n, last := count(meta.UserJobTable); n != userJobsKept || last == userJobsKept {
+		if n, last := count(meta.UserJobTable); n != certs.UserJobsKept || last == certs.UserJobsKept {
 			return fmt.Errorf("the log has %d events of users, the last one is %d", n, last)
 		}
 		return nil
 	})
 	for range 3 {
-		a.note(t.Context(), "new")
+		a.Note(t.Context(), "new")
 	}
-	if n, last := count(meta.AuditTable); n != eventsKept || last != eventsKept+3 {
+	if n, last := count(meta.AuditTable); n != certs.EventsKept || last != certs.EventsKept+3 {
 		t.Errorf("the log has %d events, the last one is %d", n, last)
 	}
 
 	// Strangers with a wrong token are counted, and push out no event.
-	token := s.security.authority.Load().NewToken(s.clusterID(), 77)
+	token := s.certs.Signer().NewToken(s.clusterID(), 77)
 	join := func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
@@ -103,13 +105,13 @@ func TestLogOfSecurityIsBounded(t *testing.T) {
 	if text := refusals(); strings.Count(text, "\n") != 1 || !strings.Contains(text, "(3 times)") {
 		t.Errorf("after three refusals the log says %q", text)
 	}
-	if n, _ := count(meta.AuditTable); n != eventsKept {
-		t.Errorf("refusals have pushed out %d events", eventsKept-n)
+	if n, _ := count(meta.AuditTable); n != certs.EventsKept {
+		t.Errorf("refusals have pushed out %d events", certs.EventsKept-n)
 	}
 	if n, _ := count(meta.RefusalTable); n != 1 {
 		t.Errorf("%d refusals", n)
 	}
-	if err := l.writeRefusals(t.Context()); err != nil {
+	if err := l.certs.WriteRefusals(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
@@ -132,7 +134,7 @@ func TestLogOfSecurityRaisesNoLevel(t *testing.T) {
 		if _, err := adminpb.NewAdminClient(conn).SetConfig(t.Context(), &adminpb.SetConfigRequest{Name: "backup-keep", Value: "4"}); err != nil {
 			t.Fatal(err)
 		}
-		if err := l.writeRefusals(t.Context()); err != nil || s.node.Level() != meta.BaseLevel {
+		if err := l.certs.WriteRefusals(t.Context()); err != nil || s.node.Level() != meta.BaseLevel {
 			t.Errorf("the level is %d: %v", s.node.Level(), err)
 		}
 	})

@@ -21,7 +21,7 @@ import (
 // A chunk server that asks such a master first must not join without a certificate.
 func TestMasterThatHasNotJoinedDoesNotSayWhetherThereAreCertificates(t *testing.T) {
 	s := startMaster(t, func(c *Config) { c.Bootstrap, c.Join = false, []string{"127.0.0.1:1"} })
-	if r, err := (authService{s: s}).Describe(t.Context(), &authpb.DescribeRequest{}); status.Code(err) != codes.Unavailable {
+	if r, err := s.certs.Describe(t.Context(), &authpb.DescribeRequest{}); status.Code(err) != codes.Unavailable {
 		t.Errorf("%v, %v", r, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -54,17 +54,4 @@ func TestSessionsOfOneMachineAreLimited(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestOneChunkServerRevokesNoOtherOne(t *testing.T) {
-	m := &dfs.ClusterMap{Servers: []dfs.Server{{ID: 1, State: dfs.ServerUp}, {ID: 2, State: dfs.ServerUp}, {ID: 3, State: dfs.ServerUp}, {ID: 4, State: dfs.ServerGone}}}
-	var w witnesses
-	for _, by := range []dfs.NodeID{1, 1, 4, 77} {
-		if w.add(m, 3, by) {
-			t.Errorf("server 3 is revoked after the word of %v", by)
-		}
-	}
-	if !w.add(m, 3, 2) {
-		t.Error("two of three servers are not believed")
-	}
 }

@@ -110,7 +110,7 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 		return nil, s.failure(err)
 	}
 	l.keeper.WakeServers()
-	return &metapb.JoinReply{Cluster: s.cluster.Load(), Epoch: uint64(epoch), Gossip: s.gossipAddrs(), GossipKey: s.gossipKeyFor(ctx)}, nil
+	return &metapb.JoinReply{Cluster: s.cluster.Load(), Epoch: uint64(epoch), Gossip: s.gossipAddrs(), GossipKey: s.certs.GossipKeyFor(ctx)}, nil
 }
 
 // movedServer checks the new address of a chunk server: the server must be there, and not at the old address any more.

@@ -13,8 +13,6 @@
 //
 // Lock order:
 //
-//	leadership.enabling > security.files, leadership.mu
-//	security.files > localKeys.mu
 //	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, scatter.mu
 //	leadership.checks > checking.mu
 //	conversion.mu > jobs.mu

@@ -11,6 +11,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/certs"
 	"dfs/meta/group"
 	"dfs/meta/intake"
 	"dfs/meta/lease"
@@ -38,7 +39,7 @@ type leadership struct {
 	copies  copies
 	defrag  defrag
 	stepper stepper
-	refused refused
+	certs   *certs.Leader
 
 	snapshots snapshots
 	room      yielding
@@ -60,8 +61,6 @@ type leadership struct {
 	reaper turn.Mutex // held while orphans are freed, over proposals
 
 	checks sync.Mutex // held while a check runs
-
-	enabling turn.Mutex // held while the security of the cluster changes, over proposals, which are bounded
 }
 
 // serveTerm carries out the duties of one term until it is over.
@@ -84,6 +83,9 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.trees = newTreeJobs(l)
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()
+	l.certs = s.certs.Lead(t, certs.LeaderConfig{
+		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.beginArea, Numbered: l.areas.numbered.Load,
+	})
 	if err := l.takeOver(); err != nil {
 		if ctx.Err() == nil {
 			s.logger.Error("cannot begin to lead", "err", err)
@@ -94,9 +96,10 @@ func (s *Server) serveTerm(t *group.Term) {
 	s.leading.Store(l)
 	s.logger.Info("leading", "term", term)
 	l.keeper.Run()
+	l.certs.Run()
 	for _, duty := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.keepCopies,
-		l.defrag.run, l.runJobs, l.trees.run, l.numberAreas, l.enterMasters, l.noteRefusals,
+		l.defrag.run, l.runJobs, l.trees.run, l.numberAreas,
 		l.followSchedule, (&folderSchedules{l: l}).run, l.sweepOld, l.expireTrash, (&relief{l: l}).run, l.countQuotas, l.settleGrants,
 	} {
 		l.Go(duty)
@@ -160,7 +163,7 @@ func (l *leadership) takeOver() error {
 			}
 		}
 	}
-	if err := l.secure(); err != nil {
+	if err := l.certs.Secure(); err != nil {
 		return err
 	}
 	self := meta.Master{ID: s.id.Node, Name: s.cfg.Name, Addr: s.Addr()}

@@ -93,7 +93,7 @@ func (l *leadership) promoteMasters() {
 		for _, p := range peers {
 			if p.Role == replica.Learner && p.Active && p.Match > 0 && p.Match+promoteBehind >= commit {
 				ctx, cancel := context.WithTimeout(l.ctx, memberTimeout)
-				err := l.entrust(ctx, p.ID)
+				err := l.certs.Entrust(ctx, p.ID)
 				if err == nil {
 					err = l.s.node.Promote(ctx, p.ID)
 				}
@@ -127,7 +127,7 @@ func (s *Server) member() {
 	if len(seeds) == 0 {
 		return // the only master
 	}
-	if err := s.enroll(s.ctx, seeds); err != nil {
+	if err := s.certs.Enroll(s.ctx, seeds); err != nil {
 		if s.ctx.Err() == nil {
 			s.Fail(fmt.Errorf("the masters refuse this one: %w", err))
 		}
@@ -214,7 +214,7 @@ func (s *Server) gossipNode() *gossip.Node {
 
 // startGossip takes part in gossip once the cluster is known.
 func (s *Server) startGossip(seeds []string) error {
-	secrecy := s.secrecy()
+	secrecy := s.certs.Secrecy()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.gossip == nil && s.cluster.Load() != 0 && s.cfg.GossipTransport != nil {

@@ -12,6 +12,8 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/meta"
+	"dfs/meta/certs"
+	"dfs/proto/authpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -35,7 +37,7 @@ func (l *leadership) noteCaller(ctx context.Context, id dfs.SessionID) error {
 		return nil
 	}
 	var owner meta.Entry
-	err := l.changeEntries(ctx, func(v meta.View) (_ []meta.Entry, err error) {
+	err := l.certs.ChangeEntries(ctx, func(v meta.View) (_ []meta.Entry, err error) {
 		if owner, err = v.Entry(meta.OwnerTable, uint64(id)); err != nil || owner.Revision != 0 {
 			return nil, err
 		}
@@ -75,7 +77,7 @@ func (l *leadership) dropOwners() error {
 	var ended []meta.Entry
 	err := l.s.node.Read(l.ctx, func(v meta.View) error {
 		ended = nil
-		owners, err := v.Entries(meta.OwnerTable, 0, entriesAll)
+		owners, err := v.Entries(meta.OwnerTable, 0, certs.EntriesAll)
 		for _, e := range owners {
 			if _, exists, err := v.Session(dfs.SessionID(e.Key)); err != nil {
 				return err
@@ -130,4 +132,44 @@ func (s *Server) reportsEnd(req any, id dfs.SessionID) (ended bool) {
 		return err == nil && ended
 	}
 	return false
+}
+
+// connected lists the sessions, each with the certificate of its last heartbeat, if the newest authority has signed that.
+func (l *leadership) connected(ctx context.Context) (list []*authpb.Session, err error) {
+	var sessions []meta.Session
+	if err := l.s.read(ctx, func(v meta.View) (err error) { sessions, err = v.Sessions(); return err }); err != nil {
+		return nil, err
+	}
+	newest := l.s.mapNow().Security().Newest()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, x := range sessions {
+		out := &authpb.Session{Id: uint64(x.ID), Host: x.Host, Mountpoint: x.Mountpoint}
+		if f := l.open[x.ID]; f != nil && f.authority == newest {
+			out.Certificate = f.caller.ID
+		}
+		list = append(list, out)
+	}
+	return list, nil
+}
+
+// endSessionsOf ends the sessions of a certificate. Those that cannot be ended now end when they are silent for long
+// enough, because their requests are refused.
+func (l *leadership) endSessionsOf(ctx context.Context, certificate uint64) (ended uint32) {
+	l.mu.Lock()
+	var ids []dfs.SessionID
+	for id, f := range l.open {
+		if f.certificate() == certificate {
+			ids = append(ids, id)
+		}
+	}
+	l.mu.Unlock()
+	for _, id := range ids {
+		if err := l.closeSession(ctx, id); err != nil {
+			l.log("cannot end a session of a revoked certificate yet", err)
+			continue
+		}
+		ended++
+	}
+	return ended
 }

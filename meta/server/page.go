@@ -60,7 +60,7 @@ func (s *Server) PageLink(ctx context.Context, _ *adminpb.PageLinkRequest) (*adm
 		if !caller.Role.MayCall(adminpb.Admin_PageLink_FullMethodName) {
 			return g.Open()
 		}
-		return !g.Revoked(caller) && s.security.ring.Trusts(authority)
+		return !g.Revoked(caller) && s.certs.Ring().Trusts(authority)
 	})
 	return &adminpb.PageLinkReply{Link: link, Fingerprint: fingerprint}, err
 }

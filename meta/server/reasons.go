@@ -93,7 +93,7 @@ func healthOf(reasons []*adminpb.HealthReason) string {
 
 // security says what is left to do with 'dfs auth'.
 func (d *diagnosis) security() {
-	if g := (guard{d.s}); g.Open() && len(d.s.security.ring.All()) > 0 {
+	if g := (guard{d.s}); g.Open() && len(d.s.certs.Ring().All()) > 0 {
 		d.say("OPEN_TO_ALL", note, "run 'dfs auth require'", "programs without a certificate are let in")
 	}
 	if len(d.s.mapNow().Security().Authorities) > 1 {

@@ -85,7 +85,7 @@ func (s *Server) lookAtSpace() {
 			f.Trouble = gossip.DiskReserve
 		}
 		g.Update(f)
-		g.Protect(s.secrecy())
+		g.Protect(s.certs.Secrecy())
 		for _, m := range g.Members() {
 			if m.Role != gossip.RoleMaster || s.group.AddrOf(m.ID) == "" {
 				continue

@@ -18,6 +18,7 @@ import (
 	"dfs/internal/disk"
 	"dfs/meta"
 	"dfs/meta/backup"
+	"dfs/meta/certs"
 	"dfs/meta/replica"
 	"dfs/meta/store"
 	"dfs/proto/chunkpb"
@@ -132,7 +133,7 @@ func RestoreBackup(in io.Reader, o RestoreOptions) (c Checked, err error) {
 	if c.authority != nil {
 		b, err := c.authority.Encode()
 		if err == nil {
-			err = disk.WriteFile(disk.OS(), filepath.Join(o.Dir, authorityFile), b)
+			err = disk.WriteFile(disk.OS(), filepath.Join(o.Dir, certs.AuthorityFile), b)
 		}
 		if err != nil {
 			return c, err
@@ -223,7 +224,7 @@ func applyAll(t meta.Table, at dfs.Time, ops []meta.Op) error {
 
 // endTokens returns the changes that end all tokens. In older metadata, a token that was used up since looks unused.
 func endTokens(v meta.View) (ops []meta.Op, err error) {
-	tokens, err := v.Entries(meta.TokenTable, 0, entriesAll)
+	tokens, err := v.Entries(meta.TokenTable, 0, certs.EntriesAll)
 	for _, e := range tokens {
 		ops = append(ops, &meta.PutEntries{Entries: []meta.Entry{{Table: e.Table, Key: e.Key, Revision: e.Revision + 1}}})
 	}

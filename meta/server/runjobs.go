@@ -120,7 +120,7 @@ func (s *Server) openMover(ctx context.Context) (Mover, error) {
 	if s.cfg.Mover == nil {
 		return nil, errors.New("this master cannot rewrite files")
 	}
-	masters, err := s.masterAddrs()
+	masters, err := s.group.MasterAddrs()
 	if err != nil {
 		return nil, err
 	}
@@ -129,18 +129,6 @@ func (s *Server) openMover(ctx context.Context) (Mover, error) {
 		return nil, err // callers close each mover that is not nil
 	}
 	return mover, nil
-}
-
-// masterAddrs returns the addresses of all masters.
-func (s *Server) masterAddrs() (addrs []string, err error) {
-	err = s.node.LocalRead(func(v meta.View) error {
-		masters, err := v.Masters()
-		for _, m := range masters {
-			addrs = append(addrs, m.Addr)
-		}
-		return err
-	})
-	return addrs, err
 }
 
 // cutText shortens an error for the row of a job.

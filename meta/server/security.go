@@ -1,11 +1,14 @@
 package server
 
 import (
-	"sync/atomic"
+	"context"
+	"time"
 
 	"dfs"
 	"dfs/auth"
-	"dfs/internal/turn"
+	"dfs/internal/wait"
+	"dfs/meta/certs"
+	"dfs/proto/authpb"
 	"dfs/rpc"
 )
 
@@ -21,22 +24,12 @@ const (
 	SecurityRequired
 )
 
-// security is what a master knows of certificates.
-type security struct {
-	ring      *auth.Ring
-	local     *localKeys
-	witnesses witnesses
-	authority atomic.Pointer[auth.Authority] // signs certificates; nil: the cluster has none, or this master has not got it yet
-	next      atomic.Pointer[auth.Authority] // is to take its place; nil: none
-	files     turn.Mutex                     // held while the files with keys change, over the disk
-}
-
 // guard decides by the cluster map what callers may do.
 type guard struct{ s *Server }
 
 var _ rpc.Guard = guard{}
 
-func (g guard) Open() bool { return rpc.Open(g.s.mapNow(), g.s.security.ring) }
+func (g guard) Open() bool { return g.s.certs.Open() }
 
 func (g guard) Revoked(caller auth.Identity) bool { return g.s.mapNow().Revoked(caller.ID) }
 
@@ -56,5 +49,38 @@ func (g guard) Admit(caller auth.Identity, method string, req any) error {
 	return nil
 }
 
-// trustsStrangers reports whether a program gets keys without a certificate or a token.
-func (s *Server) trustsStrangers() bool { return guard{s}.Open() && !s.mapNow().Security().Tokens }
+// FirstToken waits until the new cluster works, and makes a token for the machines that are to join it. It returns none
+// if the cluster has members already.
+func (s *Server) FirstToken(ctx context.Context, valid time.Duration) (string, error) {
+	for s.leading.Load() == nil {
+		if !wait.For(ctx, memberRetry) {
+			return "", ctx.Err()
+		}
+	}
+	if len(s.mapNow().Servers) > 0 || s.certs.Signer() == nil {
+		return "", nil
+	}
+	r, err := s.certs.NewToken(ctx, &authpb.NewTokenRequest{
+		Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}, Seconds: int64(valid / time.Second),
+	})
+	if err != nil {
+		return "", err
+	}
+	return r.Token, nil
+}
+
+// loadCerts reads the certificates of a master.
+func loadCerts(s *Server) (*certs.Service, error) {
+	return certs.Load(s.ctx, s.group, certs.Config{
+		ID: s.id.Node, Name: s.cfg.Name, Host: s.cfg.Host, Dir: s.cfg.Dir, Token: s.cfg.Token,
+		Founder: s.id.Founder, Bootstrap: s.cfg.Bootstrap && s.cfg.Security != SecurityNone, Required: s.cfg.Security == SecurityRequired,
+		FS: s.cfg.FS, Dialer: s.cfg.Dialer, Callers: s.callers, Logger: s.logger,
+		Server: func() *rpc.Server { return s.grpc }, ReadFile: s.cfg.ReadFile, KeepsUnknown: s.keepsUnknown,
+		Leader: func() *certs.Leader {
+			if l := s.leading.Load(); l != nil {
+				return l.certs
+			}
+			return nil
+		},
+	})
+}

@@ -22,7 +22,9 @@ import (
 	"dfs/internal/daemon"
 	"dfs/internal/disk"
 	"dfs/internal/page"
+	"dfs/internal/turn"
 	"dfs/meta"
+	"dfs/meta/certs"
 	"dfs/meta/group"
 	"dfs/meta/repair"
 	"dfs/meta/replica"
@@ -116,7 +118,7 @@ type Server struct {
 	lock     io.Closer
 	pool     *rpc.Pool
 	callers  *rpc.Callers
-	security security
+	certs    *certs.Service
 	node     *replica.Node
 	group    *group.Group
 	grpc     *rpc.Server
@@ -134,6 +136,8 @@ type Server struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	once   sync.Once
+
+	shutting turn.Mutex // held while this master notes that it is shut out, over the disk
 
 	mu     sync.Mutex
 	gossip *gossip.Node // nil before it has joined
@@ -229,13 +233,13 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := s.keepAddress(); err != nil {
 		return err
 	}
-	if err := s.openKeys(); err != nil {
+	if s.certs, err = loadCerts(s); err != nil {
 		return err
 	}
 	if err := s.group.LookAtMap(); err != nil { // it says which callers are let in
 		return err
 	}
-	if err := s.keepLocalKeys(); err != nil {
+	if err := s.certs.KeepLocalKeys(); err != nil {
 		return err
 	}
 	s.group.Open()
@@ -249,13 +253,13 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.grpc = rpc.NewServer(s.clusterID, metapb.Cluster_JoinMaster_FullMethodName,
 		metapb.Raft_Messages_FullMethodName, metapb.Raft_Snapshot_FullMethodName,
 		authpb.Auth_Describe_FullMethodName, authpb.Auth_Join_FullMethodName, authpb.Auth_Renew_FullMethodName)
-	s.grpc.Secure(s.security.ring, guard{s})
+	s.grpc.Secure(s.certs.Ring(), guard{s})
 	metapb.RegisterMetaServer(s.grpc, s)
 	metapb.RegisterClusterServer(s.grpc, s)
 	metapb.RegisterRaftServer(s.grpc, s.group)
 	adminpb.RegisterAdminServer(s.grpc, audited{s})
 	rpc.RegisterDaemon(s.grpc, s.pool)
-	authpb.RegisterAuthServer(s.grpc, authService{s: s})
+	authpb.RegisterAuthServer(s.grpc, s.certs)
 	s.wg.Go(func() {
 		if err := s.grpc.Serve(s.listener); err != nil && s.ctx.Err() == nil {
 			s.logger.Error("the gRPC service ended", "err", err)
@@ -270,7 +274,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	}
 	s.wg.Go(s.watchSpace)
 	s.wg.Go(s.group.FollowMap)
-	s.wg.Go(s.followSecurity)
+	s.wg.Go(s.certs.Follow)
 	s.wg.Go(s.member)
 	s.wg.Go(func() { s.group.Lead(s.serveTerm) })
 	s.wg.Go(func() {
@@ -293,7 +297,7 @@ func (s *Server) startAdmin() (err error) {
 		return nil
 	}
 	if s.admin, err = admin.Serve(admin.Config{
-		Addr: s.cfg.AdminListen, Registry: registry, Health: s.health, Ring: s.security.ring, Guard: guard{s}, Open: s.cfg.AdminOpen,
+		Addr: s.cfg.AdminListen, Registry: registry, Health: s.health, Ring: s.certs.Ring(), Guard: guard{s}, Open: s.cfg.AdminOpen,
 	}); err != nil {
 		return err
 	}

@@ -128,7 +128,7 @@ func listSnapshots(v meta.View, ino dfs.Ino, after uint64) (*adminpb.SnapshotsRe
 // Snapshots lists snapshots.
 func (s *Server) Snapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (*adminpb.SnapshotsReply, error) {
 	out := &adminpb.SnapshotsReply{}
-	if req.Linked && rpc.Identity(ctx).Role != auth.Admin && !(guard{s}).Open() {
+	if req.Linked && rpc.Identity(ctx).Role != auth.Admin && !s.certs.Open() {
 		return nil, status.Error(codes.PermissionDenied, "only an admin sees the names of files")
 	}
 	err := s.readLong(ctx, func(v meta.View) error {
@@ -205,7 +205,7 @@ func (s *Server) ChangeSnapshots(ctx context.Context, req *metapb.ChangeSnapshot
 	case err != nil:
 	case dfs.Ino(req.Parent) != dfs.RootIno.In(dfs.SlotSnapshots) || session.ID == 0 || session.Restrict&dfs.ReadOnly != 0:
 		err = dfs.EROFS
-	case session.Restrict.Squash(rpc.CredFromProto(req.Cred)).UID != 0, req.Remove && caller.Role == auth.Mount && !(guard{s}).Open():
+	case session.Restrict.Squash(rpc.CredFromProto(req.Cred)).UID != 0, req.Remove && caller.Role == auth.Mount && !s.certs.Open():
 		err = dfs.EPERM
 	case req.Remove && old.Name != asked:
 		err = dfs.ENOTDIR

@@ -16,6 +16,7 @@ import (
 	"dfs/internal/disk"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/certs"
 	"dfs/meta/replica"
 	"dfs/rpc"
 )
@@ -133,7 +134,7 @@ func revokeMasters(v meta.View, ids []dfs.NodeID, now time.Time) (ops []meta.Op,
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
 		ops = append(ops, &meta.SetConfig{Name: dfs.RevokedSetting(uint64(id)), Value: "1"})
-		marked, err := revokedEntry(v, uint64(id), now.Unix())
+		marked, err := certs.RevokedEntry(v, uint64(id), now.Unix())
 		if err != nil {
 			return nil, err
 		}
@@ -247,8 +248,8 @@ func endIfShutOut(s *Server, said error) (ended bool) {
 	if !rpc.IsRevoked(said) {
 		return false
 	}
-	s.security.files.Lock()
-	defer s.security.files.Unlock()
+	s.shutting.Lock()
+	defer s.shutting.Unlock()
 	s.Fail(errors.Join(ErrShutOut, disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, shutOutFile), []byte(ErrShutOut.Error()+"\n"))))
 	s.group.Mute() // it must not vote or lead until its process has ended
 	return true

@@ -147,7 +147,7 @@ func (t *treeJobs) audit(ctx context.Context, what string) {
 		defer func() { <-t.noting }()
 	case <-ctx.Done(): // the log of the process still gets it
 	}
-	authService{s: t.l.s}.noteIn(ctx, meta.UserJobTable, userJobsKept, what)
+	t.l.s.certs.NoteUserJob(ctx, what)
 }
 
 // mayChange refuses a session that is read-only.

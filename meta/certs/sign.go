@@ -1,9 +1,10 @@
-package server
+package certs
 
 import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"path/filepath"
 
 	"google.golang.org/grpc/codes"
@@ -12,37 +13,32 @@ import (
 
 	"dfs"
 	"dfs/auth"
+
 	"dfs/meta"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
 
-// authService signs certificates, and keeps account of them. It is a type of its own because Server has another Join.
-type authService struct {
-	authpb.UnimplementedAuthServer
-	s *Server
-}
-
 // Bounds of certificates.
 const (
-	entriesAll = 1 << 16 // certificates, tokens or events in one reply
+	EntriesAll = 1 << 16 // certificates, tokens or events in one reply
 	authTries  = 8       // when two changes meet
 )
 
 // Describe says whether the cluster has certificates. On this machine it also says where that of an admin is.
-func (a authService) Describe(ctx context.Context, _ *authpb.DescribeRequest) (*authpb.DescribeReply, error) {
-	m := a.s.mapNow()
-	offered, newest := len(a.s.security.ring.All()) > 0, m.Security().Newest()
+func (s *Service) Describe(ctx context.Context, _ *authpb.DescribeRequest) (*authpb.DescribeReply, error) {
+	m := s.group.Map()
+	offered, newest := len(s.ring.All()) > 0, m.Security().Newest()
 	// A master that has not joined yet has no certificate either, and must not say that the cluster has none.
 	if m.Epoch == 0 || offered != (newest != "") {
 		return nil, rpc.Unavailable("this master does not know yet whom the cluster lets in")
 	}
-	out := &authpb.DescribeReply{Cluster: a.s.cluster.Load(), Offered: offered, Required: !(guard{a.s}).Open(), Authority: newest, Tokens: m.Security().Tokens}
-	if out.Offered && a.s.security.authority.Load() != nil && rpc.Nearby(ctx) {
-		if name, err := filepath.Abs(filepath.Join(a.s.cfg.Dir, adminFile)); err == nil {
+	out := &authpb.DescribeReply{Cluster: uint64(s.group.Cluster()), Offered: offered, Required: !s.Open(), Authority: newest, Tokens: m.Security().Tokens}
+	if out.Offered && s.authority.Load() != nil && rpc.Nearby(ctx) {
+		if name, err := filepath.Abs(filepath.Join(s.cfg.Dir, adminFile)); err == nil {
 			out.AdminFile = name
-			if err := a.s.keepLocalKeys(); err != nil { // an admin may have removed them
-				a.s.logger.Warn("cannot write the certificates for root of this machine", "err", err)
+			if err := s.KeepLocalKeys(); err != nil { // an admin may have removed them
+				s.cfg.Logger.Warn("cannot write the certificates for root of this machine", "err", err)
 			}
 		}
 	}
@@ -50,10 +46,10 @@ func (a authService) Describe(ctx context.Context, _ *authpb.DescribeRequest) (*
 }
 
 // Join signs the certificate of a program: for a token, for an admin, or for any program while the cluster is open.
-func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.JoinReply, error) {
-	s, l := a.s, a.s.leading.Load()
+func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.JoinReply, error) {
+	l := s.cfg.Leader()
 	if l == nil {
-		return nil, s.notReady()
+		return nil, s.group.NotReady()
 	}
 	authority, err := s.needAuthority()
 	if err != nil {
@@ -67,36 +63,36 @@ func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb
 		req.Id = 0 // a mount must not get the sessions of another one
 	}
 	switch {
-	case s.mapNow().Revoked(req.Id): // a new certificate with this id would bring the old one back
+	case s.group.Map().Revoked(req.Id): // a new certificate with this id would bring the old one back
 		return nil, status.Errorf(codes.PermissionDenied, "the %s with the id %v is revoked for good: remove it from the cluster, and start it with empty folders and a token", role, dfs.NodeID(req.Id))
 	case req.Number != 0:
 		// A daemon that has lost its certificate keeps its id. While the daemon with that id runs, this is another program.
-		if err := a.itself(ctx, role, req.Id); status.Code(err) == codes.PermissionDenied {
+		if err := s.itself(ctx, role, req.Id); status.Code(err) == codes.PermissionDenied {
 			return nil, err
 		}
 	case rpc.Identity(ctx).Role == auth.Admin:
-		if err := a.genuine(ctx); err != nil {
+		if err := s.genuine(ctx); err != nil {
 			return nil, err
 		}
 	case s.trustsStrangers() && (role == auth.Mount || role == auth.Chunk || role == auth.Master):
-		if err := a.itself(ctx, role, req.Id); err != nil {
+		if err := s.itself(ctx, role, req.Id); err != nil {
 			return nil, err
 		}
 	default:
 		return nil, status.Error(codes.PermissionDenied, rpc.ErrNeedsToken.Error())
 	}
 	if req.Id == 0 {
-		req.Id = newID()
+		req.Id = max(rand.Uint64(), 1)
 	}
 	c := &authpb.Certificate{
-		Id: req.Id, Role: req.Role, Name: req.Name, Host: req.Host, Restrict: req.Restrict, Made: s.now().Sec, Authority: authority.ID(),
+		Id: req.Id, Role: req.Role, Name: req.Name, Host: req.Host, Restrict: req.Restrict, Made: s.group.Now().Sec, Authority: authority.ID(),
 	}
 	sum := auth.Fingerprint(req.PublicKey)
 	c.Fingerprint = sum[:]
-	err = l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+	err = l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		var changes []meta.Entry
 		if req.Number != 0 {
-			token, err := useToken(v, req, authority.ID(), s.now().Sec)
+			token, err := useToken(v, req, authority.ID(), s.group.Now().Sec)
 			if err != nil {
 				return nil, err
 			}
@@ -120,7 +116,7 @@ func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb
 	if err != nil {
 		return nil, err
 	}
-	signed, err := authority.Sign(req.PublicKey, auth.Identity{ID: c.Id, Role: role, Cluster: s.clusterID(), Restrict: dfs.Restrictions(c.Restrict), Area: dfs.Ino(c.Area)})
+	signed, err := authority.Sign(req.PublicKey, auth.Identity{ID: c.Id, Role: role, Cluster: s.group.Cluster(), Restrict: dfs.Restrictions(c.Restrict), Area: dfs.Ino(c.Area)})
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -128,16 +124,16 @@ func (a authService) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb
 	if req.Number != 0 {
 		by = fmt.Sprintf(", by token %d", req.Number)
 	}
-	a.note(ctx, "a certificate for %s %s on %s%s", role, c.Name, req.Host, by)
+	s.Note(ctx, "a certificate for %s %s on %s%s", role, c.Name, req.Host, by)
 	return &authpb.JoinReply{Certificate: signed, Authority: authority.Certificate()}, nil
 }
 
 // Renew signs the key of a certificate again, by the newest authority. The masters must know the key: a thief of the old
 // authority could make a certificate for any other one.
-func (a authService) Renew(ctx context.Context, _ *authpb.RenewRequest) (*authpb.JoinReply, error) {
-	s, l := a.s, a.s.leading.Load()
+func (s *Service) Renew(ctx context.Context, _ *authpb.RenewRequest) (*authpb.JoinReply, error) {
+	l := s.cfg.Leader()
 	if l == nil {
-		return nil, s.notReady()
+		return nil, s.group.NotReady()
 	}
 	authority, err := s.needAuthority()
 	if err != nil {
@@ -147,7 +143,7 @@ func (a authService) Renew(ctx context.Context, _ *authpb.RenewRequest) (*authpb
 	public, _ := rpc.Signer(ctx)
 	sum := auth.Fingerprint(public)
 	var c *authpb.Certificate
-	if err := l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+	if err := l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		if c, err = certificate(v, who.ID); err != nil {
 			return nil, err
 		}
@@ -176,34 +172,33 @@ func (a authService) Renew(ctx context.Context, _ *authpb.RenewRequest) (*authpb
 }
 
 // itself refuses a program that wants the certificate of a daemon which the cluster has already.
-func (a authService) itself(ctx context.Context, role auth.Role, id uint64) error {
-	s := a.s
+func (s *Service) itself(ctx context.Context, role auth.Role, id uint64) error {
 	if role == auth.Chunk {
-		if have := s.mapNow().Server(dfs.NodeID(id)); have != nil {
-			return s.callers.Check(ctx, have.ID, have.Addr)
+		if have := s.group.Map().Server(dfs.NodeID(id)); have != nil {
+			return s.cfg.Callers.Check(ctx, have.ID, have.Addr)
 		}
 	}
 	if role == auth.Master {
 		if addr := s.group.AddrOf(dfs.NodeID(id)); addr != "" {
-			return s.callers.Check(ctx, dfs.NodeID(id), addr)
+			return s.cfg.Callers.Check(ctx, dfs.NodeID(id), addr)
 		}
 	}
 	return nil
 }
 
 // List returns the certificates and the tokens.
-func (a authService) List(ctx context.Context, _ *authpb.ListRequest) (*authpb.ListReply, error) {
-	security := a.s.mapNow().Security()
+func (s *Service) List(ctx context.Context, _ *authpb.ListRequest) (*authpb.ListReply, error) {
+	security := s.group.Map().Security()
 	out := &authpb.ListReply{Offered: len(security.Authorities) > 0, Required: security.Required, TokensOnly: security.Tokens, Authorities: security.Authorities}
-	if l := a.s.leading.Load(); l != nil {
-		l.log("cannot list all certificates", census{l}.take(ctx))
+	if l := s.cfg.Leader(); l != nil {
+		l.term.Log("cannot list all certificates", census{l}.take(ctx))
 	}
 	var certificates, tokens []meta.Entry
-	err := a.s.read(ctx, func(v meta.View) (err error) {
-		if certificates, err = v.Entries(meta.CertificateTable, 0, entriesAll); err != nil {
+	err := s.group.Read(ctx, func(v meta.View) (err error) {
+		if certificates, err = v.Entries(meta.CertificateTable, 0, EntriesAll); err != nil {
 			return err
 		}
-		tokens, err = v.Entries(meta.TokenTable, 0, entriesAll)
+		tokens, err = v.Entries(meta.TokenTable, 0, EntriesAll)
 		return err
 	})
 	if err != nil {
@@ -221,37 +216,18 @@ func (a authService) List(ctx context.Context, _ *authpb.ListRequest) (*authpb.L
 		if err := proto.Unmarshal(e.Value, t); err != nil {
 			return nil, err
 		}
-		if t.Ends > a.s.now().Sec && t.Uses > 0 && t.Authority == security.Newest() {
+		if t.Ends > s.group.Now().Sec && t.Uses > 0 && t.Authority == security.Newest() {
 			t.Secret = nil
 			out.Tokens, out.Numbers = append(out.Tokens, t), append(out.Numbers, uint32(e.Key))
 		}
 	}
 	if len(security.Authorities) > 0 {
-		if out.Daemons, err = a.withoutCertificate(ctx, security.Newest()); err != nil {
+		if out.Daemons, err = s.withoutCertificate(ctx, security.Newest()); err != nil {
 			return nil, err
 		}
 	}
-	if l := a.s.leading.Load(); l != nil {
-		out.Sessions, err = l.connected(ctx)
+	if l := s.cfg.Leader(); l != nil {
+		out.Sessions, err = l.cfg.Sessions(ctx)
 	}
 	return out, err
-}
-
-// connected lists the sessions, each with the certificate of its last heartbeat, if the newest authority has signed that.
-func (l *leadership) connected(ctx context.Context) (list []*authpb.Session, err error) {
-	var sessions []meta.Session
-	if err := l.s.read(ctx, func(v meta.View) (err error) { sessions, err = v.Sessions(); return err }); err != nil {
-		return nil, err
-	}
-	newest := l.s.mapNow().Security().Newest()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, x := range sessions {
-		out := &authpb.Session{Id: uint64(x.ID), Host: x.Host, Mountpoint: x.Mountpoint}
-		if f := l.open[x.ID]; f != nil && f.authority == newest {
-			out.Certificate = f.caller.ID
-		}
-		list = append(list, out)
-	}
-	return list, nil
 }

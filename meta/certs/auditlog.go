@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"cmp"
@@ -19,9 +19,9 @@ import (
 
 // Bounds of the log of the cluster's security. Refusals and the jobs of users are apart, so that they push out no other events.
 const (
-	eventsKept    = 10_000
+	EventsKept    = 10_000
 	refusalsKept  = 1000
-	userJobsKept  = 1000
+	UserJobsKept  = 1000
 	refusalsEvery = time.Minute // so often the leader writes refusals down
 	removedAtOnce = 50          // old events, by one change
 	eventRunes    = 500         // of the text of an event
@@ -29,16 +29,16 @@ const (
 
 // keepsLog reports whether events go into the replicated state too. In a cluster without certificates they would raise the
 // format level, and older masters could not come back.
-func (s *Server) keepsLog() bool { return s.mapNow().Security().Newest() != "" }
+func (s *Service) keepsLog() bool { return s.group.Map().Security().Newest() != "" }
 
-// note adds an event to the log of the cluster's security.
-func (a authService) note(ctx context.Context, format string, args ...any) {
-	a.noteIn(ctx, meta.AuditTable, eventsKept, fmt.Sprintf(format, args...))
+// Note adds an event to the log of the cluster's security.
+func (s *Service) Note(ctx context.Context, format string, args ...any) {
+	s.noteIn(ctx, meta.AuditTable, EventsKept, fmt.Sprintf(format, args...))
 }
 
 // noteIn adds an event to a table that keeps so many.
-func (a authService) noteIn(ctx context.Context, table uint32, kept uint64, what string) {
-	l := a.s.leading.Load()
+func (s *Service) noteIn(ctx context.Context, table uint32, kept uint64, what string) {
+	l := s.cfg.Leader()
 	if l == nil {
 		return
 	}
@@ -47,10 +47,10 @@ func (a authService) noteIn(ctx context.Context, table uint32, kept uint64, what
 		place += fmt.Sprintf(", login %q", login)
 	}
 	event := l.event(ctx, rpc.Identity(ctx), place, fmt.Sprintf("%.*s", eventRunes, what))
-	if !a.s.keepsLog() {
+	if !s.keepsLog() {
 		return
 	}
-	err := l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+	err := l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		last, err := v.LastEntry(table)
 		if err != nil {
 			return nil, err
@@ -62,14 +62,14 @@ func (a authService) noteIn(ctx context.Context, table uint32, kept uint64, what
 		old, err := oldEntries(v, table, last+1, kept)
 		return append(old, e), err
 	})
-	l.log("cannot note an event", err)
+	l.term.Log("cannot note an event", err)
 }
 
 // event makes an event, and writes it to the log of this process.
-func (l *leadership) event(ctx context.Context, who auth.Identity, host, what string) *authpb.Event {
+func (l *Leader) event(ctx context.Context, who auth.Identity, host, what string) *authpb.Event {
 	by := cmp.Or(l.nameOf(ctx, who), "a program") + " on " + cmp.Or(host, l.s.cfg.Host, "this machine")
-	l.s.logger.Info("security", "by", by, "what", what)
-	return &authpb.Event{At: l.s.now().Sec, Who: []byte(by), What: []byte(what)}
+	l.s.cfg.Logger.Info("security", "by", by, "what", what)
+	return &authpb.Event{At: l.s.group.Now().Sec, Who: []byte(by), What: []byte(what)}
 }
 
 // oldEntries returns the changes that remove the entries of a table which are too old, when last is its greatest key.
@@ -92,18 +92,18 @@ type refused struct {
 type refusedRow struct{ key, count uint64 }
 
 // noteRefusals writes refused calls to the log from time to time, so that strangers cannot fill the log of Raft.
-func (l *leadership) noteRefusals() {
-	for wait.For(l.ctx, refusalsEvery) {
-		l.log("cannot note refused calls", l.writeRefusals(l.ctx))
-		l.log("cannot list all certificates", census{l}.take(l.ctx))
+func (l *Leader) noteRefusals() {
+	for wait.For(l.term.Context(), refusalsEvery) {
+		l.term.Log("cannot note refused calls", l.WriteRefusals(l.term.Context()))
+		l.term.Log("cannot list all certificates", census{l}.take(l.term.Context()))
 	}
 }
 
-// writeRefusals writes the refused calls since the last time.
-func (l *leadership) writeRefusals(ctx context.Context) error {
+// WriteRefusals writes the refused calls since the last time.
+func (l *Leader) WriteRefusals(ctx context.Context) error {
 	l.refused.mu.Lock()
 	defer l.refused.mu.Unlock()
-	seen := l.s.grpc.Refused()
+	seen := l.s.cfg.Server().Refused()
 	if len(seen) == 0 {
 		return nil
 	}
@@ -119,7 +119,7 @@ func (l *leadership) writeRefusals(ctx context.Context) error {
 		return nil
 	}
 	var rows map[rpc.Refusal]refusedRow
-	err := l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+	err := l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		rows = map[rpc.Refusal]refusedRow{}
 		last, err := v.LastEntry(meta.RefusalTable)
 		if err != nil {
@@ -159,13 +159,13 @@ func (l *leadership) writeRefusals(ctx context.Context) error {
 }
 
 // nameOf returns the name of a caller's certificate.
-func (l *leadership) nameOf(ctx context.Context, who auth.Identity) string {
+func (l *Leader) nameOf(ctx context.Context, who auth.Identity) string {
 	if who.Role == auth.Stranger {
 		return ""
 	}
 	var c *authpb.Certificate
-	m := l.s.mapNow()
-	err := l.s.read(ctx, func(v meta.View) (err error) {
+	m := l.s.group.Map()
+	err := l.s.group.Read(ctx, func(v meta.View) (err error) {
 		if c, err = certificate(v, who.ID); err != nil || len(c.Name) > 0 {
 			return err
 		}
@@ -180,15 +180,15 @@ func (l *leadership) nameOf(ctx context.Context, who auth.Identity) string {
 }
 
 // Log returns the latest events, the newest first.
-func (a authService) Log(ctx context.Context, req *authpb.LogRequest) (*authpb.LogReply, error) {
-	if l := a.s.leading.Load(); l != nil {
-		l.log("cannot note refused calls", l.writeRefusals(ctx))
+func (s *Service) Log(ctx context.Context, req *authpb.LogRequest) (*authpb.LogReply, error) {
+	if l := s.cfg.Leader(); l != nil {
+		l.term.Log("cannot note refused calls", l.WriteRefusals(ctx))
 	}
 	var list []meta.Entry
-	if err := a.s.read(ctx, func(v meta.View) error {
+	if err := s.group.Read(ctx, func(v meta.View) error {
 		list = nil
 		for _, table := range [...]uint32{meta.AuditTable, meta.UserJobTable, meta.RefusalTable} {
-			entries, err := v.Entries(table, 0, entriesAll)
+			entries, err := v.Entries(table, 0, EntriesAll)
 			if err != nil {
 				return err
 			}
@@ -214,4 +214,9 @@ func (a authService) Log(ctx context.Context, req *authpb.LogRequest) (*authpb.L
 		out.Events = out.Events[:min(len(out.Events), int(req.Limit))]
 	}
 	return out, nil
+}
+
+// NoteUserJob adds an event about the job of a mount's user.
+func (s *Service) NoteUserJob(ctx context.Context, what string) {
+	s.noteIn(ctx, meta.UserJobTable, UserJobsKept, what)
 }

@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"cmp"
@@ -18,23 +18,22 @@ import (
 
 	"dfs"
 	"dfs/auth"
-	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
 
 // NewToken makes a token.
-func (a authService) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*authpb.NewTokenReply, error) {
-	s, l := a.s, a.s.leading.Load()
+func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*authpb.NewTokenReply, error) {
+	l := s.cfg.Leader()
 	if l == nil {
-		return nil, s.notReady()
+		return nil, s.group.NotReady()
 	}
 	authority, err := s.needAuthority()
 	if err != nil {
 		return nil, err
 	}
-	if err := a.genuine(ctx); err != nil {
+	if err := s.genuine(ctx); err != nil {
 		return nil, err
 	}
 	valid := time.Duration(req.Seconds) * time.Second
@@ -53,13 +52,13 @@ func (a authService) NewToken(ctx context.Context, req *authpb.NewTokenRequest) 
 	}
 	var b [4]byte
 	_, _ = rand.Read(b[:]) // it never fails
-	token := authority.NewToken(s.clusterID(), binary.BigEndian.Uint32(b[:])|1)
+	token := authority.NewToken(s.group.Cluster(), binary.BigEndian.Uint32(b[:])|1)
 	sum := sha256.Sum256(token.Secret[:])
-	now := s.now().Sec
+	now := s.group.Now().Sec
 	t := &authpb.Token{
 		Secret: sum[:], Roles: req.Roles, Uses: cmp.Or(req.Uses, unlimited), Ends: now + int64(valid/time.Second), Restrict: req.Restrict, Name: []byte(req.Name), Made: now, Area: req.Area, Path: []byte(path), Authority: authority.ID(),
 	}
-	err = l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+	err = l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		have, err := v.Entry(meta.TokenTable, uint64(token.Number))
 		if err != nil || have.Revision != 0 {
 			return nil, cmp.Or(err, rpc.Unavailable("try again")) // the number is taken, which is rare
@@ -70,8 +69,8 @@ func (a authService) NewToken(ctx context.Context, req *authpb.NewTokenRequest) 
 	if err != nil {
 		return nil, err
 	}
-	a.note(ctx, "token %d for %s", token.Number, describeToken(t))
-	masters, err := s.masterAddrs()
+	s.Note(ctx, "token %d for %s", token.Number, describeToken(t))
+	masters, err := s.group.MasterAddrs()
 	return &authpb.NewTokenReply{Token: token.String(), Ends: t.Ends, Masters: masters}, err
 }
 
@@ -165,22 +164,39 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 // unlimited is the number of uses of a token that has no bound.
 const unlimited = 1<<32 - 1
 
-// FirstToken waits until the new cluster works, and makes a token for the machines that are to join it. It returns none
-// if the cluster has members already.
-func (s *Server) FirstToken(ctx context.Context, valid time.Duration) (string, error) {
-	for s.leading.Load() == nil {
-		if !wait.For(ctx, memberRetry) {
-			return "", ctx.Err()
-		}
+// PrepareArea makes a folder an area.
+func (s *Service) PrepareArea(ctx context.Context, req *authpb.PrepareAreaRequest) (*authpb.PrepareAreaReply, error) {
+	l := s.cfg.Leader()
+	if l == nil {
+		return nil, s.group.NotReady()
 	}
-	if len(s.mapNow().Servers) > 0 || s.security.authority.Load() == nil {
+	if s.Open() {
+		return nil, status.Error(codes.FailedPrecondition, "this cluster lets in programs without a certificate, which no limit holds: run 'dfs auth require' first")
+	}
+	was, numbered, err := l.cfg.BeginArea(ctx, dfs.Ino(req.Ino))
+	if err != nil {
+		return nil, err
+	}
+	if !was {
+		s.Note(ctx, "inode %d is prepared for certificates of its own", req.Ino)
+	}
+	return &authpb.PrepareAreaReply{Ready: numbered, Numbered: l.cfg.Numbered()}, nil
+}
+
+// readyArea refuses a token for a folder that is not ready, and returns the path of one that is.
+func (s *Service) readyArea(ctx context.Context, req *authpb.NewTokenRequest) (path string, err error) {
+	if req.Area == 0 {
 		return "", nil
 	}
-	r, err := authService{s: s}.NewToken(ctx, &authpb.NewTokenRequest{
-		Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}, Seconds: int64(valid / time.Second),
+	numbered := false
+	err = s.group.Read(ctx, func(v meta.View) (err error) {
+		if _, numbered, err = v.Area(dfs.Ino(req.Area)); err == nil {
+			path, err = v.Path(dfs.Ino(req.Area))
+		}
+		return err
 	})
-	if err != nil {
-		return "", err
+	if err == nil && !numbered {
+		err = status.Error(codes.FailedPrecondition, "the folder is not prepared for certificates of its own yet")
 	}
-	return r.Token, nil
+	return path, err
 }

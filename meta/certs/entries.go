@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"cmp"
@@ -18,16 +18,16 @@ func entryOf(have meta.Entry, m proto.Message) (meta.Entry, error) {
 	return meta.Entry{Table: have.Table, Key: have.Key, Revision: have.Revision + 1, Value: b}, err
 }
 
-// changeEntries proposes what fn makes of the newest state, and tries again when another change was faster.
-func (l *leadership) changeEntries(ctx context.Context, fn func(meta.View) ([]meta.Entry, error)) error {
+// ChangeEntries proposes what fn makes of the newest state, and tries again when another change was faster.
+func (l *Leader) ChangeEntries(ctx context.Context, fn func(meta.View) ([]meta.Entry, error)) error {
 	s := l.s
-	if err := l.need(ctx, meta.LevelOf(&meta.PutEntries{})); err != nil {
-		return s.failure(err)
+	if err := l.term.Need(ctx, meta.LevelOf(&meta.PutEntries{})); err != nil {
+		return s.group.Failure(err)
 	}
 	for range authTries {
 		var changes []meta.Entry
 		var refused error
-		err := s.read(ctx, func(v meta.View) error {
+		err := s.group.Read(ctx, func(v meta.View) error {
 			changes, refused = fn(v)
 			return nil
 		})
@@ -37,9 +37,9 @@ func (l *leadership) changeEntries(ctx context.Context, fn func(meta.View) ([]me
 		if len(changes) == 0 {
 			return nil
 		}
-		r, err := s.propose(ctx, &meta.PutEntries{Entries: changes})
+		r, err := s.group.Propose(ctx, &meta.PutEntries{Entries: changes})
 		if err != nil {
-			return s.failure(err)
+			return s.group.Failure(err)
 		}
 		if r.Errno != dfs.EAGAIN {
 			return r.Errno.Err()

@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"context"
@@ -14,14 +14,14 @@ import (
 
 // Files in a master's folder, each for its owner only.
 const (
-	authorityFile   = "authority.pem"      // the key that signs certificates
+	AuthorityFile   = "authority.pem"      // the key that signs certificates
 	nextFile        = "authority.next.pem" // the key that may take its place, while 'dfs auth enable' runs
 	certificateFile = "certificate.pem"    // the master's own; two while a new authority replaces the old one
 	adminFile       = rpc.AdminFile        // for the dfs command on this machine
 )
 
 // openKeys reads the certificates of this master. The first master of a new cluster makes them.
-func (s *Server) openKeys() error {
+func (s *Service) openKeys() error {
 	ring, err := disk.Load(s.cfg.FS, filepath.Join(s.cfg.Dir, certificateFile), auth.DecodeRing)
 	if err != nil {
 		return err
@@ -29,15 +29,15 @@ func (s *Server) openKeys() error {
 	if ring == nil {
 		ring = auth.NewRing()
 	}
-	s.security.ring = ring
-	s.security.local = &localKeys{fs: s.cfg.FS, dir: s.cfg.Dir, written: map[string]string{}}
-	s.pool.Secure(ring)
+	s.ring = ring
+	s.local = &localKeys{fs: s.cfg.FS, dir: s.cfg.Dir, written: map[string]string{}}
+	s.group.Pool().Secure(ring)
 	next, err := disk.Load(s.cfg.FS, filepath.Join(s.cfg.Dir, nextFile), auth.DecodeAuthority)
 	if err != nil {
 		return err
 	}
-	s.security.next.Store(next)
-	authority, err := disk.Load(s.cfg.FS, filepath.Join(s.cfg.Dir, authorityFile), auth.DecodeAuthority)
+	s.next.Store(next)
+	authority, err := disk.Load(s.cfg.FS, filepath.Join(s.cfg.Dir, AuthorityFile), auth.DecodeAuthority)
 	switch {
 	case err != nil:
 		return err
@@ -45,19 +45,19 @@ func (s *Server) openKeys() error {
 		if authority == nil {
 			return nil // it comes from another master
 		}
-		s.security.authority.Store(authority)
+		s.authority.Store(authority)
 		return nil
 	case authority != nil: // a restored master has only this
 		return s.useAuthority(authority)
-	case !s.cfg.Bootstrap || s.cfg.Security == SecurityNone:
+	case !s.cfg.Bootstrap:
 		return nil
 	}
 	exists := false
-	err = s.node.LocalRead(func(v meta.View) (err error) { exists, err = v.Bootstrapped(); return err })
+	err = s.group.Node().LocalRead(func(v meta.View) (err error) { exists, err = v.Bootstrapped(); return err })
 	if err != nil || exists { // an older version has made this cluster
 		return err
 	}
-	authority, err = auth.NewAuthority(s.id.Cluster)
+	authority, err = auth.NewAuthority(s.group.Cluster())
 	if err != nil {
 		return err
 	}
@@ -65,11 +65,11 @@ func (s *Server) openKeys() error {
 }
 
 // useAuthority makes an authority the one that signs certificates here, this master's own too.
-func (s *Server) useAuthority(a *auth.Authority) error {
-	if err := s.writeAuthority(authorityFile, a); err != nil {
+func (s *Service) useAuthority(a *auth.Authority) error {
+	if err := s.writeAuthority(AuthorityFile, a); err != nil {
 		return err
 	}
-	if !s.security.ring.Trusts(a.ID()) {
+	if !s.ring.Trusts(a.ID()) {
 		keys, err := s.ownKeys(a)
 		if err == nil {
 			err = s.keepKeys(keys)
@@ -78,14 +78,14 @@ func (s *Server) useAuthority(a *auth.Authority) error {
 			return err
 		}
 	}
-	s.security.authority.Store(a)
-	return s.keepLocalKeys()
+	s.authority.Store(a)
+	return s.KeepLocalKeys()
 }
 
 // ownKeys makes this master's certificate. It keeps the private key that the master has.
-func (s *Server) ownKeys(a *auth.Authority) (*auth.Keys, error) {
-	i := auth.Identity{ID: uint64(s.id.Node), Role: auth.Master, Cluster: s.clusterID()}
-	have := s.security.ring.Of(i.Cluster)
+func (s *Service) ownKeys(a *auth.Authority) (*auth.Keys, error) {
+	i := auth.Identity{ID: uint64(s.cfg.ID), Role: auth.Master, Cluster: s.group.Cluster()}
+	have := s.ring.Of(i.Cluster)
 	if have == nil {
 		return a.Issue(i)
 	}
@@ -97,17 +97,17 @@ func (s *Server) ownKeys(a *auth.Authority) (*auth.Keys, error) {
 }
 
 // keepKeys adds keys of this master to those that it has.
-func (s *Server) keepKeys(keys *auth.Keys) error {
-	ring := auth.NewRing(s.security.ring.All()...)
+func (s *Service) keepKeys(keys *auth.Keys) error {
+	ring := auth.NewRing(s.ring.All()...)
 	ring.Add(keys)
 	if err := s.writeKeys(ring); err != nil {
 		return err
 	}
-	s.security.ring.Add(keys)
+	s.ring.Add(keys)
 	return nil
 }
 
-func (s *Server) writeKeys(ring *auth.Ring) error {
+func (s *Service) writeKeys(ring *auth.Ring) error {
 	b, err := ring.Encode()
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (s *Server) writeKeys(ring *auth.Ring) error {
 	return disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, certificateFile), b)
 }
 
-func (s *Server) writeAuthority(name string, a *auth.Authority) error {
+func (s *Service) writeAuthority(name string, a *auth.Authority) error {
 	b, err := a.Encode()
 	if err != nil {
 		return err
@@ -123,48 +123,48 @@ func (s *Server) writeAuthority(name string, a *auth.Authority) error {
 	return disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, name), b)
 }
 
-// keepLocalKeys gives root of this machine its certificates.
-func (s *Server) keepLocalKeys() error {
-	return s.security.local.keep(s.security.authority.Load(), s.mapNow(), s.id.Node)
+// KeepLocalKeys gives root of this machine its certificates.
+func (s *Service) KeepLocalKeys() error {
+	return s.local.keep(s.authority.Load(), s.group.Map(), s.cfg.ID)
 }
 
 // keepNext keeps an authority that is to take the place of the one that signs now.
-func (s *Server) keepNext(a *auth.Authority) error {
+func (s *Service) keepNext(a *auth.Authority) error {
 	if err := s.writeAuthority(nextFile, a); err != nil {
 		return err
 	}
-	s.security.next.Store(a)
+	s.next.Store(a)
 	return nil
 }
 
 // dropNext forgets the next authority when it signs. One that does not sign may be about to.
-func (s *Server) dropNext() error {
-	next := s.security.next.Load()
-	if next == nil || next != s.security.authority.Load() {
+func (s *Service) dropNext() error {
+	next := s.next.Load()
+	if next == nil || next != s.authority.Load() {
 		return nil
 	}
 	err := s.cfg.FS.Remove(filepath.Join(s.cfg.Dir, nextFile))
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		s.security.next.Store(nil)
+		s.next.Store(nil)
 		return nil
 	}
 	return err
 }
 
-// enroll gets a certificate from the other masters, if this master has none and the cluster has some.
-func (s *Server) enroll(ctx context.Context, masters []string) error {
-	if !s.cfg.Token.Renews(s.security.ring) {
+// Enroll gets a certificate from the other masters, if this master has none and the cluster has some.
+func (s *Service) Enroll(ctx context.Context, masters []string) error {
+	if !s.cfg.Token.Renews(s.ring) {
 		return nil
 	}
 	e := rpc.Enroll{
-		Masters: masters, Token: s.cfg.Token, Role: auth.Master, ID: s.id.Node, Name: s.cfg.Name, Host: s.cfg.Host, Dialer: s.cfg.Dialer, Daemon: s.pool,
+		Masters: masters, Token: s.cfg.Token, Role: auth.Master, ID: s.cfg.ID, Name: s.cfg.Name, Host: s.cfg.Host, Dialer: s.cfg.Dialer, Daemon: s.group.Pool(),
 		ReadFile: s.cfg.ReadFile,
 	}
 	keys, err := e.Get(ctx)
 	if err != nil || keys == nil {
 		return err
 	}
-	s.security.files.Lock()
-	defer s.security.files.Unlock()
+	s.files.Lock()
+	defer s.files.Unlock()
 	return s.keepKeys(keys)
 }

@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"context"
@@ -25,10 +25,10 @@ import (
 
 // Enable makes a new authority. One command of the state machine names it, when a majority of the masters has its key. So
 // a leader that dies before has changed nothing, and after it every leader can go on: the other masters give it the key.
-func (a authService) Enable(ctx context.Context, req *authpb.EnableRequest) (*authpb.EnableReply, error) {
-	s, l := a.s, a.s.leading.Load()
+func (s *Service) Enable(ctx context.Context, req *authpb.EnableRequest) (*authpb.EnableReply, error) {
+	l := s.cfg.Leader()
 	if l == nil {
-		return nil, s.notReady()
+		return nil, s.group.NotReady()
 	}
 	l.enabling.Lock()
 	defer l.enabling.Unlock()
@@ -41,37 +41,37 @@ func (a authService) Enable(ctx context.Context, req *authpb.EnableRequest) (*au
 	case len(now.Authorities) > 1:
 		return nil, status.Error(codes.FailedPrecondition, "a new authority is replacing the old one already: run 'dfs auth require' to end the old one first")
 	}
-	if err := a.genuine(ctx); err != nil {
+	if err := s.genuine(ctx); err != nil {
 		return nil, err
 	}
 	if err := l.allCertify(ctx); err != nil {
 		return nil, err
 	}
-	next, err := auth.NewAuthority(s.clusterID())
+	next, err := auth.NewAuthority(s.group.Cluster())
 	if err != nil {
 		return nil, err
 	}
 	if err := l.spread(ctx, next, req.Tokens); err != nil {
 		return nil, err
 	}
-	if err := l.need(ctx, meta.LevelOf(&meta.PutEntries{})); err != nil {
-		return nil, s.failure(err)
+	if err := l.term.Need(ctx, meta.LevelOf(&meta.PutEntries{})); err != nil {
+		return nil, s.group.Failure(err)
 	}
 	now.Tokens = now.Tokens || req.Tokens
 	now.Authorities = append([]string{next.ID()}, now.Authorities...)
-	if err := s.carry(ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}); err != nil {
-		return nil, s.failure(err)
+	if err := s.group.Carry(ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}); err != nil {
+		return nil, s.group.Failure(err)
 	}
 	if err := errors.Join(s.group.LookAtMap(), s.useNewest(ctx)); err != nil {
-		return nil, s.failure(err)
+		return nil, s.group.Failure(err)
 	}
-	a.note(ctx, "a new authority, %s", next.ID())
+	s.Note(ctx, "a new authority, %s", next.ID())
 	return &authpb.EnableReply{Authority: next.ID()}, nil
 }
 
 // security reads the newest state.
-func (l *leadership) security(ctx context.Context) (now dfs.Security, err error) {
-	err = l.s.read(ctx, func(v meta.View) error {
+func (l *Leader) security(ctx context.Context) (now dfs.Security, err error) {
+	err = l.s.group.Read(ctx, func(v meta.View) error {
 		settings, err := v.Config()
 		now = (&dfs.ClusterMap{Settings: settings}).Security()
 		return err
@@ -80,11 +80,11 @@ func (l *leadership) security(ctx context.Context) (now dfs.Security, err error)
 }
 
 // allCertify refuses while a master or a chunk server runs a version that cannot get a certificate.
-func (l *leadership) allCertify(ctx context.Context) error {
+func (l *Leader) allCertify(ctx context.Context) error {
 	s := l.s
 	var masters []meta.Master
 	var m *dfs.ClusterMap
-	if err := s.read(ctx, func(v meta.View) (err error) {
+	if err := s.group.Read(ctx, func(v meta.View) (err error) {
 		if masters, err = v.Masters(); err != nil {
 			return err
 		}
@@ -110,9 +110,9 @@ func (l *leadership) allCertify(ctx context.Context) error {
 const silentWait = 3 * time.Second
 
 // levels names the masters that do not say what they understand, and those that do not know certificates.
-func (l *leadership) levels(masters []meta.Master) (silent, older []string) {
+func (l *Leader) levels(masters []meta.Master) (silent, older []string) {
 	needs := meta.LevelOf(&meta.PutEntries{})
-	if l.s.node.Level() >= needs {
+	if l.s.group.Node().Level() >= needs {
 		return nil, nil
 	}
 	for _, x := range masters {
@@ -127,7 +127,7 @@ func (l *leadership) levels(masters []meta.Master) (silent, older []string) {
 }
 
 // olderServers names the chunk servers of a version without certificates. One that is down gets its certificate later.
-func (s *Server) olderServers(ctx context.Context, m *dfs.ClusterMap) (names []string) {
+func (s *Service) olderServers(ctx context.Context, m *dfs.ClusterMap) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	older := make([]bool, len(m.Servers))
@@ -138,7 +138,7 @@ func (s *Server) olderServers(ctx context.Context, m *dfs.ClusterMap) (names []s
 			continue
 		}
 		wg.Go(func() {
-			if conn, err := s.pool.ConnTo(x.Addr, x.ID); err == nil {
+			if conn, err := s.group.Pool().ConnTo(x.Addr, x.ID); err == nil {
 				_, err = metapb.NewDaemonClient(conn).Confirm(ctx, &metapb.ConfirmRequest{})
 				older[i] = status.Code(err) == codes.Unimplemented
 			}
@@ -155,17 +155,17 @@ func (s *Server) olderServers(ctx context.Context, m *dfs.ClusterMap) (names []s
 
 // spread gives the key of an authority to a majority of the voters, and to as many masters as answer.
 // With all, each master must get it.
-func (l *leadership) spread(ctx context.Context, next *auth.Authority, all bool) error {
+func (l *Leader) spread(ctx context.Context, next *auth.Authority, all bool) error {
 	s := l.s
-	s.security.files.Lock()
+	s.files.Lock()
 	err := s.keepNext(next)
-	s.security.files.Unlock()
+	s.files.Unlock()
 	if err != nil {
 		return err
 	}
-	peers, _, err := s.node.Peers(ctx)
+	peers, _, err := s.group.Node().Peers(ctx)
 	if err != nil {
-		return s.failure(err)
+		return s.group.Failure(err)
 	}
 	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
@@ -192,13 +192,13 @@ func (l *leadership) spread(ctx context.Context, next *auth.Authority, all bool)
 }
 
 // hold makes a master get the key of an authority from this one.
-func (s *Server) hold(ctx context.Context, master dfs.NodeID, authority string) (*authpb.HoldReply, error) {
-	if master == s.id.Node {
+func (s *Service) hold(ctx context.Context, master dfs.NodeID, authority string) (*authpb.HoldReply, error) {
+	if master == s.cfg.ID {
 		return s.holds(authority), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*fetchTimeout)
 	defer cancel()
-	conn, err := s.pool.ConnToMaster(s.group.AddrOf(master))
+	conn, err := s.group.Pool().ConnToMaster(s.group.AddrOf(master))
 	if err != nil {
 		return nil, err
 	}
@@ -209,30 +209,30 @@ func (s *Server) hold(ctx context.Context, master dfs.NodeID, authority string) 
 const enterQuiet = 20
 
 // enterMasters keeps account of the masters' certificates, which they sign themselves.
-func (l *leadership) enterMasters() {
-	for tries := 1; l.ctx.Err() == nil; tries++ {
+func (l *Leader) enterMasters() {
+	for tries := 1; l.term.Context().Err() == nil; tries++ {
 		m, changed := l.s.group.NextMap()
 		if err := l.enterAll(m.Security().Newest()); err != nil {
 			if tries%enterQuiet == 0 {
-				l.log("cannot enter the certificates of all masters yet", err)
+				l.term.Log("cannot enter the certificates of all masters yet", err)
 			}
-			wait.For(l.ctx, memberRetry)
+			wait.For(l.term.Context(), retryAfter)
 			continue
 		}
 		tries = 0
 		select {
 		case <-changed:
-		case <-l.ctx.Done():
+		case <-l.term.Context().Done():
 		}
 	}
 }
 
-func (l *leadership) enterAll(newest string) error {
+func (l *Leader) enterAll(newest string) error {
 	if newest == "" {
 		return nil
 	}
 	var missing []meta.Master
-	err := l.s.read(l.ctx, func(v meta.View) error {
+	err := l.s.group.Read(l.term.Context(), func(v meta.View) error {
 		missing = nil
 		masters, err := v.Masters()
 		for _, m := range masters {
@@ -245,15 +245,15 @@ func (l *leadership) enterAll(newest string) error {
 	})
 	var errs []error
 	for _, m := range missing {
-		errs = append(errs, l.entrust(l.ctx, m.ID))
+		errs = append(errs, l.Entrust(l.term.Context(), m.ID))
 	}
 	return errors.Join(append(errs, err)...)
 }
 
-// entrust makes sure that a master has the key that signs certificates, and enters its own certificate. A master gets its
+// Entrust makes sure that a master has the key that signs certificates, and enters its own certificate. A master gets its
 // vote only after that, because it may have to lead alone.
-func (l *leadership) entrust(ctx context.Context, id dfs.NodeID) error {
-	newest := l.s.mapNow().Security().Newest()
+func (l *Leader) Entrust(ctx context.Context, id dfs.NodeID) error {
+	newest := l.s.group.Map().Security().Newest()
 	if newest == "" {
 		return nil
 	}
@@ -264,7 +264,7 @@ func (l *leadership) entrust(ctx context.Context, id dfs.NodeID) error {
 	if len(r.Fingerprint) == 0 {
 		return fmt.Errorf("master %v does not have a certificate of the new authority yet", id)
 	}
-	return l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+	return l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		masters, err := v.Masters()
 		if err != nil {
 			return nil, err
@@ -285,7 +285,7 @@ func (l *leadership) entrust(ctx context.Context, id dfs.NodeID) error {
 			return nil, nil
 		}
 		if c.Id == 0 {
-			c = &authpb.Certificate{Id: uint64(id), Role: uint32(auth.Master), Name: []byte(masters[i].Name), Host: []byte(r.Host), Made: l.s.now().Sec}
+			c = &authpb.Certificate{Id: uint64(id), Role: uint32(auth.Master), Name: []byte(masters[i].Name), Host: []byte(r.Host), Made: l.s.group.Now().Sec}
 		}
 		c.Authority, c.Fingerprint = newest, r.Fingerprint
 		e, err := entryOf(have, c)
@@ -305,14 +305,14 @@ func certificate(v meta.View, id uint64) (*authpb.Certificate, error) {
 
 // genuine refuses a certificate that a thief of the old authority may have made, while a new one replaces it. It lets in
 // certificates of the new one, and keys that the masters know.
-func (a authService) genuine(ctx context.Context) error {
+func (s *Service) genuine(ctx context.Context) error {
 	public, authority := rpc.Signer(ctx)
-	now := a.s.mapNow().Security()
+	now := s.group.Map().Security()
 	if len(now.Authorities) < 2 || authority == now.Newest() || authority == "" {
 		return nil
 	}
 	var c *authpb.Certificate
-	if err := a.s.read(ctx, func(v meta.View) (err error) { c, err = certificate(v, rpc.Identity(ctx).ID); return err }); err != nil {
+	if err := s.group.Read(ctx, func(v meta.View) (err error) { c, err = certificate(v, rpc.Identity(ctx).ID); return err }); err != nil {
 		return err
 	}
 	if sum := auth.Fingerprint(public); string(sum[:]) != string(c.Fingerprint) || c.Revoked != 0 {

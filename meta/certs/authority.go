@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"context"
@@ -26,22 +26,22 @@ const (
 	followQuiet  = 10              // tries before the log says that the key is missing
 )
 
-// followSecurity keeps the certificates of this master in line with the replicated state.
-func (s *Server) followSecurity() {
+// Follow keeps the certificates of this master in line with the replicated state.
+func (s *Service) Follow() {
 	last, wasOpen := "", false
 	for tries := 1; s.ctx.Err() == nil; tries++ {
 		m, changed := s.group.NextMap()
 		open := m.Security().Newest() != "" && !m.Security().Required
 		if open && !wasOpen {
-			s.logger.Warn("this cluster lets in programs without a certificate: 'dfs auth require' closes it")
+			s.cfg.Logger.Warn("this cluster lets in programs without a certificate: 'dfs auth require' closes it")
 		}
 		wasOpen = open
 		if err := s.useNewest(s.ctx); err != nil && s.ctx.Err() == nil {
 			if text := err.Error(); text != last && tries > followQuiet {
 				last = text
-				s.logger.Warn("this master cannot sign certificates yet; trying again", "err", err)
+				s.cfg.Logger.Warn("this master cannot sign certificates yet; trying again", "err", err)
 			}
-			wait.For(s.ctx, memberRetry)
+			wait.For(s.ctx, retryAfter)
 			continue
 		}
 		last, tries = "", 0
@@ -53,15 +53,15 @@ func (s *Server) followSecurity() {
 }
 
 // useNewest makes this master sign by the newest authority, and forget those that have ended.
-func (s *Server) useNewest(ctx context.Context) error {
-	security := s.mapNow().Security()
+func (s *Service) useNewest(ctx context.Context) error {
+	security := s.group.Map().Security()
 	newest := security.Newest()
 	if newest == "" {
 		return nil
 	}
-	s.security.files.Lock()
-	defer s.security.files.Unlock()
-	if a := s.security.authority.Load(); a == nil || a.ID() != newest || !s.security.ring.Trusts(newest) {
+	s.files.Lock()
+	defer s.files.Unlock()
+	if a := s.authority.Load(); a == nil || a.ID() != newest || !s.ring.Trusts(newest) {
 		a := s.authorityOf(newest)
 		if a == nil {
 			var err error
@@ -73,19 +73,19 @@ func (s *Server) useNewest(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := errors.Join(s.keepLocalKeys(), s.dropNext()); err != nil {
+	if err := errors.Join(s.KeepLocalKeys(), s.dropNext()); err != nil {
 		return err
 	}
-	if s.security.ring.Retain(s.clusterID(), security) {
-		s.grpc.Recheck()
-		return s.writeKeys(s.security.ring)
+	if s.ring.Retain(s.group.Cluster(), security) {
+		s.cfg.Server().Recheck()
+		return s.writeKeys(s.ring)
 	}
 	return nil
 }
 
 // authorityOf returns the authority with an id, if this master has its key.
-func (s *Server) authorityOf(id string) *auth.Authority {
-	for _, a := range []*auth.Authority{s.security.authority.Load(), s.security.next.Load()} {
+func (s *Service) authorityOf(id string) *auth.Authority {
+	for _, a := range []*auth.Authority{s.authority.Load(), s.next.Load()} {
 		if a != nil && a.ID() == id {
 			return a
 		}
@@ -94,7 +94,7 @@ func (s *Server) authorityOf(id string) *auth.Authority {
 }
 
 // fetchAuthority gets the key of an authority from the first master that has it.
-func (s *Server) fetchAuthority(ctx context.Context, id string, masters []string) (*auth.Authority, error) {
+func (s *Service) fetchAuthority(ctx context.Context, id string, masters []string) (*auth.Authority, error) {
 	errs := []error{fmt.Errorf("no master has given this one the key of authority %s", id)}
 	for _, addr := range masters {
 		a, err := s.fetchFrom(ctx, id, addr)
@@ -106,10 +106,10 @@ func (s *Server) fetchAuthority(ctx context.Context, id string, masters []string
 	return nil, errors.Join(errs...)
 }
 
-func (s *Server) fetchFrom(ctx context.Context, id, addr string) (*auth.Authority, error) {
+func (s *Service) fetchFrom(ctx context.Context, id, addr string) (*auth.Authority, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	conn, err := s.pool.ConnToMaster(addr)
+	conn, err := s.group.Pool().ConnToMaster(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (s *Server) fetchFrom(ctx context.Context, id, addr string) (*auth.Authorit
 		return nil, err
 	}
 	req := &authpb.AuthorityRequest{Authority: id, Address: envelope.Address()}
-	if k := s.security.ring.Of(s.clusterID()); k != nil {
+	if k := s.ring.Of(s.group.Cluster()); k != nil {
 		req.PublicKey, req.Signature = k.Public(), k.SignAddress(req.Address)
 	}
 	r, err := authpb.NewAuthClient(conn).Authority(ctx, req)
@@ -133,12 +133,12 @@ func (s *Server) fetchFrom(ctx context.Context, id, addr string) (*auth.Authorit
 }
 
 // Authority hands the key that signs certificates to another master.
-func (a authService) Authority(ctx context.Context, req *authpb.AuthorityRequest) (*authpb.AuthorityReply, error) {
-	own := a.s.authorityOf(req.Authority)
+func (s *Service) Authority(ctx context.Context, req *authpb.AuthorityRequest) (*authpb.AuthorityReply, error) {
+	own := s.authorityOf(req.Authority)
 	if own == nil {
 		return nil, status.Error(codes.NotFound, "this master does not have the key")
 	}
-	if err := a.fromMember(ctx, req); err != nil {
+	if err := s.fromMember(ctx, req); err != nil {
 		return nil, err
 	}
 	sealed, err := own.Seal(req.Address)
@@ -150,21 +150,21 @@ func (a authService) Authority(ctx context.Context, req *authpb.AuthorityRequest
 
 // fromMember refuses a caller that is no master of the cluster. A master with a certificate proves that it has the private
 // key which the cluster knows of it: a thief of the old authority can make a certificate, but not that proof.
-func (a authService) fromMember(ctx context.Context, req *authpb.AuthorityRequest) error {
+func (s *Service) fromMember(ctx context.Context, req *authpb.AuthorityRequest) error {
 	denied := func(why string) error {
 		return status.Error(codes.PermissionDenied, "only a master may have the key that signs certificates: "+why)
 	}
 	caller := rpc.Identity(ctx)
 	id := dfs.NodeID(caller.ID)
 	if caller.Role == auth.Stranger {
-		if id = rpc.Caller(ctx); !a.s.trustsStrangers() {
+		if id = rpc.Caller(ctx); !s.trustsStrangers() {
 			return denied("the caller has no certificate")
 		}
 	} else if caller.Role != auth.Master {
 		return denied("the caller is a " + caller.Role.String())
 	}
 	addr, known := "", (*authpb.Certificate)(nil)
-	err := a.s.node.LocalRead(func(v meta.View) error {
+	err := s.group.Node().LocalRead(func(v meta.View) error {
 		masters, err := v.Masters()
 		for _, m := range masters {
 			if m.ID == id && id != 0 {
@@ -178,7 +178,7 @@ func (a authService) fromMember(ctx context.Context, req *authpb.AuthorityReques
 	})
 	switch {
 	case err != nil:
-		return a.s.failure(err)
+		return s.group.Failure(err)
 	case addr == "":
 		return denied("the cluster does not list the caller")
 	case known.Revoked != 0:
@@ -190,19 +190,18 @@ func (a authService) fromMember(ctx context.Context, req *authpb.AuthorityReques
 		}
 		return nil
 	}
-	return a.s.callers.Check(ctx, id, addr)
+	return s.cfg.Callers.Check(ctx, id, addr)
 }
 
 // Hold makes sure that this master has the key of an authority, before the cluster uses it.
-func (a authService) Hold(ctx context.Context, req *authpb.HoldRequest) (*authpb.HoldReply, error) {
-	s := a.s
+func (s *Service) Hold(ctx context.Context, req *authpb.HoldRequest) (*authpb.HoldReply, error) {
 	if err := s.group.FromLeader(ctx); err != nil {
 		return nil, err
 	}
-	s.security.files.Lock()
-	defer s.security.files.Unlock()
+	s.files.Lock()
+	defer s.files.Unlock()
 	if s.authorityOf(req.Authority) == nil {
-		next, err := s.fetchAuthority(ctx, req.Authority, []string{s.group.AddrOf(s.node.Status().Leader)})
+		next, err := s.fetchAuthority(ctx, req.Authority, []string{s.group.AddrOf(s.group.Node().Status().Leader)})
 		if err != nil {
 			return nil, rpc.Unavailable("%v", err)
 		}
@@ -214,9 +213,9 @@ func (a authService) Hold(ctx context.Context, req *authpb.HoldRequest) (*authpb
 }
 
 // holds says which certificate of an authority this master has.
-func (s *Server) holds(authority string) *authpb.HoldReply {
+func (s *Service) holds(authority string) *authpb.HoldReply {
 	out := &authpb.HoldReply{Host: s.cfg.Host}
-	for _, k := range s.security.ring.All() {
+	for _, k := range s.ring.All() {
 		if k.AuthorityID() == authority {
 			sum := auth.Fingerprint(k.Public())
 			out.Fingerprint = sum[:]
@@ -226,12 +225,12 @@ func (s *Server) holds(authority string) *authpb.HoldReply {
 }
 
 // needAuthority returns the key that signs certificates.
-func (s *Server) needAuthority() (*auth.Authority, error) {
-	newest := s.mapNow().Security().Newest()
+func (s *Service) needAuthority() (*auth.Authority, error) {
+	newest := s.group.Map().Security().Newest()
 	if newest == "" {
 		return nil, status.Error(codes.FailedPrecondition, "this cluster has no certificates: run 'dfs auth enable'")
 	}
-	if a := s.security.authority.Load(); a != nil && a.ID() == newest {
+	if a := s.authority.Load(); a != nil && a.ID() == newest {
 		return a, nil
 	}
 	return nil, rpc.Unavailable("this master does not have the key that signs certificates yet")

@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"context"
@@ -13,14 +13,14 @@ import (
 	"dfs/proto/authpb"
 )
 
-// secure makes the security of a new cluster known to all daemons and clients.
-func (l *leadership) secure() error {
-	s, authority := l.s, l.s.security.authority.Load()
-	if !s.id.Founder || authority == nil || s.mapNow().Security().Newest() != "" {
+// Secure makes the security of a new cluster known to all daemons and clients.
+func (l *Leader) Secure() error {
+	s, authority := l.s, l.s.authority.Load()
+	if !s.cfg.Founder || authority == nil || s.group.Map().Security().Newest() != "" {
 		return nil
 	}
-	first := dfs.Security{Required: s.cfg.Security == SecurityRequired, Authorities: []string{authority.ID()}}
-	if err := s.carry(l.ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: first.String()}); err != nil {
+	first := dfs.Security{Required: s.cfg.Required, Authorities: []string{authority.ID()}}
+	if err := s.group.Carry(l.term.Context(), &meta.SetConfig{Name: dfs.SecuritySetting, Value: first.String()}); err != nil {
 		return err
 	}
 	return s.group.LookAtMap()
@@ -28,15 +28,15 @@ func (l *leadership) secure() error {
 
 // SetSecurity decides whether programs without a certificate are let in. When they are not, an authority that was replaced
 // ends too.
-func (a authService) SetSecurity(ctx context.Context, req *authpb.SetSecurityRequest) (*authpb.SetSecurityReply, error) {
-	s, l := a.s, a.s.leading.Load()
+func (s *Service) SetSecurity(ctx context.Context, req *authpb.SetSecurityRequest) (*authpb.SetSecurityReply, error) {
+	l := s.cfg.Leader()
 	if l == nil {
-		return nil, s.notReady()
+		return nil, s.group.NotReady()
 	}
 	if _, err := s.needAuthority(); err != nil {
 		return nil, err
 	}
-	if err := a.genuine(ctx); err != nil {
+	if err := s.genuine(ctx); err != nil {
 		return nil, err
 	}
 	l.enabling.Lock()
@@ -49,7 +49,7 @@ func (a authService) SetSecurity(ctx context.Context, req *authpb.SetSecurityReq
 	now.Required = req.Required
 	if req.Required {
 		now.Authorities = now.Authorities[:1]
-		sessions, err := l.connected(ctx)
+		sessions, err := l.cfg.Sessions(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -58,7 +58,7 @@ func (a authService) SetSecurity(ctx context.Context, req *authpb.SetSecurityReq
 				out.Clear = append(out.Clear, x)
 			}
 		}
-		daemons, err := a.withoutCertificate(ctx, now.Newest())
+		daemons, err := s.withoutCertificate(ctx, now.Newest())
 		if err != nil {
 			return nil, err
 		}
@@ -69,17 +69,17 @@ func (a authService) SetSecurity(ctx context.Context, req *authpb.SetSecurityReq
 			return out, nil // the caller sees them, and nothing has changed
 		}
 	}
-	if err := s.carry(ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}); err != nil {
-		return nil, s.failure(err)
+	if err := s.group.Carry(ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}); err != nil {
+		return nil, s.group.Failure(err)
 	}
 	word, _, _ := strings.Cut(now.String(), " ")
-	a.note(ctx, "security is %s", word)
+	s.Note(ctx, "security is %s", word)
 	return out, nil
 }
 
 // withoutCertificate lists the masters and chunk servers that have none of an authority, such as those of an older version.
-func (a authService) withoutCertificate(ctx context.Context, authority string) (names []string, err error) {
-	err = a.s.read(ctx, func(v meta.View) error {
+func (s *Service) withoutCertificate(ctx context.Context, authority string) (names []string, err error) {
+	err = s.group.Read(ctx, func(v meta.View) error {
 		names = nil
 		masters, err := v.Masters()
 		if err != nil {
@@ -112,3 +112,6 @@ func (a authService) withoutCertificate(ctx context.Context, authority string) (
 	})
 	return names, err
 }
+
+// trustsStrangers reports whether a program gets keys without a certificate or a token.
+func (s *Service) trustsStrangers() bool { return s.Open() && !s.group.Map().Security().Tokens }

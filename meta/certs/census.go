@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 // those that restored metadata does not know. Then an admin sees them, and can revoke them.
 //
 // Their entries have no fingerprint. So no new authority renews them: a thief of the old one may have made them.
-type census struct{ l *leadership }
+type census struct{ l *Leader }
 
 // censusBatch bounds the entries of one command.
 const censusBatch = 128
@@ -26,9 +26,9 @@ func (c census) take(ctx context.Context) error {
 	if !s.keepsLog() {
 		return nil
 	}
-	m, met := s.mapNow(), s.grpc.Met()
+	m, met := s.group.Map(), s.cfg.Server().Met()
 	for more := true; more; {
-		err := c.l.changeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
+		err := c.l.ChangeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
 			all, err := c.working(v, m, met)
 			for _, x := range all {
 				have, err := v.Entry(meta.CertificateTable, x.Id)
@@ -57,7 +57,7 @@ func (c census) take(ctx context.Context) error {
 // working returns an entry for each certificate of a master's folder or of a caller. It leaves out those of the masters
 // themselves, which enterMasters enters.
 func (c census) working(v meta.View, m *dfs.ClusterMap, met map[auth.Identity]string) (map[uint64]*authpb.Certificate, error) {
-	now := c.l.s.now().Sec
+	now := c.l.s.group.Now().Sec
 	masters, err := v.Masters()
 	if err != nil {
 		return nil, err
@@ -98,12 +98,12 @@ func (c census) enter(ctx context.Context, text string) error {
 	if err != nil || id == 0 || text != fmt.Sprintf("%016x", id) {
 		return nil
 	}
-	return c.l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+	return c.l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		have, err := v.Entry(meta.CertificateTable, id)
 		if err != nil || have.Revision != 0 {
 			return nil, err
 		}
-		e, err := entryOf(have, &authpb.Certificate{Id: id, Name: []byte(text), Made: c.l.s.now().Sec})
+		e, err := entryOf(have, &authpb.Certificate{Id: id, Name: []byte(text), Made: c.l.s.group.Now().Sec})
 		return []meta.Entry{e}, err
 	})
 }

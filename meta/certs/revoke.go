@@ -1,4 +1,4 @@
-package server
+package certs
 
 import (
 	"cmp"
@@ -15,17 +15,18 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
 
 // Revoke ends a certificate or a token at once.
-func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*authpb.RevokeReply, error) {
-	s, l := a.s, a.s.leading.Load()
+func (s *Service) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*authpb.RevokeReply, error) {
+	l := s.cfg.Leader()
 	if l == nil {
-		return nil, s.notReady()
+		return nil, s.group.NotReady()
 	}
-	if err := a.genuine(ctx); err != nil {
+	if err := s.genuine(ctx); err != nil {
 		return nil, err
 	}
 	if err := (census{l}).take(ctx); err != nil {
@@ -38,7 +39,7 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 	}
 	out := &authpb.RevokeReply{}
 	var ended []uint64
-	err := l.changeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
+	err := l.ChangeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
 		out.Revoked, ended = nil, nil
 		if req.Token != 0 {
 			e, err := v.Entry(meta.TokenTable, uint64(req.Token))
@@ -48,13 +49,13 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 			out.Revoked = []string{fmt.Sprintf("token %d", req.Token)}
 			return []meta.Entry{{Table: e.Table, Key: e.Key, Revision: e.Revision + 1}}, nil
 		}
-		list, err := v.Entries(meta.CertificateTable, 0, entriesAll)
+		list, err := v.Entries(meta.CertificateTable, 0, EntriesAll)
 		for _, e := range list {
 			c := &authpb.Certificate{}
 			if err := proto.Unmarshal(e.Value, c); err != nil {
 				return nil, err
 			}
-			done := c.Revoked != 0 && s.mapNow().Revoked(c.Id) // else a leader has died in between
+			done := c.Revoked != 0 && s.group.Map().Revoked(c.Id) // else a leader has died in between
 			if done || string(c.Name) != req.Name && fmt.Sprintf("%016x", c.Id) != req.Name {
 				continue
 			}
@@ -65,7 +66,7 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 			if role != auth.Stranger && !req.Force {
 				return nil, status.Errorf(codes.FailedPrecondition, "the cluster uses %s %s, which can never come back with its data after this: remove it from the cluster first, or repeat with --force", role, c.Name)
 			}
-			c.Revoked = s.now().Sec
+			c.Revoked = s.group.Now().Sec
 			next, err := entryOf(e, c)
 			if err != nil {
 				return nil, err
@@ -84,15 +85,15 @@ func (a authService) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*au
 	// An admin that revokes its own certificate loses the connection now. The leader finishes all the same.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revokeTimeout)
 	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)()
+	defer context.AfterFunc(l.term.Context(), cancel)()
 	for _, id := range ended {
-		if err := s.carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}); err != nil {
-			return nil, s.failure(err)
+		if err := s.group.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}); err != nil {
+			return nil, s.group.Failure(err)
 		}
-		out.Sessions += l.endSessionsOf(ctx, id)
+		out.Sessions += l.cfg.EndSessionsOf(ctx, id)
 	}
-	l.keeper.WakeServers() // a revoked chunk server counts as down
-	a.note(ctx, "revoked %v", out.Revoked)
+	l.cfg.WakeServers() // a revoked chunk server counts as down
+	s.Note(ctx, "revoked %v", out.Revoked)
 	return out, nil
 }
 
@@ -115,71 +116,50 @@ func memberRole(v meta.View, id uint64) (auth.Role, error) {
 	return auth.Stranger, nil
 }
 
-// endSessionsOf ends the sessions of a certificate. Those that cannot be ended now end when they are silent for long
-// enough, because their requests are refused.
-func (l *leadership) endSessionsOf(ctx context.Context, certificate uint64) (ended uint32) {
-	l.mu.Lock()
-	var ids []dfs.SessionID
-	for id, f := range l.open {
-		if f.certificate() == certificate {
-			ids = append(ids, id)
-		}
-	}
-	l.mu.Unlock()
-	for _, id := range ids {
-		if err := l.closeSession(ctx, id); err != nil {
-			l.log("cannot end a session of a revoked certificate yet", err)
-			continue
-		}
-		ended++
-	}
-	return ended
-}
-
 // Remember revokes certificates again whose revocation the backup did not have. Chunk servers can do so only for a while
 // after a restore. One of them must not end the cluster: so it takes a majority to revoke a chunk server, and none revokes a master.
-func (a authService) Remember(ctx context.Context, req *authpb.RememberRequest) (*authpb.RememberReply, error) {
-	s, l := a.s, a.s.leading.Load()
+func (s *Service) Remember(ctx context.Context, req *authpb.RememberRequest) (*authpb.RememberReply, error) {
+	l := s.cfg.Leader()
 	if l == nil {
-		return nil, s.notReady()
+		return nil, s.group.NotReady()
 	}
-	if err := bound("revocations", len(req.Revoked), revokedMax); err != nil {
+	if err := group.Bound("revocations", len(req.Revoked), revokedMax); err != nil {
 		return nil, err
 	}
-	if !s.keepsUnknown() {
+	if !s.cfg.KeepsUnknown() {
 		return &authpb.RememberReply{}, nil
 	}
 	for _, id := range req.Revoked {
 		var role auth.Role
-		if err := s.read(ctx, func(v meta.View) (err error) { role, err = memberRole(v, id); return err }); err != nil {
+		if err := s.group.Read(ctx, func(v meta.View) (err error) { role, err = memberRole(v, id); return err }); err != nil {
 			return nil, err
 		}
-		m := s.mapNow()
+		m := s.group.Map()
 		if m.Revoked(id) || role == auth.Master {
 			continue
 		}
-		if role == auth.Chunk && !s.security.witnesses.add(m, dfs.NodeID(id), dfs.NodeID(rpc.Identity(ctx).ID)) {
+		if role == auth.Chunk && !s.witnesses.add(m, dfs.NodeID(id), dfs.NodeID(rpc.Identity(ctx).ID)) {
 			continue
 		}
 		if err := l.markRevoked(ctx, id); err != nil {
 			return nil, err
 		}
-		if err := s.carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}); err != nil {
-			return nil, s.failure(err)
+		if err := s.group.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}); err != nil {
+			return nil, s.group.Failure(err)
 		}
-		l.endSessionsOf(ctx, id)
-		a.note(ctx, "revoked %016x again, which the restored backup did not know", id)
+		l.cfg.EndSessionsOf(ctx, id)
+		s.Note(ctx, "revoked %016x again, which the restored backup did not know", id)
 	}
 	return &authpb.RememberReply{}, nil
 }
 
 // markRevoked makes the list of certificates show one as revoked, if the list has it.
-func (l *leadership) markRevoked(ctx context.Context, id uint64) error {
-	return l.changeEntries(ctx, func(v meta.View) ([]meta.Entry, error) { return revokedEntry(v, id, l.s.now().Sec) })
+func (l *Leader) markRevoked(ctx context.Context, id uint64) error {
+	return l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) { return RevokedEntry(v, id, l.s.group.Now().Sec) })
 }
 
-// revokedEntry returns the change of markRevoked.
-func revokedEntry(v meta.View, id uint64, now int64) ([]meta.Entry, error) {
+// RevokedEntry returns the change of markRevoked.
+func RevokedEntry(v meta.View, id uint64, now int64) ([]meta.Entry, error) {
 	have, err := v.Entry(meta.CertificateTable, id)
 	if err != nil || have.Revision == 0 {
 		return nil, err
