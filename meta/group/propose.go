@@ -74,3 +74,11 @@ func Bound(what string, n, most int) error {
 	}
 	return nil
 }
+
+// ReadLong is Read for work that must not hold up changes.
+func (g *Group) ReadLong(ctx context.Context, fn func(meta.View) error) error {
+	if err := g.Read(ctx, func(meta.View) error { return nil }); err != nil {
+		return err
+	}
+	return g.Failure(g.node.Frozen(fn))
+}

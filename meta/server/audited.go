@@ -8,22 +8,19 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/meta/duty"
 	"dfs/proto/adminpb"
 )
 
 // audited is the admin's service. It adds each call that changes the cluster or copies its metadata to the log of security.
 type audited struct{ *Server }
 
-// auditTimeout bounds the wait for the log, which must not hold up an admin that mends the cluster. It is shorter than
-// the first try of a call, so that the caller does not repeat a change that is done.
-const auditTimeout = time.Second
-
 // audit notes a call that has not failed.
 func (a audited) audit(ctx context.Context, failed error, format string, args ...any) {
 	if failed != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout) // a caller that hangs up is noted too
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), duty.AuditTimeout) // a caller that hangs up is noted too
 	defer cancel()
 	a.certs.Note(ctx, format, args...)
 }
@@ -117,14 +114,14 @@ func (a audited) RemoveSnapshot(ctx context.Context, req *adminpb.RemoveSnapshot
 
 // Restore is noted first, because a caller that breaks off has restored a part.
 func (a audited) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreServer) error {
-	a.audit(out.Context(), nil, "asked to restore %s from snapshot %d", targetText(req.Target), req.From)
+	a.audit(out.Context(), nil, "asked to restore %s from snapshot %d", duty.TargetText(req.Target), req.From)
 	return a.Server.Restore(req, out)
 }
 
 func (a audited) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
 	r, err := a.Server.Purge(ctx, req)
 	if !req.DryRun {
-		a.audit(ctx, err, "purged %s", targetText(req.Target))
+		a.audit(ctx, err, "purged %s", duty.TargetText(req.Target))
 	}
 	return r, err
 }
@@ -145,10 +142,6 @@ func (a audited) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*a
 	}
 	a.audit(ctx, err, "trash of inode %d: %s", req.Ino, rule)
 	return r, err
-}
-
-func targetText(t *adminpb.Target) string {
-	return fmt.Sprintf("%.200q below inode %d", t.GetPath(), cmp.Or(t.GetFolder(), uint64(dfs.RootIno)))
 }
 
 // Watch is noted first, because it shows what users do, and ends only when the caller is gone.

@@ -61,7 +61,7 @@ func TestLogOfSecurityIsBounded(t *testing.T) {
 		}
 	}
 	eventually(t, "a user's event is in the log", func() error {
-		l.trees.audit(t.Context(), "a job") // it gives up on a busy machine
+		l.trees.Audit(t.Context(), "a job") // it gives up on a busy machine
 		if n, last := count(meta.UserJobTable); n != certs.UserJobsKept || last == certs.UserJobsKept {
 			return fmt.Errorf("the log has %d events of users, the last one is %d", n, last)
 		}

@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/meta/repair"
 )
 
@@ -271,7 +272,7 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 			c.change(func(j *meta.Job) {
 				j.Files++
 				j.Skipped++
-				j.Error = cutText(fmt.Sprintf("inode %d: %v", ino, err))
+				j.Error = duty.CutText(fmt.Sprintf("inode %d: %v", ino, err))
 			})
 			return nil
 		}

@@ -55,7 +55,7 @@ func (d *defrag) may() bool {
 	l, m := d.l, d.l.s.mapNow()
 	return l.ctx.Err() == nil && d.rate() > 0 && l.s.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}}) &&
 		m != nil && !slices.ContainsFunc(m.Servers, func(s dfs.Server) bool { return s.State == dfs.ServerDown }) &&
-		l.keeper.State().Bytes == 0 && !l.spaceIsShort()
+		l.keeper.State().Bytes == 0 && !l.history.SpaceIsShort()
 }
 
 // rewriteAll rewrites what is scattered in windows, and notes again those that it has not come to. So many more are due.

@@ -9,14 +9,12 @@
 // A request for a change goes through mutate.go, and one about a session through sessionrpc.go. Leases are in meta/lease.
 //
 // The locks of names (lease.Table.LockNames) are channels, because a change holds them over recalls and proposals. It takes them
-// before any mutex but treeJobs.proposing.
+// before any mutex but that of the steps of tree jobs.
 //
 // Lock order:
 //
 //	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, scatter.mu
 //	leadership.checks > checking.mu
 //	conversion.mu > jobs.mu
-//	treeJobs.proposing > leadership.mu, stepper.mu
-//	yielding.holding > leadership.mu
 //	leadership.reaper > leadership.mu
 package server

@@ -47,7 +47,7 @@ func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
 		l.locks.Drop(id)
 		return nil
 	}
-	l.snapshots.current.Store(false)
+	l.history.NoteChange()
 	return l.dropSession(ctx, id)
 }
 

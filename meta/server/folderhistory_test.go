@@ -42,7 +42,7 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 		&meta.PutQuota{ID: owner, Soft: dfs.Use{Bytes: 12, Files: 13}, Grace: 14},
 		&meta.PutTrashRule{Ino: folder, Rule: meta.TrashRule{Keep: 3600, All: true}},
 	} {
-		if _, err := leads(t, old).keep(t.Context(), op); err != nil {
+		if _, err := leads(t, old).duties.Keep(t.Context(), op); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -2,10 +2,10 @@ package server
 
 import (
 	"context"
-	"errors"
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/meta/group"
 	"dfs/proto/metapb"
 )
@@ -51,11 +51,4 @@ func (s *Server) carry(ctx context.Context, op meta.Op) error { return s.group.C
 func (l *leadership) need(ctx context.Context, level uint32) error { return l.Need(ctx, level) }
 func (l *leadership) log(what string, err error)                   { l.Log(what, err) }
 
-// verdict separates an errno, which is the answer, from a failure.
-func verdict(err error) (uint32, error) {
-	var errno dfs.Errno
-	if errors.As(err, &errno) {
-		return uint32(errno), nil
-	}
-	return 0, err
-}
+func verdict(err error) (uint32, error) { return duty.Verdict(err) }

@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/repair"
+	"dfs/meta/trees"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
@@ -51,7 +52,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	for i := range kept {
 		out.Jobs = append(out.Jobs, l.jobs.describe(&kept[i]))
 	}
-	trees, err := l.trees.list(ctx, 0, "")
+	trees, err := l.trees.List(ctx, 0, "")
 	out.Jobs = append(out.Jobs, trees...)
 	return out, err
 }
@@ -247,8 +248,8 @@ func (s *Server) ControlJob(ctx context.Context, req *adminpb.ControlJobRequest)
 	if l == nil {
 		return nil, s.notReady()
 	}
-	if isTreeJob(req.Id) {
-		return &adminpb.ControlJobReply{}, l.trees.control(ctx, req)
+	if trees.IsJob(req.Id) {
+		return &adminpb.ControlJobReply{}, l.trees.Control(ctx, req)
 	}
 	kind, _, _ := strings.Cut(req.Id, ":")
 	if why := builtin[kind]; why != "" {

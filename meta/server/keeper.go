@@ -15,9 +15,10 @@ func newKeeper(l *leadership) *repair.Keeper {
 	s := l.s
 	cfg := repair.Config{
 		DropWait: s.cfg.DropWait, ReclaimEvery: s.cfg.ReclaimEvery, UnevenAfter: s.cfg.UnevenAfter, RepairAfter: s.cfg.RepairAfter, Now: s.cfg.Now,
-		Silent: &l.silent, Gossip: s.gossipNode, KeepsUnknown: s.keepsUnknown, SpaceIsShort: l.spaceIsShort, Hurries: l.room.hurries,
+		Silent: &l.silent, Gossip: s.gossipNode, KeepsUnknown: s.keepsUnknown,
+		SpaceIsShort: func() bool { return l.history.SpaceIsShort() }, Hurries: func() bool { return l.history.Hurries() },
 		Keep: func(ctx context.Context, op meta.Op) error {
-			_, err := l.keep(ctx, op)
+			_, err := l.duties.Keep(ctx, op)
 			return err
 		},
 		FilesOf: func(chunks map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, map[dfs.Ino]string, error) {

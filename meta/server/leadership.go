@@ -4,18 +4,22 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"dfs"
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/area"
 	"dfs/meta/certs"
+	"dfs/meta/duty"
 	"dfs/meta/group"
+	"dfs/meta/history"
 	"dfs/meta/intake"
 	"dfs/meta/lease"
+	"dfs/meta/quota"
 	"dfs/meta/repair"
+	"dfs/meta/trees"
 	"dfs/proto/adminpb"
 )
 
@@ -32,21 +36,20 @@ type leadership struct {
 	intake  intake.Queue
 	keeper  *repair.Keeper
 	jobs    jobs
-	trees   *treeJobs
-	usages  usages
-	areas   areas
+	trees   *trees.Jobs
+	duties  *duty.Term
+	areas   *area.Keeper
 	began   time.Time
 	copies  copies
 	defrag  defrag
 	stepper stepper
 	certs   *certs.Leader
 
-	snapshots snapshots
-	room      yielding
-	quotas    quotas
-	restarts  restarts
-	silent    repair.Silent
-	watchers  watchers
+	history  *history.Keeper
+	quotas   *quota.Keeper
+	restarts restarts
+	silent   repair.Silent
+	watchers watchers
 
 	mu       sync.Mutex
 	open     map[dfs.SessionID]*openFiles
@@ -55,8 +58,6 @@ type leadership struct {
 	suspects []dfs.Ino            // may be orphans that no session has open
 	scan     bool                 // there may be more of them: look at all orphans
 	work     adminpb.Work         // of all sessions, in this term
-
-	ruleBits atomic.Uint32 // dfs.Rules of the state
 
 	reaper turn.Mutex // held while orphans are freed, over proposals
 
@@ -76,16 +77,11 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.leases = lease.NewTable(t, l.locks, lease.Config{
 		SessionTTL: s.cfg.SessionTTL, Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
 	})
-	l.jobs.kick, l.areas.kick = wait.NewKick(), wait.NewKick()
-	l.snapshots.sweep, l.room.kick = wait.NewKick(), wait.NewKick()
-	l.quotas.count, l.quotas.settle = wait.NewKick(), wait.NewKick()
+	l.jobs.kick = wait.NewKick()
 	l.defrag.l = l
-	l.trees = newTreeJobs(l)
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()
-	l.certs = s.certs.Lead(t, certs.LeaderConfig{
-		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.beginArea, Numbered: l.areas.numbered.Load,
-	})
+	l.addParts()
 	if err := l.takeOver(); err != nil {
 		if ctx.Err() == nil {
 			s.logger.Error("cannot begin to lead", "err", err)
@@ -97,12 +93,15 @@ func (s *Server) serveTerm(t *group.Term) {
 	s.logger.Info("leading", "term", term)
 	l.keeper.Run()
 	l.certs.Run()
-	for _, duty := range []func(){
+	l.areas.Run()
+	l.quotas.Run()
+	l.history.Run()
+	l.trees.Run()
+	for _, run := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.keepCopies,
-		l.defrag.run, l.runJobs, l.trees.run, l.numberAreas,
-		l.followSchedule, (&folderSchedules{l: l}).run, l.sweepOld, l.expireTrash, (&relief{l: l}).run, l.countQuotas, l.settleGrants,
+		l.defrag.run, l.runJobs,
 	} {
-		l.Go(duty)
+		l.Go(run)
 	}
 	<-ctx.Done()
 	s.leading.Store(nil)
@@ -174,7 +173,7 @@ func (l *leadership) takeOver() error {
 	}
 	s.group.Refresh()
 	l.locks.Load(uses)
-	l.ruleBits.Store(uint32(rules))
+	l.duties.NoteRules(rules)
 	for _, session := range sessions {
 		l.register(session.ID, session.Restrict, false)
 	}
@@ -184,4 +183,4 @@ func (l *leadership) takeOver() error {
 }
 
 // rules returns what the cluster has begun to use.
-func (l *leadership) rules() dfs.Rules { return dfs.Rules(l.ruleBits.Load()) }
+func (l *leadership) rules() dfs.Rules { return l.duties.Rules() }

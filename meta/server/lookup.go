@@ -7,6 +7,9 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/history"
+	"dfs/meta/quota"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -111,7 +114,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 		return nil, err
 	}
 	if req.TrashRule {
-		return trashTakes(ctx, s, parent)
+		return history.TrashTakes(ctx, s.group, parent)
 	}
 	if req.Hidden {
 		return s.lookupHiddenFolder(ctx, req)
@@ -124,7 +127,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 		var attr dfs.Attr
 		var extents []dfs.Extent
 		err := s.read(ctx, func(v meta.View) (err error) {
-			attr, err = v.Lookup(s.credOf(req.Session, req.Cred), parent, name(req.Name))
+			attr, err = v.Lookup(s.credOf(req.Session, req.Cred), parent, duty.Name(req.Name))
 			if err == nil && contested { // a file that one mount hands to another is read next
 				extents, err = allExtents(v, &attr)
 			}
@@ -135,7 +138,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 			return &metapb.LookupReply{Errno: errno, Leases: leases}, err
 		}
 		if attr.Ino == under || attr.Ino == parent {
-			return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), Cookie: meta.CookieNear(name(req.Name)), Leases: leases}, nil
+			return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), Cookie: meta.CookieNear(duty.Name(req.Name)), Leases: leases}, nil
 		}
 		under = attr.Ino
 		more, err := l.leases.Read(ctx, session, under)
@@ -151,7 +154,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 func (s *Server) lookupHiddenFolder(ctx context.Context, req *metapb.LookupRequest) (*metapb.LookupReply, error) {
 	var attr dfs.Attr
 	err := s.read(ctx, func(v meta.View) (err error) {
-		attr, err = v.HiddenFolder(s.credOf(req.Session, req.Cred), dfs.Ino(req.Parent), name(req.Name))
+		attr, err = v.HiddenFolder(s.credOf(req.Session, req.Cred), dfs.Ino(req.Parent), duty.Name(req.Name))
 		return err
 	})
 	if err == nil {
@@ -165,11 +168,11 @@ func (s *Server) lookupHiddenFolder(ctx context.Context, req *metapb.LookupReque
 func lookupSnapshotWith(ctx context.Context, s *Server, req *metapb.LookupRequest) (*metapb.LookupReply, error) {
 	var attr dfs.Attr
 	var rest string
-	err := s.readLong(ctx, func(v meta.View) (err error) {
+	err := s.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if len(req.Path) >= dfs.PathMax {
 			return dfs.ENAMETOOLONG
 		}
-		attr, rest, err = v.Within(rpc.Identity(ctx).Area).SnapshotWith(dfs.Ino(req.Parent).Real(), name(req.Name), string(req.Path))
+		attr, rest, err = v.Within(rpc.Identity(ctx).Area).SnapshotWith(dfs.Ino(req.Parent).Real(), duty.Name(req.Name), string(req.Path))
 		return err
 	})
 	if err == nil {
@@ -496,7 +499,7 @@ func (s *Server) Readlink(ctx context.Context, req *metapb.ReadlinkRequest) (*me
 func (s *Server) GetXattr(ctx context.Context, req *metapb.GetXattrRequest) (*metapb.GetXattrReply, error) {
 	var value []byte
 	_, err := s.readUnder(ctx, req.Session, dfs.Ino(req.Ino), func(v meta.View) (err error) {
-		value, err = v.GetXattr(s.credOf(req.Session, req.Cred), dfs.Ino(req.Ino), name(req.Name))
+		value, err = v.GetXattr(s.credOf(req.Session, req.Cred), dfs.Ino(req.Ino), duty.Name(req.Name))
 		return err
 	})
 	errno, err := verdict(err)
@@ -541,6 +544,6 @@ func (s *Server) StatFS(ctx context.Context, req *metapb.StatFSRequest) (*metapb
 		total = min(total, free+leader.keeper.State().Usage.Stored)
 	}
 	out := &metapb.StatFSReply{TotalBytes: usable(total, l), FreeBytes: usable(free, l), Files: counters.Inodes}
-	showQuotas(out, quotas, s.now())
+	quota.Show(out, quotas, s.now())
 	return out, nil
 }

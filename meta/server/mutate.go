@@ -169,7 +169,7 @@ func (m *mutation) propose(commands []meta.Command) ([]meta.Reply, error) {
 	done()
 	m.l.leases.NoteChanged(m.commands)
 	if slices.ContainsFunc(commands, changesFiles) {
-		m.l.snapshots.current.Store(false)
+		m.l.history.NoteChange()
 	}
 	return replies, m.l.s.failure(err)
 }

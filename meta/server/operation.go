@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -34,16 +35,16 @@ func operation(m *metapb.Mutation) (meta.Op, error) {
 		if err := bound("symlink target", len(o.Target), targetBytesMax); err != nil {
 			return nil, err
 		}
-		return &meta.Create{Parent: dfs.Ino(o.Parent), Name: name(o.Name), Ino: dfs.Ino(o.Ino), Mode: o.Mode, Rdev: o.Rdev, Target: string(o.Target), Excl: o.Excl, Tmpfile: o.Tmpfile, Umask: o.Umask}, nil
+		return &meta.Create{Parent: dfs.Ino(o.Parent), Name: duty.Name(o.Name), Ino: dfs.Ino(o.Ino), Mode: o.Mode, Rdev: o.Rdev, Target: string(o.Target), Excl: o.Excl, Tmpfile: o.Tmpfile, Umask: o.Umask}, nil
 	case *metapb.Mutation_Link:
-		return &meta.Link{Ino: dfs.Ino(op.Link.Ino), Parent: dfs.Ino(op.Link.Parent), Name: name(op.Link.Name)}, nil
+		return &meta.Link{Ino: dfs.Ino(op.Link.Ino), Parent: dfs.Ino(op.Link.Parent), Name: duty.Name(op.Link.Name)}, nil
 	case *metapb.Mutation_Unlink:
-		return &meta.Unlink{Parent: dfs.Ino(op.Unlink.Parent), Name: name(op.Unlink.Name)}, nil
+		return &meta.Unlink{Parent: dfs.Ino(op.Unlink.Parent), Name: duty.Name(op.Unlink.Name)}, nil
 	case *metapb.Mutation_Rmdir:
-		return &meta.Rmdir{Parent: dfs.Ino(op.Rmdir.Parent), Name: name(op.Rmdir.Name)}, nil
+		return &meta.Rmdir{Parent: dfs.Ino(op.Rmdir.Parent), Name: duty.Name(op.Rmdir.Name)}, nil
 	case *metapb.Mutation_Rename:
 		o := op.Rename
-		return &meta.Rename{Parent: dfs.Ino(o.Parent), Name: name(o.Name), NewParent: dfs.Ino(o.NewParent), NewName: name(o.NewName), Flags: o.Flags, Whiteout: dfs.Ino(o.Whiteout)}, nil
+		return &meta.Rename{Parent: dfs.Ino(o.Parent), Name: duty.Name(o.Name), NewParent: dfs.Ino(o.NewParent), NewName: duty.Name(o.NewName), Flags: o.Flags, Whiteout: dfs.Ino(o.Whiteout)}, nil
 	case *metapb.Mutation_SetAttr:
 		return setAttr(op.SetAttr), nil
 	case *metapb.Mutation_SetXattr:
@@ -51,9 +52,9 @@ func operation(m *metapb.Mutation) (meta.Op, error) {
 		if err := bound("xattr value", len(o.Value), dfs.XattrMax+1); err != nil {
 			return nil, err
 		}
-		return &meta.SetXattr{Ino: dfs.Ino(o.Ino), Name: name(o.Name), Value: o.Value, Flags: o.Flags}, nil
+		return &meta.SetXattr{Ino: dfs.Ino(o.Ino), Name: duty.Name(o.Name), Value: o.Value, Flags: o.Flags}, nil
 	case *metapb.Mutation_RemoveXattr:
-		return &meta.RemoveXattr{Ino: dfs.Ino(op.RemoveXattr.Ino), Name: name(op.RemoveXattr.Name)}, nil
+		return &meta.RemoveXattr{Ino: dfs.Ino(op.RemoveXattr.Ino), Name: duty.Name(op.RemoveXattr.Name)}, nil
 	case *metapb.Mutation_Commit:
 		return commit(op.Commit)
 	case *metapb.Mutation_Fallocate:
@@ -95,9 +96,6 @@ func operation(m *metapb.Mutation) (meta.Op, error) {
 	}
 	return nil, status.Error(codes.InvalidArgument, "a change of a kind that this master does not know: upgrade the masters first")
 }
-
-// name cuts a name that is too long anyway.
-func name(b []byte) string { return string(b[:min(len(b), nameBytesMax)]) }
 
 // layout returns 0, which is no layout, for an invalid number.
 func layout(n uint32) dfs.Layout {

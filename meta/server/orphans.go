@@ -248,9 +248,9 @@ func (l *leadership) reapNow(scan bool) {
 	switch {
 	case err != nil || !known:
 	case scan:
-		known, err = releaseAllTrashed(l)
+		known, err = l.quotas.ReleaseAllTrashed()
 	default:
-		known, err = releaseTrashed(l, suspects)
+		known, err = l.quotas.ReleaseTrashed(suspects)
 	}
 	if err != nil || !known {
 		l.mu.Lock()

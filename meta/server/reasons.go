@@ -104,18 +104,18 @@ func (d *diagnosis) security() {
 // keeping looks for quotas that are nearly reached, and for snapshots and trash that have gone early.
 func (d *diagnosis) keeping(quotas []*meta.Quota) {
 	d.sayQuotas(quotas)
-	if l := d.s.leading.Load(); l != nil && l.room.yieldedWithin(yieldShown) {
+	l := d.s.leading.Load()
+	if l == nil {
+		return
+	}
+	if l.history.Shortened() {
 		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short: scheduled snapshots and trash go early, and the schedule pauses")
 	}
-	if l := d.s.leading.Load(); l != nil {
-		for _, r := range []*adminpb.HealthReason{l.room.atFloor.Load(), l.room.overLimit.Load()} {
-			if r != nil {
-				d.say("HISTORY_AT_FLOOR", note, r.Next, "%s", r.Message)
-			}
-		}
+	for _, r := range l.history.AtFloor() {
+		d.say("HISTORY_AT_FLOOR", note, r.Next, "%s", r.Message)
 	}
-	if l := d.s.leading.Load(); l != nil && l.snapshots.missed.Load() >= scheduleMissed {
-		d.say("SNAPSHOT_OLD", note, "free some space if it is short; else read the leader's log", "the schedule has missed its last %d snapshots%s", l.snapshots.missed.Load(), d.newestAge())
+	if n, many := l.history.Missed(); many {
+		d.say("SNAPSHOT_OLD", note, "free some space if it is short; else read the leader's log", "the schedule has missed its last %d snapshots%s", n, d.newestAge())
 	}
 }
 

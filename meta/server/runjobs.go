@@ -3,13 +3,13 @@ package server
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"time"
 
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/meta/repair"
 )
 
@@ -112,7 +112,7 @@ func (l *leadership) runJob(job *meta.Job) error {
 func (j *jobs) troubled(id uint64, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.trouble, j.of = cutText(err.Error()), id
+	j.trouble, j.of = duty.CutText(err.Error()), id
 }
 
 // openMover returns a mover for this cluster.
@@ -130,9 +130,6 @@ func (s *Server) openMover(ctx context.Context) (Mover, error) {
 	}
 	return mover, nil
 }
-
-// cutText shortens an error for the row of a job.
-func cutText(t string) string { return strings.ToValidUTF8(t[:min(len(t), 512)], "") }
 
 // Times and bounds of jobs.
 const (

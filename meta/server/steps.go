@@ -9,6 +9,7 @@ import (
 	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/history"
 	"dfs/meta/lease"
 	"dfs/rpc"
 )
@@ -74,10 +75,10 @@ func (s *stepper) begin(ctx context.Context, ino dfs.Ino) (end func(), err error
 	}, nil
 }
 
-// hold waits until no file is being cut, and lets none begin until end. After flushMax it stops waiting, so that a program
+// hold waits until no file is being cut, and lets none begin until end. After history.FlushMax it stops waiting, so that a program
 // cannot stop all history.
 func (s *stepper) hold(ctx context.Context) (end func()) {
-	ctx, cancel := context.WithTimeout(ctx, flushMax)
+	ctx, cancel := context.WithTimeout(ctx, history.FlushMax)
 	defer cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -38,22 +38,24 @@ func TestTreeJobsContinueFromABackup(t *testing.T) {
 	create(create(create(source, "a", dfs.TypeDir), "b", dfs.TypeDir), "f", dfs.TypeFile)
 	create(create(dfs.RootIno, "doomed", dfs.TypeDir), "f", dfs.TypeFile)
 
-	l.trees.proposing.Lock() // the leader makes no step of its own
-	snapshot, err := l.createSnapshot(t.Context(), &meta.PutSnapshot{Name: fmt.Sprintf("dfs-clone-1-%016x", 1), By: "dfs clone", Nonce: 1})
-	for _, op := range []meta.Op{
-		&meta.StartTreeJob{Kind: meta.JobClone, Nonce: 1, Source: source, Folder: dfs.RootIno, Name: "copy"},
-		&meta.BeginClone{Job: 1, Snapshot: snapshot.Number, Total: dfs.Use{Files: 4}}, &meta.ContinueClone{Job: 1},
-		&meta.StartTreeJob{Kind: meta.JobRemove, Nonce: 2, Folder: dfs.RootIno, Name: "doomed"},
-	} {
-		if err == nil {
-			err = old.carry(t.Context(), op)
-		}
-	}
 	var b bytes.Buffer
-	if err == nil {
-		_, _, err = old.writeBackup(&b)
-	}
-	if l.trees.proposing.Unlock(); err != nil || old.Close() != nil {
+	l.trees.Between(func() {
+		var snapshot meta.Snapshot
+		snapshot, err = l.history.Create(t.Context(), &meta.PutSnapshot{Name: fmt.Sprintf("dfs-clone-1-%016x", 1), By: "dfs clone", Nonce: 1})
+		for _, op := range []meta.Op{
+			&meta.StartTreeJob{Kind: meta.JobClone, Nonce: 1, Source: source, Folder: dfs.RootIno, Name: "copy"},
+			&meta.BeginClone{Job: 1, Snapshot: snapshot.Number, Total: dfs.Use{Files: 4}}, &meta.ContinueClone{Job: 1},
+			&meta.StartTreeJob{Kind: meta.JobRemove, Nonce: 2, Folder: dfs.RootIno, Name: "doomed"},
+		} {
+			if err == nil {
+				err = old.carry(t.Context(), op)
+			}
+		}
+		if err == nil {
+			_, _, err = old.writeBackup(&b)
+		}
+	})
+	if err != nil || old.Close() != nil {
 		t.Fatal(err)
 	}
 	kinds := map[string]int{}

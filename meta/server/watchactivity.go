@@ -12,6 +12,8 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/history"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -39,15 +41,15 @@ func (s *Server) Watch(req *adminpb.WatchRequest, out adminpb.Admin_WatchServer)
 		return err
 	}
 	n := namer{below: "/"}
-	if err := s.readLong(ctx, func(v meta.View) error {
-		place, err := placeOf(v, req.Target)
+	if err := s.group.ReadLong(ctx, func(v meta.View) error {
+		place, err := history.PlaceOf(v, req.Target)
 		if err == nil && place.Top == "" {
 			err = dfs.ENOENT
 		}
 		n.below = path.Join(place.Top, place.Below)
 		return err
 	}); err != nil {
-		return refusedFor(err)
+		return duty.RefusedFor(err)
 	}
 	w, err := l.watchers.add(req)
 	if err != nil {

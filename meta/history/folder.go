@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/adminpb"
 )
 
@@ -25,63 +26,46 @@ const (
 )
 
 // awaitArea makes a folder an area, and waits until the leader has numbered what it contains.
-func awaitArea(ctx context.Context, l *leadership, folder dfs.Ino) error {
-	if old := l.leases.WithoutQuotas(); len(old) > 0 {
-		return status.Errorf(codes.FailedPrecondition, "%s runs a version of dfs that does not know the borders of folders: update dfs-mount there", l.mountsText(old))
+func (k *Keeper) awaitArea(ctx context.Context, folder dfs.Ino) error {
+	if old := k.term.Leases.WithoutQuotas(); len(old) > 0 {
+		return status.Errorf(codes.FailedPrecondition, "%s runs a version of dfs that does not know the borders of folders: update dfs-mount there", k.term.MountsText(old))
 	}
-	if err := l.need(ctx, meta.LevelOf(&meta.PutSchedule{})); err != nil {
-		return l.s.failure(err)
+	if err := k.term.Need(ctx, meta.LevelOf(&meta.PutSchedule{})); err != nil {
+		return k.group.Failure(err)
 	}
-	l.snapshots.sweep.Wake() // a new level has earlier history to count
+	k.sweep.Wake() // a new level has earlier history to count
 	for pause := areaPoll; ; pause = min(2*pause, time.Second) {
-		if _, numbered, err := l.beginArea(ctx, folder); err != nil || numbered {
+		if _, numbered, err := k.cfg.Areas.Begin(ctx, folder); err != nil || numbered {
 			return err
 		}
 		if !wait.For(ctx, pause) {
-			return l.s.failure(ctx.Err())
+			return k.group.Failure(ctx.Err())
 		}
 	}
 }
 
-// areaOfFolder returns the area that has a folder.
-func areaOfFolder(ctx context.Context, l *leadership, folder dfs.Ino) (dfs.Ino, error) {
-	var a dfs.Attr
-	err := l.s.read(ctx, func(v meta.View) (err error) {
-		a, err = v.GetAttr(folder)
-		return err
-	})
-	if errno, failure := verdict(err); failure == nil && (errno != 0 || !a.IsDir() || folder.IsHidden()) {
-		err = status.Errorf(codes.InvalidArgument, "inode %d is no folder of today", folder)
-	}
-	return a.Area, err
-}
-
 // CreateFolderSnapshot creates a snapshot of one folder.
-func (a audited) CreateFolderSnapshot(ctx context.Context, req *adminpb.CreateFolderSnapshotRequest) (*adminpb.Snapshot, error) {
-	l, err := a.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (k *Keeper) CreateFolderSnapshot(ctx context.Context, req *adminpb.CreateFolderSnapshotRequest) (*adminpb.Snapshot, error) {
 	area := dfs.Ino(req.Folder)
 	if area == dfs.RootIno {
 		area = 0
 	}
-	made, err := createNamed(ctx, l, cmp.Or(req.Snapshot, &adminpb.CreateSnapshotRequest{}), area)
-	a.audit(ctx, err, "snapshot %d of inode %d: create as %s", made.GetNumber(), req.Folder, made.GetName())
+	made, err := k.createNamed(ctx, cmp.Or(req.Snapshot, &adminpb.CreateSnapshotRequest{}), area)
+	k.term.Audit(ctx, err, "snapshot %d of inode %d: create as %s", made.GetNumber(), req.Folder, made.GetName())
 	return made, err
 }
 
 // createNamed creates a snapshot of a folder for an admin, or with 0 of the whole file system.
-func createNamed(ctx context.Context, l *leadership, req *adminpb.CreateSnapshotRequest, folder dfs.Ino) (*adminpb.Snapshot, error) {
+func (k *Keeper) createNamed(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder dfs.Ino) (*adminpb.Snapshot, error) {
 	if !meta.ValidSnapshotName(req.Name) || len(req.By) > dfs.NameMax {
 		return nil, status.Errorf(codes.InvalidArgument, "%.300q cannot name a snapshot: want up to %d bytes of text without \"/\" that do not begin with \"@\"", req.Name, dfs.NameMax)
 	}
-	sn, most := snapshotter{l: l, patience: flushMax}, meta.SnapshotsMax
+	sn, most := snapshotter{k: k, patience: FlushMax}, meta.SnapshotsMax
 	if req.WithoutLate {
 		sn.patience, sn.withoutLate = flushBrief, true
 	}
 	if folder != 0 {
-		if err := awaitArea(ctx, l, folder); err != nil {
+		if err := k.awaitArea(ctx, folder); err != nil {
 			return nil, err
 		}
 		most = meta.AreaSnapshotsMax
@@ -104,34 +88,30 @@ func refusedForFolder(err error) error {
 	case errors.Is(err, dfs.EAGAIN), errors.Is(err, dfs.EINVAL):
 		return status.Error(codes.FailedPrecondition, "the folder was removed, or a program keeps moving it")
 	}
-	return refusedFor(err)
+	return duty.RefusedFor(err)
 }
 
 // FolderSchedule shows and changes the schedule of one folder.
-func (a audited) FolderSchedule(ctx context.Context, req *adminpb.FolderScheduleRequest) (*adminpb.FolderScheduleReply, error) {
-	l, err := a.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (k *Keeper) FolderSchedule(ctx context.Context, req *adminpb.FolderScheduleRequest) (*adminpb.FolderScheduleReply, error) {
 	folder := dfs.Ino(req.Folder)
 	if req.Set != nil || req.Inherit {
 		op := &meta.PutSchedule{Area: folder, Own: !req.Inherit, Schedule: meta.Schedule{
 			Every: time.Duration(req.Set.GetEveryNanos()), All: time.Duration(req.Set.GetAllNanos()),
 			Hourly: time.Duration(req.Set.GetHourlyNanos()), Daily: time.Duration(req.Set.GetDailyNanos()),
 		}}
-		err := putSchedule(ctx, l, op)
-		if a.audit(ctx, err, "schedule of inode %d: own %v, %+v", folder, op.Own, op.Schedule); err != nil {
+		err := k.putSchedule(ctx, op)
+		if k.term.Audit(ctx, err, "schedule of inode %d: own %v, %+v", folder, op.Own, op.Schedule); err != nil {
 			return nil, err
 		}
 	}
-	area, err := areaOfFolder(ctx, l, folder)
+	area, err := k.cfg.Areas.Of(ctx, folder)
 	if err != nil {
 		return nil, err
 	}
 	out := &adminpb.FolderScheduleReply{}
-	return out, a.readLong(ctx, func(v meta.View) error {
+	return out, k.group.ReadLong(ctx, func(v meta.View) error {
 		s, err := v.ScheduleIn(area)
-		if whole := scheduleOf(a.mapNow()); s.Area == 0 {
+		if whole := scheduleOf(k.group.Map()); s.Area == 0 {
 			s.Schedule = meta.Schedule{Every: whole.every, All: whole.all, Hourly: whole.hourly, Daily: whole.daily}
 		}
 		path, pathErr := v.AreaPath(max(s.Area, dfs.RootIno))
@@ -140,22 +120,22 @@ func (a audited) FolderSchedule(ctx context.Context, req *adminpb.FolderSchedule
 	})
 }
 
-func putSchedule(ctx context.Context, l *leadership, op *meta.PutSchedule) error {
+func (k *Keeper) putSchedule(ctx context.Context, op *meta.PutSchedule) error {
 	switch {
 	case op.Area == dfs.RootIno:
 		return status.Error(codes.InvalidArgument, "the settings snapshot-* are the schedule of the root")
 	case min(op.Every, op.All, op.Hourly, op.Daily) < 0 || op.Every != 0 && op.Every < time.Second:
 		return status.Error(codes.InvalidArgument, "a schedule needs times that are not negative, and a second or more between snapshots")
 	case op.Own:
-		if err := awaitArea(ctx, l, op.Area); err != nil {
+		if err := k.awaitArea(ctx, op.Area); err != nil {
 			return err
 		}
-	case l.rules()&meta.RuleAreaHistory == 0: // no folder has a schedule, so this raises no level
+	case k.term.Rules()&meta.RuleAreaHistory == 0: // no folder has a schedule, so this raises no level
 		return nil
 	}
-	_, err := l.keep(ctx, op)
-	l.snapshots.current.Store(false)
-	l.snapshots.rescheduled.Store(true)
+	_, err := k.term.Keep(ctx, op)
+	k.current.Store(false)
+	k.rescheduled.Store(true)
 	return refusedForFolder(err)
 }
 
@@ -166,9 +146,9 @@ func scheduleToProto(s *meta.AreaSchedule, path string) *adminpb.Schedule {
 }
 
 // FolderSchedules lists the folders with schedules of their own.
-func (a audited) FolderSchedules(ctx context.Context, req *adminpb.FolderSchedulesRequest) (*adminpb.FolderSchedulesReply, error) {
+func (k *Keeper) FolderSchedules(ctx context.Context, req *adminpb.FolderSchedulesRequest) (*adminpb.FolderSchedulesReply, error) {
 	out := &adminpb.FolderSchedulesReply{}
-	return out, a.readLong(ctx, func(v meta.View) error {
+	return out, k.group.ReadLong(ctx, func(v meta.View) error {
 		list, err := v.Schedules(dfs.Ino(req.After), foldersPage)
 		var folders []dfs.Ino
 		for _, s := range list {
@@ -197,7 +177,7 @@ func selectSnapshots(v meta.View, req *adminpb.SnapshotsRequest, out *adminpb.Sn
 	if req.Target == nil {
 		return v.Snapshots()
 	}
-	place, err := placeOf(v, req.Target)
+	place, err := PlaceOf(v, req.Target)
 	if err != nil {
 		return nil, err
 	}

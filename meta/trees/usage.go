@@ -1,4 +1,4 @@
-package server
+package trees
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
@@ -44,27 +45,23 @@ type usageCount struct {
 }
 
 // Usage sums up a tree for an admin.
-func (a audited) Usage(ctx context.Context, req *adminpb.UsageRequest) (*adminpb.UsageReply, error) {
-	l, err := a.serving(ctx)
+func (t *Jobs) Usage(ctx context.Context, req *adminpb.UsageRequest) (*adminpb.UsageReply, error) {
+	ino, err := t.resolveTree(ctx, string(req.Path))
 	if err != nil {
-		return nil, err
-	}
-	ino, err := resolveTree(ctx, l, string(req.Path))
-	if err != nil {
-		errno, err := verdict(err)
+		errno, err := duty.Verdict(err)
 		return &adminpb.UsageReply{Errno: errno}, err
 	}
-	return l.usages.answer(ctx, l, dfs.Cred{}, ino, req)
+	return t.usages.answer(ctx, t, dfs.Cred{}, ino, req)
 }
 
 // answer begins a count, or returns the next lines of its result.
-func (u *usages) answer(ctx context.Context, l *leadership, cred dfs.Cred, ino dfs.Ino, req *adminpb.UsageRequest) (*adminpb.UsageReply, error) {
+func (u *usages) answer(ctx context.Context, t *Jobs, cred dfs.Cred, ino dfs.Ino, req *adminpb.UsageRequest) (*adminpb.UsageReply, error) {
 	caller := rpc.Identity(ctx)
 	key := usageKey{caller.ID, req.Nonce, cred.UID, ino}
-	c, begun, full := u.find(l, key, req.Skip == 0)
+	c, begun, full := u.find(t, key, req.Skip == 0)
 	if begun != nil {
 		cred.Checked = false
-		l.Go(func() { c.count(begun, l, cred, caller.Area, ino, req.Depth) })
+		t.term.Go(func() { c.count(begun, t, cred, caller.Area, ino, req.Depth) })
 	}
 	var done chan struct{}
 	if c != nil {
@@ -77,21 +74,21 @@ func (u *usages) answer(ctx context.Context, l *leadership, cred dfs.Cred, ino d
 	case <-time.After(usageWait):
 		return &adminpb.UsageReply{More: true}, nil
 	case <-ctx.Done():
-		return nil, l.s.failure(ctx.Err())
+		return nil, t.group.Failure(ctx.Err())
 	}
 	out := &adminpb.UsageReply{}
 	var err error
-	if out.Errno, err = verdict(c.err); c.err == nil {
+	if out.Errno, err = duty.Verdict(c.err); c.err == nil {
 		c.page(out, int(req.Skip))
 	}
 	if !out.More {
 		u.forget(key, c)
 	}
-	return out, l.s.failure(err)
+	return out, t.group.Failure(err)
 }
 
 // find returns a count. If it adds one, begun is its context. full says that the caller has to wait for other counts.
-func (u *usages) find(l *leadership, key usageKey, add bool) (c *usageCount, begun context.Context, full bool) {
+func (u *usages) find(t *Jobs, key usageKey, add bool) (c *usageCount, begun context.Context, full bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if c = u.counts[key]; c != nil {
@@ -113,7 +110,7 @@ func (u *usages) find(l *leadership, key usageKey, add bool) (c *usageCount, beg
 		u.counts = map[usageKey]*usageCount{}
 	}
 	c = &usageCount{done: make(chan struct{})}
-	begun, c.cancel = context.WithCancel(l.ctx)
+	begun, c.cancel = context.WithCancel(t.ctx)
 	c.idle = time.AfterFunc(usageIdle, func() { u.forget(key, c) })
 	u.counts[key] = c
 	return c, begun, false
@@ -130,14 +127,12 @@ func (u *usages) forget(key usageKey, c *usageCount) {
 }
 
 // count sums up a tree, with what mounts have written until now. It does without those that take long.
-func (c *usageCount) count(ctx context.Context, l *leadership, cred dfs.Cred, within, ino dfs.Ino, depth uint32) {
+func (c *usageCount) count(ctx context.Context, t *Jobs, cred dfs.Cred, within, ino dfs.Ino, depth uint32) {
 	defer close(c.done)
 	if !ino.IsHidden() {
-		brief, cancel := context.WithTimeout(ctx, rulesWait)
-		l.leases.FlushAll(brief)
-		cancel()
+		t.term.FlushBriefly(ctx)
 	}
-	c.err = l.trees.walk(ctx, func(v meta.View) (err error) {
+	c.err = t.walk(ctx, func(v meta.View) (err error) {
 		c.result, err = v.Within(within).Usage(cred, ino, depth, ctx.Err)
 		return err
 	})
@@ -150,7 +145,7 @@ func (c *usageCount) page(out *adminpb.UsageReply, skip int) {
 	size := around
 	for _, x := range c.result.Lines[min(skip, len(c.result.Lines)):] {
 		line := &adminpb.UsageReply_Line{Parent: uint32(x.Parent), Name: []byte(x.Name), Bytes: uint64(x.Use.Bytes), Files: uint64(x.Use.Files), History: x.History}
-		if size += proto.Size(line) + 3; size > userAnswerMax {
+		if size += proto.Size(line) + 3; size > duty.UserAnswerMax {
 			out.More = true
 			return
 		}

@@ -1,4 +1,4 @@
-package server
+package trees
 
 import (
 	"cmp"
@@ -13,10 +13,14 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/area"
+	"dfs/meta/duty"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -27,48 +31,44 @@ var treeKinds = map[meta.JobKind]string{meta.JobClone: "clone", meta.JobRemove: 
 // treeJobID returns the name of a job for people.
 func treeJobID(j *meta.TreeJob) string { return fmt.Sprintf("%s:%d", treeKinds[j.Kind], j.ID) }
 
-// isTreeJob reports whether an id has the form of treeJobID.
-func isTreeJob(id string) bool {
+// IsJob reports whether an id has the form of treeJobID.
+func IsJob(id string) bool {
 	return strings.HasPrefix(id, "clone:") || strings.HasPrefix(id, "remove:")
 }
 
 // StartTreeJob starts a clone or a removal with the rights of root.
-func (a audited) StartTreeJob(ctx context.Context, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
-	l, err := a.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (t *Jobs) StartTreeJob(ctx context.Context, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
 	if !req.DryRun {
-		if err := l.need(ctx, meta.TreeJobLevel); err != nil {
-			return nil, a.failure(err)
+		if err := t.term.Need(ctx, meta.TreeJobLevel); err != nil {
+			return nil, t.group.Failure(err)
 		}
 	}
 	var source dfs.Ino
-	folder, err := resolveTree(ctx, l, string(req.Folder)+"/.")
+	folder, err := t.resolveTree(ctx, string(req.Folder)+"/.")
 	if err == nil && req.Kind == adminpb.TreeJobRequest_CLONE {
-		source, err = resolveTree(ctx, l, string(req.Source))
+		source, err = t.resolveTree(ctx, string(req.Source))
 	}
 	if err != nil {
 		return refusedJob(err)
 	}
-	r, err := l.trees.start(ctx, dfs.Cred{}, source, folder, req)
+	r, err := t.start(ctx, dfs.Cred{}, source, folder, req)
 	if r.GetJob() != nil {
-		a.audit(ctx, err, "job %s: %.200q", r.Job.Id, req.Path)
+		t.term.Audit(ctx, err, "job %s: %.200q", r.Job.Id, req.Path)
 	}
 	return r, err
 }
 
 // resolveTree finds a path from the root, also in a snapshot. It follows no symlink, except for the time of a snapshot.
-func resolveTree(ctx context.Context, l *leadership, p string) (dfs.Ino, error) {
+func (t *Jobs) resolveTree(ctx context.Context, p string) (dfs.Ino, error) {
 	at := dfs.RootIno
 	for name := range strings.SplitSeq(path.Clean("/" + p)[1:], "/") {
 		if name == "" {
 			continue
 		}
-		if err := l.leases.AwaitDowngrade(ctx, 0, at); err != nil {
+		if err := t.term.Leases.AwaitDowngrade(ctx, 0, at); err != nil {
 			return 0, err
 		}
-		err := l.s.read(ctx, func(v meta.View) error {
+		err := t.group.Read(ctx, func(v meta.View) error {
 			a, err := v.Lookup(dfs.Cred{}, at, name)
 			if !at.IsHidden() && (name == dfs.SnapshotsLongName || name == dfs.SnapshotsName && errors.Is(err, dfs.ENOENT)) {
 				a, err = v.HiddenFolder(dfs.Cred{}, at, dfs.SnapshotsName)
@@ -89,7 +89,7 @@ func resolveTree(ctx context.Context, l *leadership, p string) (dfs.Ino, error) 
 
 // refusedJob puts a verdict into a reply.
 func refusedJob(err error) (*adminpb.TreeJobReply, error) {
-	errno, failure := verdict(err)
+	errno, failure := duty.Verdict(err)
 	if failure != nil {
 		return nil, failure
 	}
@@ -106,13 +106,13 @@ func refusedJob(err error) (*adminpb.TreeJobReply, error) {
 }
 
 // order starts a job for the user of a mount. Such a user never raises the level.
-func (t *treeJobs) order(ctx context.Context, session dfs.SessionID, cred dfs.Cred, source, folder dfs.Ino, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
-	err := cmp.Or(t.mayChange(ctx, session), t.l.recallUnsent(ctx, session, folder))
+func (t *Jobs) order(ctx context.Context, session dfs.SessionID, cred dfs.Cred, source, folder dfs.Ino, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
+	err := cmp.Or(t.mayChange(ctx, session), t.term.RecallUnsent(ctx, session, folder))
 	switch {
 	case err != nil:
 	case folder == 0:
 		err = dfs.EINVAL
-	case t.l.s.node.Level() < meta.TreeJobLevel:
+	case t.node.Level() < meta.TreeJobLevel:
 		err = dfs.EOPNOTSUPP
 	}
 	if err != nil {
@@ -121,51 +121,50 @@ func (t *treeJobs) order(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 	r, err := t.start(ctx, cred, source, folder, req)
 	if r.GetJob() != nil {
 		// The path is the user's own word. The name and the folder are what the job uses.
-		t.audit(ctx, fmt.Sprintf("job %s of user %d: %.100q in inode %d, given as %.200q", r.Job.Id, cred.UID, req.Name, folder, req.Path))
+		t.Audit(ctx, fmt.Sprintf("job %s of user %d: %.100q in inode %d, given as %.200q", r.Job.Id, cred.UID, req.Name, folder, req.Path))
 	}
 	return r, err
 }
 
 // revoke cancels a job for the user of a mount.
-func (t *treeJobs) revoke(ctx context.Context, session dfs.SessionID, uid uint32, req *adminpb.ControlJobRequest) error {
+func (t *Jobs) revoke(ctx context.Context, session dfs.SessionID, uid uint32, req *adminpb.ControlJobRequest) error {
 	err := t.mayChange(ctx, session)
 	if err == nil {
 		err = t.cancel(ctx, uid, req)
 	}
 	if err == nil {
-		t.audit(ctx, fmt.Sprintf("job %s: cancel by user %d", req.Id, uid))
+		t.Audit(ctx, fmt.Sprintf("job %s: cancel by user %d", req.Id, uid))
 	}
 	return err
 }
 
-// audit notes what the user of a mount has done. Such events take turns, because each takes the next key of their table.
-func (t *treeJobs) audit(ctx context.Context, what string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout)
+// Audit notes what the user of a mount has done. Such events take turns, because each takes the next key of their table.
+func (t *Jobs) Audit(ctx context.Context, what string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), duty.AuditTimeout)
 	defer cancel()
 	select {
 	case t.noting <- struct{}{}:
 		defer func() { <-t.noting }()
 	case <-ctx.Done(): // the log of the process still gets it
 	}
-	t.l.s.certs.NoteUserJob(ctx, what)
+	t.cfg.Note(ctx, what)
 }
 
 // mayChange refuses a session that is read-only.
-func (t *treeJobs) mayChange(ctx context.Context, session dfs.SessionID) error {
-	return t.l.s.read(ctx, func(v meta.View) error {
+func (t *Jobs) mayChange(ctx context.Context, session dfs.SessionID) error {
+	return t.group.Read(ctx, func(v meta.View) error {
 		if s, is, err := v.Session(session); err != nil || !is || s.Restrict&dfs.ReadOnly != 0 {
-			return orErrno(err, dfs.EROFS)
+			return duty.OrErrno(err, dfs.EROFS)
 		}
 		return nil
 	})
 }
 
 // start starts a job, or finds the one with the request's nonce.
-func (t *treeJobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.Ino, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
-	l := t.l
+func (t *Jobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.Ino, req *adminpb.TreeJobRequest) (*adminpb.TreeJobReply, error) {
 	cred.Checked = false
 	op := &meta.StartTreeJob{
-		Nonce: req.Nonce, Source: source, Folder: folder, Name: name(req.Name), Within: rpc.Identity(ctx).Area, Path: string(req.Path[:min(len(req.Path), dfs.PathMax)]),
+		Nonce: req.Nonce, Source: source, Folder: folder, Name: duty.Name(req.Name), Within: rpc.Identity(ctx).Area, Path: string(req.Path[:min(len(req.Path), dfs.PathMax)]),
 	}
 	switch req.Kind {
 	case adminpb.TreeJobRequest_CLONE:
@@ -174,12 +173,12 @@ func (t *treeJobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.
 		op.Kind, op.Source = meta.JobRemove, dfs.Ino(req.Ino)
 	}
 	// The checks come before any recall that a change needs, and must see what other mounts have changed in memory.
-	err := cmp.Or(l.s.inside(op.Within, []dfs.Ino{folder}), l.leases.AwaitDowngrade(ctx, 0, folder), l.leases.AwaitDowngrade(ctx, 0, source))
+	err := cmp.Or(area.Confine(t.group, op.Within, []dfs.Ino{folder}), t.term.Leases.AwaitDowngrade(ctx, 0, folder), t.term.Leases.AwaitDowngrade(ctx, 0, source))
 	if err != nil {
 		return nil, err
 	}
 	out, id := &adminpb.TreeJobReply{}, uint64(0)
-	err = l.s.read(ctx, func(v meta.View) error {
+	err = t.group.Read(ctx, func(v meta.View) error {
 		all, err := v.TreeJobs()
 		if i := slices.IndexFunc(all, func(j *meta.TreeJob) bool { return j.Nonce == op.Nonce && j.Cred.UID == cred.UID }); i >= 0 {
 			id = all[i].ID
@@ -208,8 +207,8 @@ func (t *treeJobs) start(ctx context.Context, cred dfs.Cred, source, folder dfs.
 }
 
 // visible lists the jobs of a user, or all for root. A mount that is limited to an area sees those that began in it.
-func (t *treeJobs) visible(ctx context.Context, uid uint32, id string) (list []*meta.TreeJob, err error) {
-	err = t.l.s.read(ctx, func(v meta.View) error {
+func (t *Jobs) visible(ctx context.Context, uid uint32, id string) (list []*meta.TreeJob, err error) {
+	err = t.group.Read(ctx, func(v meta.View) error {
 		var all []*meta.TreeJob
 		var err error
 		if _, text, one := strings.Cut(id, ":"); one {
@@ -221,7 +220,7 @@ func (t *treeJobs) visible(ctx context.Context, uid uint32, id string) (list []*
 		} else {
 			all, err = v.TreeJobs()
 		}
-		_, err = verdict(err)
+		_, err = duty.Verdict(err)
 		list = nil
 		for _, j := range all {
 			inside, failure := v.Inside(rpc.Identity(ctx).Area, &dfs.Attr{Area: j.Within})
@@ -241,10 +240,10 @@ const (
 	treeJobsAsked  = 40 // fit in the answer to a user
 )
 
-// list describes the running jobs of a user, and the last ones that have ended.
-func (t *treeJobs) list(ctx context.Context, uid uint32, id string) (list []*adminpb.Job, err error) {
+// List describes the running jobs of a user, and the last ones that have ended.
+func (t *Jobs) List(ctx context.Context, uid uint32, id string) (list []*adminpb.Job, err error) {
 	all, err := t.visible(ctx, uid, id)
-	now := t.l.s.now()
+	now := t.group.Now()
 	end := func(j *meta.TreeJob) dfs.Time { return cmp.Or(j.Ended, now) }
 	slices.SortStableFunc(all, func(a, b *meta.TreeJob) int { return end(a).Compare(end(b)) })
 	for i, j := range all {
@@ -256,7 +255,7 @@ func (t *treeJobs) list(ctx context.Context, uid uint32, id string) (list []*adm
 }
 
 // describe returns the progress of a job.
-func (t *treeJobs) describe(j *meta.TreeJob) *adminpb.Job {
+func (t *Jobs) describe(j *meta.TreeJob) *adminpb.Job {
 	done := uint64(j.Done.Files)
 	out := &adminpb.Job{
 		Id: treeJobID(j), Kind: treeKinds[j.Kind], Target: strings.ToValidUTF8(j.Path[:min(len(j.Path), 400)], "?"), State: j.State.String(),
@@ -293,11 +292,11 @@ func (t *treeJobs) describe(j *meta.TreeJob) *adminpb.Job {
 }
 
 // cancel cancels a job of a user. It fails with ENOENT, and with EAGAIN if the job has ended in another way.
-func (t *treeJobs) cancel(ctx context.Context, uid uint32, req *adminpb.ControlJobRequest) error {
+func (t *Jobs) cancel(ctx context.Context, uid uint32, req *adminpb.ControlJobRequest) error {
 	list, err := t.visible(ctx, uid, req.Id)
 	switch {
 	case err != nil || len(list) == 0 || req.Id == "":
-		return orErrno(err, dfs.ENOENT)
+		return duty.OrErrno(err, dfs.ENOENT)
 	case req.Change != adminpb.ControlJobRequest_CANCEL:
 		return dfs.EINVAL
 	case list[0].State == meta.JobCancelled:
@@ -306,8 +305,8 @@ func (t *treeJobs) cancel(ctx context.Context, uid uint32, req *adminpb.ControlJ
 	return t.stop(ctx, &meta.StopTreeJob{Job: list[0].ID, State: meta.JobCancelled})
 }
 
-// control is cancel for an admin.
-func (t *treeJobs) control(ctx context.Context, req *adminpb.ControlJobRequest) error {
+// Control is cancel for an admin.
+func (t *Jobs) Control(ctx context.Context, req *adminpb.ControlJobRequest) error {
 	switch err := t.cancel(ctx, 0, req); {
 	case errors.Is(err, dfs.ENOENT):
 		return status.Errorf(codes.NotFound, "there is no job %.64q: dfs jobs list", req.Id)
@@ -318,4 +317,21 @@ func (t *treeJobs) control(ctx context.Context, req *adminpb.ControlJobRequest) 
 	default:
 		return err
 	}
+}
+
+// Answer answers the questions of dfs clone, remove, du and jobs. It returns nil for the rest.
+func (t *Jobs) Answer(ctx context.Context, req *metapb.AskRequest, cred dfs.Cred, q *adminpb.Question) (proto.Message, error) {
+	session, ino := dfs.SessionID(req.Session), dfs.Ino(req.Ino)
+	switch about := q.About.(type) {
+	case *adminpb.Question_TreeJob:
+		return t.order(ctx, session, cred, ino, dfs.Ino(req.Folder), about.TreeJob)
+	case *adminpb.Question_Usage:
+		return t.usages.answer(ctx, t, cred, ino, about.Usage)
+	case *adminpb.Question_OwnJobs:
+		list, err := t.List(ctx, cred.UID, about.OwnJobs.Id)
+		return &adminpb.JobsReply{Jobs: list[max(len(list)-treeJobsAsked, 0):]}, err
+	case *adminpb.Question_ControlJob:
+		return refusedJob(t.revoke(ctx, session, cred.UID, about.ControlJob))
+	}
+	return nil, nil
 }

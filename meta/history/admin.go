@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"dfs"
 	"dfs/internal/turn"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/adminpb"
 )
 
@@ -48,9 +49,9 @@ func (c *trashCount) forget() {
 	c.until = time.Time{}
 }
 
-func historyUses(v meta.View, l *leadership) ([]*meta.HistoryUse, error) {
-	trash, trashErr := l.room.trash.get(v)
-	all, err := oldBytes(v, l.keeper)
+func (k *Keeper) historyUses(v meta.View) ([]*meta.HistoryUse, error) {
+	trash, trashErr := k.room.trash.get(v)
+	all, err := oldBytes(v, k.cfg.Chunks)
 	if err = cmp.Or(trashErr, err); err != nil {
 		return nil, err
 	}
@@ -58,14 +59,10 @@ func historyUses(v meta.View, l *leadership) ([]*meta.HistoryUse, error) {
 }
 
 // History lists the areas that hold history or have a limit.
-func (a audited) History(ctx context.Context, req *adminpb.HistoryRequest) (*adminpb.HistoryReply, error) {
-	l := a.leading.Load()
-	if l == nil {
-		return nil, a.notReady()
-	}
+func (k *Keeper) History(ctx context.Context, req *adminpb.HistoryRequest) (*adminpb.HistoryReply, error) {
 	out := &adminpb.HistoryReply{}
-	return out, a.readLong(ctx, func(v meta.View) error {
-		uses, err := historyUses(v, l)
+	return out, k.group.ReadLong(ctx, func(v meta.View) error {
+		uses, err := k.historyUses(v)
 		n := min(len(uses), int(cmp.Or(req.Limit, historyAreas)), historyAreas)
 		folders := make([]dfs.Ino, n)
 		for i := range folders {
@@ -84,8 +81,8 @@ func (a audited) History(ctx context.Context, req *adminpb.HistoryRequest) (*adm
 }
 
 // folderOf finds the folder of a target, and reports whether it is an area. The root is area 0.
-func folderOf(ctx context.Context, s *Server, t *adminpb.Target) (folder dfs.Ino, isArea bool, err error) {
-	err = s.read(ctx, func(v meta.View) error {
+func (k *Keeper) folderOf(ctx context.Context, t *adminpb.Target) (folder dfs.Ino, isArea bool, err error) {
+	err = k.group.Read(ctx, func(v meta.View) error {
 		attr, err := v.Walk(max(dfs.Ino(t.GetFolder()), dfs.RootIno), string(t.GetPath()))
 		if err == nil && (!attr.IsDir() || attr.Ino.IsHidden()) {
 			err = dfs.ENOTDIR
@@ -95,43 +92,36 @@ func folderOf(ctx context.Context, s *Server, t *adminpb.Target) (folder dfs.Ino
 		}
 		return err
 	})
-	return folder, isArea, refusedFor(err)
+	return folder, isArea, duty.RefusedFor(err)
 }
 
 // LimitHistory sets the limit of a folder, which becomes an area.
-func (a audited) LimitHistory(ctx context.Context, req *adminpb.LimitHistoryRequest) (*adminpb.LimitHistoryReply, error) {
-	l, err := a.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (k *Keeper) LimitHistory(ctx context.Context, req *adminpb.LimitHistoryRequest) (*adminpb.LimitHistoryReply, error) {
 	op := &meta.PutHistoryLimit{Bytes: req.Bytes}
-	if op.Area, _, err = folderOf(ctx, a.Server, req.Target); err != nil {
+	var err error
+	if op.Area, _, err = k.folderOf(ctx, req.Target); err != nil {
 		return nil, err
 	}
-	if op.Bytes == 0 && a.node.Level() < meta.LevelOf(op) {
+	if op.Bytes == 0 && k.node.Level() < meta.LevelOf(op) {
 		return &adminpb.LimitHistoryReply{}, nil
 	}
 	if op.Bytes > 0 && op.Area != 0 {
-		if err := awaitArea(ctx, l, op.Area); err != nil {
+		if err := k.awaitArea(ctx, op.Area); err != nil {
 			return nil, err
 		}
 	}
-	_, err = l.keep(ctx, op)
-	a.audit(ctx, err, "history of %s: limit %d bytes", targetText(req.Target), req.Bytes)
-	l.snapshots.sweep.Wake() // after a rise of the level, it counts the old extents
-	return &adminpb.LimitHistoryReply{}, refusedFor(err)
+	_, err = k.term.Keep(ctx, op)
+	k.term.Audit(ctx, err, "history of %s: limit %d bytes", duty.TargetText(req.Target), req.Bytes)
+	k.sweep.Wake() // after a rise of the level, it counts the old extents
+	return &adminpb.LimitHistoryReply{}, duty.RefusedFor(err)
 }
 
 // HoldSnapshot holds or releases a scheduled snapshot.
-func (a audited) HoldSnapshot(ctx context.Context, req *adminpb.HoldSnapshotRequest) (*adminpb.HoldSnapshotReply, error) {
-	l, err := a.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
-	l.room.holding.Lock()
-	defer l.room.holding.Unlock()
+func (k *Keeper) HoldSnapshot(ctx context.Context, req *adminpb.HoldSnapshotRequest) (*adminpb.HoldSnapshotReply, error) {
+	k.room.holding.Lock()
+	defer k.room.holding.Unlock()
 	var s meta.Snapshot
-	err = a.read(ctx, func(v meta.View) (err error) {
+	err := k.group.Read(ctx, func(v meta.View) (err error) {
 		s, err = v.Snapshot(req.Number)
 		return err
 	})
@@ -143,45 +133,39 @@ func (a audited) HoldSnapshot(ctx context.Context, req *adminpb.HoldSnapshotRequ
 	case !s.Scheduled():
 		return nil, status.Errorf(codes.FailedPrecondition, "%q is a named snapshot, which stays until an admin removes it", s.Name)
 	case s.Held == req.Release:
-		_, err = l.keep(ctx, &meta.HoldSnapshot{Number: req.Number, Release: req.Release})
-		a.audit(ctx, err, "snapshot %d: %s", req.Number, map[bool]string{false: "hold", true: "release"}[req.Release])
+		_, err = k.term.Keep(ctx, &meta.HoldSnapshot{Number: req.Number, Release: req.Release})
+		k.term.Audit(ctx, err, "snapshot %d: %s", req.Number, map[bool]string{false: "hold", true: "release"}[req.Release])
 	}
-	return &adminpb.HoldSnapshotReply{}, refusedFor(err)
+	return &adminpb.HoldSnapshotReply{}, duty.RefusedFor(err)
 }
 
 // FreeHistory takes an area out of the scheduled snapshots, and empties its trash.
-func (a audited) FreeHistory(ctx context.Context, req *adminpb.FreeHistoryRequest) (*adminpb.FreeSpaceReply, error) {
-	l, err := a.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
-	area, is, err := folderOf(ctx, a.Server, req.Target)
+func (k *Keeper) FreeHistory(ctx context.Context, req *adminpb.FreeHistoryRequest) (*adminpb.FreeSpaceReply, error) {
+	area, is, err := k.folderOf(ctx, req.Target)
 	if err != nil {
 		return nil, err
 	}
 	if !is {
 		return nil, status.Error(codes.FailedPrecondition, "this folder has no history of its own: name one of 'dfs snapshot usage'")
 	}
-	r, err := freeHistory(ctx, l, area, time.Duration(req.KeepNanos), req.DryRun)
+	r, err := k.freeHistory(ctx, area, time.Duration(req.KeepNanos), req.DryRun)
 	if !req.DryRun {
-		a.audit(ctx, err, "freed %d scheduled snapshots and %d entries of the trash of %s", r.GetSnapshots(), r.GetTrashed(), targetText(req.Target))
+		k.term.Audit(ctx, err, "freed %d scheduled snapshots and %d entries of the trash of %s", r.GetSnapshots(), r.GetTrashed(), duty.TargetText(req.Target))
 	}
 	return r, err
 }
 
 // freeHistory frees the scheduled snapshots and the trash of an area, with its floor. It returns when their rows are free.
-func freeHistory(ctx context.Context, l *leadership, area dfs.Ino, keep time.Duration, dryRun bool) (*adminpb.FreeSpaceReply, error) {
-	brief, cancel := context.WithTimeout(ctx, rulesWait)
-	defer cancel()
-	l.leases.FlushAll(brief) // a mount may just have removed files
-	out, before := &adminpb.FreeSpaceReply{}, dfs.TimeOf(l.s.cfg.Now().Add(-keep))
+func (k *Keeper) freeHistory(ctx context.Context, area dfs.Ino, keep time.Duration, dryRun bool) (*adminpb.FreeSpaceReply, error) {
+	k.term.FlushBriefly(ctx) // a mount may just have removed files
+	out, before := &adminpb.FreeSpaceReply{}, dfs.TimeOf(k.term.Now().Add(-keep))
 	old := func(t dfs.Time) bool { return keep <= 0 || t.Compare(before) < 0 }
 	var cuts []meta.Cut
-	err := l.s.readLong(ctx, func(v meta.View) (err error) {
+	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if cuts, out.Kept, err = v.ScheduledIn(area); err != nil {
 			return err
 		}
-		out.Trashed, err = l.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
+		out.Trashed, err = k.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
 			_, outside := v.Within(area).GetAttr(t.Ino)
 			return outside == nil && old(t.Time)
 		}, dryRun)
@@ -191,8 +175,8 @@ func freeHistory(ctx context.Context, l *leadership, area dfs.Ino, keep time.Dur
 	if out.Snapshots = uint64(len(cuts)); err != nil || dryRun {
 		return out, err
 	}
-	l.snapshots.current.Store(false)
-	l.room.trash.forget()
-	l.room.useless.Store(false)
-	return out, cmp.Or(carryOut(ctx, l, cuts), l.s.failure(l.hurry()))
+	k.current.Store(false)
+	k.room.trash.forget()
+	k.room.useless.Store(false)
+	return out, cmp.Or(k.carryOut(ctx, cuts), k.group.Failure(k.hurry()))
 }

@@ -1,4 +1,4 @@
-package server
+package quota
 
 import (
 	"context"
@@ -11,32 +11,32 @@ import (
 
 // settle waits until the mounts have returned their grants of some quotas, and their removed files are free. With all, they
 // return every grant.
-func (l *leadership) settle(ctx context.Context, short []meta.QuotaID, all bool) error {
-	done := l.leases.WantGrants(short, all)
-	l.quotas.settle.Wake()
+func (k *Keeper) settle(ctx context.Context, short []meta.QuotaID, all bool) error {
+	done := k.term.Leases.WantGrants(short, all)
+	k.unsettled.Wake()
 	select {
 	case <-done:
 		return nil
-	case <-l.ctx.Done():
-		return l.s.notReady()
+	case <-k.ctx.Done():
+		return k.group.NotReady()
 	case <-ctx.Done():
 		return rpc.Unavailable("waiting for mounts to return their part of a quota: %v", ctx.Err())
 	}
 }
 
 // settleGrants does what settle waits for.
-func (l *leadership) settleGrants() {
-	l.Go(func() { endGraceTimes(l) })
+func (k *Keeper) settleGrants() {
+	k.term.Go(func() { k.endGraceTimes() })
 	for {
 		select {
-		case <-l.quotas.settle:
-		case <-l.ctx.Done():
+		case <-k.unsettled:
+		case <-k.ctx.Done():
 			return
 		}
-		done := l.leases.RecallGrants()
-		l.reapNow(false)
+		done := k.term.Leases.RecallGrants()
+		k.term.Reap()
 		close(done)
-		wait.For(l.ctx, settlePause)
+		wait.For(k.ctx, settlePause)
 	}
 }
 

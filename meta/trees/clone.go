@@ -1,4 +1,4 @@
-package server
+package trees
 
 import (
 	"cmp"
@@ -9,6 +9,9 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/area"
+	"dfs/meta/duty"
+	"dfs/meta/quota"
 	"dfs/meta/repair"
 )
 
@@ -17,7 +20,7 @@ const cloneLook = 1 << 18
 
 // cloning is one attempt of a clone.
 type cloning struct {
-	t       *treeJobs
+	t       *Jobs
 	job     *meta.TreeJob
 	growth  map[meta.QuotaID]dfs.Use // of the whole clone
 	release func()                   // ends the reservation in the quotas; nil: there is none
@@ -57,15 +60,15 @@ func (c *cloning) snapshotName() string {
 
 // copy gives the clone all its rows.
 func (c *cloning) copy(ctx context.Context) (err error) {
-	l := c.t.l
-	if l.s.space.full.Load() {
+	t := c.t
+	if t.term.Full() {
 		return fmt.Errorf("the disks of the masters are full: %w", dfs.ENOSPC)
 	}
-	if c.job.Top == 0 || l.rules()&dfs.RuleQuotas != 0 {
+	if c.job.Top == 0 || t.term.Rules()&dfs.RuleQuotas != 0 {
 		err = c.plan(ctx)
 	}
 	for err == nil && !c.job.Copied {
-		if l.s.space.full.Load() {
+		if t.term.Full() {
 			return fmt.Errorf("the disks of the masters are full: %w", dfs.ENOSPC)
 		}
 		err = c.step(ctx, &meta.ContinueClone{Job: c.job.ID})
@@ -94,7 +97,7 @@ func (c *cloning) step(ctx context.Context, op meta.Op) error {
 
 // plan fixes the moment, checks rights and room, and begins the clone. The next leader only reserves the room again.
 func (c *cloning) plan(ctx context.Context) error {
-	l, j := c.t.l, c.job
+	t, j := c.t, c.job
 	op := &meta.BeginClone{Job: j.ID, Snapshot: j.Snapshot}
 	if op.Snapshot == 0 {
 		s, err := c.createSnapshot(ctx)
@@ -115,12 +118,12 @@ func (c *cloning) plan(ctx context.Context) error {
 	if j.Top != 0 {
 		need = c.missing()
 	}
-	err = l.findRoom(ctx, need, true, func(left rooms, _ bool) error {
+	err = t.cfg.Quotas.FindRoom(ctx, need, true, func(left quota.Rooms, _ bool) error {
 		for id, room := range left {
 			// Of a quota for some of the files, the next leader does not know what is still missing.
 			if exact := j.Top == 0 || c.growth[id] == j.Total; exact && !room.Covers(need[id]) {
 				return fmt.Errorf("%w: the clone needs %s, and a %v's quota has room for %s: see 'dfs quota list'",
-					dfs.EDQUOT, useText(need[id], need[id], room), id.Kind, useText(room, need[id], room))
+					dfs.EDQUOT, quota.UseText(need[id], need[id], room), id.Kind, quota.UseText(room, need[id], room))
 			}
 		}
 		c.reserve(need)
@@ -147,31 +150,31 @@ func (c *cloning) reserve(need map[meta.QuotaID]dfs.Use) {
 		defer c.release()
 	}
 	if c.release = nil; need != nil {
-		c.release = c.t.l.leases.Reserve(need)
+		c.release = c.t.term.Leases.Reserve(need)
 	}
 }
 
 // createSnapshot creates the job's own snapshot, unless an earlier attempt has. One of the source's area waits for fewer mounts,
 // and keeps fewer bytes. But a user must not be the first to create such a snapshot, because older mounts do not know them.
 func (c *cloning) createSnapshot(ctx context.Context) (meta.Snapshot, error) {
-	l := c.t.l
+	t := c.t
 	if s, err := c.ownSnapshot(ctx); err != nil || s.Number != 0 {
 		return s, err
 	}
 	op := meta.PutSnapshot{Name: c.snapshotName(), By: "dfs clone", Nonce: c.job.Nonce}
-	if narrow := op; c.job.From != 0 && l.rules()&meta.RuleAreaHistory != 0 {
+	if narrow := op; c.job.From != 0 && t.term.Rules()&meta.RuleAreaHistory != 0 {
 		narrow.Area = c.job.From
-		s, err := l.createSnapshot(ctx, &narrow)
-		if errno, _ := verdict(err); errno == 0 {
+		s, err := t.cfg.History.Create(ctx, &narrow)
+		if errno, _ := duty.Verdict(err); errno == 0 {
 			return s, err
 		}
 	}
-	return l.createSnapshot(ctx, &op)
+	return t.cfg.History.Create(ctx, &op)
 }
 
 // ownSnapshot finds the job's own snapshot. Its number is 0 if there is none.
 func (c *cloning) ownSnapshot(ctx context.Context) (own meta.Snapshot, err error) {
-	err = c.t.l.s.read(ctx, func(v meta.View) error {
+	err = c.t.group.Read(ctx, func(v meta.View) error {
 		for _, area := range [...]dfs.Ino{c.job.From, 0} {
 			list, err := v.AreaSnapshots(area)
 			if i := slices.IndexFunc(list, func(s meta.Snapshot) bool { return s.Name == c.snapshotName() && s.Nonce == c.job.Nonce }); i >= 0 {
@@ -192,13 +195,13 @@ func (c *cloning) dropSnapshot(ctx context.Context) error {
 	if err != nil || s.Number == 0 {
 		return err
 	}
-	return c.t.l.removeSnapshot(ctx, s.Number)
+	return c.t.cfg.History.Remove(ctx, s.Number)
 }
 
 // unpack writes those bytes of the clone again that share a record with other files.
 func (c *cloning) unpack(ctx context.Context) (err error) {
-	l := c.t.l
-	var mover Mover
+	t := c.t
+	var mover repair.Mover
 	defer func() {
 		if mover != nil {
 			err = cmp.Or(err, mover.Close())
@@ -211,11 +214,11 @@ func (c *cloning) unpack(ctx context.Context) (err error) {
 			return err
 		})
 		if err == nil && len(list) > 0 && mover == nil {
-			mover, err = l.s.openMover(ctx)
+			mover, err = t.term.OpenMover(ctx)
 		}
 		for err == nil && len(list) > 0 {
 			n := 0
-			for size := 0; n < min(len(list), repair.GatherPieces) && size < areaBytes; n++ {
+			for size := 0; n < min(len(list), repair.GatherPieces) && size < area.UnpackBytes; n++ {
 				size += int(list[n].Len)
 			}
 			err, list = mover.Gather(ctx, list[:n]), list[n:]
@@ -231,13 +234,13 @@ func (c *cloning) unpack(ctx context.Context) (err error) {
 
 // name gives the whole clone its name.
 func (c *cloning) name(ctx context.Context) error {
-	l, j := c.t.l, c.job
+	t, j := c.t, c.job
 	// Mounts prefetch small files by their numbers, so they may have seen an unfinished one.
-	seen := l.leases.LeasedIn(j.Inodes())
-	if err := l.leases.Change(ctx, 0, seen, false); err != nil {
+	seen := t.term.Leases.LeasedIn(j.Inodes())
+	if err := t.term.Leases.Change(ctx, 0, seen, false); err != nil {
 		return err
 	}
-	l.leases.Done(seen, false)
+	t.term.Leases.Done(seen, false)
 	_, err := c.t.change(ctx, dfs.Cred{}, &meta.EndTreeJob{Job: j.ID, Top: j.Top, Folder: j.Folder, Name: j.Name})
 	if errors.Is(err, dfs.EXDEV) {
 		return fmt.Errorf("the target's folder has got a quota or certificates meanwhile, so clone it again: %w", dfs.EXDEV)

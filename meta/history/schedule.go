@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"errors"
@@ -78,8 +78,8 @@ func (s schedule) firstExpired(list []meta.Snapshot, now time.Time) uint64 {
 }
 
 // scheduled lists the snapshots that the schedule has created, the oldest first.
-func (l *leadership) scheduled() (list []meta.Snapshot, err error) {
-	err = l.s.node.LocalRead(func(v meta.View) (err error) {
+func (k *Keeper) scheduled() (list []meta.Snapshot, err error) {
+	err = k.node.LocalRead(func(v meta.View) (err error) {
 		list, err = v.Snapshots()
 		return err
 	})
@@ -87,53 +87,53 @@ func (l *leadership) scheduled() (list []meta.Snapshot, err error) {
 }
 
 // followSchedule creates a snapshot whenever the clock has passed a multiple of snapshot-every, and removes old ones.
-func (l *leadership) followSchedule() {
-	looked, thinned := l.s.cfg.Now(), time.Now()
-	for wait.For(l.ctx, scheduleLook) {
-		s, now := scheduleOf(l.s.mapNow()), l.s.cfg.Now()
+func (k *Keeper) followSchedule() {
+	looked, thinned := k.term.Now(), time.Now()
+	for wait.For(k.ctx, scheduleLook) {
+		s, now := scheduleOf(k.group.Map()), k.term.Now()
 		if s.every > 0 && !now.Truncate(s.every).Equal(looked.Truncate(s.every)) {
-			l.log("cannot create a scheduled snapshot", l.createScheduled(s.name(now)))
+			k.term.Log("cannot create a scheduled snapshot", k.createScheduled(s.name(now)))
 		} else if s.every == 0 {
-			l.snapshots.missed.Store(0)
+			k.missed.Store(0)
 		}
 		looked = now
-		if l.rules()&dfs.RuleSnapshots != 0 && (time.Since(thinned) >= thinEvery || s.every > 0 && time.Since(thinned) >= s.every/2) {
+		if k.term.Rules()&dfs.RuleSnapshots != 0 && (time.Since(thinned) >= thinEvery || s.every > 0 && time.Since(thinned) >= s.every/2) {
 			thinned = time.Now()
-			l.log("cannot remove an old snapshot", l.thin(s, now))
+			k.term.Log("cannot remove an old snapshot", k.thin(s, now))
 		}
 	}
 }
 
-func (l *leadership) createScheduled(name string) error {
-	if l.snapshots.current.Load() {
+func (k *Keeper) createScheduled(name string) error {
+	if k.current.Load() {
 		return nil
 	}
-	l.snapshots.missed.Add(1)
-	if l.spaceIsShort() {
-		l.room.noteYield()
+	k.missed.Add(1)
+	if k.SpaceIsShort() {
+		k.room.noteYield()
 		return nil
 	}
-	if err := l.leases.Ready(l.ctx); err != nil {
+	if err := k.term.Leases.Ready(k.ctx); err != nil {
 		return err
 	}
-	_, err := l.createSnapshot(l.ctx, &meta.PutSnapshot{Name: name})
+	_, err := k.Create(k.ctx, &meta.PutSnapshot{Name: name})
 	if errors.Is(err, dfs.EEXIST) { // of the last leader, or the clock was set back
 		err = nil
 	}
 	if err == nil {
-		l.snapshots.missed.Store(0)
+		k.missed.Store(0)
 	}
 	return err
 }
 
 // thin removes one snapshot that the schedule does not keep. A repair goes first.
-func (l *leadership) thin(s schedule, now time.Time) error {
-	if l.snapshots.restoring.Load() > 0 || l.keeper.State().Bytes > 0 {
+func (k *Keeper) thin(s schedule, now time.Time) error {
+	if k.restoring.Load() > 0 || k.cfg.Chunks.State().Bytes > 0 {
 		return nil
 	}
-	list, err := l.scheduled()
+	list, err := k.scheduled()
 	if number := s.expired(list, now); err == nil && number != 0 {
-		err = carryOut(l.ctx, l, []meta.Cut{{Snapshot: &meta.Snapshot{Number: number}}})
+		err = k.carryOut(k.ctx, []meta.Cut{{Snapshot: &meta.Snapshot{Number: number}}})
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"cmp"
@@ -9,13 +9,10 @@ import (
 	"path"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/adminpb"
-	"dfs/proto/metapb"
 )
 
 // Bounds of restoring from a snapshot.
@@ -30,7 +27,7 @@ var unchecked = dfs.Cred{Checked: true}
 // recovery makes a tree of today as it was in a snapshot, in place. It leaves what is unchanged, so quotas, open folders and
 // mounts stay. It keeps no state in the cluster: another recovery continues where one was interrupted.
 type recovery struct {
-	l        *leadership
+	k        *Keeper
 	ctx      context.Context
 	snapshot meta.Snapshot
 	links    map[dfs.Ino]dfs.Ino // the files of today for old ones with several names
@@ -58,40 +55,24 @@ func (p *namePair) spare() string {
 }
 
 // Restore makes a path as it was in a snapshot.
-func (s *Server) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreServer) error {
+func (k *Keeper) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreServer) error {
 	ctx := out.Context()
-	l, err := s.serving(ctx)
-	if err != nil {
-		return err
-	}
-	l.snapshots.restoring.Add(1)
-	defer l.snapshots.restoring.Add(-1)
-	r := &recovery{l: l, ctx: ctx, links: map[dfs.Ino]dfs.Ino{}, packed: map[dfs.Ino]bool{}, progress: &adminpb.RestoreReply{}, report: out.Send, reported: time.Now()}
-	if l.rules()&dfs.RuleQuotas != 0 {
-		brief, cancel := context.WithTimeout(ctx, rulesWait)
-		defer cancel()
-		l.leases.FlushAll(brief) // the plan must know the bytes that it replaces
-		_, done, err := planRestore(ctx, l, req.From, req.Target)
+	k.restoring.Add(1)
+	defer k.restoring.Add(-1)
+	r := &recovery{k: k, ctx: ctx, links: map[dfs.Ino]dfs.Ino{}, packed: map[dfs.Ino]bool{}, progress: &adminpb.RestoreReply{}, report: out.Send, reported: time.Now()}
+	if k.term.Rules()&dfs.RuleQuotas != 0 {
+		k.term.FlushBriefly(ctx) // the plan must know the bytes that it replaces
+		_, done, err := k.planRestore(ctx, req.From, req.Target)
 		if err != nil {
-			return refusedFor(err)
+			return duty.RefusedFor(err)
 		}
 		defer done()
 	}
-	err = r.run(req)
+	err := r.run(req)
 	for area := range r.packed {
-		err = cmp.Or(err, s.failure(l.unpackArea(area)))
+		err = cmp.Or(err, k.group.Failure(k.cfg.Areas.Unpack(area)))
 	}
-	return cmp.Or(refusedFor(err), out.Send(r.progress))
-}
-
-// refusedFor gives a verdict the form of a refusal that no caller repeats.
-func refusedFor(err error) error {
-	if errno, _ := verdict(err); errno == uint32(dfs.ESTALE) {
-		return status.Error(codes.FailedPrecondition, "the snapshot or the folder was removed meanwhile")
-	} else if errno != 0 {
-		return status.Error(codes.FailedPrecondition, err.Error())
-	}
-	return err
+	return cmp.Or(duty.RefusedFor(err), out.Send(r.progress))
 }
 
 // run makes the folders above the target that are missing, then the target.
@@ -99,11 +80,11 @@ func (r *recovery) run(req *adminpb.RestoreRequest) error {
 	var names []string
 	var olds []meta.Step
 	var top dfs.Attr
-	err := r.l.s.read(r.ctx, func(v meta.View) (err error) {
+	err := r.k.group.Read(r.ctx, func(v meta.View) (err error) {
 		if r.snapshot, err = v.Snapshot(req.From); err != nil {
 			return err
 		}
-		place, err := placeOf(v, req.Target)
+		place, err := PlaceOf(v, req.Target)
 		if err != nil {
 			return err
 		}
@@ -172,7 +153,7 @@ func orAbsent(err error) error {
 
 // find looks names up in a folder of today, and compares them with the old ones.
 func (r *recovery) find(folder dfs.Ino, page []namePair) error {
-	return r.l.s.read(r.ctx, func(v meta.View) (err error) {
+	return r.k.group.Read(r.ctx, func(v meta.View) (err error) {
 		for i := range page {
 			p := &page[i]
 			if p.now, err = v.Lookup(unchecked, folder, p.name); err != nil && !errors.Is(err, dfs.ENOENT) {
@@ -216,7 +197,7 @@ func (r *recovery) pages(dir *namePair, fn func([]namePair) error) error {
 		for cookie, end := uint64(0), !today && !dir.old.IsDir(); !end; {
 			var page []namePair
 			from := cookie
-			err := r.l.s.read(r.ctx, func(v meta.View) (err error) {
+			err := r.k.group.Read(r.ctx, func(v meta.View) (err error) {
 				page, cookie, end, err = r.page(v, dir, today, from)
 				return err
 			})
@@ -249,7 +230,7 @@ func (r *recovery) page(v meta.View, dir *namePair, today bool, cookie uint64) (
 			page = append(page, namePair{name: e.Name, old: e.Attr})
 		} else if _, err := old.Lookup(unchecked, dir.old.Ino, e.Name); err != nil {
 			leftOut, leftErr := old.LeavesOut(&e.Attr)
-			if _, failure := verdict(err); failure != nil || leftErr != nil {
+			if _, failure := duty.Verdict(err); failure != nil || leftErr != nil {
 				return nil, 0, false, cmp.Or(failure, leftErr)
 			}
 			page = append(page, namePair{name: e.Name, now: e.Attr, same: leftOut || errors.Is(err, meta.ErrLeftOut)})
@@ -272,7 +253,7 @@ func (r *recovery) folder(dir *namePair) error {
 	if err != nil || !dir.old.IsDir() {
 		return err
 	}
-	err = r.l.s.read(r.ctx, func(v meta.View) (err error) {
+	err = r.k.group.Read(r.ctx, func(v meta.View) (err error) {
 		dir.now, err = v.GetAttr(dir.now.Ino)
 		return err
 	})
@@ -387,8 +368,7 @@ func (r *recovery) propose(ops []meta.Op) ([]meta.Reply, error) {
 	if len(ops) == 0 {
 		return nil, nil
 	}
-	m := &mutation{l: r.l, req: &metapb.MutateRequest{}}
-	return m.own(r.ctx, unchecked, ops, m.lock)
+	return r.k.cfg.Force(r.ctx, unchecked, ops)
 }
 
 // finish takes over a copy, and adds the extents that did not fit in its command.

@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"cmp"
@@ -12,6 +12,8 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/group"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -20,12 +22,11 @@ import (
 const (
 	trashEvery = 5 * time.Second // between looks for entries that are due
 	trashPage  = 256             // entries in one command
-	rulesWait  = 2 * time.Second // for mounts to hear of a new rule; a heartbeat brings it too
 )
 
 // nextTrash lists a page of the entries that are due next, as long as wanted holds.
-func (l *leadership) nextTrash(wanted func(meta.Trashed) bool) (page []dfs.Ino, err error) {
-	err = l.s.node.LocalRead(func(v meta.View) error {
+func (k *Keeper) nextTrash(wanted func(meta.Trashed) bool) (page []dfs.Ino, err error) {
+	err = k.node.LocalRead(func(v meta.View) error {
 		page = nil
 		return v.EachTrashed(func(t meta.Trashed) bool {
 			if !wanted(t) {
@@ -39,21 +40,21 @@ func (l *leadership) nextTrash(wanted func(meta.Trashed) bool) (page []dfs.Ino, 
 }
 
 // freeTrash makes entries of the trash orphans, which stay as long as a program has them open.
-func (l *leadership) freeTrash(ctx context.Context, inodes []dfs.Ino) error {
+func (k *Keeper) freeTrash(ctx context.Context, inodes []dfs.Ino) error {
 	if len(inodes) == 0 {
 		return nil
 	}
-	_, err := l.keep(ctx, &meta.FreeTrash{Inodes: inodes})
+	_, err := k.term.Keep(ctx, &meta.FreeTrash{Inodes: inodes})
 	return err
 }
 
 // emptyTrash frees the entries of a view that are wanted, and counts them.
-func (l *leadership) emptyTrash(ctx context.Context, v meta.View, wanted func(*meta.Trashed) bool, dryRun bool) (n uint64, err error) {
+func (k *Keeper) emptyTrash(ctx context.Context, v meta.View, wanted func(*meta.Trashed) bool, dryRun bool) (n uint64, err error) {
 	var page []dfs.Ino
 	var folders []meta.Trashed
 	free := func(ino dfs.Ino) {
 		if page = append(page, ino); len(page) == trashPage {
-			err, page = cmp.Or(err, l.freeTrash(ctx, page)), nil
+			err, page = cmp.Or(err, k.freeTrash(ctx, page)), nil
 		}
 	}
 	readErr := v.EachTrashed(func(t meta.Trashed) bool {
@@ -72,54 +73,49 @@ func (l *leadership) emptyTrash(ctx context.Context, v meta.View, wanted func(*m
 	for _, t := range folders {
 		free(t.Ino)
 	}
-	return n, cmp.Or(readErr, err, l.freeTrash(ctx, page))
+	return n, cmp.Or(readErr, err, k.freeTrash(ctx, page))
 }
 
 // expireTrash frees the entries that are due.
-func (l *leadership) expireTrash() {
-	for wait.For(l.ctx, trashEvery) {
-		for more := l.rules()&dfs.RuleTrash != 0; more; {
-			now := l.s.now().Sec
-			page, err := l.nextTrash(func(t meta.Trashed) bool { return t.Due < now })
+func (k *Keeper) expireTrash() {
+	for wait.For(k.ctx, trashEvery) {
+		for more := k.term.Rules()&dfs.RuleTrash != 0; more; {
+			now := k.group.Now().Sec
+			page, err := k.nextTrash(func(t meta.Trashed) bool { return t.Due < now })
 			if err == nil {
-				err = l.freeTrash(l.ctx, page)
+				err = k.freeTrash(k.ctx, page)
 			}
-			l.log("cannot free old trash", err)
+			k.term.Log("cannot free old trash", err)
 			more = err == nil && len(page) == trashPage
 		}
 	}
 }
 
 // SetTrash sets the rule of a folder.
-func (s *Server) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*adminpb.SetTrashReply, error) {
-	l, err := s.serving(ctx)
-	if err == nil {
-		err = l.recallUnsent(ctx, 0, dfs.Ino(req.Ino))
-	}
+func (k *Keeper) SetTrash(ctx context.Context, req *adminpb.SetTrashRequest) (*adminpb.SetTrashReply, error) {
+	err := k.term.RecallUnsent(ctx, 0, dfs.Ino(req.Ino))
 	if err != nil {
 		return nil, err
 	}
-	_, err = l.keep(ctx, &meta.PutTrashRule{
+	_, err = k.term.Keep(ctx, &meta.PutTrashRule{
 		Ino: dfs.Ino(req.Ino), Rule: meta.TrashRule{Keep: req.Rule.GetKeepSeconds(), All: req.Rule.GetAll()}, Inherit: req.Rule == nil,
 	})
-	if errno, failure := verdict(err); errno != 0 {
+	if errno, failure := duty.Verdict(err); errno != 0 {
 		return nil, status.Errorf(codes.InvalidArgument, "%v: want a folder, and a time of up to 100 years", err)
 	} else if failure != nil {
 		return nil, failure
 	}
-	brief, cancel := context.WithTimeout(ctx, rulesWait)
-	defer cancel()
-	l.leases.FlushAll(brief)
+	k.term.FlushBriefly(ctx)
 	return &adminpb.SetTrashReply{}, nil
 }
 
-// listTrash lists a page of a folder's trash.
-func listTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adminpb.TrashReply, error) {
+// ListTrash lists a page of a folder's trash.
+func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adminpb.TrashReply, error) {
 	rule, err := v.TrashRuleOf(folder)
 	if err != nil {
 		return nil, err
 	}
-	list, err := v.Trash(folder, cookie, answerEntries)
+	list, err := v.Trash(folder, cookie, duty.AnswerEntries)
 	out := &adminpb.TrashReply{Rule: &adminpb.TrashRule{KeepSeconds: rule.Keep, All: rule.All}}
 	for _, e := range list {
 		if attr, err := v.GetAttr(e.Ino); err == nil && e.Shows(cred, attr.UID) { // an entry may be outside the caller's area
@@ -129,19 +125,19 @@ func listTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 			})
 		}
 	}
-	if len(list) == answerEntries {
+	if len(list) == duty.AnswerEntries {
 		out.Cookie = list[len(list)-1].Cookie
 	}
 	return out, err
 }
 
-// untrash restores an entry of the trash, or a page of the entries of a real folder, with the rights of a user.
-func (l *leadership) untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cred, ino dfs.Ino, req *adminpb.UntrashRequest) (*adminpb.UntrashReply, error) {
+// Untrash restores an entry of the trash, or a page of the entries of a real folder, with the rights of a user.
+func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cred, ino dfs.Ino, req *adminpb.UntrashRequest) (*adminpb.UntrashReply, error) {
 	out := &adminpb.UntrashReply{}
 	var ops []meta.Op
-	err := l.s.read(ctx, func(v meta.View) error {
+	err := k.group.Read(ctx, func(v meta.View) error {
 		if s, is, err := v.Session(session); err != nil || !is || s.Restrict&dfs.ReadOnly != 0 {
-			return orErrno(err, dfs.EROFS)
+			return duty.OrErrno(err, dfs.EROFS)
 		}
 		list, err := untrashable(v, ino, req, out)
 		ops = nil
@@ -155,7 +151,7 @@ func (l *leadership) untrash(ctx context.Context, session dfs.SessionID, cred df
 	if err != nil || len(ops) == 0 {
 		return out, err
 	}
-	replies, err := l.change(ctx, cred, ops)
+	replies, err := k.cfg.Change(ctx, cred, ops)
 	for _, r := range replies {
 		if r.Errno == dfs.OK {
 			out.Restored++
@@ -198,7 +194,7 @@ func namedEntries(v meta.View, folder dfs.Ino, inodes []uint64, out *adminpb.Unt
 	out.Restored, out.Refused = 0, 0
 	for _, ino := range inodes {
 		t, err := v.Trashed(dfs.Ino(ino))
-		if _, failure := verdict(err); failure != nil {
+		if _, failure := duty.Verdict(err); failure != nil {
 			return nil, failure
 		}
 		if err == nil && t.Folder == folder {
@@ -212,12 +208,12 @@ func namedEntries(v meta.View, folder dfs.Ino, inodes []uint64, out *adminpb.Unt
 	return list, nil
 }
 
-// trashTakes says what the trash of a folder takes.
-func trashTakes(ctx context.Context, s *Server, folder dfs.Ino) (*metapb.LookupReply, error) {
+// TrashTakes says what the trash of a folder takes.
+func TrashTakes(ctx context.Context, g *group.Group, folder dfs.Ino) (*metapb.LookupReply, error) {
 	out := &metapb.LookupReply{}
-	return out, s.read(ctx, func(v meta.View) error {
+	return out, g.Read(ctx, func(v meta.View) error {
 		if _, err := v.GetAttr(folder); err != nil {
-			_, failure := verdict(err)
+			_, failure := duty.Verdict(err)
 			return failure
 		}
 		rule, err := v.TrashRuleOf(folder)

@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"cmp"
@@ -27,7 +27,7 @@ const (
 
 // relief shortens history when space is short, or an area is above its limit. Only its own goroutine uses it.
 type relief struct {
-	l *leadership
+	k *Keeper
 
 	next, nextLimits time.Time
 	coming           []comingSpace       // of the last reliefLag
@@ -43,20 +43,20 @@ type comingSpace struct {
 
 // run looks at the space and at the limits, until the term ends.
 func (r *relief) run() {
-	l := r.l
-	for l.room.kick.Wait(l.ctx, yieldEvery) {
-		if l.rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 {
+	k := r.k
+	for k.room.kick.Wait(k.ctx, yieldEvery) {
+		if k.term.Rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 {
 			continue
 		}
-		if l.spaceIsShort() {
-			l.log("cannot free old snapshots and trash", r.endShortage())
+		if k.SpaceIsShort() {
+			k.term.Log("cannot free old snapshots and trash", r.endShortage())
 		} else {
-			l.room.useless.Store(false)
-			l.room.atFloor.Store(nil)
+			k.room.useless.Store(false)
+			k.room.atFloor.Store(nil)
 		}
-		if time.Now().After(r.nextLimits) && l.s.node.Level() >= meta.LevelOf(&meta.PutHistoryLimit{}) {
+		if time.Now().After(r.nextLimits) && k.node.Level() >= meta.LevelOf(&meta.PutHistoryLimit{}) {
 			began := time.Now()
-			l.log("cannot hold history to its limits", r.keepLimits())
+			k.term.Log("cannot hold history to its limits", r.keepLimits())
 			r.nextLimits = time.Now().Add(max(limitsEvery, reliefPause*time.Since(began)))
 		}
 	}
@@ -64,22 +64,22 @@ func (r *relief) run() {
 
 // shortening returns the rules of a plan.
 func (r *relief) shortening() meta.Shortening {
-	now := r.l.s.cfg.Now()
+	now := r.k.term.Now()
 	for area := range r.taken {
 		if r.taken[area] *= meta.Faded(now.Sub(r.takenAt)); r.taken[area] < dfs.PageBytes {
 			delete(r.taken, area)
 		}
 	}
 	r.takenAt = now
-	return meta.Shortening{Now: now, Floor: r.l.s.duration("snapshot-floor", 0), Taken: r.taken}
+	return meta.Shortening{Now: now, Floor: time.Duration(r.k.group.Map().Setting("snapshot-floor", 0)), Taken: r.taken}
 }
 
 // noteComing returns the bytes that the servers will free without a plan. The disks show them some time after the index.
 func (r *relief) noteComing() map[dfs.NodeID]uint64 {
-	if !r.l.keeper.Reclaiming() {
+	if !r.k.cfg.Chunks.Reclaiming() {
 		r.coming = slices.DeleteFunc(r.coming, func(c comingSpace) bool { return time.Since(c.at) > reliefLag })
 	}
-	most := r.l.keeper.ComingBytes()
+	most := r.k.cfg.Chunks.ComingBytes()
 	if n := len(r.coming); n == 0 || time.Since(r.coming[n-1].at) >= yieldEvery && n < int(roomTime/yieldEvery) {
 		r.coming = append(r.coming, comingSpace{time.Now(), maps.Clone(most)})
 	} else if n >= int(roomTime/yieldEvery) {
@@ -95,35 +95,35 @@ func (r *relief) noteComing() map[dfs.NodeID]uint64 {
 
 // endShortage frees history if that ends the shortage, or gives refused writers some room.
 func (r *relief) endShortage() error {
-	l := r.l
-	if err := l.keeper.Update(l.ctx); err != nil {
+	k := r.k
+	if err := k.cfg.Chunks.Update(k.ctx); err != nil {
 		return err
 	}
-	if l.room.hurries() {
-		l.keeper.WakeReclaim() // mounts seal their chunks when the servers are full
+	if k.room.hurries() {
+		k.cfg.Chunks.WakeReclaim() // mounts seal their chunks when the servers are full
 	}
-	coming, refused, masters := r.noteComing(), within(&l.room.asked, roomAsked), l.s.space.full.Load()
-	if waits := refused && !masters && !l.room.useless.Load(); !waits && time.Now().Before(r.next) || l.snapshots.restoring.Load() > 0 {
+	coming, refused, masters := r.noteComing(), within(&k.room.asked, roomAsked), k.term.Full()
+	if waits := refused && !masters && !k.room.useless.Load(); !waits && time.Now().Before(r.next) || k.restoring.Load() > 0 {
 		return nil
 	}
-	base := spaceGoal{freeSpace: freeSpaceOf(l.s.gossipNode(), l.s.mapNow()), m: l.s.mapNow(), stored: l.keeper.StoredBytes(), live: l.keeper.State().Usage.Live}
+	base := spaceGoal{freeSpace: freeSpaceOf(k.cfg.Gossip(), k.group.Map()), m: k.group.Map(), stored: k.cfg.Chunks.StoredBytes(), live: k.cfg.Chunks.State().Usage.Live}
 	goal := func(writers bool) meta.Goal {
 		if masters {
-			return new(bytesGoal(l.s.space.lacking.Load()))
+			return new(bytesGoal(k.cfg.Lacking()))
 		}
 		g := base
-		g.writers, g.gain, g.forecast = writers, maps.Clone(coming), l.keeper.Forecast()
+		g.writers, g.gain, g.forecast = writers, maps.Clone(coming), k.cfg.Chunks.Forecast()
 		return &g
 	}
 	writers := refused && !base.short()
 	if goal(writers).Reached(false) {
-		l.room.useless.Store(false)
+		k.room.useless.Store(false)
 		return r.hurryFor(nil)
 	}
 	began := time.Now()
 	var cuts []meta.Cut
 	var reached meta.Goal
-	err := l.s.node.Frozen(func(v meta.View) (err error) {
+	err := k.node.Frozen(func(v meta.View) (err error) {
 		cuts, reached, err = r.planRelief(v, masters, writers, refused, goal)
 		return err
 	})
@@ -146,7 +146,7 @@ func (r *relief) endShortage() error {
 
 // planRelief returns the cuts that reach a goal, and that goal. It is nil when history cannot help now.
 func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal func(writers bool) meta.Goal) ([]meta.Cut, meta.Goal, error) {
-	l := r.l
+	k := r.k
 	h, err := r.holdings(v, masters)
 	if err != nil {
 		return nil, nil, err
@@ -161,12 +161,12 @@ func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal fu
 		return cuts, g
 	}
 	if cuts, g := plan(writers); g != nil {
-		l.room.useless.Store(false)
-		l.room.atFloor.Store(nil)
+		k.room.useless.Store(false)
+		k.room.atFloor.Store(nil)
 		return cuts, g, nil
 	}
 	cuts, g := plan(true)
-	l.room.useless.Store(g == nil)
+	k.room.useless.Store(g == nil)
 	var reason *adminpb.HealthReason
 	if s.Floor > 0 {
 		s.Floor = 0
@@ -176,7 +176,7 @@ func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal fu
 		}
 		reason = floorReason(v, below)
 	}
-	if l.room.atFloor.Store(reason); !refused {
+	if k.room.atFloor.Store(reason); !refused {
 		return nil, nil, err
 	}
 	return cuts, g, err
@@ -185,10 +185,10 @@ func (r *relief) planRelief(v meta.View, masters, writers, refused bool, goal fu
 // holdings samples what history keeps on the chunk servers, or on the masters.
 func (r *relief) holdings(v meta.View, masters bool) (*meta.Holdings, error) {
 	if masters {
-		store, _ := r.l.s.node.Usage()
+		store, _ := r.k.node.Usage()
 		return v.RowHoldings(uint64(store) / 2)
 	}
-	all, err := oldBytes(v, r.l.keeper)
+	all, err := oldBytes(v, r.k.cfg.Chunks)
 	if err != nil {
 		return nil, err
 	}
@@ -204,12 +204,12 @@ func oldBytes(v meta.View, kp *repair.Keeper) (uint64, error) {
 
 // hurryFor carries out the cuts of a shortage, and has the servers free the bytes soon.
 func (r *relief) hurryFor(cuts []meta.Cut) error {
-	l := r.l
+	k := r.k
 	if len(cuts) > 0 {
-		if !l.room.yieldedWithin(yieldShown) {
-			l.s.logger.Warn("space is short: scheduled snapshots and trash go early", "first of area", cuts[0].Area)
+		if !k.room.yieldedWithin(yieldShown) {
+			k.term.Logger().Warn("space is short: scheduled snapshots and trash go early", "first of area", cuts[0].Area)
 		}
-		l.room.noteYield()
+		k.room.noteYield()
 	}
 	if r.taken == nil {
 		r.taken = map[dfs.Ino]float64{}
@@ -217,18 +217,18 @@ func (r *relief) hurryFor(cuts []meta.Cut) error {
 	for _, c := range cuts {
 		r.taken[c.Area] += float64(c.Bytes)
 	}
-	return cmp.Or(carryOut(l.ctx, l, cuts), l.hurry())
+	return cmp.Or(k.carryOut(k.ctx, cuts), k.hurry())
 }
 
 // carryOut takes snapshots and trash as a plan says. It leaves a snapshot that an admin has held since.
-func carryOut(ctx context.Context, l *leadership, cuts []meta.Cut) error {
-	defer l.snapshots.sweep.Wake()
+func (k *Keeper) carryOut(ctx context.Context, cuts []meta.Cut) error {
+	defer k.sweep.Wake()
 	if len(cuts) > 0 {
 		var bytes uint64
 		for _, c := range cuts {
 			bytes += c.Bytes
 		}
-		l.s.logger.Info("history goes early", "first of area", cuts[0].Area, "snapshots and parts of the trash", len(cuts), "bytes", bytes)
+		k.term.Logger().Info("history goes early", "first of area", cuts[0].Area, "snapshots and parts of the trash", len(cuts), "bytes", bytes)
 	}
 	upTo := map[dfs.Ino]meta.TrashPlace{}
 	for _, c := range cuts {
@@ -240,15 +240,15 @@ func carryOut(ctx context.Context, l *leadership, cuts []meta.Cut) error {
 		if c.Snapshot.Area != c.Area {
 			op = &meta.TrimSnapshot{Number: c.Snapshot.Number, Area: c.Area}
 		}
-		if err := unlessHeld(ctx, l, c.Snapshot.Number, op); err != nil {
+		if err := k.unlessHeld(ctx, c.Snapshot.Number, op); err != nil {
 			return err
 		}
 	}
 	if len(upTo) == 0 {
 		return nil
 	}
-	return l.s.node.Frozen(func(v meta.View) error {
-		_, err := l.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
+	return k.node.Frozen(func(v meta.View) error {
+		_, err := k.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
 			attr, err := v.GetAttr(t.Ino)
 			place, has := upTo[attr.Area]
 			return err == nil && has && place.Reaches(t)
@@ -258,16 +258,16 @@ func carryOut(ctx context.Context, l *leadership, cuts []meta.Cut) error {
 }
 
 // unlessHeld proposes a command about a scheduled snapshot, unless the snapshot is held or gone.
-func unlessHeld(ctx context.Context, l *leadership, number uint64, op meta.Op) error {
-	l.room.holding.Lock()
-	defer l.room.holding.Unlock()
+func (k *Keeper) unlessHeld(ctx context.Context, number uint64, op meta.Op) error {
+	k.room.holding.Lock()
+	defer k.room.holding.Unlock()
 	var s meta.Snapshot
-	err := l.s.node.LocalRead(func(v meta.View) (err error) {
+	err := k.node.LocalRead(func(v meta.View) (err error) {
 		s, err = v.Snapshot(number)
 		return err
 	})
 	if err == nil && !s.Held {
-		_, err = l.keep(ctx, op)
+		_, err = k.term.Keep(ctx, op)
 	}
 	if errors.Is(err, dfs.ESTALE) {
 		return nil
@@ -277,11 +277,11 @@ func unlessHeld(ctx context.Context, l *leadership, number uint64, op meta.Op) e
 
 // keepLimits shortens the history of the areas that are above their limits.
 func (r *relief) keepLimits() error {
-	l := r.l
+	k := r.k
 	var cuts []meta.Cut
 	var reason *adminpb.HealthReason
-	err := l.s.node.Frozen(func(v meta.View) error {
-		over, err := overLimit(v, l)
+	err := k.node.Frozen(func(v meta.View) error {
+		over, err := k.overLimit(v)
 		if err != nil || len(over) == 0 {
 			return err
 		}
@@ -298,20 +298,20 @@ func (r *relief) keepLimits() error {
 		}
 		return err
 	})
-	if l.room.overLimit.Store(reason); err != nil || len(cuts) == 0 || l.snapshots.restoring.Load() > 0 {
+	if k.room.overLimit.Store(reason); err != nil || len(cuts) == 0 || k.restoring.Load() > 0 {
 		return err
 	}
-	defer l.room.trash.forget()
-	return cmp.Or(carryOut(l.ctx, l, cuts), l.sweepAll())
+	defer k.room.trash.forget()
+	return cmp.Or(k.carryOut(k.ctx, cuts), k.sweepAll())
 }
 
 // overLimit lists the areas that are above their limits.
-func overLimit(v meta.View, l *leadership) ([]*meta.HistoryUse, error) {
+func (k *Keeper) overLimit(v meta.View) ([]*meta.HistoryUse, error) {
 	limits, err := v.HistoryLimits()
 	if err != nil || len(limits) == 0 {
 		return nil, err
 	}
-	uses, err := historyUses(v, l)
+	uses, err := k.historyUses(v)
 	return slices.DeleteFunc(uses, func(u *meta.HistoryUse) bool { return u.Limit == 0 || u.Total <= u.Limit }), err
 }
 

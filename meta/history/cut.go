@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"cmp"
@@ -16,13 +16,13 @@ import (
 )
 
 // newCut finds the mounts that see none of some areas. Area 0 is the whole file system.
-func newCut(l *leadership, areas []dfs.Ino) (*lease.Cut, error) {
+func (k *Keeper) newCut(areas []dfs.Ino) (*lease.Cut, error) {
 	c := &lease.Cut{Blind: map[dfs.Ino]bool{}}
-	tops := l.leases.Tops()
+	tops := k.term.Leases.Tops()
 	if len(tops) == 0 || slices.Contains(areas, 0) {
 		return c, nil
 	}
-	return c, l.s.node.Frozen(func(v meta.View) (err error) {
+	return c, k.node.Frozen(func(v meta.View) (err error) {
 		c.Blind, err = v.Apart(areas, tops)
 		return err
 	})
@@ -30,31 +30,31 @@ func newCut(l *leadership, areas []dfs.Ino) (*lease.Cut, error) {
 
 // snapshotter creates snapshots.
 type snapshotter struct {
-	l           *leadership
+	k           *Keeper
 	patience    time.Duration // for the mounts to flush
 	withoutLate bool          // else a late mount makes it fail
 }
 
 // create has the mounts flush, and proposes snapshots of one moment. It fills in the paths of areas.
 func (sn snapshotter) create(ctx context.Context, ops ...*meta.PutSnapshot) ([]meta.Reply, error) {
-	l := sn.l
+	k := sn.k
 	var areas []dfs.Ino
 	for _, op := range ops {
-		if err := l.need(ctx, meta.LevelOf(op)); err != nil {
-			return nil, l.s.failure(err)
+		if err := k.term.Need(ctx, meta.LevelOf(op)); err != nil {
+			return nil, k.group.Failure(err)
 		}
 		areas = append(areas, op.Area)
 	}
-	c, err := newCut(l, areas)
+	c, err := k.newCut(areas)
 	if err != nil {
-		return nil, l.s.failure(err)
+		return nil, k.group.Failure(err)
 	}
-	defer l.leases.Hold(c)()
+	defer k.term.Leases.Hold(c)()
 	if err := sn.flush(ctx, c); err != nil {
 		return nil, err
 	}
 	if slices.ContainsFunc(ops, func(op *meta.PutSnapshot) bool { return op.Area == 0 && op.By == "" }) {
-		l.snapshots.current.Store(true)
+		k.current.Store(true)
 	}
 	var all []meta.Reply
 	for batch := range slices.Chunk(ops, snapshotBatch) {
@@ -71,60 +71,39 @@ func (sn snapshotter) create(ctx context.Context, ops ...*meta.PutSnapshot) ([]m
 const snapshotBatch = 32
 
 func (sn snapshotter) flush(ctx context.Context, c *lease.Cut) error {
-	l := sn.l
+	k := sn.k
 	flush, cancel := context.WithTimeout(ctx, sn.patience)
 	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)()
-	switch late := l.leases.Flush(flush, c); {
+	defer context.AfterFunc(k.ctx, cancel)()
+	switch late := k.term.Leases.Flush(flush, c); {
 	case len(late) == 0:
-	case ctx.Err() != nil || l.ctx.Err() != nil:
+	case ctx.Err() != nil || k.ctx.Err() != nil:
 		return rpc.Unavailable("waiting for mounts to flush")
 	case !sn.withoutLate:
-		return status.Errorf(codes.FailedPrecondition, "no snapshot was created: %s has not flushed within %v; its log says why", l.mountsText(late), sn.patience)
+		return status.Errorf(codes.FailedPrecondition, "no snapshot was created: %s has not flushed within %v; its log says why", k.term.MountsText(late), sn.patience)
 	default:
-		l.s.logger.Warn("a snapshot lacks the last changes of mounts that have not flushed", "mounts", l.mountsText(late))
+		k.term.Logger().Warn("a snapshot lacks the last changes of mounts that have not flushed", "mounts", k.term.MountsText(late))
 	}
 	return nil
 }
 
 func (sn snapshotter) propose(ctx context.Context, ops []*meta.PutSnapshot) ([]meta.Reply, error) {
-	l := sn.l
+	k := sn.k
 	var commands []meta.Op
 	for _, op := range ops {
 		if commands = append(commands, op); op.Area == 0 {
 			continue
 		}
-		err := l.s.node.Frozen(func(v meta.View) (err error) {
+		err := k.node.Frozen(func(v meta.View) (err error) {
 			op.Path, err = v.AreaPath(op.Area)
 			return err
 		})
 		if err != nil {
-			return nil, l.s.failure(err)
+			return nil, k.group.Failure(err)
 		}
 	}
-	defer l.stepper.hold(ctx)()
-	return keepAll(l, commands)
-}
-
-// keepAll is keep for several commands whose level the state has. The replies have the refusals.
-func keepAll(l *leadership, ops []meta.Op) ([]meta.Reply, error) {
-	commands := make([]meta.Command, len(ops))
-	for i, op := range ops {
-		commands[i] = meta.Command{Time: l.s.now(), Op: op}
-	}
-	// The leader must learn the result, even if the caller gives up.
-	replies, err := l.s.node.ProposeIn(l.ctx, l.term, commands)
-	if err != nil {
-		return nil, l.s.failure(err)
-	}
-	for i := range replies {
-		l.suspect(replies[i].Orphaned...)
-	}
-	return replies, l.s.failure(l.s.node.LocalRead(func(v meta.View) error {
-		rules, err := v.Rules()
-		l.ruleBits.Or(uint32(rules))
-		return err
-	}))
+	defer k.cfg.HoldSteps(ctx)()
+	return k.term.KeepAll(commands)
 }
 
 // one is create for one snapshot. A refusal is a dfs.Errno.
@@ -140,10 +119,10 @@ func (sn snapshotter) one(ctx context.Context, op *meta.PutSnapshot) (s meta.Sna
 		}
 	}
 	if err = cmp.Or(err, r.Errno.Err()); err != nil {
-		sn.l.snapshots.current.Store(false)
+		sn.k.current.Store(false)
 		return s, err
 	}
-	return s, sn.l.s.read(ctx, func(v meta.View) (err error) {
+	return s, sn.k.group.Read(ctx, func(v meta.View) (err error) {
 		s, err = v.Snapshot(r.Token)
 		return err
 	})

@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"context"
@@ -45,44 +45,36 @@ func (r *yielding) yieldedWithin(d time.Duration) bool { return within(&r.yielde
 func (r *yielding) hurries() bool { return within(&r.hurried, roomTime) }
 
 // hurry frees old rows and orphans, and has the chunk servers free their bytes soon.
-func (l *leadership) hurry() error {
-	l.room.hurried.Store(time.Now().UnixNano())
-	l.reapNow(false)
-	err := l.sweepAll()
-	l.room.hurried.Store(time.Now().UnixNano())
-	l.keeper.WakeReclaim()
+func (k *Keeper) hurry() error {
+	k.room.hurried.Store(time.Now().UnixNano())
+	k.term.Reap()
+	err := k.sweepAll()
+	k.room.hurried.Store(time.Now().UnixNano())
+	k.cfg.Chunks.WakeReclaim()
 	return err
 }
 
-// spaceIsShort reports whether the masters or too many chunk servers have little free space, or writers are refused.
-func (l *leadership) spaceIsShort() bool {
-	return l.s.space.full.Load() || within(&l.room.asked, roomAsked) || freeSpaceOf(l.s.gossipNode(), l.s.mapNow()).short()
+// SpaceIsShort reports whether the masters or too many chunk servers have little free space, or writers are refused.
+func (k *Keeper) SpaceIsShort() bool {
+	return k.term.Full() || within(&k.room.asked, roomAsked) || freeSpaceOf(k.cfg.Gossip(), k.group.Map()).short()
 }
 
 // MakeRoom has the leader free history for a mount that has found the chunk servers full. A mount cannot end history by
 // saying so: the leader must see little free space itself.
-func (s *Server) MakeRoom(context.Context, *metapb.MakeRoomRequest) (*metapb.MakeRoomReply, error) {
-	l := s.leading.Load()
-	if l == nil {
-		return nil, s.notReady()
-	}
+func (k *Keeper) MakeRoom(context.Context, *metapb.MakeRoomRequest) (*metapb.MakeRoomReply, error) {
 	left := false
-	err := s.node.LocalRead(func(v meta.View) (err error) {
+	err := k.node.LocalRead(func(v meta.View) (err error) {
 		left, err = v.HasHistory()
 		return err
 	})
-	if left && l.keeper.ShortOfSpace() {
-		l.room.asked.Store(time.Now().UnixNano())
-		l.room.kick.Wake()
+	if left && k.cfg.Chunks.ShortOfSpace() {
+		k.room.asked.Store(time.Now().UnixNano())
+		k.room.kick.Wake()
 	}
-	return &metapb.MakeRoomReply{Coming: left && !l.room.useless.Load() || l.room.hurries()}, s.failure(err)
+	return &metapb.MakeRoomReply{Coming: left && !k.room.useless.Load() || k.room.hurries()}, k.group.Failure(err)
 }
 
 // FreeSpace removes scheduled snapshots and empties the trash. It returns when their rows are free.
-func (s *Server) FreeSpace(ctx context.Context, req *adminpb.FreeSpaceRequest) (*adminpb.FreeSpaceReply, error) {
-	l, err := s.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return freeHistory(ctx, l, 0, time.Duration(req.KeepNanos), req.DryRun)
+func (k *Keeper) FreeSpace(ctx context.Context, req *adminpb.FreeSpaceRequest) (*adminpb.FreeSpaceReply, error) {
+	return k.freeHistory(ctx, 0, time.Duration(req.KeepNanos), req.DryRun)
 }

@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/duty"
 	"dfs/proto/adminpb"
 )
 
@@ -19,36 +20,30 @@ import (
 const differencesMax = 256 // of one message
 
 // Diff lists what has changed below a path.
-func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) error {
+func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) error {
 	ctx := out.Context()
-	l, err := s.serving(ctx)
-	if err != nil {
-		return err
-	}
 	if req.To == 0 {
-		brief, cancel := context.WithTimeout(ctx, rulesWait)
-		defer cancel()
-		l.leases.FlushAll(brief)
+		k.term.FlushBriefly(ctx)
 	}
 	reply := &adminpb.DiffReply{}
 	var stay map[string]bool
 	if req.Plan {
-		plan, done, err := planRestore(ctx, l, req.From, req.Target)
-		if errno, failure := verdict(err); failure != nil || errors.Is(err, meta.ErrLeftOut) {
-			return refusedFor(err)
+		plan, done, err := k.planRestore(ctx, req.From, req.Target)
+		if errno, failure := duty.Verdict(err); failure != nil || errors.Is(err, meta.ErrLeftOut) {
+			return duty.RefusedFor(err)
 		} else if errno == 0 { // else the differences say what is missing
 			reply.Notes, stay = plan.Notes, plan.Stay
 			done()
 		}
 	}
-	err = s.readLong(ctx, func(v meta.View) error {
+	err := k.group.ReadLong(ctx, func(v meta.View) error {
 		from, old, fromErr := viewOfTarget(v, req.From, req.Target)
 		to, now, toErr := viewOfTarget(v, req.To, req.Target)
 		if req.Plan && cmp.Or(fromErr, toErr) == nil && old == nil && now == nil {
 			return fmt.Errorf("%w: see 'dfs log'", dfs.ENOENT)
 		}
 		if err := cmp.Or(fromErr, toErr); err != nil || old == nil && now == nil {
-			return orErrno(err, dfs.ENOENT)
+			return duty.OrErrno(err, dfs.ENOENT)
 		}
 		return meta.Diff(from, to, meta.Difference{Old: old, New: now}, func(d meta.Difference) error {
 			if stay[d.Path] && !(d.Old != nil && d.Old.IsDir()) {
@@ -63,14 +58,14 @@ func (s *Server) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 		})
 	})
 	if err != nil {
-		return refusedFor(err)
+		return duty.RefusedFor(err)
 	}
 	return out.Send(reply)
 }
 
 // viewOfTarget returns the view of a snapshot, or with 0 of today, and what it has at a target; nil: nothing.
 func viewOfTarget(v meta.View, snapshot uint64, t *adminpb.Target) (meta.View, *dfs.Attr, error) {
-	place, err := placeOf(v, t)
+	place, err := PlaceOf(v, t)
 	if err != nil {
 		return v, nil, err
 	}
@@ -86,7 +81,7 @@ func viewOfTarget(v meta.View, snapshot uint64, t *adminpb.Target) (meta.View, *
 		return v, nil, err
 	}
 	if err != nil {
-		_, failure := verdict(err)
+		_, failure := duty.Verdict(err)
 		return v, nil, failure
 	}
 	return v, &attr, nil
@@ -103,17 +98,11 @@ func differenceToProto(d meta.Difference) *adminpb.Difference {
 }
 
 // Purge removes the files that were at a path from all snapshots and the trash.
-func (s *Server) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
-	l, err := s.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
-	brief, cancel := context.WithTimeout(ctx, rulesWait)
-	defer cancel()
-	l.leases.FlushAll(brief) // a mount may just have removed the file
+func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
+	k.term.FlushBriefly(ctx) // a mount may just have removed the file
 	var copies meta.Copies
-	err = s.readLong(ctx, func(v meta.View) (err error) {
-		place, err := placeOf(v, req.Target)
+	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
+		place, err := PlaceOf(v, req.Target)
 		if err == nil {
 			copies, err = v.CopiesOf(place)
 		}
@@ -123,11 +112,11 @@ func (s *Server) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 		return nil, status.Error(codes.InvalidArgument, "this is a folder: name each file")
 	}
 	for i := 0; err == nil && !req.DryRun && i < len(copies.Inodes); i++ {
-		_, err = l.keep(ctx, &meta.Purge{Ino: copies.Inodes[i]})
+		_, err = k.term.Keep(ctx, &meta.Purge{Ino: copies.Inodes[i]})
 	}
 	if err == nil && !req.DryRun {
-		l.snapshots.current.Store(false)
-		err = s.failure(l.hurry())
+		k.current.Store(false)
+		err = k.group.Failure(k.hurry())
 	}
-	return &adminpb.PurgeReply{Snapshots: uint64(copies.Snapshots), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, refusedFor(err)
+	return &adminpb.PurgeReply{Snapshots: uint64(copies.Snapshots), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
 }

@@ -1,4 +1,4 @@
-package server
+package history
 
 import (
 	"cmp"
@@ -17,7 +17,7 @@ const schedulesPage = 1024
 
 // folderSchedules follows the schedules of areas. An area costs it nothing between its snapshots, and little while it is idle.
 type folderSchedules struct {
-	l         *leadership
+	k         *Keeper
 	intervals map[time.Duration]bool // of all schedules
 	thinned   dfs.Ino                // the last area of the last round
 }
@@ -25,16 +25,16 @@ type folderSchedules struct {
 func scheduleFrom(s *meta.AreaSchedule) schedule { return schedule{s.Every, s.All, s.Hourly, s.Daily} }
 
 func (f *folderSchedules) run() {
-	l := f.l
-	looked, thinned := l.s.cfg.Now(), time.Now()
-	for l.snapshots.rescheduled.Store(true); wait.For(l.ctx, scheduleLook); {
-		now := l.s.cfg.Now()
+	k := f.k
+	looked, thinned := k.term.Now(), time.Now()
+	for k.rescheduled.Store(true); wait.For(k.ctx, scheduleLook); {
+		now := k.term.Now()
 		due := func(every time.Duration) bool { return every > 0 && !now.Truncate(every).Equal(looked.Truncate(every)) }
-		if l.rules()&meta.RuleAreaHistory != 0 {
-			l.log("cannot create the scheduled snapshot of a folder", f.createDue(due, now))
+		if k.term.Rules()&meta.RuleAreaHistory != 0 {
+			k.term.Log("cannot create the scheduled snapshot of a folder", f.createDue(due, now))
 			if time.Since(thinned) >= thinEvery {
 				thinned = time.Now()
-				l.log("cannot remove an old snapshot of a folder", f.thinNext(now))
+				k.term.Log("cannot remove an old snapshot of a folder", f.thinNext(now))
 			}
 		}
 		looked = now
@@ -43,9 +43,9 @@ func (f *folderSchedules) run() {
 
 // pages calls fn for the pages of a list of schedules, also after it has failed for one.
 func (f *folderSchedules) pages(read func(meta.View, dfs.Ino, int) ([]meta.AreaSchedule, error), fn func([]meta.AreaSchedule) error) (first error) {
-	for after := dfs.Ino(0); f.l.ctx.Err() == nil; {
+	for after := dfs.Ino(0); f.k.ctx.Err() == nil; {
 		var page []meta.AreaSchedule
-		err := f.l.s.node.Frozen(func(v meta.View) (err error) {
+		err := f.k.node.Frozen(func(v meta.View) (err error) {
 			page, err = read(v, after, schedulesPage)
 			return err
 		})
@@ -60,7 +60,7 @@ func (f *folderSchedules) pages(read func(meta.View, dfs.Ino, int) ([]meta.AreaS
 
 // createDue creates a snapshot of each area that has changed, and whose time has come.
 func (f *folderSchedules) createDue(due func(time.Duration) bool, now time.Time) error {
-	if f.l.snapshots.rescheduled.Swap(false) {
+	if f.k.rescheduled.Swap(false) {
 		f.intervals = map[time.Duration]bool{}
 		err := f.pages(meta.View.Schedules, func(page []meta.AreaSchedule) error {
 			for _, s := range page {
@@ -69,7 +69,7 @@ func (f *folderSchedules) createDue(due func(time.Duration) bool, now time.Time)
 			return nil
 		})
 		if err != nil {
-			f.l.snapshots.rescheduled.Store(true)
+			f.k.rescheduled.Store(true)
 			return err
 		}
 	}
@@ -84,22 +84,22 @@ func (f *folderSchedules) createDue(due func(time.Duration) bool, now time.Time)
 }
 
 func (f *folderSchedules) create(list []meta.AreaSchedule, now time.Time) error {
-	l := f.l
+	k := f.k
 	if len(list) == 0 {
 		return nil
 	}
-	if l.spaceIsShort() {
-		l.room.noteYield()
+	if k.SpaceIsShort() {
+		k.room.noteYield()
 		return nil
 	}
-	if err := l.leases.Ready(l.ctx); err != nil {
+	if err := k.term.Leases.Ready(k.ctx); err != nil {
 		return err
 	}
 	ops := make([]*meta.PutSnapshot, len(list))
 	for i := range list {
 		ops[i] = &meta.PutSnapshot{Name: scheduleFrom(&list[i]).name(now), Area: list[i].Area}
 	}
-	replies, err := snapshotter{l, flushMax, true}.create(l.ctx, ops...)
+	replies, err := snapshotter{k, FlushMax, true}.create(k.ctx, ops...)
 	for i, r := range replies {
 		if r.Errno != dfs.OK && r.Errno != dfs.EEXIST { // of the last leader, or the clock was set back
 			err = cmp.Or(err, fmt.Errorf("%q: %w", ops[i].Path, r.Errno))
@@ -111,7 +111,7 @@ func (f *folderSchedules) create(list []meta.AreaSchedule, now time.Time) error 
 // thinNext thins the next page of all areas, so that the snapshots of idle ones expire too.
 func (f *folderSchedules) thinNext(now time.Time) error {
 	var page []meta.AreaSchedule
-	err := f.l.s.node.Frozen(func(v meta.View) (err error) {
+	err := f.k.node.Frozen(func(v meta.View) (err error) {
 		page, err = v.Schedules(f.thinned, schedulesPage/4)
 		return err
 	})
@@ -123,12 +123,12 @@ func (f *folderSchedules) thinNext(now time.Time) error {
 
 // thin removes the snapshots that some schedules do not keep, and the ended schedules that are left without any.
 func (f *folderSchedules) thin(list []meta.AreaSchedule, now time.Time) error {
-	l := f.l
-	if l.snapshots.restoring.Load() > 0 || l.keeper.State().Bytes > 0 {
+	k := f.k
+	if k.restoring.Load() > 0 || k.cfg.Chunks.State().Bytes > 0 {
 		return nil
 	}
 	var ops []meta.Op
-	err := l.s.node.Frozen(func(v meta.View) error {
+	err := k.node.Frozen(func(v meta.View) error {
 		for i := range list {
 			s := list[i]
 			own, err := v.AreaSnapshots(s.Area)
@@ -150,8 +150,8 @@ func (f *folderSchedules) thin(list []meta.AreaSchedule, now time.Time) error {
 	})
 	for batch := range slices.Chunk(ops, snapshotBatch) {
 		if err == nil {
-			_, err = keepAll(l, batch)
-			l.snapshots.sweep.Wake()
+			_, err = k.term.KeepAll(batch)
+			k.sweep.Wake()
 		}
 	}
 	return err

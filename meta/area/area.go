@@ -1,0 +1,260 @@
+// Package area makes folders areas. A Keeper gives all that a folder contains its number, and separates its records from other files.
+package area
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/group"
+	"dfs/meta/repair"
+	"dfs/meta/replica"
+	"dfs/rpc"
+)
+
+// Times and bounds of numbering an area.
+const (
+	areaLook    = 1 << 16          // names that one look finds
+	areaBatch   = 256              // inodes in one command
+	areaEvery   = 10 * time.Second // between looks at all areas
+	areaRetry   = time.Second      // after an error
+	UnpackBytes = 4 << 20          // that are rewritten at once
+)
+
+// Keeper numbers what new areas contain, for one term.
+type Keeper struct {
+	term  *duty.Term
+	group *group.Group
+	node  *replica.Node
+	ctx   context.Context
+
+	kick     wait.Kick
+	numbered atomic.Uint64 // inodes, since this master leads
+	open     duty.Worklist[dfs.Ino]
+	empty    sync.Map // areas that had no entry when this leader made them, until their first count
+}
+
+// New returns the keeper of a term.
+func New(t *duty.Term) *Keeper {
+	return &Keeper{term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(), kick: wait.NewKick()}
+}
+
+// Run begins the duty, which ends with the term.
+func (k *Keeper) Run() { k.term.Go(k.numberAreas) }
+
+// Numbered counts the inodes that have got the number of an area in this term.
+func (k *Keeper) Numbered() uint64 { return k.numbered.Load() }
+
+// WasEmpty reports once that an area had no entry when this leader made it.
+func (k *Keeper) WasEmpty(area dfs.Ino) bool {
+	_, was := k.empty.LoadAndDelete(area)
+	return was
+}
+
+// Begin makes a folder an area, unless it was one. numbered says that the area is ready.
+func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool, err error) {
+	defer func() {
+		if !numbered && err == nil {
+			k.open.Add(folder)
+			k.kick.Wake()
+		}
+	}()
+	err = k.group.Read(ctx, func(v meta.View) (err error) {
+		was, numbered, err = v.Area(folder)
+		return err
+	})
+	if err != nil || was {
+		return was, numbered, err
+	}
+	if err := k.term.Need(ctx, meta.LevelOf(&meta.PutArea{})); err != nil {
+		return false, false, k.group.Failure(err)
+	}
+	if _, err := k.Of(ctx, folder); status.Code(err) == codes.InvalidArgument {
+		k.term.Leases.FlushAll(ctx) // a mount may just have made it
+	}
+	r, err := k.putArea(ctx, &meta.PutArea{Ino: folder})
+	if err == nil && r.Errno == dfs.OK && r.Attr.Size == 0 { // what comes from now on gets its number
+		if r, err = k.putArea(ctx, &meta.PutArea{Ino: folder, Done: true}); err == nil && r.Errno == dfs.OK {
+			if k.node.Level() < 9 {
+				k.empty.Store(folder, true)
+			}
+			return false, true, nil
+		}
+	}
+	switch {
+	case r.Errno == dfs.EBUSY:
+		err = rpc.Unavailable("another folder is being prepared: try again later")
+	case r.Errno != dfs.OK:
+		err = status.Errorf(codes.InvalidArgument, "inode %d: %v: want a folder below the root", folder, r.Errno)
+	}
+	return false, false, k.group.Failure(err)
+}
+
+// putArea proposes a change of numbers, while no session has a lease on the inodes.
+func (k *Keeper) putArea(ctx context.Context, op *meta.PutArea) (meta.Reply, error) {
+	inos := []dfs.Ino{op.Ino}
+	for _, e := range op.Entries {
+		inos = append(inos, e.Ino)
+	}
+	if err := k.term.Leases.ChangeKeeping(ctx, 0, inos, slices.Sorted(slices.Values(inos)), false); err != nil {
+		return meta.Reply{}, err
+	}
+	defer k.term.Leases.Done(inos, false)
+	replies, err := k.node.ProposeIn(ctx, k.term.Number(), []meta.Command{{Time: k.group.Now(), Op: op}})
+	if err != nil {
+		return meta.Reply{}, err
+	}
+	return replies[0], nil
+}
+
+// numberAreas finishes the areas that an admin has begun.
+func (k *Keeper) numberAreas() {
+	for looked := (time.Time{}); k.ctx.Err() == nil; {
+		var err error
+		if time.Since(looked) >= areaEvery {
+			looked = time.Now()
+			var open []dfs.Ino
+			err = k.node.Read(k.ctx, func(v meta.View) (err error) {
+				open, err = v.OpenAreas()
+				return err
+			})
+			k.open.Add(open...)
+		}
+		for _, folder := range k.open.Take() {
+			open := false
+			failure := k.node.Read(k.ctx, func(v meta.View) error {
+				is, numbered, err := v.Area(folder)
+				open = is && !numbered
+				return err
+			})
+			if open {
+				failure = k.numberArea(folder)
+			}
+			if err = errors.Join(err, failure); failure != nil {
+				k.open.Add(folder)
+			}
+		}
+		delay := areaEvery
+		if err != nil {
+			k.term.Log("cannot prepare a folder for a quota or for certificates of its own yet", err)
+			delay = areaRetry
+		}
+		k.kick.Wait(k.ctx, delay)
+	}
+}
+
+// numberArea numbers what an area contains, until nothing is left that programs have moved meanwhile. Then it rewrites
+// what shares records with files outside.
+func (k *Keeper) numberArea(folder dfs.Ino) error {
+	for {
+		var found []meta.Entrance
+		err := k.node.Frozen(func(v meta.View) (err error) {
+			found, err = v.Unnumbered(folder, areaLook)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if len(found) == 0 {
+			break
+		}
+		for len(found) > 0 {
+			n := min(len(found), areaBatch)
+			if r, err := k.putArea(k.ctx, &meta.PutArea{Ino: folder, Entries: found[:n]}); err != nil || r.Errno != dfs.OK {
+				return duty.OrErrno(err, r.Errno)
+			}
+			k.numbered.Add(uint64(n))
+			found = found[n:]
+		}
+	}
+	if err := k.Unpack(folder); err != nil {
+		return err
+	}
+	r, err := k.putArea(k.ctx, &meta.PutArea{Ino: folder, Done: true})
+	return duty.OrErrno(err, r.Errno)
+}
+
+// Unpack writes those bytes again that share a record with other files. A record has bytes of one area only from
+// then on.
+func (k *Keeper) Unpack(folder dfs.Ino) (err error) {
+	var mover repair.Mover
+	defer func() {
+		if mover != nil {
+			err = errors.Join(err, mover.Close())
+		}
+	}()
+	var list []dfs.FileExtent
+	size := uint64(0)
+	gather := func() error {
+		if len(list) == 0 {
+			return nil
+		}
+		if mover == nil {
+			if mover, err = k.term.OpenMover(k.ctx); err != nil {
+				return err
+			}
+		}
+		err := mover.Gather(k.ctx, list)
+		list, size = nil, 0
+		return err
+	}
+	err = k.node.Frozen(func(v meta.View) error {
+		return v.EachPacked(folder, func(e dfs.FileExtent) error {
+			if size+uint64(e.Len) > UnpackBytes || len(list) == repair.GatherPieces {
+				if err := gather(); err != nil {
+					return err
+				}
+			}
+			list, size = append(list, e), size+uint64(e.Len)
+			return k.ctx.Err()
+		})
+	})
+	if err != nil {
+		return err
+	}
+	return gather()
+}
+
+// Of returns the area that has a folder.
+func (k *Keeper) Of(ctx context.Context, folder dfs.Ino) (dfs.Ino, error) {
+	var a dfs.Attr
+	err := k.group.Read(ctx, func(v meta.View) (err error) {
+		a, err = v.GetAttr(folder)
+		return err
+	})
+	if errno, failure := duty.Verdict(err); failure == nil && (errno != 0 || !a.IsDir() || folder.IsHidden()) {
+		err = status.Errorf(codes.InvalidArgument, "inode %d is no folder of today", folder)
+	}
+	return a.Area, err
+}
+
+// Confine refuses inodes outside an area. It lets inodes pass that do not exist yet, because a client makes some in memory.
+func Confine(g *group.Group, area dfs.Ino, inos []dfs.Ino) error {
+	if area == 0 || len(inos) == 0 {
+		return nil
+	}
+	return g.Failure(g.Node().LocalRead(func(v meta.View) error {
+		v = v.Within(area)
+		for _, ino := range inos {
+			if ino.IsLockName() {
+				return status.Error(codes.PermissionDenied, "the certificate of this mount is limited to a folder: it cannot lock names of the whole cluster")
+			}
+			if _, err := v.GetAttr(ino); errors.Is(err, dfs.EACCES) {
+				return status.Errorf(codes.PermissionDenied, "the certificate of this mount is limited to a folder, and inode %d is outside", ino)
+			} else if _, err := duty.Verdict(err); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+}

@@ -1,0 +1,106 @@
+// Package duty has what the leader's duties for areas, quotas, history and trees share: a Term with its leases, and the
+// forms of their answers.
+package duty
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/group"
+	"dfs/meta/lease"
+	"dfs/meta/repair"
+)
+
+// Config is what the duties need of their master.
+type Config struct {
+	Now       func() time.Time // the wall clock
+	Full      func() bool      // the disks of the masters are full
+	Suspect   func(...dfs.Ino) // notes inodes that may be orphans now
+	Reap      func()           // frees the orphans that no session has open
+	OpenMover func(context.Context) (repair.Mover, error)
+	// Audit adds a call that has not failed to the log of security.
+	Audit func(ctx context.Context, failed error, format string, args ...any)
+	// RecallUnsent has other sessions send the inodes that they have created in memory.
+	RecallUnsent func(ctx context.Context, session dfs.SessionID, inos ...dfs.Ino) error
+}
+
+// Term is a term of the group, with its sessions.
+type Term struct {
+	*group.Term
+	Config
+
+	Leases *lease.Table
+	rules  atomic.Uint32 // dfs.Rules of the state
+}
+
+// Rules returns what the cluster has begun to use.
+func (t *Term) Rules() dfs.Rules { return dfs.Rules(t.rules.Load()) }
+
+// NoteRules takes over the rules of the state.
+func (t *Term) NoteRules(r dfs.Rules) { t.rules.Or(uint32(r)) }
+
+// briefWait is how long FlushBriefly waits.
+const briefWait = 2 * time.Second
+
+// FlushBriefly has the mounts send their changes, and tells them the rules. It does without late mounts: a heartbeat brings the rules too.
+func (t *Term) FlushBriefly(ctx context.Context) {
+	brief, cancel := context.WithTimeout(ctx, briefWait)
+	defer cancel()
+	t.Leases.FlushAll(brief)
+}
+
+// Keep proposes a command of snapshots, trash or quotas, and raises the level for it. A refusal is a dfs.Errno.
+func (t *Term) Keep(ctx context.Context, op meta.Op) (meta.Reply, error) {
+	if err := t.Need(ctx, meta.LevelOf(op)); err != nil {
+		return meta.Reply{}, t.Group().Failure(err)
+	}
+	replies, err := t.KeepAll([]meta.Op{op})
+	if len(replies) == 0 {
+		return meta.Reply{}, err
+	}
+	return replies[0], cmp.Or(err, replies[0].Errno.Err())
+}
+
+// MountsText names sessions for people.
+func (t *Term) MountsText(ids []dfs.SessionID) string {
+	const most = 5
+	var names []string
+	for _, id := range ids[:min(len(ids), most)] {
+		_ = t.Group().Node().LocalRead(func(v meta.View) error { // without it, the text has the number only
+			s, _, err := v.Session(id)
+			names = append(names, fmt.Sprintf("the mount %s on %s (session %v)", cmp.Or(s.Mountpoint, "without a path"), s.Host, id))
+			return err
+		})
+	}
+	if len(ids) > most {
+		names = append(names, fmt.Sprintf("%d more", len(ids)-most))
+	}
+	return strings.Join(names, ", ")
+}
+
+// KeepAll is Keep for several commands whose level the state has. The replies have the refusals.
+func (t *Term) KeepAll(ops []meta.Op) ([]meta.Reply, error) {
+	commands := make([]meta.Command, len(ops))
+	for i, op := range ops {
+		commands[i] = meta.Command{Time: t.Group().Now(), Op: op}
+	}
+	// The leader must learn the result, even if the caller gives up.
+	replies, err := t.Group().Node().ProposeIn(t.Context(), t.Number(), commands)
+	if err != nil {
+		return nil, t.Group().Failure(err)
+	}
+	for i := range replies {
+		t.Suspect(replies[i].Orphaned...)
+	}
+	return replies, t.Group().Failure(t.Group().Node().LocalRead(func(v meta.View) error {
+		rules, err := v.Rules()
+		t.NoteRules(rules)
+		return err
+	}))
+}

@@ -1,0 +1,86 @@
+// Package history has the leader's duties for snapshots and the trash. A Keeper creates snapshots and follows their schedules,
+// restores and purges, and shortens history when space is short. The rules of old rows are in package meta.
+package history
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"dfs"
+	"dfs/gossip"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/meta/area"
+	"dfs/meta/duty"
+	"dfs/meta/group"
+	"dfs/meta/quota"
+	"dfs/meta/repair"
+	"dfs/meta/replica"
+	"dfs/proto/adminpb"
+)
+
+// Config is what a Keeper needs of the other parts of its term.
+type Config struct {
+	Areas  *area.Keeper
+	Quotas *quota.Keeper
+	Chunks *repair.Keeper
+
+	Gossip    func() *gossip.Node                // returns nil while there is no gossip
+	Open      func() bool                        // the cluster lets in programs without a certificate
+	Lacking   func() uint64                      // bytes that the full disks of the masters need
+	HoldSteps func(context.Context) (end func()) // keeps files from being cut in steps
+	// Change carries out changes of names and attributes. Force does so whatever the quotas say.
+	Change, Force func(context.Context, dfs.Cred, []meta.Op) ([]meta.Reply, error)
+}
+
+// Keeper looks after snapshots and the trash for one term.
+type Keeper struct {
+	cfg   Config
+	term  *duty.Term
+	group *group.Group
+	node  *replica.Node
+	ctx   context.Context
+	room  yielding
+
+	current     atomic.Bool  // nothing has changed since the last scheduled snapshot
+	missed      atomic.Int32 // scheduled snapshots that were due since the last, and were not created
+	restoring   atomic.Int32 // restores under way: the schedule removes no snapshot meanwhile
+	sweep       wait.Kick    // there may be old rows to free
+	rescheduled atomic.Bool  // the schedule of some area has changed
+}
+
+// New returns the keeper of a term.
+func New(t *duty.Term, cfg Config) *Keeper {
+	return &Keeper{cfg: cfg, term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(), sweep: wait.NewKick(), room: yielding{kick: wait.NewKick()}}
+}
+
+// Run begins the duties, which end with the term.
+func (k *Keeper) Run() {
+	for _, run := range []func(){k.followSchedule, (&folderSchedules{k: k}).run, k.sweepOld, k.expireTrash, (&relief{k: k}).run} {
+		k.term.Go(run)
+	}
+}
+
+// NoteChange says that the next scheduled snapshot would differ from the last one.
+func (k *Keeper) NoteChange() { k.current.Store(false) }
+
+// WakeSweep has the keeper look for old rows now.
+func (k *Keeper) WakeSweep() { k.sweep.Wake() }
+
+// Hurries reports whether the leader has just freed something whose space is needed now.
+func (k *Keeper) Hurries() bool { return k.room.hurries() }
+
+// Shortened reports whether history has gone early in the last time, because space was short.
+func (k *Keeper) Shortened() bool { return k.room.yieldedWithin(yieldShown) }
+
+// AtFloor says where the floor keeps history that a shortage or a limit would take.
+func (k *Keeper) AtFloor() []*adminpb.HealthReason {
+	return slices.DeleteFunc([]*adminpb.HealthReason{k.room.atFloor.Load(), k.room.overLimit.Load()}, func(r *adminpb.HealthReason) bool { return r == nil })
+}
+
+// Missed counts the snapshots in a row that the schedule has missed. many says that an admin should know.
+func (k *Keeper) Missed() (n int32, many bool) {
+	n = k.missed.Load()
+	return n, n >= scheduleMissed
+}

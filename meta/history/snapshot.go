@@ -1,0 +1,164 @@
+package history
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/auth"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/quota"
+	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// Times of snapshots.
+const (
+	FlushMax   = time.Minute      // for the mounts to flush
+	flushBrief = 10 * time.Second // the same, for a caller that can do without late ones
+	sweepEvery = time.Minute      // between looks for old rows to free, without a wake-up
+)
+
+// Create has the mounts flush, and creates a snapshot. The schedule does without mounts that take too long.
+func (k *Keeper) Create(ctx context.Context, op *meta.PutSnapshot) (meta.Snapshot, error) {
+	return snapshotter{k, FlushMax, op.By == ""}.one(ctx, op)
+}
+
+// Remove hides a snapshot, and has its old rows freed.
+func (k *Keeper) Remove(ctx context.Context, number uint64) error {
+	defer k.sweep.Wake()
+	_, err := k.term.Keep(ctx, &meta.RemoveSnapshot{Number: number})
+	return err
+}
+
+// sweepOld frees the old rows of removed snapshots and purged files.
+func (k *Keeper) sweepOld() {
+	for more := true; more; more = k.sweep.Wait(k.ctx, sweepEvery) {
+		k.term.Log("cannot free what removed snapshots had", k.sweepAll())
+	}
+}
+
+// sweepAll leaves half of the log's time to programs, unless space is needed now.
+func (k *Keeper) sweepAll() error {
+	unswept := 0
+	err := k.node.LocalRead(func(v meta.View) (err error) {
+		unswept, err = v.Unswept()
+		return err
+	})
+	for more := unswept > 0; more && err == nil; {
+		began := time.Now()
+		var r meta.Reply
+		if r, err = k.group.Propose(k.ctx, &meta.Sweep{}); !k.room.hurries() {
+			wait.For(k.ctx, time.Since(began))
+		}
+		more = r.More
+	}
+	return err
+}
+
+func snapshotToProto(s *meta.Snapshot) *adminpb.Snapshot {
+	return &adminpb.Snapshot{Number: s.Number, Name: s.Name, TimeNanos: s.Time.Time().UnixNano(), By: s.By,
+		Area: uint64(s.Area), Path: []byte(s.Path), Held: s.Held}
+}
+
+// ListSnapshots lists a page of the snapshots of an inode's area, for a user. It leaves out the paths of then.
+func ListSnapshots(v meta.View, ino dfs.Ino, after uint64) (*adminpb.SnapshotsReply, error) {
+	a, err := v.GetAttr(ino)
+	if err != nil {
+		return nil, err
+	}
+	list, err := v.SnapshotsOf(a.Area)
+	list = slices.DeleteFunc(list, func(s meta.Snapshot) bool { return s.Number <= after })
+	out := &adminpb.SnapshotsReply{More: len(list) > duty.AnswerEntries}
+	for i := range min(len(list), duty.AnswerEntries) {
+		list[i].Path = ""
+		out.Snapshots = append(out.Snapshots, snapshotToProto(&list[i]))
+	}
+	return out, err
+}
+
+// Snapshots lists snapshots.
+func (k *Keeper) Snapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (*adminpb.SnapshotsReply, error) {
+	out := &adminpb.SnapshotsReply{}
+	if req.Linked && rpc.Identity(ctx).Role != auth.Admin && !k.cfg.Open() {
+		return nil, status.Error(codes.PermissionDenied, "only an admin sees the names of files")
+	}
+	err := k.group.ReadLong(ctx, func(v meta.View) error {
+		if req.Linked {
+			linked, err := v.LinkedIn(dfs.Ino(req.Target.GetFolder()), ctx.Err)
+			out.Linked, out.LinkedPaths = linked.Files, quota.LinkedPaths(linked)
+			return err
+		}
+		list, err := selectSnapshots(v, req, out)
+		var sizes map[uint64]uint64
+		switch {
+		case err != nil || !req.Sizes:
+		case req.Folders || !slices.ContainsFunc(list, func(s meta.Snapshot) bool { return s.Area == 0 }):
+			sizes, err = v.OnlyInAreas(list)
+		default:
+			sizes, err = v.OnlyIn()
+		}
+		for i := range list {
+			if x := snapshotToProto(&list[i]); x.Number > req.After {
+				x.Frees, out.Snapshots = sizes[x.Number], append(out.Snapshots, x)
+			}
+		}
+		return err
+	})
+	return out, duty.RefusedFor(err)
+}
+
+// CreateSnapshot creates a snapshot for an admin.
+func (k *Keeper) CreateSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest) (*adminpb.Snapshot, error) {
+	return k.createNamed(ctx, req, 0)
+}
+
+// RemoveSnapshot removes a snapshot for an admin.
+func (k *Keeper) RemoveSnapshot(ctx context.Context, req *adminpb.RemoveSnapshotRequest) (*adminpb.RemoveSnapshotReply, error) {
+	if k.term.Rules()&dfs.RuleSnapshots == 0 {
+		return &adminpb.RemoveSnapshotReply{}, nil
+	}
+	return &adminpb.RemoveSnapshotReply{}, k.Remove(ctx, req.Number)
+}
+
+// ChangeSnapshots creates or removes a snapshot for root of a mount. Where there are certificates, only an admin removes one: a
+// program that encrypts all files must not.
+func (k *Keeper) ChangeSnapshots(ctx context.Context, req *metapb.ChangeSnapshotsRequest) (*metapb.ChangeSnapshotsReply, error) {
+	caller, asked := rpc.Identity(ctx), duty.Name(req.Name)
+	var session meta.Session
+	var old meta.Snapshot
+	err := k.group.Read(ctx, func(v meta.View) (err error) {
+		if session, _, err = v.Session(dfs.SessionID(req.Session)); err == nil && req.Remove {
+			old, err = v.SnapshotNamed(asked)
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+	case dfs.Ino(req.Parent) != dfs.RootIno.In(dfs.SlotSnapshots) || session.ID == 0 || session.Restrict&dfs.ReadOnly != 0:
+		err = dfs.EROFS
+	case session.Restrict.Squash(rpc.CredFromProto(req.Cred)).UID != 0, req.Remove && caller.Role == auth.Mount && !k.cfg.Open():
+		err = dfs.EPERM
+	case req.Remove && old.Name != asked:
+		err = dfs.ENOTDIR
+	case req.Remove && old.Held:
+		err = dfs.EBUSY
+	case req.Remove:
+		err = k.Remove(ctx, old.Number)
+		k.term.Audit(ctx, err, "snapshot %d: remove", old.Number)
+	case !meta.ValidSnapshotName(asked):
+		err = dfs.EINVAL
+	default:
+		old, err = k.Create(ctx, &meta.PutSnapshot{Name: asked, By: "root", Nonce: req.Nonce})
+		k.term.Audit(ctx, err, "snapshot %d: create as %s", old.Number, asked)
+	}
+	errno, err := duty.Verdict(err)
+	return &metapb.ChangeSnapshotsReply{Errno: errno}, err
+}

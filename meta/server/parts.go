@@ -1,0 +1,58 @@
+package server
+
+import (
+	"context"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/area"
+	"dfs/meta/certs"
+	"dfs/meta/duty"
+	"dfs/meta/history"
+	"dfs/meta/quota"
+	"dfs/meta/repair"
+	"dfs/meta/trees"
+	"dfs/proto/metapb"
+)
+
+// addParts gives a term the parts that stand on its leases and its keeper of chunks. Each gets only the calls that it needs.
+func (l *leadership) addParts() {
+	s := l.s
+	l.duties = &duty.Term{Term: l.Term, Leases: l.leases, Config: duty.Config{
+		Now: s.cfg.Now, Full: s.space.full.Load, Suspect: l.suspect, Audit: audited{s}.audit, RecallUnsent: l.recallUnsent,
+		Reap:      func() { l.reapNow(false) },
+		OpenMover: func(ctx context.Context) (repair.Mover, error) { return s.openMover(ctx) },
+	}}
+	l.areas = area.New(l.duties)
+	l.quotas = quota.New(l.duties, l.areas, l.claim)
+	l.history = history.New(l.duties, history.Config{
+		Areas: l.areas, Quotas: l.quotas, Chunks: l.keeper,
+		Gossip: s.gossipNode, Open: s.certs.Open, Lacking: s.space.lacking.Load, HoldSteps: l.stepper.hold, Change: l.change, Force: l.force,
+	})
+	l.trees = trees.New(l.duties, trees.Config{History: l.history, Quotas: l.quotas, Change: l.changeOne, Note: s.certs.NoteUserJob})
+	l.certs = s.certs.Lead(l.Term, certs.LeaderConfig{
+		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
+	})
+}
+
+// force is change whatever the quotas say.
+func (l *leadership) force(ctx context.Context, cred dfs.Cred, ops []meta.Op) ([]meta.Reply, error) {
+	m := &mutation{l: l, req: &metapb.MutateRequest{}}
+	return m.own(ctx, cred, ops, m.lock)
+}
+
+// changeOne carries out a change of a tree job, also on full disks and above quotas. A refusal is a dfs.Errno.
+func (l *leadership) changeOne(ctx context.Context, c meta.Command) (meta.Reply, error) {
+	m := &mutation{l: l, req: &metapb.MutateRequest{}, commands: []meta.Command{c}}
+	defer m.end()
+	if err := m.lock(ctx); err != nil {
+		return meta.Reply{}, err
+	}
+	m.commands[0].Time = l.s.now()
+	replies, err := m.propose(m.commands)
+	if err != nil {
+		return meta.Reply{}, err
+	}
+	l.suspect(replies[0].Orphaned...)
+	return replies[0], replies[0].Errno.Err()
+}
