@@ -21,6 +21,7 @@ import (
 	"dfs/internal/health"
 	"dfs/internal/input"
 	"dfs/meta"
+	"dfs/meta/masterdir"
 	"dfs/meta/server"
 	"dfs/rpc"
 )
@@ -109,7 +110,7 @@ func newCommand() *cobra.Command {
 			if err != nil {
 				return cli.Usagef("--on-health: %w", err)
 			}
-			if err = run(cmd, cfg, logLevel, hook); errors.Is(err, server.ErrShutOut) || errors.Is(err, server.ErrClusterLives) {
+			if err = run(cmd, cfg, logLevel, hook); errors.Is(err, masterdir.ErrShutOut) || errors.Is(err, masterdir.ErrClusterLives) {
 				return cli.Refusedf("%w", err) // systemd does not restart it
 			}
 			return err

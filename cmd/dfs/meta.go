@@ -22,7 +22,8 @@ import (
 	"dfs/internal/input"
 	"dfs/meta"
 	"dfs/meta/backup"
-	metaserver "dfs/meta/server"
+	"dfs/meta/copies"
+	"dfs/meta/masterdir"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
 )
@@ -45,7 +46,7 @@ type backupView struct {
 	Problems []string  `json:"problems"`
 }
 
-func newBackupView(file string, c metaserver.Checked) backupView {
+func newBackupView(file string, c masterdir.Checked) backupView {
 	v := backupView{Schema: "dfs.backup/v1", File: file, Cluster: c.Cluster.String(), Level: c.Level, Index: c.Index, Made: c.Made, Program: c.Program,
 		Rows: c.Rows, Bytes: c.Bytes, Hash: c.Hash, Problems: []string{}}
 	for _, p := range c.Problems {
@@ -104,7 +105,7 @@ it. The command checks the backup while it writes.`,
 }
 
 // backup writes a backup. The file gets its name when it is complete.
-func (g *global) backup(ctx context.Context, name string) (c metaserver.Checked, err error) {
+func (g *global) backup(ctx context.Context, name string) (c masterdir.Checked, err error) {
 	if _, err := os.Lstat(name); err == nil {
 		return c, cli.Refusedf("%s is there already: choose another name", name)
 	}
@@ -142,7 +143,7 @@ func (g *global) backup(ctx context.Context, name string) (c metaserver.Checked,
 		if err != nil {
 			return err
 		}
-		parts := &metaserver.PartReader{Next: func() ([]byte, error) {
+		parts := &copies.PartReader{Next: func() ([]byte, error) {
 			p, err := in.Recv()
 			return p.GetData(), err
 		}}
@@ -190,7 +191,7 @@ Exit codes: 0 the backup is good, 1 it cannot be used, 3 its rows contradict eac
 				return err
 			}
 			defer os.RemoveAll(dir)
-			c, err := metaserver.VerifyBackup(in, filepath.Join(dir, "rows"))
+			c, err := masterdir.VerifyBackup(in, filepath.Join(dir, "rows"))
 			if err != nil {
 				return err
 			}
@@ -202,7 +203,7 @@ Exit codes: 0 the backup is good, 1 it cannot be used, 3 its rows contradict eac
 }
 
 func newMetaRestore(g *global) *cobra.Command {
-	o := metaserver.RestoreOptions{}
+	o := masterdir.RestoreOptions{}
 	var from []string
 	var authority string
 	cmd := &cobra.Command{
@@ -268,14 +269,14 @@ their disks.`,
 					return cli.Usagef("--from-chunk-servers: %w", err)
 				}
 				if len(args) == 0 {
-					c, err := metaserver.RestoreFromServers(cmd.Context(), pool, addrs, o, func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) })
+					c, err := copies.RestoreFromServers(cmd.Context(), pool, addrs, o, func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) })
 					if err != nil {
 						return err
 					}
 					warnNewAuthority(cmd, c)
 					return newBackupView(o.Dir, c).show(g, cmd)
 				}
-				if o.Restores, err = metaserver.CountRestores(cmd.Context(), pool, addrs); err != nil {
+				if o.Restores, err = copies.CountRestores(cmd.Context(), pool, addrs); err != nil {
 					return fmt.Errorf("--from-chunk-servers: %w", err)
 				}
 			}
@@ -284,7 +285,7 @@ their disks.`,
 				return err
 			}
 			defer in.Close()
-			c, err := metaserver.RestoreBackup(in, o)
+			c, err := masterdir.RestoreBackup(in, o)
 			if err != nil {
 				return err
 			}
@@ -301,7 +302,7 @@ their disks.`,
 }
 
 // warnNewAuthority says what is left to do after the loss of the key that signs certificates.
-func warnNewAuthority(cmd *cobra.Command, c metaserver.Checked) {
+func warnNewAuthority(cmd *cobra.Command, c masterdir.Checked) {
 	if c.NewAuthority {
 		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token --role ROLE'")
 	}

@@ -16,7 +16,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/disk"
 	"dfs/meta"
-	metaserver "dfs/meta/server"
+	"dfs/meta/masterdir"
 )
 
 func newMasterRecover(g *global) *cobra.Command {
@@ -40,8 +40,8 @@ term, and then the highest entry.`,
 			if dir == "" || keep < 0 {
 				return cli.Usagef("want --dir with the folder of the master, and a --keep of 0 or more")
 			}
-			s, err := metaserver.OpenSurvivor(disk.OS(), dir)
-			if errors.Is(err, metaserver.ErrRuns) {
+			s, err := masterdir.OpenSurvivor(disk.OS(), dir)
+			if errors.Is(err, masterdir.ErrRuns) {
 				return cli.Refusedf("%w", err)
 			}
 			if err != nil {
@@ -77,7 +77,7 @@ term, and then the highest entry.`,
 	return cmd
 }
 
-func printRecovery(w io.Writer, s *metaserver.Survivor, keep time.Duration) {
+func printRecovery(w io.Writer, s *masterdir.Survivor, keep time.Duration) {
 	var others []string
 	for _, m := range s.Others {
 		others = append(others, cli.Printable(m.Name))

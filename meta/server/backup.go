@@ -1,33 +1,13 @@
 package server
 
 import (
-	"bufio"
 	"context"
-	"io"
 	"time"
 
 	"dfs/meta"
-	"dfs/meta/backup"
-	"dfs/meta/store"
+	"dfs/meta/copies"
 	"dfs/proto/adminpb"
 )
-
-// backupPartBytes is how many bytes are sent at a time.
-const backupPartBytes = 256 << 10
-
-// writeBackup writes the rows as they are at one moment. The master applies commands meanwhile.
-func (s *Server) writeBackup(w io.Writer) (head backup.Head, tail backup.Tail, err error) {
-	buffered := bufio.NewWriterSize(w, backupPartBytes)
-	err = s.node.FrozenRows(func(r meta.Reader, p store.Position) (err error) {
-		head = backup.Head{Index: p.Index, Term: p.Term, Made: time.Now().UTC(), Program: s.cfg.Version}
-		tail, err = backup.Write(buffered, head, r)
-		return err
-	})
-	if err == nil {
-		err = buffered.Flush()
-	}
-	return head, tail, err
-}
 
 // backupFlush is how long a backup waits for what mounts have changed in memory.
 const backupFlush = 2 * time.Second
@@ -47,29 +27,27 @@ func (s *Server) Backup(_ *adminpb.BackupRequest, out adminpb.Admin_BackupServer
 	if err := s.read(ctx, func(meta.View) error { return nil }); err != nil {
 		return err
 	}
-	_, _, err := s.writeBackup(partWriter{ctx, func(b []byte) error {
+	_, _, err := copies.Write(copies.PartWriter{Ctx: ctx, Send: func(b []byte) error {
 		return out.Send(&adminpb.BackupPart{Data: b})
-	}})
+	}}, s.node, s.cfg.Version)
 	return s.failure(err)
 }
 
-// partWriter sends what is written, in parts.
-type partWriter struct {
-	ctx  context.Context
-	send func([]byte) error
+// DefaultBackupEvery is the time between two copies of the metadata on chunk servers.
+const DefaultBackupEvery = time.Hour
+
+// newCopier returns the copier of a term.
+func newCopier(l *leadership) *copies.Copier {
+	s := l.s
+	every := func() time.Duration { return s.duration("backup-every", s.cfg.BackupEvery) }
+	return copies.New(l.Term, copies.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Version: s.cfg.Version, Every: every})
 }
 
-// Write implements io.Writer.
-func (p partWriter) Write(b []byte) (int, error) {
-	for n := 0; n < len(b); {
-		part := append([]byte(nil), b[n:min(len(b), n+backupPartBytes)]...) // gRPC keeps it until it is sent
-		if err := p.ctx.Err(); err != nil {
-			return n, err
-		}
-		if err := p.send(part); err != nil {
-			return n, err
-		}
-		n += len(part)
+// keepsUnknown reports whether no chunk may be deleted, because restored metadata may not know what was written
+// after the backup.
+func (s *Server) keepsUnknown() bool {
+	if err := s.group.LookAtMap(); err != nil { // a new setting counts at once
+		return true
 	}
-	return len(b), nil
+	return s.mapNow().Setting("keep-unknown-until", 0) > s.cfg.Now().Unix()
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +13,8 @@ import (
 	"dfs/internal/loopback"
 	"dfs/meta"
 	"dfs/meta/backup"
+	"dfs/meta/copies"
+	"dfs/meta/masterdir"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
@@ -36,7 +37,7 @@ func backedUp(t *testing.T) (*Server, *metapb.OpenSessionReply, []byte) {
 		}
 	}
 	var b bytes.Buffer
-	if _, _, err := s.writeBackup(&b); err != nil {
+	if _, _, err := copies.Write(&b, s.node, s.cfg.Version); err != nil {
 		t.Fatal(err)
 	}
 	return s, session, b.Bytes()
@@ -45,11 +46,11 @@ func backedUp(t *testing.T) (*Server, *metapb.OpenSessionReply, []byte) {
 func TestBackupIsVerified(t *testing.T) {
 	_, _, b := backedUp(t)
 	scratch := filepath.Join(t.TempDir(), "scratch")
-	c, err := VerifyBackup(bytes.NewReader(b), scratch)
+	c, err := masterdir.VerifyBackup(bytes.NewReader(b), scratch)
 	if err != nil || len(c.Problems) > 0 || c.Rows == 0 || c.Level != meta.BaseLevel {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if _, err := VerifyBackup(bytes.NewReader(b[:len(b)-100]), scratch); err == nil {
+	if _, err := masterdir.VerifyBackup(bytes.NewReader(b[:len(b)-100]), scratch); err == nil {
 		t.Error("a backup that was cut short was taken")
 	}
 }
@@ -72,8 +73,8 @@ func TestRestoredMasterDoesNotStartBesideItsCluster(t *testing.T) {
 	old, _, b := backedUp(t)
 	stranger := startMaster(t, func(*Config) {})
 	leads(t, stranger)
-	o := RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Masters: []string{stranger.Addr()}}
-	if _, err := RestoreBackup(bytes.NewReader(b), o); err != nil {
+	o := masterdir.RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Masters: []string{stranger.Addr()}}
+	if _, err := masterdir.RestoreBackup(bytes.NewReader(b), o); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -81,7 +82,7 @@ func TestRestoredMasterDoesNotStartBesideItsCluster(t *testing.T) {
 		if err == nil {
 			err = s.Close()
 		}
-		if !errors.Is(err, ErrClusterLives) || !strings.Contains(err.Error(), "at "+old.Addr()+":") {
+		if !errors.Is(err, masterdir.ErrClusterLives) || !strings.Contains(err.Error(), "at "+old.Addr()+":") {
 			t.Fatalf("got %v", err)
 		}
 	}
@@ -93,7 +94,7 @@ func TestRestoredMasterDoesNotStartBesideItsCluster(t *testing.T) {
 	if s.mapNow().Settings[dfs.RevokedSetting(uint64(old.id.Node))] == "" {
 		t.Error("the old master may come back")
 	}
-	if _, err := os.Stat(filepath.Join(o.Dir, restoredFile)); err == nil {
+	if _, err := os.Stat(filepath.Join(o.Dir, masterdir.RestoredFile)); err == nil {
 		t.Error("a later start would take the masters that join for the old ones")
 	}
 }
@@ -107,12 +108,12 @@ func TestClusterGoesOnFromABackup(t *testing.T) {
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
-	o := RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Keep: time.Hour, Version: "v2"}
-	c, err := RestoreBackup(bytes.NewReader(b), o)
+	o := masterdir.RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Keep: time.Hour, Version: "v2"}
+	c, err := masterdir.RestoreBackup(bytes.NewReader(b), o)
 	if err != nil || len(c.Problems) > 0 {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	if _, err := RestoreBackup(bytes.NewReader(b), o); err == nil {
+	if _, err := masterdir.RestoreBackup(bytes.NewReader(b), o); err == nil {
 		t.Error("it was restored over a master's folder")
 	}
 	s := startMaster(t, func(c *Config) { c.Dir, c.Name, c.Bootstrap, c.Listen = o.Dir, o.Name, false, addr })
@@ -163,66 +164,20 @@ func TestClusterGoesOnFromABackup(t *testing.T) {
 	voters(t, s, 2)
 }
 
-func TestCopyIsDueAfterItsTimeAndLateAfterThree(t *testing.T) {
-	const every = time.Hour
-	ago := func(d time.Duration) time.Time { return time.Now().Add(-d) }
-	for _, x := range []struct {
-		what         string
-		began, last  time.Duration // ago; last 0: none is known
-		due, overdue bool
-	}{
-		{"a new leader waits a little", 0, 0, false, false},
-		{"none is known", 2 * backupRetry, 0, true, false},
-		{"none is known for long", 4 * every, 0, true, true},
-		{"a new one", 9 * every, every / 2, false, false},
-		{"an old one", 0, every + time.Minute, true, false},
-		{"one that is too old", 0, 4 * every, true, true},
-	} {
-		var c copies
-		if x.last != 0 {
-			c.note(ago(x.last), nil)
-		}
-		if got := c.due(ago(x.began), every); got != x.due {
-			t.Errorf("%s: due %v", x.what, got)
-		}
-		if _, _, got := c.late(ago(x.began), every); got != x.overdue {
-			t.Errorf("%s: late %v", x.what, got)
-		}
-		c.note(time.Time{}, dfs.EIO)
-		if c.due(ago(x.began), every) {
-			t.Errorf("%s: due at once after a failure", x.what)
-		}
-	}
-}
-
-func TestCopiesGoToDifferentHostsFirst(t *testing.T) {
-	m := &dfs.ClusterMap{Servers: []dfs.Server{
-		{ID: 1, Host: "a", State: dfs.ServerUp}, {ID: 2, Host: "a", State: dfs.ServerUp}, {ID: 3, Host: "b", State: dfs.ServerDown},
-		{ID: 4, Host: "c", State: dfs.ServerUp}, {ID: 5, Host: "a", State: dfs.ServerUp}, {ID: 6, Host: "b", State: dfs.ServerUp},
-	}}
-	var got []dfs.NodeID
-	for _, s := range copyServers(m) {
-		got = append(got, s.ID)
-	}
-	if want := []dfs.NodeID{1, 4, 6, 2, 5}; !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
-	}
-}
-
 func TestSecondRestoreOfABackupUsesOtherNumbers(t *testing.T) {
 	old, _, b := backedUp(t)
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
 	for restores := range uint32(3) {
-		o := RestoreOptions{Dir: t.TempDir(), Name: "again", Restores: restores}
-		if c, err := RestoreBackup(bytes.NewReader(b), o); err != nil || len(c.Problems) > 0 {
+		o := masterdir.RestoreOptions{Dir: t.TempDir(), Name: "again", Restores: restores}
+		if c, err := masterdir.RestoreBackup(bytes.NewReader(b), o); err != nil || len(c.Problems) > 0 {
 			t.Fatal(err, c.Problems)
 		}
 		s := startMaster(t, func(cfg *Config) { cfg.Dir, cfg.Name, cfg.Bootstrap = o.Dir, o.Name, false })
 		leads(t, s)
 		session := openSession(t, s, 1)
-		for what, n := range map[string]uint64{"session": session.Session, "epoch": uint64(s.mapNow().Epoch), "term": s.node.Status().Term / restoreTerms * dfs.RestoreJump} {
+		for what, n := range map[string]uint64{"session": session.Session, "epoch": uint64(s.mapNow().Epoch), "term": s.node.Status().Term / masterdir.RestoreTerms * dfs.RestoreJump} {
 			if n/dfs.RestoreJump != uint64(restores)+1 {
 				t.Errorf("after %d other restores, the %s is %#x", restores, what, n)
 			}

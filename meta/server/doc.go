@@ -14,7 +14,6 @@
 // Lock order:
 //
 //	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, scatter.mu
-//	leadership.checks > checking.mu
 //	conversion.mu > jobs.mu
 //	leadership.reaper > leadership.mu
 package server

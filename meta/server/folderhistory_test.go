@@ -8,7 +8,9 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/copies"
 	"dfs/meta/lease"
+	"dfs/meta/masterdir"
 	"dfs/proto/adminpb"
 )
 
@@ -48,15 +50,15 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 	}
 	change(6, &meta.Unlink{Parent: folder, Name: "f"})
 	var b bytes.Buffer
-	if _, _, err := old.writeBackup(&b); err != nil {
+	if _, _, err := copies.Write(&b, old.node, old.cfg.Version); err != nil {
 		t.Fatal(err)
 	}
 	addr := old.Addr()
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
-	o := RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Keep: time.Hour, Version: "v2"}
-	if c, err := RestoreBackup(&b, o); err != nil || len(c.Problems) > 0 {
+	o := masterdir.RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Keep: time.Hour, Version: "v2"}
+	if c, err := masterdir.RestoreBackup(&b, o); err != nil || len(c.Problems) > 0 {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	s := startMaster(t, func(c *Config) { c.Dir, c.Name, c.Bootstrap, c.Listen = o.Dir, o.Name, false, addr })

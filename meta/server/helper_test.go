@@ -2,10 +2,8 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 
-	"dfs"
 	"dfs/internal/disk"
 	"dfs/meta/group"
 )
@@ -16,6 +14,3 @@ var osFS = disk.OS()
 func idleGroup() *group.Group {
 	return group.New(context.Background(), group.Config{Logger: slog.New(slog.DiscardHandler)})
 }
-
-// signed is text with the checksum of an identity file.
-func signed(text string) []byte { return fmt.Appendf([]byte(text), "%08x\n", dfs.CRC([]byte(text))) }

@@ -44,9 +44,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	if unswept > 0 {
 		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "sweep", Kind: "sweep", State: "runs", Text: "frees what removed snapshots and purged files had"})
 	}
-	if l.checks.TryLock() {
-		l.checks.Unlock()
-	} else {
+	if l.checks.Runs() {
 		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "check", Kind: "check", State: "runs", Text: "a dfs check is running"})
 	}
 	for i := range kept {

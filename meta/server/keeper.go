@@ -5,6 +5,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/check"
 	"dfs/meta/repair"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -22,7 +23,7 @@ func newKeeper(l *leadership) *repair.Keeper {
 			return err
 		},
 		FilesOf: func(chunks map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, map[dfs.Ino]string, error) {
-			return l.filesOf(chunks, map[dfs.Ino]bool{})
+			return check.FilesOf(s.group, chunks, map[dfs.Ino]bool{})
 		},
 	}
 	if s.cfg.Mover != nil {

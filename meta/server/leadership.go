@@ -12,6 +12,8 @@ import (
 	"dfs/meta"
 	"dfs/meta/area"
 	"dfs/meta/certs"
+	"dfs/meta/check"
+	"dfs/meta/copies"
 	"dfs/meta/duty"
 	"dfs/meta/group"
 	"dfs/meta/history"
@@ -40,7 +42,7 @@ type leadership struct {
 	duties  *duty.Term
 	areas   *area.Keeper
 	began   time.Time
-	copies  copies
+	copies  *copies.Copier
 	defrag  defrag
 	stepper stepper
 	certs   *certs.Leader
@@ -61,7 +63,7 @@ type leadership struct {
 
 	reaper turn.Mutex // held while orphans are freed, over proposals
 
-	checks sync.Mutex // held while a check runs
+	checks check.Checker
 }
 
 // serveTerm carries out the duties of one term until it is over.
@@ -79,6 +81,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	})
 	l.jobs.kick = wait.NewKick()
 	l.defrag.l = l
+	l.copies = newCopier(l)
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()
 	l.addParts()
@@ -98,7 +101,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.history.Run()
 	l.trees.Run()
 	for _, run := range []func(){
-		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.keepCopies,
+		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.copies.Run,
 		l.defrag.run, l.runJobs,
 	} {
 		l.Go(run)

@@ -3,6 +3,8 @@ package server
 import (
 	"time"
 
+	"dfs/meta/masterdir"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"dfs"
@@ -72,7 +74,9 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 }
 
 // keepIdentity writes down which cluster has admitted this master.
-func (s *Server) keepIdentity(id identity) error { return writeIdentity(s.cfg.FS, s.cfg.Dir, id) }
+func (s *Server) keepIdentity(id masterdir.Identity) error {
+	return masterdir.WriteIdentity(s.cfg.FS, s.cfg.Dir, id)
+}
 
 // capacity returns the raw bytes that the servers of the cluster have for data, as gossip reports them.
 func (s *Server) capacity() (total, free uint64) {

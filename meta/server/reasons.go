@@ -261,7 +261,7 @@ func (d *diagnosis) leader() {
 	if l == nil {
 		return
 	}
-	if last, why, late := l.copies.late(l.began, d.s.duration("backup-every", d.s.cfg.BackupEvery)); late && len(d.Servers) > 0 {
+	if last, why, late := l.copies.Late(); late && len(d.Servers) > 0 {
 		text := "no copy of the metadata is known to be on chunk servers"
 		if !last.IsZero() {
 			text = fmt.Sprintf("the last copy of the metadata on chunk servers is of %s", last.UTC().Format(time.RFC3339))

@@ -14,6 +14,7 @@ import (
 	"dfs/gossip"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/masterdir"
 	"dfs/rpc"
 )
 
@@ -49,7 +50,7 @@ func (s *Server) watchSpace() {
 func (s *Server) lookAtSpace() {
 	// After an admin has removed the files of a running master, it can still write them, and loses them when it
 	// ends.
-	if _, err := s.cfg.FS.Stat(filepath.Join(s.cfg.Dir, heldFile)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := s.cfg.FS.Stat(filepath.Join(s.cfg.Dir, masterdir.HeldFile)); errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("the data in %s was removed while this master ran: remove the master too (dfs master remove %s), then start it with an empty folder and --join", s.cfg.Dir, s.cfg.Name)
 		s.logger.Error("this master ends", "err", err) // at once, because a normal end may take seconds without the disk
 		s.Fail(err)

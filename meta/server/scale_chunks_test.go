@@ -71,7 +71,7 @@ func BenchmarkScaleChunks(b *testing.B) {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL = 0, time.Hour })
 			l := leads(b, s)
-			l.copies.note(time.Now(), nil) // these servers take no copy of the metadata
+			l.copies.Note(time.Now()) // these servers take no copy of the metadata
 			for id := uint64(1); id <= 3; id++ {
 				joinServer(b, s, id, startFakeChunk(b, id).addr)
 			}

@@ -26,6 +26,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/certs"
 	"dfs/meta/group"
+	"dfs/meta/masterdir"
 	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/proto/adminpb"
@@ -42,9 +43,6 @@ const (
 	// The map of a cluster with all layouts has to fit in one message.
 	bucketsMax = 1024
 )
-
-// heldFile is locked while a master runs.
-const heldFile = "lock"
 
 // Config configures a master.
 type Config struct {
@@ -113,7 +111,7 @@ type Server struct {
 
 	cfg      Config
 	logger   *slog.Logger
-	id       identity
+	id       masterdir.Identity
 	cluster  atomic.Uint64
 	lock     io.Closer
 	pool     *rpc.Pool
@@ -203,16 +201,16 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := disk.MkdirSync(s.cfg.FS, s.cfg.Dir); err != nil {
 		return err
 	}
-	if s.lock, err = s.cfg.FS.Lock(filepath.Join(s.cfg.Dir, heldFile)); err != nil {
+	if s.lock, err = s.cfg.FS.Lock(filepath.Join(s.cfg.Dir, masterdir.HeldFile)); err != nil {
 		return fmt.Errorf("the folder %s is in use: %w", s.cfg.Dir, err)
 	}
-	if err := checkNotShutOut(s.cfg.FS, s.cfg.Dir); err != nil {
+	if err := masterdir.CheckNotShutOut(s.cfg.FS, s.cfg.Dir); err != nil {
 		return err
 	}
 	if s.id, err = identify(s.cfg.FS, &s.cfg); err != nil {
 		return err
 	}
-	if err := checkAlone(ctx, &s.cfg, s.id.Cluster, s.Addr()); err != nil {
+	if err := masterdir.CheckAlone(ctx, s.cfg.FS, s.cfg.Dir, s.cfg.Dialer, s.id.Cluster, s.Addr()); err != nil {
 		return err
 	}
 	// A killed process may have left the name of its identity unsynced.

@@ -16,6 +16,7 @@ import (
 	"dfs"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
+	"dfs/meta/masterdir"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -486,70 +487,16 @@ func TestChunkServerOfAnotherClusterIsRefused(t *testing.T) {
 	}
 }
 
-func TestIdentitySurvivesAndDamageIsFound(t *testing.T) {
-	dir := t.TempDir()
-	want := identity{Format: identityFormat, Version: identityVersion, Cluster: 7, Node: 9, Name: "master-1", Founder: true}
-	if err := writeIdentity(osFS, dir, want); err != nil {
-		t.Fatal(err)
-	}
-	got, err := readIdentity(osFS, dir)
-	if err != nil || got != want {
-		t.Fatalf("%+v, %v", got, err)
-	}
-	b, err := want.encode()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range b {
-		for _, flip := range []byte{1, 0x20, 0x80} {
-			bad := append([]byte(nil), b...)
-			bad[i] ^= flip
-			if id, err := decodeIdentity(bad); err == nil && id != want {
-				t.Fatalf("byte %d ^ %#x gives %+v", i, flip, id)
-			}
-		}
-		if _, err := decodeIdentity(b[:i]); err == nil {
-			t.Fatalf("%d of %d bytes are taken", i, len(b))
-		}
-	}
-}
-
-func TestUnknownIdentityVersionIsNamed(t *testing.T) {
-	_, err := decodeIdentity(signed(`{"format":"dfs-master","version":9,"cluster":1,"node":2,"name":"m"}` + "\n"))
-	if err == nil || !strings.Contains(err.Error(), "version 9") {
-		t.Errorf("%v", err)
-	}
-	_, err = decodeIdentity(signed(`{"format":"other","version":1,"node":2}` + "\n"))
-	if !errors.Is(err, errIdentity) {
-		t.Errorf("another format: %v", err)
-	}
-}
-
-func FuzzDecodeIdentity(f *testing.F) {
-	f.Add([]byte(nil))
-	f.Add(signed("{}\n"))
-	b, err := identity{Node: 1, Name: "m"}.encode()
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(b)
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if id, err := decodeIdentity(b); err == nil && (id.Node == 0 || id.Version != identityVersion) {
-			t.Errorf("%q is taken as %+v", b, id)
-		}
-	})
-}
-
 func TestWrongNameIsRefused(t *testing.T) {
 	dir := t.TempDir()
-	if err := writeIdentity(osFS, dir, identity{Node: 9, Name: "master-1", Cluster: 1}); err != nil {
+	if err := masterdir.WriteIdentity(osFS, dir, masterdir.Identity{Node: 9, Name: "master-1", Cluster: 1}); err != nil {
 		t.Fatal(err)
 	}
 	_, err := identify(osFS, &Config{Name: "master-2", Dir: dir})
 	if err == nil || !strings.Contains(err.Error(), "master-1") {
 		t.Errorf("%v", err)
 	}
-	if _, err := readIdentity(osFS, filepath.Join(dir, "none")); err == nil {
+	if _, err := masterdir.ReadIdentity(osFS, filepath.Join(dir, "none")); err == nil {
 		t.Error("an identity out of nothing")
 	}
 }

@@ -14,6 +14,8 @@ import (
 	"dfs/internal/loopback"
 	"dfs/meta"
 	"dfs/meta/backup"
+	"dfs/meta/copies"
+	"dfs/meta/masterdir"
 	"dfs/proto/adminpb"
 )
 
@@ -56,6 +58,10 @@ func TestTreeJobsContinueFromABackup(t *testing.T) {
 		}
 	})
 	if err != nil || old.Close() != nil {
+	if err == nil {
+		_, _, err = copies.Write(&b, old.node, old.cfg.Version)
+	}
+	if l.trees.proposing.Unlock(); err != nil || old.Close() != nil {
 		t.Fatal(err)
 	}
 	kinds := map[string]int{}
@@ -68,8 +74,8 @@ func TestTreeJobsContinueFromABackup(t *testing.T) {
 		t.Fatalf("the backup has %v: %v", kinds, err)
 	}
 
-	o := RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Keep: time.Hour, Version: "v2"}
-	if c, err := RestoreBackup(&b, o); err != nil || len(c.Problems) > 0 {
+	o := masterdir.RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9", Keep: time.Hour, Version: "v2"}
+	if c, err := masterdir.RestoreBackup(&b, o); err != nil || len(c.Problems) > 0 {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	s := startMaster(t, func(c *Config) { c.Dir, c.Name, c.Bootstrap, c.Listen = o.Dir, o.Name, false, free[0] })

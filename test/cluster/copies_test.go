@@ -13,7 +13,8 @@ import (
 
 	"dfs"
 	"dfs/internal/disk"
-	metaserver "dfs/meta/server"
+	"dfs/meta/copies"
+	"dfs/meta/masterdir"
 )
 
 // TestAllMastersDisksAreLost restores the names from the copies of the metadata on chunk servers, by one call.
@@ -68,8 +69,8 @@ func TestAllMastersDisksAreLost(t *testing.T) {
 		addrs = append(addrs, s.addr)
 	}
 	first := c.masters[0]
-	o := metaserver.RestoreOptions{Dir: first.dir, Name: first.name, Keep: time.Hour}
-	checked, err := metaserver.RestoreFromServers(ctx, c.Pool, addrs, o, func(s string) { t.Log(s) })
+	o := masterdir.RestoreOptions{Dir: first.dir, Name: first.name, Keep: time.Hour}
+	checked, err := copies.RestoreFromServers(ctx, c.Pool, addrs, o, func(s string) { t.Log(s) })
 	if err != nil || len(checked.Problems) > 0 {
 		t.Fatalf("%v, %v", checked.Problems, err)
 	}

@@ -20,6 +20,8 @@ import (
 	"dfs/auth"
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
+	"dfs/meta/copies"
+	"dfs/meta/masterdir"
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
@@ -166,7 +168,7 @@ func restoreAfterRevocation(t *testing.T, old bool) {
 		c.Restart(s.name)
 	}
 	first := c.masters[0]
-	checked, err := metaserver.RestoreBackup(bytes.NewReader(backup), metaserver.RestoreOptions{Dir: first.dir, Name: first.name, Keep: time.Hour, Authority: authority})
+	checked, err := masterdir.RestoreBackup(bytes.NewReader(backup), masterdir.RestoreOptions{Dir: first.dir, Name: first.name, Keep: time.Hour, Authority: authority})
 	if err != nil || len(checked.Problems) > 0 {
 		t.Fatalf("%v, %v", checked.Problems, err)
 	}
@@ -210,7 +212,7 @@ func (c *Cluster) backup() (b []byte) {
 	c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
 		in, err := adminpb.NewAdminClient(conn).Backup(ctx, &adminpb.BackupRequest{})
 		if err == nil {
-			b, err = io.ReadAll(&metaserver.PartReader{Next: func() ([]byte, error) {
+			b, err = io.ReadAll(&copies.PartReader{Next: func() ([]byte, error) {
 				p, err := in.Recv()
 				return p.GetData(), err
 			}})

@@ -17,7 +17,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/virtualtime"
-	metaserver "dfs/meta/server"
+	"dfs/meta/masterdir"
 )
 
 // TestMajorityOfMastersIsLost takes two of three masters away while programs sync files, and recovers the third. Then the
@@ -115,7 +115,7 @@ func (d *disaster) happen(rng *rand.Rand) {
 	time.Sleep(10 * time.Second)
 	c.stop(rng, true, survivor)
 	chunks := c.servers()[0].chunk.Store().Chunks()
-	s, err := metaserver.OpenSurvivor(survivor.disk, "/data")
+	s, err := masterdir.OpenSurvivor(survivor.disk, "/data")
 	if err == nil {
 		_, err = s.Recover(time.Hour, "test")
 		err = errors.Join(err, s.Close())
@@ -192,7 +192,7 @@ func (d *disaster) comeBack(rng *rand.Rand, lost []*daemon) {
 		})
 	}
 	c.stop(rng, true, lost...)
-	if s, err := metaserver.OpenSurvivor(lost[0].disk, "/data"); err == nil {
+	if s, err := masterdir.OpenSurvivor(lost[0].disk, "/data"); err == nil {
 		d.failf("the folder of %s can still be used (%v)", s.Name, s.Close())
 	}
 }

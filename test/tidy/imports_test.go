@@ -44,6 +44,9 @@ var table = []row{
 	{"meta/certs", ". auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/intake", ". rpc proto/metapb"},
 	{"meta/backup", ". meta"},
+	{"meta/check", ". meta meta/group meta/repair proto/adminpb proto/chunkpb internal/wait"},
+	{"meta/copies", ". meta meta/backup meta/group meta/masterdir meta/replica meta/store rpc proto/chunkpb internal/disk internal/wait"},
+	{"meta/masterdir", ". auth meta meta/backup meta/certs meta/replica meta/store rpc internal/disk"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
 	{"meta/server", ". auth proto/authpb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
@@ -66,7 +69,7 @@ var importers = map[string]string{
 	"go.etcd.io/raft":                        "meta/replica",
 	"github.com/google/go-containerregistry": "scripts/package.d/image",
 	"github.com/hanwen/go-fuse":              "fuse",
-	"google.golang.org/grpc":                 "rpc meta/area meta/duty meta/history meta/quota meta/trees meta/certs meta/group meta/intake meta/repair meta/server chunk/server client client/append cmd/dfs proto/*",
+	"google.golang.org/grpc":                 "rpc meta/area meta/duty meta/history meta/quota meta/trees meta/certs meta/group meta/intake meta/repair meta/server chunk/server client client/append cmd/dfs proto/* meta/check",
 	"github.com/prometheus":                  "internal/admin rpc meta/server chunk/server client fuse cmd/*",
 	"github.com/spf13":                       "internal/cli cmd/*",
 	"google.golang.org/protobuf":             "rpc meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",

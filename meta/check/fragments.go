@@ -1,4 +1,4 @@
-package server
+package check
 
 import (
 	"cmp"
@@ -123,7 +123,7 @@ func (c *checking) untilSilent(ctx context.Context, at *dfs.Server, fn func(ctx 
 	defer cancel()
 	silence := time.AfterFunc(checkSilence, cancel)
 	defer silence.Stop()
-	conn, err := c.l.s.pool.ConnTo(at.Addr, at.ID)
+	conn, err := c.g.Pool().ConnTo(at.Addr, at.ID)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (c *checking) untilSilent(ctx context.Context, at *dfs.Server, fn func(ctx 
 }
 
 func (c *checking) askVerify(ctx context.Context, at *dfs.Server, part []target, repair bool) (bad []broken, err error) {
-	req := &chunkpb.VerifyRequest{Cluster: c.l.s.cluster.Load(), Quick: c.req.Quick, Repair: repair}
+	req := &chunkpb.VerifyRequest{Cluster: uint64(c.g.Cluster()), Quick: c.req.Quick, Repair: repair}
 	for _, t := range part {
 		req.Fragments = append(req.Fragments, &chunkpb.VerifyFragment{Chunk: uint64(t.chunk), Fragment: uint32(t.position), End: t.end})
 	}
@@ -170,7 +170,7 @@ func (c *checking) strays(ctx context.Context, m *dfs.ClusterMap) error {
 		}
 		err := c.listed(ctx, server, func(ids []dfs.ChunkID) error {
 			var due, strange []dfs.ChunkID
-			err := c.l.s.node.LocalRead(func(v meta.View) (err error) {
+			err := c.g.Node().LocalRead(func(v meta.View) (err error) {
 				if due, err = v.Deletable(server.ID, ids); err != nil {
 					return err
 				}
@@ -195,7 +195,7 @@ func (c *checking) strays(ctx context.Context, m *dfs.ClusterMap) error {
 
 func (c *checking) listed(ctx context.Context, at *dfs.Server, fn func([]dfs.ChunkID) error) error {
 	return c.untilSilent(ctx, at, func(ctx context.Context, server chunkpb.ChunkClient, heard func()) error {
-		stream, err := server.List(ctx, &chunkpb.ListRequest{Cluster: c.l.s.cluster.Load()})
+		stream, err := server.List(ctx, &chunkpb.ListRequest{Cluster: uint64(c.g.Cluster())})
 		if err != nil {
 			return err
 		}

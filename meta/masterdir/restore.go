@@ -1,7 +1,6 @@
-package server
+package masterdir
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -21,8 +19,6 @@ import (
 	"dfs/meta/certs"
 	"dfs/meta/replica"
 	"dfs/meta/store"
-	"dfs/proto/chunkpb"
-	"dfs/rpc"
 )
 
 // restoreBatchBytes is how many bytes of rows are written at a time.
@@ -125,7 +121,7 @@ func RestoreBackup(in io.Reader, o RestoreOptions) (c Checked, err error) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return c, err
 	}
-	id := identity{Node: dfs.NodeID(newID()), Name: o.Name}
+	id := Identity{Node: dfs.NodeID(NewID()), Name: o.Name}
 	if err := c.restore(in, o, id.Node); err != nil {
 		return c, errors.Join(err, os.RemoveAll(filepath.Join(o.Dir, replica.RowsDir)))
 	}
@@ -142,7 +138,7 @@ func RestoreBackup(in io.Reader, o RestoreOptions) (c Checked, err error) {
 	if err := noteRestored(o.Dir, slices.Concat(c.masters, o.Masters)); err != nil {
 		return c, err
 	}
-	if err := writeIdentity(disk.OS(), o.Dir, id); err != nil {
+	if err := WriteIdentity(disk.OS(), o.Dir, id); err != nil {
 		return c, err
 	}
 	return c, giveToOwner(o.Dir)
@@ -255,7 +251,7 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 	if err != nil {
 		return errors.Join(err, batch.Close())
 	}
-	p, err := replica.First(node, c.Term+(1+jumps)*restoreTerms)
+	p, err := replica.First(node, c.Term+(1+jumps)*RestoreTerms)
 	if err != nil {
 		return errors.Join(err, batch.Close())
 	}
@@ -273,117 +269,5 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 	return rows.Flush()
 }
 
-// restoreTerms is added to Raft's term, so that no message from a leader after the backup counts.
-const restoreTerms = 1 << 20
-
-// keepsUnknown reports whether no chunk may be deleted, because restored metadata may not know what was written
-// after the backup.
-func (s *Server) keepsUnknown() bool {
-	if err := s.group.LookAtMap(); err != nil { // a new setting counts at once
-		return true
-	}
-	return s.mapNow().Setting("keep-unknown-until", 0) > s.cfg.Now().Unix()
-}
-
-// RestoreFromServers is RestoreBackup from the newest copy of the metadata on chunk servers. If that copy cannot be
-// used, it tries the next one. It reports each attempt.
-func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o RestoreOptions, report func(string)) (Checked, error) {
-	type copyAt struct {
-		addr string
-		info *chunkpb.BackupInfo
-	}
-	var all []copyAt
-	var errs []error
-	for _, addr := range addrs {
-		list, err := listCopies(ctx, pool, addr)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
-			report(fmt.Sprintf("%s: %v", addr, err))
-		}
-		o.Restores = max(o.Restores, list.GetRestores())
-		for _, info := range list.GetBackups() {
-			all = append(all, copyAt{addr, info})
-		}
-	}
-	if len(all) == 0 {
-		return Checked{}, errors.Join(append([]error{errors.New("none of these chunk servers has a copy of the metadata")}, errs...)...)
-	}
-	for _, c := range all {
-		if c.info.Cluster != all[0].info.Cluster {
-			return Checked{}, fmt.Errorf("the chunk servers are of different clusters, %v and %v: name those of one", dfs.ClusterID(c.info.Cluster), dfs.ClusterID(all[0].info.Cluster))
-		}
-	}
-	slices.SortStableFunc(all, func(a, b copyAt) int { return strings.Compare(b.info.Name, a.info.Name) })
-	for _, c := range all {
-		report(fmt.Sprintf("restoring the copy of %v from %s", time.Unix(int64(c.info.MadeUnix), 0).UTC(), c.addr))
-		checked, err := restoreCopy(ctx, pool, c.addr, c.info, o)
-		if err == nil {
-			return checked, nil
-		}
-		report(fmt.Sprintf("%s: %s: %v", c.addr, c.info.Name, err))
-		errs = append(errs, err)
-	}
-	return Checked{}, fmt.Errorf("no copy could be restored: %w", errors.Join(errs...))
-}
-
-// CountRestores asks chunk servers for RestoreOptions.Restores. One that answers is enough.
-func CountRestores(ctx context.Context, pool *rpc.Pool, addrs []string) (restores uint32, err error) {
-	var errs []error
-	for _, addr := range addrs {
-		list, err := listCopies(ctx, pool, addr)
-		if restores = max(restores, list.GetRestores()); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
-		}
-	}
-	if len(errs) == len(addrs) {
-		return 0, errors.Join(errs...)
-	}
-	return restores, nil
-}
-
-func listCopies(ctx context.Context, pool *rpc.Pool, addr string) (*chunkpb.BackupsReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, backupListTimeout)
-	defer cancel()
-	conn, err := pool.Conn(addr)
-	if err != nil {
-		return nil, err
-	}
-	return chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{CountRestores: true})
-}
-
-func restoreCopy(ctx context.Context, pool *rpc.Pool, addr string, info *chunkpb.BackupInfo, o RestoreOptions) (Checked, error) {
-	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
-	defer cancel()
-	conn, err := pool.Conn(addr)
-	if err != nil {
-		return Checked{}, err
-	}
-	in, err := chunkpb.NewChunkClient(conn).GetBackup(ctx, &chunkpb.GetBackupRequest{Name: info.Name})
-	if err != nil {
-		return Checked{}, err
-	}
-	return RestoreBackup(&PartReader{Next: func() ([]byte, error) {
-		p, err := in.Recv()
-		return p.GetData(), err
-	}}, o)
-}
-
-// PartReader reads what comes in parts.
-type PartReader struct {
-	Next func() ([]byte, error) // io.EOF after the last
-	Err  error                  // the first error of Next
-	left []byte
-}
-
-// Read implements io.Reader.
-func (p *PartReader) Read(b []byte) (int, error) {
-	for len(p.left) == 0 {
-		if p.Err != nil {
-			return 0, p.Err
-		}
-		p.left, p.Err = p.Next()
-	}
-	n := copy(b, p.left)
-	p.left = p.left[n:]
-	return n, nil
-}
+// RestoreTerms is added to Raft's term, so that no message from a leader after the backup counts.
+const RestoreTerms = 1 << 20

@@ -1,4 +1,4 @@
-package server
+package masterdir
 
 import (
 	"context"
@@ -18,9 +18,9 @@ import (
 // A master from a backup leads at once. Beside the masters of the same cluster it would be a second leader, and the
 // cluster would lose what one of the two takes. So it looks for them before its first start.
 
-// restoredFile has the addresses at which the cluster may have masters, one in each line. The first start removes it.
+// RestoredFile has the addresses at which the cluster may have masters, one in each line. The first start removes it.
 const (
-	restoredFile     = "restored"
+	RestoredFile     = "restored"
 	restoredBytesMax = 1 << 20
 )
 
@@ -31,13 +31,13 @@ To go back to the backup, stop all other masters first`)
 
 func noteRestored(dir string, addrs []string) error {
 	slices.Sort(addrs)
-	return disk.WriteFile(disk.OS(), filepath.Join(dir, restoredFile), []byte(strings.Join(slices.Compact(addrs), "\n")+"\n"))
+	return disk.WriteFile(disk.OS(), filepath.Join(dir, RestoredFile), []byte(strings.Join(slices.Compact(addrs), "\n")+"\n"))
 }
 
-// checkAlone fails with ErrClusterLives if the folder is newly restored, and another master of its cluster answers.
-func checkAlone(ctx context.Context, cfg *Config, cluster dfs.ClusterID, own string) error {
-	name := filepath.Join(cfg.Dir, restoredFile)
-	b, err := disk.ReadFile(cfg.FS, name, restoredBytesMax)
+// CheckAlone fails with ErrClusterLives if the folder is newly restored, and another master of its cluster answers.
+func CheckAlone(ctx context.Context, d disk.FS, dir string, dial rpc.Dialer, cluster dfs.ClusterID, own string) error {
+	name := filepath.Join(dir, RestoredFile)
+	b, err := disk.ReadFile(d, name, restoredBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -47,7 +47,7 @@ func checkAlone(ctx context.Context, cfg *Config, cluster dfs.ClusterID, own str
 	var asking sync.WaitGroup
 	for i, addr := range addrs {
 		asking.Go(func() {
-			if addr == own || rpc.ClusterAt(ctx, cfg.Dialer, addr) != cluster {
+			if addr == own || rpc.ClusterAt(ctx, dial, addr) != cluster {
 				addrs[i] = ""
 			}
 		})
@@ -59,5 +59,5 @@ func checkAlone(ctx context.Context, cfg *Config, cluster dfs.ClusterID, own str
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return cfg.FS.Remove(name)
+	return d.Remove(name)
 }

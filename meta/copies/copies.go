@@ -1,4 +1,4 @@
-package server
+package copies
 
 import (
 	"context"
@@ -13,21 +13,20 @@ import (
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/internal/wait"
+	"dfs/meta/group"
 	"dfs/meta/store"
 	"dfs/proto/chunkpb"
 	"dfs/rpc"
 )
 
-// The leader copies the metadata to chunk servers. So the names survive the loss of the disks of all masters.
 const (
-	DefaultBackupEvery = time.Hour
-	backupCopies       = 3
-	backupLook         = time.Second        // between looks whether a copy is due
-	backupRetry        = time.Minute        // after a failure, at most
-	backupTimeout      = 10 * time.Minute   // to send one part of a copy
-	backupRenew        = 7 * 24 * time.Hour // no scrub reads a copy, so even a current one is written anew
-	backupKeep         = 3
-	backupListTimeout  = 5 * time.Second
+	backupCopies      = 3
+	backupLook        = time.Second        // between looks whether a copy is due
+	backupRetry       = time.Minute        // after a failure, at most
+	backupTimeout     = 10 * time.Minute   // to send one part of a copy
+	backupRenew       = 7 * 24 * time.Hour // no scrub reads a copy, so even a current one is written anew
+	backupKeep        = 3
+	backupListTimeout = 5 * time.Second
 )
 
 // copies has what the leader knows of the copies of the metadata.
@@ -73,26 +72,56 @@ func (c *copies) late(began time.Time, every time.Duration) (since time.Time, wh
 	return c.last, c.why, time.Since(since) > 3*every
 }
 
-// keepCopies copies the metadata to chunk servers from time to time.
-func (l *leadership) keepCopies() {
-	l.findCopies()
-	for wait.For(l.ctx, backupLook) {
-		if !l.copies.due(l.began, l.s.duration("backup-every", l.s.cfg.BackupEvery)) || len(l.s.mapNow().Servers) == 0 {
+// Config is what a Copier needs of its master.
+type Config struct {
+	FS      disk.FS
+	Dir     string // of the master
+	Version string // of the program
+	Every   func() time.Duration
+}
+
+// Copier is the leader's duty to keep copies.
+type Copier struct {
+	t      *group.Term
+	g      *group.Group
+	cfg    Config
+	began  time.Time
+	copies copies
+}
+
+// New returns the copier of a term.
+func New(t *group.Term, cfg Config) *Copier {
+	return &Copier{t: t, g: t.Group(), cfg: cfg, began: time.Now()}
+}
+
+// Late reports whether the last copy is too old, with its time and the last error.
+func (c *Copier) Late() (last time.Time, why error, late bool) {
+	return c.copies.late(c.began, c.cfg.Every())
+}
+
+// Note tells the copier of a copy.
+func (c *Copier) Note(made time.Time) { c.copies.note(made, nil) }
+
+// Run copies the metadata to chunk servers from time to time.
+func (c *Copier) Run() {
+	c.findCopies()
+	for wait.For(c.t.Context(), backupLook) {
+		if !c.copies.due(c.began, c.cfg.Every()) || len(c.g.Map().Servers) == 0 {
 			continue
 		}
-		if now := time.Now(); copiesAreCurrent(l.ctx, l.s.pool, l.s.mapNow(), l.s.node.Position()) {
-			l.copies.note(now, nil)
+		if now := time.Now(); copiesAreCurrent(c.t.Context(), c.g.Pool(), c.g.Map(), c.g.Node().Position()) {
+			c.copies.note(now, nil)
 			continue
 		}
-		made, err := l.copyOnce(l.ctx)
-		l.copies.note(made, err)
-		l.log("cannot copy the metadata to chunk servers", err)
+		made, err := c.copyOnce(c.t.Context())
+		c.copies.note(made, err)
+		c.t.Log("cannot copy the metadata to chunk servers", err)
 	}
 }
 
 // findCopies finds the newest copy that earlier leaders have made.
-func (l *leadership) findCopies() {
-	m := l.s.mapNow()
+func (c *Copier) findCopies() {
+	m := c.g.Map()
 	var wg sync.WaitGroup
 	for i := range m.Servers {
 		server := &m.Servers[i]
@@ -100,8 +129,8 @@ func (l *leadership) findCopies() {
 			continue
 		}
 		wg.Go(func() {
-			for _, b := range copiesOn(l.ctx, l.s.pool, m, server) {
-				l.copies.note(time.Unix(int64(b.MadeUnix), 0), nil)
+			for _, b := range copiesOn(c.t.Context(), c.g.Pool(), m, server) {
+				c.copies.note(time.Unix(int64(b.MadeUnix), 0), nil)
 			}
 		})
 	}
@@ -136,18 +165,18 @@ func copiesAreCurrent(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, at
 }
 
 // copyOnce writes a copy to a local file, and sends it to some servers.
-func (l *leadership) copyOnce(ctx context.Context) (made time.Time, err error) {
-	d, name := l.s.cfg.FS, filepath.Join(l.s.cfg.Dir, "backup.part")
+func (c *Copier) copyOnce(ctx context.Context) (made time.Time, err error) {
+	d, name := c.cfg.FS, filepath.Join(c.cfg.Dir, "backup.part")
 	f, err := d.Create(name) // a killed process may have left one
 	if err != nil {
 		return made, err
 	}
 	defer func() { err = errors.Join(err, f.Close(), d.Remove(name)) }()
-	head, tail, err := l.s.writeBackup(io.NewOffsetWriter(f, 0))
+	head, tail, err := Write(io.NewOffsetWriter(f, 0), c.g.Node(), c.cfg.Version)
 	if err != nil {
 		return made, err
 	}
-	m := l.s.mapNow()
+	m := c.g.Map()
 	info := &chunkpb.BackupInfo{Cluster: uint64(m.Cluster), Term: head.Term, Index: head.Index, MadeUnix: uint64(head.Made.Unix())}
 	servers := copyServers(m)
 	want, done := min(backupCopies, len(servers)), 0
@@ -156,7 +185,7 @@ func (l *leadership) copyOnce(ctx context.Context) (made time.Time, err error) {
 		if done == want || ctx.Err() != nil {
 			break
 		}
-		if err := l.sendCopy(ctx, server, info, f); err != nil {
+		if err := c.sendCopy(ctx, server, info, f); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", server.Name, err))
 			continue
 		}
@@ -165,7 +194,7 @@ func (l *leadership) copyOnce(ctx context.Context) (made time.Time, err error) {
 	if done < want || done == 0 {
 		return made, fmt.Errorf("%d of %d chunk servers have taken a copy: %w", done, want, errors.Join(errs...))
 	}
-	l.s.logger.Info("copied the metadata to chunk servers", "index", head.Index, "rows", tail.Rows, "bytes", tail.Bytes, "copies", done)
+	c.t.Logger().Info("copied the metadata to chunk servers", "index", head.Index, "rows", tail.Rows, "bytes", tail.Bytes, "copies", done)
 	return head.Made, nil
 }
 
@@ -185,12 +214,12 @@ func copyServers(m *dfs.ClusterMap) (list []dfs.Server) {
 	return list
 }
 
-func (l *leadership) sendCopy(ctx context.Context, server dfs.Server, info *chunkpb.BackupInfo, f disk.File) error {
+func (c *Copier) sendCopy(ctx context.Context, server dfs.Server, info *chunkpb.BackupInfo, f disk.File) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stalled := time.AfterFunc(backupTimeout, cancel)
 	defer stalled.Stop()
-	conn, err := l.s.pool.ConnTo(server.Addr, server.ID)
+	conn, err := c.g.Pool().ConnTo(server.Addr, server.ID)
 	if err != nil {
 		return err
 	}
@@ -206,7 +235,7 @@ func (l *leadership) sendCopy(ctx context.Context, server dfs.Server, info *chun
 		stalled.Reset(backupTimeout)
 		return nil
 	}
-	keep := l.s.mapNow().Setting("backup-keep", backupKeep)
+	keep := c.g.Map().Setting("backup-keep", backupKeep)
 	if err := send(&chunkpb.PutBackupPart{Info: info, Keep: uint32(keep)}); err != nil {
 		return err
 	}

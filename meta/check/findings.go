@@ -1,4 +1,4 @@
-package server
+package check
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/proto/adminpb"
 )
 
@@ -43,7 +44,7 @@ func (c *checking) sendFindings(ctx context.Context) error {
 			inodes[dfs.Ino(f.Ino)] = true
 		}
 	}
-	owners, paths, err := c.l.filesOf(chunks, inodes)
+	owners, paths, err := FilesOf(c.g, chunks, inodes)
 	if err != nil {
 		return err
 	}
@@ -81,10 +82,10 @@ func (f *finding) name(inodes []dfs.Ino, paths map[dfs.Ino]string) {
 	}
 }
 
-// filesOf finds the files that have bytes in chunks, and a path of each of them and of more inodes. It reads all extents
+// FilesOf finds the files that have bytes in chunks, and a path of each of them and of more inodes. It reads all extents
 // and names.
-func (l *leadership) filesOf(chunks map[dfs.ChunkID]bool, inodes map[dfs.Ino]bool) (owners map[dfs.ChunkID][]dfs.Ino, paths map[dfs.Ino]string, err error) {
-	err = l.s.node.Frozen(func(v meta.View) (err error) {
+func FilesOf(g *group.Group, chunks map[dfs.ChunkID]bool, inodes map[dfs.Ino]bool) (owners map[dfs.ChunkID][]dfs.Ino, paths map[dfs.Ino]string, err error) {
+	err = g.Node().Frozen(func(v meta.View) (err error) {
 		if len(chunks) > 0 {
 			if owners, err = v.Owners(chunks); err != nil {
 				return err

@@ -1,0 +1,322 @@
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/group"
+	"dfs/proto/adminpb"
+)
+
+// Bounds of a check.
+const (
+	checkPage     = 1024 // chunks checked together, at most
+	checkEach     = 32   // of these for each server: it reads them for minutes, and an interrupted check reads them again
+	checkPart     = 64   // fragments in one request to a server
+	checkSilence  = time.Minute
+	checkAgain    = time.Second // between looks at a repair
+	checkProgress = time.Second // between reports of progress
+	checkPathMax  = 1 << 20     // chunks of one file or folder tree
+	findingsMax   = 1000
+	findingsFiles = 1000 // paths in one finding
+)
+
+// checking is one run of a check. It reports only what was wrong twice, because chunks move and are freed
+// meanwhile.
+type checking struct {
+	g   *group.Group
+	req *adminpb.CheckRequest
+	out grpc.ServerStreamingServer[adminpb.CheckReply]
+
+	sum   tally         // so far
+	read  atomic.Uint64 // of these, bytes
+	next  dfs.ChunkID   // the last checked chunk
+	found []*finding
+	more  bool
+
+	mu     sync.Mutex
+	silent map[dfs.NodeID]error // servers that do not answer
+}
+
+// tally counts what was checked.
+type tally struct{ Chunks, Fragments, Files, Due, Total uint64 }
+
+// Checker runs one check at a time.
+type Checker struct {
+	running sync.Mutex // held while a check runs
+}
+
+// Runs reports whether a check is under way.
+func (k *Checker) Runs() bool {
+	if !k.running.TryLock() {
+		return true
+	}
+	k.running.Unlock()
+	return false
+}
+
+// Run reads everything that is stored, and reports what is damaged or missing.
+func (k *Checker) Run(t *group.Term, req *adminpb.CheckRequest, out grpc.ServerStreamingServer[adminpb.CheckReply]) error {
+	if !k.running.TryLock() {
+		return status.Error(codes.FailedPrecondition, "a check is running already: wait for it")
+	}
+	defer k.running.Unlock()
+	ctx, cancel := context.WithCancel(out.Context())
+	defer cancel()
+	defer context.AfterFunc(t.Context(), cancel)()
+	c := &checking{g: t.Group(), req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
+	err := c.run(ctx)
+	var errno dfs.Errno
+	if errors.As(err, &errno) && (req.Path != "" || req.Ino != 0) {
+		return out.Send(&adminpb.CheckReply{Errno: uint32(errno), Done: true})
+	}
+	return c.g.Failure(err)
+}
+
+func (c *checking) run(ctx context.Context) error {
+	// What was acknowledged before the check belongs to it.
+	if err := c.g.Node().Read(ctx, func(meta.View) error { return nil }); err != nil {
+		return err
+	}
+	if c.req.Path == "" && c.req.Ino == 0 {
+		if err := c.all(ctx); err != nil {
+			return err
+		}
+	} else if err := c.tree(ctx); err != nil {
+		return err
+	}
+	if err := c.confirm(ctx, c.earlier()); err != nil {
+		return err
+	}
+	if err := c.sendFindings(ctx); err != nil {
+		return err
+	}
+	if c.req.Repair {
+		if err := c.awaitRepair(ctx); err != nil {
+			return err
+		}
+	}
+	return c.send(&adminpb.CheckReply{Done: true, More: c.more})
+}
+
+// send reports the progress, and what is new.
+func (c *checking) send(r *adminpb.CheckReply) error {
+	r.Chunks, r.Fragments, r.Bytes, r.Files, r.Due, r.Total, r.Next = c.sum.Chunks, c.sum.Fragments, c.read.Load(), c.sum.Files, c.sum.Due, c.sum.Total, uint64(c.next)
+	return c.out.Send(r)
+}
+
+// all checks everything: the rows, all chunks, and what the servers store besides.
+func (c *checking) all(ctx context.Context) error {
+	var part meta.Checking
+	for more := true; more && len(c.found) < findingsMax; {
+		var problems []meta.Problem
+		err := c.g.Node().Frozen(func(v meta.View) error {
+			problems, more = part.Next(v)
+			counters, err := v.Counters()
+			c.sum.Total = counters.Chunks
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for _, p := range problems {
+			c.add(target{}, &adminpb.Finding{Kind: "metadata", Chunk: uint64(p.Chunk), Ino: uint64(p.Ino), Text: p.Text})
+		}
+		c.sum.Files = part.Inodes
+		if err := c.send(&adminpb.CheckReply{}); err != nil {
+			return err
+		}
+	}
+	for after := dfs.ChunkID(c.req.After); ; {
+		var page []meta.Chunk
+		var m *dfs.ClusterMap
+		err := c.g.Node().LocalRead(func(v meta.View) (err error) {
+			if m, err = v.Map(); err != nil {
+				return err
+			}
+			page, err = v.Chunks(after, pageOf(m))
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if err := c.chunks(ctx, m, page); err != nil {
+			return err
+		}
+		if len(page) < pageOf(m) {
+			return c.strays(ctx, m)
+		}
+		after = page[len(page)-1].ID
+	}
+}
+
+// pageOf returns the number of chunks that are checked together.
+func pageOf(m *dfs.ClusterMap) int { return min(checkPage, checkEach*(len(m.Servers)+1)) }
+
+// tree checks the chunks of one file, or of all files in a folder tree.
+func (c *checking) tree(ctx context.Context) error {
+	chunks := map[dfs.ChunkID]bool{}
+	err := c.g.Node().Frozen(func(v meta.View) error {
+		top := dfs.Ino(c.req.Ino)
+		if top == 0 {
+			attr, err := v.Resolve(dfs.Cred{}, c.req.Path)
+			if err != nil {
+				return err
+			}
+			top = attr.Ino
+		}
+		return v.Tree(top, func(ino dfs.Ino, dir bool) error {
+			c.sum.Files++
+			if dir {
+				return ctx.Err()
+			}
+			return v.EachExtentOf(ino, func(e dfs.Extent) error {
+				if chunks[e.Chunk] = true; len(chunks) > checkPathMax {
+					return status.Errorf(codes.FailedPrecondition, "more than %d chunks are below it: check everything, or smaller folders", checkPathMax)
+				}
+				return nil
+			})
+		})
+	})
+	if err != nil {
+		return err
+	}
+	c.sum.Total = uint64(len(chunks))
+	maps.DeleteFunc(chunks, func(id dfs.ChunkID, _ bool) bool { return id <= dfs.ChunkID(c.req.After) })
+	for part := range slices.Chunk(slices.Sorted(maps.Keys(chunks)), pageOf(c.g.Map())) {
+		m, page, err := c.records(part)
+		if err != nil {
+			return err
+		}
+		if err := c.chunks(ctx, m, page); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// records reads the map, and the records of chunks that still exist.
+func (c *checking) records(ids []dfs.ChunkID) (m *dfs.ClusterMap, page []meta.Chunk, err error) {
+	err = c.g.Node().LocalRead(func(v meta.View) (err error) {
+		if m, err = v.Map(); err != nil {
+			return err
+		}
+		for _, id := range ids {
+			rec, ok, err := v.Chunk(id)
+			if err != nil {
+				return err
+			}
+			if ok {
+				page = append(page, rec)
+			}
+		}
+		return nil
+	})
+	return m, page, err
+}
+
+// chunks checks a page of chunks.
+func (c *checking) chunks(ctx context.Context, m *dfs.ClusterMap, page []meta.Chunk) error {
+	var todo []target
+	suspect, looked := map[dfs.ChunkID]bool{}, uint64(0)
+	for i := range page {
+		if page[i].Committed == 0 || page[i].Live == 0 {
+			continue // it belongs to no file
+		}
+		looked++
+		there, missing := wanted(m, &page[i])
+		todo = append(todo, there...)
+		if len(missing) > 0 {
+			suspect[page[i].ID] = true
+		}
+	}
+	for _, b := range c.verify(ctx, m, todo, false) {
+		suspect[b.chunk] = true
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if len(suspect) > 0 {
+		if err := c.confirm(ctx, slices.Sorted(maps.Keys(suspect))); err != nil {
+			return err
+		}
+	}
+	if len(page) == 0 {
+		return nil
+	}
+	// Change all three together, so that a check that continues after this chunk counts none twice.
+	c.next, c.sum.Chunks, c.sum.Fragments = page[len(page)-1].ID, c.sum.Chunks+looked, c.sum.Fragments+uint64(len(todo))
+	return c.send(&adminpb.CheckReply{})
+}
+
+// earlier returns the chunks with findings in the check that this one continues.
+func (c *checking) earlier() (ids []dfs.ChunkID) {
+	for _, n := range c.req.Again {
+		if n <= c.req.After { // the rest are checked anyway
+			ids = append(ids, dfs.ChunkID(n))
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// confirm checks suspect chunks again, by the present map and records.
+func (c *checking) confirm(ctx context.Context, ids []dfs.ChunkID) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	bad, m, err := c.wrong(ctx, ids, c.req.Repair)
+	if err != nil {
+		return err
+	}
+	known := len(c.found)
+	for _, b := range bad {
+		f := &adminpb.Finding{Kind: "damaged", Chunk: uint64(b.chunk), Text: fmt.Sprintf("fragment %d: %s", b.position, b.text)}
+		switch b.errno {
+		case dfs.ENOENT:
+			f.Kind = "missing"
+		case dfs.ENODEV:
+			f.Kind = "unreachable"
+		}
+		if server := m.Server(b.server); server != nil {
+			f.Server = server.Name
+		}
+		c.add(b.target, f)
+	}
+	// sendFindings adds the files at the end. If the check is interrupted before that, the client has this much.
+	r := &adminpb.CheckReply{}
+	for _, f := range c.found[known:] {
+		r.Findings = append(r.Findings, f.Finding)
+	}
+	return c.send(r)
+}
+
+// wrong returns what is wrong with chunks now.
+func (c *checking) wrong(ctx context.Context, ids []dfs.ChunkID, repair bool) ([]broken, *dfs.ClusterMap, error) {
+	m, page, err := c.records(ids)
+	if err != nil {
+		return nil, nil, err
+	}
+	var todo []target
+	var bad []broken
+	for i := range page {
+		if page[i].Committed == 0 || page[i].Live == 0 {
+			continue
+		}
+		there, missing := wanted(m, &page[i])
+		todo, bad = append(todo, there...), append(bad, missing...)
+	}
+	return append(bad, c.verify(ctx, m, todo, repair)...), m, ctx.Err()
+}

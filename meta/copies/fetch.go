@@ -1,0 +1,118 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dfs"
+	"dfs/meta/masterdir"
+	"dfs/proto/chunkpb"
+	"dfs/rpc"
+)
+
+// RestoreFromServers is masterdir.RestoreBackup from the newest copy of the metadata on chunk servers. If that copy cannot be
+// used, it tries the next one. It reports each attempt.
+func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o masterdir.RestoreOptions, report func(string)) (masterdir.Checked, error) {
+	type copyAt struct {
+		addr string
+		info *chunkpb.BackupInfo
+	}
+	var all []copyAt
+	var errs []error
+	for _, addr := range addrs {
+		list, err := listCopies(ctx, pool, addr)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+			report(fmt.Sprintf("%s: %v", addr, err))
+		}
+		o.Restores = max(o.Restores, list.GetRestores())
+		for _, info := range list.GetBackups() {
+			all = append(all, copyAt{addr, info})
+		}
+	}
+	if len(all) == 0 {
+		return masterdir.Checked{}, errors.Join(append([]error{errors.New("none of these chunk servers has a copy of the metadata")}, errs...)...)
+	}
+	for _, c := range all {
+		if c.info.Cluster != all[0].info.Cluster {
+			return masterdir.Checked{}, fmt.Errorf("the chunk servers are of different clusters, %v and %v: name those of one", dfs.ClusterID(c.info.Cluster), dfs.ClusterID(all[0].info.Cluster))
+		}
+	}
+	slices.SortStableFunc(all, func(a, b copyAt) int { return strings.Compare(b.info.Name, a.info.Name) })
+	for _, c := range all {
+		report(fmt.Sprintf("restoring the copy of %v from %s", time.Unix(int64(c.info.MadeUnix), 0).UTC(), c.addr))
+		checked, err := restoreCopy(ctx, pool, c.addr, c.info, o)
+		if err == nil {
+			return checked, nil
+		}
+		report(fmt.Sprintf("%s: %s: %v", c.addr, c.info.Name, err))
+		errs = append(errs, err)
+	}
+	return masterdir.Checked{}, fmt.Errorf("no copy could be restored: %w", errors.Join(errs...))
+}
+
+// CountRestores asks chunk servers for masterdir.RestoreOptions.Restores. One that answers is enough.
+func CountRestores(ctx context.Context, pool *rpc.Pool, addrs []string) (restores uint32, err error) {
+	var errs []error
+	for _, addr := range addrs {
+		list, err := listCopies(ctx, pool, addr)
+		if restores = max(restores, list.GetRestores()); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+		}
+	}
+	if len(errs) == len(addrs) {
+		return 0, errors.Join(errs...)
+	}
+	return restores, nil
+}
+
+func listCopies(ctx context.Context, pool *rpc.Pool, addr string) (*chunkpb.BackupsReply, error) {
+	ctx, cancel := context.WithTimeout(ctx, backupListTimeout)
+	defer cancel()
+	conn, err := pool.Conn(addr)
+	if err != nil {
+		return nil, err
+	}
+	return chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{CountRestores: true})
+}
+
+func restoreCopy(ctx context.Context, pool *rpc.Pool, addr string, info *chunkpb.BackupInfo, o masterdir.RestoreOptions) (masterdir.Checked, error) {
+	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
+	defer cancel()
+	conn, err := pool.Conn(addr)
+	if err != nil {
+		return masterdir.Checked{}, err
+	}
+	in, err := chunkpb.NewChunkClient(conn).GetBackup(ctx, &chunkpb.GetBackupRequest{Name: info.Name})
+	if err != nil {
+		return masterdir.Checked{}, err
+	}
+	return masterdir.RestoreBackup(&PartReader{Next: func() ([]byte, error) {
+		p, err := in.Recv()
+		return p.GetData(), err
+	}}, o)
+}
+
+// PartReader reads what comes in parts.
+type PartReader struct {
+	Next func() ([]byte, error) // io.EOF after the last
+	Err  error                  // the first error of Next
+	left []byte
+}
+
+// Read implements io.Reader.
+func (p *PartReader) Read(b []byte) (int, error) {
+	for len(p.left) == 0 {
+		if p.Err != nil {
+			return 0, p.Err
+		}
+		p.left, p.Err = p.Next()
+	}
+	n := copy(b, p.left)
+	p.left = p.left[n:]
+	return n, nil
+}
