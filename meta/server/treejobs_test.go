@@ -54,14 +54,10 @@ func TestTreeJobsContinueFromABackup(t *testing.T) {
 			}
 		}
 		if err == nil {
-			_, _, err = old.writeBackup(&b)
+			_, _, err = copies.Write(&b, old.node, old.cfg.Version)
 		}
 	})
 	if err != nil || old.Close() != nil {
-	if err == nil {
-		_, _, err = copies.Write(&b, old.node, old.cfg.Version)
-	}
-	if l.trees.proposing.Unlock(); err != nil || old.Close() != nil {
 		t.Fatal(err)
 	}
 	kinds := map[string]int{}
