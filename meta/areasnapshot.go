@@ -26,6 +26,7 @@ const (
 	tableReady               // area -> the last snapshot before all of it had its number
 	tableTrimmed             // number -> the key of the index from which on Sweep has to look at its old rows
 	tableRecount             // 0 -> the key of an extent from which on Sweep has to count old rows
+	tableHeir                // first folder of a family, heir -> marker
 )
 
 func areaKey(table uint64, numbers ...uint64) []byte {
@@ -305,8 +306,9 @@ func distinct(list []Snapshot) []Snapshot {
 	return list
 }
 
-// AreaPath is Path for an area. It reads the other names of the folders above only if the area has moved since its last snapshot.
-func (v View) AreaPath(area dfs.Ino) (string, error) {
+// AreaPath is Path for an area. It reads the other names of the folders above only if the area has moved since its last snapshot,
+// and likely lacks a name of its path.
+func (v View) AreaPath(area dfs.Ino, likely ...string) (string, error) {
 	_, b, err := v.r.Last(areaKey(tableSnapshot, uint64(area)), areaKey(tableSnapshot, uint64(area)+1))
 	if err == nil && b != nil {
 		s, err := decodeSnapshot(b)
@@ -317,7 +319,7 @@ func (v View) AreaPath(area dfs.Ino) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return v.Path(area)
+	return v.Path(area, likely...)
 }
 
 // readyArea fails with EINVAL for what is no area, and with EBUSY while the leader numbers it.
@@ -378,7 +380,7 @@ func (v View) nextRemoved() (s Snapshot, err error) {
 
 // decodeAreaHistory reads a row of any table.
 func decodeAreaHistory(k, b []byte) (any, error) {
-	lengths := map[uint64]int{tableSnapshot: 3, tablePath: 3}
+	lengths := map[uint64]int{tableSnapshot: 3, tablePath: 3, tableHeir: 3}
 	if len(k) < 9 || len(k) != 1+8*max(2, lengths[number(k, 0)]) {
 		return nil, errors.New("the key has the wrong length")
 	}
@@ -395,7 +397,7 @@ func decodeAreaHistory(k, b []byte) (any, error) {
 		return decodeNumber("ready", b)
 	case tableTrimmed, tableRecount:
 		return decodePurging(b)
-	case tablePath, tableRemoved, tableChanged:
+	case tablePath, tableRemoved, tableChanged, tableHeir:
 		return nil, nil
 	}
 	return nil, errors.New("the table is unknown")
@@ -403,13 +405,15 @@ func decodeAreaHistory(k, b []byte) (any, error) {
 
 // readAreaSnapshots checks that the tables agree, and that no two snapshots of one inode share a slot.
 func (c *checker) readAreaSnapshots(m *Memo) {
-	var want, got [tableRecount + 1]int
+	var want, got [tableHeir + 1]int
 	c.each(kindAreaHistory, 2, func(k, b []byte) error {
 		row, err := decodeAreaHistory(k, b)
 		if err != nil {
 			return err
 		}
-		got[number(k, 0)]++
+		if got[number(k, 0)]++; number(k, 0) == tableHeir {
+			return c.readHeir(k)
+		}
 		s, is := row.(Snapshot)
 		if !is {
 			return nil

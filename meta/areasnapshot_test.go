@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -156,7 +157,7 @@ func (h *history) areaRowsLeft() (n int) {
 		h.own(&PutSchedule{Area: s.Area})
 	}
 	_ = h.table.Scan(key0(kindAreaHistory), key0(kindAreaHistory+1), func(k, _ []byte) (bool, error) {
-		if table := number(k, 0); table != tableBand && table != tableReady {
+		if table := number(k, 0); table != tableBand && table != tableReady && table != tableHeir {
 			n++
 		}
 		return true, nil
@@ -412,6 +413,11 @@ func TestManyAreasCostEachOtherNothing(t *testing.T) {
 		measure("stat", func() error { _, err := v.GetAttr(file.In(s.Slot())); return err })
 		measure("remove and sweep", func() error { f.own(&RemoveSnapshot{Number: s.Number}); f.sweep(); return nil })
 		measure("create for all", func() error { f.snap(0, "all", "root"); return nil })
+		fresh := f.newArea(dfs.RootIno, "fresh")
+		measure("create the first", func() error {
+			path, err := v.AreaPath(fresh, "", "mnt", "0", "fresh")
+			return cmp.Or(err, f.own(&PutSnapshot{Name: "n", By: "root", Area: fresh, Path: path}).Errno.Err())
+		})
 		if problems := len(check(f.view())); problems > 0 {
 			t.Errorf("%d problems", problems)
 		}

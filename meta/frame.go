@@ -20,7 +20,7 @@ func (v View) frameAbove(area dfs.Ino) (f frame, err error) {
 		if in, err = v.stale(in.parent); err != nil {
 			break
 		}
-		bare := &inode{parent: in.parent, Attr: dfs.Attr{
+		bare := &inode{parent: in.parent, descent: in.descent, Attr: dfs.Attr{
 			Mode: in.Mode, Nlink: in.Nlink, UID: in.UID, GID: in.GID, Layout: in.Layout, Flags: in.Flags & dfs.FlagAccessACL,
 			Atime: in.Atime, Mtime: in.Mtime, Ctime: in.Ctime, Btime: in.Btime,
 		}}

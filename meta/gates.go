@@ -75,9 +75,10 @@ func (f version) ancestors(top dfs.Ino, read func(dfs.Ino) (version, error)) (li
 
 // gates is what a user must pass to enter a folder of a snapshot, beside its old permissions.
 type gates struct {
-	then, now version
-	aside     []version    // above it only then, or only now. If it has moved, also the folder where the two paths meet
-	common    [][2]version // the rest above it, then and now. The nearest comes first
+	then   version
+	later  []version    // its last version, and its heirs
+	aside  []version    // above it only then, or only now. If it has moved, also the folder where the two paths meet
+	common [][2]version // the rest above it, then and now. The nearest comes first
 }
 
 // gatesOf finds the gates of a folder in a view that behind has returned.
@@ -85,11 +86,13 @@ func (v View) gatesOf(folder *inode) (g gates, err error) {
 	today, top := *v.today, v.root()
 	v.today, v.within = nil, 0
 	g.then = version{folder, v}
-	if g.now, err = today.latest(folder.Ino); g.now.inode == nil {
-		g.now = g.then
+	last, err := today.latest(folder.Ino)
+	if last.inode == nil {
+		last = g.then
 	}
+	g.later = []version{last}
 	then, thenErr := g.then.ancestors(top, v.framed)
-	now, nowErr := g.now.ancestors(top, today.latest)
+	now, nowErr := last.ancestors(top, today.latest)
 	n := 0
 	for n < min(len(then), len(now)) && then[n].Ino == now[n].Ino {
 		n++
@@ -101,12 +104,18 @@ func (v View) gatesOf(folder *inode) (g gates, err error) {
 	for n--; n >= 0; n-- {
 		g.common = append(g.common, [2]version{then[n], now[n]})
 	}
+	if last.Nlink == 0 || last.rows.snapshot != 0 {
+		err = cmp.Or(err, g.addHeirs(today, top, then))
+	}
 	return g, cmp.Or(err, thenErr, nowErr)
 }
 
 // pass checks the old permissions and the gates.
 func (g *gates) pass(cred *dfs.Cred, mask uint32) error {
-	err := cmp.Or(g.then.may(cred, mask), g.now.may(cred, mask))
+	err := g.then.may(cred, mask)
+	for _, f := range g.later {
+		err = cmp.Or(err, f.may(cred, mask))
+	}
 	for _, f := range g.aside {
 		err = cmp.Or(err, f.may(cred, mayExec))
 	}
@@ -148,16 +157,20 @@ func (v View) withhold(in *inode, a *dfs.Attr) error {
 		if err != nil {
 			return err
 		}
-		lost, lostErr := g.then.lost(g.now)
-		closed, closedErr := g.then.closes(g.now)
 		barred, err := g.barPath()
-		if err = cmp.Or(err, lostErr, closedErr); err != nil {
+		guarded := barred
+		for _, f := range g.later {
+			lost, lostErr := g.then.lost(f)
+			closed, closedErr := g.then.closes(f)
+			a.Mode, guarded, err = a.Mode&^lost, guarded || closed, cmp.Or(err, lostErr, closedErr)
+		}
+		if err != nil {
 			return err
 		}
-		if a.Mode &^= lost; barred {
+		if barred {
 			a.Mode &^= 0o077
 		}
-		if closed || barred {
+		if guarded {
 			a.Flags |= dfs.FlagGuarded
 		}
 	}

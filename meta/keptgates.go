@@ -20,7 +20,7 @@ func (v View) Reapable(ino dfs.Ino) (bool, error) {
 		return true, nil
 	}
 	closed := false
-	err = v.eachVersion(ino, func(old version) (more bool, err error) {
+	err = v.eachVersion(in, func(old version) (more bool, err error) {
 		if closed, err = old.closes(version{in, v}); isVerdict(err) { // the sweep has freed its ACL
 			err = nil
 		}
@@ -37,22 +37,37 @@ func (v View) Reapable(ino dfs.Ino) (bool, error) {
 	return !closed, err
 }
 
-// eachVersion calls fn with each version of a folder in the old rows, while fn wants more.
-func (v View) eachVersion(folder dfs.Ino, fn func(old version) (more bool, err error)) error {
-	return eachOld(v.r, key1(kindInode, uint64(folder)), after(kindInode, uint64(folder)), func(_ []byte, _, last uint64, row []byte) (bool, error) {
-		old, err := decodeInode(folder, row)
-		if err != nil || old.Nlink == 0 {
-			return err == nil, err
+// eachVersion calls fn with each version of a folder in the old rows, and of those whose heir it is, while fn wants more.
+func (v View) eachVersion(folder *inode, fn func(old version) (more bool, err error)) (err error) {
+	more, todo := true, []dfs.Ino{folder.Ino}
+	follow := func(in *inode) {
+		for _, ino := range [...]dfs.Ino{in.descent.source, in.descent.first} {
+			if ino != 0 && !slices.Contains(todo, ino) {
+				todo = append(todo, ino)
+			}
 		}
-		return fn(version{old, v.asOf(last)})
-	})
+	}
+	follow(folder)
+	for i := 0; i < len(todo) && more && err == nil; i++ {
+		ino := todo[i]
+		err = eachOld(v.r, key1(kindInode, uint64(ino)), after(kindInode, uint64(ino)), func(_ []byte, _, last uint64, row []byte) (bool, error) {
+			old, err := decodeInode(ino, row)
+			if err != nil || old.Nlink == 0 {
+				return err == nil, err
+			}
+			follow(old)
+			more, err = fn(version{old, v.asOf(last)})
+			return more, err
+		})
+	}
+	return err
 }
 
 // hiding lists folders above a folder that has moved. The first is the highest one that is closed to some user, and is not
 // above an earlier place too. The last is the nearest. The list is empty if the move has closed nothing.
 func (v View) hiding(folder *inode) ([]version, error) {
 	var places []version
-	err := v.eachVersion(folder.Ino, func(old version) (bool, error) {
+	err := v.eachVersion(folder, func(old version) (bool, error) {
 		if old.parent != folder.parent && !slices.ContainsFunc(places, func(p version) bool { return p.parent == old.parent }) {
 			places = append(places, old)
 		}
@@ -67,7 +82,7 @@ func (v View) hiding(folder *inode) ([]version, error) {
 		then, thenErr := place.ancestors(dfs.RootIno, v.latest)
 		err = cmp.Or(err, thenErr)
 		if i := slices.IndexFunc(now[:first], func(f version) bool {
-			return !f.open(mayExec) && !slices.ContainsFunc(then, func(a version) bool { return a.Ino == f.Ino })
+			return !f.open(mayExec) && !f.isAmong(then)
 		}); i >= 0 {
 			first = i
 		}

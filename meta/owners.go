@@ -91,9 +91,9 @@ func (v View) Paths(inodes map[dfs.Ino]bool) (map[dfs.Ino]string, error) {
 	return out, err
 }
 
-// Path returns the path of a folder from the root; empty when it has none.
-func (v View) Path(folder dfs.Ino) (string, error) {
-	path, err := v.dirPath(folder, map[dfs.Ino]string{dfs.RootIno: "/"})
+// Path returns the path of a folder from the root; empty when it has none. It tries the likely names before it reads all names of a folder.
+func (v View) Path(folder dfs.Ino, likely ...string) (string, error) {
+	path, err := v.dirPath(folder, map[dfs.Ino]string{dfs.RootIno: "/"}, likely...)
 	if path != "/" {
 		path = strings.TrimSuffix(path, "/")
 	}
@@ -135,7 +135,7 @@ func (v View) FolderPaths(folders []dfs.Ino) (map[dfs.Ino]string, error) {
 
 // dirPath returns the path of a folder, with a final slash; empty when it has none. known has the paths found
 // before.
-func (v View) dirPath(dir dfs.Ino, known map[dfs.Ino]string) (string, error) {
+func (v View) dirPath(dir dfs.Ino, known map[dfs.Ino]string, likely ...string) (string, error) {
 	var chain []dfs.Ino
 	var names []string
 	at := dir
@@ -147,7 +147,7 @@ func (v View) dirPath(dir dfs.Ino, known map[dfs.Ino]string) (string, error) {
 		if in == nil || in.parent == 0 || len(chain) > dfs.PathMax {
 			return "", nil
 		}
-		name, err := v.nameIn(in.parent, at)
+		name, err := v.nameIn(in.parent, at, likely...)
 		if err != nil || name == "" {
 			return "", err
 		}
@@ -163,7 +163,16 @@ func (v View) dirPath(dir dfs.Ino, known map[dfs.Ino]string) (string, error) {
 }
 
 // nameIn returns the name of an inode in a folder; empty when it has none there.
-func (v View) nameIn(dir, ino dfs.Ino) (name string, err error) {
+func (v View) nameIn(dir, ino dfs.Ino, likely ...string) (name string, err error) {
+	for _, name := range likely {
+		b, err := v.bucket(dir, name)
+		if err != nil {
+			return "", err
+		}
+		if i := b.find(name); i >= 0 && b.list[i].ino == ino {
+			return name, nil
+		}
+	}
 	err = v.r.Scan(key1(kindDentry, uint64(dir)), after(kindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
 		list, err := decodeDentries(b)
 		for _, e := range list {

@@ -91,7 +91,7 @@ func (o *Recover) target(tx *tx, from *inode) (*inode, error) {
 	in := tx.newInode(ino, from.Mode)
 	in.Rdev, in.Layout, in.Area, in.target = from.Rdev, from.Layout, parent.Area, from.target
 	tx.created(in)
-	return in, tx.giveName(in, parent, b, o.Name)
+	return in, cmp.Or(tx.inherit(in, from), tx.giveName(in, parent, b, o.Name))
 }
 
 // freeName finds the place for a new name in a folder.

@@ -27,6 +27,7 @@ type inode struct {
 	expired bool    // the trash has given it up. It counts for no quota, because other files may have its room by now
 	held    bool    // it is in the trash, and counts for quotas because a program may have it open
 	hides   bool    // a folder that closes a removed one below it; see markHiding
+	descent descent // of a folder that a restore has made
 
 	dirty   bool
 	inPlace bool   // the change is nothing that a snapshot has to keep
@@ -57,6 +58,7 @@ const (
 	inodeWritten // a file has changed since its bytes did
 	inodeHeld
 	inodeHides
+	inodeDescent
 	inodeEnd
 )
 
@@ -83,6 +85,7 @@ func (in *inode) encode(b []byte) []byte {
 	set(inodeExpired, in.expired)
 	set(inodeHeld, in.held)
 	set(inodeHides, in.hides)
+	set(inodeDescent, in.descent != descent{})
 	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
 
 	b = append(b, rowVersion)
@@ -133,6 +136,9 @@ func (in *inode) encode(b []byte) []byte {
 	}
 	if has&inodeWritten != 0 {
 		b = binary.AppendUvarint(b, in.Change-in.Written)
+	}
+	if has&inodeDescent != 0 {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(in.descent.source)), uint64(in.descent.first))
 	}
 	return b
 }
@@ -204,6 +210,9 @@ func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 			d.fail(fmt.Errorf("%d changes since the last write", since))
 		}
 		in.Written -= since
+	}
+	if has&inodeDescent != 0 {
+		in.descent = descent{dfs.Ino(d.uvarint()), dfs.Ino(d.uvarint())}
 	}
 	return in, d.done()
 }

@@ -200,7 +200,7 @@ func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *a
 		}
 	}
 	req := &adminpb.CreateSnapshotRequest{Name: time.Now().UTC().Format("before-restore-2006-01-02T15:04:05.000Z"), WithoutLate: true}
-	before, err := g.createSnapshot(cmd.Context(), req, area)
+	before, err := g.createSnapshot(cmd.Context(), req, area, "")
 	if err == nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s until you remove it\n", snapshotText(before))
 	}

@@ -58,11 +58,12 @@ func timeOf(s *adminpb.Snapshot) time.Time { return time.Unix(0, s.TimeNanos) }
 func timeText(t time.Time) string { return t.Local().Format(time.DateTime + "Z07:00") }
 
 // createSnapshot waits until the mounts have flushed, which the leader bounds. Folder 0 is the whole file system.
-func (g *global) createSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder uint64) (s *adminpb.Snapshot, err error) {
+// knownAs is a path of the folder, or empty.
+func (g *global) createSnapshot(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder uint64, knownAs string) (s *adminpb.Snapshot, err error) {
 	req.By, req.Nonce = userText(uint32(os.Getuid())), rand.Uint64()|1
 	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
 		if folder != 0 {
-			s, err = c.CreateFolderSnapshot(ctx, &adminpb.CreateFolderSnapshotRequest{Folder: folder, Snapshot: req})
+			s, err = c.CreateFolderSnapshot(ctx, &adminpb.CreateFolderSnapshotRequest{Folder: folder, Snapshot: req, KnownAs: []byte(knownAs)})
 		} else {
 			s, err = c.CreateSnapshot(ctx, req)
 		}
@@ -106,7 +107,8 @@ From then on, mv copies what crosses the border.`,
 			if err != nil {
 				return err
 			}
-			s, err := g.createSnapshot(cmd.Context(), &adminpb.CreateSnapshotRequest{Name: strings.ToValidUTF8(strings.TrimSpace(args[0]), "\x00")}, folder)
+			knownAs, _ := filepath.Abs(where.path) // without it, the leader searches
+			s, err := g.createSnapshot(cmd.Context(), &adminpb.CreateSnapshotRequest{Name: strings.ToValidUTF8(strings.TrimSpace(args[0]), "\x00")}, folder, knownAs)
 			if err != nil {
 				return err
 			}

@@ -33,6 +33,7 @@ type snapshotter struct {
 	k           *Keeper
 	patience    time.Duration // for the mounts to flush
 	withoutLate bool          // else a late mount makes it fail
+	likely      []string      // names that the path of the area may have
 }
 
 // create has the mounts flush, and proposes snapshots of one moment. It fills in the paths of areas.
@@ -95,7 +96,7 @@ func (sn snapshotter) propose(ctx context.Context, ops []*meta.PutSnapshot) ([]m
 			continue
 		}
 		err := k.node.Frozen(func(v meta.View) (err error) {
-			op.Path, err = v.AreaPath(op.Area)
+			op.Path, err = v.AreaPath(op.Area, sn.likely...)
 			return err
 		})
 		if err != nil {

@@ -23,6 +23,7 @@ import (
 const (
 	areaPoll    = 20 * time.Millisecond // between looks whether a folder has become an area, at first
 	foldersPage = 1000                  // snapshots or schedules of one reply
+	likelyMax   = 32                    // names of a path that the leader tries
 )
 
 // awaitArea makes a folder an area, and waits until the leader has numbered what it contains.
@@ -50,17 +51,17 @@ func (k *Keeper) CreateFolderSnapshot(ctx context.Context, req *adminpb.CreateFo
 	if area == dfs.RootIno {
 		area = 0
 	}
-	made, err := k.createNamed(ctx, cmp.Or(req.Snapshot, &adminpb.CreateSnapshotRequest{}), area)
+	made, err := k.createNamed(ctx, cmp.Or(req.Snapshot, &adminpb.CreateSnapshotRequest{}), area, strings.SplitN(string(req.KnownAs), "/", likelyMax)...)
 	k.term.Audit(ctx, err, "snapshot %d of inode %d: create as %s", made.GetNumber(), req.Folder, made.GetName())
 	return made, err
 }
 
 // createNamed creates a snapshot of a folder for an admin, or with 0 of the whole file system.
-func (k *Keeper) createNamed(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder dfs.Ino) (*adminpb.Snapshot, error) {
+func (k *Keeper) createNamed(ctx context.Context, req *adminpb.CreateSnapshotRequest, folder dfs.Ino, likely ...string) (*adminpb.Snapshot, error) {
 	if !meta.ValidSnapshotName(req.Name) || len(req.By) > dfs.NameMax {
 		return nil, status.Errorf(codes.InvalidArgument, "%.300q cannot name a snapshot: want up to %d bytes of text without \"/\" that do not begin with \"@\"", req.Name, dfs.NameMax)
 	}
-	sn, most := snapshotter{k: k, patience: FlushMax}, meta.SnapshotsMax
+	sn, most := snapshotter{k: k, patience: FlushMax, likely: likely}, meta.SnapshotsMax
 	if req.WithoutLate {
 		sn.patience, sn.withoutLate = flushBrief, true
 	}

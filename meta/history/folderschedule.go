@@ -99,7 +99,7 @@ func (f *folderSchedules) create(list []meta.AreaSchedule, now time.Time) error 
 	for i := range list {
 		ops[i] = &meta.PutSnapshot{Name: scheduleFrom(&list[i]).name(now), Area: list[i].Area}
 	}
-	replies, err := snapshotter{k, FlushMax, true}.create(k.ctx, ops...)
+	replies, err := snapshotter{k: k, patience: FlushMax, withoutLate: true}.create(k.ctx, ops...)
 	for i, r := range replies {
 		if r.Errno != dfs.OK && r.Errno != dfs.EEXIST { // of the last leader, or the clock was set back
 			err = cmp.Or(err, fmt.Errorf("%q: %w", ops[i].Path, r.Errno))

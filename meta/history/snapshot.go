@@ -28,7 +28,7 @@ const (
 
 // Create has the mounts flush, and creates a snapshot. The schedule does without mounts that take too long.
 func (k *Keeper) Create(ctx context.Context, op *meta.PutSnapshot) (meta.Snapshot, error) {
-	return snapshotter{k, FlushMax, op.By == ""}.one(ctx, op)
+	return snapshotter{k: k, patience: FlushMax, withoutLate: op.By == ""}.one(ctx, op)
 }
 
 // Remove hides a snapshot, and has its old rows freed.

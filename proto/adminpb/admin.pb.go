@@ -5167,6 +5167,7 @@ type CreateFolderSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
 	Snapshot      *CreateSnapshotRequest `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	KnownAs       []byte                 `protobuf:"bytes,3,opt,name=known_as,json=knownAs,proto3" json:"known_as,omitempty"` // a path of the folder on the caller's machine. Its names spare the leader a search
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5211,6 +5212,13 @@ func (x *CreateFolderSnapshotRequest) GetFolder() uint64 {
 func (x *CreateFolderSnapshotRequest) GetSnapshot() *CreateSnapshotRequest {
 	if x != nil {
 		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *CreateFolderSnapshotRequest) GetKnownAs() []byte {
+	if x != nil {
+		return x.KnownAs
 	}
 	return nil
 }
@@ -8161,10 +8169,11 @@ const file_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12!\n" +
-	"\fwithout_late\x18\x04 \x01(\bR\vwithoutLate\"v\n" +
+	"\fwithout_late\x18\x04 \x01(\bR\vwithoutLate\"\x91\x01\n" +
 	"\x1bCreateFolderSnapshotRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12?\n" +
-	"\bsnapshot\x18\x02 \x01(\v2#.dfs.admin.v1.CreateSnapshotRequestR\bsnapshot\"\xb8\x01\n" +
+	"\bsnapshot\x18\x02 \x01(\v2#.dfs.admin.v1.CreateSnapshotRequestR\bsnapshot\x12\x19\n" +
+	"\bknown_as\x18\x03 \x01(\fR\aknownAs\"\xb8\x01\n" +
 	"\bSchedule\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x1f\n" +

@@ -45,7 +45,7 @@ func BenchmarkManyAreas(b *testing.B) {
 		took := eachArea(func(area int) error {
 			return c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
 				_, err := a.CreateFolderSnapshot(ctx, &adminpb.CreateFolderSnapshotRequest{
-					Folder: uint64(folders[area]), Snapshot: &adminpb.CreateSnapshotRequest{Name: fmt.Sprint("s", round), Nonce: 1},
+					Folder: uint64(folders[area]), KnownAs: fmt.Append(nil, area), Snapshot: &adminpb.CreateSnapshotRequest{Name: fmt.Sprint("s", round), Nonce: 1},
 				})
 				return err
 			})

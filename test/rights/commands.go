@@ -236,6 +236,9 @@ func (w *world) bringBack(folder, now, old *node) {
 	}
 	if now == nil {
 		folder.add(old.name, old.copy())
+		for _, heir := range folder.kids[old.name].folders() {
+			heir.inherit(heir.today.today)
+		}
 		return
 	}
 	for _, name := range now.kidNames() {

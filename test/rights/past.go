@@ -1,6 +1,9 @@
 package rights
 
-import "path"
+import (
+	"path"
+	"slices"
+)
 
 // snapshot is a copy of the whole tree. Users see only what is at or below top.
 type snapshot struct {
@@ -54,7 +57,33 @@ func oldRight(u User, old *node, want uint32) verdict {
 			place = either // the folders above its last place have changed since its removal
 		}
 	}
-	return min(then, is(now.grants(u, want)), place)
+	return min(then, is(now.grants(u, want)), place, heirsRight(u, now, want))
+}
+
+// inherit makes a restored folder the heir of the one that the snapshot had.
+func (n *node) inherit(from *node) {
+	if from.family == nil {
+		from.family = &[]*node{from}
+	}
+	n.family = from.family
+	*n.family = append(*n.family, n)
+}
+
+// heirsRight says whether the restored copies of a removed folder give a right.
+func heirsRight(u User, folder *node, want uint32) verdict {
+	right := yes
+	if folder.shut == nil || folder.family == nil {
+		return right
+	}
+	for _, heir := range (*folder.family)[slices.Index(*folder.family, folder)+1:] {
+		switch {
+		case heir.shut == nil && !heir.grants(u, want):
+			right = no
+		case !heir.open(u, want) || heir.shut[u.ID]: // the folders above it may be heirs too, and a removed heir may be freed
+			right = min(right, either)
+		}
+	}
+	return right
 }
 
 // spot is one path to a file or folder: of today, in a snapshot, or in the trash.

@@ -26,6 +26,7 @@ type node struct {
 	limit   int    // bytes of its quota; 0: none
 	rule    string // of its trash: "1d", "off", or none
 	trashed []*entry
+	family  *[]*node // a folder and the copies that restores have made of it, the oldest first
 }
 
 // entry is a node in the trash of its last folder.

@@ -1,0 +1,75 @@
+package meta
+
+import (
+	"fmt"
+	"testing"
+
+	"dfs"
+)
+
+func TestRestoredFolderClosesItsOldVersions(t *testing.T) {
+	const project, vault, alice, bob = 16, 17, 5, 6
+	remove := &Rmdir{Parent: dfs.RootIno, Name: "project"}
+	hide := &Rename{Parent: dfs.RootIno, Name: "project", NewParent: vault, NewName: "project"}
+	for name, c := range map[string]struct {
+		mode          uint32 // that the heir gets
+		since         []Op
+		enters, stays bool // bob; the orphan
+	}{
+		"as it was":            {mode: 0o755, enters: true},
+		"removed again":        {mode: 0o755, since: []Op{remove}, enters: true},
+		"closed":               {mode: 0o700},
+		"closed, then removed": {mode: 0o700, since: []Op{remove}, stays: true},
+		"hidden":               {mode: 0o755, since: []Op{hide}},
+		"hidden, then removed": {mode: 0o755, since: []Op{hide, &Rmdir{Parent: vault, Name: "project"}}, stays: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			b.own(&SetLevel{Level: ScaleLevel})
+			b.do(&SetAttr{Ino: dfs.RootIno, Mode: new(uint32(0o777))})
+			b.cred = dfs.Cred{UID: alice, GID: alice}
+			b.do(&Create{Parent: dfs.RootIno, Name: "project", Ino: project, Mode: dfs.TypeDir | 0o755})
+			b.do(&Create{Parent: dfs.RootIno, Name: "vault", Ino: vault, Mode: dfs.TypeDir | 0o700})
+			folder, olds := dfs.Ino(project), map[uint64]dfs.Ino{}
+			stays := func() bool {
+				if free, _ := b.view().Reapable(folder); free {
+					b.own(&Reap{Inodes: []dfs.Ino{folder}})
+				}
+				left, _ := b.view().Orphans(0, 1)
+				return len(left) > 0
+			}
+			for i := range 3 { // each restore is of the heir before
+				number := b.own(&PutSnapshot{Name: fmt.Sprint("s", i)}).Token
+				olds[number] = folder.In(slotOf(number))
+				if b.do(remove); stays() {
+					t.Fatal("an open folder is not freed")
+				}
+				folder = b.own(&Recover{From: olds[number], Folder: dfs.RootIno, Name: "project"}).Attr.Ino
+			}
+			b.do(&SetAttr{Ino: folder, Mode: &c.mode})
+			for _, op := range c.since {
+				b.do(op)
+			}
+			if got := stays(); got != c.stays {
+				t.Errorf("the heir stays as an orphan: %v", got)
+			}
+			b.check()
+			for number, old := range olds {
+				for uid, want := range map[uint32]bool{alice: true, bob: c.enters} {
+					if _, err := b.view().ReadDir(dfs.Cred{UID: uid, GID: uid}, old, 0, 1, false); (err == nil) != want {
+						t.Errorf("user %d lists snapshot %d: %v", uid, number, err)
+					}
+				}
+				if a, err := b.view().GetAttr(old); err != nil || (a.Flags&dfs.FlagGuarded == 0) != c.enters || (a.Mode&0o005 != 0) != c.enters {
+					t.Errorf("snapshot %d: mode %o, flags %x: %v", number, a.Mode, a.Flags, err)
+				}
+				for b.own(&RemoveSnapshot{Number: number}); b.own(&Sweep{}).More; {
+				}
+			}
+			if stays() {
+				t.Error("the heir outlives the snapshots")
+			}
+			b.check()
+		})
+	}
+}
