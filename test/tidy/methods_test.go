@@ -33,3 +33,26 @@ func TestLargeTypesGainNoMethods(t *testing.T) {
 		}
 	}
 }
+
+// serviceLinesMax bounds each package of the masters' service. The table of imports keeps those parts from reaching the server.
+const serviceLinesMax = 10_000
+
+func TestPackagesOfTheMastersStaySmall(t *testing.T) {
+	lines := map[string]int{}
+	each(t, func(s *source) {
+		if strings.HasPrefix(s.dir, "meta/") && !s.test {
+			lines[s.dir] += s.fset.File(s.ast.Pos()).LineCount()
+		}
+	})
+	if lines["meta/server"] == 0 {
+		t.Error("there is no package meta/server")
+	}
+	for pkg, n := range lines {
+		if n > serviceLinesMax {
+			t.Errorf("%s has %d lines, and may have %d: move a duty into a package of its own", pkg, n, serviceLinesMax)
+		}
+		if may, _ := mayImport(pkg); pkg != "meta/server" && has(may, "meta/server") {
+			t.Errorf("%s may import meta/server: give it callbacks instead", pkg)
+		}
+	}
+}
