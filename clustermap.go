@@ -1,6 +1,9 @@
 package dfs
 
-import "time"
+import (
+	"sort"
+	"time"
+)
 
 // DrillMax bounds how long a drill may take a server away.
 const DrillMax = 10 * time.Minute
@@ -53,7 +56,7 @@ type Server struct {
 type ClusterMap struct {
 	Cluster ClusterID
 	Epoch   Epoch
-	Buckets uint32 // placement groups per layout, fixed at bootstrap
+	Buckets uint32 // placement groups per layout; the leader doubles them as servers join
 	Servers []Server
 	// Home holds the servers of each placement group of each layout in use. The masters store
 	// it, and send it. The position is the fragment index; zero is a position without a
@@ -90,6 +93,10 @@ func (m *ClusterMap) Derive() {
 
 // Server finds a server by id; nil when the map has none.
 func (m *ClusterMap) Server(id NodeID) *Server {
+	// The maps of the masters have their servers in order. A program may make one that has not.
+	if i := sort.Search(len(m.Servers), func(i int) bool { return m.Servers[i].ID >= id }); i < len(m.Servers) && m.Servers[i].ID == id {
+		return &m.Servers[i]
+	}
 	for i := range m.Servers {
 		if m.Servers[i].ID == id {
 			return &m.Servers[i]

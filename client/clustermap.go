@@ -8,29 +8,15 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/mapchange"
 	"dfs/proto/metapb"
-	"dfs/rpc"
 )
 
 // watchLoop keeps the cluster map up to date.
 func (fs *FS) watchLoop() {
 	for fs.ctx.Err() == nil {
 		err := fs.masters.CallStream(fs.ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-			req := &metapb.WatchMapRequest{}
-			if m := fs.cluster.Load(); m != nil {
-				req.Epoch = uint64(m.Epoch)
-			}
-			stream, err := metapb.NewClusterClient(conn).WatchMap(ctx, req)
-			if err != nil {
-				return err
-			}
-			for {
-				m, err := stream.Recv()
-				if err != nil {
-					return err
-				}
-				fs.setMap(m)
-			}
+			return mapchange.Watch(ctx, metapb.NewClusterClient(conn), fs.cluster.Load(), fs.setMap)
 		})
 		if err != nil && fs.ctx.Err() == nil {
 			fs.cfg.Logger.Debug("map stream ended", "err", err)
@@ -39,8 +25,7 @@ func (fs *FS) watchLoop() {
 	}
 }
 
-func (fs *FS) setMap(p *metapb.ClusterMap) {
-	m := rpc.ClusterMapFromProto(p)
+func (fs *FS) setMap(m *dfs.ClusterMap) {
 	for {
 		old := fs.cluster.Load()
 		if old != nil && m.Epoch <= old.Epoch {
@@ -58,11 +43,7 @@ func (fs *FS) setMap(p *metapb.ClusterMap) {
 // refresh requests the map once.
 func (fs *FS) refresh(ctx context.Context) error {
 	return fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		stream, err := metapb.NewClusterClient(conn).WatchMap(ctx, &metapb.WatchMapRequest{})
-		if err != nil {
-			return err
-		}
-		m, err := stream.Recv()
+		m, err := mapchange.Fetch(ctx, metapb.NewClusterClient(conn), fs.cluster.Load())
 		if err != nil {
 			return err
 		}

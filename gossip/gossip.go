@@ -49,7 +49,7 @@ const (
 	rejoinInterval   = 5 * time.Second // between attempts to reach seeds and dead members
 	rejoinAtOnce     = 4               // addresses tried each time
 	forgetAfter      = time.Hour       // a dead member is listed for so long
-	membersMax       = 4096
+	membersMax       = 16384 + 1024    // all chunk servers, and room for masters and dead members
 	seedsMax         = 64
 )
 
@@ -311,15 +311,19 @@ func (n *Node) missing(now time.Time) (targets []string, soon bool) {
 		}
 	}
 	for _, a := range slices.Concat(dead, n.seeds, again) {
-		if !live[a] && !slices.Contains(targets, a) {
+		if !live[a] {
 			targets = append(targets, a)
 		}
 	}
+	slices.Sort(targets)
+	targets = slices.Compact(targets)
+	slices.Sort(again)
+	unmet := func(a string) bool { _, is := slices.BinarySearch(again, a); return is }
 	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 	// Members that were alive a moment ago answer at once, and know the rest.
 	slices.SortStableFunc(targets, func(a, b string) int {
-		switch first := slices.Contains(again, a); {
-		case first == slices.Contains(again, b):
+		switch first := unmet(a); {
+		case first == unmet(b):
 			return 0
 		case first:
 			return -1

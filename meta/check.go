@@ -267,7 +267,7 @@ func (c *checker) rest() {
 
 // strangers finds rows of no known kind.
 func (c *checker) strangers() {
-	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdfghijpqrstuwyz"
+	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdfghijpqrstuvwyz"
 	lo := []byte{0}
 	for i := range len(kinds) + 1 {
 		hi := []byte{0xff, 0xff}
@@ -676,6 +676,10 @@ func (c *checker) readChunks() {
 	if err != nil {
 		c.other("%v", err)
 	}
+	counted, err := c.v.splitCounted()
+	if err != nil {
+		c.other("%v", err)
+	}
 	c.each(kindChunk, 1, func(k, b []byte) error {
 		id := dfs.ChunkID(number(k, 0))
 		ch, err := decodeChunk(b)
@@ -685,6 +689,9 @@ func (c *checker) readChunks() {
 		c.chunks[id] = ch
 		c.sum.records++
 		c.groups[id.PG(cl.buckets)]++
+		if half, is := newHalf(id, cl.buckets); is && id <= counted {
+			c.groups[half]++
+		}
 		if !id.Layout().Valid() || contains(granted, id.Seq()) {
 			c.chunk(id, "has a record, and its number may still be used")
 		}

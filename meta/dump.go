@@ -22,6 +22,7 @@ var rowKinds = map[byte]struct {
 	kindEntry:     {"entry", func(k, b []byte) (any, error) { return decodeEntry(k, b) }},
 	kindHome:      {"home", func(_, b []byte) (any, error) { return decodeHome(b) }},
 	kindGroup:     {"group", decodeAny("group")},
+	kindSplit:     {"split", decodeAny("split")},
 	kindInode:     {"inode", func(k, b []byte) (any, error) { return decodeInode(dfs.Ino(number(k, 0)), b) }},
 	kindLocked:    {"locked", decodeMarker},
 	kindLock:      {"lock", func(_, b []byte) (any, error) { return decodeLocks(b) }},

@@ -47,6 +47,7 @@ const (
 	kindSnapshot  = 's' // slot -> snapshot
 	kindTrash     = 't' // folder, inode -> name and time of the removal
 	kindQuota     = 'u' // kind, folder or user or group -> limits and use
+	kindSplit     = 'v' // the last chunk that a split of the placement groups has counted
 	kindTrashName = 'w' // folder, hash of the name, time, inode -> marker: it has a row of kind t
 	kindTrashDue  = 'y' // when it may be freed, inode -> marker: it has a row of kind t
 	kindOldIndex  = 'z' // last, key of a row -> born: it has a row of kind Z

@@ -80,6 +80,8 @@ func LevelOf(op Op) uint32 {
 		if op.Few {
 			return 4
 		}
+	case *SplitGroups:
+		return ScaleLevel
 	case *PutMap:
 		if slices.ContainsFunc(op.Acting, func(h Home) bool { return h.Seen != 0 }) {
 			return 5

@@ -1,6 +1,10 @@
 package meta
 
-import "dfs"
+import (
+	"slices"
+
+	"dfs"
+)
 
 func (o *PutMap) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
@@ -13,7 +17,7 @@ func (o *PutMap) apply(tx *tx) (Reply, error) {
 	if cl.epoch != o.Epoch {
 		return Reply{Epoch: cl.epoch}, dfs.EAGAIN
 	}
-	m, err := tx.v.Map()
+	m, err := o.concerned(tx.v, cl.buckets)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -43,6 +47,22 @@ func (o *PutMap) apply(tx *tx) (Reply, error) {
 		}
 	}
 	return Reply{Epoch: cl.epoch}, tx.t.Set(key0(kindCluster), cl.encode(nil))
+}
+
+// concerned reads as much of the map as valid needs. The homes are many, and matter only when a server leaves the map.
+func (o *PutMap) concerned(v View, buckets uint32) (*dfs.ClusterMap, error) {
+	servers, err := v.servers()
+	if err != nil {
+		return nil, err
+	}
+	stays := make(map[dfs.NodeID]bool, len(o.Servers))
+	for i := range o.Servers {
+		stays[o.Servers[i].ID] = true
+	}
+	if len(stays) > 0 && slices.ContainsFunc(servers, func(s dfs.Server) bool { return !stays[s.ID] }) {
+		return v.Map()
+	}
+	return &dfs.ClusterMap{Buckets: buckets, Servers: servers}, nil
 }
 
 // valid reports whether the command can change the map.

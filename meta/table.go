@@ -288,7 +288,19 @@ func (tx *tx) countGroup(id dfs.ChunkID, n int64) error {
 	if err != nil {
 		return err
 	}
-	pg := id.PG(cl.buckets)
+	counted, err := tx.v.splitCounted()
+	if err != nil {
+		return err
+	}
+	if half, is := newHalf(id, cl.buckets); is && id <= counted {
+		if err := tx.addToGroup(half, n); err != nil {
+			return err
+		}
+	}
+	return tx.addToGroup(id.PG(cl.buckets), n)
+}
+
+func (tx *tx) addToGroup(pg dfs.PG, n int64) error {
 	had, err := tx.v.GroupChunks(pg)
 	if err != nil {
 		return err

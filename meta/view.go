@@ -225,12 +225,7 @@ func (v View) Map() (*dfs.ClusterMap, error) {
 		return nil, err
 	}
 	m := &dfs.ClusterMap{Cluster: cl.id, Epoch: cl.epoch, Buckets: cl.buckets, Home: make(map[dfs.PG][]dfs.NodeID)}
-	err = v.r.Scan(key0(kindServer), key0(kindServer+1), func(k, b []byte) (bool, error) {
-		s, err := decodeServer(dfs.NodeID(number(k, 0)), b)
-		m.Servers = append(m.Servers, s)
-		return true, err
-	})
-	if err != nil {
+	if m.Servers, err = v.servers(); err != nil {
 		return nil, err
 	}
 	err = v.r.Scan(key0(kindHome), key0(kindHome+1), func(k, b []byte) (bool, error) {
@@ -248,6 +243,16 @@ func (v View) Map() (*dfs.ClusterMap, error) {
 	m.Derive()
 	m.Settings, err = v.Config()
 	return m, err
+}
+
+// servers lists the chunk servers by id.
+func (v View) servers() (list []dfs.Server, err error) {
+	err = v.r.Scan(key0(kindServer), key0(kindServer+1), func(k, b []byte) (bool, error) {
+		s, err := decodeServer(dfs.NodeID(number(k, 0)), b)
+		list = append(list, s)
+		return true, err
+	})
+	return list, err
 }
 
 // Epoch returns the epoch of the map; 0 before Bootstrap.
@@ -279,6 +284,16 @@ func (v View) GroupChunks(pg dfs.PG) (uint64, error) {
 		return 0, err
 	}
 	return decodeNumber("group", b)
+}
+
+// FilledGroups returns the placement groups that have chunk records. During a split it also has some of the next ones.
+func (v View) FilledGroups() (map[dfs.PG]bool, error) {
+	filled := map[dfs.PG]bool{}
+	err := v.r.Scan(key0(kindGroup), key0(kindGroup+1), func(k, _ []byte) (bool, error) {
+		filled[dfs.PG(number(k, 0))] = true
+		return true, nil
+	})
+	return filled, err
 }
 
 // Session finds a session; false when there is none.

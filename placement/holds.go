@@ -133,12 +133,7 @@ func Misplaced(m *dfs.ClusterMap, l dfs.Layout) int { return new(Memo).Misplaced
 func (memo *Memo) Misplaced(m *dfs.ClusterMap, l dfs.Layout) int {
 	n := 0
 	for b, want := range memo.Assign(m.Servers, l, m.Buckets) {
-		home, ok := m.Home[dfs.MakePG(l, uint16(b))]
-		if !ok {
-			continue
-		}
-		have := slices.Sorted(slices.Values(home))
-		if slices.Sort(want); !slices.Equal(have, want) {
+		if home, ok := m.Home[dfs.MakePG(l, uint16(b))]; ok && !SameServers(home, want) {
 			n++
 		}
 	}

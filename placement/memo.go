@@ -46,12 +46,28 @@ func (m *Memo) Assign(servers []dfs.Server, l dfs.Layout, buckets uint32) [][]df
 
 // place returns the ring of the servers whose state takes data, and a copy of its rows.
 func (m *Memo) place(servers []dfs.Server, takes func(dfs.ServerState) bool, l dfs.Layout, buckets uint32) (*Ring, [][]dfs.NodeID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p, key := m.findLocked(servers, takes), rowsKey{l, buckets}
+	if p.rows[key] == nil {
+		p.rows[key] = p.ring.Assign(l, buckets)
+	}
+	return p.ring, slices.AppendSeq(make([][]dfs.NodeID, 0, buckets), slices.Chunk(slices.Concat(p.rows[key]...), l.Width()))
+}
+
+// ring returns the ring of the servers whose state takes data.
+func (m *Memo) ring(servers []dfs.Server, takes func(dfs.ServerState) bool) *Ring {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.findLocked(servers, takes).ring
+}
+
+// +checklocks:m.mu
+func (m *Memo) findLocked(servers []dfs.Server, takes func(dfs.ServerState) bool) *placed {
 	facts := make([]fact, len(servers))
 	for i, s := range servers {
 		facts[i] = fact{s.ID, s.Weight, s.Zone, s.Host, takes(s.State), s.State == dfs.ServerGone}
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	var p *placed
 	if i := slices.IndexFunc(m.known, func(p *placed) bool { return slices.Equal(p.facts, facts) }); i >= 0 {
 		p = m.known[i]
@@ -60,13 +76,5 @@ func (m *Memo) place(servers []dfs.Server, takes func(dfs.ServerState) bool, l d
 		p = &placed{facts: facts, ring: newRing(servers, takes), rows: map[rowsKey][][]dfs.NodeID{}}
 	}
 	m.known = append([]*placed{p}, m.known[:min(len(m.known), memoRings-1)]...)
-	key := rowsKey{l, buckets}
-	if p.rows[key] == nil {
-		p.rows[key] = p.ring.Assign(l, buckets)
-	}
-	rows := make([][]dfs.NodeID, buckets)
-	for b, row := range p.rows[key] {
-		rows[b] = slices.Clone(row)
-	}
-	return p.ring, rows
+	return p
 }

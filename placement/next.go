@@ -38,50 +38,63 @@ func (memo *Memo) Next(m *dfs.ClusterMap, layouts []dfs.Layout, empty func(dfs.P
 }
 
 func (memo *Memo) nextOf(m *dfs.ClusterMap, l dfs.Layout, empty func(dfs.PG) bool, leaves func(dfs.PG, dfs.NodeID) bool) map[dfs.PG][]dfs.NodeID {
-	out := map[dfs.PG][]dfs.NodeID{}
-	ring, target := memo.place(m.Servers, func(s dfs.ServerState) bool { return s == dfs.ServerUp }, l, m.Buckets)
-	load := make([]int, len(ring.servers))
+	// Most calls change nothing. They need neither a ring nor its rows.
+	var targets [][]dfs.NodeID
+	target := func(b int) []dfs.NodeID {
+		if targets == nil {
+			_, targets = memo.place(m.Servers, isUp, l, m.Buckets)
+		}
+		return targets[b]
+	}
+	states := make(map[dfs.NodeID]dfs.ServerState, len(m.Servers))
+	for i := range m.Servers {
+		states[m.Servers[i].ID] = m.Servers[i].State
+	}
+	rows := make([][]dfs.NodeID, m.Buckets)
 	var holes []dfs.PG
-	for b := range m.Buckets {
+	for b := range rows {
 		pg := dfs.MakePG(l, uint16(b))
-		old := m.Home[pg]
-		var row []dfs.NodeID
-		switch {
+		switch old := m.Home[pg]; {
 		case len(old) != l.Width():
-			row = target[b]
+			rows[b] = target(b)
 		case empty != nil && empty(pg):
-			row = reorder(old, target[b])
+			rows[b] = reorder(old, target(b))
 		default:
-			row = keep(m, pg, leaves)
+			rows[b] = keep(states, pg, old, leaves)
 		}
-		for _, id := range row {
-			if s := ring.index(id); s >= 0 {
-				load[s]++
-			}
-		}
-		if slices.Contains(row, 0) {
+		if slices.Contains(rows[b], 0) {
 			holes = append(holes, pg)
 		}
-		out[pg] = row
 	}
 	if len(holes) > 0 {
-		fill := newAssignment(ring, l, m.Buckets)
-		fill.load = load
+		fill := newAssignment(memo.ring(m.Servers, isUp), l, m.Buckets)
+		for _, id := range slices.Concat(rows...) {
+			if s := fill.ring.index(id); s >= 0 {
+				fill.load[s]++
+			}
+		}
 		for _, pg := range holes {
-			fill.holes(pg, out[pg])
-			stay(m, pg, out[pg])
+			fill.holes(pg, rows[pg.Bucket()])
+			stay(m, pg, rows[pg.Bucket()])
 		}
 	}
-	maps.DeleteFunc(out, func(pg dfs.PG, row []dfs.NodeID) bool { return slices.Equal(row, m.Home[pg]) })
+	out := map[dfs.PG][]dfs.NodeID{}
+	for b, row := range rows {
+		if pg := dfs.MakePG(l, uint16(b)); !slices.Equal(row, m.Home[pg]) {
+			out[pg] = row
+		}
+	}
 	return out
 }
 
+func isUp(s dfs.ServerState) bool { return s == dfs.ServerUp }
+
 // keep returns a row without the servers that are gone for ever or were away for too long.
-func keep(m *dfs.ClusterMap, pg dfs.PG, leaves func(dfs.PG, dfs.NodeID) bool) []dfs.NodeID {
-	row := slices.Clone(m.Home[pg])
+func keep(states map[dfs.NodeID]dfs.ServerState, pg dfs.PG, home []dfs.NodeID, leaves func(dfs.PG, dfs.NodeID) bool) []dfs.NodeID {
+	row := slices.Clone(home)
 	for i, id := range row {
-		s := m.Server(id)
-		if s == nil || s.State == dfs.ServerGone || s.State == dfs.ServerDown && leaves != nil && leaves(pg, id) {
+		s, known := states[id]
+		if !known || s == dfs.ServerGone || s == dfs.ServerDown && leaves != nil && leaves(pg, id) {
 			row[i] = 0
 		}
 	}

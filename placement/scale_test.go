@@ -110,7 +110,7 @@ func TestMemoPlacesAgainOnlyWhenTheRingChanges(t *testing.T) {
 // BenchmarkScalePlace measures what a leader does after a change of the servers, and for each status.
 func BenchmarkScalePlace(b *testing.B) {
 	for _, n := range []int{100, 1000} {
-		m := equal(n, 5, 4000)
+		m := grown(n, 5, 4000)
 		b.Run(fmt.Sprint("change/servers=", n), func(b *testing.B) {
 			defer reportProcessor(b, processorTime(b))
 			for b.Loop() {

@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/gossip"
+	"dfs/internal/mapchange"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -261,24 +262,11 @@ func (s *Server) figures() gossip.Figures {
 func (s *Server) watchMap(ctx context.Context) {
 	for ctx.Err() == nil {
 		err := s.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-			var epoch dfs.Epoch
-			if m := s.clusterMap.Load(); m != nil {
-				epoch = m.Epoch
+			err := mapchange.Watch(ctx, metapb.NewClusterClient(conn), s.Map(), s.setMap)
+			if err == io.EOF {
+				return rpc.Unavailable("the master ended the watch")
 			}
-			in, err := metapb.NewClusterClient(conn).WatchMap(ctx, &metapb.WatchMapRequest{Epoch: uint64(epoch)})
-			if err != nil {
-				return err
-			}
-			for {
-				m, err := in.Recv()
-				if err == io.EOF {
-					return rpc.Unavailable("the master ended the watch")
-				}
-				if err != nil {
-					return err
-				}
-				s.setMap(rpc.ClusterMapFromProto(m))
-			}
+			return err
 		})
 		if rpc.IsRevoked(err) {
 			s.Fail(s.errRevoked())

@@ -21,7 +21,7 @@ func (g *Group) FromServer(ctx context.Context, id uint64) error {
 	server := g.Map().Server(dfs.NodeID(id))
 	if server == nil { // it may have joined a moment ago
 		err := g.Read(ctx, func(v meta.View) error {
-			m, err := v.Map()
+			m, err := g.MapOf(v)
 			if err == nil {
 				server = m.Server(dfs.NodeID(id))
 			}

@@ -6,6 +6,6 @@
 //
 // Lock order:
 //
-//	Term.LevelMu > mapWatch.mu, transport.mu
-//	meta/replica.Node.use, meta/store.Store.mu > transport.mu
+//	Term.LevelMu > mapWatch.mu, mapWatch.reading, transport.mu
+//	meta/replica.Node.use, meta/store.Store.mu > transport.mu, mapWatch.reading
 package group

@@ -3,9 +3,12 @@ package group
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
+	"dfs/internal/mapchange"
+	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/metapb"
@@ -18,39 +21,64 @@ const mapLookEvery = 5 * time.Millisecond
 // mapWatch has the cluster map of this master, converted once for all watchers.
 type mapWatch struct {
 	mu      sync.Mutex
-	m       *dfs.ClusterMap
-	message *metapb.ClusterMap // as the wire has it
+	history mapchange.History
 	changed wait.News
+
+	reading turn.Mutex                     // held while the rows of a new map are read
+	read    atomic.Pointer[dfs.ClusterMap] // the last map that was read; it may be newer than history
 }
 
+// set takes over a map, unless a look at the same time has brought it or a later one.
 func (w *mapWatch) set(m *dfs.ClusterMap) {
-	message := rpc.ClusterMapToProto(m)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.m, w.message = m, message
-	w.changed.Wake()
+	if have := w.history.Map; have == nil || have.Epoch < m.Epoch {
+		w.history = w.history.With(m)
+		w.changed.Wake()
+	}
 }
 
-// get returns the map, nil before there is any, and a channel that is closed at the next change. The caller changes
-// neither form.
-func (w *mapWatch) get() (*dfs.ClusterMap, *metapb.ClusterMap, <-chan struct{}) {
+// get returns the map with its last changes, and a channel that is closed at the next change.
+func (w *mapWatch) get() (mapchange.History, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.m, w.message, w.changed.Next()
+	return w.history, w.changed.Next()
 }
 
 // Map returns the map as this master had it a moment ago.
 func (g *Group) Map() *dfs.ClusterMap {
-	if m, _, _ := g.maps.get(); m != nil {
-		return m
+	if h, _ := g.maps.get(); h.Map != nil {
+		return h.Map
 	}
 	return &dfs.ClusterMap{}
 }
 
 // NextMap returns the map, nil before there is any, and a channel that is closed at the next change.
 func (g *Group) NextMap() (*dfs.ClusterMap, <-chan struct{}) {
-	m, _, changed := g.maps.get()
-	return m, changed
+	h, changed := g.maps.get()
+	return h.Map, changed
+}
+
+// MapOf is v.Map for a view of this group. It reads the rows once for each epoch, so the caller must not change the map.
+func (g *Group) MapOf(v meta.View) (*dfs.ClusterMap, error) {
+	epoch, err := v.Epoch()
+	if err != nil {
+		return nil, err
+	}
+	w := &g.maps
+	if m := w.read.Load(); m != nil && m.Epoch == epoch {
+		return m, nil
+	}
+	w.reading.Lock()
+	defer w.reading.Unlock()
+	if m := w.read.Load(); m != nil && m.Epoch == epoch {
+		return m, nil
+	}
+	m, err := v.Map()
+	if err == nil {
+		w.read.Store(m)
+	}
+	return m, err
 }
 
 // FollowMap keeps the map up to date with the applied commands.
@@ -81,7 +109,7 @@ func (g *Group) LookAtMap() error {
 		if err != nil || epoch == have {
 			return err
 		}
-		m, err = v.Map()
+		m, err = g.MapOf(v)
 		return err
 	})
 	if err == nil && m != nil {
@@ -94,17 +122,21 @@ func (g *Group) LookAtMap() error {
 
 // WatchMap sends the map now and after each change. Every master answers, so one that lags may send an older map.
 func (g *Group) WatchMap(req *metapb.WatchMapRequest, out metapb.Cluster_WatchMapServer) error {
-	sent := req.Epoch
+	sent, base := req.Epoch, req.Base
 	if err := g.LookAtMap(); err != nil { // the caller may know of a change that this look finds
 		return err
 	}
 	for {
-		_, message, changed := g.maps.get()
-		if message != nil && message.Epoch > sent {
+		h, changed := g.maps.get()
+		if h.Map != nil && uint64(h.Map.Epoch) > sent {
+			if !req.Changes { // a program of version 0.2.0 or before
+				base = 0
+			}
+			message := h.Since(base)
 			if err := out.Send(message); err != nil {
 				return err
 			}
-			sent = message.Epoch
+			sent, base = message.Epoch, message.Epoch
 		}
 		select {
 		case <-changed:

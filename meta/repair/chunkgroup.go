@@ -108,6 +108,9 @@ func (g *chunkGroup) put(id dfs.ChunkID, k chunkRecord) (was chunkRecord) {
 	i, found := g.search(id)
 	switch {
 	case !found:
+		if n := len(g.entries); n == cap(g.entries) { // append would leave up to half of the index unused
+			g.entries = append(make([]entry, 0, n+n/16+4), g.entries...)
+		}
 		g.entries = slices.Insert(g.entries, i, entry{})
 		g.digest.Add(id)
 	case g.entries[i].isRemoved():

@@ -30,6 +30,9 @@ func (kp *Keeper) changeMapLocked(ctx context.Context, layouts []dfs.Layout, cha
 			kp.planned, kp.plannedAt = epoch, time.Now()
 			return epoch, nil
 		}
+		if tries >= mapRetries/2 {
+			putOffEmpty(op, kp.group.Map())
+		}
 		r, err := kp.group.Propose(ctx, op)
 		if err != nil {
 			return 0, err
@@ -51,19 +54,6 @@ func (kp *Keeper) changeMapLocked(ctx context.Context, layouts []dfs.Layout, cha
 	return 0, rpc.Unavailable("the cluster map changes too fast: try again")
 }
 
-// filledGroups reports which placement groups of the map have chunks.
-func filledGroups(v meta.View, m *dfs.ClusterMap) (map[dfs.PG]bool, error) {
-	filled := make(map[dfs.PG]bool, len(m.Home))
-	for pg := range m.Home {
-		n, err := v.GroupChunks(pg)
-		if err != nil {
-			return nil, err
-		}
-		filled[pg] = n > 0
-	}
-	return filled, nil
-}
-
 // planMap returns the change that brings the map to what it should be; nil when it is so.
 func (kp *Keeper) planMap(ctx context.Context, layouts []dfs.Layout, change func([]dfs.Server) ([]dfs.Server, error)) (*meta.PutMap, dfs.Epoch, error) {
 	var m *dfs.ClusterMap
@@ -71,13 +61,13 @@ func (kp *Keeper) planMap(ctx context.Context, layouts []dfs.Layout, change func
 	var filled map[dfs.PG]bool
 	// Compute after the read, because nothing is applied while a View is open.
 	err := kp.node.Read(ctx, func(v meta.View) (err error) {
-		if m, err = v.Map(); err != nil {
+		if m, err = kp.group.MapOf(v); err != nil {
 			return err
 		}
 		if used, err = v.Layouts(); err != nil {
 			return err
 		}
-		filled, err = filledGroups(v, m)
+		filled, err = v.FilledGroups()
 		return err
 	})
 	if err != nil {
@@ -90,10 +80,11 @@ func (kp *Keeper) planMap(ctx context.Context, layouts []dfs.Layout, change func
 			return nil, 0, err
 		}
 		if !slices.Equal(servers, m.Servers) {
-			op.Servers, m.Servers = servers, servers
+			next := *m
+			op.Servers, next.Servers, m = servers, servers, &next
 		}
 	}
-	changed, homes := kp.placed.Next(m, slices.Concat(used, []dfs.Layout{dfs.DefaultLayout}, layouts), func(pg dfs.PG) bool { return !filled[pg] }, kp.replaceable(m))
+	changed, homes := kp.placed.Next(m, slices.Concat(used, []dfs.Layout{dfs.DefaultLayout}, layouts), kp.movable(m, filled), kp.replaceable(m))
 	for _, pg := range changed[:min(len(changed), homesMax)] {
 		h := meta.Home{PG: pg, Servers: homes[pg]}
 		if !filled[pg] {
@@ -105,6 +96,51 @@ func (kp *Keeper) planMap(ctx context.Context, layouts []dfs.Layout, change func
 		return nil, m.Epoch, nil
 	}
 	return op, m.Epoch, nil
+}
+
+// movable returns a function that says whether a group has no chunks, and gets the servers that are best now.
+//
+// In a large map, a group stays where the ring wants it while one of its servers is down. Writers have enough other
+// groups, and each client would get hundreds of homes, twice.
+func (kp *Keeper) movable(m *dfs.ClusterMap, filled map[dfs.PG]bool) func(dfs.PG) bool {
+	if m.Buckets <= smallMap {
+		return func(pg dfs.PG) bool { return !filled[pg] }
+	}
+	servers, wanted := without(m.Servers, kp.absent()), map[dfs.Layout][][]dfs.NodeID{}
+	return func(pg dfs.PG) bool {
+		if filled[pg] {
+			return false
+		}
+		l := pg.Layout()
+		if wanted[l] == nil {
+			wanted[l] = kp.placed.Assign(servers, l, m.Buckets)
+		}
+		return !placement.SameServers(m.Home[pg], wanted[l][pg.Bucket()])
+	}
+}
+
+// without returns a copy of servers in which some take no data.
+func without(servers []dfs.Server, some map[dfs.NodeID]bool) []dfs.Server {
+	servers = slices.Clone(servers)
+	for i := range servers {
+		if some[servers[i].ID] {
+			servers[i].State = dfs.ServerDrain
+		}
+	}
+	return servers
+}
+
+// putOffEmpty leaves the moves of most empty groups to the next plan. A change fails if any of them gets its first chunk
+// meanwhile, so many writers could keep a server from going down or coming back.
+func putOffEmpty(op *meta.PutMap, m *dfs.ClusterMap) {
+	n := 0
+	op.Acting = slices.DeleteFunc(op.Acting, func(h meta.Home) bool {
+		if h.Seen == 0 || m.Home[h.PG] == nil {
+			return false
+		}
+		n++
+		return n > movesMax
+	})
 }
 
 // seen returns meta.Home.Seen for a group with a number of chunks.
@@ -123,7 +159,7 @@ func (kp *Keeper) PrepareLayout(ctx context.Context, layout dfs.Layout, keeps bo
 		return dfs.EINVAL, nil
 	}
 	var m *dfs.ClusterMap
-	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = v.Map(); return err }); err != nil {
+	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = kp.group.MapOf(v); return err }); err != nil {
 		return 0, err
 	}
 	if err := placement.Holds(m.Servers, layout); err != nil && (!keeps || !layoutsOf(m)[layout]) {
@@ -132,13 +168,21 @@ func (kp *Keeper) PrepareLayout(ctx context.Context, layout dfs.Layout, keeps bo
 	}
 	kp.mapMu.Lock()
 	defer kp.mapMu.Unlock()
+	// Read again, because another layout or a split may have come first.
+	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = kp.group.MapOf(v); return err }); err != nil {
+		return 0, err
+	}
+	if !layoutsOf(m)[layout] && homesBytes(m)+int(m.Buckets)*homeBytes(layout) > homesBytesMax {
+		kp.logger.Warn("policy refused: the cluster map has no room for its placement groups; take a policy that is in use", "policy", layout)
+		return dfs.EINVAL, nil
+	}
 	_, err := kp.changeMapLocked(ctx, []dfs.Layout{layout}, nil)
 	return dfs.OK, kp.group.Failure(err)
 }
 
 // setState changes the state of a server, unless the server has changed since it was looked at.
-func (kp *Keeper) setState(ctx context.Context, was *dfs.Server, state dfs.ServerState) (dfs.Epoch, error) {
-	return kp.ChangeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
+func (kp *Keeper) setState(was *dfs.Server, state dfs.ServerState) (dfs.Epoch, error) {
+	return kp.ChangeServer(func(servers []dfs.Server) ([]dfs.Server, error) {
 		for i := range servers {
 			if servers[i] == *was {
 				servers[i].State = state

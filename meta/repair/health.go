@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -27,6 +28,7 @@ const (
 	ProbeTries     = 2
 	reportsMax     = 65536 // chunks in one report
 	homesMax       = 4096  // homes in one change of the map, so that it fits in a message
+	smallMap       = 256   // groups of a layout before the first split
 	mapRetries     = 8
 	bootstrapGrace = 10 * time.Second // a new leader's gossip has not met all servers yet
 )
@@ -34,7 +36,7 @@ const (
 // ReportServer looks at a server that did not answer a client.
 func (kp *Keeper) ReportServer(ctx context.Context, req *metapb.ReportServerRequest) (*metapb.ReportServerReply, error) {
 	var m *dfs.ClusterMap
-	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = v.Map(); return err }); err != nil {
+	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = kp.group.MapOf(v); return err }); err != nil {
 		return nil, err
 	}
 	server := m.Server(dfs.NodeID(req.Server))
@@ -54,7 +56,7 @@ func (kp *Keeper) ReportServer(ctx context.Context, req *metapb.ReportServerRequ
 			return nil, err
 		}
 		kp.logger.Warn("a chunk server does not answer", "server", server.Name, "reported", req.Reason)
-		epoch, err := kp.setState(kp.ctx, server, dfs.ServerDown)
+		epoch, err := kp.setState(server, dfs.ServerDown)
 		return &metapb.ReportServerReply{Epoch: uint64(epoch)}, err
 	})
 	select {
@@ -141,7 +143,7 @@ func (kp *Keeper) watchServers() {
 func (kp *Keeper) lookAtServers(complete bool) error {
 	var m *dfs.ClusterMap
 	alive, frozen := kp.gossiped()
-	if err := kp.node.Read(kp.ctx, func(v meta.View) (err error) { m, err = v.Map(); return err }); err != nil {
+	if err := kp.node.Read(kp.ctx, func(v meta.View) (err error) { m, err = kp.group.MapOf(v); return err }); err != nil {
 		return err
 	}
 	if kp.cfg.Gossip() != nil {
@@ -224,13 +226,7 @@ func (kp *Keeper) drainFrozen(m *dfs.ClusterMap, frozen map[dfs.NodeID]bool) {
 
 // holdWithout reports whether the other servers can hold all data without some.
 func holdWithout(m *dfs.ClusterMap, some map[dfs.NodeID]bool) bool {
-	servers := slices.Clone(m.Servers)
-	for i := range servers {
-		if some[servers[i].ID] {
-			servers[i].State = dfs.ServerDrain // it takes nothing
-		}
-	}
-	return holdAll(m, servers) == nil
+	return holdAll(m, without(m.Servers, some)) == nil
 }
 
 // setStates gives the servers of a map their observed states. It also plans the homes anew when that is due.
@@ -241,9 +237,9 @@ func (kp *Keeper) setStates(m *dfs.ClusterMap, states []dfs.ServerState) error {
 	}
 	_, err := kp.ChangeMap(kp.ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
 		for i := range servers {
-			j := slices.IndexFunc(m.Servers, func(s dfs.Server) bool { return s.ID == servers[i].ID })
+			j, found := slices.BinarySearchFunc(m.Servers, servers[i].ID, func(s dfs.Server, id dfs.NodeID) int { return cmp.Compare(s.ID, id) })
 			// A server that has changed since was observed later than this.
-			if j >= 0 && m.Servers[j] == servers[i] && states[j] != servers[i].State {
+			if found && m.Servers[j] == servers[i] && states[j] != servers[i].State {
 				kp.logger.Warn("chunk server", "server", servers[i].Name, "was", servers[i].State, "is", states[j])
 				servers[i].State = states[j]
 			}

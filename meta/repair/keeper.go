@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -65,13 +66,18 @@ type Keeper struct {
 	moves    moves
 	reclaims reclaims
 	damages  damages
+	changes  serverChanges
+	census   atomic.Pointer[Census] // of the last map that a status has asked for
 	placed   placement.Memo
 	rowsRead atomic.Uint64      // chunks that reports have had looked up in the rows
 	probes   singleflight.Group // of servers that clients have reported
 
-	mapMu     turn.Mutex // held while the map changes or chunks are dropped, over proposals, which are bounded
-	planned   dfs.Epoch  // the last map that was as it should be
-	plannedAt time.Time  // when it was so
+	mapMu     turn.Mutex      // held while the map changes or chunks are dropped, over proposals, which are bounded
+	planned   dfs.Epoch       // the last map that was as it should be
+	plannedAt time.Time       // when it was so
+	splitFor  *dfs.ClusterMap // the last map for which a split was due
+
+	splitHint sync.Once
 }
 
 // New returns a keeper that follows the applied commands until Close.
@@ -106,9 +112,6 @@ func (kp *Keeper) State() State { return kp.chunks.repairState() }
 
 // Rate returns the restored bytes a second.
 func (kp *Keeper) Rate() uint64 { return kp.repairs.rate() }
-
-// Misplaced counts the groups of a layout that are not where the ring wants them.
-func (kp *Keeper) Misplaced(m *dfs.ClusterMap, l dfs.Layout) int { return kp.placed.Misplaced(m, l) }
 
 // ScrubOf returns the last report of a server's scrub; nil when it does none.
 func (kp *Keeper) ScrubOf(server dfs.NodeID) *metapb.Scrub { return kp.repairs.scrubOf(server) }

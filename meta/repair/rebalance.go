@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"dfs"
 	"dfs/gossip"
 	"dfs/internal/wait"
@@ -19,7 +21,8 @@ import (
 // Times and bounds of moves.
 const (
 	rebalanceEvery = 2 * time.Second
-	movesMax       = 8        // placement groups that move at once
+	movesMax       = 8        // placement groups that move to one server at once, and in all of a small map
+	reportsAtOnce  = 16       // of copies, at the end of moves
 	fullBelow      = 64 << 20 // bytes; a server with less free space is full, because a chunk may need more
 )
 
@@ -33,6 +36,7 @@ const (
 // So no crash at any step loses data. A new leader, or a new map, begins the move again.
 type move struct {
 	pg       dfs.PG
+	buckets  uint32       // of the map in which the move began; after a split, the group has other chunks
 	home     []dfs.NodeID // of the group while it moves
 	position int
 	from, to dfs.NodeID
@@ -53,7 +57,7 @@ func (v *moves) keep(m *dfs.ClusterMap) int {
 	defer v.mu.Unlock()
 	maps.DeleteFunc(v.groups, func(pg dfs.PG, mv *move) bool {
 		to := m.Server(mv.to)
-		return !slices.Equal(m.Home[pg], mv.home) || to == nil || to.State != dfs.ServerUp
+		return m.Buckets != mv.buckets || !slices.Equal(m.Home[pg], mv.home) || to == nil || to.State != dfs.ServerUp
 	})
 	return len(v.groups)
 }
@@ -65,16 +69,24 @@ func (v *moves) cancel() {
 	clear(v.groups)
 }
 
-// begin adds moves up to movesMax, except those to full servers. It returns the added ones, and the number of all.
+// movesAtOnce returns how many groups of a map move at once: one or two for each server of a large cluster.
+func movesAtOnce(buckets uint32) int { return movesMax * int(max(buckets/smallMap, 1)) }
+
+// begin adds moves up to the bounds, except those to full servers. It returns the added ones, and the number of all.
 func (v *moves) begin(wanted []*move, full map[dfs.NodeID]bool) (added []*move, active int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.groups == nil {
 		v.groups = map[dfs.PG]*move{}
 	}
+	coming := map[dfs.NodeID]int{}
+	for _, mv := range v.groups {
+		coming[mv.to]++
+	}
 	for _, mv := range wanted {
-		if len(v.groups) < movesMax && v.groups[mv.pg] == nil && !full[mv.to] {
+		if len(v.groups) < movesAtOnce(mv.buckets) && coming[mv.to] < movesMax && v.groups[mv.pg] == nil && !full[mv.to] {
 			v.groups[mv.pg] = mv
+			coming[mv.to]++
 			added = append(added, mv)
 		}
 	}
@@ -136,7 +148,7 @@ func (v *moves) copied(server dfs.NodeID, buckets uint32, have []uint64) (rest [
 	for _, n := range have {
 		id := dfs.ChunkID(n)
 		mv := v.groups[id.PG(buckets)]
-		if mv == nil || mv.to != server {
+		if mv == nil || mv.to != server || mv.buckets > buckets {
 			rest = append(rest, id)
 			continue
 		}
@@ -225,10 +237,10 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 		if same = err == nil && epoch == *quiet && len(late) == 0; same || err != nil {
 			return err
 		}
-		if m, err = v.Map(); err != nil {
+		if m, err = kp.group.MapOf(v); err != nil {
 			return err
 		}
-		filled, err = filledGroups(v, m)
+		filled, err = v.FilledGroups()
 		return err
 	})
 	if err != nil || same {
@@ -237,10 +249,14 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 	full := kp.fullServers()
 	repairing := kp.repairing(m, full)
 	active := kp.moves.keep(m)
-	if !repairing && active < movesMax {
+	due, asked := splitDue(m)
+	if due && !repairing && kp.maySplit(asked) {
+		return kp.split(m) // before moves, because half of the chunks belong elsewhere afterwards
+	}
+	if !repairing && active < movesAtOnce(m.Buckets) {
 		fresh, empty := wantedMoves(&kp.placed, m, filled, late)
 		if len(fresh) == 0 && active == 0 {
-			if empty == 0 {
+			if empty == 0 && !due { // a new level changes no epoch
 				*quiet = m.Epoch
 			}
 			return nil
@@ -303,12 +319,7 @@ func (kp *Keeper) absent() map[dfs.NodeID]bool {
 // draining server. empty is the number of misplaced groups without chunks. The next plan of the map moves these,
 // unless they get chunks before.
 func wantedMoves(placed *placement.Memo, m *dfs.ClusterMap, filled map[dfs.PG]bool, late map[dfs.NodeID]bool) (moves []*move, empty int) {
-	servers := slices.Clone(m.Servers)
-	for i := range servers {
-		if late[servers[i].ID] {
-			servers[i].State = dfs.ServerDrain // it takes nothing
-		}
-	}
+	servers := without(m.Servers, late)
 	var draining []*move
 	for _, layout := range slices.Sorted(maps.Keys(layoutsOf(m))) {
 		for b, target := range placed.Assign(servers, layout, m.Buckets) {
@@ -339,6 +350,9 @@ func layoutsOf(m *dfs.ClusterMap) map[dfs.Layout]bool {
 // moveOf returns a move that brings a group nearer to its target; nil when there is none.
 func moveOf(m *dfs.ClusterMap, pg dfs.PG, target []dfs.NodeID) *move {
 	home := m.Home[pg]
+	if placement.SameServers(home, target) {
+		return nil
+	}
 	to := slices.IndexFunc(target, func(id dfs.NodeID) bool {
 		s := m.Server(id)
 		return s != nil && s.State == dfs.ServerUp && !slices.Contains(home, id)
@@ -348,7 +362,7 @@ func moveOf(m *dfs.ClusterMap, pg dfs.PG, target []dfs.NodeID) *move {
 	if to < 0 || from < 0 || slices.Contains(target, 0) {
 		return nil
 	}
-	return &move{pg: pg, home: slices.Clone(home), position: from, from: home[from], to: target[to], done: map[dfs.ChunkID]bool{}}
+	return &move{pg: pg, buckets: m.Buckets, home: slices.Clone(home), position: from, from: home[from], to: target[to], done: map[dfs.ChunkID]bool{}}
 }
 
 // advanceMoves looks for what is left to copy, and changes the homes of the groups whose new server has everything.
@@ -411,15 +425,19 @@ func (kp *Keeper) endMoves(epoch dfs.Epoch, copied []*move) error {
 		return fmt.Errorf("change the homes of placement groups: %w", reply.Errno)
 	}
 	kp.logger.Info("placement groups have moved", "epoch", reply.Epoch, "groups", len(copied))
+	// Until these reports the chunks seem to lack a fragment. So they go side by side, and share the syncs of the log.
+	var reports errgroup.Group
+	reports.SetLimit(reportsAtOnce)
 	for server, chunks := range kp.moves.end(copied) {
 		for part := range slices.Chunk(chunks, reportsMax) {
-			if _, err := kp.group.Propose(kp.ctx, &meta.SetPresent{Server: server, Have: part}); err != nil {
+			reports.Go(func() error {
+				_, err := kp.group.Propose(kp.ctx, &meta.SetPresent{Server: server, Have: part})
 				return err
-			}
+			})
 		}
 	}
-	kp.repairs.kick.Wake()
-	return nil
+	defer kp.repairs.kick.Wake()
+	return reports.Wait()
 }
 
 // repairFor is what a server needs to make the fragment at a position of a chunk.

@@ -96,3 +96,28 @@ func TestNewMapCancelsAMove(t *testing.T) {
 		t.Error("a move goes on although the group has another home")
 	}
 }
+
+// The new server may delete its copies of the chunks that leave the group. They must never be reported as present.
+func TestSplitCancelsAMove(t *testing.T) {
+	pg := dfs.MakePG(dfs.DefaultLayout, 1)
+	m := &dfs.ClusterMap{Buckets: 4, Home: map[dfs.PG][]dfs.NodeID{pg: {1}}, Servers: []dfs.Server{{ID: 1, State: dfs.ServerUp}, {ID: 4, State: dfs.ServerUp}}}
+	var v moves
+	v.begin([]*move{moveOf(m, pg, []dfs.NodeID{4})}, nil)
+	before := v.keep(m)
+	m.Buckets *= 2
+	if after := v.keep(m); before != 1 || after != 0 {
+		t.Errorf("%d moves before the split, and %d after it", before, after)
+	}
+}
+
+func TestMovesGrowWithTheCluster(t *testing.T) {
+	for _, c := range []struct{ groups, takers, want int }{{256, 16, 8}, {4096, 100, 128}, {4096, 2, 16}} {
+		var wanted []*move
+		for b := range c.groups {
+			wanted = append(wanted, &move{pg: dfs.PG(b), buckets: uint32(c.groups), to: dfs.NodeID(b % c.takers)})
+		}
+		if _, active := new(moves).begin(wanted, nil); active != c.want {
+			t.Errorf("%+v: %d move", c, active)
+		}
+	}
+}

@@ -180,7 +180,7 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 	var moot []uint64
 	err := kp.group.Read(ctx, func(v meta.View) error {
 		out.Repairs, moot = nil, nil
-		m, err := v.Map()
+		m, err := kp.group.MapOf(v)
 		if err != nil {
 			return err
 		}

@@ -40,7 +40,7 @@ func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) 
 			if level, _, err = v.Level(); err != nil {
 				return err
 			}
-			m, err = v.Map()
+			m, err = kp.group.MapOf(v)
 			return err
 		})
 		if err != nil {

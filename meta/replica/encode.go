@@ -268,6 +268,8 @@ func commandToProto(c *meta.Command) (*logpb.Command, error) {
 		p.Op = &logpb.Command_DropChunks{DropChunks: &logpb.DropChunks{Chunks: slice(op.Chunks, chunkNumber)}}
 	case *meta.Bootstrap:
 		p.Op = &logpb.Command_Bootstrap{Bootstrap: &logpb.Bootstrap{Cluster: uint64(op.Cluster), Buckets: op.Buckets}}
+	case *meta.SplitGroups:
+		p.Op = &logpb.Command_SplitGroups{SplitGroups: &logpb.SplitGroups{Buckets: op.Buckets, Chunks: op.Chunks}}
 	case *meta.PutMap:
 		p.Op = &logpb.Command_PutMap{PutMap: putMapToProto(op)}
 	case *meta.PutMaster:
@@ -364,6 +366,8 @@ func commandFromProto(p *logpb.Command) (meta.Command, error) {
 		c.Op = &meta.DropChunks{Chunks: slice(op.DropChunks.Chunks, chunkID)}
 	case *logpb.Command_Bootstrap:
 		c.Op = &meta.Bootstrap{Cluster: dfs.ClusterID(op.Bootstrap.Cluster), Buckets: op.Bootstrap.Buckets}
+	case *logpb.Command_SplitGroups:
+		c.Op = &meta.SplitGroups{Buckets: op.SplitGroups.Buckets, Chunks: op.SplitGroups.Chunks}
 	case *logpb.Command_PutMap:
 		c.Op = putMapFromProto(op.PutMap)
 	case *logpb.Command_PutMaster:

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -19,7 +20,6 @@ const (
 	promoteBehind = 1000 // entries that a learner may lag when it gets its vote
 	memberTimeout = 10 * time.Second
 	memberRetry   = 500 * time.Millisecond
-	serversMax    = 1024
 	mastersMax    = 9 // more masters would only be slower
 )
 
@@ -78,7 +78,7 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 	}
 	server.Weight = max(server.Weight, 1) // a server without weight would get no data
 	server.State = dfs.ServerUp
-	epoch, err := l.keeper.ChangeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
+	epoch, err := l.keeper.ChangeServer(func(servers []dfs.Server) ([]dfs.Server, error) {
 		for i := range servers {
 			switch have := &servers[i]; {
 			case have.ID == server.ID:
@@ -101,10 +101,7 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 				return nil, status.Errorf(codes.AlreadyExists, "another chunk server is named %s (%v at %s): choose another --name; if that server has lost its disks, 'dfs servers remove %s' first", server.Name, have.ID, have.Addr, have.Name)
 			}
 		}
-		if len(servers) >= serversMax {
-			return nil, status.Errorf(codes.ResourceExhausted, "the cluster has %d chunk servers already", serversMax)
-		}
-		return append(servers, server), nil
+		return repair.WithServer(servers, server)
 	})
 	if err != nil {
 		return nil, s.failure(err)

@@ -29,7 +29,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	var kept []meta.Job
 	var unswept int
 	err := s.read(ctx, func(v meta.View) (err error) {
-		if m, err = v.Map(); err == nil {
+		if m, err = s.group.MapOf(v); err == nil {
 			kept, err = v.Jobs()
 		}
 		if err == nil {

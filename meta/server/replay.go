@@ -61,7 +61,7 @@ func (l *leadership) replayOnce(ctx context.Context, id dfs.SessionID) (refused 
 		if chunks, err = v.Unsealed(id); err != nil {
 			return err
 		}
-		m, err = v.Map()
+		m, err = l.s.group.MapOf(v)
 		return err
 	})
 	if err != nil || !exists || !session.Intents {

@@ -33,7 +33,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 	}
 	var snap overview
 	err := s.read(ctx, func(v meta.View) (err error) {
-		if snap.m, err = v.Map(); err != nil {
+		if snap.m, err = s.group.MapOf(v); err != nil {
 			return err
 		}
 		if snap.masters, err = v.Masters(); err != nil {
@@ -77,9 +77,10 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 		}
 	}
 	s.addMasters(out, &snap, peers, members)
-	addServers(out, &snap, members)
+	groups := l.keeper.Census(snap.m)
+	addServers(out, &snap, members, groups.ByServer)
 	addSpace(out, &snap, l.keeper.State().Usage)
-	addGroups(out, &snap, l.keeper.Misplaced)
+	out.Groups = slices.Clone(groups.ByLayout)
 	l.addSessions(out, &snap)
 	l.addWork(out)
 	l.addRepair(out)
@@ -123,13 +124,7 @@ func (s *Server) addMasters(out *adminpb.StatusReply, snap *overview, peers []re
 	slices.SortFunc(out.Masters, func(a, b *adminpb.Master) int { return strings.Compare(a.Name, b.Name) })
 }
 
-func addServers(out *adminpb.StatusReply, snap *overview, members map[dfs.NodeID]gossip.Member) {
-	groups := map[dfs.NodeID]uint32{}
-	for _, acting := range snap.m.Acting {
-		for _, id := range acting {
-			groups[id]++
-		}
-	}
+func addServers(out *adminpb.StatusReply, snap *overview, members map[dfs.NodeID]gossip.Member, groups map[dfs.NodeID]uint32) {
 	for _, s := range snap.m.Servers {
 		if s.State == dfs.ServerGone {
 			continue
@@ -149,42 +144,6 @@ func addServers(out *adminpb.StatusReply, snap *overview, members map[dfs.NodeID
 		out.UsedBytes += x.UsedBytes
 	}
 	slices.SortFunc(out.Servers, func(a, b *adminpb.Server) int { return strings.Compare(a.Name, b.Name) })
-}
-
-func addGroups(out *adminpb.StatusReply, snap *overview, misplaced func(*dfs.ClusterMap, dfs.Layout) int) {
-	byLayout := map[dfs.Layout]*adminpb.Group{}
-	for pg, acting := range snap.m.Acting {
-		l := pg.Layout()
-		g := byLayout[l]
-		if g == nil {
-			g = &adminpb.Group{Layout: uint32(l), Misplaced: uint32(misplaced(snap.m, l))}
-			byLayout[l] = g
-		}
-		have := len(acting) - count(acting, 0)
-		g.Total++
-		switch {
-		case have == l.Width():
-			g.Clean++
-		case have >= l.MinWrite():
-			g.Degraded++
-		default:
-			g.Unwritable++
-		}
-	}
-	for _, g := range byLayout {
-		out.Groups = append(out.Groups, g)
-	}
-	slices.SortFunc(out.Groups, func(a, b *adminpb.Group) int { return int(a.Layout) - int(b.Layout) })
-}
-
-func count[T comparable](list []T, what T) int {
-	n := 0
-	for _, x := range list {
-		if x == what {
-			n++
-		}
-	}
-	return n
 }
 
 func (l *leadership) addSessions(out *adminpb.StatusReply, snap *overview) {

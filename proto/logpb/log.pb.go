@@ -326,6 +326,7 @@ type Command struct {
 	//	*Command_SetPresent
 	//	*Command_SetLevel
 	//	*Command_SetConfig
+	//	*Command_SplitGroups
 	//	*Command_PutJob
 	//	*Command_VoidLeases
 	//	*Command_PutEntries
@@ -677,6 +678,15 @@ func (x *Command) GetSetConfig() *SetConfig {
 	if x != nil {
 		if x, ok := x.Op.(*Command_SetConfig); ok {
 			return x.SetConfig
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSplitGroups() *SplitGroups {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SplitGroups); ok {
+			return x.SplitGroups
 		}
 	}
 	return nil
@@ -1041,6 +1051,10 @@ type Command_SetConfig struct {
 	SetConfig *SetConfig `protobuf:"bytes,41,opt,name=set_config,json=setConfig,proto3,oneof"`
 }
 
+type Command_SplitGroups struct {
+	SplitGroups *SplitGroups `protobuf:"bytes,90,opt,name=split_groups,json=splitGroups,proto3,oneof"`
+}
+
 type Command_PutJob struct {
 	PutJob *PutJob `protobuf:"bytes,42,opt,name=put_job,json=putJob,proto3,oneof"`
 }
@@ -1204,6 +1218,8 @@ func (*Command_SetPresent) isCommand_Op() {}
 func (*Command_SetLevel) isCommand_Op() {}
 
 func (*Command_SetConfig) isCommand_Op() {}
+
+func (*Command_SplitGroups) isCommand_Op() {}
 
 func (*Command_PutJob) isCommand_Op() {}
 
@@ -3271,6 +3287,58 @@ func (x *PutMap) GetActing() []*Acting {
 	return nil
 }
 
+type SplitGroups struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Buckets       uint32                 `protobuf:"varint,1,opt,name=buckets,proto3" json:"buckets,omitempty"`
+	Chunks        uint32                 `protobuf:"varint,2,opt,name=chunks,proto3" json:"chunks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitGroups) Reset() {
+	*x = SplitGroups{}
+	mi := &file_log_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitGroups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitGroups) ProtoMessage() {}
+
+func (x *SplitGroups) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitGroups.ProtoReflect.Descriptor instead.
+func (*SplitGroups) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *SplitGroups) GetBuckets() uint32 {
+	if x != nil {
+		return x.Buckets
+	}
+	return 0
+}
+
+func (x *SplitGroups) GetChunks() uint32 {
+	if x != nil {
+		return x.Chunks
+	}
+	return 0
+}
+
 type PutMaster struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3282,7 +3350,7 @@ type PutMaster struct {
 
 func (x *PutMaster) Reset() {
 	*x = PutMaster{}
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3294,7 +3362,7 @@ func (x *PutMaster) String() string {
 func (*PutMaster) ProtoMessage() {}
 
 func (x *PutMaster) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[34]
+	mi := &file_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3307,7 +3375,7 @@ func (x *PutMaster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMaster.ProtoReflect.Descriptor instead.
 func (*PutMaster) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{34}
+	return file_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PutMaster) GetId() uint64 {
@@ -3340,7 +3408,7 @@ type RemoveMaster struct {
 
 func (x *RemoveMaster) Reset() {
 	*x = RemoveMaster{}
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3352,7 +3420,7 @@ func (x *RemoveMaster) String() string {
 func (*RemoveMaster) ProtoMessage() {}
 
 func (x *RemoveMaster) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[35]
+	mi := &file_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3365,7 +3433,7 @@ func (x *RemoveMaster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMaster.ProtoReflect.Descriptor instead.
 func (*RemoveMaster) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{35}
+	return file_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RemoveMaster) GetId() uint64 {
@@ -3385,7 +3453,7 @@ type SetConfig struct {
 
 func (x *SetConfig) Reset() {
 	*x = SetConfig{}
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +3465,7 @@ func (x *SetConfig) String() string {
 func (*SetConfig) ProtoMessage() {}
 
 func (x *SetConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[36]
+	mi := &file_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +3478,7 @@ func (x *SetConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfig.ProtoReflect.Descriptor instead.
 func (*SetConfig) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{36}
+	return file_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetConfig) GetName() string {
@@ -3437,7 +3505,7 @@ type SetLevel struct {
 
 func (x *SetLevel) Reset() {
 	*x = SetLevel{}
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3449,7 +3517,7 @@ func (x *SetLevel) String() string {
 func (*SetLevel) ProtoMessage() {}
 
 func (x *SetLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[37]
+	mi := &file_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3530,7 @@ func (x *SetLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLevel.ProtoReflect.Descriptor instead.
 func (*SetLevel) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{37}
+	return file_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetLevel) GetLevel() uint32 {
@@ -3489,7 +3557,7 @@ type VoidLeases struct {
 
 func (x *VoidLeases) Reset() {
 	*x = VoidLeases{}
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3501,7 +3569,7 @@ func (x *VoidLeases) String() string {
 func (*VoidLeases) ProtoMessage() {}
 
 func (x *VoidLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[38]
+	mi := &file_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3514,7 +3582,7 @@ func (x *VoidLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoidLeases.ProtoReflect.Descriptor instead.
 func (*VoidLeases) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{38}
+	return file_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *VoidLeases) GetTerm() uint64 {
@@ -3540,7 +3608,7 @@ type PutEntries struct {
 
 func (x *PutEntries) Reset() {
 	*x = PutEntries{}
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3552,7 +3620,7 @@ func (x *PutEntries) String() string {
 func (*PutEntries) ProtoMessage() {}
 
 func (x *PutEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3565,7 +3633,7 @@ func (x *PutEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutEntries.ProtoReflect.Descriptor instead.
 func (*PutEntries) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{39}
+	return file_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PutEntries) GetEntries() []*Entry {
@@ -3586,7 +3654,7 @@ type PutArea struct {
 
 func (x *PutArea) Reset() {
 	*x = PutArea{}
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3598,7 +3666,7 @@ func (x *PutArea) String() string {
 func (*PutArea) ProtoMessage() {}
 
 func (x *PutArea) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +3679,7 @@ func (x *PutArea) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutArea.ProtoReflect.Descriptor instead.
 func (*PutArea) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{40}
+	return file_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PutArea) GetIno() uint64 {
@@ -3646,7 +3714,7 @@ type Entrance struct {
 
 func (x *Entrance) Reset() {
 	*x = Entrance{}
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3658,7 +3726,7 @@ func (x *Entrance) String() string {
 func (*Entrance) ProtoMessage() {}
 
 func (x *Entrance) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3671,7 +3739,7 @@ func (x *Entrance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entrance.ProtoReflect.Descriptor instead.
 func (*Entrance) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{41}
+	return file_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Entrance) GetFolder() uint64 {
@@ -3707,7 +3775,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3787,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3800,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{42}
+	return file_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Entry) GetTable() uint32 {
@@ -3790,7 +3858,7 @@ type PutJob struct {
 
 func (x *PutJob) Reset() {
 	*x = PutJob{}
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3802,7 +3870,7 @@ func (x *PutJob) String() string {
 func (*PutJob) ProtoMessage() {}
 
 func (x *PutJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3815,7 +3883,7 @@ func (x *PutJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJob.ProtoReflect.Descriptor instead.
 func (*PutJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{43}
+	return file_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PutJob) GetId() uint64 {
@@ -3961,7 +4029,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4041,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4054,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{44}
+	return file_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Place) GetIno() uint64 {
@@ -4019,7 +4087,7 @@ type StartTreeJob struct {
 
 func (x *StartTreeJob) Reset() {
 	*x = StartTreeJob{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4099,7 @@ func (x *StartTreeJob) String() string {
 func (*StartTreeJob) ProtoMessage() {}
 
 func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4112,7 @@ func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTreeJob.ProtoReflect.Descriptor instead.
 func (*StartTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StartTreeJob) GetKind() uint32 {
@@ -4109,7 +4177,7 @@ type BeginClone struct {
 
 func (x *BeginClone) Reset() {
 	*x = BeginClone{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4121,7 +4189,7 @@ func (x *BeginClone) String() string {
 func (*BeginClone) ProtoMessage() {}
 
 func (x *BeginClone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4134,7 +4202,7 @@ func (x *BeginClone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginClone.ProtoReflect.Descriptor instead.
 func (*BeginClone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BeginClone) GetJob() uint64 {
@@ -4181,7 +4249,7 @@ type ContinueClone struct {
 
 func (x *ContinueClone) Reset() {
 	*x = ContinueClone{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4193,7 +4261,7 @@ func (x *ContinueClone) String() string {
 func (*ContinueClone) ProtoMessage() {}
 
 func (x *ContinueClone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4206,7 +4274,7 @@ func (x *ContinueClone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContinueClone.ProtoReflect.Descriptor instead.
 func (*ContinueClone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ContinueClone) GetJob() uint64 {
@@ -4226,7 +4294,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4238,7 +4306,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4251,7 +4319,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Prune) GetJob() uint64 {
@@ -4279,7 +4347,7 @@ type StopTreeJob struct {
 
 func (x *StopTreeJob) Reset() {
 	*x = StopTreeJob{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4291,7 +4359,7 @@ func (x *StopTreeJob) String() string {
 func (*StopTreeJob) ProtoMessage() {}
 
 func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4304,7 +4372,7 @@ func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTreeJob.ProtoReflect.Descriptor instead.
 func (*StopTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StopTreeJob) GetJob() uint64 {
@@ -4342,7 +4410,7 @@ type EndTreeJob struct {
 
 func (x *EndTreeJob) Reset() {
 	*x = EndTreeJob{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4354,7 +4422,7 @@ func (x *EndTreeJob) String() string {
 func (*EndTreeJob) ProtoMessage() {}
 
 func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4367,7 +4435,7 @@ func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTreeJob.ProtoReflect.Descriptor instead.
 func (*EndTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *EndTreeJob) GetJob() uint64 {
@@ -4426,7 +4494,7 @@ type PutSnapshot struct {
 
 func (x *PutSnapshot) Reset() {
 	*x = PutSnapshot{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4438,7 +4506,7 @@ func (x *PutSnapshot) String() string {
 func (*PutSnapshot) ProtoMessage() {}
 
 func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4451,7 +4519,7 @@ func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSnapshot.ProtoReflect.Descriptor instead.
 func (*PutSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PutSnapshot) GetName() string {
@@ -4504,7 +4572,7 @@ type PutSchedule struct {
 
 func (x *PutSchedule) Reset() {
 	*x = PutSchedule{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4516,7 +4584,7 @@ func (x *PutSchedule) String() string {
 func (*PutSchedule) ProtoMessage() {}
 
 func (x *PutSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4529,7 +4597,7 @@ func (x *PutSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSchedule.ProtoReflect.Descriptor instead.
 func (*PutSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutSchedule) GetArea() uint64 {
@@ -4591,7 +4659,7 @@ type TrimSnapshot struct {
 
 func (x *TrimSnapshot) Reset() {
 	*x = TrimSnapshot{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4671,7 @@ func (x *TrimSnapshot) String() string {
 func (*TrimSnapshot) ProtoMessage() {}
 
 func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4684,7 @@ func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimSnapshot.ProtoReflect.Descriptor instead.
 func (*TrimSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *TrimSnapshot) GetNumber() uint64 {
@@ -4642,7 +4710,7 @@ type RemoveSnapshot struct {
 
 func (x *RemoveSnapshot) Reset() {
 	*x = RemoveSnapshot{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4654,7 +4722,7 @@ func (x *RemoveSnapshot) String() string {
 func (*RemoveSnapshot) ProtoMessage() {}
 
 func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4667,7 +4735,7 @@ func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshot.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RemoveSnapshot) GetNumber() uint64 {
@@ -4685,7 +4753,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4697,7 +4765,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4710,7 +4778,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 type PutHistoryLimit struct {
@@ -4723,7 +4791,7 @@ type PutHistoryLimit struct {
 
 func (x *PutHistoryLimit) Reset() {
 	*x = PutHistoryLimit{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4735,7 +4803,7 @@ func (x *PutHistoryLimit) String() string {
 func (*PutHistoryLimit) ProtoMessage() {}
 
 func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4748,7 +4816,7 @@ func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutHistoryLimit.ProtoReflect.Descriptor instead.
 func (*PutHistoryLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PutHistoryLimit) GetArea() uint64 {
@@ -4775,7 +4843,7 @@ type HoldSnapshot struct {
 
 func (x *HoldSnapshot) Reset() {
 	*x = HoldSnapshot{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4787,7 +4855,7 @@ func (x *HoldSnapshot) String() string {
 func (*HoldSnapshot) ProtoMessage() {}
 
 func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4800,7 +4868,7 @@ func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshot.ProtoReflect.Descriptor instead.
 func (*HoldSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *HoldSnapshot) GetNumber() uint64 {
@@ -4828,7 +4896,7 @@ type Repoint struct {
 
 func (x *Repoint) Reset() {
 	*x = Repoint{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4840,7 +4908,7 @@ func (x *Repoint) String() string {
 func (*Repoint) ProtoMessage() {}
 
 func (x *Repoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4853,7 +4921,7 @@ func (x *Repoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint.ProtoReflect.Descriptor instead.
 func (*Repoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Repoint) GetHolder() uint64 {
@@ -4886,7 +4954,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4898,7 +4966,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4911,7 +4979,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Purge) GetIno() uint64 {
@@ -4934,7 +5002,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4946,7 +5014,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4959,7 +5027,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Recover) GetFrom() uint64 {
@@ -5009,7 +5077,7 @@ type PutTrashRule struct {
 
 func (x *PutTrashRule) Reset() {
 	*x = PutTrashRule{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5021,7 +5089,7 @@ func (x *PutTrashRule) String() string {
 func (*PutTrashRule) ProtoMessage() {}
 
 func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5034,7 +5102,7 @@ func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
 func (*PutTrashRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PutTrashRule) GetIno() uint64 {
@@ -5076,7 +5144,7 @@ type Untrash struct {
 
 func (x *Untrash) Reset() {
 	*x = Untrash{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5088,7 +5156,7 @@ func (x *Untrash) String() string {
 func (*Untrash) ProtoMessage() {}
 
 func (x *Untrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5101,7 +5169,7 @@ func (x *Untrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
 func (*Untrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Untrash) GetIno() uint64 {
@@ -5134,7 +5202,7 @@ type FreeTrash struct {
 
 func (x *FreeTrash) Reset() {
 	*x = FreeTrash{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5146,7 +5214,7 @@ func (x *FreeTrash) String() string {
 func (*FreeTrash) ProtoMessage() {}
 
 func (x *FreeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5159,7 +5227,7 @@ func (x *FreeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
 func (*FreeTrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *FreeTrash) GetInodes() []uint64 {
@@ -5179,7 +5247,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5191,7 +5259,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5204,7 +5272,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -5235,7 +5303,7 @@ type PutQuota struct {
 
 func (x *PutQuota) Reset() {
 	*x = PutQuota{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5247,7 +5315,7 @@ func (x *PutQuota) String() string {
 func (*PutQuota) ProtoMessage() {}
 
 func (x *PutQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5260,7 +5328,7 @@ func (x *PutQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
 func (*PutQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PutQuota) GetId() *QuotaID {
@@ -5314,7 +5382,7 @@ type ReleaseTrashed struct {
 
 func (x *ReleaseTrashed) Reset() {
 	*x = ReleaseTrashed{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5326,7 +5394,7 @@ func (x *ReleaseTrashed) String() string {
 func (*ReleaseTrashed) ProtoMessage() {}
 
 func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5339,7 +5407,7 @@ func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseTrashed.ProtoReflect.Descriptor instead.
 func (*ReleaseTrashed) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReleaseTrashed) GetInodes() []uint64 {
@@ -5361,7 +5429,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5373,7 +5441,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5386,7 +5454,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -5426,7 +5494,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5438,7 +5506,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5451,7 +5519,7 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Refuse) GetErrno() uint32 {
@@ -5473,7 +5541,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5485,7 +5553,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5498,7 +5566,7 @@ func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint_Row.ProtoReflect.Descriptor instead.
 func (*Repoint_Row) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58, 0}
+	return file_log_proto_rawDescGZIP(), []int{59, 0}
 }
 
 func (x *Repoint_Row) GetBody() uint64 {
@@ -5554,7 +5622,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xeb\x18\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xa9\x19\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -5595,7 +5663,8 @@ const file_log_proto_rawDesc = "" +
 	"setPresent\x123\n" +
 	"\tset_level\x18( \x01(\v2\x14.dfs.log.v1.SetLevelH\x00R\bsetLevel\x126\n" +
 	"\n" +
-	"set_config\x18) \x01(\v2\x15.dfs.log.v1.SetConfigH\x00R\tsetConfig\x12-\n" +
+	"set_config\x18) \x01(\v2\x15.dfs.log.v1.SetConfigH\x00R\tsetConfig\x12<\n" +
+	"\fsplit_groups\x18Z \x01(\v2\x17.dfs.log.v1.SplitGroupsH\x00R\vsplitGroups\x12-\n" +
 	"\aput_job\x18* \x01(\v2\x12.dfs.log.v1.PutJobH\x00R\x06putJob\x129\n" +
 	"\vvoid_leases\x18+ \x01(\v2\x16.dfs.log.v1.VoidLeasesH\x00R\n" +
 	"voidLeases\x129\n" +
@@ -5794,7 +5863,10 @@ const file_log_proto_rawDesc = "" +
 	"\x06PutMap\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12,\n" +
 	"\aservers\x18\x02 \x03(\v2\x12.dfs.log.v1.ServerR\aservers\x12*\n" +
-	"\x06acting\x18\x03 \x03(\v2\x12.dfs.log.v1.ActingR\x06acting\"C\n" +
+	"\x06acting\x18\x03 \x03(\v2\x12.dfs.log.v1.ActingR\x06acting\"?\n" +
+	"\vSplitGroups\x12\x18\n" +
+	"\abuckets\x18\x01 \x01(\rR\abuckets\x12\x16\n" +
+	"\x06chunks\x18\x02 \x01(\rR\x06chunks\"C\n" +
 	"\tPutMaster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -5974,7 +6046,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),           // 0: dfs.log.v1.Batch
 	(*Time)(nil),            // 1: dfs.log.v1.Time
@@ -6010,42 +6082,43 @@ var file_log_proto_goTypes = []any{
 	(*Server)(nil),          // 31: dfs.log.v1.Server
 	(*Acting)(nil),          // 32: dfs.log.v1.Acting
 	(*PutMap)(nil),          // 33: dfs.log.v1.PutMap
-	(*PutMaster)(nil),       // 34: dfs.log.v1.PutMaster
-	(*RemoveMaster)(nil),    // 35: dfs.log.v1.RemoveMaster
-	(*SetConfig)(nil),       // 36: dfs.log.v1.SetConfig
-	(*SetLevel)(nil),        // 37: dfs.log.v1.SetLevel
-	(*VoidLeases)(nil),      // 38: dfs.log.v1.VoidLeases
-	(*PutEntries)(nil),      // 39: dfs.log.v1.PutEntries
-	(*PutArea)(nil),         // 40: dfs.log.v1.PutArea
-	(*Entrance)(nil),        // 41: dfs.log.v1.Entrance
-	(*Entry)(nil),           // 42: dfs.log.v1.Entry
-	(*PutJob)(nil),          // 43: dfs.log.v1.PutJob
-	(*Place)(nil),           // 44: dfs.log.v1.Place
-	(*StartTreeJob)(nil),    // 45: dfs.log.v1.StartTreeJob
-	(*BeginClone)(nil),      // 46: dfs.log.v1.BeginClone
-	(*ContinueClone)(nil),   // 47: dfs.log.v1.ContinueClone
-	(*Prune)(nil),           // 48: dfs.log.v1.Prune
-	(*StopTreeJob)(nil),     // 49: dfs.log.v1.StopTreeJob
-	(*EndTreeJob)(nil),      // 50: dfs.log.v1.EndTreeJob
-	(*PutSnapshot)(nil),     // 51: dfs.log.v1.PutSnapshot
-	(*PutSchedule)(nil),     // 52: dfs.log.v1.PutSchedule
-	(*TrimSnapshot)(nil),    // 53: dfs.log.v1.TrimSnapshot
-	(*RemoveSnapshot)(nil),  // 54: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),           // 55: dfs.log.v1.Sweep
-	(*PutHistoryLimit)(nil), // 56: dfs.log.v1.PutHistoryLimit
-	(*HoldSnapshot)(nil),    // 57: dfs.log.v1.HoldSnapshot
-	(*Repoint)(nil),         // 58: dfs.log.v1.Repoint
-	(*Purge)(nil),           // 59: dfs.log.v1.Purge
-	(*Recover)(nil),         // 60: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),    // 61: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),         // 62: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),       // 63: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),         // 64: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),        // 65: dfs.log.v1.PutQuota
-	(*ReleaseTrashed)(nil),  // 66: dfs.log.v1.ReleaseTrashed
-	(*CountQuota)(nil),      // 67: dfs.log.v1.CountQuota
-	(*Refuse)(nil),          // 68: dfs.log.v1.Refuse
-	(*Repoint_Row)(nil),     // 69: dfs.log.v1.Repoint.Row
+	(*SplitGroups)(nil),     // 34: dfs.log.v1.SplitGroups
+	(*PutMaster)(nil),       // 35: dfs.log.v1.PutMaster
+	(*RemoveMaster)(nil),    // 36: dfs.log.v1.RemoveMaster
+	(*SetConfig)(nil),       // 37: dfs.log.v1.SetConfig
+	(*SetLevel)(nil),        // 38: dfs.log.v1.SetLevel
+	(*VoidLeases)(nil),      // 39: dfs.log.v1.VoidLeases
+	(*PutEntries)(nil),      // 40: dfs.log.v1.PutEntries
+	(*PutArea)(nil),         // 41: dfs.log.v1.PutArea
+	(*Entrance)(nil),        // 42: dfs.log.v1.Entrance
+	(*Entry)(nil),           // 43: dfs.log.v1.Entry
+	(*PutJob)(nil),          // 44: dfs.log.v1.PutJob
+	(*Place)(nil),           // 45: dfs.log.v1.Place
+	(*StartTreeJob)(nil),    // 46: dfs.log.v1.StartTreeJob
+	(*BeginClone)(nil),      // 47: dfs.log.v1.BeginClone
+	(*ContinueClone)(nil),   // 48: dfs.log.v1.ContinueClone
+	(*Prune)(nil),           // 49: dfs.log.v1.Prune
+	(*StopTreeJob)(nil),     // 50: dfs.log.v1.StopTreeJob
+	(*EndTreeJob)(nil),      // 51: dfs.log.v1.EndTreeJob
+	(*PutSnapshot)(nil),     // 52: dfs.log.v1.PutSnapshot
+	(*PutSchedule)(nil),     // 53: dfs.log.v1.PutSchedule
+	(*TrimSnapshot)(nil),    // 54: dfs.log.v1.TrimSnapshot
+	(*RemoveSnapshot)(nil),  // 55: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),           // 56: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil), // 57: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),    // 58: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),         // 59: dfs.log.v1.Repoint
+	(*Purge)(nil),           // 60: dfs.log.v1.Purge
+	(*Recover)(nil),         // 61: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),    // 62: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),         // 63: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),       // 64: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),         // 65: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),        // 66: dfs.log.v1.PutQuota
+	(*ReleaseTrashed)(nil),  // 67: dfs.log.v1.ReleaseTrashed
+	(*CountQuota)(nil),      // 68: dfs.log.v1.CountQuota
+	(*Refuse)(nil),          // 69: dfs.log.v1.Refuse
+	(*Repoint_Row)(nil),     // 70: dfs.log.v1.Repoint.Row
 }
 var file_log_proto_depIdxs = []int32{
 	4,  // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -6068,8 +6141,8 @@ var file_log_proto_depIdxs = []int32{
 	29, // 17: dfs.log.v1.Command.drop_chunks:type_name -> dfs.log.v1.DropChunks
 	30, // 18: dfs.log.v1.Command.bootstrap:type_name -> dfs.log.v1.Bootstrap
 	33, // 19: dfs.log.v1.Command.put_map:type_name -> dfs.log.v1.PutMap
-	34, // 20: dfs.log.v1.Command.put_master:type_name -> dfs.log.v1.PutMaster
-	35, // 21: dfs.log.v1.Command.remove_master:type_name -> dfs.log.v1.RemoveMaster
+	35, // 20: dfs.log.v1.Command.put_master:type_name -> dfs.log.v1.PutMaster
+	36, // 21: dfs.log.v1.Command.remove_master:type_name -> dfs.log.v1.RemoveMaster
 	18, // 22: dfs.log.v1.Command.set_lock:type_name -> dfs.log.v1.SetLock
 	19, // 23: dfs.log.v1.Command.put_locks:type_name -> dfs.log.v1.PutLocks
 	20, // 24: dfs.log.v1.Command.fallocate:type_name -> dfs.log.v1.Fallocate
@@ -6077,65 +6150,66 @@ var file_log_proto_depIdxs = []int32{
 	14, // 26: dfs.log.v1.Command.replay:type_name -> dfs.log.v1.Replay
 	23, // 27: dfs.log.v1.Command.access:type_name -> dfs.log.v1.Access
 	22, // 28: dfs.log.v1.Command.set_present:type_name -> dfs.log.v1.SetPresent
-	37, // 29: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
-	36, // 30: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
-	43, // 31: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
-	38, // 32: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
-	39, // 33: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
-	40, // 34: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	51, // 35: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	54, // 36: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	55, // 37: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	56, // 38: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	57, // 39: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	58, // 40: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	59, // 41: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	60, // 42: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	61, // 43: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	62, // 44: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	63, // 45: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	65, // 46: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	67, // 47: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	68, // 48: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	52, // 49: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
-	53, // 50: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
-	45, // 51: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
-	46, // 52: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
-	47, // 53: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
-	48, // 54: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
-	49, // 55: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
-	50, // 56: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
-	66, // 57: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
-	1,  // 58: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,  // 59: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15, // 60: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16, // 61: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13, // 62: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,  // 63: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,  // 64: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,  // 65: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,  // 66: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17, // 67: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17, // 68: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,  // 69: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31, // 70: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32, // 71: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	42, // 72: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	41, // 73: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,  // 74: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,  // 75: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	44, // 76: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	41, // 77: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	69, // 78: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	64, // 79: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	64, // 80: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,  // 81: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,  // 82: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	83, // [83:83] is the sub-list for method output_type
-	83, // [83:83] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	38, // 29: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
+	37, // 30: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
+	34, // 31: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
+	44, // 32: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
+	39, // 33: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
+	40, // 34: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
+	41, // 35: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
+	52, // 36: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	55, // 37: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	56, // 38: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	57, // 39: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	58, // 40: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	59, // 41: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	60, // 42: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	61, // 43: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	62, // 44: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	63, // 45: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	64, // 46: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	66, // 47: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	68, // 48: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	69, // 49: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	53, // 50: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	54, // 51: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	46, // 52: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
+	47, // 53: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
+	48, // 54: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
+	49, // 55: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
+	50, // 56: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
+	51, // 57: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
+	67, // 58: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
+	1,  // 59: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,  // 60: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15, // 61: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16, // 62: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13, // 63: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,  // 64: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,  // 65: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,  // 66: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,  // 67: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17, // 68: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17, // 69: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,  // 70: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31, // 71: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32, // 72: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	43, // 73: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	42, // 74: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,  // 75: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,  // 76: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	45, // 77: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	42, // 78: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	70, // 79: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	65, // 80: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	65, // 81: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,  // 82: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,  // 83: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	84, // [84:84] is the sub-list for method output_type
+	84, // [84:84] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -6172,6 +6246,7 @@ func file_log_proto_init() {
 		(*Command_SetPresent)(nil),
 		(*Command_SetLevel)(nil),
 		(*Command_SetConfig)(nil),
+		(*Command_SplitGroups)(nil),
 		(*Command_PutJob)(nil),
 		(*Command_VoidLeases)(nil),
 		(*Command_PutEntries)(nil),
@@ -6207,7 +6282,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   70,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

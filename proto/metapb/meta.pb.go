@@ -6550,13 +6550,16 @@ func (x *Server) GetState() uint32 {
 }
 
 type ClusterMap struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Buckets       uint32                 `protobuf:"varint,3,opt,name=buckets,proto3" json:"buckets,omitempty"`
-	Servers       []*Server              `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
-	Acting        []*Acting              `protobuf:"bytes,5,rep,name=acting,proto3" json:"acting,omitempty"`
-	Settings      map[string]string      `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // settings of the whole cluster that an admin has set: dfs.Settings
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Cluster  uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Epoch    uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Buckets  uint32                 `protobuf:"varint,3,opt,name=buckets,proto3" json:"buckets,omitempty"`
+	Servers  []*Server              `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
+	Acting   []*Acting              `protobuf:"bytes,5,rep,name=acting,proto3" json:"acting,omitempty"`
+	Settings map[string]string      `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // settings of the whole cluster that an admin has set: dfs.Settings
+	// Not 0: this has only the servers and homes that have changed since the map of that epoch. Of two entries the later counts.
+	Base          uint64 `protobuf:"varint,7,opt,name=base,proto3" json:"base,omitempty"`
+	SameSettings  bool   `protobuf:"varint,8,opt,name=same_settings,json=sameSettings,proto3" json:"same_settings,omitempty"` // with base: the settings have not changed, and are left out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6631,6 +6634,20 @@ func (x *ClusterMap) GetSettings() map[string]string {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *ClusterMap) GetBase() uint64 {
+	if x != nil {
+		return x.Base
+	}
+	return 0
+}
+
+func (x *ClusterMap) GetSameSettings() bool {
+	if x != nil {
+		return x.SameSettings
+	}
+	return false
 }
 
 type Acting struct {
@@ -7119,7 +7136,9 @@ func (x *JoinMasterReply) GetGossip() []string {
 
 type WatchMapRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"` // the client's map: send newer maps only
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`     // the client's map: send newer maps only
+	Changes       bool                   `protobuf:"varint,2,opt,name=changes,proto3" json:"changes,omitempty"` // the client understands ClusterMap.base
+	Base          uint64                 `protobuf:"varint,3,opt,name=base,proto3" json:"base,omitempty"`       // with changes: the epoch of a map that the client has; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7157,6 +7176,20 @@ func (*WatchMapRequest) Descriptor() ([]byte, []int) {
 func (x *WatchMapRequest) GetEpoch() uint64 {
 	if x != nil {
 		return x.Epoch
+	}
+	return 0
+}
+
+func (x *WatchMapRequest) GetChanges() bool {
+	if x != nil {
+		return x.Changes
+	}
+	return false
+}
+
+func (x *WatchMapRequest) GetBase() uint64 {
+	if x != nil {
+		return x.Base
 	}
 	return 0
 }
@@ -9157,7 +9190,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12\x12\n" +
 	"\x04zone\x18\x05 \x01(\tR\x04zone\x12\x16\n" +
 	"\x06weight\x18\x06 \x01(\rR\x06weight\x12\x14\n" +
-	"\x05state\x18\a \x01(\rR\x05state\"\xb2\x02\n" +
+	"\x05state\x18\a \x01(\rR\x05state\"\xeb\x02\n" +
 	"\n" +
 	"ClusterMap\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x14\n" +
@@ -9165,7 +9198,9 @@ const file_meta_proto_rawDesc = "" +
 	"\abuckets\x18\x03 \x01(\rR\abuckets\x12-\n" +
 	"\aservers\x18\x04 \x03(\v2\x13.dfs.meta.v1.ServerR\aservers\x12+\n" +
 	"\x06acting\x18\x05 \x03(\v2\x13.dfs.meta.v1.ActingR\x06acting\x12A\n" +
-	"\bsettings\x18\x06 \x03(\v2%.dfs.meta.v1.ClusterMap.SettingsEntryR\bsettings\x1a;\n" +
+	"\bsettings\x18\x06 \x03(\v2%.dfs.meta.v1.ClusterMap.SettingsEntryR\bsettings\x12\x12\n" +
+	"\x04base\x18\a \x01(\x04R\x04base\x12#\n" +
+	"\rsame_settings\x18\b \x01(\bR\fsameSettings\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
@@ -9208,9 +9243,11 @@ const file_meta_proto_rawDesc = "" +
 	"\aversion\x18\x06 \x01(\tR\aversion\"C\n" +
 	"\x0fJoinMasterReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x16\n" +
-	"\x06gossip\x18\x02 \x03(\tR\x06gossip\"'\n" +
+	"\x06gossip\x18\x02 \x03(\tR\x06gossip\"U\n" +
 	"\x0fWatchMapRequest\x12\x14\n" +
-	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\"E\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
+	"\achanges\x18\x02 \x01(\bR\achanges\x12\x12\n" +
+	"\x04base\x18\x03 \x01(\x04R\x04base\"E\n" +
 	"\x13ReportServerRequest\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"9\n" +

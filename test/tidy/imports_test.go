@@ -23,6 +23,7 @@ var table = []row{
 	{"internal/machine", "internal/disk internal/health internal/mountinfo internal/wait"},
 	{"internal/activity", ". proto/metapb"},
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
+	{"internal/mapchange", ". rpc proto/metapb"},
 	{"internal/*", ""},
 	{"proto/* scripts/package.d/image", ""},
 	{"placement client/cache chunk/code chunk/record", "."},
@@ -33,7 +34,7 @@ var table = []row{
 	{"meta", ". placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
 	{"meta/replica", ". meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
-	{"meta/group", ". meta meta/replica meta/store rpc proto/metapb internal/disk internal/turn internal/wait"},
+	{"meta/group", ". meta meta/replica meta/store rpc proto/metapb internal/disk internal/mapchange internal/turn internal/wait"},
 	{"meta/repair", ". gossip meta meta/group meta/replica placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait"},
 	{"meta/lease", ". meta meta/group rpc proto/metapb internal/nonce internal/wait"},
 	{"meta/duty", ". meta meta/group meta/lease meta/repair proto/adminpb"},
@@ -54,9 +55,9 @@ var table = []row{
 	{"chunk/scrub", ". chunk"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
-	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mountinfo internal/turn internal/wait"},
+	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mountinfo internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/nonce internal/wait"},
+	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"fuse", ". client internal/activity internal/input internal/mountinfo internal/wait"},
 	{"cmd/*", ". auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
