@@ -27,10 +27,28 @@ type chunk struct {
 	records     []*record // behind acked, in order
 	uncommitted int       // pieces on disk that are not committed, with those that owe it
 	used        time.Time // last written to
+	lingers     time.Time // until then it stays open through long pauses, see idleMax
 	retry       time.Time // when a new chunk may have more fragments; zero: this one lacks none
 	over        bool      // it gets no more records
 	sealing     bool      // it is in a Batch only to be sealed
 	overSince   time.Time
+}
+
+// Bounds of a chunk that stays open through long pauses.
+const (
+	lingerIdle  = 10 * time.Minute
+	lingerMax   = time.Hour
+	lingerBelow = 1 << 20 // bytes of a fragment
+)
+
+// idleMax returns the time without a write after which the chunk is sealed. A program that logs a line a minute must not
+// leave a chunk for each. But an open chunk is neither repaired nor freed. So only a small chunk with all its fragments
+// waits long, and only if its writer has come back after a pause.
+func (c *chunk) idleMax(now time.Time) time.Duration {
+	if now.Before(c.lingers) && c.end < lingerBelow {
+		return lingerIdle
+	}
+	return chunkIdle
 }
 
 // suspect is a server that has failed an append.
@@ -116,6 +134,9 @@ func (a *Appender) openLocked(l *layoutQueue) bool {
 		servers: servers, end: dfs.FirstRecord, acked: dfs.FirstRecord, used: now,
 	}
 	c.retry = a.retryLocked(c, now)
+	if now.Sub(l.paused) < lingerIdle && count(servers) == len(servers) {
+		c.lingers = now.Add(lingerMax)
+	}
 	for _, sid := range c.servers {
 		addr := ""
 		if s := a.cluster.Server(sid); s != nil {

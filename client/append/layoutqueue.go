@@ -23,6 +23,7 @@ type layoutQueue struct {
 	records     int    // without an answer
 	bytes       int    // payload of them
 	fullUntil   time.Time
+	paused      time.Time // of the last write to the last chunk that was sealed for being idle
 	retryAt     time.Time // nothing is sent before
 	failures    int       // chunks that failed since the last success
 	trouble     string    // why nothing is sent, for a log

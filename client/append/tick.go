@@ -52,7 +52,11 @@ func (a *Appender) tick(now time.Time) (next time.Duration) {
 		stuck = stuck || len(l.queue) > 0
 		if c := l.chunk; c != nil {
 			a.moveLocked(c, now)
-			if len(c.records) == 0 && now.Sub(c.used) >= chunkIdle || !c.retry.IsZero() && now.After(c.retry) {
+			switch {
+			case len(c.records) == 0 && now.Sub(c.used) >= c.idleMax(now):
+				l.paused = c.used
+				a.retireLocked(c)
+			case !c.retry.IsZero() && now.After(c.retry):
 				a.retireLocked(c)
 			}
 			idle = true

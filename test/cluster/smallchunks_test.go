@@ -1,10 +1,13 @@
 package cluster
 
 import (
+	"flag"
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
+	"dfs"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
 )
@@ -56,4 +59,56 @@ func TestShortSessionsLeaveFewChunks(t *testing.T) {
 			})
 		})
 	}
+}
+
+var shortOnes = flag.Int("short.sessions", 0, "how many sessions TestHourOfShortSessions has, such as 10000")
+
+// The cluster has the default times.
+func TestHourOfShortSessions(t *testing.T) {
+	if *shortOnes == 0 {
+		t.Skip("it takes minutes: give -short.sessions")
+	}
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
+		began := time.Now()
+		for i := range *shortOnes {
+			u := user{t, "writer", c.dialNow()}
+			u.writeFile(fmt.Sprint("/f", i), content(uint64(i), 100))
+			c.ok(u.fs.Close())
+		}
+		t.Logf("%d fragments after %v", c.fragments(), time.Since(began))
+		time.Sleep(time.Until(began.Add(time.Hour)))
+		st, err := c.Status()
+		c.ok(err)
+		t.Logf("%d chunks and %d fragments after %v", st.Chunks, c.fragments(), time.Since(began))
+		if st.Chunks > 100 || c.fragments() != 3*st.Chunks {
+			t.Error("too many are left")
+		}
+		u := user{t, "reader", c.Client()}
+		for i := range *shortOnes {
+			u.reads(fmt.Sprint("/f", i), content(uint64(i), 100))
+		}
+	})
+}
+
+func TestWriterWithPausesKeepsItsChunk(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
+		c.setSetting("defrag-rate", "0") // it would join the lines in a third chunk
+		u := user{t, "logger", c.Client()}
+		f, _, err := u.fs.Create(t.Context(), root, dfs.RootIno, "log", 0o644, syscall.O_RDWR)
+		c.ok(err)
+		data := content(1, 400)
+		for i, minutes := range []time.Duration{1, 1, 9, 11} {
+			u.syncs(f, data[100*i:][:100], int64(100*i))
+			time.Sleep(minutes * time.Minute)
+		}
+		var chunks []meta.Chunk
+		_, err = c.Master(c.Leader()).Inspect(func(v meta.View) (err error) { chunks, err = v.Chunks(0, 10); return err })
+		if err != nil || len(chunks) != 2 || !chunks[0].Sealed || !chunks[1].Sealed {
+			t.Errorf("want a sealed chunk with the first line, and one with the rest: %+v, %v", chunks, err)
+		}
+		user{t, "reader", c.Client()}.reads("/log", data)
+	})
 }
