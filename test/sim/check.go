@@ -29,6 +29,9 @@ func (c *cluster) whole() error {
 		if m, err = v.Map(); err != nil {
 			return err
 		}
+		if want := m.Setting("placement-groups", 0); int64(m.Buckets) < want {
+			return fmt.Errorf("%d placement groups of %d", m.Buckets, want)
+		}
 		chunks, err = v.Chunks(0, 1<<20)
 		if err = errors.Join(err, complete(m, chunks)); err != nil {
 			return err

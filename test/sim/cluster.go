@@ -46,6 +46,7 @@ const (
 type daemon struct {
 	name string // of the host too
 	addr string
+	zone string
 	disk *disk.Mem
 
 	master *metaserver.Server  // nil: it does not run, or is a chunk server
@@ -118,6 +119,9 @@ func (c *cluster) newServer() *daemon {
 	defer c.memberMu.Unlock()
 	c.named++
 	d := &daemon{name: fmt.Sprintf("chunk-%d", c.named), addr: fmt.Sprintf("chunk-%d:7500", c.named), disk: newDisk()}
+	if c.zones > 0 {
+		d.zone = fmt.Sprint("zone-", c.named%c.zones)
+	}
 	c.chunks = append(c.chunks, d)
 	return d
 }
@@ -198,8 +202,11 @@ func (c *cluster) startMaster(d *daemon, l net.Listener, t memberlist.Transport)
 			return mover{client.Packer{FS: fs}, &c.rewritten}, err
 		},
 		GossipListen: "127.0.0.1:0", GossipTransport: t, Expected: len(c.masters), SessionTTL: c.ttl, DropWait: dropWait, ReclaimEvery: reclaimEvery, RestAfter: restAfter,
-		Segment: segmentBytes, Version: "test", Logger: c.logger.With("node", d.name),
+		Buckets: c.groups, Segment: segmentBytes, Version: "test", Logger: c.logger.With("node", d.name),
 		Security: c.security.mode, Token: c.security.token,
+	}
+	if c.rests {
+		cfg.ReclaimEvery = 0
 	}
 	if _, err := d.disk.Stat("/data"); err != nil && !d.joins {
 		cfg.Bootstrap, cfg.FormatLevel = true, dfs.FormatLevel
@@ -219,7 +226,7 @@ func (c *cluster) startChunk(d *daemon, l net.Listener, t memberlist.Transport) 
 	}
 	return chunkserver.Start(context.Background(), chunkserver.Config{
 		Name: d.name, Dirs: []string{"/data"}, FS: d.disk, Listen: d.addr, Listener: l, Dialer: c.net.dialer(d.name),
-		GossipListen: "127.0.0.1:0", GossipTransport: t, Masters: c.addrs(), Host: d.name, Weight: 1, FilesMax: files,
+		GossipListen: "127.0.0.1:0", GossipTransport: t, Masters: c.addrs(), Host: d.name, Zone: d.zone, Weight: 1, FilesMax: files,
 		ReserveBytes: 1 << 20, ScrubEvery: scrubEvery, Version: "test", Token: c.security.token, Logger: c.logger.With("node", d.name),
 	})
 }

@@ -30,6 +30,9 @@ type run struct {
 	secured  bool          // the cluster has certificates
 	switches bool          // it gets them while the programs work
 	fills    bool          // all disks of chunk servers become full at once
+	groups   uint32        // placement groups at the start, which are split while the programs work; 0: the default
+	zones    int           // of the chunk servers; 0: none
+	rests    bool          // the leader packs small chunks as seldom as by default, so many of them stay
 	log      lines
 	logger   *slog.Logger
 	faults   []fault
@@ -191,6 +194,9 @@ func (r *run) do(t *testing.T) {
 	ttl := []time.Duration{10, 20, 30}[rng.IntN(3)] * time.Second
 	r.layout = cmp.Or(r.layout, dfs.DefaultLayout)
 	chunks = max(chunks, r.layout.Width())
+	if r.fork(20).IntN(4) > 0 {
+		r.groups = firstGroups
+	}
 	r.model = newModel(r)
 	r.cluster = r.newCluster(masters, chunks, ttl)
 	r.cluster.net.weather(r.lag, 0)
@@ -237,6 +243,10 @@ func (r *run) do(t *testing.T) {
 			}
 		})
 	}
+	if r.groups > 0 {
+		r.chores.Go(func() { r.splitGroups(r.fork(21)) })
+	}
+	wg.Go(func() { r.loseReports(r.fork(22)) })
 	if r.switches {
 		wg.Go(func() { r.switchSecurity(r.fork(13)) })
 	}
