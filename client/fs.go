@@ -10,6 +10,7 @@ import (
 	"dfs"
 	appender "dfs/client/append"
 	"dfs/client/cache"
+	"dfs/client/fetch"
 	"dfs/internal/activity"
 	"dfs/internal/wait"
 	"dfs/rpc"
@@ -21,20 +22,16 @@ type FS struct {
 	pool      *rpc.Pool
 	masters   *rpc.Masters
 	app       *appender.Appender
-	cache     *cache.Cache
+	fetcher   *fetch.Fetcher
 	extents   extentCache
 	memory    *budget // of dirty bytes
-	direct    *direct
-	health    *health // of chunk servers, for reading
-	ahead     chan struct{}
 	near      near
 	returning returnQueue
-	recalled  streams[bool] // by whether the leader wanted shared leases
+	recalled  fetch.Streams[bool] // by whether the leader wanted shared leases
 	returned  returned
 	room      roomAsks
 	activity  activity.Recorder
-	watched   wait.Kick // wakes reportLoop
-	packed    streams[dfs.ChunkID]
+	watched   wait.Kick       // wakes reportLoop
 	ctx       context.Context // ends at Close
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
@@ -52,7 +49,6 @@ type FS struct {
 	syncedNew   atomic.Int64         // Config.Clock at the last fsync of a new file
 	lockIDs     atomic.Uint64        // numbers open files and owners of locked names
 	asked       atomic.Uint64        // requests to the leader that change nothing
-	fetched     atomic.Uint64        // requests to chunk servers for bytes, and reads of their files
 	mismatches  atomic.Uint64        // changes that the leader has not made as expected
 	invalidator atomic.Pointer[Invalidator]
 	names       kernelNames
@@ -88,17 +84,20 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	}
 	fs := &FS{
 		cfg: cfg, pool: rpc.NewPool(0, cfg.Dialer),
-		cache: cache.New(cfg.CacheBytes, rpc.Free), extents: extentCache{max: extentShare(cfg.MetadataBytes)},
-		memory: newBudget(cfg.DirtyBytes), health: newHealth(),
-		ahead:    make(chan struct{}, aheadMax),
+		extents:  extentCache{max: extentShare(cfg.MetadataBytes)},
+		memory:   newBudget(cfg.DirtyBytes),
 		flushing: wait.NewKick(), beating: wait.NewKick(), mapSecures: wait.NewKick(), watched: wait.NewKick(),
 		inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{}, released: map[dfs.Ino]bool{}, unnamed: map[dfs.Ino]struct{}{},
 	}
 	fs.atimes.wake, fs.atimes.times = wait.NewKick(), map[dfs.Ino]dfs.Time{}
-	fs.leases, fs.changes, fs.direct = newLeases(fs), newChangeQueue(fs), newDirect(fs)
+	fs.leases, fs.changes = newLeases(fs), newChangeQueue(fs)
 	fs.masters = rpc.NewMasters(fs.pool, cfg.Masters, cfg.Logger)
 	fs.masters.Shun(func(id dfs.NodeID) bool { return fs.cluster.Load().Revoked(uint64(id)) })
 	fs.ctx, fs.cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
+	fs.fetcher = fetch.New(fs.ctx, fetch.Config{
+		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Pool: fs.pool, Activity: &fs.activity, Logger: cfg.Logger,
+		Map: fs.waitMap, Root: fs.Root, Revocation: fs.revocation,
+	})
 	fs.app = appender.New(appender.Config{Masters: masters{fs}, Pool: fs.pool, Logger: cfg.Logger})
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
@@ -162,8 +161,9 @@ func (fs *FS) stop() {
 	}
 	_ = fs.app.Close()
 	_ = fs.masters.Close()
+	fs.fetcher.Wait()
 	fs.wg.Wait()
-	fs.direct.close()
+	fs.fetcher.Close()
 	if err := fs.pool.Close(); err != nil {
 		fs.cfg.Logger.Debug("closing connections", "err", err)
 	}
@@ -276,17 +276,16 @@ func (fs *FS) Stats() Stats {
 	fs.mu.RLock()
 	n := len(fs.inodes)
 	fs.mu.RUnlock()
-	st := Stats{Append: fs.app.Stats(), Cache: fs.cache.Stats(), DirtyBytes: fs.memory.inUse(), Inodes: n}
+	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.inUse(), Inodes: n}
 	if s := fs.session.Load(); s != nil {
 		st.Session = s.id
 	}
 	fs.leases.mu.Lock()
 	st.Leases = len(fs.leases.inodes)
 	fs.leases.mu.Unlock()
-	fs.direct.mu.Lock()
-	st.Direct = fs.direct.reads
-	fs.direct.mu.Unlock()
-	st.Asked, st.Fetched = fs.asked.Load(), fs.fetched.Load()
+	read := fs.fetcher.Stats()
+	st.Cache, st.Fetched, st.Direct = read.Cache, read.Fetched, read.Direct
+	st.Asked = fs.asked.Load()
 	st.Surprises = fs.mismatches.Load()
 	return st
 }

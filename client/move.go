@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/fetch"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -145,11 +146,11 @@ func (m *mover) move(ctx context.Context, run []dfs.FileExtent) (seq uint64, err
 func (fs *FS) readRun(ctx context.Context, run []dfs.FileExtent) ([]byte, error) {
 	off := run[0].Off
 	data := make([]byte, run[len(run)-1].End()-off)
-	parts := make([]part, len(run))
+	parts := make([]fetch.Part, len(run))
 	for i, e := range run {
-		parts[i] = part{extent: e, dst: data[e.Off-off : e.End()-off]}
+		parts[i] = fetch.Part{Extent: e, Dst: data[e.Off-off : e.End()-off]}
 	}
-	if err := fs.fetch(ctx, parts); errors.Is(err, errGone) {
+	if err := fs.fetcher.Fill(ctx, parts); errors.Is(err, fetch.ErrGone) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/fetch"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -34,12 +35,6 @@ const (
 	nearBytes   = 1 << 20  // size of the largest small file
 	nearExtents = 8        // and the most extents of one
 	packedBytes = 64 << 10 // a record may hold many files up to this size
-
-	packedSpan  = 2 << 20  // bytes of a chunk between two files that are neighbours
-	packedFirst = 64 << 10 // bytes of the first fetch; later ones have twice as many
-	packedMost  = 256 << 10
-
-	streamsMax = 16 // programs that are followed, for names and for bytes each
 )
 
 // listing decides whether a folder is worth listing.
@@ -135,7 +130,7 @@ func (fs *FS) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) 
 		list(ctx) // a lookup follows if the list does not have the name
 		return true
 	}
-	if !fs.aside(list) {
+	if !fs.fetcher.Aside(list) {
 		fs.leases.endList(parent)
 	}
 	return false
@@ -179,39 +174,9 @@ func (fs *FS) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) b
 	return true
 }
 
-// streams follows programs that go from one place to the next.
-type streams[K comparable] struct {
-	mu   sync.Mutex
-	list [streamsMax]stream[K]
-	turn int // the next one to be replaced
-}
-
-type stream[K comparable] struct {
-	of     K
-	at     int64
-	window int64
-	used   bool
-}
-
-// advise takes a program's place at, counted in of. It returns how far to prefetch: nothing at
-// first, then first, and then factor times as much each time.
-func (s *streams[K]) advise(of K, at, span, first, factor, most int64) (window int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := range s.list {
-		if m := &s.list[i]; m.used && m.of == of && at >= m.at-span && at <= m.at+span {
-			m.at, m.window = at, min(max(factor*m.window, first), most)
-			return m.window
-		}
-	}
-	s.list[s.turn] = stream[K]{of: of, at: at, used: true}
-	s.turn = (s.turn + 1) % streamsMax
-	return 0
-}
-
 // near prefetches small files that were made one after the other.
 type near struct {
-	streams streams[struct{}]
+	streams fetch.Streams[struct{}]
 
 	mu      sync.Mutex
 	flights []*nearFlight
@@ -226,7 +191,7 @@ type nearFlight struct {
 // prefetchNear requests the extents of a small file together with its neighbours', if a program
 // goes through them. It reports whether they may be cached now.
 func (fs *FS) prefetchNear(ctx context.Context, ino dfs.Ino) bool {
-	w := dfs.Ino(fs.near.streams.advise(struct{}{}, int64(ino), nearSpan, nearFirst, 4, nearMost))
+	w := dfs.Ino(fs.near.streams.Advise(struct{}{}, int64(ino), nearSpan, nearFirst, 4, nearMost))
 	if w == 0 || !fs.leases.valid() {
 		return false
 	}
@@ -314,15 +279,4 @@ func (l *leases) hasExtents(ino dfs.Ino) bool {
 	defer l.mu.Unlock()
 	n := l.inodes[ino]
 	return n != nil && n.extentsOf != 0 && n.extentsOf == n.attr.Change
-}
-
-// packedWindow returns the bytes of a record to fetch together with those of a small file, up to to
-// at least. Neighbours in a record were written one after the other, and are often read so.
-func (fs *FS) packedWindow(e dfs.Extent, to int) (lo, hi int) {
-	from := int(e.Start)
-	w := int(fs.packed.advise(e.Chunk, int64(e.Record)+int64(from), packedSpan, packedFirst, 2, min(packedMost, fs.cfg.CacheBytes/16)))
-	if w > packedFirst && int(e.RecordLen) <= 3*w {
-		return 0, int(e.RecordLen) // a program that follows a listing reads them in another order
-	}
-	return max(from-w/4, 0), min(max(to, from+w), int(e.RecordLen))
 }

@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
 	"time"
 
+	"dfs/client/fetch"
+
 	"dfs"
-	"dfs/internal/activity"
 )
 
 // Bounds of reading.
@@ -17,15 +16,8 @@ const (
 	readRestarts = 3        // a read goes in parts when the file has changed so often while the client requested its extents
 	readExtents  = 64 << 10 // a read goes in parts when it has requested so many
 	staleTries   = 3        // reads that request extents again, because their chunks are gone
-	fetchMax     = 8        // fetches of one read at once
 	serverPause  = 100 * time.Millisecond
 )
-
-// errGone says that no server has the bytes: each has answered that they are missing or damaged.
-var errGone = errors.New("no server has the bytes")
-
-// errLacking says that some servers lack the bytes, and the rest do not answer. The bytes may have moved.
-var errLacking = errors.New("no server that answers has the bytes")
 
 // Read reads up to len(p) bytes at off. A shorter result means the end of the file: there is no
 // io.EOF.
@@ -83,7 +75,7 @@ func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done in
 		if err == nil {
 			return done, nil
 		}
-		if !errors.Is(err, errGone) && (try > 0 || !errors.Is(err, errLacking)) {
+		if !errors.Is(err, fetch.ErrGone) && (try > 0 || !errors.Is(err, fetch.ErrLacking)) {
 			return 0, err
 		}
 		// The extents may be old: the file has other ones, and the servers have freed these chunks.
@@ -102,18 +94,9 @@ func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done in
 // file since. GetAttr waits until that is decided.
 var errUncertain = errors.New("another client may have changed the file since")
 
-// part is a piece of a read that the client has to fetch.
-type part struct {
-	extent dfs.FileExtent
-	dst    []byte
-	doubts bool // the extent may be old, so the client requests it again before it waits for a server
-	packed bool // of a small file
-	upTo   int  // the end of later parts in the same record, which are worth fetching with this one; 0: none
-}
-
 // readOnce fills p: stores in mappings over dirty bytes, over submitted ones, over extents, over
 // zeros. All bytes are of one moment. more says that it has filled only a part, because the extents of p are too many
-// for that, or change too fast. doubts is that of part.
+// for that, or change too fast. doubts is that of fetch.Part.
 func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doubts bool) (n int, more bool, err error) {
 	var own requested
 	for began, first := time.Now(), true; ; first = false {
@@ -145,13 +128,13 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 			continue
 		}
 		for i := range parts {
-			parts[i].doubts = doubts
+			parts[i].Doubts = doubts
 		}
 		done := func() {}
-		if len(parts) > 0 && parts[0].packed {
+		if len(parts) > 0 && parts[0].Packed {
 			done = in.fs.leases.holdTurn(in.ino)
 		}
-		err := in.fs.fetch(ctx, parts)
+		err := in.fs.fetcher.Fill(ctx, parts)
 		if done(); err != nil {
 			return 0, false, err
 		}
@@ -173,7 +156,7 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 // missing. missing is negative if there is none.
 //
 // +checklocks:in.mu
-func (in *inode) planLocked(p []byte, off int64, own *requested) (n int, parts []part, missing int64) {
+func (in *inode) planLocked(p []byte, off int64, own *requested) (n int, parts []fetch.Part, missing int64) {
 	if size := in.size(); off >= size {
 		return 0, nil, -1
 	} else if int64(len(p)) > size-off {
@@ -191,7 +174,7 @@ func (in *inode) planLocked(p []byte, off int64, own *requested) (n int, parts [
 			lo := int(int64(e.Off) - off)
 			clear(p[at:lo])
 			at = lo + int(e.Len)
-			parts = append(parts, part{extent: dfs.FileExtent{Ino: in.ino, Extent: e}, dst: p[lo:at], packed: packed})
+			parts = append(parts, fetch.Part{Extent: dfs.FileExtent{Ino: in.ino, Extent: e}, Dst: p[lo:at], Packed: packed})
 			return true
 		})
 		if end < to {
@@ -200,44 +183,4 @@ func (in *inode) planLocked(p []byte, off int64, own *requested) (n int, parts [
 		clear(p[at:g.to])
 	}
 	return len(p), parts, -1
-}
-
-// fetch fills the parts, several at once.
-func (fs *FS) fetch(ctx context.Context, parts []part) error {
-	defer fs.activity.Wait(ctx, activity.Chunks).End()
-	switch len(parts) {
-	case 0:
-		return nil
-	case 1:
-		return fs.fetchPart(ctx, parts[0])
-	}
-	var (
-		wg    sync.WaitGroup
-		mu    sync.Mutex
-		first error
-	)
-	slots := make(chan struct{}, fetchMax)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	// Most small ones are cached, or in the same page as the one before.
-	for i := range parts {
-		parts[i] = fs.fromCache(parts[i])
-	}
-	parts = slices.DeleteFunc(parts, func(pt part) bool { return len(pt.dst) == 0 })
-	for run := range runs(parts, func(pt part) dfs.Extent { return pt.extent.Extent }) {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			if err := fs.fetchRun(ctx, run); err != nil {
-				mu.Lock()
-				if first == nil {
-					first = err
-				}
-				mu.Unlock()
-				cancel()
-			}
-		})
-	}
-	wg.Wait()
-	return first
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 
+	"dfs/client/fetch"
+
 	"dfs"
 )
 
@@ -11,7 +13,6 @@ import (
 const (
 	aheadMin    = 1 << 20 // window of a reader that reads on and on
 	aheadBytes  = 8 << 20 // largest window
-	aheadMax    = 16      // fetches in the background, of all files
 	aheadJitter = 2 << 20 // the kernel's own read-ahead comes out of order
 )
 
@@ -59,46 +60,13 @@ func (f *File) readAhead(off int64, n int) {
 	list, end := in.extents.in(from, to)
 	in.mu.Unlock()
 	if end < to {
-		fs.aside(func(ctx context.Context) { _ = in.load(ctx, end, &requested{}) }) // for the next call
+		fs.fetcher.Aside(func(ctx context.Context) { _ = in.load(ctx, end, &requested{}) }) // for the next call
 	}
-	for run := range runs(list, func(e dfs.Extent) dfs.Extent { return e }) {
+	for run := range fetch.Runs(list, func(e dfs.Extent) dfs.Extent { return e }) {
 		e, last := run[0], run[len(run)-1]
 		e.Len = last.Start + last.Len - e.Start
-		if !fs.aside(func(ctx context.Context) { fs.prefetch(ctx, dfs.FileExtent{Ino: in.ino, Extent: e}) }) {
+		if !fs.fetcher.Aside(func(ctx context.Context) { fs.fetcher.Prefetch(ctx, dfs.FileExtent{Ino: in.ino, Extent: e}) }) {
 			return
 		}
 	}
-}
-
-// aside runs fn in the background, unless too much runs there already.
-func (fs *FS) aside(fn func(ctx context.Context)) bool {
-	select {
-	case fs.ahead <- struct{}{}:
-	default:
-		return false
-	}
-	if fs.ctx.Err() != nil {
-		<-fs.ahead
-		return false
-	}
-	fs.wg.Go(func() {
-		defer func() { <-fs.ahead }()
-		fn(fs.ctx)
-	})
-	return true
-}
-
-// prefetch brings an extent to the cache. A later read meets the same error, if there is one.
-func (fs *FS) prefetch(ctx context.Context, e dfs.FileExtent) {
-	from, to := int(e.Start), int(e.Start+e.Len)
-	flight, mine := fs.cache.Begin(keyOf(e.Extent), from, to)
-	if !mine {
-		return
-	}
-	off, data, err := fs.fetchRecord(ctx, e, from, to, true)
-	if err != nil {
-		fs.cache.End(flight, 0, nil)
-		return
-	}
-	fs.cache.End(flight, off, data)
 }

@@ -64,7 +64,7 @@ func (r *recall) returnNear() {
 	if !leaf || fs.returned.repeats(r.ino, r.downgrade) {
 		return
 	}
-	w := dfs.Ino(fs.recalled.advise(r.downgrade, int64(r.ino), nearSpan, returnFirst, 4, nearMost))
+	w := dfs.Ino(fs.recalled.Advise(r.downgrade, int64(r.ino), nearSpan, returnFirst, 4, nearMost))
 	from, to := r.ino-min(r.ino, w/4), r.ino+w
 	if w == 0 || !fs.returned.begin(r.ino, from, to) {
 		return

@@ -8,7 +8,7 @@ import (
 )
 
 // serveFiles hands out fragment files to clients on this machine, which then read them directly (see
-// client/direct.go). Clients send read requests if this fails, so a failure is no error.
+// client/fetch/direct.go). Clients send read requests if this fails, so a failure is no error.
 func (s *Server) serveFiles() {
 	if s.cfg.FS != nil || s.cfg.Dialer != nil {
 		return // the disk or the network is in memory

@@ -30,6 +30,7 @@ var table = []row{
 	{"gossip", ". internal/address internal/wait"},
 	{"auth", "."},
 	{"rpc", ". auth proto/* internal/input internal/wait"},
+	{"client/fetch", ". client/cache chunk/code chunk/record rpc proto/chunkpb internal/activity internal/wait"},
 	{"client/append", ". placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
 	{"meta", ". placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},

@@ -1,4 +1,4 @@
-package client
+package fetch
 
 import (
 	"cmp"
@@ -36,7 +36,7 @@ type source struct {
 
 // sources lists where the fragments of a chunk should be, best first: working servers, those on
 // this host before the others, which take turns.
-func (fs *FS) sources(m *dfs.ClusterMap, chunk dfs.ChunkID, turn uint32) []source {
+func (fr *Fetcher) sources(m *dfs.ClusterMap, chunk dfs.ChunkID, turn uint32) []source {
 	var out []source
 	if m.Buckets == 0 {
 		return nil
@@ -49,13 +49,13 @@ func (fs *FS) sources(m *dfs.ClusterMap, chunk dfs.ChunkID, turn uint32) []sourc
 			continue
 		}
 		src := source{position: i, server: id, addr: s.Addr, rank: (i + int(turn)) % len(home)}
-		if (s.Host == "" || s.Host != fs.cfg.Host) && !fs.direct.here(id) {
+		if (s.Host == "" || s.Host != fr.cfg.Host) && !fr.direct.here(id) {
 			src.rank += 100
 		}
-		if fs.health.slow(id, now) {
+		if fr.health.slow(id, now) {
 			src.rank += rankSlow
 		}
-		if fs.health.demoted(id, now) {
+		if fr.health.demoted(id, now) {
 			src.rank += 1000
 		}
 		if s.State != dfs.ServerUp && s.State != dfs.ServerDrain {
@@ -70,42 +70,42 @@ func (fs *FS) sources(m *dfs.ClusterMap, chunk dfs.ChunkID, turn uint32) []sourc
 func keyOf(e dfs.Extent) cache.Key { return cache.Key{Chunk: e.Chunk, Record: e.Record} }
 
 // fromCache fills the head of a part from the cache, and returns the rest.
-func (fs *FS) fromCache(pt part) part {
-	n := fs.cache.Copy(pt.dst, keyOf(pt.extent.Extent), int(pt.extent.Start))
-	pt.extent.Off += uint64(n)
-	pt.extent.Start += uint32(n)
-	pt.extent.Len -= uint32(n)
-	pt.dst = pt.dst[n:]
+func (fr *Fetcher) fromCache(pt Part) Part {
+	n := fr.cache.Copy(pt.Dst, keyOf(pt.Extent.Extent), int(pt.Extent.Start))
+	pt.Extent.Off += uint64(n)
+	pt.Extent.Start += uint32(n)
+	pt.Extent.Len -= uint32(n)
+	pt.Dst = pt.Dst[n:]
 	return pt
 }
 
 // fetchPart fills one part, from the cache or from the servers.
-func (fs *FS) fetchPart(ctx context.Context, pt part) error {
+func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
 	for {
-		if pt = fs.fromCache(pt); len(pt.dst) == 0 {
+		if pt = fr.fromCache(pt); len(pt.Dst) == 0 {
 			return nil
 		}
-		e := pt.extent
+		e := pt.Extent
 		from, to := int(e.Start), int(e.Start+e.Len)
-		if to-from < smallestRead && !fs.direct.some.Load() { // up to the end of the record at most
+		if to-from < smallestRead && !fr.direct.some.Load() { // up to the end of the record at most
 			to = min(from+smallestRead, int(e.RecordLen))
 		}
 		lo, hi := from, max(to, pt.upTo)
-		if pt.packed {
-			lo, hi = fs.packedWindow(e.Extent, hi)
-			pt.packed = false // once
+		if pt.Packed {
+			lo, hi = fr.packedWindow(e.Extent, hi)
+			pt.Packed = false // once
 		}
-		flight, mine := fs.cache.BeginAround(keyOf(e.Extent), from, to, lo, hi)
+		flight, mine := fr.cache.BeginAround(keyOf(e.Extent), from, to, lo, hi)
 		switch {
 		case mine:
 			lo, hi = flight.Range()
-			off, data, err := fs.fetchRecord(ctx, e, lo, hi, pt.doubts)
+			off, data, err := fr.fetchRecord(ctx, e, lo, hi, pt.Doubts)
 			if err != nil {
-				fs.cache.End(flight, 0, nil)
+				fr.cache.End(flight, 0, nil)
 				return err
 			}
-			copy(pt.dst, data[from-off:])
-			fs.cache.End(flight, off, data)
+			copy(pt.Dst, data[from-off:])
+			fr.cache.End(flight, off, data)
 			return nil
 		case flight != nil:
 			select {
@@ -118,24 +118,24 @@ func (fs *FS) fetchPart(ctx context.Context, pt part) error {
 }
 
 // fetchRecord reads at least [from, to) of a record's payload from the servers. It waits for them
-// if none answers. data begins at off, and is from rpc.Alloc. With doubts it does not wait after errLacking.
-func (fs *FS) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to int, doubts bool) (off int, data []byte, err error) {
-	ctx, cancel := fs.bound(ctx)
+// if none answers. data begins at off, and is from rpc.Alloc. With doubts it does not wait after ErrLacking.
+func (fr *Fetcher) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to int, doubts bool) (off int, data []byte, err error) {
+	ctx, cancel := context.WithTimeout(ctx, fr.cfg.OpTimeout)
 	defer cancel()
 	for {
-		m, err := fs.waitMap(ctx)
+		m, err := fr.cfg.Map(ctx)
 		if err != nil {
 			return 0, nil, err
 		}
 		if e.Chunk.Layout().Data() == 1 {
-			off, data, err = fs.fetchCopy(ctx, m, e, from, to)
+			off, data, err = fr.fetchCopy(ctx, m, e, from, to)
 		} else {
-			off, data, err = fs.fetchPieces(ctx, m, e, from, to)
+			off, data, err = fr.fetchPieces(ctx, m, e, from, to)
 		}
-		if err == nil || errors.Is(err, errGone) || doubts && errors.Is(err, errLacking) && ctx.Err() == nil {
+		if err == nil || errors.Is(err, ErrGone) || doubts && errors.Is(err, ErrLacking) && ctx.Err() == nil {
 			return off, data, err
 		}
-		if err := fs.revocation(); err != nil {
+		if err := fr.cfg.Revocation(); err != nil {
 			return 0, nil, err
 		}
 		if !wait.For(ctx, serverPause) {
@@ -146,20 +146,20 @@ func (fs *FS) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to int, d
 
 // fetchCopy reads from one of the copies. If the first server takes long, it also tries the others,
 // one after the other, and takes the first answer.
-func (fs *FS) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, from, to int) (int, []byte, error) {
-	all := fs.sources(m, e.Chunk, e.Record>>20)
+func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, from, to int) (int, []byte, error) {
+	all := fr.sources(m, e.Chunk, e.Record>>20)
 	if len(all) == 0 {
 		return 0, nil, fmt.Errorf("the map has no servers for chunk %s", e.Chunk)
 	}
 	outer := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := &race{fs: fs, e: e, from: from, to: to, sources: all, cancel: cancel, done: make(chan struct{}, 1)}
+	r := &race{fr: fr, e: e, from: from, to: to, sources: all, cancel: cancel, done: make(chan struct{}, 1)}
 	first := make(chan struct{}) // closed when the first runner has ended
-	bound := fs.health.hedge(all, to-from, time.Now())
+	bound := fr.health.hedge(all, to-from, time.Now())
 	hedge := time.AfterFunc(bound, func() {
 		if r.hedged.CompareAndSwap(0, 1) { // else the first runner has ended
-			if fs.health.mayHedge() || elapsed(first, hedgeMax-bound) {
+			if fr.health.mayHedge() || elapsed(first, hedgeMax-bound) {
 				r.run(ctx)
 			}
 			r.done <- struct{}{}
@@ -177,10 +177,10 @@ func (fs *FS) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent
 		return r.off, r.data, nil
 	}
 	if r.absent == len(all) {
-		return 0, nil, fmt.Errorf("%w: %w", errGone, r.err)
+		return 0, nil, fmt.Errorf("%w: %w", ErrGone, r.err)
 	}
 	if r.absent > 0 && ctx.Err() == nil {
-		return 0, nil, fmt.Errorf("%w: %w", errLacking, r.err)
+		return 0, nil, fmt.Errorf("%w: %w", ErrLacking, r.err)
 	}
 	if r.err == nil { // the read was cancelled before a server was asked
 		r.err = cmp.Or(context.Cause(outer), errUnasked)
@@ -205,7 +205,7 @@ func elapsed(over <-chan struct{}, d time.Duration) bool {
 
 // race is one read tried at several servers.
 type race struct {
-	fs       *FS
+	fr       *Fetcher
 	e        dfs.FileExtent
 	from, to int
 	sources  []source
@@ -228,7 +228,7 @@ func (r *race) run(ctx context.Context) {
 		if i >= len(r.sources) {
 			return
 		}
-		off, data, err := r.fs.readFragment(ctx, r.sources[i], r.e, r.from, r.to)
+		off, data, err := r.fr.readFragment(ctx, r.sources[i], r.e, r.from, r.to)
 		r.mu.Lock()
 		switch {
 		case err == nil && r.data == nil:
@@ -254,18 +254,18 @@ func (r *race) run(ctx context.Context) {
 
 // readFragment reads and verifies [from, to) of the part of a record that one server has, in whole
 // pages. A verdict says that the server does not have it, or has it damaged.
-func (fs *FS) readFragment(ctx context.Context, src source, e dfs.FileExtent, from, to int) (int, []byte, error) {
-	fs.fetched.Add(1)
+func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExtent, from, to int) (int, []byte, error) {
+	fr.fetched.Add(1)
 	req := &chunkpb.ReadRequest{
 		Chunk: uint64(e.Chunk), Fragment: uint32(src.position), Record: e.Record,
-		Off: uint32(from), Len: uint32(to - from), Cluster: uint64(fs.pool.Cluster()),
+		Off: uint32(from), Len: uint32(to - from), Cluster: uint64(fr.cfg.Pool.Cluster()),
 	}
-	if fs.Root() != dfs.RootIno { // the server reads for this client what belongs to files of its area
+	if fr.cfg.Root() != dfs.RootIno { // the server reads for this client what belongs to files of its area
 		req.Ino, req.At = uint64(e.Ino), e.Off
-	} else if off, data, ok := fs.direct.read(ctx, src, e.Extent, from, to); ok {
+	} else if off, data, ok := fr.direct.read(ctx, src, e.Extent, from, to); ok {
 		return off, data, nil
 	}
-	conn, err := fs.pool.ConnTo(src.addr, src.server)
+	conn, err := fr.cfg.Pool.ConnTo(src.addr, src.server)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -275,21 +275,21 @@ func (fs *FS) readFragment(ctx context.Context, src source, e dfs.FileExtent, fr
 	reply, err := chunkpb.NewChunkClient(conn).Read(tryCtx, req)
 	if err != nil {
 		if now := time.Now(); ctx.Err() == nil {
-			fs.health.failed(src.server, now)
+			fr.health.failed(src.server, now)
 		} else { // another runner has the result
-			fs.health.gaveUp(src.server, to-from, now.Sub(start), now)
+			fr.health.gaveUp(src.server, to-from, now.Sub(start), now)
 		}
 		return 0, nil, fmt.Errorf("server %s: %w", src.server, err)
 	}
 	if err := rpc.Errno(reply.Errno); err != nil {
 		if errors.Is(err, dfs.EIO) {
-			fs.cfg.Logger.Warn("a chunk server has damaged bytes, reading from another", "server", src.server.String(), "chunk", e.Chunk.String(), "record", e.Record, "reason", reply.Error)
+			fr.cfg.Logger.Warn("a chunk server has damaged bytes, reading from another", "server", src.server.String(), "chunk", e.Chunk.String(), "record", e.Record, "reason", reply.Error)
 		}
 		return 0, nil, fmt.Errorf("server %s: %s: %w", src.server, reply.Error, err)
 	}
 	now := time.Now()
-	fs.activity.Disk(ctx, time.Duration(reply.DiskNanos))
-	fs.health.answered(src.server, to-from, now.Sub(start), now)
+	fr.cfg.Activity.Disk(ctx, time.Duration(reply.DiskNanos))
+	fr.health.answered(src.server, to-from, now.Sub(start), now)
 	off, data := int(reply.Off), reply.Data
 	if off > from || off%dfs.PageBytes != 0 || off+len(data) < to {
 		rpc.Free(data)
@@ -297,20 +297,20 @@ func (fs *FS) readFragment(ctx context.Context, src source, e dfs.FileExtent, fr
 	}
 	if err := dfs.CheckPages(reply.Off, data, reply.Crcs); err != nil {
 		rpc.Free(data)
-		fs.cfg.Logger.Warn("bytes were damaged between chunk server and client, reading again", "server", src.server.String(), "chunk", e.Chunk.String(), "record", e.Record, "err", err)
+		fr.cfg.Logger.Warn("bytes were damaged between chunk server and client, reading again", "server", src.server.String(), "chunk", e.Chunk.String(), "record", e.Record, "err", err)
 		return 0, nil, fmt.Errorf("server %s: %w", src.server, err)
 	}
 	return off, data, nil
 }
 
 // fetchPieces reads from a record that is cut in k data fragments.
-func (fs *FS) fetchPieces(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, from, to int) (int, []byte, error) {
+func (fr *Fetcher) fetchPieces(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, from, to int) (int, []byte, error) {
 	size := e.Chunk.Layout().FragmentLen(int(e.RecordLen))
 	data := rpc.Alloc(to - from)
 	for at := from; at < to; {
 		i := at / size
 		lo, hi := at-i*size, min(to-i*size, size)
-		off, got, err := fs.fetchPiece(ctx, m, e, i, lo, hi)
+		off, got, err := fr.fetchPiece(ctx, m, e, i, lo, hi)
 		if err != nil {
 			rpc.Free(data)
 			return 0, nil, err

@@ -1,4 +1,4 @@
-package client
+package fetch
 
 import (
 	"cmp"
@@ -15,8 +15,8 @@ import (
 // runGap is how many bytes between two extents of a run are fetched for nothing, at most.
 const runGap = 2 * dfs.PageBytes
 
-// runs sorts a list by the places of its extents in the chunks, and returns its runs.
-func runs[T any](list []T, extent func(T) dfs.Extent) iter.Seq[[]T] {
+// Runs sorts a list by the places of its extents in the chunks, and returns its runs.
+func Runs[T any](list []T, extent func(T) dfs.Extent) iter.Seq[[]T] {
 	slices.SortFunc(list, func(x, y T) int {
 		a, b := extent(x), extent(y)
 		return cmp.Or(cmp.Compare(a.Chunk, b.Chunk), cmp.Compare(a.Record, b.Record), cmp.Compare(a.Start, b.Start))
@@ -42,11 +42,11 @@ func follows(a, b dfs.Extent) bool {
 }
 
 // fetchRun fills the parts of a run. The first one brings the bytes of the rest to the cache.
-func (fs *FS) fetchRun(ctx context.Context, run []part) error {
-	last := run[len(run)-1].extent
+func (fr *Fetcher) fetchRun(ctx context.Context, run []Part) error {
+	last := run[len(run)-1].Extent
 	run[0].upTo = int(last.Start + last.Len)
 	for _, pt := range run {
-		if err := fs.fetchPart(ctx, pt); err != nil {
+		if err := fr.fetchPart(ctx, pt); err != nil {
 			return err
 		}
 	}

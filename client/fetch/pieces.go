@@ -1,4 +1,4 @@
-package client
+package fetch
 
 import (
 	"context"
@@ -15,14 +15,14 @@ import (
 // fetchPiece reads [lo, hi) of data fragment want, from its server or from k others, whichever is
 // there first. It asks the others if the server lacks the fragment, is late, or is known to be
 // slow. For each of them that fails or is late, it asks one more.
-func (fs *FS) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, want, lo, hi int) (int, []byte, error) {
+func (fr *Fetcher) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, want, lo, hi int) (int, []byte, error) {
 	layout := e.Chunk.Layout()
 	// Whole pages, so that all pieces are equally long.
 	lo -= lo % dfs.PageBytes
 	hi = min((hi+dfs.PageBytes-1)&^(dfs.PageBytes-1), layout.FragmentLen(int(e.RecordLen)))
-	all := fs.sources(m, e.Chunk, 0)
-	bound := fs.health.hedge(all, hi-lo, time.Now())
-	p := &pieces{fs: fs, e: e, want: want, lo: lo, hi: hi, got: make([][]byte, layout.Width()), answers: make(chan piece, len(all)), left: all}
+	all := fr.sources(m, e.Chunk, 0)
+	bound := fr.health.hedge(all, hi-lo, time.Now())
+	p := &pieces{fr: fr, e: e, want: want, lo: lo, hi: hi, got: make([][]byte, layout.Width()), answers: make(chan piece, len(all)), left: all}
 	defer p.close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -53,7 +53,7 @@ func (fs *FS) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExten
 				return p.result()
 			}
 		case <-t.C:
-			if wait < hedgeMax && !fs.health.mayHedge() {
+			if wait < hedgeMax && !fr.health.mayHedge() {
 				t.Reset(hedgeMax - wait)
 				wait = hedgeMax
 				continue
@@ -66,7 +66,7 @@ func (fs *FS) fetchPiece(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExten
 
 // pieces is one read of a data fragment, from its server or from k others.
 type pieces struct {
-	fs      *FS
+	fr      *Fetcher
 	e       dfs.FileExtent
 	want    int
 	lo, hi  int
@@ -104,7 +104,7 @@ func (p *pieces) ask(ctx context.Context, src source) {
 	}
 	round := p.round
 	p.wg.Go(func() {
-		off, data, err := p.fs.readFragment(ctx, src, p.e, p.lo, p.hi)
+		off, data, err := p.fr.readFragment(ctx, src, p.e, p.lo, p.hi)
 		if err == nil && (off != p.lo || len(data) != p.hi-p.lo) {
 			rpc.Free(data)
 			data, err = nil, fmt.Errorf("server %s answered %d bytes at %d: %w", src.server, len(data), off, dfs.EIO)
@@ -151,10 +151,10 @@ func (p *pieces) failure(ctx context.Context) error {
 	layout := p.e.Chunk.Layout()
 	err := fmt.Errorf("%d of %d fragments can be read: %w", p.have, layout.Data(), p.err)
 	if p.absent > layout.Parity() {
-		return fmt.Errorf("%w: %w", errGone, err)
+		return fmt.Errorf("%w: %w", ErrGone, err)
 	}
 	if p.absent > 0 && ctx.Err() == nil {
-		return fmt.Errorf("%w: %w", errLacking, err)
+		return fmt.Errorf("%w: %w", ErrLacking, err)
 	}
 	return err
 }

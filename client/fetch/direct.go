@@ -1,4 +1,4 @@
-package client
+package fetch
 
 import (
 	"container/list"
@@ -30,7 +30,7 @@ const (
 // checksums as the server does. If anything is wrong, it leaves the read to the server, which
 // reports it. (HDFS calls this short-circuit local reads.)
 type direct struct {
-	fs    *FS
+	cfg   *Config
 	heads record.Cache
 	some  atomic.Bool // a server is on this machine
 
@@ -60,8 +60,8 @@ type directFile struct {
 	place *list.Element
 }
 
-func newDirect(fs *FS) *direct {
-	return &direct{fs: fs, files: map[directKey]*directFile{}, order: list.New(), local: map[dfs.NodeID]bool{}, refused: map[dfs.NodeID]time.Time{}, secrets: map[dfs.NodeID][]byte{}}
+func newDirect(cfg *Config) *direct {
+	return &direct{cfg: cfg, files: map[directKey]*directFile{}, order: list.New(), local: map[dfs.NodeID]bool{}, refused: map[dfs.NodeID]time.Time{}, secrets: map[dfs.NodeID][]byte{}}
 }
 
 // read reads [from, to) of the part of a record that a server has, in whole pages, if the server is
@@ -81,7 +81,7 @@ func (d *direct) read(ctx context.Context, src source, e dfs.Extent, from, to in
 		buf := rpc.Alloc(p.BufBytes())
 		began := time.Now()
 		pages, err := record.Read(f.file, &d.heads, p, buf)
-		d.fs.activity.Disk(ctx, time.Since(began))
+		d.cfg.Activity.Disk(ctx, time.Since(began))
 		if err == nil && int(pages.Off)+len(pages.Data) < to {
 			err = fmt.Errorf("record at %d ends at %d: %w", e.Record, int(pages.Off)+len(pages.Data), dfs.EIO)
 		}
@@ -89,7 +89,7 @@ func (d *direct) read(ctx context.Context, src source, e dfs.Extent, from, to in
 			rpc.Free(buf)
 		}
 		if err != nil {
-			d.fs.cfg.Logger.Debug("cannot read a chunk server's file directly, asking the server", "server", f.key.server.String(), "chunk", e.Chunk.String(), "err", err)
+			d.cfg.Logger.Debug("cannot read a chunk server's file directly, asking the server", "server", f.key.server.String(), "chunk", e.Chunk.String(), "err", err)
 		}
 		d.release(f, err != nil)
 		done <- result{pages, err}
@@ -116,7 +116,7 @@ func (d *direct) acquire(ctx context.Context, key directKey, addr string) *direc
 	defer d.mu.Unlock()
 	if err != nil {
 		if ctx.Err() == nil {
-			d.fs.cfg.Logger.Debug("a chunk server on this machine does not hand out its file", "server", key.server.String(), "chunk", key.chunk.String(), "err", err)
+			d.cfg.Logger.Debug("a chunk server on this machine does not hand out its file", "server", key.server.String(), "chunk", key.chunk.String(), "err", err)
 			d.refused[key.server] = time.Now()
 			delete(d.secrets, key.server) // the server may have been started again
 		}
@@ -148,23 +148,23 @@ func (d *direct) request(ctx context.Context, key directKey, addr string) (*os.F
 	d.mu.Lock()
 	secret, known := d.secrets[key.server]
 	d.mu.Unlock()
-	name, want := rpc.FragmentFiles(d.fs.pool.Cluster(), key.server), rpc.FragmentKey(key.chunk, key.fragment)
-	file, err := d.fs.pool.OpenFile(ctx, name, append(want, secret...))
+	name, want := rpc.FragmentFiles(d.cfg.Pool.Cluster(), key.server), rpc.FragmentKey(key.chunk, key.fragment)
+	file, err := d.cfg.Pool.OpenFile(ctx, name, append(want, secret...))
 	if elsewhere := (*net.OpError)(nil); err == nil || known || errors.As(err, &elsewhere) {
 		return file, err
 	}
-	conn, err := d.fs.pool.Conn(addr) // its handshake also proves which process the server is
+	conn, err := d.cfg.Pool.Conn(addr) // its handshake also proves which process the server is
 	if err != nil {
 		return nil, err
 	}
-	r, err := chunkpb.NewChunkClient(conn).Ping(ctx, &chunkpb.PingRequest{Cluster: uint64(d.fs.pool.Cluster())})
+	r, err := chunkpb.NewChunkClient(conn).Ping(ctx, &chunkpb.PingRequest{Cluster: uint64(d.cfg.Pool.Cluster())})
 	if err != nil {
 		return nil, err
 	}
 	d.mu.Lock()
 	d.secrets[key.server] = r.Files
 	d.mu.Unlock()
-	return d.fs.pool.OpenFile(ctx, name, append(want, r.Files...))
+	return d.cfg.Pool.OpenFile(ctx, name, append(want, r.Files...))
 }
 
 // +checklocks:d.mu

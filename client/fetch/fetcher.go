@@ -1,0 +1,188 @@
+// Package fetch fills buffers from extents: from its cache, or from the chunk servers. It knows no inode and no lease,
+// because committed bytes never change. It is the reading twin of package append.
+package fetch
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dfs"
+	"dfs/client/cache"
+	"dfs/internal/activity"
+	"dfs/rpc"
+)
+
+// Bounds of a Fetcher.
+const (
+	fetchMax    = 8  // fetches of one read at once
+	aheadMax    = 16 // fetches in the background, of all files
+	serverPause = 100 * time.Millisecond
+
+	packedSpan  = 2 << 20  // bytes of a chunk between two files that are neighbours
+	packedFirst = 64 << 10 // bytes of the first fetch; later ones have twice as many
+	packedMost  = 256 << 10
+)
+
+// Config is what a Fetcher needs of its client.
+type Config struct {
+	Host       string // the nearest copy is on this host
+	OpTimeout  time.Duration
+	CacheBytes int64
+
+	Pool     *rpc.Pool
+	Activity *activity.Recorder
+	Logger   *slog.Logger
+
+	Map        func(context.Context) (*dfs.ClusterMap, error) // waits for the first one
+	Root       func() dfs.Ino                                 // the folder that the client is limited to
+	Revocation func() error                                   // why no server answers this client any more; nil: they do
+}
+
+// Fetcher reads committed bytes. It is safe for concurrent use.
+type Fetcher struct {
+	cfg    Config
+	ctx    context.Context
+	wg     sync.WaitGroup
+	cache  *cache.Cache
+	direct *direct
+	health *health
+	ahead  chan struct{} // has an element for each fetch in the background
+	packed Streams[dfs.ChunkID]
+
+	fetched atomic.Uint64
+}
+
+// New returns a Fetcher whose work in the background ends with ctx.
+func New(ctx context.Context, cfg Config) *Fetcher {
+	fr := &Fetcher{cfg: cfg, ctx: ctx, cache: cache.New(cfg.CacheBytes, rpc.Free), health: newHealth(), ahead: make(chan struct{}, aheadMax)}
+	fr.direct = newDirect(&fr.cfg)
+	return fr
+}
+
+// Wait waits for the work in the background, after the context has ended.
+func (fr *Fetcher) Wait() { fr.wg.Wait() }
+
+// Close closes the files, after Wait.
+func (fr *Fetcher) Close() {
+	fr.direct.close()
+}
+
+// Stats counts what a Fetcher has done.
+type Stats struct {
+	Cache   cache.Stats
+	Fetched uint64 // requests to chunk servers for bytes, and reads of their files
+	Direct  uint64 // the reads of their files
+}
+
+// Stats returns the counts so far.
+func (fr *Fetcher) Stats() Stats {
+	st := Stats{Cache: fr.cache.Stats(), Fetched: fr.fetched.Load()}
+	fr.direct.mu.Lock()
+	defer fr.direct.mu.Unlock()
+	st.Direct = fr.direct.reads
+	return st
+}
+
+// ErrGone says that no server has the bytes: each has answered that they are missing or damaged.
+var ErrGone = errors.New("no server has the bytes")
+
+// ErrLacking says that some servers lack the bytes, and the rest do not answer. The bytes may have moved.
+var ErrLacking = errors.New("no server that answers has the bytes")
+
+// Part is a piece of a read that the client has to fetch.
+type Part struct {
+	Extent dfs.FileExtent
+	Dst    []byte
+	Doubts bool // the extent may be old, so the client requests it again before it waits for a server
+	Packed bool // of a small file
+	upTo   int  // the end of later parts in the same record, which are worth fetching with this one; 0: none
+}
+
+// Fill fills the parts, several at once.
+func (fr *Fetcher) Fill(ctx context.Context, parts []Part) error {
+	defer fr.cfg.Activity.Wait(ctx, activity.Chunks).End()
+	switch len(parts) {
+	case 0:
+		return nil
+	case 1:
+		return fr.fetchPart(ctx, parts[0])
+	}
+	var (
+		wg    sync.WaitGroup
+		mu    sync.Mutex
+		first error
+	)
+	slots := make(chan struct{}, fetchMax)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// Most small ones are cached, or in the same page as the one before.
+	for i := range parts {
+		parts[i] = fr.fromCache(parts[i])
+	}
+	parts = slices.DeleteFunc(parts, func(pt Part) bool { return len(pt.Dst) == 0 })
+	for run := range Runs(parts, func(pt Part) dfs.Extent { return pt.Extent.Extent }) {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			if err := fr.fetchRun(ctx, run); err != nil {
+				mu.Lock()
+				if first == nil {
+					first = err
+				}
+				mu.Unlock()
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	return first
+}
+
+// Aside runs fn in the background, unless too much runs there already.
+func (fr *Fetcher) Aside(fn func(ctx context.Context)) bool {
+	select {
+	case fr.ahead <- struct{}{}:
+	default:
+		return false
+	}
+	if fr.ctx.Err() != nil {
+		<-fr.ahead
+		return false
+	}
+	fr.wg.Go(func() {
+		defer func() { <-fr.ahead }()
+		fn(fr.ctx)
+	})
+	return true
+}
+
+// Prefetch brings an extent to the cache. A later read meets the same error, if there is one.
+func (fr *Fetcher) Prefetch(ctx context.Context, e dfs.FileExtent) {
+	from, to := int(e.Start), int(e.Start+e.Len)
+	flight, mine := fr.cache.Begin(keyOf(e.Extent), from, to)
+	if !mine {
+		return
+	}
+	off, data, err := fr.fetchRecord(ctx, e, from, to, true)
+	if err != nil {
+		fr.cache.End(flight, 0, nil)
+		return
+	}
+	fr.cache.End(flight, off, data)
+}
+
+// packedWindow returns the bytes of a record to fetch together with those of a small file, up to to
+// at least. Neighbours in a record were written one after the other, and are often read so.
+func (fr *Fetcher) packedWindow(e dfs.Extent, to int) (lo, hi int) {
+	from := int(e.Start)
+	w := int(fr.packed.Advise(e.Chunk, int64(e.Record)+int64(from), packedSpan, packedFirst, 2, min(packedMost, fr.cfg.CacheBytes/16)))
+	if w > packedFirst && int(e.RecordLen) <= 3*w {
+		return 0, int(e.RecordLen) // a program that follows a listing reads them in another order
+	}
+	return max(from-w/4, 0), min(max(to, from+w), int(e.RecordLen))
+}
