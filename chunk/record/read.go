@@ -28,7 +28,7 @@ type Pages struct {
 
 // BufBytes returns the size of a buffer for Read.
 func (p Piece) BufBytes() int {
-	return min(int(p.Len), dfs.FragmentBytes)/dfs.PageBytes*dfs.PageBytes + 3*dfs.PageBytes
+	return dfs.Pages(int(p.Off%dfs.PageBytes)+min(int(p.Len), dfs.FragmentBytes)) * dfs.PageBytes
 }
 
 var blocks = sync.Pool{New: func() any { b := make([]byte, dfs.PageBytes); return &b }}
