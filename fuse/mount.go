@@ -239,6 +239,8 @@ func mountOptions(cfg Config) *gofuse.MountOptions {
 		// The kernel requests the access ACL and applies it. This package sets and inherits ACLs
 		// (FUSE_POSIX_ACL).
 		EnableAcl: true,
+		// The target of a symlink never changes.
+		EnableSymlinkCaching: true,
 		// The masters must learn the user of each request to squash root.
 		IDMappedMount: cfg.IDMap && cfg.Restrict&dfs.SquashRoot == 0,
 		// With it, dfs would count as a stacked file system, and leave room for only one overlay above it.
