@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"dfs/client/fetch"
@@ -14,58 +15,87 @@ const (
 	aheadMin    = 1 << 20 // window of a reader that reads on and on
 	aheadBytes  = 8 << 20 // largest window
 	aheadJitter = 2 << 20 // the kernel's own read-ahead comes out of order
+	aheadPlaces = 16      // in one open file, as threads read a mapped model
 )
 
-// readAhead notices that a program reads a file from front to back.
+// readAhead notices that a program reads a file from front to back, also at several places in turn.
 type readAhead struct {
 	mu     sync.Mutex
+	places []aheadPlace // the last one that was read comes first
+}
+
+type aheadPlace struct {
 	next   int64 // where the next read should begin
-	window int64 // 0: the reader jumps
+	window int64 // 0: the program has only jumped here
 	upto   int64 // end of what is fetched or being fetched
 }
 
-// advise takes over a read, and returns what to fetch ahead.
+// continues reports whether a read belongs to the place.
+func (p aheadPlace) continues(off int64) bool {
+	return off == p.next || p.window > 0 && off > 0 && off >= p.next-aheadJitter && off <= p.next+aheadJitter
+}
+
+// advise takes over a read, and returns what to fetch ahead. The windows of all places share limit.
 func (ra *readAhead) advise(off int64, n int, limit int64) (from, to int64) {
+	if n == 0 {
+		return 0, 0
+	}
 	ra.mu.Lock()
 	defer ra.mu.Unlock()
 	end := off + int64(n)
-	if off < ra.next-aheadJitter || off > ra.next+aheadJitter || off == 0 || n == 0 {
-		ra.next, ra.window, ra.upto = end, 0, end
+	i := slices.IndexFunc(ra.places, func(p aheadPlace) bool { return p.continues(off) })
+	if i < 0 {
+		ra.places = slices.Insert(ra.places[:min(len(ra.places), aheadPlaces-1)], 0, aheadPlace{next: end, upto: end})
 		return 0, 0
 	}
-	if off != ra.next && ra.window == 0 {
-		ra.next = end
-		return 0, 0
+	p, turns := ra.places[i], int64(1)
+	for _, other := range ra.places[:i] { // those that were read since the last turn of this one
+		if other.window > 0 {
+			turns++
+		}
 	}
-	ra.next = max(ra.next, end)
-	ra.window = min(max(2*ra.window, aheadMin), limit)
-	from, to = max(ra.upto, ra.next), ra.next+ra.window
-	if to-from < ra.window/2 {
-		return 0, 0 // far enough ahead
+	p.next = max(p.next, end)
+	p.window = min(max(2*p.window, aheadMin), aheadBytes, limit/turns)
+	if from, to = max(p.upto, p.next), p.next+p.window; to-from >= p.window/2 {
+		p.upto = to
+	} else {
+		from, to = 0, 0 // far enough ahead
 	}
-	ra.upto = to
+	copy(ra.places[1:i+1], ra.places[:i])
+	ra.places[0] = p
 	return from, to
+}
+
+// stopped notes that the fetches for an advice up to to have ended early. The next read tries the rest again.
+func (ra *readAhead) stopped(at, to int64) {
+	ra.mu.Lock()
+	defer ra.mu.Unlock()
+	if i := slices.IndexFunc(ra.places, func(p aheadPlace) bool { return p.upto == to }); i >= 0 {
+		ra.places[i].upto = at
+	}
 }
 
 // readAhead fetches what the program will read next.
 func (f *File) readAhead(off int64, n int) {
 	in := f.in
 	fs := in.fs
-	from, to := f.ahead.advise(off, n, min(aheadBytes, fs.cfg.CacheBytes/4))
-	if from >= to {
+	from, advised := f.ahead.advise(off, n, fs.cfg.CacheBytes/4)
+	if from >= advised {
 		return
 	}
 	in.mu.Lock()
-	to = min(to, int64(in.attr.Size))
+	to := min(advised, int64(in.attr.Size))
 	list, end := in.extents.in(from, to)
 	in.mu.Unlock()
 	if end < to {
+		defer f.ahead.stopped(end, advised)
 		fs.fetcher.Aside(func(ctx context.Context) { _ = in.load(ctx, end, &requested{}) }) // for the next call
 	}
 	for run := range fetch.Runs(list, func(e dfs.Extent) dfs.Extent { return e }) {
 		e, last := run[0], run[len(run)-1]
 		e.Len = last.Start + last.Len - e.Start
 		if !fs.fetcher.Aside(func(ctx context.Context) { fs.fetcher.Prefetch(ctx, dfs.FileExtent{Ino: in.ino, Extent: e}) }) {
+			f.ahead.stopped(from, advised)
 			return
 		}
 	}
