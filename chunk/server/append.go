@@ -164,10 +164,10 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 			free()
 		}
 	}
-	next.forward(req, freeOnce, func(errno uint32, text string, failed dfs.NodeID) {
+	next.forward(req, freeOnce, func(later *chunkpb.AppendReply) {
 		both.set(func(r *chunkpb.AppendReply) {
-			if r.Errno == 0 && errno != 0 {
-				r.Errno, r.Error, r.Failed = errno, text, uint64(failed)
+			if r.HopNanos = append(later.HopNanos, later.DiskNanos); r.Errno == 0 && later.Errno != 0 {
+				r.Errno, r.Error, r.Failed = later.Errno, later.Error, later.Failed
 			}
 		}, req.Id, st.reply)
 	})

@@ -38,7 +38,7 @@ type forwarded struct {
 
 type waiting struct {
 	since time.Time
-	done  func(errno uint32, text string, failed dfs.NodeID)
+	done  func(*chunkpb.AppendReply)
 }
 
 var errHopTimeout = errors.New("it did not answer in time")
@@ -59,12 +59,12 @@ func (h *hop) ended() bool {
 
 // forward passes an append on. It calls done and free once each, possibly before it returns. It waits
 // while the queue is full, so that a slow server slows down the client.
-func (h *hop) forward(req *chunkpb.AppendRequest, free func(), done func(errno uint32, text string, failed dfs.NodeID)) {
+func (h *hop) forward(req *chunkpb.AppendRequest, free func(), done func(*chunkpb.AppendReply)) {
 	h.mu.Lock()
 	if err := h.err; err != nil {
 		h.mu.Unlock()
 		free()
-		done(uint32(dfs.EIO), err.Error(), h.id)
+		done(h.failure(err))
 		return
 	}
 	h.next++
@@ -138,11 +138,10 @@ func (h *hop) receive(in grpc.BidiStreamingClient[chunkpb.AppendRequest, chunkpb
 		if !ok {
 			return fmt.Errorf("it answered append %d, which it was not sent", r.Id)
 		}
-		failed := dfs.NodeID(r.Failed)
-		if r.Errno != 0 && failed == 0 {
-			failed = h.id
+		if r.Errno != 0 && r.Failed == 0 {
+			r.Failed = uint64(h.id)
 		}
-		w.done(r.Errno, r.Error, failed)
+		w.done(r)
 	}
 }
 
@@ -183,6 +182,11 @@ func (h *hop) fail(err error) {
 	h.waiting = map[uint64]waiting{}
 	h.mu.Unlock()
 	for _, w := range list {
-		w.done(uint32(dfs.EIO), err.Error(), h.id)
+		w.done(h.failure(err))
 	}
+}
+
+// failure returns the answer to an append that the hop has lost.
+func (h *hop) failure(err error) *chunkpb.AppendReply {
+	return &chunkpb.AppendReply{Errno: uint32(dfs.EIO), Error: err.Error(), Failed: uint64(h.id)}
 }

@@ -185,6 +185,7 @@ type Config struct {
 	Masters Masters
 	Pool    *rpc.Pool
 	Logger  *slog.Logger
+	Host    string // this machine's name in the cluster
 }
 
 // Appender writes for one session after another. It is safe for concurrent use.
@@ -208,7 +209,8 @@ type Appender struct {
 	ids      []uint64        // chunk numbers, oldest first
 	granting bool            // a request for more is under way
 	queues   map[dfs.Layout]*layoutQueue
-	links    map[dfs.NodeID]*link
+	chains   chains
+	links    map[linkKey]*link
 	suspects map[dfs.NodeID]*suspect
 	full     map[dfs.NodeID]time.Time // servers without room, until then
 	paces    map[dfs.NodeID]*pace     // of servers that are slower than the rest
@@ -228,6 +230,7 @@ type Appender struct {
 type Stats struct {
 	Records     uint64 // appended, each to all servers of its chunk
 	Bytes       uint64 // payload of them
+	Sent        uint64 // payload that the client has sent for them, with copies and parity
 	Pieces      uint64 // committed
 	Commits     uint64
 	Early       uint64 // waits for durable bytes that ended before the Commit
@@ -245,7 +248,7 @@ func New(cfg Config) *Appender {
 	a := &Appender{
 		cfg: cfg, ctx: ctx, cancel: cancel, key: rand.Uint64() | 1,
 		kick: wait.NewKick(), commit: wait.NewKick(), timed: wait.NewKick(),
-		queues: map[dfs.Layout]*layoutQueue{}, links: map[dfs.NodeID]*link{},
+		queues: map[dfs.Layout]*layoutQueue{}, links: map[linkKey]*link{},
 		files: map[*File]struct{}{}, suspects: map[dfs.NodeID]*suspect{}, full: map[dfs.NodeID]time.Time{},
 		paces: map[dfs.NodeID]*pace{},
 	}
@@ -267,7 +270,7 @@ func (a *Appender) Close() error {
 	}
 	a.closed = true
 	links := a.links
-	a.links = map[dfs.NodeID]*link{}
+	a.links = map[linkKey]*link{}
 	a.mu.Unlock()
 	a.cancel()
 	for _, l := range links {
@@ -491,7 +494,7 @@ func (a *Appender) SetMap(m *dfs.ClusterMap) {
 	}
 	var away []*link
 	for id, l := range a.links {
-		if s := m.Server(id); s == nil || s.State != dfs.ServerUp && s.State != dfs.ServerDrain || s.Addr != l.addr {
+		if s := m.Server(id.server); s == nil || s.State != dfs.ServerUp && s.State != dfs.ServerDrain || s.Addr != l.addr {
 			away = append(away, l)
 			delete(a.links, id)
 		}

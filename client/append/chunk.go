@@ -20,7 +20,9 @@ type chunk struct {
 	queue   *layoutQueue
 	servers []dfs.NodeID // by position; 0: none
 	addrs   []string
+	chain   []*chunkpb.Hop // all servers, in the order of a chain; nil: the chunk takes none
 
+	chained     bool      // the records under way go down the chain
 	end         uint32    // where the next record begins
 	acked       uint32    // every server has all bytes up to here
 	committed   uint32    // the leader knows that of so many bytes; 0: it does not know the chunk
@@ -133,7 +135,7 @@ func (a *Appender) openLocked(l *layoutQueue) bool {
 		id: id, session: a.session, epoch: a.cluster.Epoch, queue: l,
 		servers: servers, end: dfs.FirstRecord, acked: dfs.FirstRecord, used: now,
 	}
-	c.retry = a.retryLocked(c, now)
+	c.retry, c.chain = a.retryLocked(c, now), a.chainLocked(c)
 	if now.Sub(l.paused) < lingerIdle && count(servers) == len(servers) {
 		c.lingers = now.Add(lingerMax)
 	}

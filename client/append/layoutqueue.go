@@ -79,6 +79,7 @@ type record struct {
 	end     uint32 // where the next record begins
 	length  int    // payload over all data fragments
 	pieces  []*Piece
+	chained bool          // only the first server of the chain gets it from the client, and answers for all
 	at      time.Time     // sent
 	waiting int           // servers that have not answered; Appender.mu
 	got     uint32        // positions that have answered; Appender.mu
@@ -161,7 +162,10 @@ func (a *Appender) nextLocked(l *layoutQueue) *record {
 		}
 		c = l.chunk
 	}
-	r := &record{chunk: c, off: c.end, end: c.end + uint32(space), length: length, pieces: slices.Clone(l.queue[:n])}
+	if !a.routeLocked(c, length) {
+		return nil
+	}
+	r := &record{chunk: c, chained: c.chained, off: c.end, end: c.end + uint32(space), length: length, pieces: slices.Clone(l.queue[:n])}
 	l.queue = l.queue[n:]
 	if len(l.queue) == 0 {
 		l.queue, l.due = nil, false
@@ -182,10 +186,8 @@ func (a *Appender) nextLocked(l *layoutQueue) *record {
 	if n == 1 {
 		r.buffer = r.pieces[0].Buffer
 	}
-	for _, id := range c.servers {
-		if id != 0 {
-			r.waiting++
-		}
+	if r.waiting = count(c.servers); r.chained {
+		r.waiting = 1
 	}
 	r.sends.Store(int32(r.waiting))
 	c.end = r.end
@@ -195,6 +197,7 @@ func (a *Appender) nextLocked(l *layoutQueue) *record {
 	l.records++
 	l.bytes += length
 	a.stats.Records++
+	a.stats.Sent += uint64(r.waiting * l.layout.FragmentLen(length))
 	a.stats.Bytes += uint64(length)
 	return r
 }
@@ -265,9 +268,9 @@ func (a *Appender) send(r *record) {
 		return
 	}
 	for i, id := range c.servers {
-		if id == 0 {
+		if id == 0 || r.chained && i != int(c.chain[0].Fragment) {
 			continue
 		}
-		a.link(id, c.addrs[i]).send(&outgoing{rec: r, position: i, fragment: fragments[i]})
+		a.link(linkKey{id, r.chained}, c.addrs[i]).send(&outgoing{rec: r, position: i, fragment: fragments[i]})
 	}
 }

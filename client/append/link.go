@@ -30,10 +30,17 @@ var (
 	errIdle    = errors.New("the link was idle")
 )
 
+// linkKey names a link. Chains have their own, so that a later server of a chain holds up no other appends.
+type linkKey struct {
+	server  dfs.NodeID
+	chained bool
+}
+
 // link is the stream to one chunk server.
 type link struct {
+	linkKey
+
 	a      *Appender
-	server dfs.NodeID
 	addr   string
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -59,7 +66,7 @@ type outgoing struct {
 }
 
 // link finds or opens the stream to a server.
-func (a *Appender) link(id dfs.NodeID, addr string) *link {
+func (a *Appender) link(id linkKey, addr string) *link {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if l := a.links[id]; l != nil && l.addr == addr {
@@ -67,7 +74,7 @@ func (a *Appender) link(id dfs.NodeID, addr string) *link {
 		return l
 	}
 	ctx, cancel := context.WithCancel(a.ctx)
-	l := &link{a: a, server: id, addr: addr, ctx: ctx, cancel: cancel, used: time.Now(), waiting: map[uint64]*outgoing{}}
+	l := &link{a: a, linkKey: id, addr: addr, ctx: ctx, cancel: cancel, used: time.Now(), waiting: map[uint64]*outgoing{}}
 	if a.closed {
 		l.dead = ErrClosed
 		cancel()
@@ -138,10 +145,14 @@ func (l *link) drain(limit int) (left bool) {
 		stream := l.stream
 		l.mu.Unlock()
 		c := o.rec.chunk
+		var forward []*chunkpb.Hop
+		if l.chained {
+			forward = c.chain[1:]
+		}
 		err := rpc.Send(stream, &chunkpb.AppendRequest{
 			Id: o.id, Cluster: uint64(l.a.cfg.Pool.Cluster()), Chunk: uint64(c.id), Fragment: uint32(o.position),
 			Session: uint64(c.session), Epoch: uint64(c.epoch), Offset: o.rec.off, RecordLen: uint32(o.rec.length),
-			Crcs: o.fragment.CRCs, Data: o.fragment.Data, Intents: o.rec.intents, Key: l.a.key,
+			Crcs: o.fragment.CRCs, Data: o.fragment.Data, Intents: o.rec.intents, Key: l.a.key, Forward: forward,
 		}, o.rec.sentOne)
 		if err != nil {
 			// The stream is broken. run receives the true error.
@@ -223,8 +234,8 @@ func (l *link) fail(err error) {
 // linkFailed breaks the chunks whose appends were lost with a link.
 func (a *Appender) linkFailed(l *link, lost []*outgoing, err error) {
 	a.mu.Lock()
-	if a.links[l.server] == l {
-		delete(a.links, l.server)
+	if a.links[l.linkKey] == l {
+		delete(a.links, l.linkKey)
 	}
 	hit := false
 	for _, o := range lost {
@@ -237,7 +248,9 @@ func (a *Appender) linkFailed(l *link, lost []*outgoing, err error) {
 		a.mu.Unlock()
 		return
 	}
-	if hit {
+	if hit && l.chained {
+		a.unchainLocked(err.Error())
+	} else if hit {
 		a.stats.ServerFails++
 		a.reportLocked(l.server, err.Error())
 	}
@@ -251,7 +264,7 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 	c := r.chunk
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if r.dead {
+	if r.dead || r.chained && !a.chainAnsweredLocked(r, reply) {
 		return
 	}
 	if errno := dfs.Errno(reply.Errno); errno != dfs.OK {
@@ -267,7 +280,9 @@ func (a *Appender) answered(o *outgoing, server dfs.NodeID, reply *chunkpb.Appen
 	r.disk = max(r.disk, time.Duration(reply.DiskNanos))
 	r.waiting--
 	r.got |= 1 << o.position
-	a.judgeLocked(r, server, now)
+	if !r.chained {
+		a.judgeLocked(r, server, now)
+	}
 	if r.waiting > 0 {
 		return
 	}

@@ -113,9 +113,9 @@ func (a *Appender) inspect(l *link, now time.Time) (waiting bool) {
 		return false
 	}
 	switch {
-	case silent >= a.patience(l.server) || now.Sub(oldest) >= answerMax:
+	case l.chained && silent >= chainPatience || silent >= a.patience(l.server) || now.Sub(oldest) >= answerMax:
 		l.fail(fmt.Errorf("%w for %v", errStalled, max(silent, now.Sub(oldest)).Round(time.Millisecond)))
-	case silent >= reportAfter:
+	case silent >= reportAfter && !l.chained:
 		a.mu.Lock()
 		if s := a.suspects[l.server]; s == nil || !s.reporting && now.After(s.until) {
 			a.reportLocked(l.server, fmt.Sprintf("%v for %v", errStalled, silent.Round(time.Millisecond)))

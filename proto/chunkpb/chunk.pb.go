@@ -219,11 +219,12 @@ func (x *AppendRequest) GetData() []byte {
 type AppendReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Errno         uint32                 `protobuf:"varint,2,opt,name=errno,proto3" json:"errno,omitempty"`                          // ESTALE: the chunk is sealed, or of another session; EINVAL: offset is not the end of the chunk; ENOSPC; EIO
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`                           // for people
-	End           uint32                 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`                              // length of the fragment file, bytes
-	Failed        uint64                 `protobuf:"fixed64,5,opt,name=failed,proto3" json:"failed,omitempty"`                       // chain: the server that failed; 0: this one
-	DiskNanos     int64                  `protobuf:"varint,6,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"` // how long this server's disk took, for dfs trace
+	Errno         uint32                 `protobuf:"varint,2,opt,name=errno,proto3" json:"errno,omitempty"`                              // ESTALE: the chunk is sealed, or of another session; EINVAL: offset is not the end of the chunk; ENOSPC; EIO
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`                               // for people
+	End           uint32                 `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`                                  // length of the fragment file, bytes
+	Failed        uint64                 `protobuf:"fixed64,5,opt,name=failed,proto3" json:"failed,omitempty"`                           // chain: the server that failed; 0: this one
+	DiskNanos     int64                  `protobuf:"varint,6,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"`     // how long this server's disk took, for dfs trace
+	HopNanos      []int64                `protobuf:"varint,7,rep,packed,name=hop_nanos,json=hopNanos,proto3" json:"hop_nanos,omitempty"` // chain: the same of the later servers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +299,13 @@ func (x *AppendReply) GetDiskNanos() int64 {
 		return x.DiskNanos
 	}
 	return 0
+}
+
+func (x *AppendReply) GetHopNanos() []int64 {
+	if x != nil {
+		return x.HopNanos
+	}
+	return nil
 }
 
 type ReadRequest struct {
@@ -2191,7 +2199,7 @@ const file_chunk_proto_rawDesc = "" +
 	" \x03(\v2\x11.dfs.chunk.v1.HopR\aforward\x12\x18\n" +
 	"\aintents\x18\v \x01(\fR\aintents\x12\x10\n" +
 	"\x03key\x18\x0e \x01(\x06R\x03key\x12\x12\n" +
-	"\x04data\x18\x0f \x01(\fR\x04data\"\x92\x01\n" +
+	"\x04data\x18\x0f \x01(\fR\x04data\"\xaf\x01\n" +
 	"\vAppendReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05errno\x18\x02 \x01(\rR\x05errno\x12\x14\n" +
@@ -2199,7 +2207,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\rR\x03end\x12\x16\n" +
 	"\x06failed\x18\x05 \x01(\x06R\x06failed\x12\x1d\n" +
 	"\n" +
-	"disk_nanos\x18\x06 \x01(\x03R\tdiskNanos\"\xb7\x01\n" +
+	"disk_nanos\x18\x06 \x01(\x03R\tdiskNanos\x12\x1b\n" +
+	"\thop_nanos\x18\a \x03(\x03R\bhopNanos\"\xb7\x01\n" +
 	"\vReadRequest\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x1a\n" +
 	"\bfragment\x18\x02 \x01(\rR\bfragment\x12\x16\n" +
