@@ -51,6 +51,10 @@ const DefaultSnapshotEvery = 5 * time.Minute
 // DefaultSnapshotFloor is the setting snapshot-floor of a new cluster.
 const DefaultSnapshotFloor = 7 * 24 * time.Hour
 
+// RestoredSetting has the time of the last restore of the metadata, in nanoseconds. Two restores of one backup may give out
+// the same numbers, so a cache that outlives its mount needs it.
+const RestoredSetting = "restored-at"
+
 // FormatLevel is the highest format level of the metadata that this version knows. A new cluster has it.
 const FormatLevel = 10
 

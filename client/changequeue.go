@@ -116,6 +116,7 @@ func (l *changeQueue) flush(ctx context.Context) error {
 		return nil
 	}
 	defer l.fs.activity.Wait(ctx, activity.Leader).End()
+	l.fs.commitWaits.Add(1)
 	l.urgent = max(l.urgent, target)
 	l.due.Wake()
 	for l.done < target {

@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/internal/clock"
+	"dfs/internal/disk"
 	"dfs/rpc"
 )
 
@@ -35,6 +36,10 @@ type Config struct {
 
 	MetadataBytes int64 // bound of the cache of names, attributes and extents, about; 0 is 64 MiB
 	NoShortNames  bool  // the hidden folders have only their long names
+
+	DiskCache      string  // a folder for a cache of bytes that were read, which outlives the client; empty: none
+	DiskCacheBytes int64   // its bound; 0 is half of the free space
+	Disk           disk.FS // nil: the machine's; for tests
 }
 
 // Defaults and limits of Config.
@@ -75,6 +80,8 @@ func (c *Config) complete() error {
 		return fmt.Errorf("%d bytes for uncommitted writes: want at least %d", c.DirtyBytes, dirtyBytesMin)
 	case c.MetadataBytes != 0 && c.MetadataBytes < metadataBytesMin:
 		return fmt.Errorf("%d bytes for names and attributes: want at least %d", c.MetadataBytes, metadataBytesMin)
+	case c.DiskCacheBytes < 0:
+		return fmt.Errorf("%d bytes of disk cache: must not be negative", c.DiskCacheBytes)
 	case c.CacheBytes < 0:
 		return fmt.Errorf("%d bytes of cache: must not be negative", c.CacheBytes)
 	}

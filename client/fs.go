@@ -49,7 +49,9 @@ type FS struct {
 	syncedNew   atomic.Int64         // Config.Clock at the last fsync of a new file
 	lockIDs     atomic.Uint64        // numbers open files and owners of locked names
 	asked       atomic.Uint64        // requests to the leader that change nothing
-	mismatches  atomic.Uint64        // changes that the leader has not made as expected
+	commitWaits atomic.Uint64        // see Stats
+	recalls     atomic.Uint64
+	mismatches  atomic.Uint64 // changes that the leader has not made as expected
 	invalidator atomic.Pointer[Invalidator]
 	names       kernelNames
 	keepsNamed  atomic.Bool // the leader grants leases again on folders whose names the kernel has
@@ -98,7 +100,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Pool: fs.pool, Activity: &fs.activity, Logger: cfg.Logger,
 		Map: fs.waitMap, Root: fs.Root, Revocation: fs.revocation,
 	})
-	fs.app = appender.New(appender.Config{Masters: masters{fs}, Pool: fs.pool, Logger: cfg.Logger})
+	fs.app = appender.New(appender.Config{Masters: masters{fs}, Pool: fs.pool, Logger: cfg.Logger, Host: cfg.Host})
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	err := fs.enroll(ctx)
@@ -114,6 +116,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	if k := fs.cfg.Keys.Of(fs.pool.Cluster()); k != nil {
 		fs.cfg.Restrict |= k.Restrict // the leader does so too
 	}
+	startDiskCache(fs)
 	fs.session.Store(s)
 	fs.beatAt.Store(fs.cfg.Clock())
 	fs.app.Reset(s.id)
@@ -269,6 +272,11 @@ type Stats struct {
 	Session    dfs.SessionID
 	Leases     int    // on inodes
 	Surprises  uint64 // changes made in memory that the leader has not made as expected: always 0
+
+	FetchedBytes uint64 // that the reads of Fetched have returned
+	Unforeseen   uint64 // reads of programs that no read-ahead had begun to fetch
+	CommitWaits  uint64 // waits until the leader has the queued changes
+	Recalls      uint64
 }
 
 // Stats returns the use so far.
@@ -285,7 +293,8 @@ func (fs *FS) Stats() Stats {
 	fs.leases.mu.Unlock()
 	read := fs.fetcher.Stats()
 	st.Cache, st.Fetched, st.Direct = read.Cache, read.Fetched, read.Direct
-	st.Asked = fs.asked.Load()
+	st.FetchedBytes, st.Unforeseen = read.Bytes, read.Unforeseen
+	st.Asked, st.CommitWaits, st.Recalls = fs.asked.Load(), fs.commitWaits.Load(), fs.recalls.Load()
 	st.Surprises = fs.mismatches.Load()
 	return st
 }

@@ -29,6 +29,7 @@ func (fs *FS) recallLoop() {
 					fs.beatNow() // another master may lead, and wait for this client
 					return err
 				}
+				fs.recalls.Add(1)
 				fs.answer(r)
 			}
 		})

@@ -30,6 +30,13 @@ func (fs *FS) giveUp(err error) {
 		fs.leases.detach()
 		fs.leases.invalidateAll()
 		fs.loseAllLocks()
+		if c := DiskCacheOf(fs); c != nil {
+			fs.wg.Go(func() {
+				if err := c.Drop(fs.ctx); err != nil {
+					fs.cfg.Logger.Error("cannot empty the disk cache: remove its folder", "dir", fs.cfg.DiskCache, "err", err)
+				}
+			})
+		}
 	}
 	lost := 0
 	for _, in := range fs.snapshot() {

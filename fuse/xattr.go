@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"dfs/client/diskcache"
+
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 	"dfs"
@@ -37,6 +39,13 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 	}
 	if word, ok := strings.CutPrefix(name, dfs.XattrOrder); ok {
 		answer, err := fs.order(r, header, word)
+		if err != nil {
+			return 0, r.status(err)
+		}
+		return fitXattr(dest, answer)
+	}
+	if order, ok := strings.CutPrefix(name, diskcache.Xattr); ok {
+		answer, err := fs.orderCache(r, header, order)
 		if err != nil {
 			return 0, r.status(err)
 		}

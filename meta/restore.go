@@ -50,6 +50,7 @@ func Renewed(t Table, at, keep dfs.Time, program string, ops []Op) error {
 	}
 	ops = append(ops,
 		&SetLevel{Level: BaseLevel, Program: program},
+		&SetConfig{Name: dfs.RestoredSetting, Value: fmt.Sprint(at.Time().UnixNano())},
 		&SetConfig{Name: "keep-unknown-until", Value: time.Unix(keep.Sec, 0).UTC().Format(time.RFC3339)})
 	for _, op := range ops {
 		rep, err := Apply(t, Command{Time: at, Op: op})

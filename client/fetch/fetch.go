@@ -99,7 +99,8 @@ func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
 		switch {
 		case mine:
 			lo, hi = flight.Range()
-			off, data, err := fr.fetchRecord(ctx, e, lo, hi, pt.Doubts)
+			fr.unforeseen.Add(1)
+			off, data, err := fr.load(ctx, pt, lo, hi)
 			if err != nil {
 				fr.cache.End(flight, 0, nil)
 				return err
@@ -263,6 +264,7 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 	if fr.cfg.Root() != dfs.RootIno { // the server reads for this client what belongs to files of its area
 		req.Ino, req.At = uint64(e.Ino), e.Off
 	} else if off, data, ok := fr.direct.read(ctx, src, e.Extent, from, to); ok {
+		fr.bytes.Add(uint64(len(data)))
 		return off, data, nil
 	}
 	conn, err := fr.cfg.Pool.ConnTo(src.addr, src.server)
@@ -291,6 +293,7 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 	fr.cfg.Activity.Disk(ctx, time.Duration(reply.DiskNanos))
 	fr.health.answered(src.server, to-from, now.Sub(start), now)
 	off, data := int(reply.Off), reply.Data
+	fr.bytes.Add(uint64(len(data)))
 	if off > from || off%dfs.PageBytes != 0 || off+len(data) < to {
 		rpc.Free(data)
 		return 0, nil, fmt.Errorf("server %s answered bytes %d to %d, not %d to %d: %w", src.server, off, off+len(data), from, to, dfs.EIO)

@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/client/cache"
+	"dfs/client/diskcache"
 	"dfs/internal/activity"
 	"dfs/rpc"
 )
@@ -54,7 +55,10 @@ type Fetcher struct {
 	ahead  chan struct{} // has an element for each fetch in the background
 	packed Streams[dfs.ChunkID]
 
-	fetched atomic.Uint64
+	disk    *diskcache.Cache  // nil: there is none
+	warming [61]chan struct{} // by record: has an element while Warm brings it
+
+	fetched, bytes, unforeseen atomic.Uint64
 }
 
 // New returns a Fetcher whose work in the background ends with ctx.
@@ -70,18 +74,23 @@ func (fr *Fetcher) Wait() { fr.wg.Wait() }
 // Close closes the files, after Wait.
 func (fr *Fetcher) Close() {
 	fr.direct.close()
+	if fr.disk != nil {
+		fr.disk.Close()
+	}
 }
 
 // Stats counts what a Fetcher has done.
 type Stats struct {
-	Cache   cache.Stats
-	Fetched uint64 // requests to chunk servers for bytes, and reads of their files
-	Direct  uint64 // the reads of their files
+	Cache      cache.Stats
+	Fetched    uint64 // requests to chunk servers for bytes, and reads of their files
+	Direct     uint64 // the reads of their files
+	Bytes      uint64 // that all these have returned
+	Unforeseen uint64 // parts that were neither cached nor on their way
 }
 
 // Stats returns the counts so far.
 func (fr *Fetcher) Stats() Stats {
-	st := Stats{Cache: fr.cache.Stats(), Fetched: fr.fetched.Load()}
+	st := Stats{Cache: fr.cache.Stats(), Fetched: fr.fetched.Load(), Bytes: fr.bytes.Load(), Unforeseen: fr.unforeseen.Load()}
 	fr.direct.mu.Lock()
 	defer fr.direct.mu.Unlock()
 	st.Direct = fr.direct.reads
@@ -168,7 +177,7 @@ func (fr *Fetcher) Prefetch(ctx context.Context, e dfs.FileExtent) {
 	if !mine {
 		return
 	}
-	off, data, err := fr.fetchRecord(ctx, e, from, to, true)
+	off, data, err := fr.load(ctx, Part{Extent: e, Doubts: true}, from, to)
 	if err != nil {
 		fr.cache.End(flight, 0, nil)
 		return

@@ -103,7 +103,7 @@ func startBackground(ctx context.Context, opts *options) error {
 // work serves as a worker. ready is the pipe to the process that started the mount; nil for one that
 // takes it over, and in the foreground.
 func work(ctx context.Context, opts *options, w *worker, ready *os.File) error {
-	opts.mountpoint, opts.logFile, opts.pidFile = w.state.Mountpoint, w.state.LogFile, w.state.PidFile
+	opts.mountpoint, opts.logFile, opts.pidFile, opts.diskCache = w.state.Mountpoint, w.state.LogFile, w.state.PidFile, w.state.DiskCache
 	if opts.foreground {
 		return serve(ctx, opts, w, os.Stderr, func() {})
 	}

@@ -19,13 +19,14 @@ func checkCovered(opts *options) error {
 	for _, f := range []struct{ what, path, advice string }{
 		{"its log file", opts.logFile, "choose another --log-file"},
 		{"its pid file", opts.pidFile, "choose another --pid-file"},
+		{"its disk cache", opts.diskCache, "choose a folder on a local disk for --disk-cache"},
 		{"the program itself", exe, "move it, or mount elsewhere"},
 	} {
 		if f.path == "" {
 			continue
 		}
 		covers, err := mountinfo.Covers(opts.mountpoint, f.path)
-		if err != nil {
+		if err != nil && f.path != opts.diskCache { // a mount works without its cache
 			return fmt.Errorf("%s: %w", f.what, err)
 		}
 		if covers {

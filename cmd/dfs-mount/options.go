@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/client"
+	"dfs/client/diskcache"
 	"dfs/fuse"
 	"dfs/internal/cli"
 	"dfs/internal/input"
@@ -40,6 +41,8 @@ type options struct {
 	dirty       byteSize
 	cache       byteSize
 	metadata    byteSize
+	diskCache   string
+	diskBytes   byteSize
 	logLevel    slog.Level
 	logFile     string
 	pidFile     string
@@ -79,6 +82,8 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.Var(&o.dirty, "dirty", "memory for written bytes that the servers do not have yet")
 	f.Var(&o.cache, "cache", "memory for bytes that were read")
 	f.Var(&o.metadata, "metadata-cache", "memory for names, attributes and extents: 1 KiB for each file")
+	f.StringVar(&o.diskCache, "disk-cache", o.diskCache, "a folder on a local disk that keeps bytes that were read, also for the next mount")
+	f.Var(&o.diskBytes, "disk-cache-size", "space of the disk cache; 0: half of what is free")
 	f.Var((*logLevel)(&o.logLevel), "log-level", "debug, info, warn or error")
 	f.StringVar(&o.logFile, "log-file", o.logFile, "append the log to this file (default: stderr in the foreground or if it is a file, else syslog)")
 	f.StringVar(&o.pidFile, "pid-file", o.pidFile, "write the id of the serving process to this file")
@@ -188,6 +193,17 @@ func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 	o.readOnly = o.readOnly || o.at != ""
 	if o.dirty < minDirty {
 		return cli.Usagef("dirty=%s: want at least %s", o.dirty.String(), byteSize(minDirty))
+	}
+	return o.checkDiskCache()
+}
+
+// checkDiskCache refuses options with which the disk cache can never work.
+func (o *options) checkDiskCache() error {
+	switch {
+	case o.diskCache == "" && o.diskBytes != 0:
+		return cli.Usagef("disk-cache-size needs a folder: add disk-cache=FOLDER")
+	case o.diskBytes != 0 && o.diskBytes < diskcache.SizeMin:
+		return cli.Usagef("disk-cache-size=%s: want at least %s", o.diskBytes.String(), byteSize(diskcache.SizeMin))
 	}
 	return nil
 }

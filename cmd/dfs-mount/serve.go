@@ -80,6 +80,7 @@ func serve(ctx context.Context, opts *options, w *worker, stderr io.Writer, read
 	}
 	client.ServeOnly(fs, root)
 	registry := admin.NewRegistry()
+	registry.MustRegister(clientMetrics{fs})
 	if opts.adminListen != "" {
 		// A mount that serves is healthy. `dfs status` reports the health of the cluster.
 		srv, err := admin.Serve(admin.Config{
@@ -239,6 +240,9 @@ func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, si
 		NoShortNames:  !opts.shortNames,
 		Keys:          w.readKeys(),
 		Token:         opts.token,
+
+		DiskCache:      opts.diskCache,
+		DiskCacheBytes: int64(opts.diskBytes),
 	}
 	var mounted atomic.Pointer[client.FS]
 	keep := func() {

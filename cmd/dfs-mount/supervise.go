@@ -68,14 +68,14 @@ var errReplace = errors.New("another process serves the mount from here on")
 // workerState is what a worker cannot find out by itself: to look at the mount point it would have
 // to ask the mount, which it serves.
 type workerState struct {
-	Mountpoint, LogFile, PidFile string
-	Device                       bool // there is a connection to take over
-	Notifies                     bool // the supervisor writes messages into the connection
-	Ustat                        bool // the supervisor calls ustat(2)
-	Crash                        int  // descriptor of the file for the worker's crash report; 0: none
-	NotifyMax                    int  // bytes of such a message, which may be several notifications; 0: one of 256 bytes
-	NamesFD                      int  // the descriptor of the log of names; 0: there is none
-	KeysFD                       int  // the descriptor of the file with the mount's certificates; 0: there is none
+	Mountpoint, LogFile, PidFile, DiskCache string
+	Device                                  bool // there is a connection to take over
+	Notifies                                bool // the supervisor writes messages into the connection
+	Ustat                                   bool // the supervisor calls ustat(2)
+	Crash                                   int  // descriptor of the file for the worker's crash report; 0: none
+	NotifyMax                               int  // bytes of such a message, which may be several notifications; 0: one of 256 bytes
+	NamesFD                                 int  // the descriptor of the log of names; 0: there is none
+	KeysFD                                  int  // the descriptor of the file with the mount's certificates; 0: there is none
 }
 
 // worker is the worker's side of the supervisor.
@@ -263,7 +263,7 @@ func supervise(ctx context.Context, opts *options, stderr io.Writer, ready *os.F
 	if err != nil {
 		return err
 	}
-	for _, path := range []*string{&opts.logFile, &opts.pidFile, &opts.mountpoint} {
+	for _, path := range []*string{&opts.logFile, &opts.pidFile, &opts.diskCache, &opts.mountpoint} {
 		if *path == "" {
 			continue
 		}
@@ -428,7 +428,8 @@ func (s *supervisor) run(ctx context.Context) error {
 	}
 	files = append(files, s.names, crash, s.keys)
 	state, err := json.Marshal(workerState{
-		Mountpoint: s.opts.mountpoint, LogFile: s.opts.logFile, PidFile: s.opts.pidFile, Device: s.device != nil, Notifies: true, Ustat: true, NotifyMax: notifyMax,
+		Mountpoint: s.opts.mountpoint, LogFile: s.opts.logFile, PidFile: s.opts.pidFile, DiskCache: s.opts.diskCache,
+		Device: s.device != nil, Notifies: true, Ustat: true, NotifyMax: notifyMax,
 		NamesFD: fdControl + len(files) - 3, Crash: fdControl + len(files) - 2, KeysFD: fdControl + len(files) - 1,
 	})
 	if err != nil {

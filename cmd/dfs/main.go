@@ -72,6 +72,7 @@ func newCommand() *cobra.Command {
 		newClone(g),
 		newRemove(g),
 		newDu(g),
+		newCache(g),
 		newLog(g),
 		newTrash(g),
 		newPurge(g),

@@ -32,7 +32,7 @@ type FS interface {
 	Create(name string) (File, error)
 	// Open opens a file for reading. Its WriteAt fails.
 	Open(name string) (File, error)
-	// OpenFile is open(2). flag is os.O_RDONLY or os.O_RDWR, with any of os.O_CREATE, os.O_EXCL and os.O_TRUNC.
+	// OpenFile is open(2). flag is os.O_RDONLY or os.O_RDWR, with any of os.O_CREATE, os.O_EXCL, os.O_TRUNC and O_DIRECT.
 	OpenFile(name string, flag int) (File, error)
 	// Rename replaces target if it exists, in one step.
 	Rename(source, target string) error
@@ -105,9 +105,10 @@ type Entry struct {
 
 // Info is the result of Stat.
 type Info struct {
-	Size   int64 // bytes, of a file
-	Dir    bool
-	Device uint64 // differs between file systems, if known
+	Size      int64 // bytes, of a file
+	Dir       bool
+	Allocated int64  // bytes that a file takes on the disk
+	Device    uint64 // differs between file systems, if known
 }
 
 // MkdirSync creates a folder and its missing parents, and syncs their names. It also syncs names that an

@@ -606,7 +606,7 @@ func (m *Mem) Stat(name string) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	return Info{Size: int64(len(n.data)), Dir: n.dir}, nil
+	return Info{Size: int64(len(n.data)), Dir: n.dir, Allocated: int64(n.room())}, nil
 }
 
 // SyncDir implements FS.

@@ -55,7 +55,7 @@ func (osFS) Stat(name string) (Info, error) {
 	}
 	info := Info{Size: fi.Size(), Dir: fi.IsDir()}
 	if st, ok := fi.Sys().(*syscall.Stat_t); ok {
-		info.Device = uint64(st.Dev)
+		info.Device, info.Allocated = uint64(st.Dev), st.Blocks*512
 	}
 	return info, nil
 }

@@ -59,6 +59,9 @@ var Boards = []Board{
 	{"dfs-mounts", "dfs: mounts", []Panel{
 		chart("Operations by mount", "ops", Query{"{{instance}}", "topk(10, sum by (instance) (" + rate("dfs_fuse_request_seconds_count") + "))"}),
 		chart("Operations by kind", "ops", Query{"{{op}}", "sum by (op) (" + rate("dfs_fuse_request_seconds_count") + ") > 0"}),
+		chart("Bytes that mounts read", "Bps",
+			Query{"from chunk servers", "sum(" + rate("dfs_client_fetched_bytes_total") + ")"}, Query{"from disk caches", "sum(" + rate("dfs_client_disk_cache_hit_bytes_total") + ")"}),
+		chart("Space of disk caches", "bytes", Query{"{{instance}}", "topk(10, dfs_client_disk_cache_bytes)"}),
 		chart("99 % of the time, by mount", "s", Query{"{{instance}}", "topk(10, histogram_quantile(0.99, sum by (le, instance) (" + rate("dfs_fuse_request_seconds_bucket") + ")))"}),
 		chart("99 % of the time, by kind", "s", Query{"{{op}}", "histogram_quantile(0.99, sum by (le, op) (" + rate("dfs_fuse_request_seconds_bucket") + ")) > 0"}),
 	}},

@@ -30,7 +30,8 @@ var table = []row{
 	{"gossip", ". internal/address internal/wait"},
 	{"auth", "."},
 	{"rpc", ". auth proto/* internal/input internal/wait"},
-	{"client/fetch", ". client/cache chunk/code chunk/record rpc proto/chunkpb internal/activity internal/wait"},
+	{"client/diskcache", ". rpc internal/disk internal/wait"},
+	{"client/fetch", ". client/cache client/diskcache chunk/code chunk/record rpc proto/chunkpb internal/activity internal/wait"},
 	{"client/append", ". placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
 	{"meta", ". placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
@@ -58,8 +59,8 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mountinfo internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". auth internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
-	{"fuse", ". client internal/activity internal/input internal/mountinfo internal/wait"},
+	{"client", ". auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
+	{"fuse", ". client client/diskcache internal/activity internal/input internal/mountinfo internal/wait"},
 	{"cmd/*", ". auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 
@@ -77,7 +78,7 @@ var importers = map[string]string{
 	"google.golang.org/protobuf":             "rpc meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
 	"go.yaml.in/yaml":                        "cmd/dfs",
-	"golang.org/x/sync":                      "rpc meta/repair meta/server chunk/server chunk client client/append",
+	"golang.org/x/sync":                      "rpc cmd/dfs meta/repair meta/server chunk/server chunk client client/append",
 	"golang.org/x/net":                       "internal/page",
 	"golang.org/x/sys":                       "internal/clock internal/disk internal/machine internal/mountinfo rpc client fuse cmd/*",
 	"pgregory.net/rapid":                     "", // tests only

@@ -1,0 +1,102 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"golang.org/x/sync/errgroup"
+
+	"dfs"
+	"dfs/client/diskcache"
+	"dfs/client/fetch"
+	"dfs/internal/disk"
+)
+
+// Bounds of one call of DiskCache.Warm.
+const (
+	warmBytes   = 16 << 20
+	warmExtents = 1024
+	warmAtOnce  = 4
+)
+
+// DiskCache is the cache of Config.DiskCache.
+type DiskCache struct{ fetcher *fetch.Fetcher }
+
+// DiskCacheOf returns the disk cache of a client; nil if it has none.
+func DiskCacheOf(fs *FS) *DiskCache {
+	if fs.fetcher.Disk() == nil {
+		return nil
+	}
+	return &DiskCache{fs.fetcher}
+}
+
+// startDiskCache gives a client its disk cache, once it knows its cluster.
+func startDiskCache(fs *FS) {
+	if cfg := &fs.cfg; cfg.DiskCache != "" {
+		fs.fetcher.UseDisk(diskcache.Start(fs.ctx, diskcache.Config{
+			FS: cmp.Or(cfg.Disk, disk.OS()), Dir: cfg.DiskCache, Cluster: fs.pool.Cluster(), Bytes: cfg.DiskCacheBytes, Logger: cfg.Logger,
+		}))
+	}
+}
+
+// Stats returns the state of the cache.
+func (c *DiskCache) Stats() diskcache.Stats { return c.fetcher.Disk().Stats() }
+
+// Drop empties the cache.
+func (c *DiskCache) Drop(ctx context.Context) error { return c.fetcher.Disk().Drop(ctx) }
+
+// Warm brings the next bytes of a file to the disk, from off on. It returns where to go on, or 0 at the end of the file.
+// It fails with diskcache.ErrFull.
+func (c *DiskCache) Warm(ctx context.Context, f *File, off int64, w diskcache.Warming) (next int64, err error) {
+	in := f.in
+	if f.flags&flagAccess == flagWrite || off < 0 {
+		return 0, dfs.EINVAL
+	}
+	ctx, cancel := in.fs.bound(ctx)
+	defer cancel()
+	if err := in.fs.FlushInode(ctx, in.ino); err != nil {
+		return 0, err
+	}
+	for try := 0; ; try++ {
+		parts, next, err := in.nextParts(ctx, off)
+		group, both := errgroup.WithContext(ctx)
+		group.SetLimit(warmAtOnce)
+		for _, pt := range parts {
+			pt.Doubts = try == 0
+			group.Go(func() error { return c.fetcher.Warm(both, pt, w) })
+		}
+		if err = cmp.Or(err, group.Wait()); try == staleTries || !errors.Is(err, fetch.ErrGone) && !errors.Is(err, fetch.ErrLacking) {
+			return next, err
+		}
+		in.fs.leases.dropExtents(in.ino) // the leader may have moved the bytes
+		in.invalidate()
+	}
+}
+
+// nextParts lists committed extents from off on, for one call of Warm.
+func (in *inode) nextParts(ctx context.Context, off int64) (parts []fetch.Part, next int64, err error) {
+	_, err = in.fs.GetAttr(ctx, in.ino)
+	for own := (&requested{}); err == nil; err = in.load(ctx, off, own) {
+		in.mu.Lock()
+		size, bytes := int64(in.attr.Size), 0
+		next = in.walkLocked(own, off, size, func(e dfs.Extent) bool {
+			more := bytes < warmBytes && len(parts) < warmExtents
+			if more {
+				parts, bytes = append(parts, fetch.Part{Extent: dfs.FileExtent{Ino: in.ino, Extent: e}, Packed: size <= packedBytes}), bytes+int(e.Len)
+			}
+			return more
+		})
+		in.mu.Unlock()
+		if len(parts) > 0 {
+			next = int64(parts[len(parts)-1].Extent.End())
+		}
+		if next >= size {
+			return parts, 0, nil
+		}
+		if next > off {
+			return parts, next, nil
+		}
+	}
+	return nil, 0, err
+}

@@ -1,0 +1,148 @@
+package diskcache
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"sync/atomic"
+	"syscall"
+
+	"dfs"
+	"dfs/internal/disk"
+	"dfs/rpc"
+)
+
+// The file of a chunk begins with a table, which has a checksum for each page, or 0 for one that is absent. The pages follow.
+
+const sumBytes = 4
+
+// name names the file of a chunk.
+type name struct {
+	life  uint64
+	chunk dfs.ChunkID
+}
+
+func (r Record) name() name { return name{r.Life, r.Chunk} }
+
+const nameFormat = "%016x-%016x"
+
+func (n name) String() string { return fmt.Sprintf(nameFormat, n.life, uint64(n.chunk)) }
+
+func parseName(text string) (n name, ok bool) {
+	_, err := fmt.Sscanf(text, nameFormat, &n.life, (*uint64)(&n.chunk))
+	return n, err == nil && n.String() == text
+}
+
+// place returns the number of the page at an offset of the payload, and where the file has it. With k data fragments, a
+// payload is up to k times as long as the record's space in a fragment.
+func (r Record) place(off int) (page, at int64) {
+	k := int64(r.Chunk.Layout().Data())
+	page = (k*int64(r.At) + int64(off)) / dfs.PageBytes
+	return page, k*dfs.ChunkBytes/dfs.PageBytes*sumBytes + page*dfs.PageBytes
+}
+
+// sums returns the table's part for some pages. A sum also covers the place, so that no page passes for another one.
+func (r Record) sums(off int, data []byte) (table []byte) {
+	page, _ := r.place(off)
+	key := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(make([]byte, 0, 24), r.Life), uint64(r.Chunk))
+	for i, crc := range dfs.PageCRCs(nil, data) {
+		crc += dfs.CRC(binary.LittleEndian.AppendUint64(key, uint64(page)+uint64(i)))
+		table = binary.LittleEndian.AppendUint32(table, max(crc, 1))
+	}
+	return table
+}
+
+// files reads and writes the files of a folder.
+type files struct {
+	fs       disk.FS
+	dir      string
+	buffered atomic.Bool // the file system refuses O_DIRECT
+}
+
+func (f *files) path(n name) string { return path.Join(f.dir, n.String()) }
+
+// read returns whole pages of a payload; nil if one is absent.
+func (f *files) read(r Record, from, to int) ([]byte, error) {
+	page, at := r.place(from)
+	table := make([]byte, dfs.Pages(to-from)*sumBytes)
+	err := f.readAt(r, os.O_RDONLY, table, page*sumBytes)
+	for i := 0; err == nil && i < len(table); i += sumBytes {
+		if binary.LittleEndian.Uint32(table[i:]) == 0 {
+			return nil, nil
+		}
+	}
+	data := rpc.Alloc(dfs.Pages(to-from) * dfs.PageBytes)
+	if err == nil {
+		err = f.readPages(r, data, at)
+	}
+	if data = data[:to-from]; err == nil && string(r.sums(from, data)) != string(table) {
+		err = fmt.Errorf("%s has a damaged page", f.path(r.name()))
+	}
+	if err == nil {
+		return data, nil
+	}
+	if rpc.Free(data); errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) { // the file is just coming or going
+		err = nil
+	}
+	return nil, err
+}
+
+// readPages passes by the kernel's cache, which has the same bytes as pages of the mount.
+func (f *files) readPages(r Record, p []byte, at int64) error {
+	if !f.buffered.Load() {
+		if err := f.readAt(r, os.O_RDONLY|syscall.O_DIRECT, p, at); !errors.Is(err, syscall.EINVAL) {
+			return err
+		}
+	}
+	err := f.readAt(r, os.O_RDONLY, p, at)
+	if err == nil {
+		f.buffered.Store(true)
+	}
+	return err
+}
+
+func (f *files) readAt(r Record, flag int, p []byte, at int64) error {
+	file, err := f.fs.OpenFile(f.path(r.name()), flag)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if n, err := file.ReadAt(p, at); n < len(p) {
+		return err
+	}
+	return nil
+}
+
+// write writes pages, and then their sums.
+func (f *files) write(x fill) error {
+	if lo, hi := x.Pages(x.off, x.off+len(x.data)); lo != x.off || hi != x.off+len(x.data) {
+		return fmt.Errorf("%d bytes at %d are no whole pages", len(x.data), x.off)
+	}
+	file, err := f.fs.OpenFile(f.path(x.name()), os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	page, at := x.place(x.off)
+	if err = file.WriteDirect(at, x.data[:dfs.Pages(len(x.data))*dfs.PageBytes]); err == nil {
+		_, err = file.WriteAt(x.sums(x.off, x.data), page*sumBytes)
+	}
+	return cmp.Or(err, file.Close())
+}
+
+// pinSuffix ends the name of the empty file that pins a chunk.
+const pinSuffix = ".pin"
+
+// remove removes the file of a chunk, and its pin.
+func (f *files) remove(n name) error {
+	for _, file := range []string{f.path(n) + pinSuffix, f.path(n)} {
+		if err := f.fs.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dfs/client"
+	"dfs/client/diskcache"
+)
+
+// clientMetrics has the counts of a mount's client.
+type clientMetrics struct{ fs *client.FS }
+
+func (m clientMetrics) Describe(out chan<- *prometheus.Desc) { prometheus.DescribeByCollect(m, out) }
+
+func (m clientMetrics) Collect(out chan<- prometheus.Metric) {
+	counter := func(name, help string, n uint64) {
+		out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, nil), prometheus.CounterValue, float64(n))
+	}
+	gauge := func(name, help string, n int64) {
+		out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, nil), prometheus.GaugeValue, float64(n))
+	}
+	st := m.fs.Stats()
+	counter("dfs_client_leader_reads_total", "Calls to the leader that change nothing.", st.Asked)
+	counter("dfs_client_commit_waits_total", "Waits until the leader has the queued changes.", st.CommitWaits)
+	counter("dfs_client_recalls_total", "Recalls that the leader has sent.", st.Recalls)
+	counter("dfs_client_fetches_total", "Reads from chunk servers.", st.Fetched)
+	counter("dfs_client_fetched_bytes_total", "Bytes that chunk servers have returned.", st.FetchedBytes)
+	counter("dfs_client_fetch_misses_total", "Reads of programs that no read-ahead had begun to fetch.", st.Unforeseen)
+	counter("dfs_client_cache_hits_total", "Reads from the cache in memory.", st.Cache.Hits)
+	counter("dfs_client_appended_bytes_total", "Payload of appended records.", st.Append.Bytes)
+	counter("dfs_client_sent_bytes_total", "Payload that was sent for them, with copies and parity.", st.Append.Sent)
+	var disk diskcache.Stats
+	if c := client.DiskCacheOf(m.fs); c != nil {
+		disk = c.Stats()
+	}
+	counter("dfs_client_disk_cache_hit_bytes_total", "Bytes that the disk cache has returned.", disk.Hit)
+	counter("dfs_client_disk_cache_missed_bytes_total", "Bytes that the disk cache did not have.", disk.Missed)
+	counter("dfs_client_disk_cache_errors_total", "Failed or late reads and writes of the disk cache, and damaged pages.", disk.Errors)
+	gauge("dfs_client_disk_cache_bytes", "Space that the disk cache takes.", disk.Used)
+	gauge("dfs_client_disk_cache_limit_bytes", "Space that the disk cache may take; 0 without one.", disk.Limit)
+}
