@@ -57,7 +57,7 @@ func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred d
 		}
 		switch about := q.About.(type) {
 		case *adminpb.Question_Where:
-			reply, err := where(v, &adminpb.WhereRequest{Ino: uint64(ino), Off: about.Where.Off, Limit: about.Where.Limit})
+			reply, err := where(v, l.s.group.MapOf, &adminpb.WhereRequest{Ino: uint64(ino), Off: about.Where.Off, Limit: about.Where.Limit})
 			if answer = reply; err == nil {
 				fitWhere(reply)
 			}

@@ -18,7 +18,7 @@ func (s *Server) Where(ctx context.Context, req *adminpb.WhereRequest) (*adminpb
 	}
 	var out *adminpb.WhereReply
 	err := s.read(ctx, func(v meta.View) (err error) {
-		out, err = where(v, req)
+		out, err = where(v, s.group.MapOf, req)
 		return err
 	})
 	if err == nil {
@@ -28,7 +28,7 @@ func (s *Server) Where(ctx context.Context, req *adminpb.WhereRequest) (*adminpb
 	return &adminpb.WhereReply{Errno: errno}, err
 }
 
-func where(v meta.View, req *adminpb.WhereRequest) (*adminpb.WhereReply, error) {
+func where(v meta.View, mapOf func(meta.View) (*dfs.ClusterMap, error), req *adminpb.WhereRequest) (*adminpb.WhereReply, error) {
 	var attr dfs.Attr
 	var err error
 	if req.Ino != 0 {
@@ -39,7 +39,7 @@ func where(v meta.View, req *adminpb.WhereRequest) (*adminpb.WhereReply, error) 
 	if err != nil {
 		return nil, err
 	}
-	m, err := v.Map()
+	m, err := mapOf(v)
 	if err != nil {
 		return nil, err
 	}
