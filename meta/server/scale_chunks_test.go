@@ -1,7 +1,10 @@
 package server
 
 import (
+	"cmp"
+	"flag"
 	"fmt"
+	"os"
 	"runtime"
 	"slices"
 	"syscall"
@@ -27,8 +30,8 @@ func processorTimeOf(b *testing.B, fn func()) time.Duration {
 	return used() - before
 }
 
-// commitChunks commits sealed chunks without bytes, each with one extent. It returns them in order.
-func commitChunks(b *testing.B, s *Server, n int) (chunks []uint64) {
+// commitChunks commits sealed chunks without bytes, each with one extent. Their ids follow each other.
+func commitChunks(b *testing.B, s *Server, n int) (first dfs.ChunkID, chunks int) {
 	session, seq, m := openSession(b, s, 1), uint64(0), mapOf(b, s)
 	file := dfs.Ino(session.Inodes.From)
 	do := func(ops ...meta.Op) []meta.Reply {
@@ -47,29 +50,85 @@ func commitChunks(b *testing.B, s *Server, n int) (chunks []uint64) {
 		return replies
 	}
 	do(&meta.Create{Parent: dfs.RootIno, Name: "f", Ino: file, Mode: dfs.TypeFile | 0o644})
-	for len(chunks) < n {
+	for chunks < n {
 		var commits []meta.Op
 		for _, grant := range do(slices.Repeat([]meta.Op{&meta.GrantIDs{Chunks: true}}, 32)...) {
 			op := &meta.Commit{Files: []meta.FileCommit{{Ino: file}}}
 			for number := grant.Chunks.From; number < grant.Chunks.To; number++ {
 				id := dfs.MakeChunkID(dfs.DefaultLayout, number)
 				op.Chunks = append(op.Chunks, meta.ChunkCommit{Chunk: id, Committed: 1<<20 + 2*dfs.PageBytes, Servers: m.ActingOf(id), Sealed: true})
-				op.Files[0].Extents = append(op.Files[0].Extents, dfs.Extent{Off: uint64(len(chunks)) << 20, Len: 1 << 20, Chunk: id, Record: dfs.FirstRecord, RecordLen: 1 << 20})
-				chunks = append(chunks, uint64(id))
+				op.Files[0].Extents = append(op.Files[0].Extents, dfs.Extent{Off: uint64(chunks) << 20, Len: 1 << 20, Chunk: id, Record: dfs.FirstRecord, RecordLen: 1 << 20})
+				first = cmp.Or(first, id)
+				chunks++
 			}
 			commits = append(commits, op)
 		}
 		do(commits...)
 	}
-	return chunks
+	return first, chunks
+}
+
+var scaleChunks = flag.Int("scale.chunks", 0, "the only size of BenchmarkScaleChunks, such as 15000000")
+
+// creator returns a function that makes some synced creates, and returns the processor time of one in microseconds.
+func creator(b *testing.B, s *Server) func() float64 {
+	const n = 200
+	l := leads(b, s)
+	session, seq := openSession(b, s, 2), uint64(0)
+	return func() float64 {
+		seq++
+		r, err := l.ProposeAll([]meta.Command{{Time: s.now(), Session: dfs.SessionID(session.Session), Seq: seq, Acked: seq, Op: &meta.GrantIDs{Inodes: true}}})
+		if err != nil {
+			b.Fatal(err)
+		}
+		return float64(processorTimeOf(b, func() {
+			for i := range uint64(n) {
+				seq++
+				if r := mutate(b, s, session.Session, seq, createOp(fmt.Sprint("n", seq), r[0].Inodes.From+i, true, false)); r.Errno != 0 {
+					b.Fatal(r)
+				}
+			}
+		})) / n / 1e3
+	}
+}
+
+// compareCreates lets a master and an empty one take turns, so that the noise of the machine hits both.
+func compareCreates(b *testing.B, s *Server) {
+	const rounds = 20
+	empty := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL, c.FormatLevel = 0, time.Hour, dfs.FormatLevel })
+	with, without := creator(b, s), creator(b, empty)
+	var sums [2]float64
+	for range rounds {
+		sums[0] += with()
+		sums[1] += without()
+	}
+	b.ReportMetric(sums[0]/rounds, "µs/create")
+	b.ReportMetric(sums[1]/rounds, "µs/create-without")
+}
+
+// residentMiB returns the memory of this process.
+func residentMiB(b *testing.B) float64 {
+	var size, resident int
+	text, err := os.ReadFile("/proc/self/statm")
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &size, &resident)
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	return float64(resident*os.Getpagesize()) / (1 << 20)
 }
 
 // BenchmarkScaleChunks measures what chunks cost a leader with three chunk servers, which only answer probes and report.
 // Run it with -benchtime 1x.
 func BenchmarkScaleChunks(b *testing.B) {
-	for _, size := range []int{100_000, 1_000_000} {
+	sizes := []int{100_000, 1_000_000}
+	if *scaleChunks > 0 {
+		sizes = []int{*scaleChunks}
+	}
+	for _, size := range sizes {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL = 0, time.Hour })
+			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL, c.FormatLevel = 0, time.Hour, dfs.FormatLevel })
 			l := leads(b, s)
 			l.copies.Note(time.Now()) // these servers take no copy of the metadata
 			for id := uint64(1); id <= 3; id++ {
@@ -80,43 +139,32 @@ func BenchmarkScaleChunks(b *testing.B) {
 					b.Fatal(r, err)
 				}
 			}
-			session, seq := openSession(b, s, 2), uint64(0)
-			creates := func() float64 { // processor time of one, in microseconds
-				const n = 2000
-				seq++
-				r, err := l.ProposeAll([]meta.Command{{Time: s.now(), Session: dfs.SessionID(session.Session), Seq: seq, Acked: seq, Op: &meta.GrantIDs{Inodes: true}}})
-				if err != nil {
-					b.Fatal(err)
-				}
-				runtime.GC()
-				return float64(processorTimeOf(b, func() {
-					for i := range uint64(n) {
-						seq++
-						if r := mutate(b, s, session.Session, seq, createOp(fmt.Sprint("n", seq), r[0].Inodes.From+i, true, false)); r.Errno != 0 {
-							b.Fatal(r)
-						}
-					}
-				})) / n / 1e3
-			}
-			b.ReportMetric(creates(), "µs/create-without")
-			chunks := commitChunks(b, s, size)
-			perChunk := func(fn func()) float64 { return float64(processorTimeOf(b, fn)) / float64(len(chunks)) }
+			first, chunks := commitChunks(b, s, size)
+			perChunk := func(fn func()) float64 { return float64(processorTimeOf(b, fn)) / float64(chunks) }
 			if err := l.keeper.Update(b.Context()); err != nil {
 				b.Fatal(err)
 			}
-			time.Sleep(10 * time.Second) // the store compacts
-
-			const idle = 20 * time.Second
-			runtime.GC()
-			b.ReportMetric(100*float64(processorTimeOf(b, func() {
-				for i := range uint64(6) {
-					report(&metapb.ReportChunksRequest{Server: 1 + i%3, Follows: true})
-					time.Sleep(idle / 6)
-				}
-			}))/float64(idle), "%core-idle")
-			b.ReportMetric(creates(), "µs/create")
+			// The store goes on compacting after the last commit. So watch several rounds of reports, and count the last ones.
+			const round, counted = 10 * time.Second, 3
+			var idle []float64
+			for range 1 + counted + size/1_000_000 {
+				idle = append(idle, 100*float64(processorTimeOf(b, func() {
+					for i := range uint64(3) {
+						report(&metapb.ReportChunksRequest{Server: 1 + i, Follows: true})
+						time.Sleep(round / 3)
+					}
+				}))/float64(round))
+			}
+			b.Logf("percent of a core in each %v: %.1f", round, idle)
+			b.ReportMetric(slices.Max(idle[len(idle)-counted:]), "%core-idle")
+			b.ReportMetric(residentMiB(b), "MiB-idle")
+			compareCreates(b, s)
 			b.ReportMetric(perChunk(func() {
-				for page := range slices.Chunk(chunks, 4096) {
+				for from := 0; from < chunks; from += 4096 {
+					page := make([]uint64, min(4096, chunks-from))
+					for i := range page {
+						page[i] = uint64(first) + uint64(from+i)
+					}
 					report(&metapb.ReportChunksRequest{Server: 1, Chunks: page})
 				}
 			}), "ns/old-report")
@@ -143,8 +191,7 @@ func BenchmarkScaleChunks(b *testing.B) {
 					b.Fatal(err)
 				}
 			}), "ns/new-leader")
-			b.ReportMetric((heap()-before)/float64(len(chunks)), "B/chunk")
-			runtime.KeepAlive(chunks)
+			b.ReportMetric((heap()-before)/float64(chunks), "B/chunk")
 		})
 	}
 }
