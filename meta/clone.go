@@ -291,7 +291,11 @@ func (c *cloner) readNames(x *copied) error {
 
 // copyExtents copies the next extents of a large file.
 func (c *cloner) copyExtents(x *copied) error {
-	list, _, err := c.old.extents(x.from, x.at, max(c.left, 1))
+	var list []dfs.Extent
+	err := c.old.eachRowIn(x.from, x.at, x.from.Size, func(row dfs.Extent) bool {
+		list = append(list, row)
+		return len(list) < c.left
+	})
 	if len(list) == 0 {
 		return orVerdict(err, dfs.ESTALE) // purged
 	}

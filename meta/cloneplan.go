@@ -150,12 +150,14 @@ func (v View) ForeignExtents(j *TreeJob, from dfs.FileExtent, limit int) (list [
 	err = v.r.Scan(key2(kindExtent, max(own.From, uint64(from.Ino)), from.Off), key1(kindExtent, own.To), func(k, b []byte) (bool, error) {
 		e, err := decodeExtent(number(k, 1), b)
 		x := dfs.FileExtent{Ino: dfs.Ino(number(k, 0)), Extent: e, Area: j.Area}
-		if len(list) == limit {
+		if len(list) >= limit {
 			next = x
 			return false, err
 		}
-		if e.Len < e.RecordLen {
-			list = append(list, x)
+		for x.Extent = range Records(e) {
+			if x.Len < x.RecordLen {
+				list = append(list, x)
+			}
 		}
 		return true, err
 	})

@@ -80,6 +80,12 @@ func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err
 		}
 		first := key1(rows.kind, rows.of)
 		err = cmp.Or(err, v.r.Scan(first, after(rows.kind, rows.of), func(k, b []byte) (bool, error) {
+			if rows.kind == kindExtent { // a copy may have the same records in other series
+				return true, eachRecord(k, b, func(_ dfs.Ino, e dfs.Extent) error {
+					_, err := fmt.Fprint(h, e)
+					return err
+				})
+			}
 			_, plain := cutBorn(b)
 			fmt.Fprintf(h, "%c%q%q", rows.kind, k[len(first):], plain)
 			return true, nil

@@ -133,7 +133,7 @@ func (tx *tx) cut(in *inode, off, end uint64) error {
 	return nil
 }
 
-// overlapping lists the extents of a file that have bytes in [off, end).
+// overlapping lists the rows of a file that have bytes in [off, end).
 func (v View) overlapping(in *inode, off, end uint64) ([]dfs.Extent, error) {
 	var list []dfs.Extent
 	first, err := v.extentBefore(in, off)
@@ -164,7 +164,7 @@ func (v View) extentBefore(in *inode, off uint64) (dfs.Extent, error) {
 			}
 		}
 	}
-	k, b, err := v.r.Last(key2(kindExtent, in.bodyOf(), off-min(off, extentBytesMax)), key2(kindExtent, in.bodyOf(), off))
+	k, b, err := v.r.Last(key2(kindExtent, in.bodyOf(), off-min(off, seriesBytes)), key2(kindExtent, in.bodyOf(), off))
 	if err != nil || k == nil {
 		return dfs.Extent{}, err
 	}
@@ -197,15 +197,18 @@ func head(e dfs.Extent, off uint64) dfs.Extent {
 
 // tail returns the part of e from off on.
 func tail(e dfs.Extent, off uint64) dfs.Extent {
-	n := uint32(off - e.Off)
+	n, series := uint32(off-e.Off), IsSeries(e)
 	e.Off, e.Len, e.Start = off, e.Len-n, e.Start+n
+	if series {
+		e.Record, e.Start = e.Record+e.Start/e.RecordLen*fullRecordSpace(e.Chunk), e.Start%e.RecordLen
+	}
 	return e
 }
 
 // joins reports whether f continues e, in the file and in the record.
 func joins(e, f dfs.Extent) bool {
 	return e.Len > 0 && f.Len > 0 && e.End() == f.Off && e.Chunk == f.Chunk && e.Record == f.Record &&
-		e.RecordLen == f.RecordLen && e.Start+e.Len == f.Start
+		e.RecordLen == f.RecordLen && e.Start+e.Len == f.Start && !IsSeries(f)
 }
 
 func (tx *tx) extentKey(in *inode, off uint64) []byte {
@@ -232,11 +235,12 @@ func (tx *tx) write(in *inode, e dfs.Extent) error {
 	if err := tx.live(e.Chunk, int64(e.Len)); err != nil {
 		return err
 	}
-	if e.Record < tx.chunks[e.Chunk].before {
-		var err error
-		if e, err = tx.join(in, e); err != nil {
-			return err
-		}
+	e, err := tx.extend(in, e)
+	if err == nil && !IsSeries(e) && e.Record < tx.chunks[e.Chunk].before {
+		e, err = tx.join(in, e)
+	}
+	if err != nil {
+		return err
 	}
 	in.Size = max(in.Size, e.End())
 	return tx.setExtent(in, e)

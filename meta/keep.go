@@ -216,10 +216,10 @@ func (kp *keeper) areaOf(k []byte) (dfs.Ino, error) {
 	return area, err
 }
 
-// keepOld keeps the present row aside if a snapshot has it. It returns the born of the next row.
-func (kp *keeper) keepOld(k []byte) (newest uint64, err error) {
+// newestHolder returns the area of a row that is about to change, and the newest snapshot that may have it.
+func (kp *keeper) newestHolder(k []byte) (area dfs.Ino, newest uint64, err error) {
 	tx := kp.tx
-	area, err := kp.areaOf(k)
+	area, err = kp.areaOf(k)
 	if in := kp.nameless[[9]byte(k)]; in != nil {
 		newest = in.lastIn
 	} else if newest = anySnapshot; err == nil {
@@ -228,6 +228,13 @@ func (kp *keeper) keepOld(k []byte) (newest uint64, err error) {
 	if err == nil {
 		newest, err = tx.memo.holder(tx.v, area, newest)
 	}
+	return area, newest, err
+}
+
+// keepOld keeps the present row aside if a snapshot has it. It returns the born of the next row.
+func (kp *keeper) keepOld(k []byte) (uint64, error) {
+	tx := kp.tx
+	area, newest, err := kp.newestHolder(k)
 	if err != nil {
 		return 0, err
 	}
@@ -294,10 +301,6 @@ func eachOld(r Reader, lo, hi []byte, fn func(k []byte, born, last uint64, row [
 // EachOldExtent is EachExtent for the extents that only snapshots have.
 func (v View) EachOldExtent(fn func(ino dfs.Ino, e dfs.Extent) error) error {
 	return eachOld(v.r, key0(kindExtent), key0(kindExtent+1), func(k []byte, _, _ uint64, row []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), row)
-		if err != nil {
-			return false, err
-		}
-		return true, fn(dfs.Ino(number(k, 0)), e)
+		return true, eachRecord(k, row, fn)
 	})
 }

@@ -53,7 +53,12 @@ func LevelOf(op Op) uint32 {
 		return 7
 	case *RemoveSnapshot, *Sweep, *Purge, *PutTrashRule, *Untrash, *FreeTrash, *CountQuota, *Refuse:
 		return 7
-	case *Repoint, *PutHistoryLimit, *HoldSnapshot:
+	case *Repoint:
+		if slices.ContainsFunc(op.Rows, func(r Repointed) bool { return IsSeries(r.Extent) }) {
+			return ScaleLevel
+		}
+		return ExactLevel
+	case *PutHistoryLimit, *HoldSnapshot:
 		return ExactLevel
 	case *StartTreeJob, *BeginClone, *ContinueClone, *Prune, *StopTreeJob, *EndTreeJob:
 		return TreeJobLevel

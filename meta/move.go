@@ -33,7 +33,9 @@ func (tx *tx) moveFile(f *FileCommit, in *inode) error {
 		if tx.keeper != nil {
 			err = tx.moveInPlace(in, now, e)
 			switch {
-			case err != nil || len(now) == 1:
+			case err != nil:
+			case len(now) == 1:
+				err = tx.extendInPlace(in, e)
 			case tx.memo.level >= ExactLevel: // old rows would keep this copy after the next move
 				err = tx.joinInPlace(in, e.Off, e.End())
 			case tx.memo.level >= joinLevel:
@@ -90,14 +92,10 @@ func partsOf(list []dfs.Extent, off, end uint64) (out []dfs.Extent) {
 			return nil
 		}
 		at = e.End()
-		if n := len(out); n > 0 && joins(out[n-1], e) {
-			out[n-1].Len += e.Len
-		} else {
-			out = append(out, e)
-		}
+		out = slices.AppendSeq(out, Records(e))
 	}
 	if at != end {
 		return nil
 	}
-	return out
+	return Joined(out)
 }

@@ -223,11 +223,7 @@ func (v View) EachExtentOf(ino dfs.Ino, fn func(dfs.Extent) error) error {
 		return err
 	}
 	return v.r.Scan(key1(kindExtent, in.bodyOf()), after(kindExtent, in.bodyOf()), func(k, b []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), b)
-		if err != nil {
-			return false, err
-		}
-		return true, fn(e)
+		return true, eachRecord(k, b, func(_ dfs.Ino, e dfs.Extent) error { return fn(e) })
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 // ExactLevel is the level from which an old extent has only the bytes that were replaced, and can move.
 const ExactLevel = 9
 
-// ExtentRow is a present or an old row of an extent.
+// ExtentRow is a present or an old row of an extent. It may be a series.
 type ExtentRow struct {
 	Body dfs.Ino // the number under which its file keeps extents
 	Last uint64  // of an old row; 0: the present one
@@ -30,7 +30,13 @@ func (v View) EachExtentRow(fn func(ExtentRow) error) error {
 	if err != nil {
 		return err
 	}
-	return v.EachExtent(func(body dfs.Ino, e dfs.Extent) error { return fn(ExtentRow{body, 0, e}) })
+	return v.r.Scan(key0(kindExtent), key0(kindExtent+1), func(k, row []byte) (bool, error) {
+		e, err := decodeExtent(number(k, 1), row)
+		if err != nil {
+			return false, err
+		}
+		return true, fn(ExtentRow{dfs.Ino(number(k, 0)), 0, e})
+	})
 }
 
 // AreaOfBody returns the area of the file with a body, also of one that only snapshots have. No row leads from a body
@@ -45,6 +51,7 @@ func (v View) AreaOfBody(body dfs.Ino) (area dfs.Ino, known bool, err error) {
 
 // Repoint gives rows of extents the place of a copy of their bytes. A file without a name holds the copies meanwhile. Rows
 // that shared bytes can get the same copy. Repoint skips a row that has other bytes by now, and a copy that is missing.
+// It only divides a series, so that later entries can name its records.
 type Repoint struct {
 	Holder dfs.Ino
 	Rows   []Repointed
@@ -73,6 +80,17 @@ func (o *Repoint) apply(tx *tx) (Reply, error) {
 	}
 	left := repointParts
 	for _, r := range o.Rows {
+		if IsSeries(r.Extent) {
+			rows, err := tx.v.rowsOf(r.ExtentRow, min(left, SeriesRecords))
+			left -= len(rows)
+			for _, row := range rows {
+				err = cmp.Or(err, tx.divide(row, r.Last))
+			}
+			if err != nil {
+				return Reply{}, err
+			}
+			continue
+		}
 		copies, err := tx.v.overlapping(holder, r.At, r.At+uint64(r.Len))
 		if err != nil {
 			return Reply{}, err

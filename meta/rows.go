@@ -281,7 +281,7 @@ func decodeExtent(off uint64, b []byte) (dfs.Extent, error) {
 		Off: off, Len: d.uvarint32(), Chunk: dfs.ChunkID(d.fixed64()),
 		Record: d.uvarint32(), RecordLen: d.uvarint32(), Start: d.uvarint32(),
 	}
-	if d.err == nil && (e.Len == 0 || e.End() < e.Off || uint64(e.Start)+uint64(e.Len) > uint64(e.RecordLen)) {
+	if d.err == nil && (e.Len == 0 || e.End() < e.Off || uint64(e.Start)+uint64(e.Len) > uint64(e.RecordLen) && !IsSeries(e)) {
 		d.fail(errors.New("impossible extent"))
 	}
 	return e, d.done()

@@ -121,30 +121,36 @@ func (v View) extents(in *inode, off uint64, limit int) (list []dfs.Extent, more
 
 // extentsIn lists at most limit extents that have bytes in [off, end).
 func (v View) extentsIn(in *inode, off, end uint64, limit int) (list []dfs.Extent, more bool, err error) {
-	if in.Alloc == 0 || off >= end {
-		return nil, false, nil
-	}
-	body := in.bodyOf()
-	lo := key2(kindExtent, body, off)
-	if off > 0 { // the extent before may reach beyond off
-		e, err := v.extentBefore(in, off)
-		if err != nil {
-			return nil, false, err
+	err = v.eachRowIn(in, off, end, func(row dfs.Extent) bool {
+		for e := range Records(row) {
+			if e.End() <= off || e.Off >= end {
+				continue
+			}
+			if more = len(list) >= limit; more {
+				break
+			}
+			list = append(list, e)
 		}
-		if e.End() > off {
-			lo = key2(kindExtent, body, e.Off)
-		}
-	}
-	err = v.r.Scan(lo, key2(kindExtent, body, end), func(k, b []byte) (bool, error) {
-		if len(list) >= limit {
-			more = true
-			return false, nil
-		}
-		e, err := decodeExtent(number(k, 1), b)
-		list = append(list, e)
-		return true, err
+		return !more
 	})
 	return list, more, err
+}
+
+// eachRowIn calls fn for the rows of extents that have bytes in [off, end), until it returns false.
+func (v View) eachRowIn(in *inode, off, end uint64, fn func(dfs.Extent) bool) error {
+	if in.Alloc == 0 || off >= end {
+		return nil
+	}
+	if off > 0 { // the extent before may reach beyond off
+		e, err := v.extentBefore(in, off)
+		if err != nil || e.End() > off && !fn(e) {
+			return err
+		}
+	}
+	return v.r.Scan(key2(kindExtent, in.bodyOf(), off), key2(kindExtent, in.bodyOf(), end), func(k, b []byte) (bool, error) {
+		e, err := decodeExtent(number(k, 1), b)
+		return err == nil && fn(e), err
+	})
 }
 
 // SmallFile is a file and all its extents.
@@ -190,7 +196,7 @@ func (v View) SmallFiles(from, to dfs.Ino, extents bool) ([]SmallFile, error) {
 			return true, nil
 		}
 		e, err := decodeExtent(number(k, 1), b)
-		list[at].Extents = append(list[at].Extents, e)
+		list[at].Extents = slices.AppendSeq(list[at].Extents, Records(e))
 		return true, err
 	})
 	if rows > smallRows {
@@ -421,11 +427,7 @@ func (v View) EachChunk(fn func(Chunk) error) error {
 // kept. That is the number of its file, unless much was truncated at once: see truncate.
 func (v View) EachExtent(fn func(ino dfs.Ino, e dfs.Extent) error) error {
 	return v.r.Scan(key0(kindExtent), key0(kindExtent+1), func(k, b []byte) (bool, error) {
-		e, err := decodeExtent(number(k, 1), b)
-		if err != nil {
-			return false, err
-		}
-		return true, fn(dfs.Ino(number(k, 0)), e)
+		return true, eachRecord(k, b, fn)
 	})
 }
 

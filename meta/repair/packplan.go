@@ -15,11 +15,22 @@ import (
 type piece struct {
 	dfs.Extent
 	rows    []meta.ExtentRow
-	readers string // the areas of the rows; a record has only pieces with the same readers
+	series  []meta.ExtentRow // that must be divided before the rows can move
+	readers string           // the areas of the rows; a record has only pieces with the same readers
 }
 
-// piecesOf unites the rows of one chunk that share bytes. It sorts the rows.
-func piecesOf(rows []meta.ExtentRow) (pieces []piece) {
+// piecesOf unites the rows of one chunk that share bytes.
+func piecesOf(found []meta.ExtentRow) (pieces []piece) {
+	var rows []meta.ExtentRow
+	series := map[meta.ExtentRow]meta.ExtentRow{} // by each of its records
+	for _, whole := range found {
+		r := whole
+		for r.Extent = range meta.Records(whole.Extent) {
+			if rows = append(rows, r); r != whole {
+				series[r] = whole
+			}
+		}
+	}
 	slices.SortStableFunc(rows, func(a, b meta.ExtentRow) int {
 		return cmp.Or(cmp.Compare(a.Record, b.Record), cmp.Compare(a.Start, b.Start))
 	})
@@ -29,6 +40,11 @@ func piecesOf(rows []meta.ExtentRow) (pieces []piece) {
 			p.Len = max(p.Len, rows[n].Start+rows[n].Len-p.Start)
 		}
 		p.rows, rows = rows[:n], rows[n:]
+		for _, r := range p.rows {
+			if whole, is := series[r]; is {
+				p.series = append(p.series, whole)
+			}
+		}
 		pieces = append(pieces, p)
 	}
 	return pieces
@@ -121,12 +137,21 @@ func extentsOf(pieces []piece) []dfs.FileExtent {
 // repointsOf returns the commands for pieces whose copies follow each other in a file.
 func repointsOf(holder dfs.Ino, pieces []piece) (ops []*meta.Repoint) {
 	var rows []meta.Repointed
-	at := uint64(0)
+	var series []meta.Repointed
+	at, seen := uint64(0), map[meta.ExtentRow]bool{}
 	for _, p := range pieces {
+		for _, r := range p.series {
+			if !seen[r] {
+				seen[r], series = true, append(series, meta.Repointed{ExtentRow: r})
+			}
+		}
 		for _, r := range p.rows {
 			rows = append(rows, meta.Repointed{ExtentRow: r, At: at + uint64(r.Start-p.Start)})
 		}
 		at += uint64(p.Len)
+	}
+	for part := range slices.Chunk(series, meta.RepointMax/meta.SeriesRecords) {
+		ops = append(ops, &meta.Repoint{Holder: holder, Rows: part})
 	}
 	for part := range slices.Chunk(rows, meta.RepointMax) {
 		ops = append(ops, &meta.Repoint{Holder: holder, Rows: part, Shared: len(rows) > len(pieces)})

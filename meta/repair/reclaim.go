@@ -21,19 +21,21 @@ import (
 // Times and bounds of reclaiming dead bytes.
 const (
 	DefaultReclaimEvery = 10 * time.Minute
-	reclaimChunks       = 4096     // in one look, those with the most dead bytes first; 2 KiB of memory each
-	reclaimPart         = 4        // a chunk is reclaimed when this part of it is dead
-	reclaimMin          = 1 << 20  // dead bytes that this needs at least
-	reclaimLeast        = 64 << 10 // dead bytes that a nearly dead chunk needs
-	reclaimAgain        = 8        // a chunk is reclaimed again when another such part has died
-	reclaimAsked        = 16       // chunks that a server is asked to reclaim at once
-	reclaimPays         = 4 << 10  // dead bytes that a look needs for each extent that it reads
-	reclaimShort        = 16       // when a server has less than this part free, a look needs that much less
-	reclaimStep         = 1 << 14  // extents read before a pause of the same length
+	reclaimChunks       = 1 << 20   // in one look, those with the most dead bytes first; 200 bytes of memory each
+	reclaimMarks        = 128 << 20 // bytes for the live pages of all of them
+	reclaimSmall        = 4096      // small chunks in one look
+	reclaimPart         = 4         // a chunk is reclaimed when this part of it is dead
+	reclaimMin          = 1 << 20   // dead bytes that this needs at least
+	reclaimLeast        = 64 << 10  // dead bytes that a nearly dead chunk needs
+	reclaimAgain        = 8         // a chunk is reclaimed again when another such part has died
+	reclaimAsked        = 16        // chunks that a server is asked to reclaim at once
+	reclaimPays         = 4 << 10   // dead bytes that a look needs for each extent that it reads
+	reclaimShort        = 16        // when a server has less than this part free, a look needs that much less
+	reclaimStep         = 1 << 14   // extents read before a pause of the same length
 
 	gatherPart    = 16        // a chunk is rewritten when only this part is live
 	gatherExtents = 512 << 10 // found in one look: 100 MiB of memory
-	gatherBytes   = 1 << 30   // rewritten after one look
+	gatherBytes   = 1 << 30   // rewritten after one look, or more if the look is long
 	gatherBatch   = 4 << 20   // bytes rewritten together
 	GatherPieces  = 4096      // pieces rewritten together
 	gatherRate    = 128 << 20 // bytes a second, while repair-rate is not set
@@ -100,7 +102,7 @@ func (kp *Keeper) reclaimOnce() (more bool, err error) {
 		return false, err
 	}
 	kp.chunks.triedSmall(list)
-	more = len(list) == reclaimChunks && list[len(list)-1].small
+	more = len(list) >= reclaimSmall && list[len(list)-reclaimSmall].small
 	var holes, sparse []*dying
 	for _, d := range list {
 		switch {
@@ -156,7 +158,8 @@ func (kp *Keeper) ShortOfSpace() bool {
 // dying is a chunk with many dead bytes.
 type dying struct {
 	chunk  meta.Chunk
-	pages  [dfs.ChunkBytes / dfs.PageBytes / 64]uint64 // of each fragment's file, with live records
+	pages  livePages
+	marks  int // bytes that pages takes
 	gather gathering
 	small  bool // it is packed however much of it is live
 
@@ -191,14 +194,20 @@ func (kp *Keeper) findLive() (list []*dying, gathered []piece, err error) {
 			}
 		}
 		extents, began, noted := uint64(0), time.Now(), gatherable{list: list}
+		marks := 0
 		err := v.EachExtentRow(func(r meta.ExtentRow) error {
 			if extents++; extents%reclaimStep == 0 {
 				wait.For(kp.ctx, time.Since(began))
 				began = time.Now()
 			}
 			if d := found[r.Chunk]; d != nil {
-				d.mark(&r.Extent)
 				noted.add(d, r)
+				bytes := d.pages.mark(r.Extent)
+				if d.marks, marks = d.marks+bytes, marks+bytes; marks > reclaimMarks {
+					delete(found, r.Chunk)
+					marks, noted.rows = marks-d.marks, noted.rows-len(d.rows)
+					d.pages, d.rows, d.gather = livePages{}, nil, gatherLater // it gets no holes either
+				}
 			}
 			return kp.ctx.Err()
 		})
@@ -219,7 +228,7 @@ func (kp *Keeper) mayMove() bool {
 
 // roomToPack returns how many bytes the leader may copy after one look. Copies must not take the room that writers wait for.
 func roomToPack(kp *Keeper) uint64 {
-	room := uint64(gatherBytes)
+	room := max(gatherBytes, kp.reclaims.extents*reclaimPays)
 	if kp.cfg.SpaceIsShort() {
 		for _, m := range ShortServers(kp.cfg.Gossip()) {
 			room = min(room, m.Free/2)
@@ -266,7 +275,7 @@ func (kp *Keeper) dyingChunks(v meta.View) ([]*dying, error) {
 	var list []*dying
 	ids, small := kp.chunks.mostDead(), map[dfs.ChunkID]bool{}
 	if kp.smallToPack() > 0 {
-		for _, id := range kp.chunks.someSmall(reclaimChunks) {
+		for _, id := range kp.chunks.someSmall(reclaimSmall) {
 			small[id] = true
 		}
 		ids = slices.AppendSeq(slices.DeleteFunc(ids, func(id dfs.ChunkID) bool { return small[id] }), maps.Keys(small))
@@ -289,23 +298,11 @@ func (kp *Keeper) dyingChunks(v meta.View) ([]*dying, error) {
 	return list, nil
 }
 
-// mark notes the record of an extent as live.
-func (d *dying) mark(e *dfs.Extent) {
-	first := e.Record / dfs.PageBytes
-	if d.pages[first/64]>>(first%64)&1 == 1 {
-		return // because of another extent
-	}
-	space := uint32(dfs.RecordSpace(e.Chunk.Layout().FragmentLen(int(e.RecordLen))))
-	for p := first; p < min(first+space/dfs.PageBytes, dfs.ChunkBytes/dfs.PageBytes); p++ {
-		d.pages[p/64] |= 1 << (p % 64)
-	}
-}
-
 // spans returns the runs of live records in a fragment's file.
 func (d *dying) spans() (out []uint32) {
-	live := false
+	live, pages := false, d.pages.all()
 	for p := range d.chunk.Committed / dfs.PageBytes {
-		if is := d.pages[p/64]>>(p%64)&1 == 1; is != live {
+		if is := pages.has(p); is != live {
 			live = is
 			out = append(out, p*dfs.PageBytes)
 		}
@@ -356,15 +353,18 @@ func (kp *Keeper) orderHoles(list []*dying) {
 	}
 	r := &kp.reclaims
 	found := map[dfs.ChunkID]looked{}
+	orders := map[dfs.ChunkID]*reclaim{}
+	for _, d := range list {
+		holes := d.holes()
+		if found[d.chunk.ID] = (looked{d.chunk.Live, d.distinct, holes}); holes > 0 {
+			orders[d.chunk.ID] = &reclaim{end: d.chunk.Committed, live: d.spans(), todo: 1<<d.chunk.ID.Layout().Width() - 1}
+		}
+	}
 	r.mu.Lock()
 	if r.orders == nil {
 		r.orders = map[dfs.ChunkID]*reclaim{}
 	}
-	for _, d := range list {
-		if found[d.chunk.ID] = (looked{d.chunk.Live, d.distinct, d.holes()}); d.holes() > 0 {
-			r.orders[d.chunk.ID] = &reclaim{end: d.chunk.Committed, live: d.spans(), todo: 1<<d.chunk.ID.Layout().Width() - 1}
-		}
-	}
+	maps.Copy(r.orders, orders)
 	r.mu.Unlock()
 	kp.chunks.reclaimed(found)
 	kp.logger.Info("dead bytes are being reclaimed", "chunks", len(list))

@@ -70,3 +70,31 @@ func TestServerThatWasDownMakesItsHoles(t *testing.T) {
 		t.Error("the order is not forgotten")
 	}
 }
+
+func TestOneLookServesAllChunksWithDeadBytes(t *testing.T) {
+	s := newStored(t)
+	for range 50 {
+		s.write(100, true)
+	}
+	kp := s.keeper()
+	if err := kp.chunks.update(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	list, _, err := kp.findLive()
+	if kp.orderHoles(list); err != nil || kp.reclaims.count() != 5000 || len(kp.chunks.mostDead()) != 0 {
+		t.Errorf("one look has ordered holes in %d of 5000 chunks, %v", kp.reclaims.count(), err)
+	}
+}
+
+func TestLivePagesOfManyRunsTakeBoundedMemory(t *testing.T) {
+	var l livePages
+	bytes := 0
+	for page := uint32(chunkPages - 2); page > 0; page -= 2 {
+		bytes += l.mark(dfs.Extent{Len: 1, Chunk: dfs.MakeChunkID(dfs.DefaultLayout, 1), Record: page * dfs.PageBytes, RecordLen: 1})
+	}
+	for page := uint32(1); page < chunkPages; page++ {
+		if l.all().has(page) != (page%2 == 0) || bytes != pageBitsBytes {
+			t.Fatalf("page %d is live: %v; %d bytes", page, l.all().has(page), bytes)
+		}
+	}
+}
