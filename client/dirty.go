@@ -22,8 +22,9 @@ func (s *segment) bytes() []byte { return s.buf.Bytes[:s.n] }
 // dirtyList is the dirty bytes of one file: segments in order of offset, which never overlap. It
 // has written bytes only.
 type dirtyList struct {
-	segs  []segment
-	bytes int64
+	segs   []segment
+	bytes  int64
+	stream int64 // the end of the last block that was written in full; 0: none
 }
 
 // after returns the index of the first segment that ends after off.
@@ -61,7 +62,9 @@ func (d *dirtyList) write(p []byte, off int64, alloc func(n int) *appender.Buffe
 			continue
 		}
 		before := 0
-		if i > 0 && d.segs[i-1].end() == at {
+		if at > 0 && at == d.stream { // full records share a row at the masters
+			before = dfs.RecordBytes
+		} else if i > 0 && d.segs[i-1].end() == at {
 			before = len(d.segs[i-1].buf.Bytes)
 		}
 		buf := alloc(capacity(at, len(rest), before))

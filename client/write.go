@@ -226,13 +226,19 @@ func (in *inode) writeLocked(p []byte, off int64, kill bool, alloc func(int) *ap
 	if lo >= hi {
 		return n, false, first
 	}
-	whole := false
+	whole, had := false, d.bytes
 	in.submitSomeLocked(func(i int) bool {
 		s := &in.data.dirty.segs[i]
 		is := s.off >= lo && s.end() <= hi
 		whole = whole || is
 		return is
 	})
+	if had-d.bytes >= dfs.RecordBytes {
+		d.stream = hi
+		if d.bytes == end-hi { // only bytes of this write are left, so flushAged need not cut the stream
+			in.data.since = time.Now()
+		}
+	}
 	return n, whole, first
 }
 
