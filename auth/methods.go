@@ -56,6 +56,9 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Cluster/JoinMaster":   {},
 	"/dfs.meta.v1.Cluster/Leave":        {},
 	"/dfs.meta.v1.Daemon/Confirm":       {Chunk},
+	"/dfs.meta.v1.Errand/CopyRows":      {},
+	"/dfs.meta.v1.Errand/CheckRows":     {},
+	"/dfs.meta.v1.Errand/SearchRows":    {},
 	"/dfs.meta.v1.Raft/Messages":        {},
 	"/dfs.meta.v1.Raft/Snapshot":        {},
 
@@ -71,6 +74,7 @@ var methods = map[string][]Role{
 	"/dfs.chunk.v1.Chunk/Verify":    {},
 	"/dfs.chunk.v1.Chunk/Leave":     {},
 	"/dfs.chunk.v1.Chunk/PutBackup": {},
+	"/dfs.chunk.v1.Chunk/PutPieces": {},
 	"/dfs.chunk.v1.Chunk/Backups":   {Admin},
 	"/dfs.chunk.v1.Chunk/GetBackup": {Admin},
 

@@ -47,14 +47,15 @@ const checkInodes = 1 << 20
 
 // Checking is Check in parts. Each part may read the table at another moment, so that a long check keeps no old
 // state and little memory. A part keeps about 100 bytes for each of up to a million inodes, and the last part as
-// much for each chunk. Each part reads all names again, and the whole check reads everything else twice. The zero
+// much for each chunk. The whole check reads each row three times at most, unless rows contradict each other. The zero
 // Checking is at the beginning.
 type Checking struct {
 	Inodes uint64 // that were checked so far
 
-	from dfs.Ino // where the next part begins
-	last bool    // only rows that belong to no inode are left
-	most int     // inodes in a part; 0: checkInodes
+	from   dfs.Ino // where the next part begins
+	stage  stage
+	doubts []uint64 // see findDoubts
+	most   int      // inodes in a part; 0: checkInodes
 }
 
 // Next checks the next part, and reports whether there is another one.
@@ -70,15 +71,22 @@ func (k *Checking) Next(v View) (problems []Problem, more bool) {
 	switch {
 	case !is:
 		c.strangers()
-		return c.problems, false
-	case k.last:
+		k.stage = stageDone
+	case k.stage >= stageRest:
 		c.rest()
-		return c.problems, false
+		k.stage = stageDone
+	default:
+		if c.readInodes(); k.stage == stageFirst && c.to != 0 {
+			k.doubts = findDoubts(v)
+		}
+		c.balanced = c.isBalanced(k.doubts)
+		c.part()
+		k.Inodes += uint64(c.inodes.len())
+		if k.from, k.stage = c.to, stageInodes; c.to == 0 {
+			k.stage = stageRest
+		}
 	}
-	c.part()
-	k.Inodes += uint64(c.inodes.len())
-	k.from, k.last = c.to, c.to == 0
-	return c.problems, true
+	return c.problems, !k.Done()
 }
 
 // facts is what an inode's own row and the other rows say of it. There is one for each inode, so it is small and
@@ -154,6 +162,7 @@ type checker struct {
 	v        View
 	from, to dfs.Ino // inodes of this part; to 0: up to the last
 	most     int     // of these inodes
+	balanced bool    // they have the names that they claim, and their bodies have an inode
 	inodes   factTable
 	below    map[dfs.Ino]bool   // other folders that are below the root
 	bodies   map[uint64]dfs.Ino // of inodes that keep their extents under another number; nil: not read yet
@@ -236,9 +245,8 @@ func namedKind(kind byte) bool {
 // errEnough ends a scan of rows.
 var errEnough = errors.New("enough")
 
-// part checks the next inodes, with all that other rows say of them.
+// part checks the inodes that were read, with all that other rows say of them.
 func (c *checker) part() {
-	c.readInodes()
 	c.readDentries()
 	c.readExtents()
 	c.readXattrs()
@@ -326,7 +334,12 @@ func (c *checker) readInodes() {
 
 // readDentries reads the names in all folders: those in this part's folders, and those of its inodes.
 func (c *checker) readDentries() {
-	c.each(kindDentry, 2, func(k, b []byte) error {
+	each := c.each
+	if c.balanced {
+		each = c.ours
+		c.inodes.each(func(f *facts) { f.names = claimedNames(f.ino, f.mode, f.nlink) })
+	}
+	each(kindDentry, 2, func(k, b []byte) error {
 		dir := dfs.Ino(number(k, 0))
 		list, err := decodeDentries(b)
 		if err != nil && !c.has(dir) {
@@ -342,7 +355,7 @@ func (c *checker) readDentries() {
 				}
 				c.entry(dir, e, number(k, 1))
 			}
-			if c.has(e.ino) {
+			if c.has(e.ino) && !c.balanced {
 				c.named(dir, e)
 			}
 		}
@@ -390,7 +403,7 @@ func (c *checker) readExtents() {
 		}
 		if f := c.inodes.get(dfs.Ino(number(k, 0))); f != nil && f.body == 0 {
 			c.extent(f, e)
-		} else if c.owner(number(k, 0)) == 0 {
+		} else if !c.balanced && c.owner(number(k, 0)) == 0 {
 			c.other("extent of body %d, which is no inode's", number(k, 0))
 		}
 		return nil

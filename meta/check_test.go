@@ -94,6 +94,8 @@ func inParts(v View, most int) (all []Problem) {
 		var found []Problem
 		found, more = k.Next(v)
 		all = append(all, found...)
+		k, _ = CheckingAt(k.Place()) // as at another master
+		k.most = most
 	}
 	return all
 }
@@ -177,6 +179,43 @@ func TestCheckOfManyInodesTakesLittleMemory(t *testing.T) {
 		}
 		if err := b.table.Set(k, v); err != nil {
 			t.Fatal(err)
+		}
+	}
+}
+
+func TestCheckGrowsWithTheFilesAndNotWithTheirSquare(t *testing.T) {
+	read := func(files int) (rows int) {
+		if problems := inParts(NewView(counting{newStreams(t, ScaleLevel, files).table, &rows}), 10); len(problems) > 0 {
+			t.Fatal(problems)
+		}
+		return rows
+	}
+	if few, many := read(50), read(500); many > 11*few {
+		t.Errorf("a check reads %d rows, and %d with ten times the files", few, many)
+	}
+}
+
+func TestSearchFindsTheSameInSmallParts(t *testing.T) {
+	s := newStreams(t, ScaleLevel, 5)
+	for i := range dfs.Ino(4) {
+		s.write(FileCommit{Ino: dfs.FirstIno + i}, 0, nil)
+	}
+	s.own(&PutSnapshot{Name: "s"})
+	s.do(&SetAttr{Ino: dfs.FirstIno + 3, Size: new(uint64)})
+	for _, rows := range []int{1, 100} {
+		find := func(what byte, wanted uint64) (all []Hit) {
+			for place := []byte{what}; place != nil; {
+				hits, next, err := s.view().Search(place, []uint64{wanted}, rows)
+				if err != nil || len(hits) > rows {
+					t.Fatal(hits, err)
+				}
+				all, place = append(all, hits...), next
+			}
+			return all
+		}
+		bodies, paths := find(SearchBodies, uint64(testChunk(1))), find(SearchPaths, uint64(dfs.FirstIno+2))
+		if len(bodies) != 4 || bodies[3].Ino != dfs.FirstIno+3 || len(paths) != 1 || paths[0].Path != "/2" {
+			t.Errorf("in parts of %d rows: %v and %v", rows, bodies, paths)
 		}
 	}
 }

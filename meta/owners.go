@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"errors"
 	"strings"
 
 	"dfs"
@@ -9,53 +8,6 @@ import (
 
 // Check is Check of the table that v reads.
 func (v View) Check() []Problem { return check(v) }
-
-// Owners finds the files that have bytes in chunks, also in snapshots. It reads all extents.
-func (v View) Owners(chunks map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, error) {
-	type use struct {
-		body  dfs.Ino
-		chunk dfs.ChunkID
-	}
-	uses := map[use]bool{}
-	bodies := map[dfs.Ino]dfs.Ino{} // the inode of each body
-	note := func(body dfs.Ino, e dfs.Extent) error {
-		if chunks[e.Chunk] {
-			uses[use{body, e.Chunk}] = true
-			bodies[body] = body
-		}
-		return nil
-	}
-	err := errors.Join(v.EachExtent(note), v.EachOldExtent(note))
-	if err != nil || len(uses) == 0 {
-		return nil, err
-	}
-	// Most files keep their extents under their own number. If the number is no file's, or that file keeps its own
-	// extents elsewhere, search all inodes.
-	foreign := false
-	for body := range bodies {
-		in, err := v.inode(body)
-		if err != nil {
-			return nil, err
-		}
-		foreign = foreign || in == nil || in.body != 0
-	}
-	if foreign {
-		err = v.r.Scan(key0(kindInode), key0(kindInode+1), func(k, b []byte) (bool, error) {
-			in, err := decodeInode(dfs.Ino(number(k, 0)), b)
-			if err == nil && in.body != 0 {
-				if _, ok := bodies[in.body]; ok {
-					bodies[in.body] = in.Ino
-				}
-			}
-			return true, err
-		})
-	}
-	out := map[dfs.ChunkID][]dfs.Ino{}
-	for u := range uses {
-		out[u.chunk] = append(out[u.chunk], bodies[u.body])
-	}
-	return out, err
-}
 
 // Paths finds a path from the root to each of some inodes. It leaves out those without a name. It reads all
 // entries.

@@ -6,17 +6,20 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/internal/disk"
+	"dfs/internal/pieces"
 	"dfs/internal/turn"
 	"dfs/proto/chunkpb"
 )
@@ -32,7 +35,8 @@ const (
 
 // backups lets one backup arrive at a time.
 type backups struct {
-	mu turn.Mutex // held while one is written
+	mu       turn.Mutex           // held while one is written
+	verified map[string]time.Time // when each piece of the last copy was written or read, by its hash
 }
 
 // backupName returns the name of a backup's file. Names sort by time.
@@ -63,33 +67,45 @@ func (s *Server) disk() disk.FS {
 	return disk.OS()
 }
 
+// admitBackup checks the first part of a backup, and its sender.
+func (s *Server) admitBackup(ctx context.Context, first *chunkpb.PutBackupPart) error {
+	info := first.Info
+	if info == nil || dfs.ClusterID(info.Cluster) != s.store.Cluster() || first.Keep < 1 || first.Keep > backupsKeepMax {
+		return status.Error(codes.InvalidArgument, "the first part of a backup must name this cluster, and a valid number of backups to keep")
+	}
+	return s.fromMaster(ctx)
+}
+
+// shelf prepares the folder for a new backup.
+func (s *Server) shelf() (pieces.Shelf, error) {
+	dirs := s.store.Dirs()
+	if len(dirs) == 0 {
+		return pieces.Shelf{}, fmt.Errorf("no data folder works: %w", dfs.EIO)
+	}
+	shelf := pieces.Shelf{FS: s.disk(), Dir: filepath.Join(dirs[0], backupsDir)}
+	if err := disk.MkdirSync(shelf.FS, shelf.Dir); err != nil {
+		return shelf, err
+	}
+	return shelf, s.pruneBackups(shelf.FS, shelf.Dir, backupPart, 0) // left by a server that was killed
+}
+
 // PutBackup keeps a backup of the metadata, and removes the oldest ones beyond the number to keep.
 func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
 	first, err := in.Recv()
 	if err != nil {
 		return err
 	}
-	info := first.Info
-	if info == nil || dfs.ClusterID(info.Cluster) != s.store.Cluster() || first.Keep < 1 || first.Keep > backupsKeepMax {
-		return status.Error(codes.InvalidArgument, "the first part of a backup must name this cluster, and a valid number of backups to keep")
-	}
-	if err := s.fromMaster(in.Context()); err != nil {
+	if err := s.admitBackup(in.Context(), first); err != nil {
 		return err
 	}
 	s.backups.mu.Lock()
 	defer s.backups.mu.Unlock()
-	dirs := s.store.Dirs()
-	if len(dirs) == 0 {
-		return fmt.Errorf("no data folder works: %w", dfs.EIO)
-	}
-	d, dir := s.disk(), filepath.Join(dirs[0], backupsDir)
-	if err := disk.MkdirSync(d, dir); err != nil {
+	shelf, err := s.shelf()
+	if err != nil {
 		return err
 	}
-	if err := s.pruneBackups(d, dir, backupPart, 0); err != nil { // left by a server that was killed
-		return err
-	}
-	name := filepath.Join(dir, backupName(info))
+	d, dir := shelf.FS, shelf.Dir
+	name := filepath.Join(dir, backupName(first.Info))
 	_, free := s.store.Usage()
 	if err := receiveBackup(d, name+backupPart, in, int64(free)); err != nil {
 		return errors.Join(err, d.Remove(name+backupPart))
@@ -103,6 +119,7 @@ func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
 	if err := s.pruneBackups(d, dir, backupSuffix, int(first.Keep)); err != nil {
 		return err
 	}
+	s.sweepPieces(shelf, nil)
 	return in.SendAndClose(&chunkpb.PutBackupReply{})
 }
 
@@ -166,7 +183,7 @@ func backupFiles(d disk.FS, dir, suffix string) (names []string, err error) {
 // Backups lists the backups of the metadata on this server, the oldest first.
 func (s *Server) Backups(_ context.Context, req *chunkpb.BackupsRequest) (*chunkpb.BackupsReply, error) {
 	d := s.disk()
-	out := &chunkpb.BackupsReply{}
+	out := &chunkpb.BackupsReply{TakesPieces: true}
 	if req.GetCountRestores() {
 		out.Restores = restoresOf(s.Map(), s.store.Chunks())
 	}
@@ -215,26 +232,11 @@ func (s *Server) GetBackup(req *chunkpb.GetBackupRequest, out chunkpb.Chunk_GetB
 		if err != nil {
 			return err
 		}
-		return errors.Join(sendBackup(f, out), f.Close())
+		err = pieces.Shelf{FS: d, Dir: filepath.Join(dir, backupsDir)}.Stream(partsOut{out}, req.Name)
+		if errors.Is(err, pieces.ErrNoList) {
+			_, err = io.CopyBuffer(partsOut{out}, io.NewSectionReader(f, 0, math.MaxInt64), make([]byte, backupPartBytes))
+		}
+		return errors.Join(err, f.Close())
 	}
 	return status.Errorf(codes.NotFound, "this server has no backup %s", req.Name)
-}
-
-func sendBackup(f disk.File, out chunkpb.Chunk_GetBackupServer) error {
-	for off := int64(0); ; {
-		b := make([]byte, backupPartBytes) // gRPC keeps it until it is sent
-		n, err := f.ReadAt(b, off)
-		if n > 0 {
-			if err := out.Send(&chunkpb.BackupData{Data: b[:n]}); err != nil {
-				return err
-			}
-		}
-		off += int64(n)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"io"
 	"strconv"
@@ -31,6 +32,7 @@ type checkView struct {
 	began  time.Time
 	total  uint64                                    // chunks
 	next   uint64                                    // the chunk after which the check continues
+	place  []byte                                    // where it continues in the metadata
 	before struct{ Chunks, Fragments, Bytes uint64 } // the counts of earlier leaders
 }
 
@@ -83,7 +85,11 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 				req.Path, req.Ino = t.path, uint64(t.ino)
 			}
 			if after != "" {
-				n, err := strconv.ParseUint(strings.TrimPrefix(strings.ToLower(strings.TrimSpace(after)), "0x"), 16, 64)
+				chunk, place, _ := strings.Cut(strings.ToLower(strings.TrimSpace(after)), ".")
+				n, err := strconv.ParseUint(strings.TrimPrefix(chunk, "0x"), 16, 64)
+				if err == nil {
+					req.Place, err = hex.DecodeString(place)
+				}
 				if err != nil {
 					return cli.Usagef("--after=%s: want the number of a chunk, as an interrupted check prints it", after)
 				}
@@ -126,9 +132,10 @@ func (g *global) runCheck(cmd *cobra.Command, path string, req *adminpb.CheckReq
 	reported := time.Now()
 	err := g.adminStream(cmd.Context(), path, func(ctx context.Context, c adminpb.AdminClient) error {
 		if view != nil {
-			req.After, req.Again = view.next, append(req.Again, view.chunks()...)
+			req.After, req.Place, req.Again = view.next, view.place, append(req.Again, view.chunks()...)
 		}
 		view = viewAfter(view, req.After)
+		view.place = req.Place
 		stream, err := c.Check(ctx, req)
 		if err != nil {
 			return err
@@ -175,7 +182,7 @@ func viewAfter(v *checkView, next uint64) *checkView {
 // take adds a part of the reply.
 func (v *checkView) take(r *adminpb.CheckReply) {
 	v.Files, v.Chunks, v.Fragments, v.Bytes, v.Due, v.More = r.Files, r.Chunks, r.Fragments, r.Bytes, r.Due, r.More
-	v.total, v.next = r.Total, max(v.next, r.Next)
+	v.total, v.place, v.next = r.Total, r.Place, max(v.next, r.Next)
 	v.Chunks, v.Fragments, v.Bytes = v.Chunks+v.before.Chunks, v.Fragments+v.before.Fragments, v.Bytes+v.before.Bytes
 	for _, f := range r.Findings {
 		x := findingView{Kind: f.Kind, Server: f.Server, Inode: f.Ino, Text: f.Text, Files: f.Files, Repaired: f.Repaired}
@@ -226,11 +233,16 @@ func (v *checkView) looked() string {
 	return fmt.Sprintf("%s, %s, %s read, %s", count(int(v.Chunks), "chunk"), count(int(v.Fragments), "fragment"), text.Bytes(v.Bytes), count(len(v.Findings), "finding"))
 }
 
+// filesWorthAPlace is the number of files from which a resumed check skips the metadata that it has covered.
+const filesWorthAPlace = 1 << 20
+
 // broken prints the findings of an interrupted check, and how to resume it.
 func (v *checkView) broken(w io.Writer) {
 	v.printFindings(w)
 	fmt.Fprintf(w, "interrupted: %s\n", v.progress())
-	if v.next != 0 {
+	if v.Files >= filesWorthAPlace && len(v.place) > 0 {
+		fmt.Fprintf(w, "to check the rest, run the same command with --after %016x.%x\n", v.next, v.place)
+	} else if v.next != 0 {
 		fmt.Fprintf(w, "to check the rest, run the same command with --after %016x\n", v.next)
 	}
 }

@@ -181,7 +181,7 @@ Exit codes: 0 the backup is good, 1 it cannot be used, 3 its rows contradict eac
 		Example: "  dfs meta verify /backup/dfs-2026-12-01",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in, err := os.Open(args[0])
+			in, err := masterdir.OpenBackup(args[0])
 			if err != nil {
 				return err
 			}
@@ -280,7 +280,7 @@ their disks.`,
 					return fmt.Errorf("--from-chunk-servers: %w", err)
 				}
 			}
-			in, err := os.Open(args[0])
+			in, err := masterdir.OpenBackup(args[0])
 			if err != nil {
 				return err
 			}
@@ -317,7 +317,7 @@ describes the rows.`,
 		Example: `  dfs meta dump /backup/dfs-2026-12-01 | jq 'select(.kind == "inode")'`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in, err := os.Open(args[0])
+			in, err := masterdir.OpenBackup(args[0])
 			if err != nil {
 				return err
 			}
@@ -333,7 +333,7 @@ describes the rows.`,
 				}
 				return err
 			}
-			tail, err := backup.Read(in, func(h backup.Head) error { return encode(h) }, func(k, v []byte) error {
+			tail, err := masterdir.ReadBackup(in, func(h backup.Head) error { return encode(h) }, func(k, v []byte) error {
 				row, err := meta.Dump(k, v)
 				if err != nil {
 					return err

@@ -43,6 +43,12 @@ type Head struct {
 	Program string        `json:"program"` // version of dfs that made it
 }
 
+// Named returns the head with the name and the version of the format.
+func (h Head) Named() Head {
+	h.Format, h.Version = formatName, formatVersion
+	return h
+}
+
 // Tail sums up the rows of a backup.
 type Tail struct {
 	Rows  uint64 `json:"rows"`
@@ -95,11 +101,11 @@ func Write(w io.Writer, head Head, r meta.Reader) (Tail, error) {
 	if err != nil {
 		return Tail{}, err
 	}
-	head.Format, head.Version, head.Cluster = formatName, formatVersion, m.Cluster
+	head.Cluster = m.Cluster
 	if head.Level, _, err = v.Level(); err != nil {
 		return Tail{}, err
 	}
-	if err := writeLine(w, head); err != nil {
+	if err := writeLine(w, head.Named()); err != nil {
 		return Tail{}, err
 	}
 	sum := NewSum()

@@ -43,6 +43,7 @@ type checking struct {
 	sum   tally         // so far
 	read  atomic.Uint64 // of these, bytes
 	next  dfs.ChunkID   // the last checked chunk
+	place []byte        // in the rows
 	found []*finding
 	more  bool
 
@@ -114,30 +115,22 @@ func (c *checking) run(ctx context.Context) error {
 // send reports the progress, and what is new.
 func (c *checking) send(r *adminpb.CheckReply) error {
 	r.Chunks, r.Fragments, r.Bytes, r.Files, r.Due, r.Total, r.Next = c.sum.Chunks, c.sum.Fragments, c.read.Load(), c.sum.Files, c.sum.Due, c.sum.Total, uint64(c.next)
+	r.Place = c.place
 	return c.out.Send(r)
 }
 
 // all checks everything: the rows, all chunks, and what the servers store besides.
 func (c *checking) all(ctx context.Context) error {
-	var part meta.Checking
-	for more := true; more && len(c.found) < findingsMax; {
-		var problems []meta.Problem
-		err := c.g.Node().Frozen(func(v meta.View) error {
-			problems, more = part.Next(v)
-			counters, err := v.Counters()
-			c.sum.Total = counters.Chunks
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		for _, p := range problems {
-			c.add(target{}, &adminpb.Finding{Kind: "metadata", Chunk: uint64(p.Chunk), Ino: uint64(p.Ino), Text: p.Text})
-		}
-		c.sum.Files = part.Inodes
-		if err := c.send(&adminpb.CheckReply{}); err != nil {
-			return err
-		}
+	err := c.g.Node().LocalRead(func(v meta.View) error {
+		counters, err := v.Counters()
+		c.sum.Total = counters.Chunks
+		return err
+	})
+	if err == nil {
+		err = c.rows(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	for after := dfs.ChunkID(c.req.After); ; {
 		var page []meta.Chunk

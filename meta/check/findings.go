@@ -10,8 +10,6 @@ import (
 
 	"dfs"
 	"dfs/internal/wait"
-	"dfs/meta"
-	"dfs/meta/group"
 	"dfs/proto/adminpb"
 )
 
@@ -44,7 +42,7 @@ func (c *checking) sendFindings(ctx context.Context) error {
 			inodes[dfs.Ino(f.Ino)] = true
 		}
 	}
-	owners, paths, err := FilesOf(c.g, chunks, inodes)
+	owners, paths, err := FilesOf(ctx, c.g, chunks, inodes)
 	if err != nil {
 		return err
 	}
@@ -80,28 +78,6 @@ func (f *finding) name(inodes []dfs.Ino, paths map[dfs.Ino]string) {
 			f.FileBytes = append(f.FileBytes, []byte(path))
 		}
 	}
-}
-
-// FilesOf finds the files that have bytes in chunks, and a path of each of them and of more inodes. It reads all extents
-// and names.
-func FilesOf(g *group.Group, chunks map[dfs.ChunkID]bool, inodes map[dfs.Ino]bool) (owners map[dfs.ChunkID][]dfs.Ino, paths map[dfs.Ino]string, err error) {
-	err = g.Node().Frozen(func(v meta.View) (err error) {
-		if len(chunks) > 0 {
-			if owners, err = v.Owners(chunks); err != nil {
-				return err
-			}
-		}
-		for _, list := range owners {
-			for _, ino := range list {
-				inodes[ino] = true
-			}
-		}
-		if len(inodes) > 0 {
-			paths, err = v.Paths(inodes)
-		}
-		return err
-	})
-	return owners, paths, err
 }
 
 // awaitRepair waits until damaged fragments are restored, and reports each.

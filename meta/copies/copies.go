@@ -3,9 +3,7 @@ package copies
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"path/filepath"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -13,9 +11,11 @@ import (
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/internal/wait"
+	"dfs/meta/errand"
 	"dfs/meta/group"
 	"dfs/meta/store"
 	"dfs/proto/chunkpb"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -24,7 +24,7 @@ const (
 	backupLook        = time.Second        // between looks whether a copy is due
 	backupRetry       = time.Minute        // after a failure, at most
 	backupTimeout     = 10 * time.Minute   // to send one part of a copy
-	backupRenew       = 7 * 24 * time.Hour // no scrub reads a copy, so even a current one is written anew
+	backupRenew       = 7 * 24 * time.Hour // no scrub reads a copy, so even a current one is offered anew
 	backupKeep        = 3
 	backupListTimeout = 5 * time.Second
 )
@@ -72,11 +72,12 @@ func (c *copies) late(began time.Time, every time.Duration) (since time.Time, wh
 	return c.last, c.why, time.Since(since) > 3*every
 }
 
-// Config is what a Copier needs of its master.
+// Config is what copies need of their master.
 type Config struct {
 	FS      disk.FS
 	Dir     string // of the master
 	Version string // of the program
+	Logger  *slog.Logger
 	Every   func() time.Duration
 }
 
@@ -84,19 +85,19 @@ type Config struct {
 type Copier struct {
 	t      *group.Term
 	g      *group.Group
-	cfg    Config
+	maker  *Maker
 	began  time.Time
 	copies copies
 }
 
 // New returns the copier of a term.
-func New(t *group.Term, cfg Config) *Copier {
-	return &Copier{t: t, g: t.Group(), cfg: cfg, began: time.Now()}
+func New(t *group.Term, maker *Maker) *Copier {
+	return &Copier{t: t, g: t.Group(), maker: maker, began: time.Now()}
 }
 
 // Late reports whether the last copy is too old, with its time and the last error.
 func (c *Copier) Late() (last time.Time, why error, late bool) {
-	return c.copies.late(c.began, c.cfg.Every())
+	return c.copies.late(c.began, c.maker.cfg.Every())
 }
 
 // Note tells the copier of a copy.
@@ -106,14 +107,15 @@ func (c *Copier) Note(made time.Time) { c.copies.note(made, nil) }
 func (c *Copier) Run() {
 	c.findCopies()
 	for wait.For(c.t.Context(), backupLook) {
-		if !c.copies.due(c.began, c.cfg.Every()) || len(c.g.Map().Servers) == 0 {
+		if !c.copies.due(c.began, c.maker.cfg.Every()) || len(c.g.Map().Servers) == 0 {
 			continue
 		}
 		if now := time.Now(); copiesAreCurrent(c.t.Context(), c.g.Pool(), c.g.Map(), c.g.Node().Position()) {
 			c.copies.note(now, nil)
 			continue
 		}
-		made, err := c.copyOnce(c.t.Context())
+		made := time.Now()
+		err := c.copyOnce(c.t.Context())
 		c.copies.note(made, err)
 		c.t.Log("cannot copy the metadata to chunk servers", err)
 	}
@@ -164,38 +166,15 @@ func copiesAreCurrent(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, at
 	return len(servers) > 0
 }
 
-// copyOnce writes a copy to a local file, and sends it to some servers.
-func (c *Copier) copyOnce(ctx context.Context) (made time.Time, err error) {
-	d, name := c.cfg.FS, filepath.Join(c.cfg.Dir, "backup.part")
-	f, err := d.Create(name) // a killed process may have left one
-	if err != nil {
-		return made, err
+// copyOnce has a follower make a copy, or makes it here.
+func (c *Copier) copyOnce(ctx context.Context) error {
+	r, err := errand.Run(ctx, c.g, func(ctx context.Context, follower metapb.ErrandClient, index uint64) (*metapb.CopyRowsReply, error) {
+		return follower.CopyRows(ctx, &metapb.CopyRowsRequest{Index: index})
+	}, func() (*metapb.CopyRowsReply, error) { return c.maker.copyRows(ctx) })
+	if err == nil && r.Lacking != "" {
+		return errors.New(r.Lacking)
 	}
-	defer func() { err = errors.Join(err, f.Close(), d.Remove(name)) }()
-	head, tail, err := Write(io.NewOffsetWriter(f, 0), c.g.Node(), c.cfg.Version)
-	if err != nil {
-		return made, err
-	}
-	m := c.g.Map()
-	info := &chunkpb.BackupInfo{Cluster: uint64(m.Cluster), Term: head.Term, Index: head.Index, MadeUnix: uint64(head.Made.Unix())}
-	servers := copyServers(m)
-	want, done := min(backupCopies, len(servers)), 0
-	var errs []error
-	for _, server := range servers {
-		if done == want || ctx.Err() != nil {
-			break
-		}
-		if err := c.sendCopy(ctx, server, info, f); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", server.Name, err))
-			continue
-		}
-		done++
-	}
-	if done < want || done == 0 {
-		return made, fmt.Errorf("%d of %d chunk servers have taken a copy: %w", done, want, errors.Join(errs...))
-	}
-	c.t.Logger().Info("copied the metadata to chunk servers", "index", head.Index, "rows", tail.Rows, "bytes", tail.Bytes, "copies", done)
-	return head.Made, nil
+	return err
 }
 
 // copyServers lists the servers that are up in the order in which they get copies. The order never changes, and
@@ -212,52 +191,4 @@ func copyServers(m *dfs.ClusterMap) (list []dfs.Server) {
 	}
 	slices.SortStableFunc(list, func(a, b dfs.Server) int { return rank[a.ID] - rank[b.ID] })
 	return list
-}
-
-func (c *Copier) sendCopy(ctx context.Context, server dfs.Server, info *chunkpb.BackupInfo, f disk.File) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stalled := time.AfterFunc(backupTimeout, cancel)
-	defer stalled.Stop()
-	conn, err := c.g.Pool().ConnTo(server.Addr, server.ID)
-	if err != nil {
-		return err
-	}
-	out, err := chunkpb.NewChunkClient(conn).PutBackup(ctx)
-	if err != nil {
-		return err
-	}
-	send := func(p *chunkpb.PutBackupPart) error {
-		if err := out.Send(p); err != nil {
-			_, cause := out.CloseAndRecv()
-			return errors.Join(err, cause)
-		}
-		stalled.Reset(backupTimeout)
-		return nil
-	}
-	keep := c.g.Map().Setting("backup-keep", backupKeep)
-	if err := send(&chunkpb.PutBackupPart{Info: info, Keep: uint32(keep)}); err != nil {
-		return err
-	}
-	in := io.NewSectionReader(f, 0, 1<<62)
-	for {
-		data := make([]byte, backupPartBytes) // gRPC keeps it until it is sent
-		n, err := io.ReadFull(in, data)
-		if n > 0 {
-			if err := send(&chunkpb.PutBackupPart{Data: data[:n], Crc: dfs.CRC(data[:n])}); err != nil {
-				return err
-			}
-		}
-		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			break
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if err := send(&chunkpb.PutBackupPart{Last: true}); err != nil {
-		return err
-	}
-	_, err = out.CloseAndRecv()
-	return err
 }

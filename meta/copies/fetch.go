@@ -81,17 +81,18 @@ func listCopies(ctx context.Context, pool *rpc.Pool, addr string) (*chunkpb.Back
 }
 
 func restoreCopy(ctx context.Context, pool *rpc.Pool, addr string, info *chunkpb.BackupInfo, o masterdir.RestoreOptions) (masterdir.Checked, error) {
-	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
-	defer cancel()
+	transfer := watchProgress(ctx)
+	defer transfer.end()
 	conn, err := pool.Conn(addr)
 	if err != nil {
 		return masterdir.Checked{}, err
 	}
-	in, err := chunkpb.NewChunkClient(conn).GetBackup(ctx, &chunkpb.GetBackupRequest{Name: info.Name})
+	in, err := chunkpb.NewChunkClient(conn).GetBackup(transfer.ctx, &chunkpb.GetBackupRequest{Name: info.Name})
 	if err != nil {
 		return masterdir.Checked{}, err
 	}
 	return masterdir.RestoreBackup(&PartReader{Next: func() ([]byte, error) {
+		transfer.made()
 		p, err := in.Recv()
 		return p.GetData(), err
 	}}, o)

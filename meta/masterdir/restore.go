@@ -1,6 +1,7 @@
 package masterdir
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/internal/disk"
+	"dfs/internal/pieces"
 	"dfs/meta"
 	"dfs/meta/backup"
 	"dfs/meta/certs"
@@ -55,7 +57,11 @@ func VerifyBackup(in io.Reader, scratch string) (c Checked, err error) {
 }
 
 // restoreRows writes the rows of a backup to an empty store, and reads them back.
-func restoreRows(in io.Reader, rows *store.Store) (head backup.Head, tail backup.Tail, err error) {
+func restoreRows(from io.Reader, rows *store.Store) (head backup.Head, tail backup.Tail, err error) {
+	in := bufio.NewReader(from)
+	if pieces.IsList(in) {
+		return restoreFiles(in, rows)
+	}
 	batch := rows.Batch()
 	defer func() {
 		if batch != nil {
@@ -83,11 +89,8 @@ func restoreRows(in io.Reader, rows *store.Store) (head backup.Head, tail backup
 	if err := commit(); err != nil {
 		return head, tail, err
 	}
-	sum := backup.NewSum()
-	err = rows.View(func(r meta.Reader) error {
-		return backup.All(r, func(k, v []byte) error { sum.Add(k, v); return nil })
-	})
-	if err == nil && sum.End() != tail {
+	sum, err := sumOf(rows)
+	if err == nil && sum != tail {
 		err = fmt.Errorf("the rows on disk differ from those in the backup: %w", dfs.EIO)
 	}
 	return head, tail, err

@@ -21,6 +21,21 @@ import (
 // outgoingDir is the folder, in a node's folder, of the checkpoints that are being sent and of the backlog.
 const outgoingDir = "outgoing"
 
+// ScratchDir returns a place in a node's folder that each start removes.
+func ScratchDir(dir, name string) string { return filepath.Join(dir, outgoingDir, name) }
+
+// Checkpoint is that of the store.
+func (n *Node) Checkpoint(dir string) (p store.Position, err error) {
+	err = n.using(func() (err error) {
+		p, err = n.store.Checkpoint(dir)
+		return err
+	})
+	return p, err
+}
+
+// Installs returns how often a snapshot has replaced the rows.
+func (n *Node) Installs() uint64 { return n.store.Installs() }
+
 // sendSnapshot sends a checkpoint of the present rows. They are at or after the index that raft asked for.
 func (n *Node) sendSnapshot(m *raftpb.Message) {
 	to := m.GetTo()

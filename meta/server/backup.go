@@ -36,13 +36,6 @@ func (s *Server) Backup(_ *adminpb.BackupRequest, out adminpb.Admin_BackupServer
 // DefaultBackupEvery is the time between two copies of the metadata on chunk servers.
 const DefaultBackupEvery = time.Hour
 
-// newCopier returns the copier of a term.
-func newCopier(l *leadership) *copies.Copier {
-	s := l.s
-	every := func() time.Duration { return s.duration("backup-every", s.cfg.BackupEvery) }
-	return copies.New(l.Term, copies.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Version: s.cfg.Version, Every: every})
-}
-
 // keepsUnknown reports whether no chunk may be deleted, because restored metadata may not know what was written
 // after the backup.
 func (s *Server) keepsUnknown() bool {

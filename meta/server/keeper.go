@@ -23,7 +23,7 @@ func newKeeper(l *leadership) *repair.Keeper {
 			return err
 		},
 		FilesOf: func(chunks map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, map[dfs.Ino]string, error) {
-			return check.FilesOf(s.group, chunks, map[dfs.Ino]bool{})
+			return check.FilesOf(l.ctx, s.group, chunks, map[dfs.Ino]bool{})
 		},
 	}
 	if s.cfg.Mover != nil {

@@ -81,7 +81,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	})
 	l.jobs.kick = wait.NewKick()
 	l.defrag.l = l
-	l.copies = newCopier(l)
+	l.copies = copies.New(t, s.errands.Maker)
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()
 	l.addParts()

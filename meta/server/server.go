@@ -112,6 +112,7 @@ type Server struct {
 	cfg      Config
 	logger   *slog.Logger
 	id       masterdir.Identity
+	errands  errands
 	cluster  atomic.Uint64
 	lock     io.Closer
 	pool     *rpc.Pool
@@ -255,6 +256,8 @@ func (s *Server) start(ctx context.Context) (err error) {
 	metapb.RegisterMetaServer(s.grpc, s)
 	metapb.RegisterClusterServer(s.grpc, s)
 	metapb.RegisterRaftServer(s.grpc, s.group)
+	s.errands = newErrands(s)
+	metapb.RegisterErrandServer(s.grpc, s.errands)
 	adminpb.RegisterAdminServer(s.grpc, audited{s})
 	rpc.RegisterDaemon(s.grpc, s.pool)
 	authpb.RegisterAuthServer(s.grpc, s.certs)

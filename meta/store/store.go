@@ -132,6 +132,7 @@ type Store struct {
 	cache    int64  // bytes
 	memtable uint64 // bytes
 	troubles *troubles
+	installs atomic.Uint64
 	flushed  atomic.Uint64 // index up to which the rows survive a crash
 
 	mu       turn.RWMutex
@@ -412,6 +413,7 @@ func (s *Store) Install() (Position, error) {
 		return Position{}, fmt.Errorf("install a snapshot in %s: %w", s.dir, err)
 	}
 	s.recent = recent{}
+	s.installs.Add(1)
 	if s.db, err = s.open(); err != nil {
 		return Position{}, err
 	}

@@ -3910,6 +3910,7 @@ type CheckRequest struct {
 	WaitNanos     int64                  `protobuf:"varint,5,opt,name=wait_nanos,json=waitNanos,proto3" json:"wait_nanos,omitempty"` // how long to wait for repairs
 	After         uint64                 `protobuf:"fixed64,6,opt,name=after,proto3" json:"after,omitempty"`                         // an interrupted check has covered the chunks up to this one
 	Again         []uint64               `protobuf:"fixed64,7,rep,packed,name=again,proto3" json:"again,omitempty"`                  // of these: chunks with findings, to check again
+	Place         []byte                 `protobuf:"bytes,8,opt,name=place,proto3" json:"place,omitempty"`                           // as the interrupted check has last sent it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3993,6 +3994,13 @@ func (x *CheckRequest) GetAgain() []uint64 {
 	return nil
 }
 
+func (x *CheckRequest) GetPlace() []byte {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
 type CheckReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunks        uint64                 `protobuf:"varint,1,opt,name=chunks,proto3" json:"chunks,omitempty"` // so far
@@ -4006,6 +4014,7 @@ type CheckReply struct {
 	More          bool                   `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`        // there are more findings than the check lists
 	Next          uint64                 `protobuf:"fixed64,10,opt,name=next,proto3" json:"next,omitempty"`      // the check has covered the chunks up to this one
 	Total         uint64                 `protobuf:"varint,11,opt,name=total,proto3" json:"total,omitempty"`     // all chunks of the file system, or of the path
+	Place         []byte                 `protobuf:"bytes,12,opt,name=place,proto3" json:"place,omitempty"`      // the check has covered the metadata up to here, without a finding
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4115,6 +4124,13 @@ func (x *CheckReply) GetTotal() uint64 {
 		return x.Total
 	}
 	return 0
+}
+
+func (x *CheckReply) GetPlace() []byte {
+	if x != nil {
+		return x.Place
+	}
+	return nil
 }
 
 type Finding struct {
@@ -8056,7 +8072,7 @@ const file_admin_proto_rawDesc = "" +
 	"\rBackupRequest\" \n" +
 	"\n" +
 	"BackupPart\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xad\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xc3\x01\n" +
 	"\fCheckRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x14\n" +
@@ -8065,7 +8081,8 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"wait_nanos\x18\x05 \x01(\x03R\twaitNanos\x12\x14\n" +
 	"\x05after\x18\x06 \x01(\x06R\x05after\x12\x14\n" +
-	"\x05again\x18\a \x03(\x06R\x05again\"\x9b\x02\n" +
+	"\x05again\x18\a \x03(\x06R\x05again\x12\x14\n" +
+	"\x05place\x18\b \x01(\fR\x05place\"\xb1\x02\n" +
 	"\n" +
 	"CheckReply\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\x04R\x06chunks\x12\x1c\n" +
@@ -8079,7 +8096,8 @@ const file_admin_proto_rawDesc = "" +
 	"\x04more\x18\t \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\n" +
 	" \x01(\x06R\x04next\x12\x14\n" +
-	"\x05total\x18\v \x01(\x04R\x05total\"\xd2\x01\n" +
+	"\x05total\x18\v \x01(\x04R\x05total\x12\x14\n" +
+	"\x05place\x18\f \x01(\fR\x05place\"\xd2\x01\n" +
 	"\aFinding\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +

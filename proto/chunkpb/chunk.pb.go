@@ -1768,6 +1768,50 @@ func (*PutBackupReply) Descriptor() ([]byte, []int) {
 	return file_chunk_proto_rawDescGZIP(), []int{25}
 }
 
+type PieceWanted struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // in the list, from 1; 0: the server is still reading the pieces that it has
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PieceWanted) Reset() {
+	*x = PieceWanted{}
+	mi := &file_chunk_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PieceWanted) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PieceWanted) ProtoMessage() {}
+
+func (x *PieceWanted) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PieceWanted.ProtoReflect.Descriptor instead.
+func (*PieceWanted) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *PieceWanted) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 type BackupsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	CountRestores bool                   `protobuf:"varint,1,opt,name=count_restores,json=countRestores,proto3" json:"count_restores,omitempty"` // the server looks at all its chunks for that
@@ -1777,7 +1821,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_chunk_proto_msgTypes[26]
+	mi := &file_chunk_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1833,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[26]
+	mi := &file_chunk_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1846,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{26}
+	return file_chunk_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BackupsRequest) GetCountRestores() bool {
@@ -1815,14 +1859,15 @@ func (x *BackupsRequest) GetCountRestores() bool {
 type BackupsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Backups       []*BackupInfo          `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
-	Restores      uint32                 `protobuf:"varint,2,opt,name=restores,proto3" json:"restores,omitempty"` // how often the numbers of the cluster have jumped, by the server's map and chunks
+	Restores      uint32                 `protobuf:"varint,2,opt,name=restores,proto3" json:"restores,omitempty"`                          // how often the numbers of the cluster have jumped, by the server's map and chunks
+	TakesPieces   bool                   `protobuf:"varint,3,opt,name=takes_pieces,json=takesPieces,proto3" json:"takes_pieces,omitempty"` // the server knows PutPieces
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupsReply) Reset() {
 	*x = BackupsReply{}
-	mi := &file_chunk_proto_msgTypes[27]
+	mi := &file_chunk_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1879,7 @@ func (x *BackupsReply) String() string {
 func (*BackupsReply) ProtoMessage() {}
 
 func (x *BackupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[27]
+	mi := &file_chunk_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1892,7 @@ func (x *BackupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsReply.ProtoReflect.Descriptor instead.
 func (*BackupsReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{27}
+	return file_chunk_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BackupsReply) GetBackups() []*BackupInfo {
@@ -1864,6 +1909,13 @@ func (x *BackupsReply) GetRestores() uint32 {
 	return 0
 }
 
+func (x *BackupsReply) GetTakesPieces() bool {
+	if x != nil {
+		return x.TakesPieces
+	}
+	return false
+}
+
 type GetBackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1873,7 +1925,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_chunk_proto_msgTypes[28]
+	mi := &file_chunk_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +1937,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[28]
+	mi := &file_chunk_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +1950,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{28}
+	return file_chunk_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -1917,7 +1969,7 @@ type BackupData struct {
 
 func (x *BackupData) Reset() {
 	*x = BackupData{}
-	mi := &file_chunk_proto_msgTypes[29]
+	mi := &file_chunk_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +1981,7 @@ func (x *BackupData) String() string {
 func (*BackupData) ProtoMessage() {}
 
 func (x *BackupData) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[29]
+	mi := &file_chunk_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +1994,7 @@ func (x *BackupData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupData.ProtoReflect.Descriptor instead.
 func (*BackupData) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{29}
+	return file_chunk_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BackupData) GetData() []byte {
@@ -1962,7 +2014,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_chunk_proto_msgTypes[30]
+	mi := &file_chunk_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1974,7 +2026,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[30]
+	mi := &file_chunk_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1987,7 +2039,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{30}
+	return file_chunk_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -2012,7 +2064,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_chunk_proto_msgTypes[31]
+	mi := &file_chunk_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2076,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[31]
+	mi := &file_chunk_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2089,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{31}
+	return file_chunk_proto_rawDescGZIP(), []int{32}
 }
 
 type IntentsReply_Record struct {
@@ -2052,7 +2104,7 @@ type IntentsReply_Record struct {
 
 func (x *IntentsReply_Record) Reset() {
 	*x = IntentsReply_Record{}
-	mi := &file_chunk_proto_msgTypes[32]
+	mi := &file_chunk_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2116,7 @@ func (x *IntentsReply_Record) String() string {
 func (*IntentsReply_Record) ProtoMessage() {}
 
 func (x *IntentsReply_Record) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[32]
+	mi := &file_chunk_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2172,7 @@ type DisksReply_Disk struct {
 
 func (x *DisksReply_Disk) Reset() {
 	*x = DisksReply_Disk{}
-	mi := &file_chunk_proto_msgTypes[33]
+	mi := &file_chunk_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2184,7 @@ func (x *DisksReply_Disk) String() string {
 func (*DisksReply_Disk) ProtoMessage() {}
 
 func (x *DisksReply_Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[33]
+	mi := &file_chunk_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2331,12 +2383,15 @@ const file_chunk_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x10\n" +
 	"\x03crc\x18\x04 \x01(\rR\x03crc\x12\x12\n" +
 	"\x04last\x18\x05 \x01(\bR\x04last\"\x10\n" +
-	"\x0ePutBackupReply\"7\n" +
+	"\x0ePutBackupReply\"%\n" +
+	"\vPieceWanted\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\"7\n" +
 	"\x0eBackupsRequest\x12%\n" +
-	"\x0ecount_restores\x18\x01 \x01(\bR\rcountRestores\"^\n" +
+	"\x0ecount_restores\x18\x01 \x01(\bR\rcountRestores\"\x81\x01\n" +
 	"\fBackupsReply\x122\n" +
 	"\abackups\x18\x01 \x03(\v2\x18.dfs.chunk.v1.BackupInfoR\abackups\x12\x1a\n" +
-	"\brestores\x18\x02 \x01(\rR\brestores\"&\n" +
+	"\brestores\x18\x02 \x01(\rR\brestores\x12!\n" +
+	"\ftakes_pieces\x18\x03 \x01(\bR\vtakesPieces\"&\n" +
 	"\x10GetBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\" \n" +
 	"\n" +
@@ -2346,7 +2401,7 @@ const file_chunk_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x14\n" +
 	"\x05nanos\x18\x02 \x01(\x03R\x05nanos\"\f\n" +
 	"\n" +
-	"LeaveReply2\x9b\a\n" +
+	"LeaveReply2\xe4\a\n" +
 	"\x05Chunk\x12D\n" +
 	"\x06Append\x12\x1b.dfs.chunk.v1.AppendRequest\x1a\x19.dfs.chunk.v1.AppendReply(\x010\x01\x12:\n" +
 	"\x04Read\x12\x19.dfs.chunk.v1.ReadRequest\x1a\x17.dfs.chunk.v1.ReadReply\x12:\n" +
@@ -2359,7 +2414,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\x05Disks\x12\x1a.dfs.chunk.v1.DisksRequest\x1a\x18.dfs.chunk.v1.DisksReply\x12B\n" +
 	"\x06Verify\x12\x1b.dfs.chunk.v1.VerifyRequest\x1a\x19.dfs.chunk.v1.VerifyReply0\x01\x12=\n" +
 	"\x05Leave\x12\x1a.dfs.chunk.v1.LeaveRequest\x1a\x18.dfs.chunk.v1.LeaveReply\x12H\n" +
-	"\tPutBackup\x12\x1b.dfs.chunk.v1.PutBackupPart\x1a\x1c.dfs.chunk.v1.PutBackupReply(\x01\x12C\n" +
+	"\tPutBackup\x12\x1b.dfs.chunk.v1.PutBackupPart\x1a\x1c.dfs.chunk.v1.PutBackupReply(\x01\x12G\n" +
+	"\tPutPieces\x12\x1b.dfs.chunk.v1.PutBackupPart\x1a\x19.dfs.chunk.v1.PieceWanted(\x010\x01\x12C\n" +
 	"\aBackups\x12\x1c.dfs.chunk.v1.BackupsRequest\x1a\x1a.dfs.chunk.v1.BackupsReply\x12G\n" +
 	"\tGetBackup\x12\x1e.dfs.chunk.v1.GetBackupRequest\x1a\x18.dfs.chunk.v1.BackupData0\x01B\x13Z\x11dfs/proto/chunkpbb\x06proto3"
 
@@ -2375,7 +2431,7 @@ func file_chunk_proto_rawDescGZIP() []byte {
 	return file_chunk_proto_rawDescData
 }
 
-var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_chunk_proto_goTypes = []any{
 	(*Hop)(nil),                 // 0: dfs.chunk.v1.Hop
 	(*AppendRequest)(nil),       // 1: dfs.chunk.v1.AppendRequest
@@ -2403,21 +2459,22 @@ var file_chunk_proto_goTypes = []any{
 	(*BackupInfo)(nil),          // 23: dfs.chunk.v1.BackupInfo
 	(*PutBackupPart)(nil),       // 24: dfs.chunk.v1.PutBackupPart
 	(*PutBackupReply)(nil),      // 25: dfs.chunk.v1.PutBackupReply
-	(*BackupsRequest)(nil),      // 26: dfs.chunk.v1.BackupsRequest
-	(*BackupsReply)(nil),        // 27: dfs.chunk.v1.BackupsReply
-	(*GetBackupRequest)(nil),    // 28: dfs.chunk.v1.GetBackupRequest
-	(*BackupData)(nil),          // 29: dfs.chunk.v1.BackupData
-	(*LeaveRequest)(nil),        // 30: dfs.chunk.v1.LeaveRequest
-	(*LeaveReply)(nil),          // 31: dfs.chunk.v1.LeaveReply
-	(*IntentsReply_Record)(nil), // 32: dfs.chunk.v1.IntentsReply.Record
-	(*DisksReply_Disk)(nil),     // 33: dfs.chunk.v1.DisksReply.Disk
+	(*PieceWanted)(nil),         // 26: dfs.chunk.v1.PieceWanted
+	(*BackupsRequest)(nil),      // 27: dfs.chunk.v1.BackupsRequest
+	(*BackupsReply)(nil),        // 28: dfs.chunk.v1.BackupsReply
+	(*GetBackupRequest)(nil),    // 29: dfs.chunk.v1.GetBackupRequest
+	(*BackupData)(nil),          // 30: dfs.chunk.v1.BackupData
+	(*LeaveRequest)(nil),        // 31: dfs.chunk.v1.LeaveRequest
+	(*LeaveReply)(nil),          // 32: dfs.chunk.v1.LeaveReply
+	(*IntentsReply_Record)(nil), // 33: dfs.chunk.v1.IntentsReply.Record
+	(*DisksReply_Disk)(nil),     // 34: dfs.chunk.v1.DisksReply.Disk
 }
 var file_chunk_proto_depIdxs = []int32{
 	0,  // 0: dfs.chunk.v1.AppendRequest.forward:type_name -> dfs.chunk.v1.Hop
-	32, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
+	33, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
 	11, // 2: dfs.chunk.v1.StatReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
 	11, // 3: dfs.chunk.v1.ListReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
-	33, // 4: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
+	34, // 4: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
 	21, // 5: dfs.chunk.v1.VerifyRequest.fragments:type_name -> dfs.chunk.v1.VerifyFragment
 	23, // 6: dfs.chunk.v1.PutBackupPart.info:type_name -> dfs.chunk.v1.BackupInfo
 	23, // 7: dfs.chunk.v1.BackupsReply.backups:type_name -> dfs.chunk.v1.BackupInfo
@@ -2431,26 +2488,28 @@ var file_chunk_proto_depIdxs = []int32{
 	16, // 15: dfs.chunk.v1.Chunk.Ping:input_type -> dfs.chunk.v1.PingRequest
 	18, // 16: dfs.chunk.v1.Chunk.Disks:input_type -> dfs.chunk.v1.DisksRequest
 	20, // 17: dfs.chunk.v1.Chunk.Verify:input_type -> dfs.chunk.v1.VerifyRequest
-	30, // 18: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
+	31, // 18: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
 	24, // 19: dfs.chunk.v1.Chunk.PutBackup:input_type -> dfs.chunk.v1.PutBackupPart
-	26, // 20: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
-	28, // 21: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
-	2,  // 22: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
-	4,  // 23: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
-	6,  // 24: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
-	8,  // 25: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
-	10, // 26: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
-	13, // 27: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
-	15, // 28: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
-	17, // 29: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
-	19, // 30: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
-	22, // 31: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
-	31, // 32: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
-	25, // 33: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
-	27, // 34: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
-	29, // 35: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
-	22, // [22:36] is the sub-list for method output_type
-	8,  // [8:22] is the sub-list for method input_type
+	24, // 20: dfs.chunk.v1.Chunk.PutPieces:input_type -> dfs.chunk.v1.PutBackupPart
+	27, // 21: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
+	29, // 22: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
+	2,  // 23: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
+	4,  // 24: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
+	6,  // 25: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
+	8,  // 26: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
+	10, // 27: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
+	13, // 28: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
+	15, // 29: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
+	17, // 30: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
+	19, // 31: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
+	22, // 32: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
+	32, // 33: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
+	25, // 34: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
+	26, // 35: dfs.chunk.v1.Chunk.PutPieces:output_type -> dfs.chunk.v1.PieceWanted
+	28, // 36: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
+	30, // 37: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
+	23, // [23:38] is the sub-list for method output_type
+	8,  // [8:23] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name
 	8,  // [8:8] is the sub-list for extension extendee
 	0,  // [0:8] is the sub-list for field type_name
@@ -2468,7 +2527,7 @@ func file_chunk_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_chunk_proto_rawDesc), len(file_chunk_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -34,6 +34,7 @@ const (
 	Chunk_Verify_FullMethodName    = "/dfs.chunk.v1.Chunk/Verify"
 	Chunk_Leave_FullMethodName     = "/dfs.chunk.v1.Chunk/Leave"
 	Chunk_PutBackup_FullMethodName = "/dfs.chunk.v1.Chunk/PutBackup"
+	Chunk_PutPieces_FullMethodName = "/dfs.chunk.v1.Chunk/PutPieces"
 	Chunk_Backups_FullMethodName   = "/dfs.chunk.v1.Chunk/Backups"
 	Chunk_GetBackup_FullMethodName = "/dfs.chunk.v1.Chunk/GetBackup"
 )
@@ -69,6 +70,9 @@ type ChunkClient interface {
 	// PutBackup stores a copy of the masters' state. The first part describes the copy, the last
 	// part says that it is whole.
 	PutBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PutBackupPart, PutBackupReply], error)
+	// PutPieces stores a copy that shares pieces with earlier ones. The first part describes the copy. The data of the next
+	// parts is its list, and then each piece that the server wants. The server ends the stream when it has the copy.
+	PutPieces(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PutBackupPart, PieceWanted], error)
 	// Backups lists the stored copies of the masters' state, the oldest first.
 	Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsReply, error)
 	GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupData], error)
@@ -235,6 +239,19 @@ func (c *chunkClient) PutBackup(ctx context.Context, opts ...grpc.CallOption) (g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Chunk_PutBackupClient = grpc.ClientStreamingClient[PutBackupPart, PutBackupReply]
 
+func (c *chunkClient) PutPieces(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PutBackupPart, PieceWanted], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Chunk_ServiceDesc.Streams[5], Chunk_PutPieces_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[PutBackupPart, PieceWanted]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Chunk_PutPiecesClient = grpc.BidiStreamingClient[PutBackupPart, PieceWanted]
+
 func (c *chunkClient) Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupsReply)
@@ -247,7 +264,7 @@ func (c *chunkClient) Backups(ctx context.Context, in *BackupsRequest, opts ...g
 
 func (c *chunkClient) GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupData], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Chunk_ServiceDesc.Streams[5], Chunk_GetBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Chunk_ServiceDesc.Streams[6], Chunk_GetBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -295,6 +312,9 @@ type ChunkServer interface {
 	// PutBackup stores a copy of the masters' state. The first part describes the copy, the last
 	// part says that it is whole.
 	PutBackup(grpc.ClientStreamingServer[PutBackupPart, PutBackupReply]) error
+	// PutPieces stores a copy that shares pieces with earlier ones. The first part describes the copy. The data of the next
+	// parts is its list, and then each piece that the server wants. The server ends the stream when it has the copy.
+	PutPieces(grpc.BidiStreamingServer[PutBackupPart, PieceWanted]) error
 	// Backups lists the stored copies of the masters' state, the oldest first.
 	Backups(context.Context, *BackupsRequest) (*BackupsReply, error)
 	GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[BackupData]) error
@@ -343,6 +363,9 @@ func (UnimplementedChunkServer) Leave(context.Context, *LeaveRequest) (*LeaveRep
 }
 func (UnimplementedChunkServer) PutBackup(grpc.ClientStreamingServer[PutBackupPart, PutBackupReply]) error {
 	return status.Error(codes.Unimplemented, "method PutBackup not implemented")
+}
+func (UnimplementedChunkServer) PutPieces(grpc.BidiStreamingServer[PutBackupPart, PieceWanted]) error {
+	return status.Error(codes.Unimplemented, "method PutPieces not implemented")
 }
 func (UnimplementedChunkServer) Backups(context.Context, *BackupsRequest) (*BackupsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Backups not implemented")
@@ -544,6 +567,13 @@ func _Chunk_PutBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Chunk_PutBackupServer = grpc.ClientStreamingServer[PutBackupPart, PutBackupReply]
 
+func _Chunk_PutPieces_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ChunkServer).PutPieces(&grpc.GenericServerStream[PutBackupPart, PieceWanted]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Chunk_PutPiecesServer = grpc.BidiStreamingServer[PutBackupPart, PieceWanted]
+
 func _Chunk_Backups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BackupsRequest)
 	if err := dec(in); err != nil {
@@ -638,6 +668,12 @@ var Chunk_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "PutBackup",
 			Handler:       _Chunk_PutBackup_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "PutPieces",
+			Handler:       _Chunk_PutPieces_Handler,
+			ServerStreams: true,
 			ClientStreams: true,
 		},
 		{

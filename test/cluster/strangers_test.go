@@ -79,6 +79,13 @@ func TestStrangersAreNoDaemons(t *testing.T) {
 		_ = backup.Send(&chunkpb.PutBackupPart{Info: &chunkpb.BackupInfo{Cluster: head.Cluster}, Keep: 1})
 		_, err = backup.CloseAndRecv()
 		refused("a backup", err)
+		pieces, err := chunks.PutPieces(ctx)
+		c.ok(err)
+		_ = pieces.Send(&chunkpb.PutBackupPart{Info: &chunkpb.BackupInfo{Cluster: head.Cluster}, Keep: 1})
+		_, err = pieces.Recv()
+		refused("a backup in pieces", err)
+		_, err = metapb.NewErrandClient(conn(follower.addr)).SearchRows(ctx, &metapb.SearchRowsRequest{})
+		refused("an errand", err)
 
 		for _, from := range []struct {
 			id   uint64

@@ -37,7 +37,9 @@ func (c *cluster) whole() error {
 			return err
 		}
 		return v.EachExtentRow(func(r meta.ExtentRow) error {
-			live[r.Chunk] = append(live[r.Chunk], r.Record)
+			for e := range meta.Records(r.Extent) {
+				live[e.Chunk] = append(live[e.Chunk], e.Record)
+			}
 			return nil
 		})
 	})

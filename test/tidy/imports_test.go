@@ -18,6 +18,7 @@ var table = []row{
 	{".", "internal/input"},
 	{"internal/address internal/cli", "internal/input"},
 	{"internal/enroll", "auth rpc internal/disk internal/mountinfo"},
+	{"internal/pieces", "internal/disk"},
 	{"internal/admin", "auth"},
 	{"internal/health", "internal/wait"},
 	{"internal/machine", "internal/disk internal/health internal/mountinfo internal/wait"},
@@ -47,9 +48,10 @@ var table = []row{
 	{"meta/certs", ". auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/intake", ". rpc proto/metapb"},
 	{"meta/backup", ". meta"},
-	{"meta/check", ". meta meta/group meta/repair proto/adminpb proto/chunkpb internal/wait"},
-	{"meta/copies", ". meta meta/backup meta/group meta/masterdir meta/replica meta/store rpc proto/chunkpb internal/disk internal/wait"},
-	{"meta/masterdir", ". auth meta meta/backup meta/certs meta/replica meta/store rpc internal/disk"},
+	{"meta/errand", ". meta meta/group meta/replica meta/store proto/metapb internal/wait"},
+	{"meta/check", ". meta meta/errand meta/group meta/repair meta/store proto/metapb proto/adminpb proto/chunkpb internal/wait"},
+	{"meta/copies", ". meta meta/backup meta/errand meta/group meta/masterdir meta/replica meta/store rpc proto/chunkpb proto/metapb internal/pieces internal/turn internal/disk internal/wait"},
+	{"meta/masterdir", ". auth meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
 	{"meta/server", ". auth proto/authpb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
@@ -57,7 +59,7 @@ var table = []row{
 	{"chunk/scrub", ". chunk"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
-	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mountinfo internal/turn internal/wait"},
+	{"chunk/server", ". auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mountinfo internal/pieces internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
 	{"client", ". auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"fuse", ". client client/diskcache internal/activity internal/input internal/mountinfo internal/wait"},

@@ -1,0 +1,108 @@
+package server
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs/internal/pieces"
+	"dfs/proto/chunkpb"
+)
+
+// pieceTrusted is how long a piece counts as whole after the server has read it. No scrub reads pieces, and an idle
+// cluster offers its copy once a week.
+const pieceTrusted = 6 * 24 * time.Hour
+
+// PutPieces is PutBackup for a copy that shares pieces with earlier ones. The pieces of a copy that fails stay for the next.
+func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
+	first, err := in.Recv()
+	if err != nil {
+		return err
+	}
+	if err := s.admitBackup(in.Context(), first); err != nil {
+		return err
+	}
+	s.backups.mu.Lock()
+	defer s.backups.mu.Unlock()
+	shelf, err := s.shelf()
+	if err != nil {
+		return err
+	}
+	data := &partsIn{in: in}
+	list, err := pieces.ReadList(data)
+	if err != nil {
+		return err
+	}
+	s.sweepPieces(shelf, list.Pieces)
+	known := s.backups.verified
+	s.backups.verified = map[string]time.Time{}
+	_, room := s.store.Usage()
+	for i, p := range list.Pieces {
+		verified := known[string(p.Sum)]
+		switch has := shelf.Has(p); {
+		case has && time.Since(verified) < pieceTrusted:
+		case has && shelf.Verify(p) == nil:
+			verified, err = time.Now(), in.Send(&chunkpb.PieceWanted{})
+		case uint64(p.Bytes) > room:
+			err = status.Error(codes.ResourceExhausted, "there is no room for the copy of the metadata")
+		default:
+			if err = in.Send(&chunkpb.PieceWanted{Number: uint32(i + 1)}); err == nil {
+				verified, room, err = time.Now(), room-uint64(p.Bytes), shelf.Put(p, data)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		s.backups.verified[string(p.Sum)] = verified
+	}
+	if err := shelf.PutList(backupName(first.Info), list); err != nil {
+		return err
+	}
+	defer s.sweepPieces(shelf, nil)
+	return s.pruneBackups(shelf.FS, shelf.Dir, backupSuffix, int(first.Keep))
+}
+
+// sweepPieces removes the pieces that no copy needs. A failure only costs room, and must not stop new copies.
+func (s *Server) sweepPieces(shelf pieces.Shelf, coming []pieces.Piece) {
+	lists, err := backupFiles(shelf.FS, shelf.Dir, backupSuffix)
+	if err == nil {
+		err = shelf.Sweep(lists, coming)
+	}
+	if err != nil {
+		s.logger.Warn("cannot remove the pieces of old copies of the metadata", "err", err)
+	}
+}
+
+// partsIn reads the data of the parts of a stream.
+type partsIn struct {
+	in   chunkpb.Chunk_PutPiecesServer
+	left []byte
+}
+
+func (p *partsIn) Read(b []byte) (int, error) {
+	for len(p.left) == 0 {
+		part, err := p.in.Recv()
+		if err != nil {
+			return 0, err
+		}
+		p.left = part.Data
+	}
+	n := copy(b, p.left)
+	p.left = p.left[n:]
+	return n, nil
+}
+
+// partsOut sends what is written.
+type partsOut struct{ out chunkpb.Chunk_GetBackupServer }
+
+func (p partsOut) Write(b []byte) (int, error) {
+	for part := range slices.Chunk(b, backupPartBytes) {
+		if err := p.out.Send(&chunkpb.BackupData{Data: bytes.Clone(part)}); err != nil { // gRPC keeps it until it is sent
+			return 0, err
+		}
+	}
+	return len(b), nil
+}

@@ -1,0 +1,46 @@
+package meta
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"dfs"
+)
+
+// stage says what the next part of a check does.
+type stage byte
+
+const (
+	stageFirst stage = iota
+	stageInodes
+	stageRest // the rows that belong to no inode
+	stageDone
+)
+
+// Done reports whether the check has had its last part.
+func (k *Checking) Done() bool { return k.stage == stageDone }
+
+// Place returns how far the check is. Any master can continue there.
+func (k *Checking) Place() []byte {
+	b := binary.AppendUvarint(binary.AppendUvarint([]byte{rowVersion, byte(k.stage)}, k.Inodes), uint64(k.from))
+	for _, n := range k.doubts {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+// CheckingAt is the opposite of Place. The empty place is the beginning.
+func CheckingAt(place []byte) (Checking, error) {
+	if len(place) == 0 {
+		return Checking{}, nil
+	}
+	d := decode("place", place)
+	k := Checking{stage: stage(d.byte()), Inodes: d.uvarint(), from: dfs.Ino(d.uvarint())}
+	for len(d.b) > 0 {
+		k.doubts = append(k.doubts, d.uvarint())
+	}
+	if k.stage > stageDone {
+		d.fail(errors.New("unknown stage"))
+	}
+	return k, d.done()
+}

@@ -1,0 +1,22 @@
+package server
+
+import (
+	"time"
+
+	"dfs/meta/check"
+	"dfs/meta/copies"
+	"dfs/proto/metapb"
+)
+
+// errands serves what the leader leaves to this master.
+type errands struct {
+	metapb.UnsafeErrandServer
+	*copies.Maker
+	check.Rows
+}
+
+func newErrands(s *Server) errands {
+	every := func() time.Duration { return s.duration("backup-every", s.cfg.BackupEvery) }
+	cfg := copies.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Version: s.cfg.Version, Logger: s.logger, Every: every}
+	return errands{Maker: copies.NewMaker(s.group, cfg), Rows: check.Rows{Group: s.group}}
+}

@@ -1,0 +1,161 @@
+package cluster
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/internal/disk"
+	"dfs/meta"
+	"dfs/meta/backup"
+	"dfs/meta/copies"
+	"dfs/meta/masterdir"
+	"dfs/proto/adminpb"
+)
+
+func TestFileWrittenInOrderHasFewRowsAndCanBePacked(t *testing.T) {
+	inMemory(t, packing(0), func(t *testing.T, c *Cluster) {
+		before, u, data := c.taken(), user{t, "writer", c.dialNow()}, content(1, 6<<20)
+		f := u.file(dfs.RootIno, "f")
+		for off := 0; off < len(data); off += 128 << 10 {
+			u.write(f, data[off:][:128<<10], int64(off))
+		}
+		c.ok(f.Fsync(t.Context(), false))
+		rows := 0
+		c.inspect(func(v meta.View) error { return v.EachExtentRow(func(meta.ExtentRow) error { rows++; return nil }) })
+		if rows > 5 { // the buffers of the first MiB grow
+			t.Errorf("%d rows", rows)
+		}
+		user{t, "reader", c.Client()}.reads("/f", data)
+
+		// Two series of two pages stay, and only a snapshot has the second.
+		punch := func(from, to int) {
+			clear(data[from:to])
+			c.ok(f.Fallocate(t.Context(), dfs.FallocPunchHole|dfs.FallocKeepSize, int64(from), int64(to-from)))
+		}
+		punch(0, 2<<20-4096)
+		punch(2<<20+4096, 4<<20-4096)
+		punch(4<<20+4096, 6<<20)
+		c.snapshot("s")
+		old := slices.Clone(data)
+		punch(3<<20, 5<<20)
+		f.Release()
+		c.ok(u.fs.Close())
+		c.takesAtMost(before, 128<<10)
+		u = user{t, "reader", c.Client()}
+		u.reads("/f", data)
+		u.reads("/.dfs-snapshots/s/f", old)
+		c.sound()
+	})
+}
+
+// largeMetadata adds a MB of rows that do not compress.
+func (u user) largeMetadata() {
+	for i := range uint64(16) {
+		u.ok("setxattr", u.fs.SetXattr(u.t.Context(), root, u.mkdir(dfs.RootIno, fmt.Sprint(i)), "user.x", content(i, 62_500), 0))
+	}
+}
+
+// newestCopy waits for a copy of all changes on a server, and returns its file.
+func (c *Cluster) newestCopy(s *chunk) (name string) {
+	index := c.logIndex()
+	c.Eventually("a copy on "+s.name, func() error {
+		r, err := s.server.Backups(c.t.Context(), nil)
+		if n := len(r.GetBackups()); n == 0 || r.Backups[n-1].Index < index {
+			return fmt.Errorf("it has %v, and the log is at %d (%v)", r, index, err)
+		}
+		name = filepath.Join(s.dir, "backups", r.Backups[len(r.Backups)-1].Name)
+		return nil
+	})
+	return name
+}
+
+func TestFollowerCopiesOnlyWhatIsNew(t *testing.T) {
+	inMemory(t, Options{Masters: 3, BackupEvery: 2 * time.Second}, func(t *testing.T, c *Cluster) {
+		u, s := user{t, "A", c.Client()}, c.chunks[0]
+		var leaderReads, writes atomic.Int64
+		leader, _ := c.find(c.Leader())
+		leader.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpRead, Path: "MANIFEST-*", Do: func() { leaderReads.Add(1) }})
+		s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpWrite, Path: "*.part", Do: func() { writes.Add(1) }})
+		u.largeMetadata()
+		first := c.newestCopy(s)
+		time.Sleep(20 * time.Second)
+		is(u, "reads for a checkpoint at the leader", leaderReads.Load(), 0)
+
+		// The server loses its lists, and keeps the pieces.
+		c.newestCopy(s)
+		r, err := s.server.Backups(t.Context(), nil)
+		c.ok(err)
+		all := writes.Swap(0)
+		for _, b := range r.Backups {
+			c.ok(s.fs.Remove(filepath.Join(filepath.Dir(first), b.Name)))
+		}
+		if c.newestCopy(s); all < 4 || writes.Load() > 1 { // a compaction may have added to the manifest
+			t.Errorf("the first copy took %d writes, and one of the same rows %d", all, writes.Load())
+		}
+
+		// Other masters step in for each follower.
+		for _, m := range c.masters {
+			if m != leader {
+				c.Kill(m.name)
+				u.mkdir(dfs.RootIno, m.name)
+				c.ok(u.fs.Sync(t.Context()))
+				c.newestCopy(s)
+				findings, last := c.check(&adminpb.CheckRequest{})
+				is(u, "findings", len(findings), 0)
+				u.mkdir(dfs.RootIno, m.name+"-later")
+				c.ok(u.fs.Sync(t.Context()))
+				_, resumed := c.check(&adminpb.CheckRequest{Place: last.Place})
+				is(u, "the files of a check that was through the metadata", resumed.Files, last.Files)
+				c.Restart(m.name)
+				c.WaitHealthy()
+			}
+		}
+	})
+}
+
+func TestCopyOfTheStoresFilesIsRestored(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Options{Masters: 1, ChunkServers: 3, BackupEvery: time.Second})
+	u, m := user{t, "A", c.dialNow()}, c.masters[0]
+	u.largeMetadata()
+	u.writeFile("/f", content(1, 5000))
+	c.ok(u.fs.Close())
+	var addrs []string
+	var file string
+	for _, s := range c.chunks {
+		addrs, file = append(addrs, s.addr), c.newestCopy(s)
+	}
+	c.Kill(m.name)
+	c.ok(os.RemoveAll(m.dir))
+
+	in, err := masterdir.OpenBackup(file)
+	c.ok(err)
+	defer in.Close()
+	rows := uint64(0)
+	tail, err := masterdir.ReadBackup(in, func(backup.Head) error { return nil }, func(_, _ []byte) error { rows++; return nil })
+	if err != nil || tail.Rows != rows || tail.Bytes < 1e6 {
+		t.Errorf("the copy on the disk has %d rows: %+v, %v", rows, tail, err)
+	}
+
+	stored, err := filepath.Glob(filepath.Join(c.chunks[0].dir, "backups", "pieces", strings.Repeat("?", 64)))
+	if c.ok(err); len(stored) == 0 {
+		t.Fatal("the copy has no pieces")
+	}
+	for _, name := range stored {
+		c.ok(os.WriteFile(name, content(2, 2e6), 0o600))
+	}
+	o := masterdir.RestoreOptions{Dir: m.dir, Name: m.name, Keep: time.Hour}
+	checked, err := copies.RestoreFromServers(t.Context(), c.Pool, addrs, o, func(s string) { t.Log(s) })
+	if err != nil || len(checked.Problems) > 0 {
+		t.Fatalf("%v, %v", checked.Problems, err)
+	}
+	c.Restart(m.name)
+	user{t, "B", c.Client()}.reads("/f", content(1, 5000))
+}
