@@ -87,7 +87,7 @@ func TestBrokenStoreIsNoErrno(t *testing.T) {
 		&OpenSession{Nonce: 4}, &OpenSession{Nonce: 99}, &CloseSession{Session: 1}, &Reap{Inodes: []dfs.Ino{20}, ExtentsMax: 2},
 		&Reap{Inodes: []dfs.Ino{20}}, &DropChunks{Chunks: []dfs.ChunkID{testChunk(3)}}, &SetPresent{Server: 1, Lack: []dfs.ChunkID{testChunk(1)}}, threeServers(2, dfs.ServerDown),
 		&PutMaster{ID: 5, Name: "five"}, &RemoveMaster{ID: 4}, &Unlink{Parent: 1, Name: "f"}, &SetLevel{Level: 2, Program: "p"}, &SetConfig{Name: "n", Value: "v"}, &SetConfig{Name: "n"},
-		&PutJob{Job{ID: 1, Revision: 1, State: JobRuns}}, &VoidLeases{Term: 3, Sessions: []dfs.SessionID{1}},
+		&PutJob{Job{ID: 1, Revision: 1, State: JobRuns}}, &VoidLeases{Term: 3, Sessions: []dfs.SessionID{1}}, &SetPhase{Session: 1, Phase: 1},
 		&PutEntries{[]Entry{{Table: 1, Key: 2, Revision: 1, Value: []byte("v")}, {Table: 1, Key: 3, Revision: 1}}},
 	}
 	prepare := func() *bench {

@@ -37,6 +37,8 @@ func LevelOf(op Op) uint32 {
 		return 3
 	case *VoidLeases:
 		return 5
+	case *SetPhase:
+		return ScaleLevel
 	case *PutEntries, *PutArea:
 		return 6
 	case *PutSchedule, *TrimSnapshot:

@@ -393,6 +393,7 @@ type tally struct {
 	restrict dfs.Restrictions
 	intents  bool   // only its chunks may know of some synced bytes
 	void     uint64 // see Session.Void
+	phase    Phase
 	area     dfs.Ino
 }
 
@@ -402,6 +403,7 @@ const (
 	tallyVoid    // a term follows
 	tallyArea    // an inode follows
 	tallyOld     // counts.old follows
+	tallyPhase   // a phase follows
 )
 
 func (t *tally) encode(b []byte) []byte {
@@ -424,6 +426,9 @@ func (t *tally) encode(b []byte) []byte {
 	if t.old != 0 {
 		flags |= tallyOld
 	}
+	if t.phase != 0 {
+		flags |= tallyPhase
+	}
 	if t.restrict != 0 || flags != 0 {
 		b = binary.AppendUvarint(b, uint64(t.restrict))
 	}
@@ -439,6 +444,9 @@ func (t *tally) encode(b []byte) []byte {
 	if t.old != 0 {
 		b = binary.AppendVarint(b, t.old)
 	}
+	if t.phase != 0 {
+		b = binary.AppendUvarint(b, uint64(t.phase))
+	}
 	return b
 }
 
@@ -453,7 +461,7 @@ func decodeTally(b []byte) (*tally, error) {
 	}
 	if len(d.b) > 0 {
 		flags := d.byte()
-		if flags == 0 || flags&^(tallyIntents|tallyVoid|tallyArea|tallyOld) != 0 {
+		if flags == 0 || flags&^(tallyIntents|tallyVoid|tallyArea|tallyOld|tallyPhase) != 0 {
 			d.fail(errors.New("unknown flag"))
 		}
 		t.intents = flags&tallyIntents != 0
@@ -465,6 +473,9 @@ func decodeTally(b []byte) (*tally, error) {
 		}
 		if flags&tallyOld != 0 {
 			t.old = d.varint()
+		}
+		if flags&tallyPhase != 0 {
+			t.phase = Phase(d.uvarint())
 		}
 	}
 	return t, d.done()

@@ -262,6 +262,30 @@ func (o *VoidLeases) apply(tx *tx) (Reply, error) {
 	return Reply{}, nil
 }
 
+// Phase counts how often a session has begun to rest, and has woken. It only grows, so a late request changes nothing.
+type Phase uint64
+
+// Rests reports whether the session has no leases, and has sent all its changes. A new leader does not wait for it.
+func (p Phase) Rests() bool { return p%2 == 1 }
+
+// SetPhase notes that a session rests, or has woken. It succeeds for a session that is gone, or in a later phase.
+type SetPhase struct {
+	Session dfs.SessionID
+	Phase   Phase
+}
+
+func (o *SetPhase) apply(tx *tx) (Reply, error) {
+	if err := tx.needOwn(); err != nil {
+		return Reply{}, err
+	}
+	t, err := tx.v.tally(o.Session)
+	if err != nil || t == nil || t.phase >= o.Phase {
+		return Reply{}, err
+	}
+	t.phase = o.Phase
+	return Reply{}, tx.t.Set(key1(kindTally, uint64(o.Session)), t.encode(nil))
+}
+
 // sealAll seals the chunks that the session was writing, because no other session writes them.
 func (tx *tx) sealAll(id dfs.SessionID) error {
 	list, err := tx.v.Unsealed(id)

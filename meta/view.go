@@ -34,6 +34,7 @@ type Session struct {
 	Restrict   dfs.Restrictions
 	Intents    bool    // its chunks may know of synced bytes that it has not sent: Replay has to come before CloseSession
 	Void       uint64  // its leases from leaders of earlier terms are revoked
+	Phase      Phase   // says whether it rests
 	Area       dfs.Ino // it sees nothing outside this folder; 0: it sees everything
 	Inodes     []Range // granted inode numbers, the latest last
 	Chunks     []Range // granted chunk sequence numbers without a record yet
@@ -42,6 +43,7 @@ type Session struct {
 // tallied adds what the tally says of a session.
 func (s *Session) tallied(t *tally) {
 	s.Inodes, s.Chunks, s.Restrict, s.Intents, s.Void, s.Area = t.inodes, t.chunks, t.restrict, t.intents, t.void, t.area
+	s.Phase = t.phase
 }
 
 // Master is one member of the masters' group, for people and for its address. Raft itself knows the voters.

@@ -290,6 +290,8 @@ func commandToProto(c *meta.Command) (*logpb.Command, error) {
 		})}}
 	case *meta.SetLevel:
 		p.Op = &logpb.Command_SetLevel{SetLevel: &logpb.SetLevel{Level: op.Level, Program: op.Program}}
+	case *meta.SetPhase:
+		p.Op = &logpb.Command_SetPhase{SetPhase: &logpb.SetPhase{Session: uint64(op.Session), Phase: uint64(op.Phase)}}
 	case *meta.VoidLeases:
 		v := &logpb.VoidLeases{Term: op.Term}
 		for _, id := range op.Sessions {
@@ -389,6 +391,8 @@ func commandFromProto(p *logpb.Command) (meta.Command, error) {
 		c.Op = &meta.PutJob{Job: jobFromProto(op.PutJob)}
 	case *logpb.Command_SetLevel:
 		c.Op = &meta.SetLevel{Level: op.SetLevel.Level, Program: op.SetLevel.Program}
+	case *logpb.Command_SetPhase:
+		c.Op = &meta.SetPhase{Session: dfs.SessionID(op.SetPhase.Session), Phase: meta.Phase(op.SetPhase.Phase)}
 	case *logpb.Command_VoidLeases:
 		v := &meta.VoidLeases{Term: op.VoidLeases.Term}
 		for _, id := range op.VoidLeases.Sessions {

@@ -329,6 +329,7 @@ type Command struct {
 	//	*Command_SplitGroups
 	//	*Command_PutJob
 	//	*Command_VoidLeases
+	//	*Command_SetPhase
 	//	*Command_PutEntries
 	//	*Command_PutArea
 	//	*Command_PutSnapshot
@@ -710,6 +711,15 @@ func (x *Command) GetVoidLeases() *VoidLeases {
 	return nil
 }
 
+func (x *Command) GetSetPhase() *SetPhase {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetPhase); ok {
+			return x.SetPhase
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetPutEntries() *PutEntries {
 	if x != nil {
 		if x, ok := x.Op.(*Command_PutEntries); ok {
@@ -1063,6 +1073,10 @@ type Command_VoidLeases struct {
 	VoidLeases *VoidLeases `protobuf:"bytes,43,opt,name=void_leases,json=voidLeases,proto3,oneof"`
 }
 
+type Command_SetPhase struct {
+	SetPhase *SetPhase `protobuf:"bytes,83,opt,name=set_phase,json=setPhase,proto3,oneof"`
+}
+
 type Command_PutEntries struct {
 	PutEntries *PutEntries `protobuf:"bytes,44,opt,name=put_entries,json=putEntries,proto3,oneof"`
 }
@@ -1224,6 +1238,8 @@ func (*Command_SplitGroups) isCommand_Op() {}
 func (*Command_PutJob) isCommand_Op() {}
 
 func (*Command_VoidLeases) isCommand_Op() {}
+
+func (*Command_SetPhase) isCommand_Op() {}
 
 func (*Command_PutEntries) isCommand_Op() {}
 
@@ -3547,6 +3563,58 @@ func (x *SetLevel) GetProgram() string {
 	return ""
 }
 
+type SetPhase struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Phase         uint64                 `protobuf:"varint,2,opt,name=phase,proto3" json:"phase,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPhase) Reset() {
+	*x = SetPhase{}
+	mi := &file_log_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPhase) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPhase) ProtoMessage() {}
+
+func (x *SetPhase) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
+func (*SetPhase) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *SetPhase) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *SetPhase) GetPhase() uint64 {
+	if x != nil {
+		return x.Phase
+	}
+	return 0
+}
+
 type VoidLeases struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -3557,7 +3625,7 @@ type VoidLeases struct {
 
 func (x *VoidLeases) Reset() {
 	*x = VoidLeases{}
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3637,7 @@ func (x *VoidLeases) String() string {
 func (*VoidLeases) ProtoMessage() {}
 
 func (x *VoidLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[39]
+	mi := &file_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3650,7 @@ func (x *VoidLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoidLeases.ProtoReflect.Descriptor instead.
 func (*VoidLeases) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{39}
+	return file_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *VoidLeases) GetTerm() uint64 {
@@ -3608,7 +3676,7 @@ type PutEntries struct {
 
 func (x *PutEntries) Reset() {
 	*x = PutEntries{}
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +3688,7 @@ func (x *PutEntries) String() string {
 func (*PutEntries) ProtoMessage() {}
 
 func (x *PutEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[40]
+	mi := &file_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +3701,7 @@ func (x *PutEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutEntries.ProtoReflect.Descriptor instead.
 func (*PutEntries) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{40}
+	return file_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PutEntries) GetEntries() []*Entry {
@@ -3654,7 +3722,7 @@ type PutArea struct {
 
 func (x *PutArea) Reset() {
 	*x = PutArea{}
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +3734,7 @@ func (x *PutArea) String() string {
 func (*PutArea) ProtoMessage() {}
 
 func (x *PutArea) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[41]
+	mi := &file_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +3747,7 @@ func (x *PutArea) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutArea.ProtoReflect.Descriptor instead.
 func (*PutArea) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{41}
+	return file_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PutArea) GetIno() uint64 {
@@ -3714,7 +3782,7 @@ type Entrance struct {
 
 func (x *Entrance) Reset() {
 	*x = Entrance{}
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3726,7 +3794,7 @@ func (x *Entrance) String() string {
 func (*Entrance) ProtoMessage() {}
 
 func (x *Entrance) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[42]
+	mi := &file_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3739,7 +3807,7 @@ func (x *Entrance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entrance.ProtoReflect.Descriptor instead.
 func (*Entrance) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{42}
+	return file_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Entrance) GetFolder() uint64 {
@@ -3775,7 +3843,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3787,7 +3855,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3800,7 +3868,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{43}
+	return file_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Entry) GetTable() uint32 {
@@ -3858,7 +3926,7 @@ type PutJob struct {
 
 func (x *PutJob) Reset() {
 	*x = PutJob{}
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3870,7 +3938,7 @@ func (x *PutJob) String() string {
 func (*PutJob) ProtoMessage() {}
 
 func (x *PutJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3883,7 +3951,7 @@ func (x *PutJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJob.ProtoReflect.Descriptor instead.
 func (*PutJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{44}
+	return file_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PutJob) GetId() uint64 {
@@ -4029,7 +4097,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4041,7 +4109,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4054,7 +4122,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Place) GetIno() uint64 {
@@ -4087,7 +4155,7 @@ type StartTreeJob struct {
 
 func (x *StartTreeJob) Reset() {
 	*x = StartTreeJob{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4099,7 +4167,7 @@ func (x *StartTreeJob) String() string {
 func (*StartTreeJob) ProtoMessage() {}
 
 func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4112,7 +4180,7 @@ func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTreeJob.ProtoReflect.Descriptor instead.
 func (*StartTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StartTreeJob) GetKind() uint32 {
@@ -4177,7 +4245,7 @@ type BeginClone struct {
 
 func (x *BeginClone) Reset() {
 	*x = BeginClone{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4189,7 +4257,7 @@ func (x *BeginClone) String() string {
 func (*BeginClone) ProtoMessage() {}
 
 func (x *BeginClone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4202,7 +4270,7 @@ func (x *BeginClone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginClone.ProtoReflect.Descriptor instead.
 func (*BeginClone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BeginClone) GetJob() uint64 {
@@ -4249,7 +4317,7 @@ type ContinueClone struct {
 
 func (x *ContinueClone) Reset() {
 	*x = ContinueClone{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4261,7 +4329,7 @@ func (x *ContinueClone) String() string {
 func (*ContinueClone) ProtoMessage() {}
 
 func (x *ContinueClone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4274,7 +4342,7 @@ func (x *ContinueClone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContinueClone.ProtoReflect.Descriptor instead.
 func (*ContinueClone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ContinueClone) GetJob() uint64 {
@@ -4294,7 +4362,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4306,7 +4374,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4319,7 +4387,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Prune) GetJob() uint64 {
@@ -4347,7 +4415,7 @@ type StopTreeJob struct {
 
 func (x *StopTreeJob) Reset() {
 	*x = StopTreeJob{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4359,7 +4427,7 @@ func (x *StopTreeJob) String() string {
 func (*StopTreeJob) ProtoMessage() {}
 
 func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4372,7 +4440,7 @@ func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTreeJob.ProtoReflect.Descriptor instead.
 func (*StopTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StopTreeJob) GetJob() uint64 {
@@ -4410,7 +4478,7 @@ type EndTreeJob struct {
 
 func (x *EndTreeJob) Reset() {
 	*x = EndTreeJob{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4422,7 +4490,7 @@ func (x *EndTreeJob) String() string {
 func (*EndTreeJob) ProtoMessage() {}
 
 func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4435,7 +4503,7 @@ func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTreeJob.ProtoReflect.Descriptor instead.
 func (*EndTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *EndTreeJob) GetJob() uint64 {
@@ -4494,7 +4562,7 @@ type PutSnapshot struct {
 
 func (x *PutSnapshot) Reset() {
 	*x = PutSnapshot{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4506,7 +4574,7 @@ func (x *PutSnapshot) String() string {
 func (*PutSnapshot) ProtoMessage() {}
 
 func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4519,7 +4587,7 @@ func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSnapshot.ProtoReflect.Descriptor instead.
 func (*PutSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PutSnapshot) GetName() string {
@@ -4572,7 +4640,7 @@ type PutSchedule struct {
 
 func (x *PutSchedule) Reset() {
 	*x = PutSchedule{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4584,7 +4652,7 @@ func (x *PutSchedule) String() string {
 func (*PutSchedule) ProtoMessage() {}
 
 func (x *PutSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4597,7 +4665,7 @@ func (x *PutSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSchedule.ProtoReflect.Descriptor instead.
 func (*PutSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PutSchedule) GetArea() uint64 {
@@ -4659,7 +4727,7 @@ type TrimSnapshot struct {
 
 func (x *TrimSnapshot) Reset() {
 	*x = TrimSnapshot{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4671,7 +4739,7 @@ func (x *TrimSnapshot) String() string {
 func (*TrimSnapshot) ProtoMessage() {}
 
 func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4684,7 +4752,7 @@ func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimSnapshot.ProtoReflect.Descriptor instead.
 func (*TrimSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TrimSnapshot) GetNumber() uint64 {
@@ -4710,7 +4778,7 @@ type RemoveSnapshot struct {
 
 func (x *RemoveSnapshot) Reset() {
 	*x = RemoveSnapshot{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4722,7 +4790,7 @@ func (x *RemoveSnapshot) String() string {
 func (*RemoveSnapshot) ProtoMessage() {}
 
 func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4735,7 +4803,7 @@ func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshot.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RemoveSnapshot) GetNumber() uint64 {
@@ -4753,7 +4821,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +4833,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +4846,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 type PutHistoryLimit struct {
@@ -4791,7 +4859,7 @@ type PutHistoryLimit struct {
 
 func (x *PutHistoryLimit) Reset() {
 	*x = PutHistoryLimit{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4803,7 +4871,7 @@ func (x *PutHistoryLimit) String() string {
 func (*PutHistoryLimit) ProtoMessage() {}
 
 func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4816,7 +4884,7 @@ func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutHistoryLimit.ProtoReflect.Descriptor instead.
 func (*PutHistoryLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PutHistoryLimit) GetArea() uint64 {
@@ -4843,7 +4911,7 @@ type HoldSnapshot struct {
 
 func (x *HoldSnapshot) Reset() {
 	*x = HoldSnapshot{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4855,7 +4923,7 @@ func (x *HoldSnapshot) String() string {
 func (*HoldSnapshot) ProtoMessage() {}
 
 func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4868,7 +4936,7 @@ func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshot.ProtoReflect.Descriptor instead.
 func (*HoldSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *HoldSnapshot) GetNumber() uint64 {
@@ -4896,7 +4964,7 @@ type Repoint struct {
 
 func (x *Repoint) Reset() {
 	*x = Repoint{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4908,7 +4976,7 @@ func (x *Repoint) String() string {
 func (*Repoint) ProtoMessage() {}
 
 func (x *Repoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4921,7 +4989,7 @@ func (x *Repoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint.ProtoReflect.Descriptor instead.
 func (*Repoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Repoint) GetHolder() uint64 {
@@ -4954,7 +5022,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4966,7 +5034,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,7 +5047,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Purge) GetIno() uint64 {
@@ -5002,7 +5070,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5014,7 +5082,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5027,7 +5095,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Recover) GetFrom() uint64 {
@@ -5077,7 +5145,7 @@ type PutTrashRule struct {
 
 func (x *PutTrashRule) Reset() {
 	*x = PutTrashRule{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5089,7 +5157,7 @@ func (x *PutTrashRule) String() string {
 func (*PutTrashRule) ProtoMessage() {}
 
 func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5102,7 +5170,7 @@ func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
 func (*PutTrashRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PutTrashRule) GetIno() uint64 {
@@ -5144,7 +5212,7 @@ type Untrash struct {
 
 func (x *Untrash) Reset() {
 	*x = Untrash{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5156,7 +5224,7 @@ func (x *Untrash) String() string {
 func (*Untrash) ProtoMessage() {}
 
 func (x *Untrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5169,7 +5237,7 @@ func (x *Untrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
 func (*Untrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Untrash) GetIno() uint64 {
@@ -5202,7 +5270,7 @@ type FreeTrash struct {
 
 func (x *FreeTrash) Reset() {
 	*x = FreeTrash{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5214,7 +5282,7 @@ func (x *FreeTrash) String() string {
 func (*FreeTrash) ProtoMessage() {}
 
 func (x *FreeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5227,7 +5295,7 @@ func (x *FreeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
 func (*FreeTrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FreeTrash) GetInodes() []uint64 {
@@ -5247,7 +5315,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5327,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5340,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -5303,7 +5371,7 @@ type PutQuota struct {
 
 func (x *PutQuota) Reset() {
 	*x = PutQuota{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5315,7 +5383,7 @@ func (x *PutQuota) String() string {
 func (*PutQuota) ProtoMessage() {}
 
 func (x *PutQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5328,7 +5396,7 @@ func (x *PutQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
 func (*PutQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PutQuota) GetId() *QuotaID {
@@ -5382,7 +5450,7 @@ type ReleaseTrashed struct {
 
 func (x *ReleaseTrashed) Reset() {
 	*x = ReleaseTrashed{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5394,7 +5462,7 @@ func (x *ReleaseTrashed) String() string {
 func (*ReleaseTrashed) ProtoMessage() {}
 
 func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5407,7 +5475,7 @@ func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseTrashed.ProtoReflect.Descriptor instead.
 func (*ReleaseTrashed) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReleaseTrashed) GetInodes() []uint64 {
@@ -5429,7 +5497,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5441,7 +5509,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5454,7 +5522,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -5494,7 +5562,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5506,7 +5574,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5519,7 +5587,7 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{69}
+	return file_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Refuse) GetErrno() uint32 {
@@ -5541,7 +5609,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5553,7 +5621,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5566,7 +5634,7 @@ func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint_Row.ProtoReflect.Descriptor instead.
 func (*Repoint_Row) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59, 0}
+	return file_log_proto_rawDescGZIP(), []int{60, 0}
 }
 
 func (x *Repoint_Row) GetBody() uint64 {
@@ -5622,7 +5690,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xa9\x19\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xde\x19\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -5667,7 +5735,8 @@ const file_log_proto_rawDesc = "" +
 	"\fsplit_groups\x18Z \x01(\v2\x17.dfs.log.v1.SplitGroupsH\x00R\vsplitGroups\x12-\n" +
 	"\aput_job\x18* \x01(\v2\x12.dfs.log.v1.PutJobH\x00R\x06putJob\x129\n" +
 	"\vvoid_leases\x18+ \x01(\v2\x16.dfs.log.v1.VoidLeasesH\x00R\n" +
-	"voidLeases\x129\n" +
+	"voidLeases\x123\n" +
+	"\tset_phase\x18S \x01(\v2\x14.dfs.log.v1.SetPhaseH\x00R\bsetPhase\x129\n" +
 	"\vput_entries\x18, \x01(\v2\x16.dfs.log.v1.PutEntriesH\x00R\n" +
 	"putEntries\x120\n" +
 	"\bput_area\x18- \x01(\v2\x13.dfs.log.v1.PutAreaH\x00R\aputArea\x12<\n" +
@@ -5878,7 +5947,10 @@ const file_log_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value\":\n" +
 	"\bSetLevel\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12\x18\n" +
-	"\aprogram\x18\x02 \x01(\tR\aprogram\"<\n" +
+	"\aprogram\x18\x02 \x01(\tR\aprogram\":\n" +
+	"\bSetPhase\x12\x18\n" +
+	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
+	"\x05phase\x18\x02 \x01(\x04R\x05phase\"<\n" +
 	"\n" +
 	"VoidLeases\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1a\n" +
@@ -6046,7 +6118,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),           // 0: dfs.log.v1.Batch
 	(*Time)(nil),            // 1: dfs.log.v1.Time
@@ -6087,38 +6159,39 @@ var file_log_proto_goTypes = []any{
 	(*RemoveMaster)(nil),    // 36: dfs.log.v1.RemoveMaster
 	(*SetConfig)(nil),       // 37: dfs.log.v1.SetConfig
 	(*SetLevel)(nil),        // 38: dfs.log.v1.SetLevel
-	(*VoidLeases)(nil),      // 39: dfs.log.v1.VoidLeases
-	(*PutEntries)(nil),      // 40: dfs.log.v1.PutEntries
-	(*PutArea)(nil),         // 41: dfs.log.v1.PutArea
-	(*Entrance)(nil),        // 42: dfs.log.v1.Entrance
-	(*Entry)(nil),           // 43: dfs.log.v1.Entry
-	(*PutJob)(nil),          // 44: dfs.log.v1.PutJob
-	(*Place)(nil),           // 45: dfs.log.v1.Place
-	(*StartTreeJob)(nil),    // 46: dfs.log.v1.StartTreeJob
-	(*BeginClone)(nil),      // 47: dfs.log.v1.BeginClone
-	(*ContinueClone)(nil),   // 48: dfs.log.v1.ContinueClone
-	(*Prune)(nil),           // 49: dfs.log.v1.Prune
-	(*StopTreeJob)(nil),     // 50: dfs.log.v1.StopTreeJob
-	(*EndTreeJob)(nil),      // 51: dfs.log.v1.EndTreeJob
-	(*PutSnapshot)(nil),     // 52: dfs.log.v1.PutSnapshot
-	(*PutSchedule)(nil),     // 53: dfs.log.v1.PutSchedule
-	(*TrimSnapshot)(nil),    // 54: dfs.log.v1.TrimSnapshot
-	(*RemoveSnapshot)(nil),  // 55: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),           // 56: dfs.log.v1.Sweep
-	(*PutHistoryLimit)(nil), // 57: dfs.log.v1.PutHistoryLimit
-	(*HoldSnapshot)(nil),    // 58: dfs.log.v1.HoldSnapshot
-	(*Repoint)(nil),         // 59: dfs.log.v1.Repoint
-	(*Purge)(nil),           // 60: dfs.log.v1.Purge
-	(*Recover)(nil),         // 61: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),    // 62: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),         // 63: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),       // 64: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),         // 65: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),        // 66: dfs.log.v1.PutQuota
-	(*ReleaseTrashed)(nil),  // 67: dfs.log.v1.ReleaseTrashed
-	(*CountQuota)(nil),      // 68: dfs.log.v1.CountQuota
-	(*Refuse)(nil),          // 69: dfs.log.v1.Refuse
-	(*Repoint_Row)(nil),     // 70: dfs.log.v1.Repoint.Row
+	(*SetPhase)(nil),        // 39: dfs.log.v1.SetPhase
+	(*VoidLeases)(nil),      // 40: dfs.log.v1.VoidLeases
+	(*PutEntries)(nil),      // 41: dfs.log.v1.PutEntries
+	(*PutArea)(nil),         // 42: dfs.log.v1.PutArea
+	(*Entrance)(nil),        // 43: dfs.log.v1.Entrance
+	(*Entry)(nil),           // 44: dfs.log.v1.Entry
+	(*PutJob)(nil),          // 45: dfs.log.v1.PutJob
+	(*Place)(nil),           // 46: dfs.log.v1.Place
+	(*StartTreeJob)(nil),    // 47: dfs.log.v1.StartTreeJob
+	(*BeginClone)(nil),      // 48: dfs.log.v1.BeginClone
+	(*ContinueClone)(nil),   // 49: dfs.log.v1.ContinueClone
+	(*Prune)(nil),           // 50: dfs.log.v1.Prune
+	(*StopTreeJob)(nil),     // 51: dfs.log.v1.StopTreeJob
+	(*EndTreeJob)(nil),      // 52: dfs.log.v1.EndTreeJob
+	(*PutSnapshot)(nil),     // 53: dfs.log.v1.PutSnapshot
+	(*PutSchedule)(nil),     // 54: dfs.log.v1.PutSchedule
+	(*TrimSnapshot)(nil),    // 55: dfs.log.v1.TrimSnapshot
+	(*RemoveSnapshot)(nil),  // 56: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),           // 57: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil), // 58: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),    // 59: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),         // 60: dfs.log.v1.Repoint
+	(*Purge)(nil),           // 61: dfs.log.v1.Purge
+	(*Recover)(nil),         // 62: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),    // 63: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),         // 64: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),       // 65: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),         // 66: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),        // 67: dfs.log.v1.PutQuota
+	(*ReleaseTrashed)(nil),  // 68: dfs.log.v1.ReleaseTrashed
+	(*CountQuota)(nil),      // 69: dfs.log.v1.CountQuota
+	(*Refuse)(nil),          // 70: dfs.log.v1.Refuse
+	(*Repoint_Row)(nil),     // 71: dfs.log.v1.Repoint.Row
 }
 var file_log_proto_depIdxs = []int32{
 	4,  // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -6153,63 +6226,64 @@ var file_log_proto_depIdxs = []int32{
 	38, // 29: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
 	37, // 30: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
 	34, // 31: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
-	44, // 32: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
-	39, // 33: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
-	40, // 34: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
-	41, // 35: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	52, // 36: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	55, // 37: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	56, // 38: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	57, // 39: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	58, // 40: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	59, // 41: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	60, // 42: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	61, // 43: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	62, // 44: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	63, // 45: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	64, // 46: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	66, // 47: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	68, // 48: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	69, // 49: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	53, // 50: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
-	54, // 51: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
-	46, // 52: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
-	47, // 53: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
-	48, // 54: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
-	49, // 55: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
-	50, // 56: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
-	51, // 57: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
-	67, // 58: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
-	1,  // 59: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,  // 60: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15, // 61: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16, // 62: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13, // 63: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,  // 64: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,  // 65: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,  // 66: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,  // 67: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17, // 68: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17, // 69: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,  // 70: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31, // 71: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32, // 72: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	43, // 73: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	42, // 74: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,  // 75: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,  // 76: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	45, // 77: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	42, // 78: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	70, // 79: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	65, // 80: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	65, // 81: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,  // 82: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,  // 83: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	84, // [84:84] is the sub-list for method output_type
-	84, // [84:84] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	45, // 32: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
+	40, // 33: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
+	39, // 34: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
+	41, // 35: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
+	42, // 36: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
+	53, // 37: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	56, // 38: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	57, // 39: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	58, // 40: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	59, // 41: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	60, // 42: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	61, // 43: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	62, // 44: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	63, // 45: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	64, // 46: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	65, // 47: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	67, // 48: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	69, // 49: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	70, // 50: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	54, // 51: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	55, // 52: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	47, // 53: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
+	48, // 54: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
+	49, // 55: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
+	50, // 56: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
+	51, // 57: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
+	52, // 58: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
+	68, // 59: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
+	1,  // 60: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,  // 61: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15, // 62: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16, // 63: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13, // 64: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,  // 65: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,  // 66: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,  // 67: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,  // 68: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17, // 69: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17, // 70: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,  // 71: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31, // 72: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32, // 73: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	44, // 74: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	43, // 75: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,  // 76: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,  // 77: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	46, // 78: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	43, // 79: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	71, // 80: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	66, // 81: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	66, // 82: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,  // 83: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,  // 84: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	85, // [85:85] is the sub-list for method output_type
+	85, // [85:85] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -6249,6 +6323,7 @@ func file_log_proto_init() {
 		(*Command_SplitGroups)(nil),
 		(*Command_PutJob)(nil),
 		(*Command_VoidLeases)(nil),
+		(*Command_SetPhase)(nil),
 		(*Command_PutEntries)(nil),
 		(*Command_PutArea)(nil),
 		(*Command_PutSnapshot)(nil),
@@ -6282,7 +6357,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   71,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

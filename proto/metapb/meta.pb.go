@@ -33,6 +33,7 @@ const (
 	Feature_FEATURE_RECALL_KINDS Feature = 1 // Recall.kind
 	Feature_FEATURE_TURNS        Feature = 2 // the queue for exclusive leases, and missed names
 	Feature_FEATURE_QUOTAS       Feature = 4 // grants, and the recalls RESUME and RETURN_GRANTS
+	Feature_FEATURE_REGAIN       Feature = 8 // of a leader: NearRequest.shared and exclusive
 )
 
 // Enum value maps for Feature.
@@ -42,12 +43,14 @@ var (
 		1: "FEATURE_RECALL_KINDS",
 		2: "FEATURE_TURNS",
 		4: "FEATURE_QUOTAS",
+		8: "FEATURE_REGAIN",
 	}
 	Feature_value = map[string]int32{
 		"FEATURE_NONE":         0,
 		"FEATURE_RECALL_KINDS": 1,
 		"FEATURE_TURNS":        2,
 		"FEATURE_QUOTAS":       4,
+		"FEATURE_REGAIN":       8,
 	}
 )
 
@@ -687,6 +690,7 @@ type Lease struct {
 	Contested     bool                   `protobuf:"varint,6,opt,name=contested,proto3" json:"contested,omitempty"`                  // the leader has just recalled a lease on the inode. In a Recall: it was granted as a turn, whose reply may come later
 	Queued        bool                   `protobuf:"varint,7,opt,name=queued,proto3" json:"queued,omitempty"`                        // in a Recall: another session waits for a turn
 	SameBytes     bool                   `protobuf:"varint,8,opt,name=same_bytes,json=sameBytes,proto3" json:"same_bytes,omitempty"` // in a Recall: the change leaves the bytes as they are, so the session may keep a page lease
+	Polled        bool                   `protobuf:"varint,9,opt,name=polled,proto3" json:"polled,omitempty"`                        // other sessions get replies about the folder without leases: the leader has to make each change of its permissions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -773,6 +777,13 @@ func (x *Lease) GetQueued() bool {
 func (x *Lease) GetSameBytes() bool {
 	if x != nil {
 		return x.SameBytes
+	}
+	return false
+}
+
+func (x *Lease) GetPolled() bool {
+	if x != nil {
+		return x.Polled
 	}
 	return false
 }
@@ -1860,6 +1871,7 @@ type HeartbeatRequest struct {
 	Understands   uint32                 `protobuf:"varint,10,opt,name=understands,proto3" json:"understands,omitempty"`                      // as in OpenSessionRequest, for a new leader
 	Work          *Work                  `protobuf:"bytes,11,opt,name=work,proto3" json:"work,omitempty"`                                     // since the start of the client's process
 	Top           uint64                 `protobuf:"fixed64,12,opt,name=top,proto3" json:"top,omitempty"`                                     // programs reach only what is below this folder; 0: the client does not say
+	Phase         uint64                 `protobuf:"varint,13,opt,name=phase,proto3" json:"phase,omitempty"`                                  // grows by one when the session begins to rest, and when it wakes. Odd: it uses no lease, and open is complete
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1978,6 +1990,13 @@ func (x *HeartbeatRequest) GetTop() uint64 {
 	return 0
 }
 
+func (x *HeartbeatRequest) GetPhase() uint64 {
+	if x != nil {
+		return x.Phase
+	}
+	return 0
+}
+
 type HeartbeatReply struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Expired          bool                   `protobuf:"varint,1,opt,name=expired,proto3" json:"expired,omitempty"` // the session has ended: open a new one
@@ -1994,6 +2013,8 @@ type HeartbeatReply struct {
 	Rules            uint32                 `protobuf:"varint,12,opt,name=rules,proto3" json:"rules,omitempty"`                                               // dfs.Rules
 	RowsWanted       uint32                 `protobuf:"varint,13,opt,name=rows_wanted,json=rowsWanted,proto3" json:"rows_wanted,omitempty"`                   // an admin watches: report so many rows a second at most; 0: none
 	OperationsWanted uint32                 `protobuf:"varint,14,opt,name=operations_wanted,json=operationsWanted,proto3" json:"operations_wanted,omitempty"` // likewise
+	MayRest          bool                   `protobuf:"varint,15,opt,name=may_rest,json=mayRest,proto3" json:"may_rest,omitempty"`                            // the leader understands HeartbeatRequest.phase, and so will all later ones
+	Security         string                 `protobuf:"bytes,16,opt,name=security,proto3" json:"security,omitempty"`                                          // for a resting session, which does not watch the map: the setting of that name
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2124,6 +2145,20 @@ func (x *HeartbeatReply) GetOperationsWanted() uint32 {
 		return x.OperationsWanted
 	}
 	return 0
+}
+
+func (x *HeartbeatReply) GetMayRest() bool {
+	if x != nil {
+		return x.MayRest
+	}
+	return false
+}
+
+func (x *HeartbeatReply) GetSecurity() string {
+	if x != nil {
+		return x.Security
+	}
+	return ""
 }
 
 // Work counts what a client has done for programs.
@@ -2551,9 +2586,11 @@ func (x *MutateRequest) GetLeaseTerm() uint64 {
 type MutateReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Replies       []*MutationReply       `protobuf:"bytes,1,rep,name=replies,proto3" json:"replies,omitempty"`
-	Expired       bool                   `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`      // the session has ended: nothing has changed
-	Leases        []*Lease               `protobuf:"bytes,3,rep,name=leases,proto3" json:"leases,omitempty"`         // on the changed inodes, with their new attributes
-	Opened        []uint64               `protobuf:"varint,4,rep,packed,name=opened,proto3" json:"opened,omitempty"` // inodes without a name now; they count as open by the session
+	Expired       bool                   `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`                            // the session has ended: nothing has changed
+	Leases        []*Lease               `protobuf:"bytes,3,rep,name=leases,proto3" json:"leases,omitempty"`                               // on the changed inodes, with their new attributes
+	Opened        []uint64               `protobuf:"varint,4,rep,packed,name=opened,proto3" json:"opened,omitempty"`                       // inodes without a name now; they count as open by the session
+	QueuedNanos   int64                  `protobuf:"varint,5,opt,name=queued_nanos,json=queuedNanos,proto3" json:"queued_nanos,omitempty"` // how long the request has waited for its turn
+	Share         uint32                 `protobuf:"varint,6,opt,name=share,proto3" json:"share,omitempty"`                                // the leader is busy: have at most so many requests under way; 0: any number
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2614,6 +2651,20 @@ func (x *MutateReply) GetOpened() []uint64 {
 		return x.Opened
 	}
 	return nil
+}
+
+func (x *MutateReply) GetQueuedNanos() int64 {
+	if x != nil {
+		return x.QueuedNanos
+	}
+	return 0
+}
+
+func (x *MutateReply) GetShare() uint32 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
 }
 
 type Mutation struct {
@@ -5144,10 +5195,13 @@ func (x *ExtentsReply) GetLeases() []*Lease {
 }
 
 type NearRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"` // the session that gets leases
-	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`       // inode numbers
-	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`           // after the last one
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Session uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"` // the session that gets leases
+	From    uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`       // inode numbers
+	To      uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`           // after the last one
+	// In place of a range: inodes on which the session had such leases. The reply has only leases, with attributes.
+	Shared        []uint64 `protobuf:"varint,4,rep,packed,name=shared,proto3" json:"shared,omitempty"`
+	Exclusive     []uint64 `protobuf:"varint,5,rep,packed,name=exclusive,proto3" json:"exclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5201,6 +5255,20 @@ func (x *NearRequest) GetTo() uint64 {
 		return x.To
 	}
 	return 0
+}
+
+func (x *NearRequest) GetShared() []uint64 {
+	if x != nil {
+		return x.Shared
+	}
+	return nil
+}
+
+func (x *NearRequest) GetExclusive() []uint64 {
+	if x != nil {
+		return x.Exclusive
+	}
+	return nil
 }
 
 type NearReply struct {
@@ -8686,7 +8754,7 @@ const file_meta_proto_rawDesc = "" +
 	"leaderAddr\"-\n" +
 	"\aIDRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xe7\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xff\x01\n" +
 	"\x05Lease\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x12\x16\n" +
@@ -8696,7 +8764,8 @@ const file_meta_proto_rawDesc = "" +
 	"\tcontested\x18\x06 \x01(\bR\tcontested\x12\x16\n" +
 	"\x06queued\x18\a \x01(\bR\x06queued\x12\x1d\n" +
 	"\n" +
-	"same_bytes\x18\b \x01(\bR\tsameBytes\"*\n" +
+	"same_bytes\x18\b \x01(\bR\tsameBytes\x12\x16\n" +
+	"\x06polled\x18\t \x01(\bR\x06polled\"*\n" +
 	"\x0eRecallsRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\"\xce\x02\n" +
 	"\x06Recall\x12*\n" +
@@ -8783,7 +8852,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x02at\x18\x05 \x01(\x04R\x02at\"?\n" +
 	"\vMayUseReply\x12\x16\n" +
 	"\x06writes\x18\x01 \x01(\bR\x06writes\x12\x18\n" +
-	"\arecords\x18\x02 \x03(\rR\arecords\"\xeb\x02\n" +
+	"\arecords\x18\x02 \x03(\rR\arecords\"\x81\x03\n" +
 	"\x10HeartbeatRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -8799,7 +8868,8 @@ const file_meta_proto_rawDesc = "" +
 	"\vunderstands\x18\n" +
 	" \x01(\rR\vunderstands\x12%\n" +
 	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x10\n" +
-	"\x03top\x18\f \x01(\x06R\x03top\"\xd3\x03\n" +
+	"\x03top\x18\f \x01(\x06R\x03top\x12\x14\n" +
+	"\x05phase\x18\r \x01(\x04R\x05phase\"\x8a\x04\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -8820,7 +8890,9 @@ const file_meta_proto_rawDesc = "" +
 	"\x05rules\x18\f \x01(\rR\x05rules\x12\x1f\n" +
 	"\vrows_wanted\x18\r \x01(\rR\n" +
 	"rowsWanted\x12+\n" +
-	"\x11operations_wanted\x18\x0e \x01(\rR\x10operationsWanted\"\x84\x01\n" +
+	"\x11operations_wanted\x18\x0e \x01(\rR\x10operationsWanted\x12\x19\n" +
+	"\bmay_rest\x18\x0f \x01(\bR\amayRest\x12\x1a\n" +
+	"\bsecurity\x18\x10 \x01(\tR\bsecurity\"\x84\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -8876,12 +8948,14 @@ const file_meta_proto_rawDesc = "" +
 	"\tmutations\x18\x03 \x03(\v2\x15.dfs.meta.v1.MutationR\tmutations\x12\x16\n" +
 	"\x06leased\x18\x04 \x01(\bR\x06leased\x12\x1d\n" +
 	"\n" +
-	"lease_term\x18\x05 \x01(\x04R\tleaseTerm\"\xa1\x01\n" +
+	"lease_term\x18\x05 \x01(\x04R\tleaseTerm\"\xda\x01\n" +
 	"\vMutateReply\x124\n" +
 	"\areplies\x18\x01 \x03(\v2\x1a.dfs.meta.v1.MutationReplyR\areplies\x12\x18\n" +
 	"\aexpired\x18\x02 \x01(\bR\aexpired\x12*\n" +
 	"\x06leases\x18\x03 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\x12\x16\n" +
-	"\x06opened\x18\x04 \x03(\x04R\x06opened\"\xb9\a\n" +
+	"\x06opened\x18\x04 \x03(\x04R\x06opened\x12!\n" +
+	"\fqueued_nanos\x18\x05 \x01(\x03R\vqueuedNanos\x12\x14\n" +
+	"\x05share\x18\x06 \x01(\rR\x05share\"\xb9\a\n" +
 	"\bMutation\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12%\n" +
 	"\x04cred\x18\x02 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12%\n" +
@@ -9092,11 +9166,13 @@ const file_meta_proto_rawDesc = "" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12-\n" +
 	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\bR\x04more\x12*\n" +
-	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"K\n" +
+	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"\x81\x01\n" +
 	"\vNearRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\x04R\x02to\"d\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x16\n" +
+	"\x06shared\x18\x04 \x03(\x04R\x06shared\x12\x1c\n" +
+	"\texclusive\x18\x05 \x03(\x04R\texclusive\"d\n" +
 	"\tNearReply\x12+\n" +
 	"\x05files\x18\x01 \x03(\v2\x15.dfs.meta.v1.NearFileR\x05files\x12*\n" +
 	"\x06leases\x18\x0f \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leases\"`\n" +
@@ -9327,12 +9403,13 @@ const file_meta_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x14\n" +
 	"\x05proof\x18\x02 \x01(\fR\x05proof\" \n" +
 	"\fConfirmReply\x12\x10\n" +
-	"\x03own\x18\x01 \x01(\bR\x03own*\\\n" +
+	"\x03own\x18\x01 \x01(\bR\x03own*p\n" +
 	"\aFeature\x12\x10\n" +
 	"\fFEATURE_NONE\x10\x00\x12\x18\n" +
 	"\x14FEATURE_RECALL_KINDS\x10\x01\x12\x11\n" +
 	"\rFEATURE_TURNS\x10\x02\x12\x12\n" +
-	"\x0eFEATURE_QUOTAS\x10\x04*P\n" +
+	"\x0eFEATURE_QUOTAS\x10\x04\x12\x12\n" +
+	"\x0eFEATURE_REGAIN\x10\b*P\n" +
 	"\n" +
 	"TrashTakes\x12\x11\n" +
 	"\rTRASH_UNKNOWN\x10\x00\x12\x11\n" +
