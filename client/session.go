@@ -39,6 +39,8 @@ type session struct {
 	reader atomic.Bool // it has promised to change nothing in memory: see announce
 	writes atomic.Bool // it, or an earlier session of the client, has asked to end that promise
 
+	throttle throttle
+
 	mu       sync.Mutex
 	next     uint64 // sequence number of the next change, from 1
 	low      uint64 // every reply below this has arrived, or no caller waits for it

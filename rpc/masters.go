@@ -153,6 +153,11 @@ func (m *Masters) Call(ctx context.Context, fn func(ctx context.Context, conn *g
 	return m.call(ctx, tryTimeout, fn)
 }
 
+// CallQueued is Call for a request that may wait in the leader's queue for some time. Its first try is so much longer.
+func (m *Masters) CallQueued(ctx context.Context, queued time.Duration, fn func(ctx context.Context, conn *grpc.ClientConn) error) error {
+	return m.call(ctx, tryTimeout+min(max(queued, 0), tryMax-tryTimeout), fn)
+}
+
 // CallStream is Call for long streams. A try has no timeout, but ends when another master leads. The
 // stream is over when fn returns nil.
 func (m *Masters) CallStream(ctx context.Context, fn func(ctx context.Context, conn *grpc.ClientConn) error) error {

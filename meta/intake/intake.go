@@ -4,6 +4,7 @@ import (
 	"container/heap"
 	"context"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -20,18 +21,28 @@ const (
 	changeBytes = 1024     // a large change counts once for each so many bytes
 )
 
+// Bounds of a queue, in requests. Each has a goroutine, and some 20 KiB.
+const (
+	// With Raft at once. When they are done they all want a processor, and each step of a heartbeat waits behind them.
+	requestsMax = 256
+	flightsMax  = 4096            // as waitingMax, for the requests under way
+	sharedOut   = 4 * requestsMax // the sessions that wait should have so many under way together,
+	shareMin    = 2               // but each may have one waiting while the last reply travels
+)
+
 // ErrBusy refuses a request that the queue has no room for. A client sends it again after a pause.
 var ErrBusy = status.Error(codes.Aborted, "the leader has too many changes to make")
 
 // Queue has the requests for changes of one term. The zero value is ready.
 type Queue struct {
-	mu      sync.Mutex
-	flights map[identity]*flight
-	active  int    // changes that are with Raft
-	waiting int    // changes of the tickets
-	served  uint64 // place of the last ticket that had its turn
-	tickets tickets
-	shares  map[dfs.SessionID]*share // of the sessions with tickets
+	mu       sync.Mutex
+	flights  map[identity]*flight
+	active   int    // changes that are with Raft
+	requests int    // that are with Raft
+	waiting  int    // changes of the tickets
+	served   uint64 // place of the last ticket that had its turn
+	tickets  tickets
+	shares   map[dfs.SessionID]*share // of the sessions with tickets
 }
 
 // identity is the same for all copies of a request.
@@ -85,7 +96,7 @@ func (q *Queue) board(id identity, leased bool) (f *flight, first bool, err erro
 	if f := q.flights[id]; f != nil {
 		return f, false, nil
 	}
-	if q.waiting >= waitingMax && !leased && q.shares[dfs.SessionID(id.session)] != nil {
+	if (q.waiting >= waitingMax || len(q.flights) >= flightsMax) && !leased && q.shares[dfs.SessionID(id.session)] != nil {
 		return nil, false, ErrBusy
 	}
 	if q.flights == nil {
@@ -122,20 +133,38 @@ type ticket struct {
 //
 // A request keeps its place when its client stops waiting, because the next copy joins it. The wait ends all the
 // same: when the term is over, each proposal fails at once.
-func (q *Queue) Turn(session dfs.SessionID, changes, bytes int) (done func()) {
+func (q *Queue) Turn(session dfs.SessionID, changes, bytes int) (done func() Advice) {
 	cost := max(changes, bytes/changeBytes, 1)
+	var queued time.Duration
 	if turn := q.enter(session, cost); turn != nil {
+		began := time.Now()
 		<-turn
+		queued = time.Since(began)
 	}
-	return func() { q.leave(cost) }
+	return func() Advice {
+		if sessions := q.leave(cost); sessions > 0 {
+			return Advice{queued, max(sharedOut/sessions, shareMin)}
+		}
+		return Advice{Queued: queued}
+	}
 }
+
+// Advice lets a client keep its requests until the leader has room, where they cost the leader nothing.
+type Advice struct {
+	Queued time.Duration // how long a request has waited for its turn
+	Share  int           // the requests that a session should have under way at most; 0: any number
+}
+
+// +checklocks:q.mu
+func (q *Queue) hasRoomLocked() bool { return q.active < window && q.requests < requestsMax }
 
 // enter returns nil if the request need not wait.
 func (q *Queue) enter(session dfs.SessionID, cost int) <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.active < window {
+	if q.hasRoomLocked() {
 		q.active += cost
+		q.requests++
 		return nil
 	}
 	s := q.shares[session]
@@ -153,10 +182,12 @@ func (q *Queue) enter(session dfs.SessionID, cost int) <-chan struct{} {
 	return t.turn
 }
 
-func (q *Queue) leave(cost int) {
+// leave returns the number of sessions that still wait.
+func (q *Queue) leave(cost int) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.active -= cost; q.active < window && len(q.tickets) > 0; {
+	q.requests--
+	for q.active -= cost; q.hasRoomLocked() && len(q.tickets) > 0; q.requests++ {
 		t := heap.Pop(&q.tickets).(*ticket)
 		q.served, q.active, q.waiting = t.place, q.active+t.cost, q.waiting-t.cost
 		s := q.shares[t.session]
@@ -165,6 +196,7 @@ func (q *Queue) leave(cost int) {
 		}
 		close(t.turn)
 	}
+	return len(q.shares)
 }
 
 // Waiting returns how many changes wait for their turn.

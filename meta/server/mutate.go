@@ -27,7 +27,8 @@ type mutation struct {
 	inos     []dfs.Ino        // no other session has a lease on them; nil for changes that were made under leases
 	wanted   []uint64         // see metapb.Mutation
 	cuts     map[int][]uint64 // by command: see metapb.MutationReply
-	ends     []func()         // undo what the steps have locked, the last first
+	advice   intake.Advice
+	ends     []func() // undo what the steps have locked, the last first
 }
 
 // Mutate carries out a client's changes.
@@ -166,7 +167,7 @@ func (m *mutation) lock(ctx context.Context) error {
 func (m *mutation) propose(commands []meta.Command) ([]meta.Reply, error) {
 	done := m.l.intake.Turn(m.session, len(commands), m.size)
 	replies, err := m.l.s.node.ProposeIn(m.l.ctx, m.l.term, commands)
-	done()
+	m.advice = done()
 	m.l.leases.NoteChanged(m.commands)
 	if slices.ContainsFunc(commands, changesFiles) {
 		m.l.history.NoteChange()
@@ -215,7 +216,7 @@ func (m *mutation) own(ctx context.Context, cred dfs.Cred, ops []meta.Op, lock f
 // no space; it may be nil.
 func (m *mutation) answer(replies []meta.Reply, refused []bool) (*metapb.MutateReply, error) {
 	l := m.l
-	out := &metapb.MutateReply{Replies: make([]*metapb.MutationReply, len(replies))}
+	out := &metapb.MutateReply{Replies: make([]*metapb.MutationReply, len(replies)), QueuedNanos: int64(m.advice.Queued), Share: uint32(m.advice.Share)}
 	for i := range replies {
 		r := &replies[i]
 		switch {

@@ -1,0 +1,111 @@
+package client
+
+import (
+	"container/list"
+	"context"
+	"sync"
+	"time"
+
+	"dfs/proto/metapb"
+)
+
+// Bounds of a throttle.
+const (
+	throttleRefused = 2           // requests under way after a refusal
+	throttleMax     = 1024        // a higher limit is none
+	throttleEase    = time.Second // without a reply for so much longer than expected, the limit doubles
+	queuedTimes     = 3           // a request may wait so many times as long as the last ones
+)
+
+// throttle keeps requests for changes in the client while the leader is busy. At the leader each would take memory,
+// and the client would send it again and again. Without the leader's advice it lets all pass. The zero value is ready.
+type throttle struct {
+	mu      sync.Mutex
+	limit   int           // of requests under way; 0: none
+	active  int           // requests under way
+	queued  time.Duration // how long the last requests have waited at the leader
+	waiters list.List     // of chan struct{}, in order
+	easing  *time.Timer
+}
+
+// throttled reports whether a change may wait in the client. Recalls and other changes wait for the rest.
+func throttled(m *metapb.Mutation) bool {
+	return m.GetCommit() == nil && m.GetGrantIds() == nil && m.GetSetLock() == nil
+}
+
+// enter waits until a request may go. leave must follow, unless it fails.
+func (t *throttle) enter(ctx context.Context, waits bool) error {
+	t.mu.Lock()
+	if !waits || t.hasRoomLocked() {
+		t.active++
+		t.mu.Unlock()
+		return nil
+	}
+	turn := make(chan struct{})
+	place := t.waiters.PushBack(turn)
+	t.mu.Unlock()
+	select {
+	case <-turn:
+		return nil
+	case <-ctx.Done():
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	select {
+	case <-turn:
+		return nil
+	default:
+		t.waiters.Remove(place)
+		return context.Cause(ctx)
+	}
+}
+
+// +checklocks:t.mu
+func (t *throttle) hasRoomLocked() bool { return t.limit == 0 || t.active < t.limit }
+
+// patience returns how long a request may wait in the leader's queue.
+func (t *throttle) patience() time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return queuedTimes * t.queued
+}
+
+// leave ends a request. reply may be nil. refused says that the leader had no room for it.
+func (t *throttle) leave(reply *metapb.MutateReply, refused bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.active--
+	t.queued = max(t.queued-t.queued/4, time.Duration(reply.GetQueuedNanos()))
+	switch {
+	case refused:
+		t.setLocked(throttleRefused)
+	case reply.GetShare() > 0:
+		t.setLocked(int(reply.Share))
+	case t.limit > 0:
+		t.setLocked(t.limit + 1)
+	}
+}
+
+// setLocked sets the limit, and lets as many requests go as it allows.
+//
+// +checklocks:t.mu
+func (t *throttle) setLocked(limit int) {
+	switch after := throttleEase + queuedTimes*t.queued; {
+	case limit == 0 || limit > throttleMax:
+		limit, t.queued = 0, 0
+	case t.easing == nil:
+		t.easing = time.AfterFunc(after, t.ease)
+	default:
+		t.easing.Reset(after)
+	}
+	for t.limit = limit; t.waiters.Len() > 0 && t.hasRoomLocked(); t.active++ {
+		close(t.waiters.Remove(t.waiters.Front()).(chan struct{}))
+	}
+}
+
+// ease doubles the limit. The requests under way may wait for another client, and must not stop all others.
+func (t *throttle) ease() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.setLocked(2 * t.limit)
+}
