@@ -99,6 +99,7 @@ type cachedInode struct {
 	closed        *fileExtents // of a file that is not open; may be nil
 	closedOf      uint64       // the Attr.Change that they are of
 	unlocked      bool         // when the lease became exclusive, no other client had locks or waited for one
+	polled        bool         // see metapb.Lease
 	locksUnsent   bool         // the leader does not have all locks that programs of this client have
 	place         *list.Element
 }
@@ -162,7 +163,7 @@ func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode 
 		}
 		n.exclusive = n.exclusive || g.Exclusive
 		if g.Exclusive {
-			n.unlocked = g.Unlocked
+			n.unlocked, n.polled = g.Unlocked, g.Polled
 		}
 	}
 	if g.Attr != nil && n.covers(at) { // also while the inode is busy, so that no older attributes are cached later

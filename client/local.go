@@ -319,7 +319,7 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 		if set.Mode != nil && n.attr.Flags&dfs.FlagAccessACL != 0 || (set.owner() || set.KillSuid) && n.attr.Flags&dfs.FlagCapability != 0 {
 			return nil // an extended attribute changes too
 		}
-		if fs.movesUse(set, &n.attr) {
+		if fs.movesUse(set, &n.attr) || n.polled && set.owner() {
 			return nil
 		}
 		if !may() {

@@ -140,7 +140,7 @@ func newCommand() *cobra.Command {
 	f.Uint32Var(&cfg.FormatLevel, "format-level", dfs.FormatLevel, "with --bootstrap: format level of the new cluster; a lower one lets masters of older versions join")
 	f.DurationVar(&cfg.RepairAfter, "repair-after", dfs.DefaultRepairAfter, "restore a chunk server's data on other servers after it has been down this long")
 	f.StringVar(&reserve, "reserve", "", "free space to keep on the disk, such as 2GiB; below it a master with room takes the lead (default: a twentieth, at most 1GiB)")
-	f.StringVar(&memory, "memory", "1GiB", "memory that this master may use for caches and its own work; give 1GiB for each 10 million files")
+	f.StringVar(&memory, "memory", "1GiB", "memory that this master may use for caches, leases and its own work; give 1GiB for each 10 million files")
 	f.StringVar(&cfg.Zone, "zone", "", "zone of the machine: room, rack or data centre")
 	f.StringVar(&cfg.Host, "host", host, "name of the machine")
 	f.StringVar(&onHealth, "on-health", "", "web hook (https://...) or path of a program that the master calls when the health of the cluster changes")
@@ -232,6 +232,7 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Ho
 	if err != nil {
 		return err
 	}
+	go limitMemory(cmd.Context(), max(cfg.Memory, server.DefaultMemory)) // ends with the process
 	logger.Info("serving", "name", cfg.Name, "address", s.Addr())
 	cli.NotifyReady(logger)
 	if hook != nil {

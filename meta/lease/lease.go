@@ -28,6 +28,7 @@ const (
 // Config is what a Table needs of its leader.
 type Config struct {
 	SessionTTL time.Duration
+	Most       int              // leases of all sessions; 0: any number
 	Rules      func() dfs.Rules // what the cluster has begun to use
 	// AwaitSteps waits until no change of the inodes is between its first and its last step.
 	AwaitSteps func(ctx context.Context, inos ...dfs.Ino) error
@@ -71,6 +72,8 @@ type Table struct {
 	over      bool             // graceOver is closed
 	uncovered []uncoveredReply // the first reply of each inode without a lease, in order
 	missed    missedNames
+	ages      ages
+	polls     polls
 	flushes   uint64    // number of the last FLUSH_ALL, with the term as in serial
 	returned  wait.News // a session has returned leases, flushed, or ended
 	unusedAt  time.Time // of the last RETURN_UNUSED
@@ -87,16 +90,19 @@ type uncoveredReply struct {
 
 // lease is one session's lease on one inode.
 type lease struct {
-	session   *session
-	exclusive bool
-	place     int32 // in leaseEntry.leases
-	serial    uint64
-	recalled  time.Time // since when the leader wants it back; zero: it does not
-	stays     stays     // what the session may keep of a recalled lease
-	pagesOnly bool      // a page lease: it covers the bytes in the kernel of the session, and no attributes
-	passed    bool      // a read has passed a change of permissions: the leader recalls the lease again
-	second    bool      // it has done so
-	acquired  bool      // the last grant was by acquire
+	session      *session
+	ino          dfs.Ino
+	older, newer *lease // see ages
+	listed       bool
+	exclusive    bool
+	place        int32 // in leaseEntry.leases
+	serial       uint64
+	recalled     time.Time // since when the leader wants it back; zero: it does not
+	stays        stays     // what the session may keep of a recalled lease
+	pagesOnly    bool      // a page lease: it covers the bytes in the kernel of the session, and no attributes
+	passed       bool      // a read has passed a change of permissions: the leader recalls the lease again
+	second       bool      // it has done so
+	acquired     bool      // the last grant was by acquire
 }
 
 // stays is what may stay of a recalled lease. The less stays, the smaller the value.
@@ -112,6 +118,8 @@ const (
 type leaseEntry struct {
 	leases        []*lease               // an exclusive one is the first, because it was the only one when it became so
 	recalled      [staysShared + 1]int32 // counts the recalled leases, by what may stay
+	withheld      bool                   // a read has got no lease because the folder was polled
+	folder        bool                   // a read has found that the inode is one
 	due           time.Time              // no recalled lease expires before
 	changing      int                    // changes under way: the leader grants no leases
 	guards        int                    // those that change permissions: reads of other sessions wait
@@ -131,7 +139,7 @@ func NewTable(term *group.Term, locks *Locks, cfg Config) *Table {
 	return &Table{
 		term: term, cfg: cfg, locks: locks, names: nameLocks{locks: map[Name]*nameLock{}}, readable: make(chan struct{}), graceOver: make(chan struct{}), serial: term.Number() << serialBits,
 		flushes: term.Number() << serialBits, inodes: map[dfs.Ino]*leaseEntry{}, sessions: map[dfs.SessionID]*session{},
-		grants: newGrantTable(term.Number()),
+		grants: newGrantTable(term.Number()), polls: polls{folders: map[dfs.Ino]*polledFolder{}},
 	}
 }
 
@@ -165,6 +173,11 @@ func (t *Table) removeLocked(ino dfs.Ino, h *lease) {
 	le.leases[h.place].place = h.place
 	le.leases[last], le.leases = nil, le.leases[:last]
 	t.settleLocked(ino, h)
+	t.ages.unlist(h)
+	if t.ages.all--; !t.aboveLocked(8) {
+		t.ages.room.Wake()
+	}
+	h.session.shrink()
 }
 
 // +checklocks:t.mu
@@ -190,8 +203,9 @@ func (t *Table) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) 
 		if len(s.leases) >= PerSessionMax {
 			return nil
 		}
-		h = le.add(s, ino)
+		h = t.addLocked(s, ino, le)
 	}
+	t.ages.renew(h)
 	t.serial++ // a return of an earlier grant must not end this one
 	h.serial, h.acquired, h.pagesOnly = t.serial, false, false
 	if len(le.leases) == 1 && (must || h.exclusive || t.over && !le.contested()) {
@@ -207,7 +221,7 @@ func (t *Table) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) 
 func (t *Table) grantSharedLocked(s *session, ino dfs.Ino) {
 	if s.leases[ino] == nil {
 		t.serial++
-		t.entryLocked(ino).add(s, ino).serial = t.serial
+		t.addLocked(s, ino, t.entryLocked(ino)).serial = t.serial
 	}
 }
 
@@ -216,21 +230,43 @@ func (le *leaseEntry) contested() bool {
 	return le != nil && !le.conflictUntil.IsZero() && time.Now().Before(le.conflictUntil)
 }
 
-// add gives a session a lease.
-func (le *leaseEntry) add(s *session, ino dfs.Ino) *lease {
-	h := &lease{session: s, place: int32(len(le.leases))}
+// addLocked gives a session a lease.
+//
+// +checklocks:t.mu
+func (t *Table) addLocked(s *session, ino dfs.Ino, le *leaseEntry) *lease {
+	t.evictLocked()
+	h := &lease{session: s, ino: ino, place: int32(len(le.leases))}
 	s.leases[ino] = h
 	le.leases = append(le.leases, h)
+	s.peak = max(s.peak, len(s.leases))
+	t.ages.all++
+	t.ages.renew(h)
 	return h
 }
 
 // Read prepares a read of inodes by a session, and grants leases where it can. When it returns, no other session
 // has an exclusive lease on them.
 func (t *Table) Read(ctx context.Context, session dfs.SessionID, inos ...dfs.Ino) ([]*metapb.Lease, error) {
+	return t.read(ctx, session, reading{guard: guardMax}, inos...)
+}
+
+// ReadLeased is Read, but it also grants a lease on a polled folder. A kernel keeps an ACL until a recall.
+func (t *Table) ReadLeased(ctx context.Context, session dfs.SessionID, ino dfs.Ino) ([]*metapb.Lease, error) {
+	return t.read(ctx, session, reading{guard: guardMax, leased: true}, ino)
+}
+
+// reading is a kind of read.
+type reading struct {
+	guard  time.Duration // it waits so long for a change of permissions
+	folder bool
+	leased bool // see ReadLeased
+}
+
+func (t *Table) read(ctx context.Context, session dfs.SessionID, how reading, inos ...dfs.Ino) ([]*metapb.Lease, error) {
 	if err := t.cfg.AwaitSteps(ctx, inos...); err != nil {
 		return nil, err
 	}
-	leases, err := t.readFor(ctx, session, guardMax, inos...)
+	leases, err := t.readFor(ctx, session, how, inos...)
 	if err == nil && len(leases) < len(inos) { // a cut may have begun while this waited for a recall
 		err = t.cfg.AwaitSteps(ctx, inos...)
 	}
@@ -241,12 +277,13 @@ func (t *Table) Read(ctx context.Context, session dfs.SessionID, inos ...dfs.Ino
 // of the folder's permissions. Such a change may itself wait until the client's kernel unlocks the folder, which it
 // does after this reply.
 func (t *Table) ReadNames(ctx context.Context, session dfs.SessionID, folder dfs.Ino) ([]*metapb.Lease, error) {
-	return t.readFor(ctx, session, 0, folder)
+	return t.readFor(ctx, session, reading{folder: true}, folder)
 }
 
-func (t *Table) readFor(ctx context.Context, session dfs.SessionID, guard time.Duration, inos ...dfs.Ino) ([]*metapb.Lease, error) {
+func (t *Table) readFor(ctx context.Context, session dfs.SessionID, how reading, inos ...dfs.Ino) ([]*metapb.Lease, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.awaitRoomLocked(ctx)
 	// Recall all exclusive leases first, then wait for them.
 	for _, ino := range inos {
 		ino = Present(ino)
@@ -264,7 +301,7 @@ func (t *Table) readFor(ctx context.Context, session dfs.SessionID, guard time.D
 			}
 			continue
 		}
-		patience := time.Now().Add(guard)
+		patience := time.Now().Add(how.guard)
 		for {
 			le := t.inodes[ino]
 			if le != nil && le.guards > 0 && time.Now().Before(patience) && !t.passLocked(session, ino) {
@@ -290,7 +327,11 @@ func (t *Table) readFor(ctx context.Context, session dfs.SessionID, guard time.D
 			continue
 		}
 		le := t.entryLocked(ino)
-		if h := t.grantLocked(s, ino, le, false); h != nil {
+		le.folder = le.folder || how.folder
+		if !how.leased && s.leases[ino] == nil && t.polls.withholds(ino, session) {
+			le.withheld = true
+			t.noteUncoveredLocked(s, ino, le)
+		} else if h := t.grantLocked(s, ino, le, false); h != nil {
 			out = append(out, t.toProtoLocked(ino, h))
 		} else {
 			t.noteUncoveredLocked(s, ino, le)
@@ -367,7 +408,7 @@ func (t *Table) coverLocked(ino dfs.Ino, le *leaseEntry) {
 		}
 		h := s.leases[ino]
 		if h == nil {
-			h = le.add(s, ino)
+			h = t.addLocked(s, ino, le)
 		} else if !h.pagesOnly || !h.recalled.IsZero() {
 			continue
 		}
@@ -383,13 +424,13 @@ func (t *Table) GrantSpeculative(session dfs.SessionID, share bool, inos ...dfs.
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.attachedLocked(session)
-	if s == nil || len(s.leases) > speculativeMax {
+	if s == nil || len(s.leases) > speculativeMax || t.aboveLocked(7) {
 		return nil
 	}
 	out := make([]*metapb.Lease, 0, len(inos))
 	for _, ino := range inos {
 		le := t.entryLocked(ino)
-		if le.changing == 0 && le.exclusive(session) == nil {
+		if le.changing == 0 && le.exclusive(session) == nil && !t.aboveLocked(8) && (s.leases[ino] != nil || !t.polls.has(ino)) {
 			was := s.leases[ino] != nil && s.leases[ino].exclusive
 			if h := t.grantLocked(s, ino, le, false); h != nil {
 				h.exclusive = h.exclusive && (was || !share)
@@ -472,6 +513,7 @@ func (t *Table) doneLocked(inos []dfs.Ino, guard bool) {
 	for _, ino := range inos {
 		le := t.entryLocked(ino)
 		le.changing--
+		t.polls.changed(ino)
 		if guard {
 			le.guards--
 		}
@@ -502,9 +544,10 @@ func (t *Table) GrantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool)
 //
 // +checklocks:t.mu
 func (t *Table) toProtoLocked(ino dfs.Ino, h *lease) *metapb.Lease {
+	le := t.inodes[ino]
 	return &metapb.Lease{
-		Ino: uint64(ino), Exclusive: h.exclusive, Serial: h.serial,
-		Unlocked: h.exclusive && t.locks.alone(h.session.id, ino), Contested: t.inodes[ino].contested(),
+		Ino: uint64(ino), Exclusive: h.exclusive, Serial: h.serial, Polled: h.exclusive && len(le.uncovered) > 0 && le.withheld,
+		Unlocked: h.exclusive && t.locks.alone(h.session.id, ino), Contested: le.contested(),
 	}
 }
 

@@ -60,6 +60,9 @@ func (t *Table) recallOthersLocked(session dfs.SessionID, ino dfs.Ino, le *lease
 	for _, h := range le.leases {
 		t.looks++
 		if h.session.id != session && (may == staysNothing || !h.pagesOnly || !h.recalled.IsZero()) {
+			if le.folder && !h.exclusive {
+				t.polls.recalled(ino, h.session.id)
+			}
 			t.recallLocked(ino, le, h, may)
 			some = true
 		}
@@ -162,6 +165,7 @@ func (t *Table) TakeBack(session dfs.SessionID, returned []*metapb.Returned) {
 		return
 	}
 	t.returned.Wake()
+	defer t.evictLocked()
 	for _, r := range returned {
 		ino := dfs.Ino(r.Ino)
 		h := s.leases[ino]
@@ -207,6 +211,9 @@ func (t *Table) settleLocked(ino dfs.Ino, h *lease) {
 		le.recalled[h.stays]--
 	}
 	h.exclusive, h.recalled, h.stays = false, time.Time{}, staysNothing
+	if !h.listed {
+		t.ages.renew(h)
+	}
 	delete(h.session.recalls, ino)
 	delete(h.session.sentRecalls, ino)
 	if exclusive || le.recalls() < fewRecalls {
@@ -234,7 +241,7 @@ func (t *Table) unsentRecalls(s *session) []*metapb.Lease {
 			s.sentRecalls[ino] = h.serial
 			out = append(out, &metapb.Lease{
 				Ino: uint64(ino), Exclusive: h.stays == staysShared, SameBytes: h.stays == staysPages, Serial: h.serial,
-				Contested: h.acquired, Queued: t.queuedLocked(ino),
+				Contested: h.acquired, Queued: t.queuedLocked(ino) || t.polls.has(ino), // a long turn lets the pollers share one recall
 			})
 		}
 	}

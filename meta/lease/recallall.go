@@ -15,9 +15,6 @@ import (
 // Features is what this leader understands.
 const Features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS)
 
-// Many is how many leases of all sessions together make the leader ask for the unused ones. Each takes some 300 bytes.
-const Many = 2 << 20
-
 // sessionRecalls is the recalls without an inode that a session has to get. Table.mu guards it.
 type sessionRecalls struct {
 	flushAsked, flushSent, flushed uint64 // numbers of FLUSH_ALL
@@ -184,16 +181,12 @@ func (t *Table) NoteFlushed(id dfs.SessionID, number uint64) {
 func (t *Table) RecallUnused(most int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	count := 0
-	for _, s := range t.sessions {
-		count += len(s.leases)
-	}
-	if count <= most || time.Since(t.unusedAt) < unusedEvery {
+	if t.ages.all <= most || time.Since(t.unusedAt) < unusedEvery {
 		return
 	}
 	t.unusedAt = time.Now()
 	for _, s := range t.sessions {
-		if s.understands(metapb.Feature_FEATURE_RECALL_KINDS) {
+		if len(s.leases) > 0 && s.understands(metapb.Feature_FEATURE_RECALL_KINDS) {
 			s.all.unused = true
 			s.wake.Wake()
 		}

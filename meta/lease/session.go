@@ -39,6 +39,8 @@ type session struct {
 	until time.Time    // no lease is valid after it
 
 	leases      map[dfs.Ino]*lease
+	listed      int                // those in Table.ages
+	peak        int                // the most since the map was made
 	recalls     map[dfs.Ino]*lease // leases that the leader wants back
 	sentRecalls map[dfs.Ino]uint64 // serials of the recalls that the stream has carried
 	wake        wait.Kick          // there are recalls to send

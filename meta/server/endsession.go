@@ -8,7 +8,6 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
-	"dfs/meta/lease"
 )
 
 // addSession takes in a session that a client has opened in this term, with no file open.
@@ -88,7 +87,7 @@ func (l *leadership) expireSessions() {
 			l.log("cannot list the sessions", l.adopt())
 			l.log("cannot forget the certificates of ended sessions", l.dropOwners())
 		}
-		l.leases.RecallUnused(lease.Many)
+		l.leases.Trim()
 		for _, id := range l.leases.Expired(ttl) {
 			done, ok := l.leases.Expire(id, ttl) // it may be back, since the one before took long to end
 			if !ok {

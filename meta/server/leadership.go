@@ -77,7 +77,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	}
 	l.locks = lease.NewLocks(t)
 	l.leases = lease.NewTable(t, l.locks, lease.Config{
-		SessionTTL: s.cfg.SessionTTL, Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
+		SessionTTL: s.cfg.SessionTTL, Most: leaseShare(s.cfg.Memory), Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
 	})
 	l.jobs.kick = wait.NewKick()
 	l.defrag.l = l

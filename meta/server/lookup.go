@@ -95,7 +95,11 @@ func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino)
 
 // readUnder reads one inode under such a lease.
 func (s *Server) readUnder(ctx context.Context, session uint64, ino dfs.Ino, fn func(meta.View) error) ([]*metapb.Lease, error) {
-	_, leases, err := s.leaseToRead(ctx, session, ino)
+	l, err := s.servingInode(ctx, session, ino)
+	if err != nil {
+		return nil, err
+	}
+	leases, err := l.leases.ReadLeased(ctx, dfs.SessionID(session), ino)
 	if err != nil {
 		return nil, err
 	}
@@ -138,6 +142,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 			return &metapb.LookupReply{Errno: errno, Leases: leases}, err
 		}
 		if attr.Ino == under || attr.Ino == parent {
+			l.leases.NoteRead(&attr)
 			return &metapb.LookupReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), Cookie: meta.CookieNear(duty.Name(req.Name)), Leases: leases}, nil
 		}
 		under = attr.Ino
@@ -204,7 +209,7 @@ func (s *Server) GetAttr(ctx context.Context, req *metapb.GetAttrRequest) (*meta
 	if err != nil {
 		return nil, err
 	}
-	out, err := s.attrReply(ctx, dfs.Ino(req.Ino), leases)
+	out, err := s.attrReply(ctx, l, dfs.Ino(req.Ino), leases)
 	if err == nil && req.NamesOf != 0 {
 		err = l.addMissed(ctx, req, out)
 	}
@@ -212,13 +217,14 @@ func (s *Server) GetAttr(ctx context.Context, req *metapb.GetAttrRequest) (*meta
 }
 
 // attrReply returns the attributes of an inode with the granted leases.
-func (s *Server) attrReply(ctx context.Context, ino dfs.Ino, leases []*metapb.Lease) (*metapb.GetAttrReply, error) {
+func (s *Server) attrReply(ctx context.Context, l *leadership, ino dfs.Ino, leases []*metapb.Lease) (*metapb.GetAttrReply, error) {
 	var attr dfs.Attr
 	err := s.read(ctx, func(v meta.View) (err error) {
 		attr, err = v.GetAttr(ino)
 		return err
 	})
 	if err == nil {
+		l.leases.NoteRead(&attr)
 		return &metapb.GetAttrReply{Attr: rpc.AttrToProto(&attr), Leases: leases}, nil
 	}
 	errno, err := verdict(err)

@@ -1,5 +1,11 @@
 package server
 
+import (
+	"cmp"
+
+	"dfs/meta/lease"
+)
+
 // DefaultMemory is the default of Config.Memory, and the least that makes sense.
 const DefaultMemory = 1 << 30
 
@@ -11,3 +17,6 @@ const baseMemory = 512 << 20
 func cacheShare(memory uint64) int64 {
 	return int64((max(memory, DefaultMemory) - baseMemory) / 8 * 3)
 }
+
+// leaseShare returns the bound of all leases, which take a quarter of the memory.
+func leaseShare(memory uint64) int { return int(cmp.Or(memory, DefaultMemory) / 4 / lease.BytesEach) }

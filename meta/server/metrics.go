@@ -60,6 +60,12 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 		}
 		return float64(l.sessionCount())
 	})
+	gauge("leases", "Leases that this leader has granted; 0 on others.", func() float64 {
+		if l := s.leading.Load(); l != nil {
+			return float64(l.leases.Count())
+		}
+		return 0
+	})
 	gauge("changes_waiting", "Changes that wait for their turn at this leader; 0 on others.", func() float64 {
 		l := s.leading.Load()
 		if l == nil {
