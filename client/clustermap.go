@@ -15,10 +15,11 @@ import (
 // watchLoop keeps the cluster map up to date.
 func (fs *FS) watchLoop() {
 	for fs.ctx.Err() == nil {
-		err := fs.masters.CallStream(fs.ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		awake, _ := fs.rest.awake(fs.ctx) // it has ended if this fails
+		err := fs.masters.CallStream(awake, func(ctx context.Context, conn *grpc.ClientConn) error {
 			return mapchange.Watch(ctx, metapb.NewClusterClient(conn), fs.cluster.Load(), fs.setMap)
 		})
-		if err != nil && fs.ctx.Err() == nil {
+		if err != nil && awake.Err() == nil {
 			fs.cfg.Logger.Debug("map stream ended", "err", err)
 			fs.retryAfter(err, beatPause)
 		}
@@ -54,7 +55,9 @@ func (fs *FS) refresh(ctx context.Context) error {
 
 // mapLate requests the map if the stream has not brought an epoch that a heartbeat has named.
 func (fs *FS) mapLate(epoch uint64) {
-	fs.sleep(beatPause)
+	if !fs.rest.asleep.Load() { // else there is no stream
+		fs.sleep(beatPause)
+	}
 	if m := fs.cluster.Load(); m != nil && uint64(m.Epoch) >= epoch {
 		return
 	}

@@ -40,6 +40,8 @@ type Config struct {
 	DiskCache      string  // a folder for a cache of bytes that were read, which outlives the client; empty: none
 	DiskCacheBytes int64   // its bound; 0 is half of the free space
 	Disk           disk.FS // nil: the machine's; for tests
+
+	RestAfter time.Duration // an unused client returns its leases after so long, and sends few heartbeats; 0 is 2 min, negative is never
 }
 
 // Defaults and limits of Config.
@@ -61,6 +63,9 @@ func (c *Config) complete() error {
 	}
 	if c.CacheBytes == 0 {
 		c.CacheBytes = cacheBytesDefault
+	}
+	if c.RestAfter == 0 {
+		c.RestAfter = restAfterDefault
 	}
 	if c.Clock == nil {
 		c.Clock = clock.Boot

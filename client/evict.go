@@ -157,7 +157,7 @@ func (l *leases) evictLeaseLocked(n *cachedInode) *metapb.Returned {
 
 // +checklocks:l.mu
 func (l *leases) removeLocked(n *cachedInode) {
-	l.keptPages.end(n, l.valid())
+	l.keptPages.end(n, l.remaining() > 0)
 	l.names -= len(n.names)
 	l.order.Remove(n.place)
 	delete(l.inodes, n.ino)

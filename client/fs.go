@@ -30,6 +30,7 @@ type FS struct {
 	recalled  fetch.Streams[bool] // by whether the leader wanted shared leases
 	returned  returned
 	room      roomAsks
+	rest      resting
 	activity  activity.Recorder
 	watched   wait.Kick       // wakes reportLoop
 	ctx       context.Context // ends at Close
@@ -96,6 +97,8 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.masters = rpc.NewMasters(fs.pool, cfg.Masters, cfg.Logger)
 	fs.masters.Shun(func(id dfs.NodeID) bool { return fs.cluster.Load().Revoked(uint64(id)) })
 	fs.ctx, fs.cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
+	fs.rest.beating = fs.beating
+	fs.rest.end(fs.ctx)
 	fs.fetcher = fetch.New(fs.ctx, fetch.Config{
 		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Pool: fs.pool, Activity: &fs.activity, Logger: cfg.Logger,
 		Map: fs.waitMap, Root: fs.Root, Revocation: fs.revocation,
@@ -270,6 +273,7 @@ type Stats struct {
 	Direct     uint64 // those from files of chunk servers on this machine
 	Inodes     int    // open, or with uncommitted bytes
 	Session    dfs.SessionID
+	Resting    bool   // see Config.RestAfter
 	Leases     int    // on inodes
 	Surprises  uint64 // changes made in memory that the leader has not made as expected: always 0
 
@@ -284,7 +288,7 @@ func (fs *FS) Stats() Stats {
 	fs.mu.RLock()
 	n := len(fs.inodes)
 	fs.mu.RUnlock()
-	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.inUse(), Inodes: n}
+	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.inUse(), Inodes: n, Resting: fs.rest.asleep.Load()}
 	if s := fs.session.Load(); s != nil {
 		st.Session = s.id
 	}

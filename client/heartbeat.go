@@ -42,11 +42,13 @@ func (fs *FS) beatLoop() {
 			return
 		case IsRevoked(err):
 			fs.giveUp(err)
+			fs.rest.end(fs.ctx)
 		case err != nil:
 			fs.cfg.Logger.Warn("heartbeat failed", "err", err)
 			next = beatPause
 		case reply.Expired:
 			b = beat{}
+			fs.rest.end(fs.ctx)
 			_, err := fs.renew(fs.ctx, s)
 			switch {
 			case err == nil:
@@ -71,6 +73,10 @@ func (fs *FS) beatLoop() {
 			b = beat{term: reply.LeaderTerm, attach: true}
 			if m := fs.cluster.Load(); m == nil || reply.MapEpoch > uint64(m.Epoch) {
 				fs.mapLate(reply.MapEpoch)
+			}
+			fs.rest.end(fs.ctx)
+			if b.complete = restIfDue(fs, s, reply); b.complete {
+				continue
 			}
 		}
 		if !fs.beating.Wait(fs.ctx, next) {
@@ -112,7 +118,7 @@ type heartbeat struct {
 
 // beat sends one heartbeat. When it fails, the next one lists the closed files again.
 func (fs *FS) beat(ctx context.Context, s *session, b beat) (*metapb.HeartbeatReply, error) {
-	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Understands: features, Top: fs.top.Load(), Work: fs.activity.Total()}}
+	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Phase: s.phase.Load(), Understands: features, Top: fs.top.Load(), Work: fs.activity.Total()}}
 	if err := fs.listOpen(ctx, h); err != nil {
 		return nil, err
 	}

@@ -149,6 +149,10 @@ func (fs *FS) changeSnapshots(ctx context.Context, cred dfs.Cred, parent dfs.Ino
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	req := &metapb.ChangeSnapshotsRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Remove: remove, Nonce: rand.Uint64() | 1}
+	if err := fs.rest.enter(ctx); err != nil {
+		return err
+	}
+	defer fs.rest.leave()
 	return fs.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { // mounts may take long to flush
 		req.Session = fs.leases.session()
 		reply, err := metapb.NewMetaClient(conn).ChangeSnapshots(ctx, req)

@@ -111,11 +111,19 @@ func newLeases(fs *FS) *leases {
 	return l
 }
 
-// valid reports whether leases are valid now.
-func (l *leases) valid() bool { return l.fs.cfg.Clock() < l.validUntil.Load() }
+// valid reports whether leases are valid now. The caller wants to use one, so it wakes a client that rests.
+func (l *leases) valid() bool {
+	l.fs.rest.touch()
+	return l.fs.cfg.Clock() < l.validUntil.Load()
+}
 
 // Silent reports whether the leader has not answered for so long that no lease is valid.
-func (fs *FS) Silent() bool { return !fs.leases.valid() && !fs.leases.noLeases.Load() }
+func (fs *FS) Silent() bool {
+	if fs.rest.asleep.Load() {
+		return fs.cfg.Clock() > fs.beatAt.Load()+int64(restBeat+restLate)
+	}
+	return fs.leases.remaining() == 0 && !fs.leases.noLeases.Load()
+}
 
 // cacheLeases takes over leases that came with a reply.
 func (l *leases) cacheLeases(at requestTime, granted []*metapb.Lease) {

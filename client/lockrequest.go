@@ -236,6 +236,8 @@ func (fs *FS) awaitLock(ctx context.Context, s *lockChange) error {
 	defer cancel()
 	stop := context.AfterFunc(under.over, cancel)
 	defer stop()
+	fs.rest.busy.Add(1)
+	defer fs.rest.leave()
 	var reply *metapb.WaitLockReply
 	err = fs.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).WaitLock(ctx, &metapb.WaitLockRequest{Session: uint64(under.id), Ino: uint64(s.ino), Lock: rpc.LockToProto(s.lock)})

@@ -59,6 +59,10 @@ func (s *session) acked() uint64 {
 // mutate sends one change under a session. It takes effect once at most.
 func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*metapb.MutateReply, error) {
 	defer fs.activity.Wait(ctx, activity.Leader).End()
+	if err := fs.rest.enter(ctx); err != nil {
+		return nil, err
+	}
+	defer fs.rest.leave()
 	seq, err := s.begin(ctx)
 	if err != nil {
 		return nil, err

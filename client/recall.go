@@ -15,8 +15,9 @@ import (
 // recallLoop hears which leases the leader recalls.
 func (fs *FS) recallLoop() {
 	for fs.ctx.Err() == nil {
+		awake, _ := fs.rest.awake(fs.ctx) // it has ended if this fails
 		s := fs.session.Load()
-		ctx, cancel := context.WithCancel(fs.ctx)
+		ctx, cancel := context.WithCancel(awake)
 		stop := context.AfterFunc(s.over, cancel)
 		err := fs.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 			stream, err := metapb.NewMetaClient(conn).Recalls(ctx, &metapb.RecallsRequest{Session: uint64(s.id)})
@@ -35,7 +36,7 @@ func (fs *FS) recallLoop() {
 		})
 		stop()
 		cancel()
-		if err != nil && fs.ctx.Err() == nil {
+		if err != nil && awake.Err() == nil {
 			fs.cfg.Logger.Debug("stream of recalls ended", "err", err)
 			fs.retryAfter(err, recallPause)
 		}
@@ -108,6 +109,8 @@ type recall struct {
 //  3. the client forgets the lease and what it has cached, and makes the kernel forget it;
 //  4. the leader learns that the lease is returned.
 func (fs *FS) answerRecall(lease *metapb.Lease) {
+	fs.rest.busy.Add(1)
+	defer fs.rest.leave()
 	op := &activity.Operation{Ino: dfs.Ino(lease.Ino), Began: time.Now()}
 	defer fs.activity.Recalled(op)
 	r := &recall{fs: fs, ctx: fs.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued, sameBytes: lease.SameBytes}

@@ -56,6 +56,10 @@ func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, R
 	defer fs.activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
+	if err := fs.rest.enter(ctx); err != nil {
+		return reply, err
+	}
+	defer fs.rest.leave()
 	fs.asked.Add(1)
 	err = fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = call(metapb.NewMetaClient(conn), ctx, request(fs.leases.session()))

@@ -36,8 +36,9 @@ type session struct {
 	ttl    time.Duration
 	over   context.Context // ends when another session has taken its place
 	finish context.CancelFunc
-	reader atomic.Bool // it has promised to change nothing in memory: see announce
-	writes atomic.Bool // it, or an earlier session of the client, has asked to end that promise
+	reader atomic.Bool   // it has promised to change nothing in memory: see announce
+	writes atomic.Bool   // it, or an earlier session of the client, has asked to end that promise
+	phase  atomic.Uint64 // see metapb.HeartbeatRequest
 
 	throttle throttle
 

@@ -48,6 +48,7 @@ const preface = "dfs line, version 1.\r\n\r\n"
 type line struct {
 	conn      net.Conn
 	in        *bufio.Reader
+	from      io.Reader  // below in
 	caller    callerInfo // on the server's side
 	held      int        // bytes of the last frame in caller.account; only the reader uses it
 	idleSince time.Time  // on the caller's side; lines.mu guards it
@@ -58,7 +59,7 @@ type line struct {
 }
 
 func newLine(conn net.Conn, in io.Reader) *line {
-	return &line{conn: conn, in: bufio.NewReaderSize(in, lineBuffer)}
+	return &line{conn: conn, from: in, in: bufio.NewReaderSize(in, lineBuffer)}
 }
 
 func putHeader(b []byte, kind byte, n int) {

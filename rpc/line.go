@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -48,11 +49,12 @@ var lineCalls = map[string]bool{
 // lines are the lines to one address. It stands between a grpc.ClientConn and its callers, and passes to
 // gRPC what it cannot take.
 type lines struct {
-	addr   string
-	dial   Dialer
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
+	addr    string
+	dial    Dialer
+	resting *atomic.Bool // of the pool; may be nil
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
 
 	mu      sync.Mutex
 	idle    []*line // the one that has been idle for the longest time first
@@ -157,9 +159,7 @@ func (ls *lines) connect(ctx context.Context) (*line, error) {
 func (ls *lines) take() *line {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if n := len(ls.idle); n > 0 {
-		l := ls.idle[n-1]
-		ls.idle = ls.idle[:n-1]
+	if l := ls.popLocked(); l != nil {
 		return l
 	}
 	if ls.open < linesMax && !ls.dialing && !ls.closed && !time.Now().Before(ls.retryAt) {
@@ -167,6 +167,14 @@ func (ls *lines) take() *line {
 		ls.wg.Go(ls.grow)
 	}
 	return nil
+}
+
+// +checklocks:ls.mu
+func (ls *lines) popLocked() (l *line) {
+	if n := len(ls.idle); n > 0 {
+		l, ls.idle = ls.idle[n-1], ls.idle[:n-1]
+	}
+	return l
 }
 
 func (ls *lines) grow() {
@@ -204,10 +212,17 @@ func (ls *lines) give(l *line, broken bool) {
 
 func (ls *lines) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	deadline, bounded := ctx.Deadline()
-	if !bounded || !lineCalls[method] {
-		return invoke(ctx, method, req, reply, cc, opts...)
+	var l *line
+	switch {
+	case !bounded:
+	case lineCalls[method]:
+		l = ls.take()
+	case restCalls[method] && ls.resting != nil && ls.resting.Load():
+		var err error
+		if l, err = ls.takeOrConnect(ctx); err != nil {
+			return err
+		}
 	}
-	l := ls.take()
 	if l == nil {
 		return invoke(ctx, method, req, reply, cc, opts...)
 	}

@@ -277,7 +277,7 @@ func (m *Masters) begin(t *running) bool {
 		return false
 	}
 	m.running[t] = struct{}{}
-	if m.search == nil && time.Since(m.listed) > listEvery {
+	if m.search == nil && time.Since(m.listed) > listEvery && !m.pool.resting.Load() {
 		m.listed = time.Now()
 		m.wg.Go(func() { m.list(t.addr) })
 	}

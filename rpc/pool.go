@@ -38,6 +38,7 @@ type Pool struct {
 	identity   atomic.Pointer[identity]  // nil: the calls name no daemon
 	ring       atomic.Pointer[auth.Ring] // nil: no connection is encrypted
 	clear      atomic.Bool               // daemons without a certificate are accepted
+	resting    atomic.Bool               // see Masters.Rest
 	tcp        bool                      // the dialer is that of the machine
 	lookup     lookup                    // nil: the network has no names for several machines
 	neighbours neighbours
@@ -144,6 +145,7 @@ func (p *Pool) conn(t target) (*grpc.ClientConn, error) {
 	}
 	c := &pooled{pool: p, target: t, used: time.Now()}
 	c.lines = newLines(t.addr, c.dial)
+	c.lines.resting = &p.resting
 	var err error
 	c.conn, err = Dial(t.addr, p.Cluster, c.dial, // does no I/O
 		grpc.WithChainUnaryInterceptor(c.countUnary, p.signUnary, c.lines.unary), grpc.WithChainStreamInterceptor(p.signStream, c.lines.stream, c.countStream))

@@ -433,7 +433,7 @@ func (s *Server) serve(l *line) {
 			_ = l.end(err)
 			return
 		}
-		if !s.call(l, &o) {
+		if !s.call(l, &o) || restCalls[o.method] && l.doze() != nil {
 			return
 		}
 	}

@@ -20,7 +20,12 @@ func (t *Table) BeginGrace(sessions []meta.Session) {
 		s := t.recordLocked(sessions[i].ID)
 		s.seen, s.intents, s.revoked = time.Now(), sessions[i].Intents, sessions[i].Void
 		s.reader = onlyReads(&sessions[i])
-		t.setStateLocked(s, sessionAwaited)
+		if s.phase = sessions[i].Phase; s.phase.Rests() {
+			s.features = Features // older clients do not rest
+			t.setStateLocked(s, sessionDetached)
+		} else {
+			t.setStateLocked(s, sessionAwaited)
+		}
 	}
 	t.endGraceLocked()
 	if !t.over {

@@ -8,11 +8,11 @@ import (
 )
 
 // Inherit gives the heir of a session shared leases on those folders that the session has leases on. A change by
-// another session that waits for them waits for the heir too. It fails when one of the two is not attached.
+// another session that waits for them waits for the heir too. It fails when the leader does not know the leases of both.
 func (t *Table) Inherit(from, heir dfs.SessionID, folders []dfs.Ino) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	old, s := t.attachedLocked(from), t.attachedLocked(heir)
+	old, s := t.bequeathingLocked(from), t.attachedLocked(heir)
 	if old == nil || s == nil {
 		return false
 	}
@@ -24,13 +24,23 @@ func (t *Table) Inherit(from, heir dfs.SessionID, folders []dfs.Ino) bool {
 	return true
 }
 
-// LeasedBy lists the inodes that a session has leases on; false when it is not attached.
+// LeasedBy lists the inodes that a session has leases on; false when the leader does not know that.
 func (t *Table) LeasedBy(id dfs.SessionID) ([]dfs.Ino, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.attachedLocked(id)
+	s := t.bequeathingLocked(id)
 	if s == nil {
 		return nil, false
 	}
 	return slices.Collect(maps.Keys(s.leases)), true
+}
+
+// bequeathingLocked finds a session whose leases the leader knows. One that rests has none, and its kernel no names.
+//
+// +checklocks:t.mu
+func (t *Table) bequeathingLocked(id dfs.SessionID) *session {
+	if s := t.sessions[id]; s != nil && s.phase.Rests() {
+		return s
+	}
+	return t.attachedLocked(id)
 }

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/internal/wait"
+	"dfs/meta"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -34,6 +35,7 @@ type session struct {
 	id    dfs.SessionID
 	state sessionState // never silent or ending: see stateAt
 	moved wait.News    // to another state
+	phase meta.Phase   // it stays detached while it rests
 	met   bool         // this leader has had a heartbeat of it
 	seen  time.Time    // the last heartbeat
 	until time.Time    // no lease is valid after it
@@ -179,7 +181,7 @@ func (t *Table) Attach(id dfs.SessionID, keep, named []uint64) (valid time.Durat
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.recordLocked(id)
-	if s.ends > 0 || s.state == sessionAbandoned {
+	if s.ends > 0 || s.state == sessionAbandoned || s.phase.Rests() {
 		return 0, nil
 	}
 	if s.state != sessionAttached {

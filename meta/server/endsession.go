@@ -120,9 +120,9 @@ func (l *leadership) endSession(id dfs.SessionID, done func(), why string) {
 }
 
 const (
-	sessionsMax = 16 << 10
+	sessionsMax = 128 << 10
 	// One machine cannot take all sessions.
-	hostSessionsMax = sessionsMax / 4
+	hostSessionsMax = 4 << 10
 	endPause        = 200 * time.Millisecond // between attempts to end a session, at first
 	endPauseMax     = 5 * time.Second
 )

@@ -198,6 +198,9 @@ func (l *leadership) claim(orphans []dfs.Ino) (idle []dfs.Ino, done func(), ok b
 		if !f.complete {
 			return nil, nil, false
 		}
+		if len(f.inodes) == 0 {
+			continue
+		}
 		orphans = slices.DeleteFunc(orphans, func(i dfs.Ino) bool {
 			_, open := f.inodes[i]
 			_, inTrash := f.inodes[i.In(dfs.SlotTrash)]

@@ -19,21 +19,26 @@ func (l *leadership) recallUnsent(ctx context.Context, session dfs.SessionID, in
 	if inos = l.leases.WithoutLease(inos); len(inos) == 0 {
 		return nil
 	}
-	makers := map[dfs.Ino]dfs.SessionID{}
-	err := l.s.failure(l.s.node.LocalRead(func(v meta.View) error {
-		clear(makers)
-		for _, ino := range inos {
+	err := l.s.node.LocalRead(func(v meta.View) error {
+		inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool {
 			_, err := v.GetAttr(ino)
-			if !errors.Is(err, dfs.ESTALE) && !errors.Is(err, dfs.ENOENT) {
-				continue
-			}
-			sessions, err := v.Sessions()
+			return !errors.Is(err, dfs.ESTALE) && !errors.Is(err, dfs.ENOENT)
+		})
+		return nil
+	})
+	if err != nil || len(inos) == 0 {
+		return l.s.failure(err)
+	}
+	makers, attached := map[dfs.Ino]dfs.SessionID{}, l.leases.Attached()
+	err = l.s.failure(l.s.node.LocalRead(func(v meta.View) error {
+		for _, id := range attached {
+			s, _, err := v.Session(id)
 			if err != nil {
 				return err
 			}
-			for _, s := range sessions {
-				if s.ID != session && slices.ContainsFunc(s.Inodes, func(r meta.Range) bool { return r.Contains(uint64(ino)) }) {
-					makers[ino] = s.ID
+			for _, ino := range inos {
+				if id != session && slices.ContainsFunc(s.Inodes, func(r meta.Range) bool { return r.Contains(uint64(ino)) }) {
+					makers[ino] = id
 				}
 			}
 		}

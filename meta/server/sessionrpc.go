@@ -73,12 +73,13 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: lease.PerSessionMax, Understands: lease.Features}
 	// Only the leader can tell whether a session still exists, so this read is linearizable.
 	var restrict dfs.Restrictions
+	var phase meta.Phase
 	err := s.read(ctx, func(v meta.View) error {
 		state, exists, err := v.Session(id)
 		if err != nil {
 			return err
 		}
-		out.Expired, restrict = !exists, state.Restrict
+		out.Expired, restrict, phase = !exists, state.Restrict, state.Phase
 		epoch, err := v.Epoch()
 		out.MapEpoch = uint64(epoch)
 		return err
@@ -108,21 +109,29 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	l.leases.Heard(id)
 	l.leases.NoteFeatures(id, req.Understands)
 	l.leases.NoteTop(id, cmp.Or(dfs.Ino(req.Top), rpc.Identity(ctx).Area))
+	l.register(id, restrict, false)
+	complete, err := l.reported(id, req) // first, because leases keep the files that were opened under them
+	if err == nil {
+		err = l.leases.EnterPhase(id, phase, meta.Phase(req.Phase))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if out.WantOpen, out.MayRest = !complete, l.leases.MayRest(); meta.Phase(req.Phase).Rests() {
+		out.Security = s.mapNow().Security().String()
+	}
 	if req.AttachedTerm == l.term {
 		valid, kept := l.leases.Attach(id, req.Keep, req.Named)
 		if out.LeaseNanos, out.Leases = int64(valid), kept; valid == 0 {
 			out.LeaseNanos = -1
 		}
 	}
-	l.register(id, restrict, false)
 	if err := l.noteCaller(ctx, id); err != nil {
 		return nil, err
 	}
 	l.noteWork(id, req.Work)
 	out.RowsWanted, out.OperationsWanted = l.watchers.wanted(id, l.sessionCount)
-	complete, err := l.reported(id, req)
-	out.WantOpen = !complete
-	return out, err
+	return out, nil
 }
 
 // CloseSession ends a session for its client.
