@@ -62,6 +62,7 @@ func (l *leases) detach() {
 		for _, n := range l.inodes {
 			l.keptPages.note(n)
 		}
+		l.former.keep(l.order)
 	}
 	l.round++
 	for end := time.Now().Add(detachWait); l.anyPinned() && time.Now().Before(end); {

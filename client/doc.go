@@ -31,7 +31,8 @@
 //   - uncommitted: bytes of a file that the leader does not have yet
 //   - pageGuard: pages of a file that the kernel has locked
 //   - grants: room in quotas that the leader has promised
-//   - rest: whether an unused client does without leases
+//   - former: what was cached under the leases of the last leader
+//   - resting: whether an unused client does without leases
 //   - throttle: changes that wait for a busy leader
 //   - lockRequest: a change of file locks that the leader makes
 //

@@ -61,6 +61,9 @@ func (l *leases) leastUsed() (old []dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	nodesMax, namesMax := l.bounds()
+	if len(l.inodes)+len(l.former.places) > nodesMax+nodesMax/evictShare {
+		l.former.drop()
+	}
 	excess := 0
 	if len(l.inodes) > nodesMax {
 		excess = len(l.inodes) - nodesMax + nodesMax/evictShare

@@ -18,7 +18,7 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 			}
 			continue
 		}
-		if first && fs.awaitTurn(ctx, ino) {
+		if first && (fs.awaitTurn(ctx, ino) || regain(ctx, fs, ino)) {
 			continue
 		}
 		if err := fs.awaitLeases(ctx, ino); err != nil {

@@ -238,6 +238,7 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	}
 	l.granted.Store(int64(reply.LeasesMax))
 	l.takesTurns.Store(reply.Understands&uint32(metapb.Feature_FEATURE_TURNS) != 0)
+	l.former.offered.Store(reply.Understands&uint32(metapb.Feature_FEATURE_REGAIN) != 0)
 	fs.setSkew(h.sent, h.boot, reply.Time)
 	if !h.attach || reply.LeaderTerm != h.term {
 		return

@@ -61,6 +61,7 @@ type leases struct {
 	kept      []*keptNames // the oldest first
 	pages     listingPages
 	keptPages keptPages
+	former    former
 	missedIn  [4]dfs.Ino // the folders of the last lookups that the leader had to answer
 }
 

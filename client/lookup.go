@@ -40,6 +40,10 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			lease = fs.NameLease(parent)
 			attr, err, known = fs.leases.lookup(parent, name)
 		}
+		for !known && (regain(ctx, fs, parent) || regain(ctx, fs, fs.leases.child(parent, name))) { // each inode once
+			lease = fs.NameLease(parent)
+			attr, err, known = fs.leases.lookup(parent, name)
+		}
 		if !known && fs.prefetchNames(ctx, cred, parent) {
 			lease = fs.NameLease(parent)
 			attr, err, known = fs.leases.lookup(parent, name)

@@ -63,6 +63,9 @@ func (fs *FS) replace() error {
 	// All leases ended with the session.
 	fs.leases.detach()
 	fs.leases.wasValidUntil.Store(0)
+	fs.leases.mu.Lock()
+	fs.leases.former.drop() // after a restore, the same version may stand for other names
+	fs.leases.mu.Unlock()
 	fs.leases.invalidateAll()
 	s, err := fs.openSession(fs.ctx)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 // This file has the recalls that name no inode.
 
 // Features is what this leader understands.
-const Features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS)
+const Features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS | metapb.Feature_FEATURE_REGAIN)
 
 // sessionRecalls is the recalls without an inode that a session has to get. Table.mu guards it.
 type sessionRecalls struct {

@@ -328,6 +328,9 @@ func (s *Server) Near(ctx context.Context, req *metapb.NearRequest) (*metapb.Nea
 	if err != nil {
 		return nil, err
 	}
+	if len(req.Shared)+len(req.Exclusive) > 0 {
+		return l.leases.Regain(ctx, req)
+	}
 	session, from := dfs.SessionID(req.Session), dfs.Ino(req.From)
 	to := dfs.Ino(min(req.To, req.From+nearMax))
 	out := &metapb.NearReply{}

@@ -1,0 +1,141 @@
+package client
+
+import (
+	"cmp"
+	"container/list"
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// When all leases end, for a new leader or a rest, the client keeps what it had cached aside. When a program needs one
+// of those inodes, the client regains the leases on many, and goes on with those that have not changed. So an election
+// costs the leader nothing for what no program uses again.
+
+// Inodes of a request that regains leases. Each request has twice as many as the last one.
+const (
+	regainFirst = 32
+	regainMost  = 512
+)
+
+// former is what the client had cached under leases that have ended. It answers nothing from it. leases.mu guards it.
+type former struct {
+	offered atomic.Bool    // the leader understands metapb.Feature_FEATURE_REGAIN
+	order   []*formerInode // as programs have used them; nil: taken
+	places  map[dfs.Ino]int
+	batch   int
+}
+
+// formerInode is the part of a cachedInode that stays right while its version does.
+type formerInode struct {
+	ino       dfs.Ino
+	change    uint64
+	ctime     dfs.Time
+	exclusive bool
+	names     map[string]dfs.Ino
+	target    string
+	extents   []dfs.Extent
+	extentsOf uint64
+}
+
+// keep adds cached inodes. Their leases must be valid: an expired one may have newer attributes than names.
+func (f *former) keep(cached *list.List) {
+	for e := cached.Front(); e != nil; e = e.Next() {
+		if n := e.Value.(*cachedInode); n.cached && n.idle() {
+			if i, has := f.places[n.ino]; has {
+				f.order[i] = nil
+			}
+			f.order = append(f.order, &formerInode{n.ino, n.attr.Change, n.attr.Ctime, n.exclusive, maps.Clone(n.names), n.target, n.extents, n.extentsOf})
+		}
+	}
+	f.order = slices.DeleteFunc(f.order, func(x *formerInode) bool { return x == nil })
+	f.places, f.batch = make(map[dfs.Ino]int, len(f.order)), regainFirst
+	for i, x := range f.order {
+		f.places[x.ino] = i
+	}
+}
+
+func (f *former) drop() { f.order, f.places = nil, nil }
+
+// take removes an inode, and those that programs have used at about the same time.
+func (f *former) take(ino dfs.Ino) (taken map[dfs.Ino]*formerInode) {
+	at, has := f.places[ino]
+	if !has || !f.offered.Load() {
+		return nil
+	}
+	taken = map[dfs.Ino]*formerInode{}
+	from := at
+	for from > max(at-f.batch/2, 0) && f.order[from-1] != nil {
+		from--
+	}
+	for i := from; i < min(from+f.batch, len(f.order)); i++ {
+		if x := f.order[i]; x != nil {
+			taken[x.ino], f.order[i] = x, nil
+			delete(f.places, x.ino)
+		}
+	}
+	if f.batch = min(2*f.batch, regainMost); len(f.places) == 0 {
+		f.drop()
+	}
+	return taken
+}
+
+// regain requests the leases on a former inode and on those beside it. It reports whether the inode may be cached now.
+func regain(ctx context.Context, fs *FS, ino dfs.Ino) bool {
+	l := fs.leases
+	if !l.valid() && !fs.rest.asleep.Load() {
+		return false
+	}
+	l.mu.Lock()
+	taken := l.former.take(ino)
+	l.mu.Unlock()
+	if taken == nil {
+		return false
+	}
+	req := &metapb.NearRequest{}
+	for ino, x := range taken {
+		if x.exclusive {
+			req.Exclusive = append(req.Exclusive, uint64(ino))
+		} else {
+			req.Shared = append(req.Shared, uint64(ino))
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	defer cancel()
+	req.Session = l.session()
+	at, reply, err := query(ctx, fs, anything, metapb.MetaClient.Near, func(uint64) *metapb.NearRequest { return req })
+	if err != nil || req.Session != l.session() {
+		return false
+	}
+	for _, file := range reply.Files {
+		attr := rpc.AttrFromProto(file.Attr)
+		l.cacheAttr(at, &attr)
+		fs.noteAttr(attr)
+		if x := taken[attr.Ino]; x != nil && x.change == attr.Change && x.ctime == attr.Ctime {
+			x.resume(l, at)
+		}
+	}
+	return true
+}
+
+// resume caches the inode again. The reply to the request from at has shown its version.
+func (x *formerInode) resume(l *leases, at requestTime) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := l.inodes[x.ino]
+	if !l.cacheable(x.ino, at) || !n.cached || n.queued > 0 || n.attr.Change != x.change {
+		return
+	}
+	for name, ino := range x.names {
+		l.setName(n, name, ino)
+	}
+	if n.target = cmp.Or(n.target, x.target); n.extentsOf == 0 {
+		n.extents, n.extentsOf = x.extents, x.extentsOf
+	}
+	l.wakeEvictLocked()
+}
