@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -13,6 +14,9 @@ import (
 // address without a listener refuses at once. Over a cut link nothing arrives until Heal, and then
 // everything does, as with TCP.
 type MemNetwork struct {
+	// BufferBytes is what one direction of a connection holds; 0 is 256 KiB. Set it before Listen.
+	BufferBytes int
+
 	mu        sync.Mutex
 	listeners map[string]*memListener
 	cut       map[[2]string]*gate // by pair of names
@@ -36,7 +40,7 @@ func (n *MemNetwork) Listen(addr string) (net.Listener, error) {
 	if n.listeners[addr] != nil {
 		return nil, &net.OpError{Op: "listen", Net: "mem", Addr: memAddr(addr), Err: syscall.EADDRINUSE}
 	}
-	l := &memListener{Listener: bufconn.Listen(memBufferBytes), network: n, addr: addr}
+	l := &memListener{Listener: bufconn.Listen(cmp.Or(n.BufferBytes, memBufferBytes)), network: n, addr: addr}
 	n.listeners[addr] = l
 	return l, nil
 }

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"dfs"
@@ -66,6 +67,10 @@ type Options struct {
 	Tick           time.Duration // of Raft; 0: its default
 	Level          uint32        // format level at the start; 0: the newest
 	Reserve        uint64        // bytes of each disk of a chunk server that stay free; 0: their default
+	Memory         uint64        // of each master; 0: their default
+	ClientsRest    time.Duration // client.Config.RestAfter
+	// Crowd makes the connections in memory small, and each seems to come from another machine.
+	Crowd bool
 	// Sized chunk servers get data by the size of their disks. Otherwise all get the same share.
 	Sized bool
 	// Moving is called for each file before a master moves its bytes.
@@ -106,6 +111,7 @@ type master struct {
 	join            []string // nil: some masters
 	fs              disk.FS  // nil: the machine's
 	server          *metaserver.Server
+	metrics         *prometheus.Registry
 }
 
 type chunk struct {
@@ -137,6 +143,9 @@ func Start(t testing.TB, o Options) *Cluster {
 	}
 	if o.Mem {
 		c.network, c.gossip = rpc.NewMemNetwork(), gossip.NewNetwork()
+		if o.Crowd {
+			c.network.BufferBytes = crowdBuffer
+		}
 		for _, m := range c.masters {
 			m.fs = disk.NewMem()
 		}
@@ -255,6 +264,9 @@ func (c *Cluster) listen(addr string) (net.Listener, gossip.Transport) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	if c.o.Crowd {
+		l = &crowdListener{Listener: l}
+	}
 	return l, c.gossip.Transport()
 }
 
@@ -285,6 +297,8 @@ func (c *Cluster) startMaster(m *master) {
 	if m.join != nil {
 		cfg.Join = m.join
 	}
+	m.metrics = prometheus.NewRegistry()
+	cfg.Memory, cfg.Registry = c.o.Memory, m.metrics
 	s, err := metaserver.Start(context.Background(), cfg)
 	if err != nil {
 		c.t.Fatalf("%s: %v", m.name, err)
@@ -551,7 +565,7 @@ func (c *Cluster) Eventually(what string, fn func() error) {
 
 func (c *Cluster) clientConfig(timeout time.Duration) client.Config {
 	return client.Config{
-		Masters: c.Masters(), Host: "test", Mountpoint: "/test", OpTimeout: timeout,
+		Masters: c.Masters(), Host: "test", Mountpoint: "/test", OpTimeout: timeout, RestAfter: c.o.ClientsRest,
 		Dialer: c.dialer("client"), Clock: c.clock(), Logger: c.logger.With("node", "client"),
 	}
 }

@@ -3,18 +3,19 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"dfs"
 	"dfs/client"
 	"dfs/internal/virtualtime"
+	"dfs/meta/lease"
 )
 
 var crowdSize = flag.Int("crowd", 0, "clients in the tests of crowds; 0: a few")
@@ -27,18 +28,21 @@ type crowd struct {
 
 // newCrowd dials clients, which are closed with the test.
 func newCrowd(tb testing.TB, c *Cluster, n int) *crowd {
-	cr := &crowd{clients: make([]*client.FS, n)}
-	for i := range n {
-		cfg := c.clientConfig(healthyTimeout)
-		cfg.OnSession = func(dfs.SessionID) { cr.sessions.Add(1) }
+	cr := &crowd{}
+	cr.add(tb, n, c.clientConfig(healthyTimeout))
+	return cr
+}
+
+func (cr *crowd) add(tb testing.TB, n int, cfg client.Config) {
+	cfg.OnSession = func(dfs.SessionID) { cr.sessions.Add(1) }
+	for range n {
 		fs, err := client.Dial(tb.Context(), cfg)
 		if err != nil {
 			tb.Fatal(err)
 		}
-		cr.clients[i] = fs
+		cr.clients = append(cr.clients, fs)
 		tb.Cleanup(func() { _ = fs.Close() })
 	}
-	return cr
 }
 
 func (cr *crowd) lost() int { return int(cr.sessions.Load()) - len(cr.clients) }
@@ -154,51 +158,106 @@ func TestEarlyReadsAgreeWithAClientThatIsCutOff(t *testing.T) {
 	}
 }
 
-// BenchmarkScaleOverload has 50 clients ask the leader for changes without a pause. The first client has five times
-// as many programs as each other one. It reports the processor time of all masters and clients for a change.
-func BenchmarkScaleOverload(b *testing.B) {
-	const clients, length = 50, 30 * time.Second
-	used := func() time.Duration {
-		var u syscall.Rusage
-		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-			b.Fatal(err)
-		}
-		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+// metric returns a gauge or a counter of the leader.
+func (c *Cluster) metric(name string) (sum float64) {
+	m, _ := c.find(c.Leader())
+	families, err := m.metrics.Gather()
+	if err != nil {
+		c.t.Error(err)
 	}
-	for _, programs := range []int{6, 60} {
-		b.Run(fmt.Sprint("programs=", clients*programs), func(b *testing.B) {
-			cr := newCrowd(b, Start(b, Options{Masters: 1}), clients)
-			var made [clients]atomic.Int64
-			before, began := used(), time.Now()
-			cr.each(b, func(i int, fs *client.FS) error {
-				dir, err := fs.Mkdir(b.Context(), root, dfs.RootIno, fmt.Sprint(i), 0o755)
-				n := programs
-				if i == 0 {
-					n *= 5
-				}
-				errs := make([]error, n)
-				var wg sync.WaitGroup
-				for k := range n {
-					wg.Go(func() {
-						for j := 0; cmp.Or(err, errs[k]) == nil && time.Since(began) < length; j++ {
-							_, errs[k] = fs.Mkdir(b.Context(), dfs.Cred{}, dir.Ino, fmt.Sprint(k, "-", j), 0o755)
-							made[i].Add(1)
-						}
-					})
-				}
-				wg.Wait()
-				return cmp.Or(err, cmp.Or(errs...))
-			})
-			var all float64
-			for i := range made {
-				all += float64(made[i].Load())
+	for _, f := range families {
+		if f.GetName() == "dfs_master_"+name {
+			for _, x := range f.Metric {
+				sum += x.GetGauge().GetValue() + x.GetCounter().GetValue()
 			}
-			b.ReportMetric(float64((used()-before).Microseconds())/all, "cpu-µs/change")
-			b.ReportMetric(all/time.Since(began).Seconds(), "changes/s")
-			b.ReportMetric(float64(made[0].Load())*clients/all, "shares-of-the-first")
-			b.ReportMetric(float64(cr.lost()), "lost-sessions")
-		})
+		}
 	}
+	return sum
+}
+
+// memoryFor returns the memory of a master that grants so many leases.
+func memoryFor(leases uint64) uint64 { return 4 * leases * lease.BytesEach }
+
+func TestLeasesStayWithinTheMemoryOfTheLeader(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		const most, clients = 128, 10
+		c := Start(t, Options{Masters: 1, Mem: true, Memory: memoryFor(most)})
+		maker, cr := user{t, "maker", c.Client()}, newCrowd(t, c, clients)
+		for i := range most {
+			maker.mkdir(dfs.RootIno, fmt.Sprint(i))
+		}
+		for _, mode := range []uint32{0o700, 0o711} {
+			for i := range most {
+				maker.set(maker.find(dfs.RootIno, fmt.Sprint(i)), client.SetAttr{Mode: &mode})
+			}
+			for _, fs := range cr.clients {
+				u := user{t, "reader", fs}
+				for i := range most {
+					is(u, "the mode", u.lookup(dfs.RootIno, fmt.Sprint(i)).Mode&0o777, mode)
+				}
+				if n := c.metric("leases"); n == 0 || n > most {
+					t.Fatalf("the leader has %v leases, and room for %d", n, most)
+				}
+			}
+		}
+		is(maker, "lost sessions", cr.lost(), 0)
+	})
+}
+
+// polledRate returns how many names a program makes in a second, while each client polls their folder.
+func polledRate(tb testing.TB, writer *client.FS, cred dfs.Cred, cr *crowd, every, length, work time.Duration) float64 {
+	dir, err := writer.Mkdir(tb.Context(), root, dfs.RootIno, fmt.Sprint(time.Now().UnixNano()), 0o755)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	var made atomic.Int64
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	end := time.Now().Add(length)
+	wg.Go(func() {
+		cr.each(tb, func(i int, fs *client.FS) error {
+			for time.Sleep(every * time.Duration(i) / time.Duration(len(cr.clients))); time.Now().Before(end); time.Sleep(every) {
+				n := made.Load()
+				if attr, err := fs.GetAttr(tb.Context(), dir.Ino); err != nil || int64(attr.Size) < n {
+					return fmt.Errorf("%d of %d names: %w", attr.Size, n, err)
+				}
+				if _, err := fs.Lookup(tb.Context(), root, dir.Ino, "done"); !errors.Is(err, dfs.ENOENT) {
+					return fmt.Errorf("an absent name: %w", err)
+				}
+			}
+			return nil
+		})
+	})
+	for ; time.Now().Before(end); time.Sleep(work) {
+		if _, err := writer.Mkdir(tb.Context(), cred, dir.Ino, fmt.Sprint(made.Load()), 0o755); err != nil {
+			tb.Fatal(err)
+		}
+		made.Add(1)
+	}
+	return float64(made.Load()) / length.Seconds()
+}
+
+// writers has the credentials with which a client makes changes itself, and those with which the leader does.
+var writers = map[string]dfs.Cred{"in-memory": root, "by-the-leader": {}}
+
+func TestPollersLeaveAWriterHalfOfItsRate(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		n := cmp.Or(*crowdSize, 40)
+		wires := lagging(time.Millisecond)
+		wires["client"] = &Wire{lag: time.Millisecond}
+		c := Start(t, Options{Mem: true, Crowd: true, Wires: wires})
+		writer, cr := c.Client(), newCrowd(t, c, n)
+		every := time.Duration(n) * time.Millisecond // a thousand polls a second
+		for name, cred := range writers {
+			alone := polledRate(t, writer, cred, &crowd{}, every, time.Second/2, time.Millisecond/2)
+			polled := polledRate(t, writer, cred, cr, every, time.Second+2*every, time.Millisecond/2)
+			if t.Logf("%s: %.0f changes a second alone, %.0f beside %d pollers", name, alone, polled, n); polled < alone/2 {
+				t.Error("the pollers take more than half")
+			}
+		}
+	})
 }
 
 func TestIdleClientHasNoConnectionToChunkServers(t *testing.T) {

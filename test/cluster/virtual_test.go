@@ -91,7 +91,14 @@ func (r role) String() string { return [...]string{"faithful", "syncing", "looki
 func (v *virtual) run(t *testing.T) {
 	v.ttl = []time.Duration{10, 20, 30}[v.rng.IntN(3)] * time.Second
 	lag := []time.Duration{0, 200 * time.Microsecond, 5 * time.Millisecond}[v.rng.IntN(3)]
-	v.c = Start(t, Options{ChunkServers: 3, Mem: true, SessionTTL: v.ttl, Wires: lagging(lag)})
+	o := Options{ChunkServers: 3, Mem: true, SessionTTL: v.ttl, Wires: lagging(lag)}
+	if v.seed%2 == 0 {
+		o.ClientsRest = time.Millisecond // after one heartbeat without a call
+	}
+	if v.seed%3 == 0 {
+		o.Memory = memoryFor(16)
+	}
+	v.c = Start(t, o)
 	v.t, v.calls, v.bound = t, virtualCalls, 3*v.ttl+healthyTimeout
 	for i := range v.wires {
 		v.wires[i].name, v.wires[i].lag = fmt.Sprintf("client-%d", i), lag

@@ -172,3 +172,27 @@ func (w *Wire) mend() {
 		w.silent = nil
 	}
 }
+
+// crowdBuffer is what one direction of a connection holds with Options.Crowd.
+const crowdBuffer = 8 << 10
+
+// crowdListener gives each connection an address of its own, because a daemon bounds those of one machine.
+type crowdListener struct {
+	net.Listener
+	accepted atomic.Uint32
+}
+
+func (l *crowdListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &crowdConn{conn, &net.UnixAddr{Net: "mem", Name: fmt.Sprint("machine-", l.accepted.Add(1))}}, nil
+}
+
+type crowdConn struct {
+	net.Conn
+	from net.Addr
+}
+
+func (c *crowdConn) RemoteAddr() net.Addr { return c.from }

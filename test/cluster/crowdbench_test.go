@@ -1,0 +1,220 @@
+package cluster
+
+import (
+	"bufio"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/auth"
+	"dfs/client"
+	"dfs/internal/disk"
+	"dfs/internal/wait"
+	metaserver "dfs/meta/server"
+)
+
+var crowdLeader = flag.Bool("crowd.leader", false, "be the master of a benchmark in another process")
+
+// cost is what a process has used.
+type cost struct {
+	cpu        time.Duration
+	live, peak int64 // bytes of heap and stacks; the most resident bytes
+}
+
+// TestLeaderOfABenchmark runs a master with TLS, and answers each line of its input with its cost.
+func TestLeaderOfABenchmark(t *testing.T) {
+	if !*crowdLeader {
+		t.Skip("benchmarks start it in a process of its own")
+	}
+	c := Start(t, Options{Masters: 1, Security: metaserver.SecurityRequired})
+	fmt.Println(c.masters[0].addr, c.masters[0].dir)
+	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+		var m runtime.MemStats
+		if in.Text() == "true" {
+			runtime.GC()
+			runtime.GC() // empties the pools
+			runtime.ReadMemStats(&m)
+		}
+		var u syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Println(u.Utime.Nano()+u.Stime.Nano(), m.HeapAlloc+m.StackInuse, u.Maxrss<<10)
+	}
+}
+
+// leaderProcess is a master whose cost is apart from that of its clients.
+type leaderProcess struct {
+	b       *testing.B
+	process *os.Process
+	in      io.Writer
+	out     *bufio.Reader
+	clients client.Config
+}
+
+func startLeader(b *testing.B) *leaderProcess {
+	must := func(err error) {
+		if b.Helper(); err != nil {
+			b.Fatal(err)
+		}
+	}
+	cmd := exec.Command(os.Args[0], "-test.run=^TestLeaderOfABenchmark$", "-crowd.leader")
+	in, err := cmd.StdinPipe()
+	must(err)
+	out, err := cmd.StdoutPipe()
+	must(err)
+	must(cmd.Start())
+	b.Cleanup(func() { in.Close(); must(cmd.Wait()) })
+	l := &leaderProcess{b: b, process: cmd.Process, in: in, out: bufio.NewReader(out)}
+	var addr, dir string
+	_, err = fmt.Fscanln(l.out, &addr, &dir)
+	must(err)
+	keys, err := disk.Load(disk.OS(), filepath.Join(dir, "admin.pem"), auth.DecodeRing)
+	must(err)
+	var dialed atomic.Uint32
+	l.clients = client.Config{Masters: []string{addr}, Keys: keys, OpTimeout: 10 * time.Minute, Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
+		from := &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(1+dialed.Add(1)%16))} // a master bounds the connections of one machine
+		return (&net.Dialer{LocalAddr: from}).DialContext(ctx, "tcp", addr)
+	}}
+	return l
+}
+
+// cost has cost.live only with collect.
+func (l *leaderProcess) cost(collect bool) (c cost) {
+	fmt.Fprintln(l.in, collect)
+	if _, err := fmt.Fscanln(l.out, &c.cpu, &c.live, &c.peak); err != nil {
+		l.b.Fatal(err)
+	}
+	return c
+}
+
+// slow stops the leader for four fifths of the time, so that its clients can overload it.
+func (l *leaderProcess) slow() (end func()) {
+	ctx, cancel := context.WithCancel(l.b.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for wait.For(ctx, 10*time.Millisecond) {
+			_ = l.process.Signal(syscall.SIGSTOP)
+			time.Sleep(40 * time.Millisecond)
+			_ = l.process.Signal(syscall.SIGCONT)
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
+
+// overload has programs in each client ask the leader for changes without a pause, until stop. The first client has five
+// times as many programs as each other one.
+func (cr *crowd) overload(tb testing.TB, programs int) (made []atomic.Int64, stop func()) {
+	made = make([]atomic.Int64, len(cr.clients))
+	dirs := make([]dfs.Attr, len(cr.clients))
+	cr.each(tb, func(i int, fs *client.FS) (err error) {
+		dirs[i], err = fs.Mkdir(tb.Context(), dfs.Cred{}, dfs.RootIno, fmt.Sprint(i), 0o755)
+		return err
+	})
+	var over atomic.Bool
+	var wg sync.WaitGroup
+	for k := range (len(cr.clients) + 4) * programs {
+		i := max(k/programs-4, 0)
+		wg.Go(func() {
+			for j := 0; !over.Load(); j++ {
+				if _, err := cr.clients[i].Mkdir(tb.Context(), dfs.Cred{}, dirs[i].Ino, fmt.Sprint(k, "-", j), 0o755); err != nil {
+					tb.Errorf("client %d: %v", i, err)
+					return
+				}
+				made[i].Add(1)
+			}
+		})
+	}
+	return made, func() { over.Store(true); wg.Wait() }
+}
+
+func sum(counts []atomic.Int64) (n int64) {
+	for i := range counts {
+		n += counts[i].Load()
+	}
+	return n
+}
+
+// BenchmarkScaleOverload has 46 clients ask a slow leader for changes. The fewest programs just keep it busy.
+func BenchmarkScaleOverload(b *testing.B) {
+	const clients, length = 46, 20 * time.Second
+	for _, programs := range []int{500, 1000, 10_000} {
+		b.Run(fmt.Sprint("programs=", programs), func(b *testing.B) {
+			l, cr := startLeader(b), &crowd{}
+			cr.add(b, clients, l.clients)
+			made, stop := cr.overload(b, programs/(clients+4))
+			end := l.slow()
+			time.Sleep(length / 2)
+			before, all, first := l.cost(false), sum(made), made[0].Load()
+			time.Sleep(length)
+			after, all, first := l.cost(false), sum(made)-all, made[0].Load()-first
+			end()
+			stop()
+			b.ReportMetric(float64((after.cpu-before.cpu).Microseconds())/float64(all), "leader-µs/change")
+			b.ReportMetric(float64(all)/length.Seconds(), "changes/s")
+			b.ReportMetric(float64(first)*clients/float64(all), "shares-of-the-first")
+			b.ReportMetric(float64(after.peak>>20), "leader-MiB")
+			b.ReportMetric(float64(cr.lost()), "lost-sessions")
+		})
+	}
+}
+
+// BenchmarkScaleIdleSessions reports what a resting session adds to the cost of an idle leader.
+func BenchmarkScaleIdleSessions(b *testing.B) {
+	const length = 30 * time.Second
+	for _, n := range []int{500, 5000} {
+		b.Run(fmt.Sprint("sessions=", n), func(b *testing.B) {
+			l, cr := startLeader(b), &crowd{}
+			idle := func() (time.Duration, int64) {
+				before := l.cost(true)
+				time.Sleep(length)
+				return l.cost(false).cpu - before.cpu, l.cost(true).live
+			}
+			cpu, live := idle()
+			for l.clients.RestAfter = time.Millisecond; len(cr.clients) < n; time.Sleep(10 * time.Second / time.Duration(n)) {
+				cr.add(b, 1, l.clients)
+				if _, err := cr.clients[len(cr.clients)-1].GetAttr(b.Context(), dfs.RootIno); err != nil {
+					b.Fatal(err)
+				}
+			}
+			time.Sleep(restDeep)
+			cpuAll, liveAll := idle()
+			b.ReportMetric(float64((cpuAll-cpu).Microseconds())/length.Seconds()/float64(n), "leader-µs/s/session")
+			b.ReportMetric(float64(liveAll-live)/1024/float64(n), "leader-KiB/session")
+			b.ReportMetric(float64(cr.lost()), "lost-sessions")
+		})
+	}
+}
+
+// BenchmarkScalePollers reports the part of its rate that a writer keeps while clients poll its folder once a second.
+func BenchmarkScalePollers(b *testing.B) {
+	const length = 3 * time.Second
+	for _, n := range []int{100, 1000} {
+		b.Run(fmt.Sprint("pollers=", n), func(b *testing.B) {
+			l, writer, cr := startLeader(b), &crowd{}, &crowd{}
+			writer.add(b, 1, l.clients)
+			cr.add(b, n, l.clients)
+			for name, cred := range writers {
+				var alone, polled float64
+				for range 3 {
+					alone += polledRate(b, writer.clients[0], cred, &crowd{}, time.Second, length, 0) / 3
+					polled += polledRate(b, writer.clients[0], cred, cr, time.Second, length, 0) / 3
+				}
+				b.ReportMetric(alone, name+"-alone/s")
+				b.ReportMetric(polled/alone, name+"-kept")
+			}
+		})
+	}
+}
