@@ -377,11 +377,15 @@ func (c *cluster) dial(host string, session func()) (*client.FS, error) {
 		return nil, err
 	}
 	for {
-		fs, err := client.Dial(ctx, client.Config{
+		cfg := client.Config{
 			Masters: c.addrs(), Host: host, Mountpoint: "/" + host, OpTimeout: opTimeout, Dialer: c.net.dialer(host), Clock: clocks.boot, Now: clocks.wall,
 			CacheBytes: 4 << 20, DirtyBytes: 8 << 20, OnSession: func(dfs.SessionID) { session() }, Keys: keys, Logger: c.logger.With("node", host),
 			RestAfter: time.Duration(c.seed%2) * time.Millisecond, // after one heartbeat without a call, or as usual
-		})
+		}
+		if c.seed%4 == 1 { // repeated reads come from a disk cache
+			cfg.Disk, cfg.DiskCache, cfg.CacheBytes = disk.NewMem(), "/cache", 1
+		}
+		fs, err := client.Dial(ctx, cfg)
 		if err == nil || ctx.Err() != nil {
 			return fs, err
 		}
