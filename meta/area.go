@@ -374,12 +374,17 @@ func (v View) EachPacked(folder dfs.Ino, fn func(dfs.FileExtent) error) error {
 		if !in.IsFile() || in.Area != folder {
 			return true, nil
 		}
-		return true, v.EachExtentOf(in.Ino, func(e dfs.Extent) error {
-			if e.Start == 0 && e.Len == e.RecordLen {
-				return nil
-			}
-			return fn(dfs.FileExtent{Ino: in.Ino, Extent: e, Area: folder})
-		})
+		return true, v.EachPackedOf(in.Ino, folder, fn)
+	})
+}
+
+// EachPackedOf is EachPacked for one file of the area.
+func (v View) EachPackedOf(file, folder dfs.Ino, fn func(dfs.FileExtent) error) error {
+	return v.EachExtentOf(file, func(e dfs.Extent) error {
+		if e.Start == 0 && e.Len == e.RecordLen {
+			return nil
+		}
+		return fn(dfs.FileExtent{Ino: file, Extent: e, Area: folder})
 	})
 }
 

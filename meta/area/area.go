@@ -186,7 +186,23 @@ func (k *Keeper) numberArea(folder dfs.Ino) error {
 
 // Unpack writes those bytes again that share a record with other files. A record has bytes of one area only from
 // then on.
-func (k *Keeper) Unpack(folder dfs.Ino) (err error) {
+func (k *Keeper) Unpack(folder dfs.Ino) error {
+	return k.unpack(func(v meta.View, fn func(dfs.FileExtent) error) error { return v.EachPacked(folder, fn) })
+}
+
+// UnpackFiles is Unpack for some files that have just entered their areas.
+func (k *Keeper) UnpackFiles(files []*dfs.Attr) error {
+	return k.unpack(func(v meta.View, fn func(dfs.FileExtent) error) error {
+		for _, f := range files {
+			if err := v.EachPackedOf(f.Ino, f.Area, fn); err != nil && !errors.Is(err, dfs.ESTALE) {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (k *Keeper) unpack(each func(meta.View, func(dfs.FileExtent) error) error) (err error) {
 	var mover repair.Mover
 	defer func() {
 		if mover != nil {
@@ -209,7 +225,7 @@ func (k *Keeper) Unpack(folder dfs.Ino) (err error) {
 		return err
 	}
 	err = k.node.Frozen(func(v meta.View) error {
-		return v.EachPacked(folder, func(e dfs.FileExtent) error {
+		return each(v, func(e dfs.FileExtent) error {
 			if size+uint64(e.Len) > UnpackBytes || len(list) == repair.GatherPieces {
 				if err := gather(); err != nil {
 					return err

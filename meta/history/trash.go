@@ -135,6 +135,7 @@ func ListTrash(v meta.View, cred *dfs.Cred, folder dfs.Ino, cookie uint64) (*adm
 func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cred, ino dfs.Ino, req *adminpb.UntrashRequest) (*adminpb.UntrashReply, error) {
 	out := &adminpb.UntrashReply{}
 	var ops []meta.Op
+	areas := map[dfs.Ino]dfs.Ino{} // of the entries at their removal
 	err := k.group.Read(ctx, func(v meta.View) error {
 		if s, is, err := v.Session(session); err != nil || !is || s.Restrict&dfs.ReadOnly != 0 {
 			return duty.OrErrno(err, dfs.EROFS)
@@ -144,6 +145,7 @@ func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 		for _, t := range list {
 			if attr, _ := v.GetAttr(t.Ino); t.Shows(&cred, attr.UID) { // one outside the caller's area counts as root's
 				ops = append(ops, &meta.Untrash{Ino: t.Ino, Folder: t.Folder, Name: t.Name})
+				areas[t.Ino] = attr.Area
 			}
 		}
 		return err
@@ -152,12 +154,18 @@ func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 		return out, err
 	}
 	replies, err := k.cfg.Change(ctx, cred, ops)
+	var entered []*dfs.Attr
 	for _, r := range replies {
 		if r.Errno == dfs.OK {
-			out.Restored++
+			if out.Restored++; r.Attr.IsFile() && r.Attr.Area != areas[r.Attr.Ino] {
+				entered = append(entered, r.Attr)
+			}
 		} else {
 			out.Refused, out.Errno = out.Refused+1, uint32(r.Errno)
 		}
+	}
+	if len(entered) > 0 { // their folder has got a border since
+		k.term.Log("restored files share records with files outside their area", k.cfg.Areas.UnpackFiles(entered))
 	}
 	return out, err
 }

@@ -164,3 +164,29 @@ func TestRepeatedRestoreFromTheTrashSucceeds(t *testing.T) {
 		a.reads("/f", []byte("kept"))
 	})
 }
+
+// A mount that is limited to the area may read each record of its files as a whole.
+func TestFileFromTheTrashSharesNoRecordOverANewBorder(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a := user{t, "A", c.Client()}
+		c.setTrash(dfs.RootIno, time.Hour)
+		dir := a.mkdir(dfs.RootIno, "dir")
+		a.alone(dir)
+		inside, outside := a.file(dir, "f"), a.file(dfs.RootIno, "secret")
+		a.write(inside, []byte("kept"), 0)
+		a.write(outside, []byte("secret"), 0)
+		a.ok("sync", a.fs.Sync(t.Context()))
+		share := func() bool {
+			x, y := c.where("/dir/f")[0], c.where("/secret")[0]
+			return x.Chunk == y.Chunk && x.Record == y.Record
+		}
+		is(a, "they share a record at first", share(), true)
+		a.unlink(dir, "f")
+		a.ok("sync", a.fs.Sync(t.Context()))
+		c.setQuota(adminpb.Quota_FOLDER, uint64(dir), dfs.Use{Bytes: 1 << 20})
+		question, err := proto.Marshal(&adminpb.Question{About: &adminpb.Question_Untrash{Untrash: &adminpb.UntrashRequest{Inodes: []uint64{uint64(inside.Ino())}}}})
+		a.ok("restore", errors.Join(err, errorOf(a.fs.Ask(t.Context(), root, dir, question))))
+		is(a, "they share a record", share(), false)
+		a.reads("/dir/f", []byte("kept"))
+	})
+}

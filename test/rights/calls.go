@@ -293,5 +293,6 @@ func (w *world) untrash(u User) *move {
 	if s.isFolder() {
 		return nil
 	}
+	why = why.unless(s.entry.was == s.area(), unix.EXDEV)
 	return call(u, fmt.Sprintf("rename %s %s", s.at, s.path()), why, func() error { return unix.Rename(w.mount+s.at, w.mount+s.path()) }, back)
 }

@@ -33,6 +33,7 @@ type node struct {
 type entry struct {
 	*node
 	by   uint32
+	was  *node  // its area at the removal
 	long string // its name with time and number, once it is known
 }
 
@@ -122,7 +123,7 @@ func (n *node) remove(by User, toTrash bool) {
 	}
 	delete(n.parent.kids, n.name)
 	if toTrash && n.keepsRemoved() || len(n.trashed) > 0 {
-		n.parent.trashed = append(n.parent.trashed, &entry{node: n, by: by.ID})
+		n.parent.trashed = append(n.parent.trashed, &entry{node: n, by: by.ID, was: n.area()})
 	}
 }
 
