@@ -160,6 +160,11 @@ var Codes = []Code{
 		Next:    "free some space if it is short; else read the leader's log",
 	},
 	{
+		Name: "BOUND_NEAR", Severity: Note, AlertAfter: 15 * time.Minute,
+		Meaning: "The cluster uses four fifths or more of a fixed bound, such as that of sessions or of chunk servers. At the bound, the leader refuses the next one.",
+		Next:    "dfs status names the bound, and what to do",
+	},
+	{
 		Name: "SCRUB_LATE", Severity: Note, AlertAfter: time.Hour,
 		Meaning: "A chunk server cannot read and check all its data within scrub-every. Damage in data that no program reads stays unnoticed for longer.",
 		Next:    "raise or unset scrub-rate, or raise scrub-every, with 'dfs config set'; 'dfs jobs list' shows how far each scrub is",

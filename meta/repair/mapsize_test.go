@@ -42,7 +42,7 @@ func TestLargestMapFitsInAMessage(t *testing.T) {
 			break
 		}
 	}
-	if n := proto.Size(rpc.ClusterMapToProto(m)); m.Buckets != 16384 || n > homesBytes(m)+serversBytesMax {
+	if n := proto.Size(rpc.ClusterMapToProto(m)); m.Buckets != 16384 || n > homesBytes(m)+ServersBytesMax {
 		t.Errorf("%d groups take %d bytes", m.Buckets, n)
 	}
 }

@@ -64,6 +64,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	}
 	d.security()
 	d.keeping(snap.quotas)
+	d.bounds(snap)
 	d.mute(snap.m.Settings)
 	out.Health = healthOf(out.Reasons)
 	order := []string{critical, warning, note}

@@ -23,6 +23,7 @@ type overview struct {
 	layout   dfs.Layout // of the root
 	counters meta.Counters
 	quotas   []*meta.Quota
+	named    int // snapshots
 }
 
 // Status reports how the cluster is.
@@ -49,6 +50,9 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 			return err
 		}
 		if snap.quotas, err = v.Quotas(); err != nil {
+			return err
+		}
+		if snap.named, err = namedSnapshots(v); err != nil {
 			return err
 		}
 		snap.layout = dfs.DefaultLayout

@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,9 +14,15 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+
 	"dfs"
+
 	"dfs/internal/disk"
 	"dfs/internal/health"
+	"dfs/proto/metapb"
+	"dfs/rpc"
 	"dfs/test/lostfs"
 )
 
@@ -25,6 +33,7 @@ var firedBy = map[string][]string{
 	"TestPrometheusFiresAlertsAndFillsTheBoards": {"QUOTA_NEAR", "QUOTA_SOFT", "OPEN_TO_ALL", "SERVER_DOWN", "MASTER_DOWN", "PG_DEGRADED", "REPAIRING", "PG_UNWRITABLE", "CHUNKS_UNREADABLE", "NO_LEADER"},
 	"TestAlertsOfAClusterThatIsHalfSetUp":        {"MASTER_FEW", "NO_CHUNK_SERVERS", "POLICY_UNSATISFIED", "OLD_AUTHORITY", "BACKUP_OLD"},
 	"TestAlertsOfAnAdminsWork":                   {"SERVER_MAINTENANCE", "SERVER_DRAINING", "SERVER_DRAINED", "SCRUB_LATE", "WAITING_FOR_CLIENTS"},
+	"TestAlertOfANearBound":                      {"BOUND_NEAR"},
 	"TestAlertsOfFullDisks":                      {"DfsSpaceLow", "SERVER_FULL", "HISTORY_SHORTENED", "HISTORY_AT_FLOOR", "SNAPSHOT_OLD", "MASTER_FULL"},
 	"TestAlertsOfFailingDisks":                   {"DfsBadReads", "SERVER_SLOW", "DISK_HUNG", "DISK_UNREADABLE"},
 }
@@ -105,6 +114,28 @@ func TestAlertsOfAnAdminsWork(t *testing.T) {
 	defer func() { must(t, syscall.Kill(worker, syscall.SIGCONT)) }()
 	leader.kill()
 	p.fires(t, "WAITING_FOR_CLIENTS")
+}
+
+func TestAlertOfANearBound(t *testing.T) {
+	t.Parallel()
+	c, p := newWatchedCluster(t, options{masters: 1, masterArgs: []string{"--session-ttl", "10m"}})
+	pool := rpc.NewPool(0, nil)
+	defer pool.Close()
+	masters := rpc.NewMasters(pool, c.addrs, slog.New(slog.DiscardHandler))
+	defer masters.Close()
+	var leak errgroup.Group
+	leak.SetLimit(64)
+	for i := range uint64(3300) { // a program that closes no client
+		leak.Go(func() error {
+			return masters.Call(t.Context(), func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := metapb.NewMetaClient(conn).OpenSession(ctx, &metapb.OpenSessionRequest{Nonce: 2*i + 1})
+				return err
+			})
+		})
+	}
+	must(t, leak.Wait())
+	p.fires(t, "BOUND_NEAR")
+	c.says(t, 0, "of at most 4096 sessions of the machine", "status")
 }
 
 func TestAlertsOfFullDisks(t *testing.T) {
