@@ -4,8 +4,10 @@ package madeup
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path"
 	"slices"
 	"strconv"
@@ -91,14 +93,25 @@ func (f file) ReadAt(p []byte, off int64) (int, error) {
 	if off != 0 || len(p) < dfs.PageBytes {
 		return 0, io.EOF
 	}
+	writeHeader(p, f.id, End)
+	return len(p), nil
+}
+
+// Write puts such a file into a real data folder. A hole follows its header.
+func Write(dir string, id dfs.ChunkID, end uint32) error {
+	name, p := fmt.Sprintf("%s/chunks/%02x/%s.0", dir, id.Seq()%shards, id), make([]byte, dfs.PageBytes)
+	writeHeader(p, id, end)
+	return errors.Join(os.MkdirAll(path.Dir(name), 0o700), os.WriteFile(name, p, 0o600), os.Truncate(name, int64(end)))
+}
+
+func writeHeader(p []byte, id dfs.ChunkID, end uint32) {
 	clear(p)
 	header, seal := p[:64], p[512:544]
 	copy(header, "dfschunk\x01")
 	copy(seal, "dfs-seal\x01")
-	binary.LittleEndian.PutUint32(seal[12:], End)
+	binary.LittleEndian.PutUint32(seal[12:], end)
 	for _, b := range [][]byte{header, seal} {
-		binary.LittleEndian.PutUint64(b[16:], uint64(f.id))
+		binary.LittleEndian.PutUint64(b[16:], uint64(id))
 		record.Sign(b)
 	}
-	return len(p), nil
 }

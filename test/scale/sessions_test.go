@@ -1,0 +1,22 @@
+package scale
+
+import (
+	"testing"
+	"time"
+)
+
+// BenchmarkScaleDaemonSessions has idle clients, each with its own connection.
+func BenchmarkScaleDaemonSessions(b *testing.B) {
+	eachSize(b, "sessions", "100,1000", func(c *cluster, sessions int) {
+		before := c.master.memory()
+		c.report(c.master.spends(func() {
+			for range sessions {
+				fs := c.client()
+				c.Cleanup(func() { c.ok(fs.Close()) })
+			}
+		})/float64(sessions), "µs/open")
+		time.Sleep(90 * time.Second) // until the clients count as idle
+		c.reportIdle()
+		c.report((c.master.memory()-before)*1024/float64(sessions), "KiB/session")
+	})
+}
