@@ -23,7 +23,7 @@ const (
 	fillers    = 4                      // writes at once
 	fillsMax   = 1024                   // fills that wait
 	fillBytes  = 32 << 20               // their memory
-	retryAfter = 5 * time.Second        // between tries to take the folder
+	retryAfter = 5 * time.Second        // between looks at the folder
 	settleWait = 2 * time.Second        // for the disk, at the start and at the end
 )
 
@@ -49,13 +49,14 @@ type Record struct {
 
 // Cache is a folder of cached pages. It is safe for concurrent use.
 type Cache struct {
-	cfg      Config
-	files    files
-	ctx      context.Context
-	cancel   context.CancelFunc
-	ended    chan struct{} // the cache has given up its folder
-	fills    chan fill
-	changing [16]chan struct{} // by chunk: has an element while a file changes
+	cfg       Config
+	files     files
+	ctx       context.Context
+	cancel    context.CancelFunc
+	ended     chan struct{} // the cache has given up its folder
+	fills     chan fill
+	changing  [16]chan struct{} // by chunk: has an element while a file changes
+	reserving chan struct{}     // has an element while a writer makes room
 
 	ready               atomic.Bool
 	reads, late, queued atomic.Int64  // under way; of those, given up; bytes of fills
@@ -96,6 +97,7 @@ func Start(ctx context.Context, cfg Config) *Cache {
 	c := &Cache{cfg: cfg, ended: make(chan struct{}), fills: make(chan fill, fillsMax), chunks: map[name]*entry{}, stats: Stats{Dir: cfg.Dir, Trouble: errLate.Error()}}
 	c.files.fs, c.files.dir = cfg.FS, folderOf(cfg)
 	c.ctx, c.cancel = context.WithCancel(ctx)
+	c.reserving = make(chan struct{}, 1)
 	for i := range c.changing {
 		c.changing[i] = make(chan struct{}, 1)
 	}
@@ -112,25 +114,26 @@ func settle(done <-chan struct{}) {
 	}
 }
 
-// run takes the folder, and writes fills until the end.
+// run keeps the folder, and writes fills until the end.
 func (c *Cache) run(tried func()) {
 	defer close(c.ended)
-	lock, err := c.load()
-	for ; err != nil; lock, err = c.load() {
-		c.note(err)
-		if tried(); !wait.For(c.ctx, retryAfter) {
-			return
-		}
-	}
-	defer lock.Close()
-	c.note(nil)
-	c.ready.Store(true)
-	tried()
 	var wg sync.WaitGroup
+	defer wg.Wait()
 	for range fillers {
 		wg.Go(c.fillLoop)
 	}
-	wg.Wait()
+	for c.ctx.Err() == nil {
+		lock, err := c.load()
+		c.note(err)
+		c.ready.Store(err == nil)
+		if tried(); err != nil {
+			wait.For(c.ctx, retryAfter)
+			continue
+		}
+		for wait.For(c.ctx, retryAfter) && !c.forgetIfGone() {
+		}
+		_ = lock.Close()
+	}
 }
 
 func (c *Cache) fillLoop() {

@@ -189,6 +189,37 @@ func TestWarmMakesRoomAndKeepsPins(t *testing.T) {
 	})
 }
 
+func TestEmptiedFolderComesBack(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		c := start(t, disk.OS(), t.TempDir(), 0)
+		if err := errors.Join(c.warm(record(0), Warming{Pin: true}), os.RemoveAll(c.files.dir)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(retryAfter + time.Second)
+		if st := c.Stats(); st.Used+st.Pinned != 0 || c.reads(record(0)) || !c.has(record(0)) {
+			t.Errorf("want an empty cache that works: %+v", st)
+		}
+	})
+}
+
+func TestWarmWaitsForTheRoomThatAnotherOneIsMaking(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		mem, large := disk.NewMem(), record(0)
+		c := start(t, mem, "/c", 1<<30)
+		large.Length = 1 << 20
+		c.reads(large)
+		mem.SetCapacity(uint64(c.Stats().Used))
+		mem.Fail(disk.Rule{Op: disk.OpRemove, Path: "*", Delay: time.Second})
+		time.Sleep(time.Second)
+		w, done := Warming{Since: time.Now()}, make(chan error)
+		go func() { done <- c.warm(record(1), w) }()
+		synctest.Wait()
+		if err := errors.Join(c.warm(record(2), w), <-done); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestStartReadsNoFile(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		mem := disk.NewMem()

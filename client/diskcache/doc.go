@@ -6,5 +6,6 @@
 // The cache has one sparse file for each chunk (file.go). A full cache gives up only chunks that no program has read for
 // an hour (room.go). A program that reads more than fits, again and again, so finds the part that does fit.
 //
-// Cache.changing has channels as locks, because the cache holds them over the disk. It takes one before Cache.mu.
+// Cache.reserving and Cache.changing are channels, because the cache holds these locks over the disk. It takes them in
+// that order, and before Cache.mu.
 package diskcache

@@ -12,6 +12,8 @@ import (
 	"dfs/internal/disk"
 )
 
+const lockFile = "lock"
+
 // folderOf returns the cache's own folder. The cache touches nothing else in Config.Dir.
 func folderOf(cfg Config) string { return path.Join(cfg.Dir, "dfs-cache-"+cfg.Cluster.String()) }
 
@@ -26,7 +28,7 @@ func (c *Cache) load() (_ io.Closer, err error) {
 			return nil, err
 		}
 	}
-	lock, err := fs.Lock(path.Join(dir, "lock"))
+	lock, err := fs.Lock(path.Join(dir, lockFile))
 	if errors.Is(err, disk.ErrLocked) {
 		return nil, errors.New("another mount uses this folder: give each mount its own")
 	} else if err != nil {
@@ -50,6 +52,22 @@ func (c *Cache) load() (_ io.Closer, err error) {
 	c.mu.Unlock()
 	_ = c.reserve(c.ctx, 0, farFuture()) // the limit may be lower than the last time; pinned chunks may exceed it
 	return lock, nil
+}
+
+// forgetIfGone forgets all chunks if a program has emptied the folder, or its disk was replaced.
+func (c *Cache) forgetIfGone() (gone bool) {
+	_, err := c.cfg.FS.Stat(path.Join(c.files.dir, lockFile))
+	if !errors.Is(err, os.ErrNotExist) {
+		return false
+	}
+	c.note(err)
+	c.ready.Store(false)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, e := range c.chunks {
+		c.forgetLocked(e)
+	}
+	return true
 }
 
 // checkPrivate refuses a folder in which another user could read pages, or put wrong ones.

@@ -65,8 +65,13 @@ func (c *Cache) mayGrow(bytes int64) bool {
 	return c.stats.Used+bytes <= c.stats.Limit || c.oldestLocked(time.Now().Add(-keptFor)) != nil
 }
 
-// reserve counts bytes as used. It removes chunks for them that were not used since a time.
+// reserve counts bytes as used. It removes chunks for them that were not used since a time. Writers take turns,
+// so that none gives up while another one is freeing the disk.
 func (c *Cache) reserve(ctx context.Context, bytes int64, since time.Time) error {
+	return holding(ctx, c.reserving, func() error { return c.makeRoom(ctx, bytes, since) })
+}
+
+func (c *Cache) makeRoom(ctx context.Context, bytes int64, since time.Time) error {
 	for {
 		total, free, err := c.cfg.FS.Usage(c.files.dir)
 		if err != nil {
@@ -95,7 +100,10 @@ func (c *Cache) reserve(ctx context.Context, bytes int64, since time.Time) error
 
 // change calls fn while no other goroutine changes the file of a chunk.
 func (c *Cache) change(ctx context.Context, n name, fn func() error) error {
-	lock := c.changing[uint64(n.chunk)%uint64(len(c.changing))]
+	return holding(ctx, c.changing[uint64(n.chunk)%uint64(len(c.changing))], fn)
+}
+
+func holding(ctx context.Context, lock chan struct{}, fn func() error) error {
 	select {
 	case lock <- struct{}{}:
 		defer func() { <-lock }()
@@ -157,6 +165,14 @@ func (c *Cache) resizeLocked(e *entry, bytes int64) {
 	e.bytes = bytes
 }
 
+// +checklocks:c.mu
+func (c *Cache) forgetLocked(e *entry) {
+	delete(c.chunks, e.name)
+	if c.resizeLocked(e, 0); e.place != nil {
+		c.order.Remove(e.place)
+	}
+}
+
 // remove removes the file of a chunk, if it is still unwanted.
 func (c *Cache) remove(ctx context.Context, n name, unwanted func(*entry) bool) error {
 	return c.change(ctx, n, func() error {
@@ -164,10 +180,7 @@ func (c *Cache) remove(ctx context.Context, n name, unwanted func(*entry) bool) 
 		e := c.chunks[n]
 		goes := e != nil && unwanted(e)
 		if goes {
-			delete(c.chunks, n) // before the file, so that Warm does not count on it
-			if c.resizeLocked(e, 0); e.place != nil {
-				c.order.Remove(e.place)
-			}
+			c.forgetLocked(e) // before the file, so that Warm does not count on it
 		}
 		c.mu.Unlock()
 		if !goes {

@@ -91,7 +91,11 @@ func orderCache(ctx context.Context, path string, order diskcache.Order) (answer
 
 // cacheOf returns the state of the cache of a path's mount.
 func (g *global) cacheOf(ctx context.Context, path string) (diskcache.Answer, error) {
-	return onMount(ctx, g, path, func() (diskcache.Answer, error) { return orderCache(ctx, path, diskcache.Order{}) })
+	answer, err := onMount(ctx, g, path, func() (diskcache.Answer, error) { return orderCache(ctx, path, diskcache.Order{}) })
+	if errors.Is(err, errNotMounted) {
+		err = fmt.Errorf("%s is on no mount of dfs: name a path on the mount that has the cache", path)
+	}
+	return answer, err
 }
 
 func (g *global) showCache(cmd *cobra.Command, path string, drop bool) error {
@@ -153,7 +157,7 @@ Exit code 1: the cache lacks something, such as files that the user may not read
 			}
 			v := warmView{"dfs.cache-warm/v1", w.files.Load(), w.bytes.Load(), w.closed.Load()}
 			err := g.emit(cmd, v, table{}, func(out io.Writer) {
-				fmt.Fprintf(out, "the cache has %s with %s\n", count(int(v.Files), "file"), text.Bytes(uint64(v.Bytes)))
+				fmt.Fprintf(out, "the cache has %s, whose sizes add up to %s\n", count(int(v.Files), "file"), text.Bytes(uint64(v.Bytes)))
 			})
 			if err == nil && v.Closed > 0 {
 				err = fmt.Errorf("it lacks %s that you may not read", count(int(v.Closed), "name"))
