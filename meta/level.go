@@ -15,7 +15,8 @@ import (
 // 1: everything in the first state. 2: SetLevel, SetConfig, FileCommit.Move, SetPolicy.KeepTimes, what an admin has
 // decided of a Server. 3: PutJob. 4: Replay.Few, Server.Told. 5: VoidLeases, Home.Seen. 6: PutEntries, PutArea,
 // OpenSession.Area. 7: snapshots, trash and quotas. 8: Attr.Written in the rows of files; a move joins rows under
-// snapshots; Recover copies StepMax extents; a truncation to a small size sheds.
+// snapshots; Recover copies StepMax extents; a truncation to a small size sheds. 9: the history of areas, tree jobs and
+// soft limits. 10: splits of placement groups, series of records, sessions that rest, and heirs of folders.
 const Level = dfs.FormatLevel
 
 // ScaleLevel is the level of the rows and commands that large clusters need.
