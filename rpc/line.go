@@ -23,6 +23,7 @@ import (
 const (
 	linesMax       = 8 // calls at once; more go through gRPC, which then joins several in one write
 	lineRetryAfter = time.Second
+	lineRetrySlow  = 10 * time.Second // after a timeout: more handshakes would make a busy server slower still
 )
 
 // lineCalls are the methods that use lines: short calls, and long streams of small messages. The server
@@ -183,6 +184,8 @@ func (ls *lines) grow() {
 	defer ls.mu.Unlock()
 	ls.dialing = false
 	switch {
+	case isTimeout(err):
+		ls.retryAt = time.Now().Add(lineRetrySlow)
 	case err != nil:
 		ls.retryAt = time.Now().Add(lineRetryAfter)
 	case ls.closed:

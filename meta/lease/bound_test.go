@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/internal/virtualtime"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/proto/metapb"
 )
@@ -153,4 +154,24 @@ func TestLateHeartbeatsChangeNoPhase(t *testing.T) {
 			t.Error("a late heartbeat has ended the lease of a session that is awake")
 		}
 	})
+}
+
+func TestLeaderThatIsBehindWaitsLongerForASilentSession(t *testing.T) {
+	for beat, more := range map[time.Duration]time.Duration{time.Second: 0, 4 * time.Second: behindWait} {
+		virtualtime.Test(t, func(t *testing.T) {
+			lt, began := table(t, 1), time.Now()
+			lt.cfg.EndSession = func(id dfs.SessionID, done func(), _ string) { lt.Drop(id); done() }
+			read(t, lt, 1)
+			lt.term.Go(func() {
+				for on := true; on; on = wait.For(t.Context(), beat) {
+					for id := range dfs.SessionID(2 * lateMin) {
+						lt.Attach(id+2, nil, nil)
+					}
+				}
+			})
+			if err := lt.Change(t.Context(), 0, []dfs.Ino{7}, false); err != nil || time.Since(began) != lt.Longest()+more {
+				t.Errorf("with heartbeats every %v, a change has waited for %v: %v", beat, time.Since(began), err)
+			}
+		})
+	}
 }

@@ -74,6 +74,7 @@ type Table struct {
 	missed    missedNames
 	ages      ages
 	polls     polls
+	lateness  lateness
 	flushes   uint64    // number of the last FLUSH_ALL, with the term as in serial
 	returned  wait.News // a session has returned leases, flushed, or ended
 	unusedAt  time.Time // of the last RETURN_UNUSED

@@ -94,7 +94,7 @@ func (t *Table) endLateLocked(le *leaseEntry) time.Time {
 			next = min(next, s.until.Sub(now))
 		default:
 			next = min(next, t.leaseSlack())
-			if s.ends == 0 {
+			if s.ends == 0 && !t.lateness.spares(now, s.until) {
 				done := t.endingLocked(s)
 				t.term.Go(func() {
 					t.cfg.EndSession(s.id, done, "it did not return a lease in time, and another session needs it")

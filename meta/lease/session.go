@@ -197,6 +197,8 @@ func (t *Table) Attach(id dfs.SessionID, keep, named []uint64) (valid time.Durat
 		if t.holdsLocked(s) {
 			t.askFlushLocked(s, t.flushes)
 		}
+	} else {
+		t.lateness.note(time.Now(), time.Until(s.until) < t.Longest()/2)
 	}
 	// The client asks again for what it keeps when it did not get the first reply.
 	for _, ino := range keep {

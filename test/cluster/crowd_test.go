@@ -220,7 +220,7 @@ func polledRate(tb testing.TB, writer *client.FS, cred dfs.Cred, cr *crowd, ever
 			for time.Sleep(every * time.Duration(i) / time.Duration(len(cr.clients))); time.Now().Before(end); time.Sleep(every) {
 				n := made.Load()
 				if attr, err := fs.GetAttr(tb.Context(), dir.Ino); err != nil || int64(attr.Size) < n {
-					return fmt.Errorf("%d of %d names: %w", attr.Size, n, err)
+					return fmt.Errorf("%d of %d names, and the writer has session %v: %w", attr.Size, n, writer.Stats().Session, err)
 				}
 				if _, err := fs.Lookup(tb.Context(), root, dir.Ino, "done"); !errors.Is(err, dfs.ENOENT) {
 					return fmt.Errorf("an absent name: %w", err)

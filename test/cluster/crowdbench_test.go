@@ -205,7 +205,12 @@ func BenchmarkScalePollers(b *testing.B) {
 		b.Run(fmt.Sprint("pollers=", n), func(b *testing.B) {
 			l, writer, cr := startLeader(b), &crowd{}, &crowd{}
 			writer.add(b, 1, l.clients)
-			cr.add(b, n, l.clients)
+			for l.clients.RestAfter = -1; len(cr.clients) < n; {
+				cr.add(b, 1, l.clients)
+				if _, err := cr.clients[len(cr.clients)-1].GetAttr(b.Context(), dfs.RootIno); err != nil { // it connects a line
+					b.Fatal(err)
+				}
+			}
 			for name, cred := range writers {
 				var alone, polled float64
 				for range 3 {
@@ -215,6 +220,7 @@ func BenchmarkScalePollers(b *testing.B) {
 				b.ReportMetric(alone, name+"-alone/s")
 				b.ReportMetric(polled/alone, name+"-kept")
 			}
+			b.ReportMetric(float64(writer.lost()+cr.lost()), "lost-sessions")
 		})
 	}
 }

@@ -1,0 +1,36 @@
+package lease
+
+import "time"
+
+// Bounds of a leader that is behind.
+const (
+	lateMin    = 16               // late heartbeats in a round that are no accident,
+	lateShare  = 4                // if they are this part of all
+	lateRound  = leaseMax         // they count for so long
+	behindWait = 10 * time.Second // for a session whose recalled lease has expired
+)
+
+// lateness finds out that the heartbeats of many sessions come late. The leader or its network has too much to do then,
+// and a silent session is most likely alive. To end it would lose its changes. Table.mu guards it.
+type lateness struct {
+	round     time.Time // its begin
+	all, late int       // heartbeats in this round
+	behind    time.Time // when the leader last was
+}
+
+// note counts a heartbeat that renews leases.
+func (l *lateness) note(now time.Time, late bool) {
+	if now.Sub(l.round) > lateRound {
+		l.round, l.all, l.late = now, 0, 0
+	}
+	if l.all++; late {
+		if l.late++; l.late >= lateMin && l.late*lateShare >= l.all {
+			l.behind = now
+		}
+	}
+}
+
+// spares reports whether the leader still waits for a session whose leases have expired at a time.
+func (l *lateness) spares(now, expired time.Time) bool {
+	return now.Sub(l.behind) < behindWait && now.Sub(expired) < behindWait
+}
