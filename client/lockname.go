@@ -43,6 +43,8 @@ func (fs *FS) LockName(ctx context.Context, name string, typ dfs.LockType, wait 
 func (n *NameLock) watch(under *session) {
 	ticker := time.NewTicker(lostPoll)
 	defer ticker.Stop()
+	n.fs.rest.busy.Add(1) // a resting client would hear late that an admin has ended its session
+	defer n.fs.rest.leave()
 	for {
 		select {
 		case <-n.done:

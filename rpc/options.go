@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"net"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -15,7 +16,8 @@ import (
 
 // Limits and times of every connection.
 const (
-	MessageBytesMax = 8 << 20 // largest message in either direction
+	MessageBytesMax = 8 << 20  // largest message in either direction
+	statusBytesMax  = 64 << 20 // but a status lists all sessions
 
 	// A stream's window holds several records of 1 MiB, and a connection's window those of several
 	// streams. So a sender does not wait for a window update on its way. The windows limit the memory
@@ -54,7 +56,7 @@ func ServerOptions(cluster func() dfs.ClusterID, anonymous ...string) []grpc.Ser
 	return []grpc.ServerOption{
 		grpc.ForceServerCodecV2(Codec()),
 		grpc.MaxRecvMsgSize(MessageBytesMax),
-		grpc.MaxSendMsgSize(MessageBytesMax),
+		grpc.MaxSendMsgSize(statusBytesMax),
 		grpc.StaticStreamWindowSize(streamWindowBytes),
 		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.WriteBufferSize(writeBufferBytes),
@@ -99,8 +101,17 @@ func DialOptions(cluster func() dfs.ClusterID, dialer Dialer) []grpc.DialOption 
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithUnaryInterceptor(sign.unary),
+		grpc.WithChainUnaryInterceptor(largeStatus),
 		grpc.WithStreamInterceptor(sign.stream),
 	}
+}
+
+// largeStatus lets the replies that list all sessions be larger than other messages.
+func largeStatus(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if method == "/dfs.admin.v1.Admin/Status" || method == "/dfs.auth.v1.Auth/List" {
+		opts = append(slices.Clip(opts), grpc.MaxCallRecvMsgSize(statusBytesMax))
+	}
+	return invoke(ctx, method, req, reply, cc, opts...)
 }
 
 // Dial returns a connection to addr (host:port). It does not wait: the first call does. Most callers

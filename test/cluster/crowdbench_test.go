@@ -6,11 +6,13 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,6 +25,7 @@ import (
 	"dfs/internal/disk"
 	"dfs/internal/wait"
 	metaserver "dfs/meta/server"
+	"dfs/proto/metapb"
 )
 
 var crowdLeader = flag.Bool("crowd.leader", false, "be the master of a benchmark in another process")
@@ -31,6 +34,15 @@ var crowdLeader = flag.Bool("crowd.leader", false, "be the master of a benchmark
 type cost struct {
 	cpu        time.Duration
 	live, peak int64 // bytes of heap and stacks; the most resident bytes
+}
+
+// ownCost returns that of this process, without cost.live.
+func ownCost(tb testing.TB) cost {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		tb.Fatal(err)
+	}
+	return cost{cpu: time.Duration(u.Utime.Nano() + u.Stime.Nano()), peak: int64(u.Maxrss) << 10}
 }
 
 // TestLeaderOfABenchmark runs a master with TLS, and answers each line of its input with its cost.
@@ -47,11 +59,8 @@ func TestLeaderOfABenchmark(t *testing.T) {
 			runtime.GC() // empties the pools
 			runtime.ReadMemStats(&m)
 		}
-		var u syscall.Rusage
-		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-			t.Fatal(err)
-		}
-		fmt.Println(u.Utime.Nano()+u.Stime.Nano(), m.HeapAlloc+m.StackInuse, u.Maxrss<<10)
+		used := ownCost(t)
+		fmt.Println(int64(used.cpu), m.HeapAlloc+m.StackInuse, used.peak)
 	}
 }
 
@@ -221,6 +230,37 @@ func BenchmarkScalePollers(b *testing.B) {
 				b.ReportMetric(polled/alone, name+"-kept")
 			}
 			b.ReportMetric(float64(writer.lost()+cr.lost()), "lost-sessions")
+		})
+	}
+}
+
+// BenchmarkScaleSessionTable opens sessions without clients, and lets them rest. It reports the processor time of a status.
+func BenchmarkScaleSessionTable(b *testing.B) {
+	for _, n := range []int{10_000, 100_000} {
+		b.Run(fmt.Sprint("sessions=", n), func(b *testing.B) {
+			c := Start(b, Options{Masters: 1, SessionTTL: time.Hour})
+			leader := c.Master(c.Leader())
+			var wg sync.WaitGroup
+			for range 200 {
+				wg.Go(func() {
+					for range n / 200 {
+						r, err := leader.OpenSession(b.Context(), &metapb.OpenSessionRequest{Nonce: rand.Uint64() | 1, Host: strings.Repeat("h", 40), Mountpoint: strings.Repeat("m", 40)})
+						if err == nil {
+							_, err = leader.Heartbeat(b.Context(), &metapb.HeartbeatRequest{Session: r.Session, Phase: 1})
+						}
+						if err != nil {
+							b.Error(err)
+							return
+						}
+					}
+				})
+			}
+			wg.Wait()
+			before := ownCost(b).cpu
+			if st, err := c.Status(); len(st.GetSessions()) != n {
+				b.Fatalf("the status has %d sessions: %v", len(st.GetSessions()), err)
+			}
+			b.ReportMetric(float64((ownCost(b).cpu - before).Milliseconds()), "cpu-ms/status")
 		})
 	}
 }
