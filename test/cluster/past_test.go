@@ -499,7 +499,7 @@ func TestRewriteLosesNoWriteAndOutlivesItsLeader(t *testing.T) {
 
 // No master knows of the file here, as after an upgrade.
 func TestOldFileIsRewrittenOnlyWhenItIsRead(t *testing.T) {
-	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+	inMemory(t, Options{Masters: 1, ClientsRest: rested}, func(t *testing.T, c *Cluster) { // the begin of a rest is an entry of the log
 		a := user{t, "A", c.Client()}
 		f, g, log := a.file(dfs.RootIno, "log"), a.file(dfs.RootIno, "copy"), content(1, 100*21)
 		for off := 0; off < len(log); off += 21 {
