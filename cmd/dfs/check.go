@@ -97,7 +97,7 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 			}
 			view, err := g.runCheck(cmd, path, req)
 			if err != nil {
-				if view != nil && view.Files > 0 {
+				if view != nil && (view.Files > 0 || cmd.Context().Err() != nil) {
 					view.broken(cmd.ErrOrStderr())
 				}
 				if cmd.Context().Err() != nil {
@@ -107,6 +107,9 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 			}
 			if err := g.emit(cmd, view, view.table(), func(w io.Writer) { view.print(w) }); err != nil {
 				return err
+			}
+			if after != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "this result leaves out what came before --after")
 			}
 			if !view.Whole {
 				return &cli.ExitCode{Code: cli.ExitUnhealthy}
@@ -244,6 +247,8 @@ func (v *checkView) broken(w io.Writer) {
 		fmt.Fprintf(w, "to check the rest, run the same command with --after %016x.%x\n", v.next, v.place)
 	} else if v.next != 0 {
 		fmt.Fprintf(w, "to check the rest, run the same command with --after %016x\n", v.next)
+	} else {
+		fmt.Fprintln(w, "it has not come far: run the same command again")
 	}
 }
 
