@@ -56,6 +56,7 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Cluster/JoinMaster":   {},
 	"/dfs.meta.v1.Cluster/Leave":        {},
 	"/dfs.meta.v1.Daemon/Confirm":       {Chunk},
+	"/dfs.meta.v1.Errand/AwaitRows":     {},
 	"/dfs.meta.v1.Errand/CopyRows":      {},
 	"/dfs.meta.v1.Errand/CheckRows":     {},
 	"/dfs.meta.v1.Errand/SearchRows":    {},

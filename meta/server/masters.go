@@ -14,6 +14,7 @@ import (
 	"dfs/gossip"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/errand"
 	"dfs/meta/group"
 	"dfs/meta/replica"
 	"dfs/proto/metapb"
@@ -91,7 +92,7 @@ func (l *leadership) promoteMasters() {
 			continue
 		}
 		for _, p := range peers {
-			if p.Role == replica.Learner && p.Active && p.Match > 0 && p.Match+promoteBehind >= commit {
+			if p.Role == replica.Learner && p.Active && p.Match > 0 && p.Match+promoteBehind >= commit && !errand.Lags(l.ctx, l.s.group, p.ID, commit) {
 				ctx, cancel := context.WithTimeout(l.ctx, memberTimeout)
 				err := l.certs.Entrust(ctx, p.ID)
 				if err == nil {

@@ -21,6 +21,94 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type AwaitRowsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitRowsRequest) Reset() {
+	*x = AwaitRowsRequest{}
+	mi := &file_errand_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitRowsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitRowsRequest) ProtoMessage() {}
+
+func (x *AwaitRowsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitRowsRequest.ProtoReflect.Descriptor instead.
+func (*AwaitRowsRequest) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *AwaitRowsRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+type AwaitRowsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lags          bool                   `protobuf:"varint,1,opt,name=lags,proto3" json:"lags,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitRowsReply) Reset() {
+	*x = AwaitRowsReply{}
+	mi := &file_errand_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitRowsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitRowsReply) ProtoMessage() {}
+
+func (x *AwaitRowsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitRowsReply.ProtoReflect.Descriptor instead.
+func (*AwaitRowsReply) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AwaitRowsReply) GetLags() bool {
+	if x != nil {
+		return x.Lags
+	}
+	return false
+}
+
 type CopyRowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -30,7 +118,7 @@ type CopyRowsRequest struct {
 
 func (x *CopyRowsRequest) Reset() {
 	*x = CopyRowsRequest{}
-	mi := &file_errand_proto_msgTypes[0]
+	mi := &file_errand_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -42,7 +130,7 @@ func (x *CopyRowsRequest) String() string {
 func (*CopyRowsRequest) ProtoMessage() {}
 
 func (x *CopyRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[0]
+	mi := &file_errand_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -55,7 +143,7 @@ func (x *CopyRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRowsRequest.ProtoReflect.Descriptor instead.
 func (*CopyRowsRequest) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{0}
+	return file_errand_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CopyRowsRequest) GetIndex() uint64 {
@@ -74,7 +162,7 @@ type CopyRowsReply struct {
 
 func (x *CopyRowsReply) Reset() {
 	*x = CopyRowsReply{}
-	mi := &file_errand_proto_msgTypes[1]
+	mi := &file_errand_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -86,7 +174,7 @@ func (x *CopyRowsReply) String() string {
 func (*CopyRowsReply) ProtoMessage() {}
 
 func (x *CopyRowsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[1]
+	mi := &file_errand_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -99,7 +187,7 @@ func (x *CopyRowsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRowsReply.ProtoReflect.Descriptor instead.
 func (*CopyRowsReply) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{1}
+	return file_errand_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CopyRowsReply) GetLacking() string {
@@ -119,7 +207,7 @@ type CheckRowsRequest struct {
 
 func (x *CheckRowsRequest) Reset() {
 	*x = CheckRowsRequest{}
-	mi := &file_errand_proto_msgTypes[2]
+	mi := &file_errand_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -131,7 +219,7 @@ func (x *CheckRowsRequest) String() string {
 func (*CheckRowsRequest) ProtoMessage() {}
 
 func (x *CheckRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[2]
+	mi := &file_errand_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -144,7 +232,7 @@ func (x *CheckRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRowsRequest.ProtoReflect.Descriptor instead.
 func (*CheckRowsRequest) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{2}
+	return file_errand_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CheckRowsRequest) GetIndex() uint64 {
@@ -171,7 +259,7 @@ type CheckRowsReply struct {
 
 func (x *CheckRowsReply) Reset() {
 	*x = CheckRowsReply{}
-	mi := &file_errand_proto_msgTypes[3]
+	mi := &file_errand_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -183,7 +271,7 @@ func (x *CheckRowsReply) String() string {
 func (*CheckRowsReply) ProtoMessage() {}
 
 func (x *CheckRowsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[3]
+	mi := &file_errand_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -196,7 +284,7 @@ func (x *CheckRowsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRowsReply.ProtoReflect.Descriptor instead.
 func (*CheckRowsReply) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{3}
+	return file_errand_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CheckRowsReply) GetProblems() []*CheckRowsReply_Problem {
@@ -224,7 +312,7 @@ type SearchRowsRequest struct {
 
 func (x *SearchRowsRequest) Reset() {
 	*x = SearchRowsRequest{}
-	mi := &file_errand_proto_msgTypes[4]
+	mi := &file_errand_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -236,7 +324,7 @@ func (x *SearchRowsRequest) String() string {
 func (*SearchRowsRequest) ProtoMessage() {}
 
 func (x *SearchRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[4]
+	mi := &file_errand_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -249,7 +337,7 @@ func (x *SearchRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRowsRequest.ProtoReflect.Descriptor instead.
 func (*SearchRowsRequest) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{4}
+	return file_errand_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SearchRowsRequest) GetIndex() uint64 {
@@ -283,7 +371,7 @@ type SearchRowsReply struct {
 
 func (x *SearchRowsReply) Reset() {
 	*x = SearchRowsReply{}
-	mi := &file_errand_proto_msgTypes[5]
+	mi := &file_errand_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -295,7 +383,7 @@ func (x *SearchRowsReply) String() string {
 func (*SearchRowsReply) ProtoMessage() {}
 
 func (x *SearchRowsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[5]
+	mi := &file_errand_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -308,7 +396,7 @@ func (x *SearchRowsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRowsReply.ProtoReflect.Descriptor instead.
 func (*SearchRowsReply) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{5}
+	return file_errand_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SearchRowsReply) GetHits() []*SearchRowsReply_Hit {
@@ -336,7 +424,7 @@ type CheckRowsReply_Problem struct {
 
 func (x *CheckRowsReply_Problem) Reset() {
 	*x = CheckRowsReply_Problem{}
-	mi := &file_errand_proto_msgTypes[6]
+	mi := &file_errand_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -348,7 +436,7 @@ func (x *CheckRowsReply_Problem) String() string {
 func (*CheckRowsReply_Problem) ProtoMessage() {}
 
 func (x *CheckRowsReply_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[6]
+	mi := &file_errand_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -361,7 +449,7 @@ func (x *CheckRowsReply_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRowsReply_Problem.ProtoReflect.Descriptor instead.
 func (*CheckRowsReply_Problem) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{3, 0}
+	return file_errand_proto_rawDescGZIP(), []int{5, 0}
 }
 
 func (x *CheckRowsReply_Problem) GetIno() uint64 {
@@ -397,7 +485,7 @@ type SearchRowsReply_Hit struct {
 
 func (x *SearchRowsReply_Hit) Reset() {
 	*x = SearchRowsReply_Hit{}
-	mi := &file_errand_proto_msgTypes[7]
+	mi := &file_errand_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -409,7 +497,7 @@ func (x *SearchRowsReply_Hit) String() string {
 func (*SearchRowsReply_Hit) ProtoMessage() {}
 
 func (x *SearchRowsReply_Hit) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[7]
+	mi := &file_errand_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -422,7 +510,7 @@ func (x *SearchRowsReply_Hit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRowsReply_Hit.ProtoReflect.Descriptor instead.
 func (*SearchRowsReply_Hit) Descriptor() ([]byte, []int) {
-	return file_errand_proto_rawDescGZIP(), []int{5, 0}
+	return file_errand_proto_rawDescGZIP(), []int{7, 0}
 }
 
 func (x *SearchRowsReply_Hit) GetWanted() uint64 {
@@ -457,7 +545,11 @@ var File_errand_proto protoreflect.FileDescriptor
 
 const file_errand_proto_rawDesc = "" +
 	"\n" +
-	"\ferrand.proto\x12\vdfs.meta.v1\"'\n" +
+	"\ferrand.proto\x12\vdfs.meta.v1\"(\n" +
+	"\x10AwaitRowsRequest\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"$\n" +
+	"\x0eAwaitRowsReply\x12\x12\n" +
+	"\x04lags\x18\x01 \x01(\bR\x04lags\"'\n" +
 	"\x0fCopyRowsRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\")\n" +
 	"\rCopyRowsReply\x12\x18\n" +
@@ -483,12 +575,13 @@ const file_errand_proto_rawDesc = "" +
 	"\x06wanted\x18\x01 \x01(\x04R\x06wanted\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
 	"\x04shed\x18\x03 \x01(\bR\x04shed\x12\x12\n" +
-	"\x04path\x18\x04 \x01(\fR\x04path2\xe3\x01\n" +
+	"\x04path\x18\x04 \x01(\fR\x04path2\xac\x02\n" +
 	"\x06Errand\x12D\n" +
 	"\bCopyRows\x12\x1c.dfs.meta.v1.CopyRowsRequest\x1a\x1a.dfs.meta.v1.CopyRowsReply\x12G\n" +
 	"\tCheckRows\x12\x1d.dfs.meta.v1.CheckRowsRequest\x1a\x1b.dfs.meta.v1.CheckRowsReply\x12J\n" +
 	"\n" +
-	"SearchRows\x12\x1e.dfs.meta.v1.SearchRowsRequest\x1a\x1c.dfs.meta.v1.SearchRowsReplyB\x12Z\x10dfs/proto/metapbb\x06proto3"
+	"SearchRows\x12\x1e.dfs.meta.v1.SearchRowsRequest\x1a\x1c.dfs.meta.v1.SearchRowsReply\x12G\n" +
+	"\tAwaitRows\x12\x1d.dfs.meta.v1.AwaitRowsRequest\x1a\x1b.dfs.meta.v1.AwaitRowsReplyB\x12Z\x10dfs/proto/metapbb\x06proto3"
 
 var (
 	file_errand_proto_rawDescOnce sync.Once
@@ -502,28 +595,32 @@ func file_errand_proto_rawDescGZIP() []byte {
 	return file_errand_proto_rawDescData
 }
 
-var file_errand_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_errand_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_errand_proto_goTypes = []any{
-	(*CopyRowsRequest)(nil),        // 0: dfs.meta.v1.CopyRowsRequest
-	(*CopyRowsReply)(nil),          // 1: dfs.meta.v1.CopyRowsReply
-	(*CheckRowsRequest)(nil),       // 2: dfs.meta.v1.CheckRowsRequest
-	(*CheckRowsReply)(nil),         // 3: dfs.meta.v1.CheckRowsReply
-	(*SearchRowsRequest)(nil),      // 4: dfs.meta.v1.SearchRowsRequest
-	(*SearchRowsReply)(nil),        // 5: dfs.meta.v1.SearchRowsReply
-	(*CheckRowsReply_Problem)(nil), // 6: dfs.meta.v1.CheckRowsReply.Problem
-	(*SearchRowsReply_Hit)(nil),    // 7: dfs.meta.v1.SearchRowsReply.Hit
+	(*AwaitRowsRequest)(nil),       // 0: dfs.meta.v1.AwaitRowsRequest
+	(*AwaitRowsReply)(nil),         // 1: dfs.meta.v1.AwaitRowsReply
+	(*CopyRowsRequest)(nil),        // 2: dfs.meta.v1.CopyRowsRequest
+	(*CopyRowsReply)(nil),          // 3: dfs.meta.v1.CopyRowsReply
+	(*CheckRowsRequest)(nil),       // 4: dfs.meta.v1.CheckRowsRequest
+	(*CheckRowsReply)(nil),         // 5: dfs.meta.v1.CheckRowsReply
+	(*SearchRowsRequest)(nil),      // 6: dfs.meta.v1.SearchRowsRequest
+	(*SearchRowsReply)(nil),        // 7: dfs.meta.v1.SearchRowsReply
+	(*CheckRowsReply_Problem)(nil), // 8: dfs.meta.v1.CheckRowsReply.Problem
+	(*SearchRowsReply_Hit)(nil),    // 9: dfs.meta.v1.SearchRowsReply.Hit
 }
 var file_errand_proto_depIdxs = []int32{
-	6, // 0: dfs.meta.v1.CheckRowsReply.problems:type_name -> dfs.meta.v1.CheckRowsReply.Problem
-	7, // 1: dfs.meta.v1.SearchRowsReply.hits:type_name -> dfs.meta.v1.SearchRowsReply.Hit
-	0, // 2: dfs.meta.v1.Errand.CopyRows:input_type -> dfs.meta.v1.CopyRowsRequest
-	2, // 3: dfs.meta.v1.Errand.CheckRows:input_type -> dfs.meta.v1.CheckRowsRequest
-	4, // 4: dfs.meta.v1.Errand.SearchRows:input_type -> dfs.meta.v1.SearchRowsRequest
-	1, // 5: dfs.meta.v1.Errand.CopyRows:output_type -> dfs.meta.v1.CopyRowsReply
-	3, // 6: dfs.meta.v1.Errand.CheckRows:output_type -> dfs.meta.v1.CheckRowsReply
-	5, // 7: dfs.meta.v1.Errand.SearchRows:output_type -> dfs.meta.v1.SearchRowsReply
-	5, // [5:8] is the sub-list for method output_type
-	2, // [2:5] is the sub-list for method input_type
+	8, // 0: dfs.meta.v1.CheckRowsReply.problems:type_name -> dfs.meta.v1.CheckRowsReply.Problem
+	9, // 1: dfs.meta.v1.SearchRowsReply.hits:type_name -> dfs.meta.v1.SearchRowsReply.Hit
+	2, // 2: dfs.meta.v1.Errand.CopyRows:input_type -> dfs.meta.v1.CopyRowsRequest
+	4, // 3: dfs.meta.v1.Errand.CheckRows:input_type -> dfs.meta.v1.CheckRowsRequest
+	6, // 4: dfs.meta.v1.Errand.SearchRows:input_type -> dfs.meta.v1.SearchRowsRequest
+	0, // 5: dfs.meta.v1.Errand.AwaitRows:input_type -> dfs.meta.v1.AwaitRowsRequest
+	3, // 6: dfs.meta.v1.Errand.CopyRows:output_type -> dfs.meta.v1.CopyRowsReply
+	5, // 7: dfs.meta.v1.Errand.CheckRows:output_type -> dfs.meta.v1.CheckRowsReply
+	7, // 8: dfs.meta.v1.Errand.SearchRows:output_type -> dfs.meta.v1.SearchRowsReply
+	1, // 9: dfs.meta.v1.Errand.AwaitRows:output_type -> dfs.meta.v1.AwaitRowsReply
+	6, // [6:10] is the sub-list for method output_type
+	2, // [2:6] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
 	2, // [2:2] is the sub-list for extension extendee
 	0, // [0:2] is the sub-list for field type_name
@@ -540,7 +637,7 @@ func file_errand_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_errand_proto_rawDesc), len(file_errand_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,6 +22,7 @@ const (
 	Errand_CopyRows_FullMethodName   = "/dfs.meta.v1.Errand/CopyRows"
 	Errand_CheckRows_FullMethodName  = "/dfs.meta.v1.Errand/CheckRows"
 	Errand_SearchRows_FullMethodName = "/dfs.meta.v1.Errand/SearchRows"
+	Errand_AwaitRows_FullMethodName  = "/dfs.meta.v1.Errand/AwaitRows"
 )
 
 // ErrandClient is the client API for Errand service.
@@ -36,6 +37,8 @@ type ErrandClient interface {
 	CheckRows(ctx context.Context, in *CheckRowsRequest, opts ...grpc.CallOption) (*CheckRowsReply, error)
 	// SearchRows reads one part of a search for files or their names.
 	SearchRows(ctx context.Context, in *SearchRowsRequest, opts ...grpc.CallOption) (*SearchRowsReply, error)
+	// AwaitRows only waits a moment for that.
+	AwaitRows(ctx context.Context, in *AwaitRowsRequest, opts ...grpc.CallOption) (*AwaitRowsReply, error)
 }
 
 type errandClient struct {
@@ -76,6 +79,16 @@ func (c *errandClient) SearchRows(ctx context.Context, in *SearchRowsRequest, op
 	return out, nil
 }
 
+func (c *errandClient) AwaitRows(ctx context.Context, in *AwaitRowsRequest, opts ...grpc.CallOption) (*AwaitRowsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitRowsReply)
+	err := c.cc.Invoke(ctx, Errand_AwaitRows_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ErrandServer is the server API for Errand service.
 // All implementations must embed UnimplementedErrandServer
 // for forward compatibility.
@@ -88,6 +101,8 @@ type ErrandServer interface {
 	CheckRows(context.Context, *CheckRowsRequest) (*CheckRowsReply, error)
 	// SearchRows reads one part of a search for files or their names.
 	SearchRows(context.Context, *SearchRowsRequest) (*SearchRowsReply, error)
+	// AwaitRows only waits a moment for that.
+	AwaitRows(context.Context, *AwaitRowsRequest) (*AwaitRowsReply, error)
 	mustEmbedUnimplementedErrandServer()
 }
 
@@ -106,6 +121,9 @@ func (UnimplementedErrandServer) CheckRows(context.Context, *CheckRowsRequest) (
 }
 func (UnimplementedErrandServer) SearchRows(context.Context, *SearchRowsRequest) (*SearchRowsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SearchRows not implemented")
+}
+func (UnimplementedErrandServer) AwaitRows(context.Context, *AwaitRowsRequest) (*AwaitRowsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitRows not implemented")
 }
 func (UnimplementedErrandServer) mustEmbedUnimplementedErrandServer() {}
 func (UnimplementedErrandServer) testEmbeddedByValue()                {}
@@ -182,6 +200,24 @@ func _Errand_SearchRows_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Errand_AwaitRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitRowsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ErrandServer).AwaitRows(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Errand_AwaitRows_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ErrandServer).AwaitRows(ctx, req.(*AwaitRowsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Errand_ServiceDesc is the grpc.ServiceDesc for Errand service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +236,10 @@ var Errand_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SearchRows",
 			Handler:    _Errand_SearchRows_Handler,
+		},
+		{
+			MethodName: "AwaitRows",
+			Handler:    _Errand_AwaitRows_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

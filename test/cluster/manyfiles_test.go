@@ -87,17 +87,19 @@ func TestFollowerCopiesOnlyWhatIsNew(t *testing.T) {
 		first := c.newestCopy(s)
 		time.Sleep(20 * time.Second)
 		is(u, "reads for a checkpoint at the leader", leaderReads.Load(), 0)
+		is(u, "the server has written pieces", writes.Load() >= 4, true)
 
-		// The server loses its lists, and keeps the pieces.
-		c.newestCopy(s)
-		r, err := s.server.Backups(t.Context(), nil)
-		c.ok(err)
-		all := writes.Swap(0)
-		for _, b := range r.Backups {
-			c.ok(s.fs.Remove(filepath.Join(filepath.Dir(first), b.Name)))
-		}
-		if c.newestCopy(s); all < 4 || writes.Load() > 1 { // a compaction may have added to the manifest
-			t.Errorf("the first copy took %d writes, and one of the same rows %d", all, writes.Load())
+		// The server loses its lists, and keeps the pieces. A compaction after a copy makes new tables for the next one.
+		for round := 0; writes.Swap(0) > 1; round++ { // one is for the manifest
+			if round == 6 {
+				t.Fatal("each copy of the same rows sends tables")
+			}
+			r, err := s.server.Backups(t.Context(), nil)
+			c.ok(err)
+			for _, b := range r.Backups {
+				_ = s.fs.Remove(filepath.Join(filepath.Dir(first), b.Name)) // the server may be faster
+			}
+			c.newestCopy(s)
 		}
 
 		// Other masters step in for each follower.

@@ -129,6 +129,9 @@ func (c *cluster) catchUp(t *tree) *daemon {
 		}
 	}
 	c.ok(fs.Close())
+	if strings.Contains(d.log(), "leading=true") {
+		c.Fatal("the new master has caused an election")
+	}
 	c.report(float64(made), "creates-during-catch-up")
 	c.report(float64(strings.Count(c.master.log(), "sending a snapshot")), "snapshots-to-catch-up")
 	return d

@@ -15,7 +15,7 @@ func BenchmarkScaleDaemonSessions(b *testing.B) {
 				c.Cleanup(func() { c.ok(fs.Close()) })
 			}
 		})/float64(sessions), "µs/open")
-		time.Sleep(90 * time.Second) // until the clients count as idle
+		time.Sleep(150 * time.Second) // until the clients count as idle
 		c.reportIdle()
 		c.report((c.master.memory()-before)*1024/float64(sessions), "KiB/session")
 	})
