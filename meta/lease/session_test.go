@@ -2,6 +2,7 @@ package lease
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -45,6 +46,7 @@ type sessionWalk struct {
 // sessionEvents is all that can happen to a session.
 var sessionEvents = map[string]func(w *sessionWalk){
 	"heartbeat":          func(w *sessionWalk) { w.Heard(1); w.Attach(1, nil, nil) },
+	"it rests and wakes": func(w *sessionWalk) { _ = w.EnterPhase(1, math.MaxUint64, w.sessions[1].phase+2) },
 	"time passes":        func(*sessionWalk) { time.Sleep(leaseMax + leaseSlackMax) },
 	"grace period ends":  func(w *sessionWalk) { w.endGrace() },
 	"leader begins":      func(w *sessionWalk) { w.done = w.Ending(1) },
