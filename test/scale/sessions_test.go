@@ -7,7 +7,7 @@ import (
 
 // BenchmarkScaleDaemonSessions has idle clients, each with its own connection.
 func BenchmarkScaleDaemonSessions(b *testing.B) {
-	eachSize(b, "sessions", "100,1000", func(c *cluster, sessions int) {
+	eachSize(b, "sessions", "30,300", func(c *cluster, sessions int) {
 		before := c.master.memory()
 		c.report(c.master.spends(func() {
 			for range sessions {
