@@ -80,7 +80,8 @@ func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done in
 		}
 		// The extents may be old: the file has other ones, and the servers have freed these chunks.
 		if try >= staleTries {
-			return 0, fmt.Errorf("inode %d at %d: %w: %w", in.ino, off, err, dfs.EIO)
+			in.fs.cfg.Logger.Error("no chunk server has bytes of a file: see 'dfs status'", "inode", uint64(in.ino), "offset", off, "err", err)
+			return 0, fmt.Errorf("inode %d at %d: %w: %w", in.ino, off, dfs.EIO, err) // the first errno counts, and a server's is ENOENT
 		}
 		in.fs.leases.dropExtents(in.ino)
 		in.invalidate()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -186,6 +187,11 @@ func (s *Server) Backups(_ context.Context, req *chunkpb.BackupsRequest) (*chunk
 	out := &chunkpb.BackupsReply{TakesPieces: true}
 	if req.GetCountRestores() {
 		out.Restores = restoresOf(s.Map(), s.store.Chunks())
+		for _, x := range cmp.Or(s.Map(), &dfs.ClusterMap{}).Servers {
+			if x.State == dfs.ServerUp && x.ID != s.store.Node() {
+				out.Servers = append(out.Servers, x.Addr)
+			}
+		}
 	}
 	for _, dir := range s.store.Dirs() { // the folders may be in another order than before
 		names, err := backupFiles(d, filepath.Join(dir, backupsDir), backupSuffix)

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"dfs"
 	"dfs/meta/masterdir"
@@ -23,8 +26,8 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o m
 	}
 	var all []copyAt
 	var errs []error
-	for _, addr := range addrs {
-		list, err := listCopies(ctx, pool, addr)
+	for _, answer := range askAround(ctx, pool, addrs) {
+		addr, list, err := answer.addr, answer.list, answer.err
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
 			report(fmt.Sprintf("%s: %v", addr, err))
@@ -35,7 +38,7 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o m
 		}
 	}
 	if len(all) == 0 {
-		return masterdir.Checked{}, errors.Join(append([]error{errors.New("none of these chunk servers has a copy of the metadata")}, errs...)...)
+		return masterdir.Checked{}, errors.Join(append([]error{errors.New("none of these chunk servers has a copy of the metadata: name further ones")}, errs...)...)
 	}
 	for _, c := range all {
 		if c.info.Cluster != all[0].info.Cluster {
@@ -55,11 +58,50 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o m
 	return masterdir.Checked{}, fmt.Errorf("no copy could be restored: %w", errors.Join(errs...))
 }
 
+// listed is a server's list of copies.
+type listed struct {
+	addr string
+	list *chunkpb.BackupsReply
+	err  error
+}
+
+// askedAtOnce is how many servers askAround asks at the same time.
+const askedAtOnce = 64
+
+// askAround lists the copies of some servers, and of all that those know. In a cluster that has grown, other servers have
+// the newest ones.
+func askAround(ctx context.Context, pool *rpc.Pool, addrs []string) []listed {
+	ask := func(addrs []string, first bool) []listed {
+		answers := make([]listed, len(addrs))
+		var all errgroup.Group
+		all.SetLimit(askedAtOnce)
+		for i, addr := range addrs {
+			all.Go(func() error {
+				list, err := listCopies(ctx, pool, addr, first)
+				answers[i] = listed{addr, list, err}
+				return nil
+			})
+		}
+		_ = all.Wait() // the answers have the errors
+		return answers
+	}
+	named, further := ask(addrs, true), map[string]bool{}
+	for _, answer := range named {
+		for _, addr := range answer.list.GetServers() {
+			further[addr] = true
+		}
+	}
+	for _, addr := range addrs {
+		delete(further, addr)
+	}
+	return append(named, ask(slices.Sorted(maps.Keys(further)), false)...)
+}
+
 // CountRestores asks chunk servers for masterdir.RestoreOptions.Restores. One that answers is enough.
 func CountRestores(ctx context.Context, pool *rpc.Pool, addrs []string) (restores uint32, err error) {
 	var errs []error
 	for _, addr := range addrs {
-		list, err := listCopies(ctx, pool, addr)
+		list, err := listCopies(ctx, pool, addr, true)
 		if restores = max(restores, list.GetRestores()); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
 		}
@@ -70,14 +112,14 @@ func CountRestores(ctx context.Context, pool *rpc.Pool, addrs []string) (restore
 	return restores, nil
 }
 
-func listCopies(ctx context.Context, pool *rpc.Pool, addr string) (*chunkpb.BackupsReply, error) {
+func listCopies(ctx context.Context, pool *rpc.Pool, addr string, countRestores bool) (*chunkpb.BackupsReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, backupListTimeout)
 	defer cancel()
 	conn, err := pool.Conn(addr)
 	if err != nil {
 		return nil, err
 	}
-	return chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{CountRestores: true})
+	return chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{CountRestores: countRestores})
 }
 
 func restoreCopy(ctx context.Context, pool *rpc.Pool, addr string, info *chunkpb.BackupInfo, o masterdir.RestoreOptions) (masterdir.Checked, error) {

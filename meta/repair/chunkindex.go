@@ -36,6 +36,7 @@ type chunkIndex struct {
 	small       smallChunks
 	notices     map[dfs.NodeID]*notices
 	missing     map[dfs.ChunkID]missingPart           // chunks that are not whole
+	strays      map[dfs.ChunkID][]dfs.NodeID          // of unreadable chunks: servers outside their homes that have reported them
 	repairs     map[dfs.NodeID][]map[dfs.ChunkID]bool // fragments to restore, by server and by rank
 	pins        map[dfs.PG]int                        // the number of a group's chunks of which an absent server may have the only copy
 	reclaimable map[dfs.ChunkID]struct{}              // chunks with enough dead bytes to reclaim

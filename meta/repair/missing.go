@@ -80,6 +80,9 @@ func (x *chunkIndex) setMissingLocked(pg dfs.PG, id dfs.ChunkID, now missingPart
 		x.eachRepairLocked(id, &was, func(tasks map[dfs.ChunkID]bool) { delete(tasks, id) })
 		delete(x.missing, id)
 	}
+	if now.spare >= 0 {
+		delete(x.strays, id)
+	}
 	if !now.counts && !now.pins {
 		return
 	}

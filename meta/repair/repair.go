@@ -209,6 +209,7 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 		return nil
 	})
 	kp.noteRestored(server, moot)
+	kp.addStrays(ctx, out.Repairs)
 	return out, err
 }
 

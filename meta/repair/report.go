@@ -102,6 +102,7 @@ func (x *chunkIndex) sift(server dfs.NodeID, chunks []uint64) (unsettled []uint6
 			if home, _ := g.place(x.m, pg); slices.Contains(home, server) {
 				continue
 			}
+			x.noteStrayLocked(id, server)
 		}
 		unsettled = append(unsettled, n)
 		if !known || k.sealed && k.present == 1<<id.Layout().Width()-1 {

@@ -1861,6 +1861,7 @@ type BackupsReply struct {
 	Backups       []*BackupInfo          `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
 	Restores      uint32                 `protobuf:"varint,2,opt,name=restores,proto3" json:"restores,omitempty"`                          // how often the numbers of the cluster have jumped, by the server's map and chunks
 	TakesPieces   bool                   `protobuf:"varint,3,opt,name=takes_pieces,json=takesPieces,proto3" json:"takes_pieces,omitempty"` // the server knows PutPieces
+	Servers       []string               `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`                             // with count_restores: the addresses of those that are up, by the server's map
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1914,6 +1915,13 @@ func (x *BackupsReply) GetTakesPieces() bool {
 		return x.TakesPieces
 	}
 	return false
+}
+
+func (x *BackupsReply) GetServers() []string {
+	if x != nil {
+		return x.Servers
+	}
+	return nil
 }
 
 type GetBackupRequest struct {
@@ -2387,11 +2395,12 @@ const file_chunk_proto_rawDesc = "" +
 	"\vPieceWanted\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\"7\n" +
 	"\x0eBackupsRequest\x12%\n" +
-	"\x0ecount_restores\x18\x01 \x01(\bR\rcountRestores\"\x81\x01\n" +
+	"\x0ecount_restores\x18\x01 \x01(\bR\rcountRestores\"\x9b\x01\n" +
 	"\fBackupsReply\x122\n" +
 	"\abackups\x18\x01 \x03(\v2\x18.dfs.chunk.v1.BackupInfoR\abackups\x12\x1a\n" +
 	"\brestores\x18\x02 \x01(\rR\brestores\x12!\n" +
-	"\ftakes_pieces\x18\x03 \x01(\bR\vtakesPieces\"&\n" +
+	"\ftakes_pieces\x18\x03 \x01(\bR\vtakesPieces\x12\x18\n" +
+	"\aservers\x18\x04 \x03(\tR\aservers\"&\n" +
 	"\x10GetBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\" \n" +
 	"\n" +

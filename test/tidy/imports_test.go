@@ -80,7 +80,7 @@ var importers = map[string]string{
 	"google.golang.org/protobuf":             "rpc meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
 	"go.yaml.in/yaml":                        "cmd/dfs",
-	"golang.org/x/sync":                      "rpc cmd/dfs meta/repair meta/server chunk/server chunk client client/append",
+	"golang.org/x/sync":                      "rpc meta/copies cmd/dfs meta/repair meta/server chunk/server chunk client client/append",
 	"golang.org/x/net":                       "internal/page",
 	"golang.org/x/sys":                       "internal/clock internal/disk internal/machine internal/mountinfo rpc client fuse cmd/*",
 	"pgregory.net/rapid":                     "", // tests only

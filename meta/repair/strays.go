@@ -1,0 +1,88 @@
+package repair
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"dfs"
+	"dfs/proto/chunkpb"
+	"dfs/proto/metapb"
+)
+
+// Restored metadata has the homes of its backup, and groups may have moved since. Their fragments are strays then: whole,
+// but on other servers. Servers report such chunks until the leader frees them, so repair can bring them home.
+
+// Bounds of the search for strays.
+const (
+	strayTimeout = time.Second // for all servers to say which fragments they have
+	straysAtOnce = 64          // servers
+)
+
+// noteStrayLocked notes that a server outside a chunk's home has a fragment, if the home has too few.
+//
+// +checklocks:x.mu
+func (x *chunkIndex) noteStrayLocked(id dfs.ChunkID, server dfs.NodeID) {
+	if x.missing[id].spare >= 0 || slices.Contains(x.strays[id], server) {
+		return
+	}
+	if x.strays == nil {
+		x.strays = map[dfs.ChunkID][]dfs.NodeID{}
+	}
+	x.strays[id] = append(x.strays[id], server)
+}
+
+// mayHave lists by server the chunks with strays that it may have a fragment of. A server of the home may have another
+// fragment than its position says.
+func (x *chunkIndex) mayHave(repairs []*metapb.RepairsReply_Repair) map[dfs.NodeID][]uint64 {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	chunks := map[dfs.NodeID][]uint64{}
+	for _, r := range repairs {
+		if id := dfs.ChunkID(r.Fragment.Chunk); len(x.strays[id]) > 0 {
+			for _, server := range slices.Concat(x.strays[id], x.missing[id].home) {
+				chunks[server] = append(chunks[server], uint64(id))
+			}
+		}
+	}
+	return chunks
+}
+
+// addStrays gives the repairs of unreadable chunks their strays as sources.
+func (kp *Keeper) addStrays(ctx context.Context, repairs []*metapb.RepairsReply_Repair) {
+	wanted, m := kp.chunks.mayHave(repairs), kp.group.Map()
+	if len(wanted) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
+	defer cancel()
+	servers := slices.DeleteFunc(slices.Collect(maps.Keys(wanted)), func(id dfs.NodeID) bool { return !Serves(m, id) })
+	replies := make([]*chunkpb.StatReply, len(servers))
+	var all errgroup.Group
+	all.SetLimit(straysAtOnce)
+	for i, id := range servers {
+		all.Go(func() error {
+			conn, err := kp.group.Pool().ConnTo(m.Server(id).Addr, id)
+			if err == nil {
+				replies[i], err = chunkpb.NewChunkClient(conn).Stat(ctx, &chunkpb.StatRequest{Chunks: wanted[id], Cluster: uint64(m.Cluster)})
+			}
+			return err
+		})
+	}
+	kp.term.Log("a chunk server has not said which fragments it has", all.Wait())
+	for _, r := range repairs {
+		found := slices.Clone(r.Sources)
+		for i, reply := range replies {
+			for _, c := range reply.GetChunks() {
+				twin := func(s *metapb.RepairsReply_Source) bool { return s.Fragment == c.Fragment }
+				if c.Chunk == r.Fragment.Chunk && !c.Missing && c.End >= r.Fragment.End && !slices.ContainsFunc(found, twin) {
+					found = append(found, &metapb.RepairsReply_Source{Fragment: c.Fragment, Addr: m.Server(servers[i]).Addr})
+				}
+			}
+		}
+		r.Partial = append(found[len(r.Sources):], r.Partial...)
+	}
+}
