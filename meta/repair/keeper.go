@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/singleflight"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/gossip"
@@ -154,12 +152,4 @@ func (f *Forecast) Die(id dfs.ChunkID, bytes uint64) uint64 {
 	k.live, k.repeated = k.live-min(k.live, bytes), k.repeated-min(k.repeated, bytes)
 	f.records[id] = k
 	return max(k.coming(id), before) - before
-}
-
-// bound refuses a list that is too long.
-func bound(what string, n, most int) error {
-	if n > most {
-		return status.Errorf(codes.InvalidArgument, "%s of %d: at most %d", what, n, most)
-	}
-	return nil
 }

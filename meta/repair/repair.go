@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/proto/metapb"
 )
 
@@ -159,7 +160,7 @@ func asked(req *metapb.RepairsRequest) int {
 
 // Repairs takes over a server's report of restored and lost fragments, and returns what it has to restore.
 func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*metapb.RepairsReply, error) {
-	if err := bound("fragments", len(req.Have)+len(req.Lack), reportsMax); err != nil {
+	if err := group.Bound("fragments", len(req.Have)+len(req.Lack), reportsMax); err != nil {
 		return nil, err
 	}
 	if err := kp.group.FromServer(ctx, req.Server); err != nil {

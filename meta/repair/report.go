@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/placement"
 	"dfs/proto/metapb"
 )
@@ -30,7 +31,7 @@ type notices struct {
 // ReportChunks returns those of a server's chunks that it may delete. A server that follows notices also learns which
 // chunks it has to report next.
 func (kp *Keeper) ReportChunks(ctx context.Context, req *metapb.ReportChunksRequest) (*metapb.ReportChunksReply, error) {
-	if err := bound("report of chunks", len(req.Chunks)+len(req.Digests), reportsMax); err != nil {
+	if err := group.Bound("report of chunks", len(req.Chunks)+len(req.Digests), reportsMax); err != nil {
 		return nil, err
 	}
 	if err := kp.group.FromServer(ctx, req.Server); err != nil {

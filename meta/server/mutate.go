@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/meta/intake"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -37,7 +38,7 @@ func (s *Server) Mutate(ctx context.Context, req *metapb.MutateRequest) (*metapb
 		return nil, status.Errorf(codes.InvalidArgument, "session %d with %d changes: want a session, and at most %d", req.Session, len(req.Mutations), mutationsMax)
 	}
 	size := proto.Size(req)
-	if err := bound("bytes of changes", size, mutateBytesMax); err != nil {
+	if err := group.Bound("bytes of changes", size, mutateBytesMax); err != nil {
 		return nil, err
 	}
 	// Before the term is taken over, nothing notes which files are opened, and the clock may be behind that of the last

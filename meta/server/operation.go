@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/group"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -26,13 +27,13 @@ const (
 
 // operation converts a change, and checks its sizes, because a client may be hostile.
 func operation(m *metapb.Mutation) (meta.Op, error) {
-	if err := bound("groups", len(m.GetCred().GetGroups()), groupsMax); err != nil {
+	if err := group.Bound("groups", len(m.GetCred().GetGroups()), groupsMax); err != nil {
 		return nil, err
 	}
 	switch op := m.GetOp().(type) {
 	case *metapb.Mutation_Create:
 		o := op.Create
-		if err := bound("symlink target", len(o.Target), targetBytesMax); err != nil {
+		if err := group.Bound("symlink target", len(o.Target), targetBytesMax); err != nil {
 			return nil, err
 		}
 		return &meta.Create{Parent: dfs.Ino(o.Parent), Name: duty.Name(o.Name), Ino: dfs.Ino(o.Ino), Mode: o.Mode, Rdev: o.Rdev, Target: string(o.Target), Excl: o.Excl, Tmpfile: o.Tmpfile, Umask: o.Umask}, nil
@@ -49,7 +50,7 @@ func operation(m *metapb.Mutation) (meta.Op, error) {
 		return setAttr(op.SetAttr), nil
 	case *metapb.Mutation_SetXattr:
 		o := op.SetXattr
-		if err := bound("xattr value", len(o.Value), dfs.XattrMax+1); err != nil {
+		if err := group.Bound("xattr value", len(o.Value), dfs.XattrMax+1); err != nil {
 			return nil, err
 		}
 		return &meta.SetXattr{Ino: dfs.Ino(o.Ino), Name: duty.Name(o.Name), Value: o.Value, Flags: o.Flags}, nil
@@ -65,7 +66,7 @@ func operation(m *metapb.Mutation) (meta.Op, error) {
 		return &meta.CopyRange{From: dfs.Ino(o.From), FromOff: o.FromOff, To: dfs.Ino(o.To), ToOff: o.ToOff, Len: o.Len}, nil
 	case *metapb.Mutation_SetLock:
 		o := op.SetLock
-		if err := bound("bytes of a lock's name", len(o.GetLock().GetName()), nameBytesMax); err != nil {
+		if err := group.Bound("bytes of a lock's name", len(o.GetLock().GetName()), nameBytesMax); err != nil {
 			return nil, err
 		}
 		return &meta.SetLock{Ino: dfs.Ino(o.Ino), Lock: rpc.LockFromProto(o.Lock), Closed: o.Closed}, nil
@@ -80,7 +81,7 @@ func operation(m *metapb.Mutation) (meta.Op, error) {
 		return &meta.SetPolicy{Ino: dfs.Ino(op.SetPolicy.Ino), Layout: layout(op.SetPolicy.Layout), KeepTimes: op.SetPolicy.KeepTimes}, nil
 	case *metapb.Mutation_Access:
 		o := op.Access
-		if err := bound("inodes read", len(o.Inos), accessMax); err != nil {
+		if err := group.Bound("inodes read", len(o.Inos), accessMax); err != nil {
 			return nil, err
 		}
 		access := &meta.Access{Inodes: make([]dfs.Ino, len(o.Inos)), Times: make([]dfs.Time, len(o.Times))}
@@ -122,17 +123,17 @@ func setAttr(o *metapb.SetAttr) *meta.SetAttr {
 }
 
 func commit(o *metapb.Commit) (meta.Op, error) {
-	if err := bound("commit of files", len(o.Files), commitFilesMax); err != nil {
+	if err := group.Bound("commit of files", len(o.Files), commitFilesMax); err != nil {
 		return nil, err
 	}
-	if err := bound("commit of chunks", len(o.Chunks), commitChunksMax); err != nil {
+	if err := group.Bound("commit of chunks", len(o.Chunks), commitChunksMax); err != nil {
 		return nil, err
 	}
 	op := &meta.Commit{Files: make([]meta.FileCommit, len(o.Files)), Chunks: make([]meta.ChunkCommit, len(o.Chunks))}
 	extents := 0
 	for i, f := range o.Files {
 		if extents += len(f.Extents) + len(f.Was); extents > commitExtentsMax {
-			return nil, bound("commit of extents", extents, commitExtentsMax)
+			return nil, group.Bound("commit of extents", extents, commitExtentsMax)
 		}
 		op.Files[i] = meta.FileCommit{
 			Ino: dfs.Ino(f.Ino), Extents: rpc.ExtentsFromProto(f.Extents), SizeMin: f.SizeMin, Mtime: rpc.TimeFromProto(f.Mtime), KillSuid: f.KillSuid, Ctime: rpc.TimeFromProto(f.Ctime), Seq: f.Seq,
@@ -140,7 +141,7 @@ func commit(o *metapb.Commit) (meta.Op, error) {
 		}
 	}
 	for i, c := range o.Chunks {
-		if err := bound("servers of a chunk", len(c.Servers), dfs.DataMax+dfs.ParityMax); err != nil {
+		if err := group.Bound("servers of a chunk", len(c.Servers), dfs.DataMax+dfs.ParityMax); err != nil {
 			return nil, err
 		}
 		servers := make([]dfs.NodeID, len(c.Servers))
@@ -150,12 +151,4 @@ func commit(o *metapb.Commit) (meta.Op, error) {
 		op.Chunks[i] = meta.ChunkCommit{Chunk: dfs.ChunkID(c.Chunk), Committed: c.Committed, Servers: servers, Sealed: c.Sealed}
 	}
 	return op, nil
-}
-
-// bound refuses requests that are larger than any client of dfs sends.
-func bound(what string, n, most int) error {
-	if n > most {
-		return status.Errorf(codes.InvalidArgument, "%s of %d: at most %d", what, n, most)
-	}
-	return nil
 }

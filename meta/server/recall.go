@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/meta/lease"
 	"dfs/proto/metapb"
 )
@@ -69,7 +70,7 @@ func (s *Server) Return(ctx context.Context, req *metapb.ReturnRequest) (*metapb
 	if l == nil {
 		return nil, s.notReady()
 	}
-	if err := bound("returned leases", len(req.Leases), lease.PerSessionMax); err != nil {
+	if err := group.Bound("returned leases", len(req.Leases), lease.PerSessionMax); err != nil {
 		return nil, err
 	}
 	session := dfs.SessionID(req.Session)

@@ -11,6 +11,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/meta/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -96,7 +97,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		return out, nil
 	}
 	out.Time, out.Rules = rpc.TimeToProto(s.now()), uint32(l.rules())
-	if err := bound("leases to keep", len(req.Keep)+len(req.Named), lease.PerSessionMax); err != nil {
+	if err := group.Bound("leases to keep", len(req.Keep)+len(req.Named), lease.PerSessionMax); err != nil {
 		return nil, err
 	}
 	if req.AttachedTerm == l.term && l.leases.TooLate(id, req.Keep, req.LeaseTerm) {

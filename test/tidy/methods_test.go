@@ -9,10 +9,10 @@ import (
 
 // methodsMax has the number of methods of the four largest types. Lower a bound after each cut, and never raise one.
 var methodsMax = map[string]int{
-	"client.FS":              241,
+	"client.FS":              228,
 	"client.leases":          122,
-	"meta/server.Server":     164,
-	"meta/server.leadership": 114,
+	"meta/server.Server":     145,
+	"meta/server.leadership": 71,
 }
 
 func TestLargeTypesGainNoMethods(t *testing.T) {
