@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"dfs/client/fetch"
+
 	"dfs"
 )
 
@@ -16,7 +18,7 @@ func TestStoresAreAppliedOnce(t *testing.T) {
 		cfg: Config{OpTimeout: opTimeoutDefault, Clock: func() int64 { return 1 }, Now: time.Now}, memory: newBudget(1 << 30), flushing: make(chan struct{}, 1),
 		inodes: map[dfs.Ino]*inode{}, dirty: map[*inode]bool{},
 	}
-	fs.leases = newLeases(fs)
+	fs.leases, fs.fetcher = newLeases(fs), fetch.New(t.Context(), fetch.Config{Activity: &fs.activity})
 	fs.leases.noLeases.Store(true)
 	const stores = 100
 	for range 200 {

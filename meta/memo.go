@@ -20,6 +20,7 @@ type Memo struct {
 	opened     openedAreas
 	reaped     reapMark
 	joined     joinMarks
+	split      dfs.ChunkID // see View.splitCounted
 }
 
 // features is the one row of kindFeatures.
@@ -65,6 +66,9 @@ func (m *Memo) load(v View) (err error) {
 	}
 	*m = Memo{trashRules: map[dfs.Ino]TrashRule{}, quotas: map[QuotaID]bool{}}
 	if m.level, _, err = v.Level(); err != nil {
+		return err
+	}
+	if m.split, err = v.splitCounted(); err != nil {
 		return err
 	}
 	if m.features, err = v.features(); err != nil || m.rules == 0 {

@@ -52,10 +52,7 @@ func (o *SplitGroups) apply(tx *tx) (Reply, error) {
 
 // count counts the next chunks for the new groups, and reports whether there may be more.
 func (o *SplitGroups) count(tx *tx) (more bool, err error) {
-	last, err := tx.v.splitCounted()
-	if err != nil {
-		return false, err
-	}
+	last := tx.memo.split
 	found, left := map[dfs.PG]int64{}, o.Chunks
 	err = tx.v.page(kindChunk, uint64(last), int(o.Chunks), func(n uint64, _ []byte) error {
 		last = dfs.ChunkID(n)
@@ -73,7 +70,8 @@ func (o *SplitGroups) count(tx *tx) (more bool, err error) {
 			return false, err
 		}
 	}
-	if left > 0 {
+	if tx.memo.split = last; left > 0 {
+		tx.memo.split = 0
 		return false, tx.t.Delete(key0(kindSplit))
 	}
 	return true, tx.t.Set(key0(kindSplit), encodeNumber(nil, uint64(last)))

@@ -288,11 +288,7 @@ func (tx *tx) countGroup(id dfs.ChunkID, n int64) error {
 	if err != nil {
 		return err
 	}
-	counted, err := tx.v.splitCounted()
-	if err != nil {
-		return err
-	}
-	if half, is := newHalf(id, cl.buckets); is && id <= counted {
+	if half, is := newHalf(id, cl.buckets); is && id <= tx.memo.split {
 		if err := tx.addToGroup(half, n); err != nil {
 			return err
 		}
