@@ -304,6 +304,9 @@ func apply(data []byte, op fileOp) []byte {
 }
 
 func resize(data []byte, size int64) []byte {
+	if size < int64(len(data))/4 { // else each small fragment would keep the memory of the zeros behind it
+		return append(make([]byte, 0, size), data[:size]...)
+	}
 	if size <= int64(len(data)) {
 		clear(data[size:]) // a file that is cut and grown again reads as zeros there
 		return data[:size]
