@@ -63,18 +63,20 @@ func TestShortSessionsLeaveFewChunks(t *testing.T) {
 
 var shortOnes = flag.Int("short.sessions", 0, "how many sessions TestHourOfShortSessions has, such as 10000")
 
-// The cluster has the default times.
+// The sessions come within 45 minutes. The cluster has the default times.
 func TestHourOfShortSessions(t *testing.T) {
 	if *shortOnes == 0 {
 		t.Skip("it takes minutes: give -short.sessions")
 	}
 	virtualtime.Test(t, func(t *testing.T) {
 		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
+		const size = 33 << 10 // behind smaller records, the disks in memory would keep gigabytes of zeros
 		began := time.Now()
 		for i := range *shortOnes {
 			u := user{t, "writer", c.dialNow()}
-			u.writeFile(fmt.Sprint("/f", i), content(uint64(i), 100))
+			u.writeFile(fmt.Sprint("/f", i), content(uint64(i), size))
 			c.ok(u.fs.Close())
+			time.Sleep(45 * time.Minute / time.Duration(*shortOnes))
 		}
 		t.Logf("%d fragments after %v", c.fragments(), time.Since(began))
 		time.Sleep(time.Until(began.Add(time.Hour)))
@@ -86,7 +88,7 @@ func TestHourOfShortSessions(t *testing.T) {
 		}
 		u := user{t, "reader", c.Client()}
 		for i := range *shortOnes {
-			u.reads(fmt.Sprint("/f", i), content(uint64(i), 100))
+			u.reads(fmt.Sprint("/f", i), content(uint64(i), size))
 		}
 	})
 }

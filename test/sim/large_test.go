@@ -2,13 +2,13 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -52,8 +52,16 @@ func (w *crowd) each(what string, fn func(i int) error) {
 	w.t.Logf("%s: %v", what, time.Since(began))
 }
 
-func (w *crowd) dial(hosts string) {
+// early is how many clients do the work of all while the cluster grows. Each client costs much time then, because it
+// follows each change of the map.
+const early = 20
+
+// dial begins the first n clients, as far as they do not run.
+func (w *crowd) dial(hosts string, n int) {
 	w.each("clients begin", func(i int) (err error) {
+		if i >= n || w.clients[i] != nil {
+			return nil
+		}
 		w.clients[i], err = w.cluster.dial(fmt.Sprint(hosts, i), func() { w.sessions.Add(1) })
 		return err
 	})
@@ -66,7 +74,7 @@ func (w *crowd) round(what string) {
 		return path, bytes.Repeat([]byte(path), 500)
 	}
 	w.each(what, func(i int) error {
-		fs := w.clients[i]
+		fs := cmp.Or(w.clients[i], w.clients[i%early])
 		path, data := file(i, w.rounds)
 		if err := errors.Join(fs.WriteFile(ctx, root, path, data, 0o644), fs.Sync(ctx)); err != nil {
 			return err
@@ -107,7 +115,7 @@ func (w *crowd) await(what string, check func(*dfs.ClusterMap, []meta.Chunk) err
 // grow lets the cluster grow to its size, while it has data.
 func (w *crowd) grow() {
 	c := w.cluster
-	w.dial("first-")
+	w.dial("first-", early)
 	if w.failed() {
 		return
 	}
@@ -134,7 +142,9 @@ func (w *crowd) grow() {
 		}
 		return threeCopies(m, chunks)
 	})
-	w.round("work on all servers")
+	if w.dial("first-", len(w.clients)); !w.failed() {
+		w.round("work on all servers")
+	}
 }
 
 func threeCopies(m *dfs.ClusterMap, chunks []meta.Chunk) error {
@@ -173,10 +183,11 @@ func (w *crowd) restart() {
 	}
 	c.stop(w.fork(3), true, c.daemons()...)
 	w.dying.Wait()
+	clear(w.clients)
 	for _, d := range c.daemons() {
 		c.start(d)
 	}
-	if w.dial("second-"); !w.failed() {
+	if w.dial("second-", len(w.clients)); !w.failed() {
 		w.round("work after the restart")
 	}
 }
@@ -184,7 +195,6 @@ func (w *crowd) restart() {
 // No call may fail, each synced file must stay, and in the end all chunks are whole and none is left over.
 func TestZoneIsLostAndAllRestart(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // see TestSimulation
-	defer debug.SetGCPercent(debug.SetGCPercent(150))
 	r := &run{seed: max(*simSeed, 1), zones: 4, rests: true}
 	virtualtime.Test(t, func(t *testing.T) {
 		r.t, r.mu, r.logger = t, make(turn, 1), slog.New(slog.NewTextHandler(&r.log, nil))
