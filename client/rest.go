@@ -166,6 +166,9 @@ func beatAtRest(fs *FS, s *session, term uint64) {
 		case reply.Expired || reply.Security != fs.cluster.Load().Security().String(): // it may need another certificate
 			return
 		default:
+			if fs.app.HasOpenChunk() { // if it has lost a server, its repair waits for the seal
+				fs.mapLate(reply.MapEpoch)
+			}
 			if b = (beat{term: reply.LeaderTerm, complete: reply.WantOpen}); !b.complete {
 				next = min(s.ttl/3, restBeat)
 				fs.masters.Rest()

@@ -136,3 +136,15 @@ func (a *Appender) patience(id dfs.NodeID) time.Duration {
 	}
 	return min(stallAfter<<min(max(s.failures-1, 0), 3), stallMax)
 }
+
+// HasOpenChunk reports whether a new map could make the appender seal a chunk.
+func (a *Appender) HasOpenChunk() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, l := range a.queues {
+		if l.chunk != nil {
+			return true
+		}
+	}
+	return false
+}
