@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"regexp"
 	"slices"
@@ -13,11 +14,12 @@ import (
 // those that this command explains.
 func TestEveryHealthCodeIsExplained(t *testing.T) {
 	source, err := os.ReadFile("../../meta/server/reasons.go")
-	if err != nil {
+	bounds, boundsErr := os.ReadFile("../../meta/server/bounds.go")
+	if err := errors.Join(err, boundsErr); err != nil {
 		t.Fatal(err)
 	}
 	given, known := []string{health.NoLeader}, []string{}
-	for _, m := range regexp.MustCompile(`say\("([A-Z_]+)"`).FindAllStringSubmatch(string(source), -1) {
+	for _, m := range regexp.MustCompile(`say\("([A-Z_]+)"`).FindAllStringSubmatch(string(source)+string(bounds), -1) {
 		given = append(given, m[1])
 	}
 	for _, c := range health.Codes {
