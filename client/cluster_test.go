@@ -663,38 +663,69 @@ func (s *chunkServer) Append(out grpc.BidiStreamingServer[chunkpb.AppendRequest,
 			}
 			return err
 		}
-		n := s.appends.Add(1)
-		if at := s.dieAt.Load(); at > 0 && n == at {
-			go s.kill()
-			return status.Error(codes.Unavailable, "killed")
-		}
-		if s.hang.Load() {
-			continue
-		}
-		reply := func(end uint32, err error) {
+		alive := s.take(req, req.Fragment, req.Forward, &wg, func(end uint32, err error) {
 			r := &chunkpb.AppendReply{Id: req.Id, End: end}
-			var e dfs.Errno
 			if err != nil {
-				e = dfs.EIO
+				e := dfs.EIO
 				errors.As(err, &e)
 				r.Errno, r.Error = uint32(e), err.Error()
 			}
 			mu.Lock()
 			_ = out.Send(r)
 			mu.Unlock()
-		}
-		if s.noSpace.Load() {
-			reply(0, dfs.ENOSPC)
-			continue
-		}
-		wg.Add(1)
-		s.store.Submit(chunk.Record{
-			Chunk: dfs.ChunkID(req.Chunk), Fragment: req.Fragment, Session: dfs.SessionID(req.Session), Epoch: dfs.Epoch(req.Epoch),
-			Offset: req.Offset, RecordLen: req.RecordLen, CRCs: req.Crcs, Data: req.Data,
-		}, func(end uint32, err error) {
-			reply(end, err)
-			wg.Done()
 		})
+		if !alive {
+			return status.Error(codes.Unavailable, "killed")
+		}
+	}
+}
+
+// take stores a record and hands it down its chain. It replies once all have it. It reports false if the server is dead.
+func (s *chunkServer) take(req *chunkpb.AppendRequest, fragment uint32, chain []*chunkpb.Hop, wg *sync.WaitGroup, reply func(uint32, error)) bool {
+	if s.down.Load() {
+		return false
+	}
+	if n := s.appends.Add(1); n == s.dieAt.Load() {
+		go s.kill()
+		return false
+	}
+	if s.hang.Load() {
+		return true
+	}
+	if s.noSpace.Load() {
+		reply(0, dfs.ENOSPC)
+		return true
+	}
+	if len(chain) > 0 {
+		reply = afterBoth(reply)
+		next := s.c.chunks[slices.IndexFunc(s.c.chunks, func(o *chunkServer) bool { return o.addr() == chain[0].Addr })]
+		if !next.take(req, chain[0].Fragment, chain[1:], wg, reply) {
+			reply(0, dfs.EIO)
+		}
+	}
+	s.mu.Lock()
+	store := s.store
+	s.mu.Unlock()
+	wg.Add(1)
+	store.Submit(chunk.Record{
+		Chunk: dfs.ChunkID(req.Chunk), Fragment: fragment, Session: dfs.SessionID(req.Session), Epoch: dfs.Epoch(req.Epoch),
+		Offset: req.Offset, RecordLen: req.RecordLen, CRCs: req.Crcs, Data: req.Data,
+	}, func(end uint32, err error) {
+		reply(end, err)
+		wg.Done()
+	})
+	return true
+}
+
+// afterBoth returns a function whose second call replies, with the errors of both calls.
+func afterBoth(reply func(uint32, error)) func(uint32, error) {
+	first := make(chan error, 1)
+	return func(end uint32, err error) {
+		select {
+		case first <- err:
+		default:
+			reply(end, errors.Join(<-first, err))
+		}
 	}
 }
 
