@@ -67,12 +67,16 @@ const sampleOneIn = 16
 func (w *world) check(all bool) error {
 	before := w.known
 	w.known = map[string]string{}
+	long := map[string]bool{} // an entry keeps its long name when it becomes the newest
 	for _, s := range w.spots() {
 		w.known[s.at] = s.expectation()
+		if s.entry != nil && s.entry.long != "" {
+			long[path.Join(path.Dir(s.at), s.entry.long)] = true
+		}
 	}
 	var gone []string
 	for at := range before {
-		if _, has := w.known[at]; !has && w.known[path.Dir(at)] != "" {
+		if _, has := w.known[at]; !has && !long[at] && w.known[path.Dir(at)] != "" {
 			gone = append(gone, at)
 		}
 	}
