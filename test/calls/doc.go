@@ -14,12 +14,15 @@ import (
 type Folders struct {
 	A, B  string // one folder on two mounts
 	Judge string // an empty folder on ext4
+
+	// Stuck runs while a call of the random program takes very long. It may be nil.
+	Stuck func()
 }
 
 // below makes a folder of a name in each.
 func (f Folders) below(t *testing.T, name string) Folders {
 	t.Helper()
-	sub := Folders{filepath.Join(f.A, name), filepath.Join(f.B, name), filepath.Join(f.Judge, name)}
+	sub := Folders{filepath.Join(f.A, name), filepath.Join(f.B, name), filepath.Join(f.Judge, name), f.Stuck}
 	must(t, os.Mkdir(sub.A, 0o755))
 	must(t, os.Mkdir(sub.Judge, 0o755))
 	return sub

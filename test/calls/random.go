@@ -23,6 +23,7 @@ const (
 	depthMax    = 3       // of a path
 	fileMax     = 1 << 16 // bytes
 	signalEvery = time.Millisecond
+	stuckAfter  = 10 * time.Second
 	stepsShown  = 40 // before a difference
 )
 
@@ -61,8 +62,12 @@ func Random(t *testing.T, f Folders, seed uint64, steps int) {
 	compare := func(s step) {
 		want := outcome(s.run(judge))
 		history = append(history[max(0, len(history)-stepsShown):], s.text+" = "+want)
+		if f.Stuck != nil {
+			defer time.AfterFunc(stuckAfter, f.Stuck).Stop()
+		}
+		began := time.Now()
 		if got := outcome(s.run(tested)); got != want {
-			t.Fatalf("seed %d: %s = %s; on ext4, after the steps before:\n%s", seed, s.text, got, strings.Join(history, "\n"))
+			t.Fatalf("seed %d: %s = %s after %v; on ext4, after the steps before:\n%s", seed, s.text, got, time.Since(began), strings.Join(history, "\n"))
 		}
 	}
 	for range steps {

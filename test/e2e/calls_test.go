@@ -50,7 +50,7 @@ func onTwoMounts(t *testing.T) (a, b string) {
 func judged(t *testing.T) calls.Folders {
 	t.Helper()
 	a, b := onTwoMounts(t)
-	return calls.Folders{A: a, B: b, Judge: ext4(t)}
+	return calls.Folders{A: a, B: b, Judge: ext4(t), Stuck: logStacks(t, filepath.Dir(a), filepath.Dir(b))}
 }
 
 // largeCells is the cells of the table that get large sizes.

@@ -406,13 +406,6 @@ func (c *cluster) leader(t *testing.T) *process {
 	return nil
 }
 
-func (c *cluster) printLogs(t *testing.T) {
-	paths, _ := filepath.Glob(filepath.Join(c.dir, "*.log"))
-	for _, path := range paths {
-		t.Logf("%s:\n%s", filepath.Base(path), lastLines(path, 25))
-	}
-}
-
 // mount is one mount of a cluster by a process of its own.
 type mount struct {
 	*process
@@ -542,9 +535,10 @@ func (s *sharedCluster) get(t *testing.T) *cluster {
 		}
 	})
 	must(t, s.err)
+	began := time.Now()
 	t.Cleanup(func() {
 		if t.Failed() {
-			s.c.printLogs(t)
+			s.c.printTrouble(t, began)
 		}
 	})
 	return s.c
