@@ -1,4 +1,4 @@
-# scripts/bench pairs: systems that differ little take turns, so that a slow minute of the machine hits all alike.
+# scripts/bench pairs: systems take turns, so that a slow minute of the machine hits all alike.
 # Sourced, not run.
 # shellcheck shell=bash
 
@@ -18,12 +18,9 @@ older_down() { older_cluster "$1" down; }
 running=()
 
 pairs() {
-  local system round part n parts results=()
+  local system round part n parts at results=()
   ((${#systems[@]} > 1)) || bad "pairs wants two systems or more, such as --systems dfs,insecure"
   ((rounds > 1)) || bad "pairs wants two rounds or more"
-  for system in "${systems[@]}"; do
-    [[ $system != gluster && $system != moosefs ]] || bad "pairs measures no peers: use compare for $system"
-  done
   prepare
   read -ra parts <<<"${only//,/ }"
   ((${#parts[@]})) || mapfile -t parts < <(bench list --one-mount | cut -d ' ' -f 1)
@@ -32,14 +29,17 @@ pairs() {
     mkdir -p "$work/$system"
     running+=("$system")
     choose_schedule "$system"
+    if is_peer "$system"; then netns_up; fi
     "${system}_up" "$work/$system"
+    if ((mounts[0] > 1)); then probe "$system"; fi
   done
   for ((round = 1; round <= rounds; round++)); do
     printf '== round %s\n' "$round" >&2
     for part in "${parts[@]}"; do
       for ((n = 0; n < ${#systems[@]}; n++)); do # each round begins with another system
         system=${systems[(n + round - 1) % ${#systems[@]}]}
-        bench run "$work/$system/mnt" --json "$out/$system-$round-$part.json" --only "$part" "${size_options[@]}" \
+        mount_more "$system" "${mounts[0]}"
+        bench run "${at[@]}" --metrics "$(metrics_command "$system")" --json "$out/$system-$round-$part.json" --only "$part" "${size_options[@]}" \
           --remount "$(remount_command "$system" "$work/$system")" --before "$(before_command "$system")" \
           >"$work/log" 2>&1 || die "$(title "$system"): $(tail -n 3 "$work/log")"
       done
@@ -47,4 +47,12 @@ pairs() {
     done
   done
   bench table --pairs "${results[@]}" | tee "$out/table.md"
+  bench table "${results[@]}" >"$out/medians.md"
+}
+
+training() {
+  only=${only:-epochs,ranges,python,model,checkpoint}
+  "$repository/scripts/install-tools" python3:python3
+  pairs
+  sed 's/^/- /' "$out/fsync.txt"
 }

@@ -11,14 +11,23 @@ peer_ip=10.77.0.1
 # outside, which `ip netns exec` would hide.
 in_netns() { nsenter --net="/run/netns/$peer_netns" -- "$@"; }
 
+# on_client runs a mount in a second namespace, so that its packets pass a link.
+on_client() { nsenter --net="/run/netns/$peer_netns-client" -- "$@"; }
+
+is_peer() { [[ $1 =~ ^(gluster|moosefs|ceph|seaweedfs)$ ]]; }
+
 netns_up() {
+  [[ -z $peer_netns ]] || return 0
   peer_netns="dfs-bench-$$"
   ip netns add "$peer_netns"
   ip -n "$peer_netns" link set lo up
-  ip -n "$peer_netns" link add veth-bench type veth peer name veth-peer
+  ip netns add "$peer_netns-client"
+  ip -n "$peer_netns-client" link set lo up
+  ip -n "$peer_netns" link add veth-bench type veth peer name veth-peer netns "$peer_netns-client"
+  ip -n "$peer_netns-client" addr add "${peer_ip%.*}.2/24" dev veth-peer
   ip -n "$peer_netns" addr add "$peer_ip/24" dev veth-bench
   ip -n "$peer_netns" link set veth-bench up
-  ip -n "$peer_netns" link set veth-peer up
+  ip -n "$peer_netns-client" link set veth-peer up
 }
 
 # netns_down ends what still runs in the namespace, which is ours alone, and
@@ -27,13 +36,14 @@ netns_down() {
   [[ -n "$peer_netns" ]] || return 0
   local pids
   for _ in 1 2 3; do
-    pids=$(ip netns pids "$peer_netns" 2>/dev/null || true)
+    pids=$(ip netns pids "$peer_netns" 2>/dev/null; ip netns pids "$peer_netns-client" 2>/dev/null) || true
     [[ -n "$pids" ]] || break
     # shellcheck disable=SC2086
     kill -KILL $pids 2>/dev/null || true
     sleep 0.5
   done
   ip netns del "$peer_netns" 2>/dev/null || true
+  ip netns del "$peer_netns-client" 2>/dev/null || true
   peer_netns=''
 }
 
@@ -49,6 +59,7 @@ wait_for() {
 
 # umount_wait unmounts, by force when it must, and waits for the mount's process.
 umount_wait() {
+  [[ ! -L $1 ]] || return 0 # a folder of --folder stays mounted
   mountpoint -q "$1" || return 0
   for _ in 1 2 3 4 5 6 7 8 9 10; do
     umount "$1" 2>/dev/null && return 0
@@ -56,6 +67,16 @@ umount_wait() {
   done
   umount -l "$1"
 }
+
+# --- Any mounted folder: --folder ---------------------------------------------
+
+folder_up() { ln -s "${folders[0]}" "$1/mnt"; }
+folder_mount() {
+  local n=${2##*-}
+  ((n < ${#folders[@]})) || die "$((n + 1)) mounts need --folder for each"
+  rmdir "$2" && ln -s "${folders[n]}" "$2"
+}
+folder_down() { rm -f "$1/mnt"; }
 
 # --- GlusterFS, replica 3: three bricks on this machine ----------------------
 
@@ -86,7 +107,7 @@ VOL
 
 gluster_mount() {
   local at=${2:-$1/mnt}
-  in_netns glusterfs --volfile-server="$peer_ip" --volfile-id=bench -l "$at.log" "$at"
+  on_client glusterfs --volfile-server="$peer_ip" --volfile-id=bench -l "$at.log" "$at"
   wait_for 30 "the GlusterFS mount" mountpoint -q "$at"
   wait_for 30 "all GlusterFS bricks connected" gluster_connected "$1" "$at"
 }
@@ -142,7 +163,7 @@ CFG
     in_netns mfschunkserver -c "$dir/chunk-$i/mfschunkserver.cfg" start >"$dir/chunk-$i.log" 2>&1
   done
   moosefs_mount "$dir"
-  in_netns mfssetgoal -r 3 "$dir/mnt" >/dev/null
+  on_client mfssetgoal -r 3 "$dir/mnt" >/dev/null
   wait_for 60 "MooseFS keeping three copies" moosefs_three "$dir"
 }
 
@@ -151,13 +172,13 @@ moosefs_three() {
   rm -f "$1/mnt/.probe"
   echo probe >"$1/mnt/.probe" || return 1
   local ok=1
-  in_netns mfsfileinfo "$1/mnt/.probe" | grep -q 'copy 3' || ok=0
+  on_client mfsfileinfo "$1/mnt/.probe" | grep -q 'copy 3' || ok=0
   rm -f "$1/mnt/.probe"
   ((ok))
 }
 
 moosefs_mount() {
-  in_netns mfsmount "${2:-$1/mnt}" -H "$peer_ip" -P 9421 >>"$1/mount.log" 2>&1
+  on_client mfsmount "${2:-$1/mnt}" -H "$peer_ip" -P 9421 >>"$1/mount.log" 2>&1
   wait_for 30 "the MooseFS mount" mountpoint -q "${2:-$1/mnt}"
 }
 

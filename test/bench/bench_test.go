@@ -159,3 +159,22 @@ func TestSharedWorkloadsHaveFiguresOnlyForOneFileSystem(t *testing.T) {
 		}
 	}
 }
+
+func TestCountsAreSummedUpForEachUnitOfWork(t *testing.T) {
+	before := parseCounts("dfs_fuse_request_seconds_count{op=\"read\"} 10\n")
+	after := parseCounts("# HELP\ndfs_fuse_request_seconds_count{op=\"read\"} 20\ndfs_fuse_request_seconds_count{op=\"open\"} 30\ndfs_client_sent_bytes_total 1e+06\n")
+	var out strings.Builder
+	err := printCounts(&out, system{"dfs", []*report{{Results: []result{{Name: "untar", Unit: "file", Counts: after.since(before, 10)}}}}})
+	if want := "| untar | file | 4.00 |  |  |  |  | 100 |  |\n"; err != nil || !strings.HasSuffix(out.String(), want) {
+		t.Errorf("%v, %s\nwant %s", err, out.String(), want)
+	}
+}
+
+func TestProbeFindsAMountThatMissesChanges(t *testing.T) {
+	folder := t.TempDir()
+	for other, want := range map[string]string{folder: "yes", t.TempDir(): "no (it missed 20 of 20 writes, and 20 after the close)"} {
+		if got, err := probeSecondMount(folder, other); got != want {
+			t.Errorf("%q, %v; want %q", got, err, want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -50,7 +51,7 @@ func newRun() *cobra.Command {
 				}
 			}
 			report.print(cmd.OutOrStdout())
-			return report.failure()
+			return cmp.Or(printCounts(cmd.OutOrStdout(), addRound(nil, "workload", report)[0]), report.failure())
 		},
 	}
 	f := cmd.Flags()
@@ -58,6 +59,7 @@ func newRun() *cobra.Command {
 	f.BoolVar(&o.quick, "quick", false, "small sizes: a look, not a measurement")
 	f.StringSliceVar(&only, "only", nil, "workloads or groups to run (see bench list)")
 	f.StringVar(&o.remount, "remount", "", "shell command that mounts FOLDER anew, run where a workload wants cold caches")
+	f.StringVar(&o.metrics, "metrics", "", "shell command that prints the metrics of the dfs mounts; their growth stands beside each rate")
 	f.StringVar(&o.before, "before", "", "shell command to run before each workload, such as one that takes a snapshot; its time does not count")
 	return cmd
 }
@@ -84,10 +86,15 @@ rounds.`,
 				}
 				systems = addRound(systems, name, r)
 			}
+			table := printTable
 			if pairs {
-				return printPairs(cmd.OutOrStdout(), systems)
+				table = printPairs
 			}
-			return printTable(cmd.OutOrStdout(), systems)
+			err := table(cmd.OutOrStdout(), systems)
+			for _, s := range systems {
+				err = cmp.Or(err, printCounts(cmd.OutOrStdout(), s))
+			}
+			return err
 		},
 	}
 	cmd.Flags().BoolVar(&pairs, "pairs", false, "compare round by round, and print each ratio with its confidence interval")
@@ -96,15 +103,22 @@ rounds.`,
 
 func newProbe() *cobra.Command {
 	return &cobra.Command{
-		Use:   "probe FOLDER",
+		Use:   "probe FOLDER [THE SAME ON ANOTHER MOUNT]",
 		Short: "Say whether fsync in FOLDER reaches the disk",
 		Long: `Writes and fsyncs one file many times and counts the flushes that the block
 devices of this machine were asked for meanwhile. When all servers of a file system
 are on this machine, a file system whose fsync is durable causes at least one for
-each fsync that came alone.`,
-		Args: cobra.ExactArgs(1),
+each fsync that came alone.
+
+With a second folder it also says whether that mount sees changes at once.`,
+		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text, err := probe(args[0])
+			if err == nil && len(args) > 1 {
+				var seen string
+				seen, err = probeSecondMount(args[0], args[1])
+				text += "; a second mount sees changes at once: " + seen
+			}
 			if err != nil {
 				return err
 			}
@@ -144,6 +158,7 @@ type options struct {
 	quick    bool
 	remount  string
 	before   string
+	metrics  string
 	others   []string // the folder on other mounts
 	progress interface{ Write([]byte) (int, error) }
 }

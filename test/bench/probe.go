@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -87,4 +88,34 @@ func flushes() (int, error) {
 		return 0, fmt.Errorf("this kernel does not count flushes (it is older than 5.5)")
 	}
 	return sum, nil
+}
+
+// probeSecondMount changes a file through one mount, and reads it at once through another: after each close, and while
+// the writer has it open.
+func probeSecondMount(folder, other string) (string, error) {
+	const rounds = 20
+	name := fmt.Sprint("probe-", os.Getpid())
+	defer os.Remove(filepath.Join(folder, name))
+	var open, closed int
+	for i := range rounds {
+		f, err := os.Create(filepath.Join(folder, name))
+		if err != nil {
+			return "", err
+		}
+		data := piece(0, i, 100+i)
+		_, err = f.Write(data)
+		if holds(filepath.Join(other, name), data) != nil {
+			open++
+		}
+		if err = cmp.Or(err, f.Close()); err != nil {
+			return "", err
+		}
+		if holds(filepath.Join(other, name), data) != nil {
+			closed++
+		}
+	}
+	if open+closed == 0 {
+		return "yes", nil
+	}
+	return fmt.Sprintf("no (it missed %d of %d writes, and %d after the close)", open, rounds, closed), nil
 }

@@ -34,6 +34,7 @@ type result struct {
 	Better  string  `json:"better"` // more or less
 	Work    float64 `json:"work"`   // how many units were done
 	Seconds float64 `json:"seconds"`
+	Counts  counts  `json:"counts,omitempty"` // for each unit
 	Error   string  `json:"error,omitempty"`
 }
 
@@ -47,8 +48,8 @@ func newReport(folder string, o options) *report {
 }
 
 // add notes the result of a step, if the step is selected, and returns the value.
-func (r *report) add(s step, work float64, took time.Duration, wanted bool) float64 {
-	res := result{Name: s.name, Unit: s.unit, Better: "more", Work: work, Seconds: took.Seconds()}
+func (r *report) add(s step, work float64, took time.Duration, each counts, wanted bool) float64 {
+	res := result{Name: s.name, Unit: s.unit, Better: "more", Work: work, Seconds: took.Seconds(), Counts: each}
 	if s.unit == "s" {
 		res.Better, res.Value = "less", took.Seconds()
 	} else {

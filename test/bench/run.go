@@ -45,7 +45,7 @@ type bench struct {
 
 func (b *bench) path(name string) string { return filepath.Join(b.dir, name) }
 
-func groups() []group { return append(oneMountGroups(), sharedGroups()...) }
+func groups() []group { return slices.Concat(oneMountGroups(), trainingGroups(), sharedGroups()) }
 
 func oneMountGroups() []group {
 	return slices.Concat(streamGroups(), fileGroups(), treeGroups(), sqliteGroups(), pastGroups())
@@ -130,12 +130,19 @@ func (b *bench) runGroup(ctx context.Context, g group, last int, selected map[st
 		if err = shell(ctx, "--before", b.before); err == nil {
 			err = b.quiesce(ctx, s.cold)
 		}
+		var before, after counts
+		if err == nil {
+			before, err = readCounts(ctx, b.metrics)
+		}
 		if err == nil {
 			took, err = timed(func() error {
 				var err error
 				work, err = s.doing(ctx, b, shared)
 				return err
 			})
+		}
+		if err == nil {
+			after, err = readCounts(ctx, b.metrics)
 		}
 		if err == nil && s.check != nil {
 			_, err = s.check(ctx, b, shared)
@@ -145,7 +152,7 @@ func (b *bench) runGroup(ctx context.Context, g group, last int, selected map[st
 			r.fail(s, err)
 			continue
 		}
-		value := r.add(s, work, took, selected[s.name])
+		value := r.add(s, work, took, after.since(before, work), selected[s.name])
 		fmt.Fprintf(b.progress, "%10s %s\n", number(value), unitText(s.unit))
 	}
 	return os.RemoveAll(b.dir)

@@ -29,7 +29,7 @@ const (
 )
 
 func sharedGroups() []group {
-	return []group{
+	return append([]group{
 		{name: "one-file", start: prepare(touch("file")), steps: []step{
 			{name: "one-file-write", unit: "MB", doing: onAll(writeRecords), check: onAll(readRecords)},
 		}},
@@ -46,7 +46,7 @@ func sharedGroups() []group {
 		treeOfOther("tar", "tar -c 0 | wc -c"),
 		treeOfOther("chmod", "chmod -R go-r 0"),
 		treeOfOther("rm", "rm -r 0"),
-	}
+	}, rankGroups()...)
 }
 
 // peer is the program on one of the mounts.

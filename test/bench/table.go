@@ -23,14 +23,22 @@ func addRound(systems []system, name string, r *report) []system {
 	return append(systems, system{name: name, rounds: []*report{r}})
 }
 
-// values lists the results of all rounds for a workload, without those that failed.
-func (s system) values(name string) (values []float64, one result) {
+// results lists the results of all rounds for a workload, without those that failed.
+func (s system) results(name string) (all []result) {
 	for _, r := range s.rounds {
 		for _, res := range r.Results {
 			if res.Name == name && res.Error == "" {
-				values, one = append(values, res.Value), res
+				all = append(all, res)
 			}
 		}
+	}
+	return all
+}
+
+// values lists the values of results, with one of them.
+func (s system) values(name string) (values []float64, one result) {
+	for _, res := range s.results(name) {
+		values, one = append(values, res.Value), res
 	}
 	return values, one
 }
