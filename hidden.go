@@ -92,3 +92,12 @@ func (u Use) Minus(o Use) Use { return Use{u.Bytes - o.Bytes, u.Files - o.Files}
 func (u Use) Covers(need Use) bool {
 	return (need.Bytes <= 0 || need.Bytes <= u.Bytes) && (need.Files <= 0 || need.Files <= u.Files)
 }
+
+const snapshotLeases = Ino(1) << (slotShift - 1) // no real inode has this bit
+
+// SnapshotLease returns the number under which a whole snapshot is leased. The leader recalls that lease when the snapshot
+// loses files. No inode has the number.
+func SnapshotLease(snapshot uint64) Ino { return snapshotLeases | Ino(snapshot) }
+
+// IsSnapshotLease reports whether the number is a result of SnapshotLease.
+func (i Ino) IsSnapshotLease() bool { return i&^(snapshotLeases-1) == snapshotLeases }

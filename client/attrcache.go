@@ -110,6 +110,9 @@ func (n *cachedInode) find(name string) (ino dfs.Ino, known bool) {
 
 // attr returns cached attributes.
 func (l *leases) attr(ino dfs.Ino) (dfs.Attr, bool) {
+	if f := l.fs.old.file(snapshotLease(l.fs, ino), ino); f != nil {
+		return f.attr, true
+	}
 	if !l.valid() {
 		return dfs.Attr{}, false
 	}

@@ -24,6 +24,7 @@
 //
 //   - leases: what is cached of inodes, each under a lease
 //   - extentCache: where the bytes of files are
+//   - snapshotCache: the files of the one snapshot that a client serves
 //   - replyClock: which replies may be cached
 //   - recall: the way of a lease back to the leader
 //   - turn: how long a recall waits while other clients want the same lease

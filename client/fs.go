@@ -26,6 +26,8 @@ type FS struct {
 	extents   extentCache
 	memory    *budget // of dirty bytes
 	near      near
+	polling   polling
+	old       snapshotCache
 	returning returnQueue
 	recalled  fetch.Streams[bool] // by whether the leader wanted shared leases
 	returned  returned

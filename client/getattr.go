@@ -24,8 +24,10 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 		if err := fs.awaitLeases(ctx, ino); err != nil {
 			return dfs.Attr{}, err
 		}
+		lease := fs.old.begin(ctx, fs, ino)
 		attr, certain, err := fs.askAttr(ctx, ino, false)
 		if err == nil {
+			fs.old.put(fs, lease, nameIn{}, attr, nil)
 			err = inOwnSnapshot(fs, &attr)
 		}
 		if err != nil || certain {
@@ -39,7 +41,7 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, certain bool, err error) {
 	kept := fs.leases.keptSerial(ino)
 	at, reply, err := query(ctx, fs, subject{ino: ino}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
-		return &metapb.GetAttrRequest{Ino: uint64(ino), Session: session, NamesOf: kept, Turn: turn}
+		return &metapb.GetAttrRequest{Ino: uint64(ino), Session: session, NamesOf: kept, Turn: turn, Awaits: fs.polling.awaited(ino)}
 	})
 	if err != nil {
 		return dfs.Attr{}, false, err

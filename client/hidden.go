@@ -15,7 +15,7 @@ import (
 	"dfs/rpc"
 )
 
-// This file has the hidden folders of snapshots and of the trash. The client caches nothing of them.
+// This file has the hidden folders of snapshots and of the trash. Only snapshotCache keeps anything of them.
 
 // unlessHidden returns 0 for a hidden inode.
 func unlessHidden(ino dfs.Ino) dfs.Ino {
@@ -74,6 +74,9 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 
 // lookupInHidden is Lookup in a hidden folder.
 func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, error) {
+	if cred.Checked && servesSnapshotOf(fs, parent) {
+		return lookupInSnapshot(ctx, fs, cred, nameIn{parent, name})
+	}
 	req := &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred)}
 	about := anything
 	if !parent.InTrash() {

@@ -235,7 +235,9 @@ func (fs *FS) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) t
 		// Two clients that change a folder at the same time may wait until one kernel has forgotten
 		// the names (expireNames). So the kernel gets no names where that is likely, and never for
 		// long.
-		if now-n.quietSince < int64(sharedQuiet) {
+		// A starting program gets the names of an old folder at once, but no absent ones: it may be about to make them.
+		old := ino != 0 && n.cached && n.busy == 0 && fs.leaderTime().Sub(n.attr.Ctime.Time()) >= sharedQuiet
+		if now-n.quietSince < int64(sharedQuiet) && !old {
 			return 0
 		}
 		valid = min(valid, nameTimeShared)

@@ -97,6 +97,7 @@ type cachedInode struct {
 	listing       listing      // of a folder
 	extents       []dfs.Extent // all extents of a small file
 	extentsOf     uint64       // the Attr.Change that they are of; 0: not cached
+	unread        bool         // they were prefetched, and no program has used them yet
 	closed        *fileExtents // of a file that is not open; may be nil
 	closedOf      uint64       // the Attr.Change that they are of
 	unlocked      bool         // when the lease became exclusive, no other client had locks or waited for one

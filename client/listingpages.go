@@ -40,6 +40,15 @@ func (l *leases) cachePage(at requestTime, folder dfs.Ino, from uint64, reply *m
 	p.pages[i] = listingPage{folder: folder, at: at, from: from, entries: reply.Entries, end: reply.End, parent: dfs.Ino(reply.Parent)}
 }
 
+// dropBelow drops the pages of the folders in some folders.
+func (p *listingPages) dropBelow(parents ...dfs.Ino) {
+	for i := range p.pages {
+		if slices.Contains(parents, p.pages[i].parent) {
+			p.pages[i] = listingPage{}
+		}
+	}
+}
+
 // pageOf returns the page of a folder, if it still counts.
 //
 // +checklocks:l.mu

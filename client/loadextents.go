@@ -77,12 +77,17 @@ func (in *inode) walkLocked(own *requested, from, to int64, fn func(dfs.Extent) 
 
 // load requests extents from off on. It caches them, and adds them to own.
 func (in *inode) load(ctx context.Context, off int64, own *requested) error {
-	if in.useCachedExtents(off, own) || in.small() && !in.ino.IsHidden() && in.fs.prefetchNear(ctx, in.ino) && in.useCachedExtents(off, own) {
+	small := in.small()
+	if small {
+		in.fs.near.reads.Store(nearReads)
+	}
+	if in.useSnapshotExtents(own) || in.useCachedExtents(off, own) || small && !in.ino.IsHidden() && in.fs.prefetchNear(ctx, in.ino) && in.useCachedExtents(off, own) {
 		return nil
 	}
 	in.mu.Lock()
 	limit, end := in.stream.advise(off), in.extents.next(off)
 	in.mu.Unlock()
+	lease := snapshotLease(in.fs, in.ino)
 	at, reply, err := query(ctx, in.fs, subject{ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {
 		return &metapb.ExtentsRequest{Ino: uint64(in.ino), Off: uint64(off), End: uint64(end), Limit: uint32(limit), Session: session}
 	})
@@ -92,6 +97,7 @@ func (in *inode) load(ctx context.Context, off int64, own *requested) error {
 	attr := rpc.AttrFromProto(reply.Attr)
 	if off == 0 && !reply.More {
 		in.fs.leases.cacheExtents(at, &attr, reply.Extents)
+		in.fs.old.put(in.fs, lease, nameIn{}, attr, reply.Extents)
 	}
 	list := rpc.ExtentsFromProto(reply.Extents)
 	in.mu.Lock()
@@ -166,6 +172,10 @@ func (in *inode) useCachedExtents(off int64, own *requested) bool {
 	defer closed.reset()
 	switch {
 	case n.extentsOf != 0 && n.extentsOf == n.attr.Change:
+		if n.unread {
+			n.unread = false
+			in.fs.near.thrift.Earn(nearEarns, nearMost*2)
+		}
 		in.extents.load(0, forever, n.extents)
 		own.of(n.extentsOf)
 		own.load(0, forever, n.extents)

@@ -36,6 +36,7 @@ func (fs *FS) local(cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bo
 	c.bytes += 256
 	l.countQueued(c)
 	l.streak.note(c.mutation)
+	fs.polling.end(folderOf(c.mutation))
 	for _, n := range c.cached {
 		n.turn.use()
 	}

@@ -19,6 +19,7 @@ func (fs *FS) Lookup(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 // result, also that the name is absent: see TellName. 0: there is none.
 func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
 	attr, lease, err = fs.lookupReal(ctx, cred, parent, name)
+	fs.polling.lookedUp(nameIn{parent, name}, errors.Is(err, dfs.ENOENT))
 	if errors.Is(err, dfs.ENOENT) && isHiddenName(name) && !parent.IsHidden() {
 		attr, err = fs.lookupHiddenFolder(ctx, cred, parent, name)
 		return attr, 0, err
@@ -57,9 +58,10 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		}
 	}
 	defer fs.leases.holdTurn(parent)()
+	reads := fs.near.reads.Add(-1) >= 0
 	for about := (subject{ino: parent, name: name}); ; about = anything {
 		at, reply, err := askFlushed(ctx, fs, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
-			return &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Session: session}
+			return &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Session: session, Extents: reads}
 		})
 		if reply == nil {
 			return dfs.Attr{}, 0, err

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -34,6 +35,8 @@ const (
 	nearMost    = 512      // at most; the leader answers no more
 	nearBytes   = 1 << 20  // size of the largest small file
 	nearExtents = 8        // and the most extents of one
+	nearReads   = 8        // lookups after the read of a small file that bring extents along
+	nearEarns   = 3        // files that may be prefetched into a full cache for each one that was used
 	packedBytes = 64 << 10 // a record may hold many files up to this size
 )
 
@@ -83,6 +86,9 @@ func (l *leases) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
 	n := l.inodes[parent]
 	if n == nil || n.recalled || n.listing.running {
 		return false, false, false
+	}
+	if l.crowded() && (n.listing.asked < listFirst || !slices.Contains(l.missedIn[:], parent)) {
+		return false, false, false // see countLookup
 	}
 	entries := 0
 	if n.cached {
@@ -177,6 +183,8 @@ func (fs *FS) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) b
 // near prefetches small files that were made one after the other.
 type near struct {
 	streams fetch.Streams[struct{}]
+	thrift  fetch.Thrift // counts files
+	reads   atomic.Int64 // so many more lookups bring extents along
 
 	mu      sync.Mutex
 	flights []*nearFlight
@@ -193,6 +201,13 @@ type nearFlight struct {
 func (fs *FS) prefetchNear(ctx context.Context, ino dfs.Ino) bool {
 	w := dfs.Ino(fs.near.streams.Advise(struct{}{}, int64(ino), nearSpan, nearFirst, 4, nearMost))
 	if w == 0 || !fs.leases.valid() {
+		return false
+	}
+	fs.leases.mu.Lock()
+	crowded := fs.leases.crowded()
+	fs.leases.mu.Unlock()
+	// While the cache has room, a program may still come to all of them, in any order.
+	if fs.near.thrift.Earn(1, nearMost*2); crowded && !fs.near.thrift.Spend(int64(w)) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
@@ -248,6 +263,14 @@ func (fs *FS) askNear(ctx context.Context, from, to dfs.Ino) {
 		fs.leases.cacheAttr(at, &attr)
 		fs.leases.cacheExtents(at, &attr, f.Extents)
 		fs.noteAttr(attr)
+	}
+	l := fs.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, f := range reply.Files {
+		if n := l.inodes[dfs.Ino(f.Attr.GetIno())]; n != nil {
+			n.unread = true
+		}
 	}
 }
 

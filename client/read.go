@@ -84,6 +84,7 @@ func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done in
 			return 0, fmt.Errorf("inode %d at %d: %w: %w", in.ino, off, dfs.EIO, err) // the first errno counts, and a server's is ENOENT
 		}
 		in.fs.leases.dropExtents(in.ino)
+		in.fs.old.drop(in.ino)
 		in.invalidate()
 		if try++; try > 1 {
 			in.fs.sleep(serverPause)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	"dfs"
 	"dfs/proto/metapb"
@@ -29,7 +30,7 @@ func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie ui
 	at := fs.leases.now()
 	var listed requestTime
 	known := false
-	if cookie != 0 && cred.Checked {
+	if cred.Checked {
 		list, listed, known = fs.leases.list(ino, cookie, limit, plus)
 	}
 	if !known {
@@ -77,22 +78,40 @@ func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie
 
 // askPage sends a request for entries, and caches their names and attributes as far as leases cover them.
 func (fs *FS) askPage(ctx context.Context, req *metapb.ReadDirRequest) (requestTime, *metapb.ReadDirReply, error) {
-	at, reply, err := query(ctx, fs, anything, metapb.MetaClient.ReadDir, func(session uint64) *metapb.ReadDirRequest {
+	request := func(session uint64) *metapb.ReadDirRequest {
 		req.Session = session
 		return req
-	})
+	}
+	// rm -r lists each folder while the removals in the last one are queued. Those need not go first.
+	folder := dfs.Ino(req.Ino)
+	about, lease := subject{ino: folder, all: folder.IsHidden()}, fs.old.begin(ctx, fs, folder)
+	at, reply, err := query(ctx, fs, about, metapb.MetaClient.ReadDir, request)
+	if err == nil && lacksChanges(fs.leases, reply.Entries) {
+		at, reply, err = query(ctx, fs, anything, metapb.MetaClient.ReadDir, request)
+	}
 	if err != nil {
 		return at, nil, err
 	}
 	for _, e := range reply.Entries {
-		fs.leases.cacheName(at, dfs.Ino(req.Ino), string(e.Name), dfs.Ino(e.Ino))
+		fs.leases.cacheName(at, folder, string(e.Name), dfs.Ino(e.Ino))
 		if e.Attr != nil {
 			attr := rpc.AttrFromProto(e.Attr)
 			fs.leases.cacheAttr(at, &attr)
 			fs.noteAttr(attr)
+			fs.old.put(fs, lease, nameIn{folder, string(e.Name)}, attr, nil)
 		}
 	}
 	return at, reply, nil
+}
+
+// lacksChanges reports whether the leader has listed attributes that the client has changed in memory.
+func lacksChanges(l *leases, entries []*metapb.DirEntry) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(entries, func(e *metapb.DirEntry) bool {
+		n := l.inodes[dfs.Ino(e.Ino)]
+		return n != nil && e.Attr != nil && (n.queued > 0 || n.attr.Change > e.Attr.Change)
+	})
 }
 
 func entryFromProto(e *metapb.DirEntry) dfs.Entry {

@@ -50,7 +50,8 @@ func (l *leases) unused() (inos []dfs.Ino) {
 }
 
 // ServeOnly promises that the caller changes nothing outside a folder from now on. The leader then leaves the client alone when
-// it creates snapshots of other folders. If the folder is in a snapshot, no later snapshot takes its place.
+// it creates snapshots of other folders. If the folder is in a snapshot, no later snapshot takes its place, and the client
+// caches its files.
 func ServeOnly(fs *FS, folder dfs.Ino) {
 	fs.top.Store(uint64(folder))
 	fs.topSnapshot.Store(0)
@@ -60,8 +61,7 @@ func ServeOnly(fs *FS, folder dfs.Ino) {
 // inOwnSnapshot refuses the attributes of another snapshot while the client serves only one. A later snapshot may have got
 // the slot of a removed one.
 func inOwnSnapshot(fs *FS, a *dfs.Attr) error {
-	top := dfs.Ino(fs.top.Load())
-	if !top.InSnapshot() || !a.Ino.InSnapshot() || a.Ino.Slot() != top.Slot() {
+	if !servesSnapshotOf(fs, a.Ino) {
 		return nil
 	}
 	if fs.topSnapshot.CompareAndSwap(0, a.Change); fs.topSnapshot.Load() != a.Change {

@@ -84,6 +84,9 @@ func (l *leases) end(a sentChange, granted []*metapb.Lease) (alone requestTime) 
 			k.drop(c.name)
 		}
 	}
+	if len(a.names) > 1 { // a rename may have moved a folder whose name was not cached, and a listing names the parent
+		l.pages.dropBelow(a.names[0].parent, a.names[1].parent)
+	}
 	for _, g := range granted {
 		l.cacheLeaseLocked(a.at, g)
 	}

@@ -101,6 +101,7 @@ func (fs *FS) inTurn(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens b
 // awaitTurnToChange is awaitTurn before a change of names. A turn pays if more changes follow: in a streak, and when a
 // program makes and opens a file. The leader makes other changes itself.
 func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool) bool {
+	fs.polling.end(folder)
 	if !fs.mayChangeHere(cred) || folder.IsHidden() {
 		return false
 	}

@@ -16,6 +16,7 @@
 //	fileSystem.gate > TakeoverState.mu, namesLog.mu, newRoot.mu, takersStripe.mu, umountHold.backMu, umountHold.mu
 //	fileSystem.gate > appendOrder.turn > appendOrder.mu, writeCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
 //	fileSystem.gate > places.mu, movedFolders.mu, failedLookups.mu, callers.mu, orders.mu, rollbacks.mu, lastLookup.mu
+//	fileSystem.gate > pushStripe.mu, unopened.mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu
 package fuse

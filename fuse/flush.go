@@ -11,6 +11,9 @@ import (
 func (fs *fileSystem) Flush(cancel <-chan struct{}, input *gofuse.FlushIn) (status gofuse.Status) {
 	r := fs.begin(opFlush, cancel, &input.InHeader)
 	defer r.end(&status)
+	if input.Fh == noHandle {
+		return gofuse.ENOSYS // the kernel sends no further one
+	}
 	f := fs.file(input.Fh)
 	if f == nil {
 		return gofuse.EBADF

@@ -63,6 +63,8 @@ type fileSystem struct {
 	last     lastLookups
 	callers  callers
 	orders   orders
+	pushes   pushes
+	unopened unopened
 	yielding atomic.Bool  // no further write may begin
 	gate     sync.RWMutex // each request holds it; a process that yields the mount keeps it for good
 
@@ -89,6 +91,8 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 	}
 	flags, _ := cfg.flags()
 	fs.showsSetID = flags&unix.MS_NOSUID != 0 || cfg.Root.InSnapshot()
+	// OPEN keeps an old set-id program from running, and lets the leader check a squashed root.
+	fs.unopened.on = cfg.Root.InSnapshot() && cfg.ReadOnly && flags&unix.MS_NOSUID != 0 && cfg.Restrict&dfs.SquashRoot == 0
 	fs.dirSync = flags&(unix.MS_SYNCHRONOUS|unix.MS_DIRSYNC) != 0
 	if fs.attrSync = flags&unix.MS_SYNCHRONOUS != 0; fs.attrSync {
 		fs.openFlags = unix.O_DSYNC
@@ -108,6 +112,7 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 func (fs *fileSystem) close() {
 	fs.stop()
 	fs.watchers.Wait()
+	fs.unopened.trim(0)
 	fs.mu.Lock()
 	files := fs.files
 	fs.files = map[uint64]*fileHandle{}

@@ -9,6 +9,9 @@ const dataOnly = 1
 func (fs *fileSystem) Fsync(cancel <-chan struct{}, input *gofuse.FsyncIn) (status gofuse.Status) {
 	r := fs.begin(opFsync, cancel, &input.InHeader)
 	defer r.end(&status)
+	if input.Fh == noHandle {
+		return gofuse.OK
+	}
 	f := fs.file(input.Fh)
 	if f == nil {
 		return gofuse.EBADF

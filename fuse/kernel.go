@@ -55,6 +55,9 @@ func (fs *fileSystem) Invalidate(inos []dfs.Ino, _ bool) {
 	if fs.kernel.server == nil || len(inos) == 0 {
 		return
 	}
+	if slices.ContainsFunc(inos, dfs.Ino.IsSnapshotLease) {
+		inos = slices.Concat(inos, fs.lookups.leased())
+	}
 	var coming []dfs.Ino // inodes that the kernel is about to know
 	for _, ino := range inos {
 		if ino == fs.root && !fs.newRoot.known.Load() {
@@ -127,7 +130,7 @@ func (fs *fileSystem) passLock(ctx context.Context, node uint64) {
 // its attributes.
 const ownPagesMin = 256 << 10
 
-// snapshotKeep is how long the kernel keeps names and attributes in a snapshot, which has no leases. It keeps no name of a
+// snapshotKeep is how long the kernel keeps names and attributes in a snapshot without a lease. It keeps no name of a
 // folder .snapshots, so a path into a removed snapshot fails at once.
 const snapshotKeep = time.Second
 
@@ -140,22 +143,47 @@ const snapshotKeep = time.Second
 // thread and certain are those of folderAttrs.noteReply.
 func (fs *fileSystem) keepFor(a *dfs.Attr, thread uint32, certain bool) time.Duration {
 	if a.Ino.InSnapshot() {
-		if isGuarded(a) {
-			return 0
-		}
-		return snapshotKeep
+		return fs.keepInSnapshot(a)
 	}
 	if _, own := fs.ownPages(a, false); own {
 		fs.invalidateAttr(a.Ino)
 		return 0
 	}
 	t := fs.noteReply(a, thread, certain)
-	if t > 0 && fs.state != nil {
-		if evicted := fs.state.remember(fs.node(a.Ino)); evicted != 0 {
-			fs.forget(evicted)
-		}
+	if t > 0 {
+		fs.remember(a.Ino)
 	}
 	return t
+}
+
+// leasedKeep is snapshotKeep for a file under the lease on its snapshot. A recall leaves its name in the kernel: the next
+// use asks for the attributes, and ESTALE makes the kernel look the name up again.
+const leasedKeep = time.Hour
+
+// keepInSnapshot is keepFor in a snapshot.
+func (fs *fileSystem) keepInSnapshot(a *dfs.Attr) time.Duration {
+	if isGuarded(a) {
+		return 0
+	}
+	if !a.IsFile() || !fs.root.InSnapshot() {
+		return snapshotKeep
+	}
+	fs.lookups.lease(a.Ino) // first, so that a recall from here on finds the file
+	if !client.InLeasedSnapshot(fs.client, a.Ino) {
+		return snapshotKeep
+	}
+	fs.remember(a.Ino)
+	return leasedKeep
+}
+
+// remember tells the next process of the mount that the kernel has the attributes of an inode.
+func (fs *fileSystem) remember(ino dfs.Ino) {
+	if fs.state == nil {
+		return
+	}
+	if evicted := fs.state.remember(fs.node(ino)); evicted != 0 {
+		fs.forget(evicted)
+	}
 }
 
 // noteReply notes attributes that the kernel is about to get, and returns how long they are valid.

@@ -12,6 +12,10 @@ import (
 func (fs *fileSystem) GetLk(cancel <-chan struct{}, input *gofuse.LkIn, out *gofuse.LkOut) (status gofuse.Status) {
 	r := fs.begin(opGetLk, cancel, &input.InHeader)
 	defer r.end(&status)
+	if input.Fh == noHandle {
+		out.Lk.Typ = syscall.F_UNLCK
+		return gofuse.OK
+	}
 	f := fs.file(input.Fh)
 	if f == nil {
 		return gofuse.EBADF
@@ -51,6 +55,9 @@ func (fs *fileSystem) SetLkw(cancel <-chan struct{}, input *gofuse.LkIn) (status
 }
 
 func (fs *fileSystem) setLock(r *request, input *gofuse.LkIn, wait bool) gofuse.Status {
+	if input.Fh == noHandle {
+		return gofuse.OK // as each lock in a snapshot
+	}
 	f := fs.file(input.Fh)
 	if f == nil {
 		return gofuse.EBADF

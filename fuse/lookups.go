@@ -25,8 +25,11 @@ type knownInode uint64
 // byWALIndex marks an inode that the kernel has looked up by a name of an SQLite index.
 const byWALIndex knownInode = 1 << 63
 
+// bySnapshotLease marks a file whose attributes the kernel may have under the lease on its snapshot.
+const bySnapshotLease knownInode = 1 << 62
+
 // times returns how many lookups of the inode the kernel has not forgotten.
-func (k knownInode) times() uint64 { return uint64(k &^ byWALIndex) }
+func (k knownInode) times() uint64 { return uint64(k &^ (byWALIndex | bySnapshotLease)) }
 
 func (k knownInode) walIndex() bool { return k&byWALIndex != 0 }
 
@@ -72,4 +75,28 @@ func (l *lookups) of(ino dfs.Ino) knownInode {
 	s := l.lock(ino)
 	defer s.mu.Unlock()
 	return s.of[ino]
+}
+
+// lease marks a file of a snapshot. The kernel may know it from an earlier process.
+func (l *lookups) lease(ino dfs.Ino) {
+	s := l.lock(ino)
+	defer s.mu.Unlock()
+	if s.of == nil {
+		s.of = map[dfs.Ino]knownInode{}
+	}
+	s.of[ino] |= bySnapshotLease
+}
+
+// leased lists the files that lease has marked.
+func (l *lookups) leased() (inos []dfs.Ino) {
+	for i := range l.stripes {
+		s := l.lock(dfs.Ino(i))
+		for ino, k := range s.of {
+			if k&bySnapshotLease != 0 {
+				inos = append(inos, ino)
+			}
+		}
+		s.mu.Unlock()
+	}
+	return inos
 }

@@ -46,6 +46,7 @@ const (
 	opFallocate
 	opCopyFileRange
 	opLseek
+	opRelease
 	opCount
 )
 
@@ -53,7 +54,7 @@ var opNames = [opCount]string{
 	"lookup", "getattr", "setattr", "readlink", "symlink", "mknod", "mkdir", "unlink", "rmdir", "rename", "link",
 	"open", "create", "read", "write", "flush", "fsync", "opendir", "readdir", "readdirplus",
 	"fsyncdir", "statfs", "statx", "getxattr", "setxattr", "listxattr", "removexattr", "getlk", "setlk", "setlkw", "tmpfile",
-	"fallocate", "copyfilerange", "lseek",
+	"fallocate", "copyfilerange", "lseek", "release",
 }
 
 // opMetrics counts the requests of one kind.

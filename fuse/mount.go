@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ import (
 const (
 	writeBytes     = 1 << 20 // largest WRITE and READ request
 	backgroundMax  = 256     // read-ahead and O_DIRECT requests at once
-	readAheadKiB   = 1024    // of the mount's backing device
+	readAheadBytes = 1 << 20 // of the mount's backing device
 	unmountTimeout = 10 * time.Second
 )
 
@@ -47,6 +48,7 @@ type Config struct {
 	// requests, and the mount has to find callers in /proc: see SeesAllPrograms.
 	IDMap      bool
 	Options    []string // of the kernel: dev, suid, noexec and their opposites; sync, dirsync, nosymfollow; labels of SELinux
+	ReadAhead  int64    // the most bytes that the kernel reads around a page fault, and ahead of a stream; 0: 1 MiB
 	Debug      bool     // log each request
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // for the counters of requests; may be nil
@@ -131,7 +133,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("mount on %s: the first request failed: %w", mountpoint, err)
 	}
 	fs.noteProtocol(srv.KernelSettings())
-	if err := setReadAhead(mountpoint); err != nil {
+	if err := setReadAhead(mountpoint, cmp.Or(cfg.ReadAhead, readAheadBytes)); err != nil {
 		// Ordinary users and containers may not set it. The mount is only slower then.
 		cfg.Logger.Debug("read-ahead stays at the kernel's default", "mountpoint", mountpoint, "err", err)
 	}
@@ -224,7 +226,7 @@ func mountOptions(cfg Config) *gofuse.MountOptions {
 		Options:       append([]string{"default_permissions"}, cfg.Options...),
 		MaxBackground: backgroundMax,
 		MaxWrite:      writeBytes,
-		MaxReadAhead:  writeBytes,
+		MaxReadAhead:  int(cmp.Or(cfg.ReadAhead, readAheadBytes)),
 		FsName:        cfg.Source,
 		Name:          "dfs",
 		// With splice, go-fuse cannot send a reply of a full MaxWrite through its pipe. It fails
@@ -393,7 +395,7 @@ func (s *Server) Yield(ctx context.Context) error {
 // setReadAhead raises the read-ahead of the mount's backing device: with the 128 KiB of FUSE, each
 // large read would be eight requests. The device number comes from the mount table, because a stat
 // would send a request to this mount.
-func setReadAhead(mountpoint string) error {
+func setReadAhead(mountpoint string, bytes int64) error {
 	m, err := mountinfo.At(mountpoint)
 	if err != nil {
 		return err
@@ -401,5 +403,5 @@ func setReadAhead(mountpoint string) error {
 	if m == nil {
 		return fmt.Errorf("%s is not in the mount table", mountpoint)
 	}
-	return os.WriteFile(filepath.Join("/sys/class/bdi", m.Device, "read_ahead_kb"), []byte(strconv.Itoa(readAheadKiB)), 0)
+	return os.WriteFile(filepath.Join("/sys/class/bdi", m.Device, "read_ahead_kb"), []byte(strconv.FormatInt(bytes>>10, 10)), 0)
 }

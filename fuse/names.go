@@ -120,7 +120,7 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 	}
 	folder := fs.ino(node)
 	if folder.InSnapshot() && ino != 0 {
-		out.SetEntryTimeout(snapshotKeep)
+		out.SetEntryTimeout(max(snapshotKeep, out.AttrTimeout()))
 		return
 	}
 	if !fs.kernel.names.Load() || again && (thread == 0 || !procIsOurs()) { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over

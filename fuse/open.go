@@ -11,6 +11,9 @@ import (
 func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *gofuse.OpenOut) (status gofuse.Status) {
 	r := fs.begin(opOpen, cancel, &input.InHeader)
 	defer r.end(&status)
+	if fs.unopened.on && fs.kernel.server.KernelSettings().Flags&gofuse.CAP_NO_OPEN_SUPPORT != 0 {
+		return gofuse.ENOSYS
+	}
 	fs.dropResent(&input.InHeader)
 	if ino := fs.ino(input.NodeId); input.Flags&openToRun != 0 && ino.IsHidden() {
 		if err := fs.mayRun(r, &input.InHeader, ino); err != nil {
@@ -68,7 +71,7 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 // and set the times back.
 func (fs *fileSystem) fillOpen(r *request, out *gofuse.OpenOut, f *client.File, flags uint32, in *gofuse.InHeader) {
 	out.Fh = fs.addFile(f, in, flags)
-	if f.KeepPages(r) {
+	if fs.keepsPages(r, f) {
 		out.OpenFlags |= gofuse.FOPEN_KEEP_CACHE
 		if f.ReadUnseen() {
 			fs.invalidateAttr(f.Ino())

@@ -1,10 +1,14 @@
 package fuse
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
+	"errors"
+	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"dfs/client/diskcache"
 
@@ -15,6 +19,14 @@ import (
 
 // isACL reports whether the kernel applies the attribute, and caches it.
 func isACL(name string) bool { return name == dfs.XattrAccessACL || name == dfs.XattrDefaultACL }
+
+const xattrSELinux = "security.selinux"
+
+// hasSELinux reports whether the kernel may run SELinux.
+var hasSELinux = sync.OnceValue(func() bool {
+	list, err := os.ReadFile("/proc/filesystems")
+	return err != nil || bytes.Contains(list, []byte("selinuxfs"))
+})
 
 // GetXAttr returns an extended attribute. An empty buffer asks for its size.
 func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, name string, dest []byte) (size uint32, status gofuse.Status) {
@@ -53,6 +65,9 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 	}
 	if !isACL(name) {
 		value, err := fs.client.GetXattr(r, fs.permitted(header), ino, name)
+		if name == xattrSELinux && errors.Is(err, dfs.ENODATA) && !hasSELinux() {
+			err = dfs.EOPNOTSUPP // ls -l then stops asking for each file
+		}
 		if err != nil {
 			return 0, r.status(err)
 		}

@@ -27,6 +27,7 @@ type Cache struct {
 	shards [shards]shard
 
 	hits, misses atomic.Uint64
+	wasted       atomic.Int64 // see judge
 }
 
 type shard struct {
@@ -51,6 +52,7 @@ type span struct {
 	off          int
 	data         []byte
 	refs         atomic.Int32 // the cache's own, and one for each reader that copies
+	read         atomic.Int64 // bytes that readers have copied
 	older, newer *span
 }
 
@@ -92,7 +94,9 @@ func (c *Cache) Copy(dst []byte, k Key, off int) int {
 		if s == nil {
 			break
 		}
-		n += copy(dst[n:], s.data[off+n-s.off:])
+		copied := copy(dst[n:], s.data[off+n-s.off:])
+		n += copied
+		s.read.Add(int64(copied))
 		c.drop(s)
 	}
 	if n > 0 {
@@ -199,9 +203,27 @@ func (c *Cache) End(f *Flight, off int, data []byte) {
 	sh.mu.Unlock()
 	close(f.done)
 	for _, s := range out {
+		if s.key != f.key { // else the new span may have its bytes
+			c.judge(s)
+		}
 		c.drop(s)
 	}
 }
+
+// wastedMax is how many evicted spans Wastes remembers.
+const wastedMax = 16
+
+// judge notes whether an evicted span was worth its memory.
+func (c *Cache) judge(s *span) {
+	step := int64(-1)
+	if 2*s.read.Load() < int64(len(s.data)) {
+		step = 1
+	}
+	c.wasted.Store(min(max(c.wasted.Load()+step, 0), wastedMax))
+}
+
+// Wastes reports whether the cache evicts bytes before programs have read them.
+func (c *Cache) Wastes() bool { return c.wasted.Load() > wastedMax/2 }
 
 // put adds a span, and returns those that it evicts.
 //

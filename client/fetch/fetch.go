@@ -21,6 +21,9 @@ import (
 const (
 	readTimeout  = 5 * time.Second // of one server
 	smallestRead = 16 << 10        // a request to a server for fewer bytes costs the same
+
+	thriftMost   = 4 << 20 // bytes of surplus that hits can earn
+	thriftProbes = 32      // without hits the surplus is this part of the bytes, which shows when programs use it again
 )
 
 // rankSlow is the least rank of a source that is slow or does not work.
@@ -72,6 +75,7 @@ func keyOf(e dfs.Extent) cache.Key { return cache.Key{Chunk: e.Chunk, Record: e.
 // fromCache fills the head of a part from the cache, and returns the rest.
 func (fr *Fetcher) fromCache(pt Part) Part {
 	n := fr.cache.Copy(pt.Dst, keyOf(pt.Extent.Extent), int(pt.Extent.Start))
+	fr.thrift.Earn(int64(n+n/2), thriftMost)
 	pt.Extent.Off += uint64(n)
 	pt.Extent.Start += uint32(n)
 	pt.Extent.Len -= uint32(n)
@@ -87,14 +91,8 @@ func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
 		}
 		e := pt.Extent
 		from, to := int(e.Start), int(e.Start+e.Len)
-		if to-from < smallestRead && !fr.direct.some.Load() { // up to the end of the record at most
-			to = min(from+smallestRead, int(e.RecordLen))
-		}
-		lo, hi := from, max(to, pt.upTo)
-		if pt.Packed {
-			lo, hi = fr.packedWindow(e.Extent, hi)
-			pt.Packed = false // once
-		}
+		lo, hi := fr.window(pt)
+		pt.Packed = false // once
 		flight, mine := fr.cache.BeginAround(keyOf(e.Extent), from, to, lo, hi)
 		switch {
 		case mine:
@@ -116,6 +114,29 @@ func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
 			}
 		}
 	}
+}
+
+// window returns the bytes of a record to fetch for a part: its own, and more while programs use the surplus.
+func (fr *Fetcher) window(pt Part) (lo, hi int) {
+	e := pt.Extent
+	from, to := int(e.Start), max(int(e.Start+e.Len), pt.upTo)
+	if lo, hi = from, to; !fr.direct.some.Load() {
+		hi = max(to, min(from+smallestRead, int(e.RecordLen)))
+	}
+	if pt.Packed {
+		if lo, hi = fr.packedWindow(e.Extent, hi); !fr.cache.Wastes() {
+			return lo, hi // a program may still come to all of these files, in any order
+		}
+	}
+	if fr.thrift.Earn(int64(to-from)/thriftProbes, thriftMost); !fr.thrift.Spend(int64(hi - lo - (to - from))) {
+		return from, to
+	}
+	return lo, hi
+}
+
+// Cached fills the parts from memory, and reports whether it had all their bytes.
+func (fr *Fetcher) Cached(parts []Part) bool {
+	return !slices.ContainsFunc(parts, func(pt Part) bool { return len(fr.fromCache(pt).Dst) > 0 })
 }
 
 // fetchRecord reads at least [from, to) of a record's payload from the servers. It waits for them

@@ -54,6 +54,7 @@ type Fetcher struct {
 	health *health
 	ahead  chan struct{} // has an element for each fetch in the background
 	packed Streams[dfs.ChunkID]
+	thrift Thrift // counts bytes
 
 	disk    *diskcache.Cache  // nil: there is none
 	warming [61]chan struct{} // by record: has an element while Warm brings it

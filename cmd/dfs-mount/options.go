@@ -41,6 +41,7 @@ type options struct {
 	dirty       byteSize
 	cache       byteSize
 	metadata    byteSize
+	readAhead   byteSize
 	diskCache   string
 	diskBytes   byteSize
 	logLevel    slog.Level
@@ -64,6 +65,7 @@ func defaultOptions() *options {
 		dirty:       64 << 20,
 		cache:       128 << 20,
 		metadata:    64 << 20,
+		readAhead:   1 << 20,
 		adminListen: "127.0.0.1:0",
 	}
 }
@@ -82,6 +84,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.Var(&o.dirty, "dirty", "memory for written bytes that the servers do not have yet")
 	f.Var(&o.cache, "cache", "memory for bytes that were read")
 	f.Var(&o.metadata, "metadata-cache", "memory for names, attributes and extents: 1 KiB for each file")
+	f.Var(&o.readAhead, "read-ahead", "what the kernel reads around a page fault, and ahead of a stream; 128K suits random reads of mapped files")
 	f.StringVar(&o.diskCache, "disk-cache", o.diskCache, "a folder on a local disk that keeps bytes that were read, also for the next mount")
 	f.Var(&o.diskBytes, "disk-cache-size", "space of the disk cache; 0: half of what is free")
 	f.Var((*logLevel)(&o.logLevel), "log-level", "debug, info, warn or error")
@@ -193,6 +196,9 @@ func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 	o.readOnly = o.readOnly || o.at != ""
 	if o.dirty < minDirty {
 		return cli.Usagef("dirty=%s: want at least %s", o.dirty.String(), byteSize(minDirty))
+	}
+	if o.readAhead < 4<<10 || o.readAhead > 64<<20 {
+		return cli.Usagef("read-ahead=%s: want 4K to 64M", o.readAhead.String())
 	}
 	return o.checkDiskCache()
 }

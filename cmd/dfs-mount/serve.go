@@ -152,6 +152,7 @@ func mountConfig(opts *options, w *worker, fs *client.FS, root dfs.Ino, logger *
 		AllowOther: opts.allowOther,
 		IDMap:      opts.idmap,
 		Options:    opts.kernel,
+		ReadAhead:  int64(opts.readAhead),
 		Debug:      opts.debug,
 		Logger:     logger,
 		Registerer: registry,

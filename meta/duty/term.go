@@ -98,6 +98,9 @@ func (t *Term) KeepAll(ops []meta.Op) ([]meta.Reply, error) {
 	for i := range replies {
 		t.Suspect(replies[i].Orphaned...)
 	}
+	if err := t.Leases.Snapshots.Recall(t.Context(), t.Leases, ops); err != nil {
+		return replies, err
+	}
 	return replies, t.Group().Failure(t.Group().Node().LocalRead(func(v meta.View) error {
 		rules, err := v.Rules()
 		t.NoteRules(rules)

@@ -54,6 +54,8 @@ func (t *Table) leaseSlack() time.Duration { return min(leaseSlackMax, t.cfg.Ses
 // The rule: a change begins when no other session has a lease on the inodes that it changes, and the leader grants
 // none until it is done. A read begins when no other session has an exclusive lease on the inode.
 type Table struct {
+	Snapshots Snapshots
+
 	term  *group.Term
 	cfg   Config
 	locks *Locks
@@ -121,6 +123,7 @@ type leaseEntry struct {
 	recalled      [staysShared + 1]int32 // counts the recalled leases, by what may stay
 	withheld      bool                   // a read has got no lease because the folder was polled
 	folder        bool                   // a read has found that the inode is one
+	awaiters      int32                  // requests in AwaitName
 	due           time.Time              // no recalled lease expires before
 	changing      int                    // changes under way: the leader grants no leases
 	guards        int                    // those that change permissions: reads of other sessions wait
@@ -160,7 +163,7 @@ func (t *Table) entryLocked(ino dfs.Ino) *leaseEntry {
 //
 // +checklocks:t.mu
 func (t *Table) tidyLocked(ino dfs.Ino, le *leaseEntry) {
-	if len(le.leases) == 0 && le.changing == 0 && len(le.uncovered) == 0 && len(le.queue) == 0 && le.reads == 0 {
+	if len(le.leases) == 0 && le.changing == 0 && len(le.uncovered) == 0 && len(le.queue) == 0 && le.reads == 0 && le.awaiters == 0 {
 		delete(t.inodes, ino)
 	}
 }

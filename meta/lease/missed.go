@@ -3,6 +3,7 @@ package lease
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"dfs"
 	"dfs/meta"
@@ -23,12 +24,17 @@ type missedNames struct {
 
 // missedRecord is what one session has missed of one folder.
 type missedRecord struct {
-	serial uint64 // of the returned lease
-	names  map[string]struct{}
+	serial  uint64 // of the returned lease
+	names   map[string]struct{}
+	awaited time.Time // when the session has last polled for a name: see AwaitName
 }
 
 // begin starts a record when a session returns a lease.
 func (m *missedNames) begin(folder dfs.Ino, session dfs.SessionID, serial uint64) {
+	next := &missedRecord{serial: serial, names: map[string]struct{}{}}
+	if last := m.folders[folder][session]; last != nil {
+		next.awaited = last.awaited
+	}
 	m.drop(folder, session)
 	if m.folders == nil || m.size >= missedAllMax { // most records of a full table are of long ago
 		*m = missedNames{folders: map[dfs.Ino]map[dfs.SessionID]*missedRecord{}}
@@ -36,7 +42,7 @@ func (m *missedNames) begin(folder dfs.Ino, session dfs.SessionID, serial uint64
 	if m.folders[folder] == nil {
 		m.folders[folder] = map[dfs.SessionID]*missedRecord{}
 	}
-	m.folders[folder][session] = &missedRecord{serial: serial, names: map[string]struct{}{}}
+	m.folders[folder][session] = next
 	m.size++
 }
 

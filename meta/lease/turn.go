@@ -87,7 +87,7 @@ func (t *Table) enqueue(ctx context.Context, session dfs.SessionID, ino dfs.Ino)
 // +checklocks:t.mu
 func (t *Table) queuedLocked(ino dfs.Ino) bool {
 	le := t.inodes[ino]
-	return le != nil && len(le.queue) > 0
+	return le != nil && (len(le.queue) > 0 || le.awaiters > 0)
 }
 
 // +checklocks:t.mu

@@ -132,7 +132,7 @@ func (s *Server) Lookup(ctx context.Context, req *metapb.LookupRequest) (*metapb
 		var extents []dfs.Extent
 		err := s.read(ctx, func(v meta.View) (err error) {
 			attr, err = v.Lookup(s.credOf(req.Session, req.Cred), parent, duty.Name(req.Name))
-			if err == nil && contested { // a file that one mount hands to another is read next
+			if err == nil && (contested || req.Extents && attr.Ino == under) { // a file that one mount hands to another is read next
 				extents, err = allExtents(v, &attr)
 			}
 			return err
@@ -202,7 +202,7 @@ func allExtents(v meta.View, attr *dfs.Attr) ([]dfs.Extent, error) {
 // GetAttr returns an inode's attributes.
 func (s *Server) GetAttr(ctx context.Context, req *metapb.GetAttrRequest) (*metapb.GetAttrReply, error) {
 	lease := s.leaseToRead
-	if req.Turn {
+	if inVain := awaitName(ctx, s.leading.Load(), req); req.Turn && !inVain {
 		lease = s.leaseToChange
 	}
 	l, leases, err := lease(ctx, req.Session, dfs.Ino(req.Ino))
@@ -212,6 +212,9 @@ func (s *Server) GetAttr(ctx context.Context, req *metapb.GetAttrRequest) (*meta
 	out, err := s.attrReply(ctx, l, dfs.Ino(req.Ino), leases)
 	if err == nil && req.NamesOf != 0 {
 		err = l.addMissed(ctx, req, out)
+	}
+	if req.Snapshot && dfs.Ino(out.GetAttr().GetIno()).InSnapshot() {
+		out.Leases = append(out.Leases, l.leases.Snapshots.Grant(l.leases, dfs.SessionID(req.Session), out.Attr.Change)...)
 	}
 	return out, err
 }

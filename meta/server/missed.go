@@ -6,9 +6,16 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
+
+// awaitName is lease.Table.AwaitName for a request that names one. l may be nil.
+func awaitName(ctx context.Context, l *leadership, req *metapb.GetAttrRequest) (inVain bool) {
+	return l != nil && len(req.Awaits) > 0 &&
+		l.leases.AwaitName(ctx, dfs.SessionID(req.Session), req.NamesOf, lease.Name{Parent: dfs.Ino(req.Ino), Name: string(req.Awaits)})
+}
 
 // addMissed adds to a reply with a lease on a folder what the session has missed there.
 func (l *leadership) addMissed(ctx context.Context, req *metapb.GetAttrRequest, out *metapb.GetAttrReply) error {

@@ -4524,6 +4524,7 @@ type LookupRequest struct {
 	Cred          *Cred                  `protobuf:"bytes,3,opt,name=cred,proto3" json:"cred,omitempty"`
 	Hidden        bool                   `protobuf:"varint,4,opt,name=hidden,proto3" json:"hidden,omitempty"`                        // the name is that of a hidden folder, and the folder has no real entry of it
 	Path          []byte                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`                             // in a folder .snapshots: choose among the snapshots that have this path below the folder
+	Extents       bool                   `protobuf:"varint,9,opt,name=extents,proto3" json:"extents,omitempty"`                      // the caller is likely to read the file
 	TrashRule     bool                   `protobuf:"varint,8,opt,name=trash_rule,json=trashRule,proto3" json:"trash_rule,omitempty"` // the caller wants only LookupReply.trash of the folder
 	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`                     // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
@@ -4595,6 +4596,13 @@ func (x *LookupRequest) GetPath() []byte {
 	return nil
 }
 
+func (x *LookupRequest) GetExtents() bool {
+	if x != nil {
+		return x.Extents
+	}
+	return false
+}
+
 func (x *LookupRequest) GetTrashRule() bool {
 	if x != nil {
 		return x.TrashRule
@@ -4614,7 +4622,7 @@ type LookupReply struct {
 	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"`
 	Attr          *Attr                  `protobuf:"bytes,2,opt,name=attr,proto3" json:"attr,omitempty"`
 	Leases        []*Lease               `protobuf:"bytes,15,rep,name=leases,proto3" json:"leases,omitempty"`
-	Extents       []*Extent              `protobuf:"bytes,3,rep,name=extents,proto3" json:"extents,omitempty"` // all those of a small file that another session has just used; else none
+	Extents       []*Extent              `protobuf:"bytes,3,rep,name=extents,proto3" json:"extents,omitempty"` // all those of a small file, if the caller wants them or another session has just used it
 	Cookie        uint64                 `protobuf:"varint,4,opt,name=cookie,proto3" json:"cookie,omitempty"`  // about where the name is in a listing; 0: the leader does not say
 	Rest          []byte                 `protobuf:"bytes,5,opt,name=rest,proto3" json:"rest,omitempty"`       // after a request with a path: attr is a folder on that path, and this is the path below it
 	Trash         TrashTakes             `protobuf:"varint,8,opt,name=trash,proto3,enum=dfs.meta.v1.TrashTakes" json:"trash,omitempty"`
@@ -4706,6 +4714,8 @@ type GetAttrRequest struct {
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
 	NamesOf       uint64                 `protobuf:"varint,2,opt,name=names_of,json=namesOf,proto3" json:"names_of,omitempty"` // serial of the lease on this folder that the session returned with keeps_names
 	Turn          bool                   `protobuf:"varint,3,opt,name=turn,proto3" json:"turn,omitempty"`                      // the session is about to change the inode: it waits for the exclusive lease, as by Acquire
+	Snapshot      bool                   `protobuf:"varint,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`              // the inode is in a snapshot, and the session wants the lease on all of that: see dfs.SnapshotLease
+	Awaits        []byte                 `protobuf:"bytes,5,opt,name=awaits,proto3" json:"awaits,omitempty"`                   // with names_of: programs only poll for this absent name, so the leader may hold the request until it changes
 	Session       uint64                 `protobuf:"varint,15,opt,name=session,proto3" json:"session,omitempty"`               // the session that gets leases; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4760,6 +4770,20 @@ func (x *GetAttrRequest) GetTurn() bool {
 		return x.Turn
 	}
 	return false
+}
+
+func (x *GetAttrRequest) GetSnapshot() bool {
+	if x != nil {
+		return x.Snapshot
+	}
+	return false
+}
+
+func (x *GetAttrRequest) GetAwaits() []byte {
+	if x != nil {
+		return x.Awaits
+	}
+	return nil
 }
 
 func (x *GetAttrRequest) GetSession() uint64 {
@@ -9109,13 +9133,14 @@ const file_meta_proto_rawDesc = "" +
 	"keep_times\x18\x03 \x01(\bR\tkeepTimes\":\n" +
 	"\bGrantIDs\x12\x16\n" +
 	"\x06inodes\x18\x01 \x01(\bR\x06inodes\x12\x16\n" +
-	"\x06chunks\x18\x02 \x01(\bR\x06chunks\"\xc7\x01\n" +
+	"\x06chunks\x18\x02 \x01(\bR\x06chunks\"\xe1\x01\n" +
 	"\rLookupRequest\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12%\n" +
 	"\x04cred\x18\x03 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x16\n" +
 	"\x06hidden\x18\x04 \x01(\bR\x06hidden\x12\x12\n" +
-	"\x04path\x18\x05 \x01(\fR\x04path\x12\x1d\n" +
+	"\x04path\x18\x05 \x01(\fR\x04path\x12\x18\n" +
+	"\aextents\x18\t \x01(\bR\aextents\x12\x1d\n" +
 	"\n" +
 	"trash_rule\x18\b \x01(\bR\ttrashRule\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"\x80\x02\n" +
@@ -9126,11 +9151,13 @@ const file_meta_proto_rawDesc = "" +
 	"\aextents\x18\x03 \x03(\v2\x13.dfs.meta.v1.ExtentR\aextents\x12\x16\n" +
 	"\x06cookie\x18\x04 \x01(\x04R\x06cookie\x12\x12\n" +
 	"\x04rest\x18\x05 \x01(\fR\x04rest\x12-\n" +
-	"\x05trash\x18\b \x01(\x0e2\x17.dfs.meta.v1.TrashTakesR\x05trash\"k\n" +
+	"\x05trash\x18\b \x01(\x0e2\x17.dfs.meta.v1.TrashTakesR\x05trash\"\x9f\x01\n" +
 	"\x0eGetAttrRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x19\n" +
 	"\bnames_of\x18\x02 \x01(\x04R\anamesOf\x12\x12\n" +
-	"\x04turn\x18\x03 \x01(\bR\x04turn\x12\x18\n" +
+	"\x04turn\x18\x03 \x01(\bR\x04turn\x12\x1a\n" +
+	"\bsnapshot\x18\x04 \x01(\bR\bsnapshot\x12\x16\n" +
+	"\x06awaits\x18\x05 \x01(\fR\x06awaits\x12\x18\n" +
 	"\asession\x18\x0f \x01(\x04R\asession\"\xa9\x01\n" +
 	"\fGetAttrReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +

@@ -28,11 +28,11 @@ func (m *mount) metrics(t *testing.T) []byte {
 	t.Helper()
 	log, err := os.ReadFile(m.log)
 	must(t, err)
-	found := adminLine.FindSubmatch(log)
+	found := adminLine.FindAllSubmatch(log, -1) // one for each process of the mount
 	if found == nil {
 		t.Fatalf("%s tells no admin address", m.name)
 	}
-	resp, err := http.Get(fmt.Sprintf("http://%s/metrics", found[1]))
+	resp, err := http.Get(fmt.Sprintf("http://%s/metrics", found[len(found)-1][1]))
 	must(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)

@@ -1,0 +1,66 @@
+package client
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dfs"
+)
+
+// Bounds of polling.
+const (
+	pollsMin  = 2                     // lookups of one absent name in a row
+	pollPause = 50 * time.Millisecond // a program that looks less often has other work, and must not wait
+)
+
+// polling notices that programs do nothing in a folder but look for one absent name. See docs/sharing.md.
+type polling struct {
+	folder atomic.Uint64 // of at; lookups elsewhere need no lock
+
+	mu    sync.Mutex
+	at    nameIn
+	times int
+	last  time.Time
+
+	// A program that has found its name goes on to the next one, so one lookup is enough there.
+	foundIn dfs.Ino
+	found   time.Time
+}
+
+// lookedUp notes the result of a lookup.
+func (p *polling) lookedUp(at nameIn, absent bool) {
+	if !absent && p.folder.Load() != uint64(at.parent) {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !absent {
+		if p.end(at.parent); at == p.at {
+			p.foundIn, p.found = at.parent, time.Now()
+		}
+		return
+	}
+	if at != p.at || p.folder.Load() == 0 {
+		p.at, p.times = at, 0
+		p.folder.Store(uint64(at.parent))
+	}
+	p.times, p.last = p.times+1, time.Now()
+}
+
+// end notes that a program does something else in a folder.
+func (p *polling) end(folder dfs.Ino) { p.folder.CompareAndSwap(uint64(folder), 0) }
+
+// awaited returns the name that programs poll for in a folder; nil if there is none.
+func (p *polling) awaited(folder dfs.Ino) []byte {
+	if p.folder.Load() != uint64(folder) {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	again := p.foundIn == folder && time.Since(p.found) < pollPause
+	if p.at.parent != folder || p.times < pollsMin && !again || time.Since(p.last) > pollPause {
+		return nil
+	}
+	return []byte(p.at.name)
+}

@@ -1,0 +1,56 @@
+package client
+
+import "dfs/rpc"
+
+// pushBytes is the size of the largest file that the kernel gets with its open.
+const pushBytes = 128 << 10
+
+// PushPages calls store with all bytes of a small file that a program has just opened to read, if the client has them in
+// memory. It returns the result of store, else false. So the kernel needs no request to read the file.
+//
+// store may lock the file's pages in the kernel, because no other File is open. The caller must answer no other open of the
+// file meanwhile.
+func (f *File) PushPages(store func([]byte) bool) bool {
+	in, l := f.in, f.in.fs.leases
+	size := f.KnownSize()
+	if size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
+		return false
+	}
+	select {
+	case in.writing <- struct{}{}: // stored bytes would undo a truncation
+		defer in.unlockWriting()
+	default:
+		return false
+	}
+	u := &pageUse{span: span{0, size}}
+	if !in.beginPush(u) {
+		return false
+	}
+	defer l.leavePages(in, u)
+	var own requested
+	in.useCachedExtents(0, &own)
+	p := rpc.Alloc(int(size))
+	defer rpc.Free(p)
+	attr, known := l.attr(in.ino)
+	in.mu.Lock()
+	_, parts, missing := in.planLocked(p, 0, &own)
+	whole := known && attr.Change == in.attr.Change && missing < 0 && in.size() == size && in.data.empty()
+	in.mu.Unlock()
+	return whole && in.fs.fetcher.Cached(parts) && store(p)
+}
+
+// beginPush makes a recall wait until leavePages. It fails without a lease, and beside another File.
+func (in *inode) beginPush(u *pageUse) bool {
+	in.fs.mu.RLock()
+	defer in.fs.mu.RUnlock()
+	l := in.fs.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := l.inodes[in.ino]
+	if in.opens != 1 || n == nil || n.recalled || !l.valid() {
+		return false
+	}
+	u.cover(n, l.round, pageFirm)
+	in.pages.add(u)
+	return true
+}

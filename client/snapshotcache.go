@@ -1,0 +1,191 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// Bounds of a snapshotCache.
+const (
+	snapshotFileBytes = 512 // of memory for a file with its name
+	snapshotAskEvery  = time.Second
+)
+
+// snapshotCache has names, attributes and extents of the files of one snapshot, for a client that serves nothing else: see
+// ServeOnly. One lease covers all of them, so the leader keeps nothing for each file.
+//
+// It has no folders. Their permissions follow those of today, which change without a recall of that lease.
+type snapshotCache struct {
+	mu    sync.Mutex
+	lease uint64 // that covers the maps, as FS.NameLease names it
+	asked time.Time
+	names map[nameIn]dfs.Ino // 0: the name is absent
+	files map[dfs.Ino]*snapshotFile
+}
+
+// snapshotFile never changes once it is cached.
+type snapshotFile struct {
+	attr    dfs.Attr
+	extents []dfs.Extent // all of them; nil: not cached
+}
+
+// servesSnapshotOf reports whether an inode is in the one snapshot that the client serves.
+func servesSnapshotOf(fs *FS, ino dfs.Ino) bool {
+	top := dfs.Ino(fs.top.Load())
+	return ino.InSnapshot() && top.InSnapshot() && ino.Slot() == top.Slot()
+}
+
+// snapshotLease names the valid lease on the snapshot of an inode; 0: there is none.
+func snapshotLease(fs *FS, ino dfs.Ino) uint64 {
+	l := fs.leases
+	if !servesSnapshotOf(fs, ino) || !l.valid() {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n := l.useLocked(dfs.SnapshotLease(fs.topSnapshot.Load())); n != nil && !n.recalled {
+		return uint64(n.since)
+	}
+	return 0
+}
+
+// begin comes before a request about an inode. It names the lease that covers the reply, and requests it if the client has none.
+func (c *snapshotCache) begin(ctx context.Context, fs *FS, ino dfs.Ino) uint64 {
+	if lease := snapshotLease(fs, ino); lease != 0 || !servesSnapshotOf(fs, ino) || !c.mayAsk() {
+		return lease
+	}
+	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	defer cancel()
+	_, reply, err := query(ctx, fs, subject{}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
+		return &metapb.GetAttrRequest{Session: session, Ino: fs.top.Load(), Snapshot: true}
+	})
+	if err != nil || inOwnSnapshot(fs, new(rpc.AttrFromProto(reply.Attr))) != nil {
+		return 0
+	}
+	return snapshotLease(fs, ino)
+}
+
+// mayAsk keeps the client from asking at each call: an older leader never grants the lease.
+func (c *snapshotCache) mayAsk() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.asked) < snapshotAskEvery {
+		return false
+	}
+	c.asked = time.Now()
+	return true
+}
+
+// put caches a reply that a lease covers. at is empty if it is about no name, and attr is empty for an absent name.
+func (c *snapshotCache) put(fs *FS, lease uint64, at nameIn, attr dfs.Attr, extents []*metapb.Extent) {
+	if lease == 0 || attr.IsDir() || inOwnSnapshot(fs, &attr) != nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if lease < c.lease {
+		return
+	}
+	if lease > c.lease {
+		c.lease, c.names, c.files = lease, map[nameIn]dfs.Ino{}, map[dfs.Ino]*snapshotFile{}
+	}
+	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
+	most := int(cmp.Or(fs.cfg.MetadataBytes, metadataBytesDefault) / snapshotFileBytes)
+	for name, ino := range c.names {
+		if len(c.names) < most {
+			break
+		}
+		delete(c.names, name)
+		delete(c.files, ino)
+	}
+	for ino := range c.files {
+		if len(c.files) < most {
+			break
+		}
+		delete(c.files, ino)
+	}
+	if nameable(at.name) {
+		c.names[at] = attr.Ino
+	}
+	if small := len(extents) > 0 && len(extents) <= nearExtents; small {
+		c.files[attr.Ino] = &snapshotFile{attr, rpc.ExtentsFromProto(extents)}
+	} else if attr.Ino != 0 && c.files[attr.Ino] == nil {
+		c.files[attr.Ino] = &snapshotFile{attr: attr}
+	}
+}
+
+// file returns what is cached of an inode; nil: nothing is.
+func (c *snapshotCache) file(lease uint64, ino dfs.Ino) *snapshotFile {
+	if lease == 0 {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if lease != c.lease {
+		return nil
+	}
+	return c.files[ino]
+}
+
+// lookup returns the file of a name, or nil if the name is absent. known says whether that is cached.
+func (c *snapshotCache) lookup(lease uint64, at nameIn) (f *snapshotFile, known bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ino, has := c.names[at]
+	f = c.files[ino]
+	return f, has && lease == c.lease && (ino == 0 || f != nil)
+}
+
+// drop forgets a file whose chunks are gone. The leader moves bytes without a recall.
+func (c *snapshotCache) drop(ino dfs.Ino) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.files, ino)
+}
+
+// lookupInSnapshot is Lookup in the one snapshot that the client serves.
+func lookupInSnapshot(ctx context.Context, fs *FS, cred dfs.Cred, at nameIn) (dfs.Attr, error) {
+	lease := fs.old.begin(ctx, fs, at.parent)
+	if f, known := fs.old.lookup(lease, at); known && f == nil {
+		return dfs.Attr{}, dfs.ENOENT
+	} else if known {
+		return f.attr, nil
+	}
+	reply, err := ask(ctx, fs, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+		return &metapb.LookupRequest{Session: session, Parent: uint64(at.parent), Name: []byte(at.name), Cred: rpc.CredToProto(cred), Extents: lease != 0}
+	})
+	if errors.Is(err, dfs.ENOENT) {
+		fs.old.put(fs, lease, at, dfs.Attr{}, nil)
+	}
+	if err != nil {
+		return dfs.Attr{}, err
+	}
+	attr := rpc.AttrFromProto(reply.Attr)
+	fs.old.put(fs, lease, at, attr, reply.Extents)
+	return attr, inOwnSnapshot(fs, &attr)
+}
+
+// useSnapshotExtents is useCachedExtents for a file in a snapshot.
+func (in *inode) useSnapshotExtents(own *requested) bool {
+	f := in.fs.old.file(snapshotLease(in.fs, in.ino), in.ino)
+	if f == nil || f.extents == nil {
+		return false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	own.of(f.attr.Change)
+	own.load(0, forever, f.extents)
+	return in.attr.Change == f.attr.Change
+}
+
+// InLeasedSnapshot reports whether a file stays in its snapshot until the Invalidator gets a dfs.SnapshotLease.
+func InLeasedSnapshot(fs *FS, file dfs.Ino) bool {
+	return fs.old.file(snapshotLease(fs, file), file) != nil
+}
