@@ -20,7 +20,7 @@ import (
 
 // conversion rewrites files that are not stored as the policy of their folder says.
 type conversion struct {
-	l     *leadership
+	jobs  *jobs
 	mover Mover
 	saved time.Time // the last save
 
@@ -41,7 +41,7 @@ func (c *conversion) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if c.mover, err = c.l.s.openMover(ctx); err != nil {
+	if c.mover, err = c.jobs.open(ctx); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.mover.Close()) }()
@@ -59,7 +59,7 @@ func (c *conversion) run(ctx context.Context) (err error) {
 		}
 	}
 	c.change(func(j *meta.Job) {
-		j.State, j.Ended = meta.JobDone, c.l.s.now()
+		j.State, j.Ended = meta.JobDone, c.jobs.group.Now()
 		if j.Skipped > 0 {
 			j.State = meta.JobFailed
 		}
@@ -70,7 +70,7 @@ func (c *conversion) run(ctx context.Context) (err error) {
 // walk converts the files below the folder of the job, part by part, from where the last leader stopped.
 func (c *conversion) walk(ctx context.Context) error {
 	for {
-		part, err := nextPart(c.l.s.node.LocalRead, c.now().Places)
+		part, err := nextPart(c.jobs.group.Node().LocalRead, c.now().Places)
 		if err != nil || part == nil {
 			return err
 		}
@@ -106,7 +106,7 @@ func (c *conversion) change(fn func(j *meta.Job)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fn(&c.job)
-	j := &c.l.jobs
+	j := c.jobs
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.bytes, j.files = c.job.Bytes, c.job.Files
@@ -115,7 +115,7 @@ func (c *conversion) change(fn func(j *meta.Job)) {
 // moved notes that a part of a file has been converted.
 func (c *conversion) moved(bytes uint64) {
 	c.change(func(j *meta.Job) { j.Bytes += bytes })
-	j := &c.l.jobs
+	j := c.jobs
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.lately = append(j.lately, repair.Progress{At: time.Now(), Bytes: bytes})
@@ -126,7 +126,7 @@ func (c *conversion) moved(bytes uint64) {
 func (c *conversion) save(ctx context.Context) error {
 	job := c.now()
 	job.Revision++
-	r, err := c.l.s.propose(ctx, &meta.PutJob{Job: job})
+	r, err := c.jobs.group.Propose(ctx, &meta.PutJob{Job: job})
 	switch {
 	case err != nil:
 		return err
@@ -143,7 +143,7 @@ func (c *conversion) save(ctx context.Context) error {
 func (c *conversion) again(ctx context.Context) error {
 	for n := 0; ; n++ {
 		var found []member
-		err := c.l.s.node.Frozen(func(v meta.View) (err error) {
+		err := c.jobs.group.Node().Frozen(func(v meta.View) (err error) {
 			found, err = c.misplaced(ctx, v)
 			return err
 		})
@@ -208,16 +208,16 @@ func (c *conversion) misplaced(ctx context.Context, v meta.View) (found []member
 func (c *conversion) count(ctx context.Context) (total uint64, err error) {
 	job := c.now()
 	if job.Layout != 0 {
-		k, err := storageOf(c.l.s.node.LocalRead, job.Ino, job.Layout)
+		k, err := storageOf(c.jobs.group.Node().LocalRead, job.Ino, job.Layout)
 		return k.other, err
 	}
 	for places := job.Places; ; {
-		p, err := nextPart(c.l.s.node.LocalRead, places)
+		p, err := nextPart(c.jobs.group.Node().LocalRead, places)
 		if err != nil || p == nil {
 			return total, err
 		}
 		for _, m := range p.files {
-			k, err := storageOf(c.l.s.node.LocalRead, m.ino, m.layout)
+			k, err := storageOf(c.jobs.group.Node().LocalRead, m.ino, m.layout)
 			if err != nil {
 				return 0, err
 			}
@@ -244,7 +244,7 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	k, err := storageOf(c.l.s.node.LocalRead, ino, layout)
+	k, err := storageOf(c.jobs.group.Node().LocalRead, ino, layout)
 	if err != nil {
 		return err
 	}
@@ -265,7 +265,7 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case try == convertTries:
-			c.l.s.logger.Error("a file cannot be converted", "ino", ino, "err", err)
+			c.jobs.term.Logger().Error("a file cannot be converted", "ino", ino, "err", err)
 			c.mu.Lock()
 			c.over[ino] = true
 			c.mu.Unlock()
@@ -276,7 +276,7 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 			})
 			return nil
 		}
-		c.l.jobs.troubled(c.now().ID, err)
+		c.jobs.troubled(c.now().ID, err)
 		if !wait.For(ctx, jobsRetry) {
 			return ctx.Err()
 		}

@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/group"
 	"dfs/proto/adminpb"
 )
 
@@ -20,22 +21,34 @@ const (
 	defragLooks   = 4        // for due windows, in the time for which a file has to rest
 )
 
+// DefragConfig is what defragmentation needs of its master.
+type DefragConfig struct {
+	Scatter   *scatter
+	RestAfter time.Duration // a file is due when no program has written it for so long
+	Open      OpenMover     // nil: this master rewrites nothing
+	Yields    func() bool   // repairs are under way, or space is short
+}
+
 // defrag rewrites scattered ranges of files as large extents. It moves bytes as a conversion does: see docs/repair.md.
 type defrag struct {
-	l     *leadership
+	term  *group.Term
+	cfg   DefragConfig
 	mover Mover // nil while there is nothing to rewrite
 
 	left, done atomic.Uint64 // windows, since the mover was opened
 	runs       atomic.Bool   // the mover is open
 }
 
+// NewDefrag returns the defragmentation of a term.
+func NewDefrag(t *group.Term, cfg DefragConfig) *defrag { return &defrag{term: t, cfg: cfg} }
+
 // run rewrites what is due, until the term ends.
 func (d *defrag) run() {
-	l, rest := d.l, d.l.s.cfg.RestAfter
-	for l.s.cfg.Mover != nil && wait.For(l.ctx, rest/defragLooks) {
+	rest := d.cfg.RestAfter
+	for d.cfg.Open != nil && wait.For(d.term.Context(), rest/defragLooks) {
 		var err error
 		for more := true; more && err == nil && d.may(); {
-			due, left := l.s.scatter.takeDue(rest)
+			due, left := d.cfg.Scatter.takeDue(rest)
 			more, err = len(due) > 0, d.rewriteAll(due, left)
 		}
 		if d.mover != nil {
@@ -43,26 +56,26 @@ func (d *defrag) run() {
 			d.mover = nil
 			d.runs.Store(false)
 		}
-		l.log("cannot rewrite scattered ranges of files now", err)
+		d.term.Log("cannot rewrite scattered ranges of files now", err)
 	}
 }
 
-func (d *defrag) rate() int64 { return d.l.s.mapNow().Setting("defrag-rate", defragRate) }
+func (d *defrag) rate() int64 { return d.term.Group().Map().Setting("defrag-rate", defragRate) }
 
 // may reports whether the cluster can afford copies now. While a server is down, they would be less safe than the bytes
 // that they replace.
 func (d *defrag) may() bool {
-	l, m := d.l, d.l.s.mapNow()
-	return l.ctx.Err() == nil && d.rate() > 0 && l.s.node.Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}}) &&
+	m := d.term.Group().Map()
+	return d.term.Context().Err() == nil && d.rate() > 0 && d.term.Group().Node().Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}}) &&
 		m != nil && !slices.ContainsFunc(m.Servers, func(s dfs.Server) bool { return s.State == dfs.ServerDown }) &&
-		l.keeper.State().Bytes == 0 && !l.history.SpaceIsShort()
+		!d.cfg.Yields()
 }
 
 // rewriteAll rewrites what is scattered in windows, and notes again those that it has not come to. So many more are due.
 func (d *defrag) rewriteAll(due []window, more int) (err error) {
 	defer func() {
 		for _, w := range due {
-			d.l.s.scatter.note(w, false)
+			d.cfg.Scatter.note(w, false)
 		}
 	}()
 	for len(due) > 0 && d.may() {
@@ -79,14 +92,14 @@ func (d *defrag) rewriteAll(due []window, more int) (err error) {
 		due = due[looked:]
 		d.done.Add(uint64(looked))
 		pause = max(pause, time.Duration(float64(cost)/float64(max(d.rate(), defragSlowest))*float64(time.Second)))
-		wait.For(d.l.ctx, time.Until(began.Add(pause)))
+		wait.For(d.term.Context(), time.Until(began.Add(pause)))
 	}
 	return nil
 }
 
 // look returns a batch of runs from the first windows. cost is their bytes, and a page at least for each piece.
 func (d *defrag) look(due []window) (runs [][]dfs.FileExtent, looked int, cost uint64, err error) {
-	err = d.l.s.node.Frozen(func(v meta.View) error {
+	err = d.term.Group().Node().Frozen(func(v meta.View) error {
 		for ; looked < min(len(due), scatterShare) && cost < defragBatch; looked++ {
 			found, err := v.Scattered(due[looked].ino, due[looked].number)
 			if err != nil {
@@ -104,7 +117,7 @@ func (d *defrag) look(due []window) (runs [][]dfs.FileExtent, looked int, cost u
 
 func (d *defrag) rewrite(runs [][]dfs.FileExtent) error {
 	if d.mover == nil {
-		mover, err := d.l.s.openMover(d.l.ctx)
+		mover, err := d.cfg.Open(d.term.Context())
 		if err != nil {
 			return err
 		}
@@ -112,7 +125,7 @@ func (d *defrag) rewrite(runs [][]dfs.FileExtent) error {
 		d.done.Store(0)
 		d.runs.Store(true)
 	}
-	return d.mover.Rewrite(d.l.ctx, runs)
+	return d.mover.Rewrite(d.term.Context(), runs)
 }
 
 // jobs describes the work, if there is some.

@@ -208,7 +208,7 @@ func (s *Server) StartJob(ctx context.Context, req *adminpb.StartJobRequest) (*a
 		case err != nil:
 			return nil, err
 		case done:
-			l.jobs.kick.Wake()
+			l.jobs.Wake()
 			return &adminpb.StartJobReply{Id: strconv.FormatUint(job.ID, 10)}, nil
 		}
 	}

@@ -37,13 +37,13 @@ type leadership struct {
 	locks   *lease.Locks
 	intake  intake.Queue
 	keeper  *repair.Keeper
-	jobs    jobs
+	jobs    *jobs
 	trees   *trees.Jobs
 	duties  *duty.Term
 	areas   *area.Keeper
 	began   time.Time
 	copies  *copies.Copier
-	defrag  defrag
+	defrag  *defrag
 	stepper stepper
 	certs   *certs.Leader
 
@@ -79,8 +79,6 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.leases = lease.NewTable(t, l.locks, lease.Config{
 		SessionTTL: s.cfg.SessionTTL, Most: leaseShare(s.cfg.Memory), Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
 	})
-	l.jobs.kick = wait.NewKick()
-	l.defrag.l = l
 	l.copies = copies.New(t, s.errands.Maker)
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()
@@ -102,7 +100,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.trees.Run()
 	for _, run := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.copies.Run,
-		l.defrag.run, l.runJobs,
+		l.defrag.run, l.jobs.Run,
 	} {
 		l.Go(run)
 	}

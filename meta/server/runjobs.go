@@ -10,6 +10,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/group"
 	"dfs/meta/repair"
 )
 
@@ -27,12 +28,18 @@ type Mover interface {
 	Close() error
 }
 
+// OpenMover returns a mover for the cluster.
+type OpenMover func(context.Context) (Mover, error)
+
 // errJobChanged says that an admin has paused or ended the job, or that another leader runs it.
 var errJobChanged = errors.New("the job was changed meanwhile")
 
 // jobs is the job that the leader runs. Jobs run one after the other.
 type jobs struct {
-	kick wait.Kick // wakes runJobs
+	term  *group.Term
+	group *group.Group
+	open  OpenMover
+	kick  wait.Kick // wakes Run
 
 	mu      sync.Mutex
 	id      uint64 // of the running job; 0: none
@@ -44,28 +51,36 @@ type jobs struct {
 	of      uint64 // the job that trouble is about
 }
 
-// runJobs runs the jobs in the replicated state.
-func (l *leadership) runJobs() {
-	for l.ctx.Err() == nil {
-		job, err := l.nextJob()
-		l.log("cannot read the jobs", err)
+// NewJobs returns the runner of a term.
+func NewJobs(t *group.Term, open OpenMover) *jobs {
+	return &jobs{term: t, group: t.Group(), open: open, kick: wait.NewKick()}
+}
+
+// Wake says that there is a new job.
+func (j *jobs) Wake() { j.kick.Wake() }
+
+// Run runs the jobs in the replicated state.
+func (j *jobs) Run() {
+	for j.term.Context().Err() == nil {
+		job, err := j.nextJob()
+		j.term.Log("cannot read the jobs", err)
 		if err == nil && job != nil {
-			if err = l.runJob(job); err == nil || errors.Is(err, errJobChanged) {
+			if err = j.runJob(job); err == nil || errors.Is(err, errJobChanged) {
 				continue
 			}
-			l.log("a job is interrupted, and will continue", err)
+			j.term.Log("a job is interrupted, and will continue", err)
 		}
 		delay := jobsEvery
 		if err != nil {
 			delay = jobsRetry
 		}
-		l.jobs.kick.Wait(l.ctx, delay)
+		j.kick.Wait(j.term.Context(), delay)
 	}
 }
 
 // nextJob returns the job to run now; nil when there is none.
-func (l *leadership) nextJob() (next *meta.Job, err error) {
-	err = l.s.node.Read(l.ctx, func(v meta.View) error {
+func (j *jobs) nextJob() (next *meta.Job, err error) {
+	err = j.term.Read(func(v meta.View) error {
 		next = nil
 		list, err := v.Jobs()
 		for i := range list {
@@ -79,9 +94,8 @@ func (l *leadership) nextJob() (next *meta.Job, err error) {
 	return next, err
 }
 
-func (l *leadership) runJob(job *meta.Job) error {
-	j := &l.jobs
-	ctx, stop := context.WithCancel(l.ctx)
+func (j *jobs) runJob(job *meta.Job) error {
+	ctx, stop := context.WithCancel(j.term.Context())
 	defer stop()
 	j.mu.Lock()
 	j.id, j.stop, j.bytes, j.files, j.lately = job.ID, stop, job.Bytes, job.Files, nil
@@ -92,18 +106,18 @@ func (l *leadership) runJob(job *meta.Job) error {
 		j.id, j.stop = 0, nil
 	}()
 	// From here on, a change of the job stops it. It may have been changed before.
-	if again, err := l.nextJob(); err != nil {
+	if again, err := j.nextJob(); err != nil {
 		return err
 	} else if again == nil || again.ID != job.ID || again.Revision != job.Revision {
 		return errJobChanged
 	}
-	c := &conversion{l: l, job: *job, saved: time.Now(), over: map[dfs.Ino]bool{}}
+	c := &conversion{jobs: j, job: *job, saved: time.Now(), over: map[dfs.Ino]bool{}}
 	err := c.run(ctx)
-	if err != nil && ctx.Err() != nil && l.ctx.Err() == nil {
+	if err != nil && ctx.Err() != nil && j.term.Context().Err() == nil {
 		return errJobChanged
 	}
 	if err != nil {
-		l.jobs.troubled(job.ID, err)
+		j.troubled(job.ID, err)
 	}
 	return err
 }
@@ -114,6 +128,18 @@ func (j *jobs) troubled(id uint64, err error) {
 	defer j.mu.Unlock()
 	j.trouble, j.of = duty.CutText(err.Error()), id
 }
+
+// Times and bounds of jobs.
+const (
+	jobsEvery     = 10 * time.Second // between looks for jobs without a wake-up
+	jobsRetry     = 2 * time.Second  // after an error
+	saveEvery     = time.Second      // between notes of a job's progress
+	convertPage   = 256              // entries of a folder in one part
+	convertAtOnce = 8                // files converted at the same time
+	convertTries  = 3                // attempts for a file
+	extentsLook   = 1024             // extents read at once
+	convertAgain  = 16               // looks for files that were moved or written meanwhile
+)
 
 // openMover returns a mover for this cluster.
 func (s *Server) openMover(ctx context.Context) (Mover, error) {
@@ -130,15 +156,3 @@ func (s *Server) openMover(ctx context.Context) (Mover, error) {
 	}
 	return mover, nil
 }
-
-// Times and bounds of jobs.
-const (
-	jobsEvery     = 10 * time.Second // between looks for jobs without a wake-up
-	jobsRetry     = 2 * time.Second  // after an error
-	saveEvery     = time.Second      // between notes of a job's progress
-	convertPage   = 256              // entries of a folder in one part
-	convertAtOnce = 8                // files converted at the same time
-	convertTries  = 3                // attempts for a file
-	extentsLook   = 1024             // extents read at once
-	convertAgain  = 16               // looks for files that were moved or written meanwhile
-)
