@@ -13,7 +13,6 @@
 //
 // Lock order:
 //
-//	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, scatter.mu
-//	conversion.mu > jobs.mu
+//	meta/replica.Node.use, meta/store.Store.mu > leadership.mu, meta/rewrite.Scatter.mu
 //	leadership.reaper > leadership.mu
 package server

@@ -40,7 +40,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m), l.scrubJobs(m), l.spaceJobs(m), l.defrag.jobs())}
+	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m), l.scrubJobs(m), l.spaceJobs(m), l.defrag.Jobs())}
 	if unswept > 0 {
 		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "sweep", Kind: "sweep", State: "runs", Text: "frees what removed snapshots and purged files had"})
 	}
@@ -48,7 +48,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "check", Kind: "check", State: "runs", Text: "a dfs check is running"})
 	}
 	for i := range kept {
-		out.Jobs = append(out.Jobs, l.jobs.describe(&kept[i]))
+		out.Jobs = append(out.Jobs, l.jobs.Describe(&kept[i]))
 	}
 	trees, err := l.trees.List(ctx, 0, "")
 	out.Jobs = append(out.Jobs, trees...)
@@ -125,37 +125,6 @@ func (l *leadership) spaceJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
 		list = append(list, &adminpb.Job{Id: "reclaim:gather", Kind: "reclaim", State: "runs", Left: n, Unit: "bytes", Text: text})
 	}
 	return list
-}
-
-// describe returns the progress of a job from the replicated state.
-func (j *jobs) describe(x *meta.Job) *adminpb.Job {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	out := &adminpb.Job{
-		Id: strconv.FormatUint(x.ID, 10), Kind: "convert", Target: x.Path, State: x.State.String(), Unit: "bytes", Done: x.Bytes,
-		Folders: x.Folders, Files: x.Files, Changed: x.Changed, Unmoved: x.Left, Skipped: x.Skipped, Error: x.Error,
-	}
-	under := j.id == x.ID && x.State == meta.JobRuns
-	if under {
-		out.Done, out.Files, out.PerSecond = max(j.bytes, x.Bytes), max(j.files, x.Files), repair.RateOf(&j.lately)
-	}
-	if x.Counted && !x.State.Ended() {
-		out.Left = x.Total - min(x.Total, out.Done)
-	}
-	switch {
-	case x.State == meta.JobRuns && j.of == x.ID && j.trouble != "":
-		out.State, out.Text = "waits", j.trouble
-	case x.State == meta.JobRuns && !under:
-		out.State, out.Text = "waits", "another job runs first"
-	case under && !x.Counted:
-		out.Text = "counts the bytes to convert"
-	default:
-		out.Text = fmt.Sprintf("%d files looked at, %d changed", out.Files, x.Changed)
-		if x.Skipped > 0 {
-			out.Text += fmt.Sprintf(", %d could not be: %s", x.Skipped, x.Error)
-		}
-	}
-	return out
 }
 
 // startTries is how often a job is started or changed, when another change of the jobs comes first.
@@ -290,19 +259,9 @@ func (s *Server) ControlJob(ctx context.Context, req *adminpb.ControlJobRequest)
 		case err != nil:
 			return nil, err
 		case done:
-			l.jobs.changed(id)
+			l.jobs.Changed(id)
 			return &adminpb.ControlJobReply{}, nil
 		}
 	}
 	return nil, rpc.Unavailable("the job changes at the same time: try again")
-}
-
-// changed stops a job that is running.
-func (j *jobs) changed(id uint64) {
-	j.mu.Lock()
-	if j.id == id {
-		j.stop()
-	}
-	j.mu.Unlock()
-	j.kick.Wake()
 }

@@ -21,6 +21,7 @@ import (
 	"dfs/meta/lease"
 	"dfs/meta/quota"
 	"dfs/meta/repair"
+	"dfs/meta/rewrite"
 	"dfs/meta/trees"
 	"dfs/proto/adminpb"
 )
@@ -37,13 +38,13 @@ type leadership struct {
 	locks   *lease.Locks
 	intake  intake.Queue
 	keeper  *repair.Keeper
-	jobs    *jobs
+	jobs    *rewrite.Jobs
 	trees   *trees.Jobs
 	duties  *duty.Term
 	areas   *area.Keeper
 	began   time.Time
 	copies  *copies.Copier
-	defrag  *defrag
+	defrag  *rewrite.Defrag
 	stepper stepper
 	certs   *certs.Leader
 
@@ -100,7 +101,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.trees.Run()
 	for _, run := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.copies.Run,
-		l.defrag.run, l.jobs.Run,
+		l.defrag.Run, l.jobs.Run,
 	} {
 		l.Go(run)
 	}

@@ -264,7 +264,7 @@ func (s *Server) Open(ctx context.Context, req *metapb.OpenRequest) (*metapb.Ope
 		if err != nil {
 			return err
 		}
-		s.scatter.listed(&attr, extents)
+		s.scatter.Listed(&attr, extents)
 		out = &metapb.OpenReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), More: more}
 		return nil
 	})
@@ -312,7 +312,7 @@ func (s *Server) Extents(ctx context.Context, req *metapb.ExtentsRequest) (*meta
 		if i := slices.IndexFunc(extents, func(e dfs.Extent) bool { return e.End() >= req.End }); req.End > 0 && i >= 0 && i+1 < len(extents) {
 			extents, more = extents[:i+1], true
 		}
-		s.scatter.listed(&attr, extents)
+		s.scatter.Listed(&attr, extents)
 		out = &metapb.ExtentsReply{Attr: rpc.AttrToProto(&attr), Extents: rpc.ExtentsToProto(extents), More: more}
 		return nil
 	})

@@ -11,6 +11,7 @@ import (
 	"dfs/meta/history"
 	"dfs/meta/quota"
 	"dfs/meta/repair"
+	"dfs/meta/rewrite"
 	"dfs/meta/trees"
 	"dfs/proto/metapb"
 )
@@ -30,13 +31,13 @@ func (l *leadership) addParts() {
 		Gossip: s.gossipNode, Open: s.certs.Open, Lacking: s.space.lacking.Load, HoldSteps: l.stepper.hold, Change: l.change, Force: l.force,
 	})
 	l.trees = trees.New(l.duties, trees.Config{History: l.history, Quotas: l.quotas, Change: l.changeOne, Note: s.certs.NoteUserJob})
-	defrag := DefragConfig{
+	defrag := rewrite.DefragConfig{
 		Scatter: &s.scatter, RestAfter: s.cfg.RestAfter, Yields: func() bool { return l.keeper.State().Bytes > 0 || l.history.SpaceIsShort() },
 	}
 	if s.cfg.Mover != nil {
 		defrag.Open = s.openMover
 	}
-	l.defrag, l.jobs = NewDefrag(l.Term, defrag), NewJobs(l.Term, s.openMover)
+	l.defrag, l.jobs = rewrite.NewDefrag(l.Term, defrag), rewrite.NewJobs(l.Term, s.openMover)
 	l.certs = s.certs.Lead(l.Term, certs.LeaderConfig{
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
 	})

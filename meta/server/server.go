@@ -29,6 +29,7 @@ import (
 	"dfs/meta/masterdir"
 	"dfs/meta/repair"
 	"dfs/meta/replica"
+	"dfs/meta/rewrite"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 	"dfs/proto/metapb"
@@ -127,7 +128,7 @@ type Server struct {
 	page     *page.Server
 	metrics  *metrics
 	space    space
-	scatter  scatter
+	scatter  rewrite.Scatter
 	leading  atomic.Pointer[leadership] // nil while this master does not lead
 	away     atomic.Pointer[time.Time]  // until when a drill cuts this master off, see Leave; nil: it does not
 
@@ -172,7 +173,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		cfg.UnevenAfter = repair.DefaultUnevenAfter
 	}
 	if cfg.RestAfter == 0 {
-		cfg.RestAfter = defaultRestAfter
+		cfg.RestAfter = rewrite.DefaultRestAfter
 	}
 	if cfg.ReclaimEvery == 0 {
 		cfg.ReclaimEvery = repair.DefaultReclaimEvery
@@ -225,7 +226,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.group = newGroup(s)
 	if s.node, err = s.group.Start(replica.Config{
 		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, Bootstrap: s.cfg.Bootstrap, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
-		Reserve: s.cfg.Reserve, CacheBytes: cacheShare(s.cfg.Memory), Level: s.cfg.Level, Committed: s.scatter.committed,
+		Reserve: s.cfg.Reserve, CacheBytes: cacheShare(s.cfg.Memory), Level: s.cfg.Level, Committed: s.scatter.Committed,
 	}); err != nil {
 		return err
 	}

@@ -45,6 +45,7 @@ var table = []row{
 	{"meta/quota", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
 	{"meta/history", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
+	{"meta/rewrite", ". meta meta/duty meta/group meta/repair proto/adminpb internal/wait"},
 	{"meta/certs", ". auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/intake", ". rpc proto/metapb"},
 	{"meta/backup", ". meta"},
@@ -80,7 +81,7 @@ var importers = map[string]string{
 	"google.golang.org/protobuf":             "rpc meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
 	"go.yaml.in/yaml":                        "cmd/dfs",
-	"golang.org/x/sync":                      "rpc meta/copies cmd/dfs meta/repair meta/server chunk/server chunk client client/append",
+	"golang.org/x/sync":                      "rpc meta/copies cmd/dfs meta/repair meta/rewrite meta/server chunk/server chunk client client/append",
 	"golang.org/x/net":                       "internal/page",
 	"golang.org/x/sys":                       "internal/clock internal/disk internal/machine internal/mountinfo rpc client fuse cmd/*",
 	"pgregory.net/rapid":                     "", // tests only

@@ -1,4 +1,4 @@
-package server
+package rewrite
 
 import (
 	"errors"
@@ -23,14 +23,14 @@ const (
 
 // DefragConfig is what defragmentation needs of its master.
 type DefragConfig struct {
-	Scatter   *scatter
+	Scatter   *Scatter
 	RestAfter time.Duration // a file is due when no program has written it for so long
 	Open      OpenMover     // nil: this master rewrites nothing
 	Yields    func() bool   // repairs are under way, or space is short
 }
 
-// defrag rewrites scattered ranges of files as large extents. It moves bytes as a conversion does: see docs/repair.md.
-type defrag struct {
+// Defrag rewrites scattered ranges of files as large extents. It moves bytes as a conversion does: see docs/repair.md.
+type Defrag struct {
 	term  *group.Term
 	cfg   DefragConfig
 	mover Mover // nil while there is nothing to rewrite
@@ -40,10 +40,10 @@ type defrag struct {
 }
 
 // NewDefrag returns the defragmentation of a term.
-func NewDefrag(t *group.Term, cfg DefragConfig) *defrag { return &defrag{term: t, cfg: cfg} }
+func NewDefrag(t *group.Term, cfg DefragConfig) *Defrag { return &Defrag{term: t, cfg: cfg} }
 
-// run rewrites what is due, until the term ends.
-func (d *defrag) run() {
+// Run rewrites what is due, until the term ends.
+func (d *Defrag) Run() {
 	rest := d.cfg.RestAfter
 	for d.cfg.Open != nil && wait.For(d.term.Context(), rest/defragLooks) {
 		var err error
@@ -60,11 +60,11 @@ func (d *defrag) run() {
 	}
 }
 
-func (d *defrag) rate() int64 { return d.term.Group().Map().Setting("defrag-rate", defragRate) }
+func (d *Defrag) rate() int64 { return d.term.Group().Map().Setting("defrag-rate", defragRate) }
 
 // may reports whether the cluster can afford copies now. While a server is down, they would be less safe than the bytes
 // that they replace.
-func (d *defrag) may() bool {
+func (d *Defrag) may() bool {
 	m := d.term.Group().Map()
 	return d.term.Context().Err() == nil && d.rate() > 0 && d.term.Group().Node().Level() >= meta.LevelOf(&meta.Commit{Files: []meta.FileCommit{{Move: true}}}) &&
 		m != nil && !slices.ContainsFunc(m.Servers, func(s dfs.Server) bool { return s.State == dfs.ServerDown }) &&
@@ -72,7 +72,7 @@ func (d *defrag) may() bool {
 }
 
 // rewriteAll rewrites what is scattered in windows, and notes again those that it has not come to. So many more are due.
-func (d *defrag) rewriteAll(due []window, more int) (err error) {
+func (d *Defrag) rewriteAll(due []window, more int) (err error) {
 	defer func() {
 		for _, w := range due {
 			d.cfg.Scatter.note(w, false)
@@ -98,7 +98,7 @@ func (d *defrag) rewriteAll(due []window, more int) (err error) {
 }
 
 // look returns a batch of runs from the first windows. cost is their bytes, and a page at least for each piece.
-func (d *defrag) look(due []window) (runs [][]dfs.FileExtent, looked int, cost uint64, err error) {
+func (d *Defrag) look(due []window) (runs [][]dfs.FileExtent, looked int, cost uint64, err error) {
 	err = d.term.Group().Node().Frozen(func(v meta.View) error {
 		for ; looked < min(len(due), scatterShare) && cost < defragBatch; looked++ {
 			found, err := v.Scattered(due[looked].ino, due[looked].number)
@@ -115,7 +115,7 @@ func (d *defrag) look(due []window) (runs [][]dfs.FileExtent, looked int, cost u
 	return runs, looked, cost, err
 }
 
-func (d *defrag) rewrite(runs [][]dfs.FileExtent) error {
+func (d *Defrag) rewrite(runs [][]dfs.FileExtent) error {
 	if d.mover == nil {
 		mover, err := d.cfg.Open(d.term.Context())
 		if err != nil {
@@ -128,8 +128,8 @@ func (d *defrag) rewrite(runs [][]dfs.FileExtent) error {
 	return d.mover.Rewrite(d.term.Context(), runs)
 }
 
-// jobs describes the work, if there is some.
-func (d *defrag) jobs() []*adminpb.Job {
+// Jobs describes the work, if there is some.
+func (d *Defrag) Jobs() []*adminpb.Job {
 	if !d.runs.Load() {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package server
+package rewrite
 
 import (
 	"errors"
@@ -9,14 +9,14 @@ import (
 
 // A job that waits for another one does not show an old error.
 func TestJobSaysWhyItWaits(t *testing.T) {
-	j := &jobs{}
+	j := &Jobs{}
 	j.troubled(3, errors.New("no room"))
 	for id, want := range map[uint64]string{3: "no room", 4: "another job runs first"} {
-		if got := j.describe(&meta.Job{ID: id, State: meta.JobRuns, Counted: true}); got.State != "waits" || got.Text != want {
+		if got := j.Describe(&meta.Job{ID: id, State: meta.JobRuns, Counted: true}); got.State != "waits" || got.Text != want {
 			t.Errorf("job %d %s: %s, want %s", id, got.State, got.Text, want)
 		}
 	}
-	if got := j.describe(&meta.Job{ID: 3, State: meta.JobDone, Files: 5}); got.State != "done" || got.Text != "5 files looked at, 0 changed" {
+	if got := j.Describe(&meta.Job{ID: 3, State: meta.JobDone, Files: 5}); got.State != "done" || got.Text != "5 files looked at, 0 changed" {
 		t.Errorf("%v", got)
 	}
 }

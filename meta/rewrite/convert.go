@@ -1,4 +1,4 @@
-package server
+package rewrite
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 
 // conversion rewrites files that are not stored as the policy of their folder says.
 type conversion struct {
-	jobs  *jobs
+	jobs  *Jobs
 	mover Mover
 	saved time.Time // the last save
 

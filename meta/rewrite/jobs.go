@@ -1,8 +1,10 @@
-package server
+package rewrite
 
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strconv"
 	"sync"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"dfs/meta/duty"
 	"dfs/meta/group"
 	"dfs/meta/repair"
+	"dfs/proto/adminpb"
 )
 
 // Mover moves the bytes of files. It is a client of the cluster in the process of a master.
@@ -34,8 +37,8 @@ type OpenMover func(context.Context) (Mover, error)
 // errJobChanged says that an admin has paused or ended the job, or that another leader runs it.
 var errJobChanged = errors.New("the job was changed meanwhile")
 
-// jobs is the job that the leader runs. Jobs run one after the other.
-type jobs struct {
+// Jobs is the job that the leader runs. Jobs run one after the other.
+type Jobs struct {
 	term  *group.Term
 	group *group.Group
 	open  OpenMover
@@ -52,15 +55,15 @@ type jobs struct {
 }
 
 // NewJobs returns the runner of a term.
-func NewJobs(t *group.Term, open OpenMover) *jobs {
-	return &jobs{term: t, group: t.Group(), open: open, kick: wait.NewKick()}
+func NewJobs(t *group.Term, open OpenMover) *Jobs {
+	return &Jobs{term: t, group: t.Group(), open: open, kick: wait.NewKick()}
 }
 
 // Wake says that there is a new job.
-func (j *jobs) Wake() { j.kick.Wake() }
+func (j *Jobs) Wake() { j.kick.Wake() }
 
 // Run runs the jobs in the replicated state.
-func (j *jobs) Run() {
+func (j *Jobs) Run() {
 	for j.term.Context().Err() == nil {
 		job, err := j.nextJob()
 		j.term.Log("cannot read the jobs", err)
@@ -79,7 +82,7 @@ func (j *jobs) Run() {
 }
 
 // nextJob returns the job to run now; nil when there is none.
-func (j *jobs) nextJob() (next *meta.Job, err error) {
+func (j *Jobs) nextJob() (next *meta.Job, err error) {
 	err = j.term.Read(func(v meta.View) error {
 		next = nil
 		list, err := v.Jobs()
@@ -94,7 +97,7 @@ func (j *jobs) nextJob() (next *meta.Job, err error) {
 	return next, err
 }
 
-func (j *jobs) runJob(job *meta.Job) error {
+func (j *Jobs) runJob(job *meta.Job) error {
 	ctx, stop := context.WithCancel(j.term.Context())
 	defer stop()
 	j.mu.Lock()
@@ -123,7 +126,7 @@ func (j *jobs) runJob(job *meta.Job) error {
 }
 
 // troubled notes why a job waits.
-func (j *jobs) troubled(id uint64, err error) {
+func (j *Jobs) troubled(id uint64, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.trouble, j.of = duty.CutText(err.Error()), id
@@ -141,18 +144,43 @@ const (
 	convertAgain  = 16               // looks for files that were moved or written meanwhile
 )
 
-// openMover returns a mover for this cluster.
-func (s *Server) openMover(ctx context.Context) (Mover, error) {
-	if s.cfg.Mover == nil {
-		return nil, errors.New("this master cannot rewrite files")
+// Describe returns the progress of a job from the replicated state.
+func (j *Jobs) Describe(x *meta.Job) *adminpb.Job {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	out := &adminpb.Job{
+		Id: strconv.FormatUint(x.ID, 10), Kind: "convert", Target: x.Path, State: x.State.String(), Unit: "bytes", Done: x.Bytes,
+		Folders: x.Folders, Files: x.Files, Changed: x.Changed, Unmoved: x.Left, Skipped: x.Skipped, Error: x.Error,
 	}
-	masters, err := s.group.MasterAddrs()
-	if err != nil {
-		return nil, err
+	under := j.id == x.ID && x.State == meta.JobRuns
+	if under {
+		out.Done, out.Files, out.PerSecond = max(j.bytes, x.Bytes), max(j.files, x.Files), repair.RateOf(&j.lately)
 	}
-	mover, err := s.cfg.Mover(ctx, masters)
-	if err != nil {
-		return nil, err // callers close each mover that is not nil
+	if x.Counted && !x.State.Ended() {
+		out.Left = x.Total - min(x.Total, out.Done)
 	}
-	return mover, nil
+	switch {
+	case x.State == meta.JobRuns && j.of == x.ID && j.trouble != "":
+		out.State, out.Text = "waits", j.trouble
+	case x.State == meta.JobRuns && !under:
+		out.State, out.Text = "waits", "another job runs first"
+	case under && !x.Counted:
+		out.Text = "counts the bytes to convert"
+	default:
+		out.Text = fmt.Sprintf("%d files looked at, %d changed", out.Files, x.Changed)
+		if x.Skipped > 0 {
+			out.Text += fmt.Sprintf(", %d could not be: %s", x.Skipped, x.Error)
+		}
+	}
+	return out
+}
+
+// Changed stops a job that is running.
+func (j *Jobs) Changed(id uint64) {
+	j.mu.Lock()
+	if j.id == id {
+		j.stop()
+	}
+	j.mu.Unlock()
+	j.kick.Wake()
 }

@@ -1,4 +1,4 @@
-package server
+package rewrite
 
 import (
 	"slices"
@@ -11,17 +11,17 @@ import (
 
 // Times and bounds of noting scattered files.
 const (
-	defaultRestAfter = 20 * time.Second
+	DefaultRestAfter = 20 * time.Second
 	restBusy         = 30        // a file that never rests is due after so many times as long
 	scatterWindows   = 128 << 10 // that a master notes: 20 MiB of memory at most
 	scatterShare     = 256       // windows of a file that are due together, so that other files get their turn
 	scatterTaken     = 4096      // windows of all files that are due together
 )
 
-// scatter has the windows of files that may be scattered: those that programs have written in small pieces, and those in which
+// Scatter has the windows of files that may be scattered: those that programs have written in small pieces, and those in which
 // readers have found many. So the leader never searches the rows for work. Each master notes the writes that it applies, so
 // the next leader knows them too.
-type scatter struct {
+type Scatter struct {
 	mu      sync.Mutex
 	files   map[dfs.Ino]*scatteredFile
 	windows int // of all files
@@ -38,8 +38,8 @@ type window struct {
 	number uint64
 }
 
-// committed notes the small pieces of a Commit.
-func (s *scatter) committed(op *meta.Commit) {
+// Committed notes the small pieces of a Commit.
+func (s *Scatter) Committed(op *meta.Commit) {
 	for i := range op.Files {
 		f := &op.Files[i]
 		for _, e := range f.Extents {
@@ -50,9 +50,9 @@ func (s *scatter) committed(op *meta.Commit) {
 	}
 }
 
-// listed notes the scattered runs among extents that a reader gets. It spares a file that is older than its inode. That
+// Listed notes the scattered runs among extents that a reader gets. It spares a file that is older than its inode. That
 // may be a restored file, which a diff of snapshots knows by its extents.
-func (s *scatter) listed(attr *dfs.Attr, list []dfs.Extent) {
+func (s *Scatter) Listed(attr *dfs.Attr, list []dfs.Extent) {
 	if attr.Ino.IsHidden() || attr.Mtime.Compare(attr.Btime) < 0 {
 		return
 	}
@@ -64,7 +64,7 @@ func (s *scatter) listed(attr *dfs.Attr, list []dfs.Extent) {
 }
 
 // note adds a window. If there are too many, it forgets another one, which the next reader notes again.
-func (s *scatter) note(w window, written bool) {
+func (s *Scatter) note(w window, written bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.windows >= scatterWindows {
@@ -87,7 +87,7 @@ func (s *scatter) note(w window, written bool) {
 }
 
 // +checklocks:s.mu
-func (s *scatter) forgetOneLocked() {
+func (s *Scatter) forgetOneLocked() {
 	for ino, f := range s.files {
 		for n := range f.windows {
 			s.removeLocked(window{ino, n})
@@ -97,7 +97,7 @@ func (s *scatter) forgetOneLocked() {
 }
 
 // +checklocks:s.mu
-func (s *scatter) removeLocked(w window) {
+func (s *Scatter) removeLocked(w window) {
 	f := s.files[w.ino]
 	delete(f.windows, w.number)
 	if s.windows--; len(f.windows) == 0 {
@@ -107,7 +107,7 @@ func (s *scatter) removeLocked(w window) {
 
 // takeDue removes and returns windows of files that programs have not written for rest, or that have waited for long. left
 // counts the due windows that stay for the next call.
-func (s *scatter) takeDue(rest time.Duration) (due []window, left int) {
+func (s *Scatter) takeDue(rest time.Duration) (due []window, left int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
