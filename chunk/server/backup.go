@@ -68,13 +68,17 @@ func (s *Server) disk() disk.FS {
 	return disk.OS()
 }
 
-// admitBackup checks the first part of a backup, and its sender.
-func (s *Server) admitBackup(ctx context.Context, first *chunkpb.PutBackupPart) error {
+// admitBackup receives the first part of a backup, and refuses one that is not from a master of this cluster.
+func (s *Server) admitBackup(ctx context.Context, receive func() (*chunkpb.PutBackupPart, error)) (*chunkpb.PutBackupPart, error) {
+	first, err := receive()
+	if err != nil {
+		return nil, err
+	}
 	info := first.Info
 	if info == nil || dfs.ClusterID(info.Cluster) != s.store.Cluster() || first.Keep < 1 || first.Keep > backupsKeepMax {
-		return status.Error(codes.InvalidArgument, "the first part of a backup must name this cluster, and a valid number of backups to keep")
+		return nil, status.Error(codes.InvalidArgument, "the first part of a backup must name this cluster, and a valid number of backups to keep")
 	}
-	return s.fromMaster(ctx)
+	return first, s.fromMaster(ctx)
 }
 
 // shelf prepares the folder for a new backup.
@@ -92,11 +96,8 @@ func (s *Server) shelf() (pieces.Shelf, error) {
 
 // PutBackup keeps a backup of the metadata, and removes the oldest ones beyond the number to keep.
 func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
-	first, err := in.Recv()
+	first, err := s.admitBackup(in.Context(), in.Recv)
 	if err != nil {
-		return err
-	}
-	if err := s.admitBackup(in.Context(), first); err != nil {
 		return err
 	}
 	s.backups.mu.Lock()

@@ -18,11 +18,8 @@ const pieceTrusted = 6 * 24 * time.Hour
 
 // PutPieces is PutBackup for a copy that shares pieces with earlier ones. The pieces of a copy that fails stay for the next.
 func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
-	first, err := in.Recv()
+	first, err := s.admitBackup(in.Context(), in.Recv)
 	if err != nil {
-		return err
-	}
-	if err := s.admitBackup(in.Context(), first); err != nil {
 		return err
 	}
 	s.backups.mu.Lock()
