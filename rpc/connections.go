@@ -18,7 +18,7 @@ type connections struct {
 	hosts map[string]int
 }
 
-// Each connection costs some 100 KiB of buffers.
+// Each connection that is in use costs some 100 KiB of buffers.
 const hostConnectionsMax = 4096
 
 func newConnections() *connections {

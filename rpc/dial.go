@@ -70,7 +70,7 @@ func awaitingAnswer(dial Dialer) Dialer {
 		c := &unanswered{Conn: conn}
 		timer := time.AfterFunc(connectTimeout, func() { conn.Close() })
 		c.answered = sync.OnceFunc(func() { timer.Stop() })
-		return c, nil
+		return &borrowing{Conn: c}, nil
 	}
 }
 

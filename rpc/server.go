@@ -230,10 +230,13 @@ func (p splitter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 	a, left := &account{of: p.s.memory, host: hostOf(conn.RemoteAddr())}, leave
 	leave = func() { a.close(); left() }
 	out, info, err := p.split(conn, a, leave)
-	if err != nil && !errors.Is(err, credentials.ErrConnDispatched) {
+	if err == nil {
+		return &borrowing{Conn: out}, info, nil
+	}
+	if !errors.Is(err, credentials.ErrConnDispatched) {
 		leave()
 	}
-	return out, info, err
+	return nil, nil, err
 }
 
 // enter admits a connection. leave has to follow at its end, and counts once.
