@@ -7,6 +7,9 @@ import (
 	"dfs"
 )
 
+// locksLost is the line of the log.
+const locksLost = "the locks of a file ended with the session: reads and writes through it fail until the program unlocks or closes it"
+
 // loseLocksOf reports lost locks to their programs. The next fsync or close fails. So does each
 // read and write through the File that had the locks, until the program unlocks or closes it:
 // another program may have the locks, and what it writes must stay.
@@ -60,7 +63,7 @@ func (fs *FS) loseAllLocks() {
 	}
 	l.mu.Unlock()
 	for ino, held := range lost {
-		fs.cfg.Logger.Error("the locks of a file ended with the session: reads and writes through it fail until the program unlocks or closes it", "inode", uint64(ino))
+		fs.cfg.Logger.Error(locksLost, "inode", uint64(ino))
 		fs.loseLocksOf(ino, held)
 	}
 }

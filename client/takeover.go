@@ -22,6 +22,7 @@ type Adopted struct {
 	Cred   dfs.Cred
 	Lost   bool // it had uncommitted bytes
 	Locked bool // it had locks: reads and writes fail until the program unlocks or closes it
+	Synced bool // with Lost: it has lost only its locks, and no bytes
 }
 
 // Adopt takes over open files, in their order. A heartbeat lists them for the leader, so that files
@@ -30,7 +31,9 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 	files := make([]*File, len(opens))
 	for i, o := range opens {
 		files[i] = newFile(fs.use(o.Ino), o.Cred, o.Flags, false)
-		files[i].fenced.Store(o.Locked)
+		if files[i].fenced.Store(o.Locked); o.Locked {
+			fs.cfg.Logger.Error(locksLost, "inode", uint64(o.Ino))
+		}
 	}
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
@@ -47,13 +50,14 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 			fs.cfg.Logger.Warn("cannot tell the leader yet that files are open for writing", "err", err)
 		}
 	}
-	lost := map[*inode]bool{}
+	lost, unsynced := map[*inode]bool{}, map[*inode]bool{}
 	first := map[*inode]int{}
 	for i, f := range files {
 		if _, ok := first[f.in]; !ok {
 			first[f.in] = i
 		}
 		lost[f.in] = lost[f.in] || opens[i].Lost
+		unsynced[f.in] = unsynced[f.in] || opens[i].Lost && !opens[i].Synced
 	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -76,8 +80,10 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 	}
 	wg.Wait()
 	for in, lost := range lost {
-		if lost {
+		if unsynced[in] {
 			fs.cfg.Logger.Error("unsynced writes are lost: the next fsync or close fails", "inode", uint64(in.ino))
+		}
+		if lost {
 			in.loseWrites(dfs.EIO)
 		}
 	}

@@ -251,7 +251,8 @@ func (t *TakeoverState) files() []openFile {
 		}
 		all = append(all, openFile{slot: slot, handle: t.word(at).Load(), unique: t.word(at + 16).Load(), Adopted: client.Adopted{
 			Ino: dfs.Ino(t.word(at + 8).Load()), Flags: t.half(at + 24).Load(), Lost: state&(fileDirty|fileLocked) != 0, Locked: state&fileLocked != 0,
-			Cred: dfs.Cred{UID: t.half(at + 28).Load(), GID: t.half(at + 32).Load(), Checked: true},
+			Synced: state&(fileDirty|fileLocked) == fileLocked,
+			Cred:   dfs.Cred{UID: t.half(at + 28).Load(), GID: t.half(at + 32).Load(), Checked: true},
 		}})
 	}
 	return all
