@@ -17,12 +17,20 @@ func limitMemory(ctx context.Context, memory uint64) {
 		return
 	}
 	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
-	for wait.For(ctx, time.Second) {
+	for more := true; more; more = wait.For(ctx, time.Second) {
 		metrics.Read(used)
 		debug.SetMemoryLimit(memoryLimit(memory, used[0].Value.Uint64()+used[1].Value.Uint64()))
 	}
 }
 
-// memoryLimit leaves room for garbage also when a master needs more than it was given, for its chunks or its
-// connections. Else one collection would follow the other.
-func memoryLimit(memory, used uint64) int64 { return int64(max(memory, used+used/3)) }
+// programBytes is resident beside what the garbage collector counts: the program's own file.
+const programBytes = 48 << 20
+
+// memoryLimit stays below --memory, because the heap passes its limit while a collection runs. It leaves room for garbage
+// also when a master needs more than it was given, for its chunks or its connections. Else one collection would follow the other.
+func memoryLimit(memory, used uint64) int64 {
+	if limit := memory - memory/16 - programBytes; used+used/8 <= limit {
+		return int64(limit)
+	}
+	return int64(used + used/3)
+}
