@@ -304,6 +304,15 @@ func (v View) FilledGroups() (map[dfs.PG]bool, error) {
 	return filled, err
 }
 
+// SessionIDs lists the sessions without reading their rows.
+func (v View) SessionIDs() (ids []dfs.SessionID, err error) {
+	err = v.r.Scan(key0(kindSession), key0(kindSession+1), func(k, _ []byte) (bool, error) {
+		ids = append(ids, dfs.SessionID(number(k, 0)))
+		return true, nil
+	})
+	return ids, err
+}
+
 // Session finds a session; false when there is none.
 func (v View) Session(id dfs.SessionID) (Session, bool, error) {
 	b, err := v.r.Get(key1(kindSession, uint64(id)))

@@ -315,8 +315,9 @@ func (t *Table) endingLocked(s *session) (done func()) {
 func (t *Table) Expired(ttl time.Duration) (ids []dfs.SessionID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	due := time.Now().Add(-ttl)
 	for id, s := range t.sessions {
-		if s.state != sessionGone && time.Since(s.seen) > ttl {
+		if s.state != sessionGone && s.seen.Before(due) {
 			ids = append(ids, id)
 		}
 	}

@@ -63,15 +63,23 @@ func (l *leadership) dropSession(ctx context.Context, id dfs.SessionID) error {
 // adopt takes in sessions of the replicated state that this leader does not know: their
 // clients went away before they got an answer, and nothing else would end them.
 func (l *leadership) adopt() error {
-	var sessions []meta.Session
-	err := l.s.node.Read(l.ctx, func(v meta.View) (err error) {
-		sessions, err = v.Sessions()
+	var ids []dfs.SessionID
+	err := l.Group().ReadLong(l.ctx, func(v meta.View) (err error) {
+		ids, err = v.SessionIDs()
 		return err
 	})
-	for _, s := range sessions {
-		if l.leases.IsGone(s.ID) {
-			l.leases.Heard(s.ID)
-			l.register(s.ID, s.Restrict, false)
+	for _, id := range ids {
+		if !l.leases.IsGone(id) {
+			continue
+		}
+		var s meta.Session
+		exists := false // it may have ended since
+		if err := l.Read(func(v meta.View) (err error) { s, exists, err = v.Session(id); return err }); err != nil {
+			return err
+		}
+		if exists {
+			l.leases.Heard(id)
+			l.register(id, s.Restrict, false)
 		}
 	}
 	return err

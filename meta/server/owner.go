@@ -75,10 +75,12 @@ func ownersOf(v meta.View, sessions []meta.Session) (owners []meta.Entry, err er
 // dropOwners removes the entries of sessions that have ended.
 func (l *leadership) dropOwners() error {
 	var ended []meta.Entry
-	err := l.s.node.Read(l.ctx, func(v meta.View) error {
-		ended = nil
+	err := l.Group().ReadLong(l.ctx, func(v meta.View) error {
 		owners, err := v.Entries(meta.OwnerTable, 0, certs.EntriesAll)
 		for _, e := range owners {
+			if !l.leases.IsGone(dfs.SessionID(e.Key)) {
+				continue
+			}
 			if _, exists, err := v.Session(dfs.SessionID(e.Key)); err != nil {
 				return err
 			} else if !exists {
@@ -137,7 +139,7 @@ func (s *Server) reportsEnd(req any, id dfs.SessionID) (ended bool) {
 // connected lists the sessions, each with the certificate of its last heartbeat, if the newest authority has signed that.
 func (l *leadership) connected(ctx context.Context) (list []*authpb.Session, err error) {
 	var sessions []meta.Session
-	if err := l.s.read(ctx, func(v meta.View) (err error) { sessions, err = v.Sessions(); return err }); err != nil {
+	if err := l.Group().ReadLong(ctx, func(v meta.View) (err error) { sessions, err = v.Sessions(); return err }); err != nil {
 		return nil, err
 	}
 	newest := l.s.mapNow().Security().Newest()

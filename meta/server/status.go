@@ -33,7 +33,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 		return nil, s.notReady()
 	}
 	var snap overview
-	err := s.read(ctx, func(v meta.View) (err error) {
+	err := s.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if snap.m, err = s.group.MapOf(v); err != nil {
 			return err
 		}
