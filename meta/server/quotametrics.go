@@ -9,10 +9,14 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/group"
 )
 
 // keepingMetrics has the leader's figures of snapshots and quotas.
-type keepingMetrics struct{ s *Server }
+type keepingMetrics struct {
+	group *group.Group
+	leads func() bool
+}
 
 var (
 	snapshotsMetric   = prometheus.NewDesc("dfs_master_snapshots", "Snapshots; only the leader has this.", nil, nil)
@@ -37,7 +41,7 @@ func (keepingMetrics) Describe(out chan<- *prometheus.Desc) {
 func (m keepingMetrics) Collect(out chan<- prometheus.Metric) {
 	var snapshots []meta.Snapshot
 	var quotas []*meta.Quota
-	if m.s.leading.Load() == nil || m.s.node.LocalRead(func(v meta.View) (err error) {
+	if !m.leads() || m.group.Node().LocalRead(func(v meta.View) (err error) {
 		if snapshots, err = v.Snapshots(); err == nil {
 			quotas, err = v.Quotas()
 		}
@@ -47,11 +51,11 @@ func (m keepingMetrics) Collect(out chan<- prometheus.Metric) {
 	}
 	out <- prometheus.MustNewConstMetric(snapshotsMetric, prometheus.GaugeValue, float64(len(snapshots)))
 	if n := len(snapshots); n > 0 {
-		out <- prometheus.MustNewConstMetric(snapshotAgeMetric, prometheus.GaugeValue, m.s.cfg.Now().Sub(snapshots[n-1].Time.Time()).Seconds())
+		out <- prometheus.MustNewConstMetric(snapshotAgeMetric, prometheus.GaugeValue, m.group.Now().Time().Sub(snapshots[n-1].Time.Time()).Seconds())
 	}
 	out <- prometheus.MustNewConstMetric(quotasMetric, prometheus.GaugeValue, float64(len(quotas)))
 	for _, q := range fullest(quotas, quotasExported) {
-		exportQuota(out, q, m.s.now())
+		exportQuota(out, q, m.group.Now())
 	}
 }
 

@@ -48,16 +48,19 @@ func (s *Server) leaderless() *adminpb.StatusReply {
 }
 
 // statusMetrics has the figures of the whole cluster. Only the leader has them.
-type statusMetrics struct{ s *Server }
+type statusMetrics struct {
+	ctx    context.Context
+	status func(context.Context, *adminpb.StatusRequest) (*adminpb.StatusReply, error)
+}
 
 // Describe implements prometheus.Collector. It describes nothing, because the figures come and go with the lead.
 func (statusMetrics) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (m statusMetrics) Collect(out chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(m.s.ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, statusTimeout)
 	defer cancel()
-	st, err := m.s.Status(ctx, nil)
+	st, err := m.status(ctx, nil)
 	if err != nil {
 		return
 	}

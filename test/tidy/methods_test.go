@@ -12,7 +12,7 @@ var methodsMax = map[string]int{
 	"client.FS":              228,
 	"client.leases":          122,
 	"meta/server.Server":     145,
-	"meta/server.leadership": 71,
+	"meta/server.leadership": 68,
 }
 
 func TestLargeTypesGainNoMethods(t *testing.T) {
@@ -55,4 +55,33 @@ func TestPackagesOfTheMastersStaySmall(t *testing.T) {
 			t.Errorf("%s may import meta/server: give it callbacks instead", pkg)
 		}
 	}
+}
+
+// holders are the types of meta/server that may point to the server or its leadership. None of them is a part with a duty.
+var holders = map[string]string{
+	"Server":     "it has the present leadership",
+	"leadership": "it is the server in one term",
+	"audited":    "it is the server, as the admin's service",
+	"guard":      "it is the server, as rpc.Guard",
+	"mutation":   "it lives for one request",
+	"diagnosis":  "it lives for one request",
+}
+
+func TestNoPartOfTheMastersHoldsTheServer(t *testing.T) {
+	each(t, func(s *source) {
+		if s.dir != "meta/server" || s.test {
+			return
+		}
+		for n := range ast.Preorder(s.ast) {
+			spec, is := n.(*ast.TypeSpec)
+			if !is || holders[spec.Name.Name] != "" {
+				continue
+			}
+			for n := range ast.Preorder(spec.Type) {
+				if to, is := n.(*ast.StarExpr); is && has("Server leadership", types.ExprString(to.X)) {
+					t.Errorf("meta/server.%s holds a %s: give it a group.Term and callbacks", spec.Name, types.ExprString(to))
+				}
+			}
+		}
+	})
 }
