@@ -37,6 +37,7 @@ type leadership struct {
 	leases  *lease.Table
 	locks   *lease.Locks
 	intake  intake.Queue
+	reads   intake.Reads
 	keeper  *repair.Keeper
 	jobs    *rewrite.Jobs
 	trees   *trees.Jobs

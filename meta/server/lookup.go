@@ -38,7 +38,10 @@ func servingReads(ctx context.Context, s *Server, session uint64) (*leadership, 
 	if l == nil {
 		return nil, s.notReady()
 	}
-	return l, l.leases.Readable(ctx, dfs.SessionID(session))
+	if err := l.leases.Readable(ctx, dfs.SessionID(session)); err != nil {
+		return nil, err
+	}
+	return l, l.reads.Turn(ctx, dfs.SessionID(session))
 }
 
 // servingInode is servingReads for a request about an inode, which another session may have made in memory.

@@ -73,6 +73,12 @@ func newMetrics(r prometheus.Registerer, s *Server) *metrics {
 		}
 		return float64(l.intake.Waiting())
 	})
+	gauge("reads_waiting", "Reads that wait for their turn at this leader; 0 on others.", func() float64 {
+		if l := s.leading.Load(); l != nil {
+			return float64(l.reads.Waiting())
+		}
+		return 0
+	})
 	gauge("map_epoch", "Epoch of the cluster map that this master has.", func() float64 { return float64(s.mapNow().Epoch) })
 	gauge("raft_queue", "Batches of Raft messages that wait to be sent.", func() float64 { return float64(s.group.Queued()) })
 	r.MustRegister(keepingMetrics{s.group, func() bool { return s.leading.Load() != nil }}, statusMetrics{s.ctx, s.Status})

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -19,6 +20,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"dfs"
 	"dfs/auth"
 	"dfs/client"
@@ -26,6 +29,7 @@ import (
 	"dfs/internal/wait"
 	metaserver "dfs/meta/server"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 var crowdLeader = flag.Bool("crowd.leader", false, "be the master of a benchmark in another process")
@@ -123,9 +127,9 @@ func (l *leaderProcess) slow() (end func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// overload has programs in each client ask the leader for changes without a pause, until stop. The first client has five
+// overload has programs in each client ask the leader without a pause, until stop. The first client has five
 // times as many programs as each other one.
-func (cr *crowd) overload(tb testing.TB, programs int) (made []atomic.Int64, stop func()) {
+func (cr *crowd) overload(tb testing.TB, programs int, ask request) (made []atomic.Int64, stop func()) {
 	made = make([]atomic.Int64, len(cr.clients))
 	dirs := make([]dfs.Attr, len(cr.clients))
 	cr.each(tb, func(i int, fs *client.FS) (err error) {
@@ -138,7 +142,7 @@ func (cr *crowd) overload(tb testing.TB, programs int) (made []atomic.Int64, sto
 		i := max(k/programs-4, 0)
 		wg.Go(func() {
 			for j := 0; !over.Load(); j++ {
-				if _, err := cr.clients[i].Mkdir(tb.Context(), dfs.Cred{}, dirs[i].Ino, fmt.Sprint(k, "-", j), 0o755); err != nil {
+				if err := ask(cr.clients[i], dirs[i].Ino, fmt.Sprint(k, "-", j)); err != nil {
 					tb.Errorf("client %d: %v", i, err)
 					return
 				}
@@ -158,21 +162,68 @@ func sum(counts []atomic.Int64) (n int64) {
 
 // BenchmarkScaleOverload has 46 clients ask a slow leader for changes. The fewest programs just keep it busy.
 func BenchmarkScaleOverload(b *testing.B) {
-	const clients, length = 46, 20 * time.Second
+	benchOverload(b, func(fs *client.FS, dir dfs.Ino, name string) error {
+		_, err := fs.Mkdir(b.Context(), dfs.Cred{}, dir, name, 0o755)
+		return err
+	})
+}
+
+// BenchmarkScaleReadOverload is the same with lookups.
+func BenchmarkScaleReadOverload(b *testing.B) {
+	benchOverload(b, func(fs *client.FS, _ dfs.Ino, _ string) error {
+		_, err := fs.Lookup(b.Context(), dfs.Cred{}, dfs.RootIno, "0")
+		return err
+	})
+}
+
+// request is a call that the leader must answer. dir is the client's own folder, and name is new.
+type request func(fs *client.FS, dir dfs.Ino, name string) error
+
+// slowestBeat opens one more session. The result sends its heartbeats for some time, and returns the longest wait for a reply.
+func (l *leaderProcess) slowestBeat() func(length time.Duration) time.Duration {
+	pool := rpc.NewPool(0, l.clients.Dialer)
+	pool.Secure(l.clients.Keys)
+	masters := rpc.NewMasters(pool, l.clients.Masters, slog.New(slog.DiscardHandler))
+	l.b.Cleanup(func() { masters.Close(); pool.Close() })
+	var leader metapb.MetaClient
+	var opened *metapb.OpenSessionReply
+	if err := masters.Call(l.b.Context(), func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		leader = metapb.NewMetaClient(conn)
+		opened, err = leader.OpenSession(ctx, &metapb.OpenSessionRequest{Nonce: 1})
+		return err
+	}); err != nil {
+		l.b.Fatal(err)
+	}
+	return func(length time.Duration) (slowest time.Duration) {
+		for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(time.Second / 4) {
+			sent := time.Now()
+			if _, err := leader.Heartbeat(l.b.Context(), &metapb.HeartbeatRequest{Session: opened.Session}); err != nil {
+				l.b.Error(err)
+			}
+			slowest = max(slowest, time.Since(sent))
+		}
+		return slowest
+	}
+}
+
+func benchOverload(b *testing.B, ask request) {
+	const clients, length = 46, 12 * time.Second
 	for _, programs := range []int{500, 1000, 10_000} {
 		b.Run(fmt.Sprint("programs=", programs), func(b *testing.B) {
 			l, cr := startLeader(b), &crowd{}
 			cr.add(b, clients, l.clients)
-			made, stop := cr.overload(b, programs/(clients+4))
+			beat := l.slowestBeat()
+			made, stop := cr.overload(b, programs/(clients+4), ask)
+			beat(length / 4) // the clients connect their lines
 			end := l.slow()
-			time.Sleep(length / 2)
-			before, all, first := l.cost(false), sum(made), made[0].Load()
-			time.Sleep(length)
+			beat(length / 2)
+			before, all, first, began := l.cost(false), sum(made), made[0].Load(), time.Now()
+			b.ReportMetric(float64(beat(length).Milliseconds()), "ms/slowest-heartbeat")
 			after, all, first := l.cost(false), sum(made)-all, made[0].Load()-first
+			b.ReportMetric(float64(all)/time.Since(began).Seconds(), "requests/s")
 			end()
 			stop()
-			b.ReportMetric(float64((after.cpu-before.cpu).Microseconds())/float64(all), "leader-µs/change")
-			b.ReportMetric(float64(all)/length.Seconds(), "changes/s")
+			b.ReportMetric(float64((after.cpu-before.cpu).Microseconds())/float64(all), "leader-µs/request")
 			b.ReportMetric(float64(first)*clients/float64(all), "shares-of-the-first")
 			b.ReportMetric(float64(after.peak>>20), "leader-MiB")
 			b.ReportMetric(float64(cr.lost()), "lost-sessions")
