@@ -71,7 +71,7 @@ func (w *crowd) round(what string) {
 	ctx := context.Background()
 	file := func(i, round int) (string, []byte) {
 		path := fmt.Sprintf("/%d/%d", i%len(w.clients), round)
-		return path, bytes.Repeat([]byte(path), 500)
+		return path, bytes.Repeat([]byte(path), 33<<10/len(path)) // behind smaller records, the disks in memory would keep gigabytes of zeros
 	}
 	w.each(what, func(i int) error {
 		fs := cmp.Or(w.clients[i], w.clients[i%early])

@@ -308,6 +308,9 @@ func (s *stream) take(p []byte) (int, error) {
 		}
 		wake := s.wake
 		s.mu.Unlock()
+		if passes {
+			changed = nil // else each change of a host would wake the readers of all connections
+		}
 		wait(due, wake, changed)
 	}
 }
