@@ -21,6 +21,7 @@ import (
 // BenchmarkScaleDaemonChunks has full chunks of one file. Their fragment files have a header and a hole, and take 4 KiB each.
 func BenchmarkScaleDaemonChunks(b *testing.B) {
 	eachSize(b, "chunks", "10000,100000", func(c *cluster, n int) {
+		c.addServer()
 		chunks := c.commitChunks(n)
 		c.chunk.stop(syscall.SIGTERM)
 		c.master.stop(syscall.SIGTERM)

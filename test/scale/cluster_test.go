@@ -35,6 +35,7 @@ type cluster struct {
 	dir           string
 	master, chunk *daemon
 	pool          *rpc.Pool
+	tree          *tree
 }
 
 func (c *cluster) ok(err error) {
@@ -53,18 +54,61 @@ func eachSize(b *testing.B, what, sizes string, fn func(c *cluster, size int)) {
 	b.Setenv("PATH", programs+":"+os.Getenv("PATH"))
 	for text := range strings.SplitSeq(cmp.Or(os.Getenv("DFS_SCALE_"+strings.ToUpper(what)), sizes), ",") {
 		b.Run(what+"="+text, func(b *testing.B) {
-			c := &cluster{B: b, dir: b.TempDir(), pool: rpc.NewPool(0, nil)}
-			defer c.pool.Close()
 			size, err := strconv.Atoi(text)
-			c.ok(err)
-			c.master = c.newMaster("master-1", "--bootstrap", "--insecure")
-			c.chunk = c.newDaemon("dfs-chunk", "chunk-1", "--masters", c.master.addr)
-			c.awaitUp()
-			c.tool("policy", "set", "--root", "/", "copies=1")
-			fn(c, size)
+			if err != nil {
+				b.Fatal(err)
+			}
+			fn(newCluster(b), size)
 			b.ReportMetric(0, "ns/op")
 		})
 	}
+}
+
+// newCluster starts a master.
+func newCluster(b *testing.B) *cluster {
+	c := &cluster{B: b, dir: b.TempDir(), pool: rpc.NewPool(0, nil)}
+	b.Cleanup(func() { c.pool.Close() })
+	c.master = c.newMaster("master-1", "--bootstrap", "--insecure")
+	return c
+}
+
+// addServer starts the chunk server.
+func (c *cluster) addServer() {
+	c.chunk = c.newDaemon("dfs-chunk", "chunk-1", "--masters", c.master.addr)
+	c.awaitUp()
+	c.tool("policy", "set", "--root", "/", "copies=1")
+}
+
+// part runs a part of a benchmark, which a pattern can leave out.
+func (c *cluster) part(name string, fn func()) {
+	whole := c.B
+	whole.Run(name, func(b *testing.B) {
+		defer func() { c.B = whole }()
+		c.B = b
+		fn()
+		b.ReportMetric(0, "ns/op")
+	})
+}
+
+// compare lets two clusters take turns with n calls, so that the noise of the machine hits both. It reports the processor time of a
+// call at each master, and the part of the smaller one's rate that c keeps by the clock, as the median of the turns.
+func (c *cluster) compare(small *cluster, call string, n int, do func(*cluster)) {
+	const turns = 15
+	var spent [2]float64
+	var kept []float64
+	for range turns {
+		var took [2]float64
+		for i, x := range []*cluster{c, small} {
+			began := time.Now()
+			spent[i] += x.master.spends(func() { do(x) }) / float64(turns*n)
+			took[i] = time.Since(began).Seconds()
+		}
+		kept = append(kept, took[1]/took[0])
+	}
+	slices.Sort(kept)
+	c.report(spent[0], "µs/"+call)
+	c.report(spent[1], "µs/"+call+"-small")
+	c.report(kept[turns/2], call+"-rate-kept")
 }
 
 // report notes a figure. With -v it shows at once.
@@ -116,14 +160,14 @@ func (c *cluster) awaitUp() {
 }
 
 func (c *cluster) client() *client.FS {
-	fs, err := client.Dial(c.Context(), client.Config{Masters: []string{c.master.addr}, OpTimeout: 10 * time.Minute})
+	fs, err := client.Dial(c.Context(), client.Config{Masters: []string{c.master.addr}, OpTimeout: 10 * time.Minute, RestAfter: 5 * time.Second})
 	c.ok(err)
 	return fs
 }
 
 // reportIdle reports what both daemons take while nothing happens.
 func (c *cluster) reportIdle() {
-	const idle = 30 * time.Second
+	const idle = 20 * time.Second
 	master, chunk := c.master.processor(), c.chunk.processor()
 	time.Sleep(idle)
 	c.report(100*(c.master.processor()-master)/idle.Seconds(), "%core-idle-master")
@@ -141,7 +185,7 @@ type daemon struct {
 }
 
 func (c *cluster) newMaster(name string, args ...string) *daemon {
-	return c.newDaemon("dfs-master", name, append(args, "--page-listen", "", "--memory", cmp.Or(os.Getenv("DFS_SCALE_MEMORY"), "8GiB"))...)
+	return c.newDaemon("dfs-master", name, append(args, "--page-listen", "", "--memory", cmp.Or(os.Getenv("DFS_SCALE_MEMORY"), "2GiB"))...)
 }
 
 func (c *cluster) newDaemon(program, name string, args ...string) *daemon {
@@ -208,6 +252,9 @@ func (d *daemon) processor() float64 {
 
 // memory returns the resident MiB.
 func (d *daemon) memory() float64 { return d.counter("status", "VmRSS") / 1024 }
+
+// peak returns the most resident MiB so far.
+func (d *daemon) peak() float64 { return d.counter("status", "VmHWM") / 1024 }
 
 // spends returns the microseconds of processor time that the daemon takes during fn.
 func (d *daemon) spends(fn func()) float64 {

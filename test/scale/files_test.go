@@ -24,25 +24,31 @@ import (
 
 // BenchmarkScaleDaemonFiles needs 250 bytes of disk for each file.
 func BenchmarkScaleDaemonFiles(b *testing.B) {
-	eachSize(b, "files", "1000000,10000000,100000000", func(c *cluster, files int) {
+	eachSize(b, "files", "1000000,10000000", func(c *cluster, files int) {
 		t := c.fill(files)
-		c.reportIdle()
-		c.reportLookups(t, min(files/10, 500_000))
-		const n = 3000
-		fs := c.client()
-		c.report(c.master.spends(func() { c.ok(creates(c.Context(), fs, t, n)) })/n, "µs/create")
-		c.ok(fs.Close())
-		c.report(c.master.memory(), "MiB-busy-master")
-		follower := c.catchUp(t)
-		c.reportCopies(t, follower)
-		c.report(c.master.spends(func() {
-			c.report(follower.spends(func() { c.tool("check", "--quick") })/float64(files), "µs/file-check-follower")
-		})/float64(files), "µs/file-check-leader")
+		c.part("rates", func() {
+			c.report(float64(t.bytes)/float64(files), "B/file")
+			c.reportIdle()
+			small := newCluster(c.B)
+			small.fill(min(files, 1_000_000))
+			c.compareLookups(small)
+			c.compareCreates(small, 16)
+			c.report(c.master.peak(), "MiB-most")
+		})
+		c.part("follower", func() {
+			follower := c.catchUp(t)
+			c.reportCopies(t, follower)
+			c.report(c.master.spends(func() {
+				c.report(follower.spends(func() { c.tool("check", "--quick") })/float64(files), "µs/file-check-follower")
+			})/float64(files), "µs/file-check-leader")
+			c.report(max(c.master.peak(), follower.peak()), "MiB-most")
+		})
 	})
 }
 
 // fill gives the cluster its files, and reads one.
 func (c *cluster) fill(files int) *tree {
+	c.addServer()
 	fs, data := c.client(), make([]byte, 32<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // never fails
 	top, err := fs.Mkdir(c.Context(), root, dfs.RootIno, "tree", 0o755)
@@ -56,7 +62,7 @@ func (c *cluster) fill(files int) *tree {
 	})}
 	c.copyNow(c.master) // else the leader would make its first copy during the measurements
 	c.master.stop(syscall.SIGTERM)
-	c.report(float64(c.plant(t))/float64(files), "B/file")
+	c.tree, t.bytes = t, c.plant(t)
 	c.master.start()
 	c.awaitUp()
 	fs, dir := c.client(), t.folder(t.folders-1)
@@ -89,23 +95,35 @@ func (c *cluster) lookups(t *tree, n, callers, among int) {
 	c.ok(g.Wait())
 }
 
-// reportLookups counts each read of a table as one from the disk, also if the kernel has it cached. Lookups of one file
-// show how many reads are those of the socket.
-func (c *cluster) reportLookups(t *tree, warm int) {
-	const n, callers = 64_000, 64
-	files := t.folders * folderFiles
-	c.lookups(t, warm, callers, files)
+// compareLookups counts each read of a table, also if the kernel has it cached. Lookups of one file show how many reads are
+// those of the socket.
+func (c *cluster) compareLookups(small *cluster) {
+	const n, callers = 3200, 64
+	random := func(x *cluster, n int) { x.lookups(x.tree, n, callers, x.tree.folders*folderFiles) }
+	for _, x := range []*cluster{c, small} {
+		random(x, min(x.tree.folders*folderFiles/20, 250_000)) // fills the cache
+	}
+	c.compare(small, "lookup", n, func(x *cluster) { random(x, n) })
 	reads := c.master.counter("io", "syscr")
-	c.lookups(t, n, callers, 1)
-	between := c.master.counter("io", "syscr")
-	c.report(c.master.spends(func() { c.lookups(t, n, callers, files) })/n, "µs/lookup")
+	c.lookups(c.tree, n, callers, 1)
+	between, bytes := c.master.counter("io", "syscr"), c.master.counter("io", "read_bytes")
+	random(c, n)
 	c.report((c.master.counter("io", "syscr")-between-(between-reads))/n, "reads/lookup")
+	c.report((c.master.counter("io", "read_bytes")-bytes)/n, "B-from-disk/lookup")
+}
+
+// compareCreates has so many programs make synced files.
+func (c *cluster) compareCreates(small *cluster, programs int) {
+	const n = 300
+	clients := map[*cluster]*client.FS{c: c.client(), small: small.client()}
+	c.compare(small, "create", n, func(x *cluster) { c.ok(creates(c.Context(), clients[x], x.tree, n, programs)) })
+	c.ok(errors.Join(clients[c].Close(), clients[small].Close()))
 }
 
 // creates makes synced files in random folders.
-func creates(ctx context.Context, fs *client.FS, t *tree, n int) error {
+func creates(ctx context.Context, fs *client.FS, t *tree, n, programs int) error {
 	var g errgroup.Group
-	g.SetLimit(16)
+	g.SetLimit(programs)
 	for range n {
 		g.Go(func() error {
 			f, _, err := fs.Create(ctx, root, dfs.Ino(t.folder(rand.IntN(t.folders))), fmt.Sprint(rand.Uint64()), 0o644, syscall.O_CREAT|syscall.O_EXCL|syscall.O_RDWR)
@@ -124,7 +142,7 @@ func (c *cluster) catchUp(t *tree) *daemon {
 	fs, made := c.client(), 0
 	d := c.newMaster("master-2", "--join", c.master.addr)
 	for end := time.Now().Add(patience); !slices.ContainsFunc(c.status().Masters, func(m *adminpb.Master) bool { return m.Role == "follower" }); made += 1000 {
-		if c.ok(creates(c.Context(), fs, t, 1000)); time.Now().After(end) {
+		if c.ok(creates(c.Context(), fs, t, 1000, 16)); time.Now().After(end) {
 			c.Fatal("the new master does not catch up")
 		}
 	}
@@ -153,11 +171,11 @@ func (c *cluster) reportCopies(t *tree, follower *daemon) {
 	c.report(follower.spends(func() { c.report(c.copyNow(follower)/1e6, "MB-first-copy") })/1e6, "s-first-copy")
 	c.report(c.copyNow(follower)/1e6, "MB-copy-after-a-setting")
 	fs := c.client()
-	c.ok(errors.Join(creates(c.Context(), fs, t, 1000), fs.Close()))
+	c.ok(errors.Join(creates(c.Context(), fs, t, 1000, 16), fs.Close()))
 	c.report(c.copyNow(follower)/1e6, "MB-copy-after-1000-creates")
 
 	// Each second stands for an hour. The figure has all that the server reads, also its reports and gossip.
-	const hours = 20
+	const hours = 10
 	from := len(follower.log())
 	c.tool("config", "set", "backup-every=1s")
 	c.await("a copy", func() bool { return copied.MatchString(follower.log()[from:]) })

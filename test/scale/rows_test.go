@@ -39,6 +39,7 @@ type tree struct {
 	source  []dfs.Extent // whole records of one chunk
 	folders int
 	first   uint64 // inode of the first folder; its files follow each folder
+	bytes   uint64 // of the store with the tree
 }
 
 func (t *tree) folder(i int) uint64 { return t.first + uint64(i)*(folderFiles+1) }
@@ -78,9 +79,9 @@ func numbersOf(b []byte) (list []uint64) {
 }
 
 // inodeRow returns the row of a folder, or with parent 0 that of a file that was written a moment after its creation.
-func (t *tree) inodeRow(b []byte, ino, parent, nlink, size uint64) []byte {
+func inodeRow(b []byte, policy dfs.Layout, ino, parent, nlink, size uint64) []byte {
 	const hasAtime, hasBtime, hasParent = 2, 4, 32
-	layout, sec, nsec := uint64(t.source[0].Chunk.Layout()), 2*(1_700_000_000+ino/folderFiles), rand.Uint64N(9e8)
+	layout, sec, nsec := uint64(policy), 2*(1_700_000_000+ino/folderFiles), rand.Uint64N(9e8)
 	if parent != 0 {
 		return varints(b[:0], 1, hasParent, dfs.TypeDir|0o755, nlink, 0, 0, layout, size, 0, size, sec, nsec, parent)
 	}
@@ -124,9 +125,9 @@ func (t *tree) rows(put func(k, v []byte)) {
 	})
 	for ino := t.first; ino < t.folder(t.folders); ino++ {
 		if (ino-t.first)%(folderFiles+1) == 0 {
-			v = t.inodeRow(v, ino, uint64(t.top), 2, folderFiles)
+			v = inodeRow(v, t.source[0].Chunk.Layout(), ino, uint64(t.top), 2, folderFiles)
 		} else {
-			v = t.inodeRow(v, ino, 0, 1, uint64(t.extentOf(ino).Len))
+			v = inodeRow(v, t.source[0].Chunk.Layout(), ino, 0, 1, uint64(t.extentOf(ino).Len))
 		}
 		put(key(k, 'I', ino), v)
 	}
@@ -145,11 +146,17 @@ func (t *tree) account(rows map[string][]byte) {
 	chunk[flags] |= shared
 	chunk[live] += bytes
 	rows[countersKey], rows[chunkKey] = varints(nil, counters...), varints(nil, chunk...)
-	rows[string(key(nil, 'I', uint64(t.top)))] = t.inodeRow(nil, uint64(t.top), uint64(dfs.RootIno), uint64(2+t.folders), uint64(t.folders))
+	rows[string(key(nil, 'I', uint64(t.top)))] = inodeRow(nil, t.source[0].Chunk.Layout(), uint64(t.top), uint64(dfs.RootIno), uint64(2+t.folders), uint64(t.folders))
 }
 
-// plant replaces the master's store by one that has the tree too, and returns its bytes.
-func (c *cluster) plant(t *tree) uint64 {
+// addition is many rows.
+type addition interface {
+	account(rows map[string][]byte) // changes the rows of the store that count the new ones
+	rows(put func(k, v []byte))     // makes the new ones, in order
+}
+
+// plant replaces the master's store by one that has more rows, and returns its bytes.
+func (c *cluster) plant(t addition) uint64 {
 	dir, rows := filepath.Join(c.master.dir, replica.RowsDir, "rows"), map[string][]byte{}
 	o := &pebble.Options{FormatMajorVersion: pebble.FormatValueSeparation, DisableWAL: true, Logger: quiet{c.B}}
 	o.Levels[0].FilterPolicy = bloom.FilterPolicy(10)

@@ -8,6 +8,7 @@ import (
 // BenchmarkScaleDaemonSessions has idle clients, each with its own connection.
 func BenchmarkScaleDaemonSessions(b *testing.B) {
 	eachSize(b, "sessions", "30,300", func(c *cluster, sessions int) {
+		c.addServer()
 		before := c.master.memory()
 		c.report(c.master.spends(func() {
 			for range sessions {
@@ -15,7 +16,7 @@ func BenchmarkScaleDaemonSessions(b *testing.B) {
 				c.Cleanup(func() { c.ok(fs.Close()) })
 			}
 		})/float64(sessions), "µs/open")
-		time.Sleep(150 * time.Second) // until the clients count as idle
+		time.Sleep(25 * time.Second) // until the clients rest, and have closed their connections
 		c.reportIdle()
 		c.report((c.master.memory()-before)*1024/float64(sessions), "KiB/session")
 	})
