@@ -59,6 +59,8 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Errand/AwaitRows":     {},
 	"/dfs.meta.v1.Errand/CopyRows":      {},
 	"/dfs.meta.v1.Errand/CheckRows":     {},
+	"/dfs.meta.v1.Errand/CountRows":     {},
+	"/dfs.meta.v1.Errand/TreeRows":      {},
 	"/dfs.meta.v1.Errand/SearchRows":    {},
 	"/dfs.meta.v1.Raft/Messages":        {},
 	"/dfs.meta.v1.Raft/Snapshot":        {},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -29,11 +31,13 @@ type checkView struct {
 	Findings  []findingView `json:"findings"`
 	More      bool          `json:"more"` // there were more findings
 
-	began  time.Time
-	total  uint64                                    // chunks
-	next   uint64                                    // the chunk after which the check continues
-	place  []byte                                    // where it continues in the metadata
-	before struct{ Chunks, Fragments, Bytes uint64 } // the counts of earlier leaders
+	began    time.Time
+	allFiles bool
+	last     int                                       // the finding that came last
+	total    uint64                                    // chunks
+	next     uint64                                    // the chunk after which the check continues
+	place    []byte                                    // where it continues in the metadata
+	before   struct{ Chunks, Fragments, Bytes uint64 } // the counts of earlier leaders
 }
 
 type findingView struct {
@@ -44,11 +48,12 @@ type findingView struct {
 	Text     string   `json:"text"`
 	Files    []string `json:"files"`
 	Exact    [][]byte `json:"files_bytes,omitempty"` // the same, when not all are UTF-8
+	Count    uint64   `json:"file_count"`            // also those that Files leaves out
 	Repaired bool     `json:"repaired"`
 }
 
 func newCheck(g *global) *cobra.Command {
-	var fromRoot, quick, repair bool
+	var fromRoot, quick, repair, allFiles bool
 	var after string
 	var wait time.Duration
 	cmd := &cobra.Command{
@@ -74,7 +79,7 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 			if wait < 0 {
 				return cli.Usagef("--wait=%v: want 0 or more, for example 10m", wait)
 			}
-			req := &adminpb.CheckRequest{Quick: quick, Repair: repair, WaitNanos: int64(wait)}
+			req := &adminpb.CheckRequest{Quick: quick, Repair: repair, AllFiles: allFiles, WaitNanos: int64(wait)}
 			path := ""
 			if len(args) > 0 {
 				path = args[0]
@@ -120,6 +125,7 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 	rootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&quick, "quick", false, "check presence and length only, read no data")
 	cmd.Flags().BoolVar(&repair, "repair", false, "restore damaged copies, and wait for it")
+	cmd.Flags().BoolVar(&allFiles, "all-files", false, "list each file that has bytes in a damaged chunk")
 	cmd.Flags().StringVar(&after, "after", "", "resume an interrupted check after this chunk")
 	cmd.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to wait for --repair")
 	return cmd
@@ -138,7 +144,7 @@ func (g *global) runCheck(cmd *cobra.Command, path string, req *adminpb.CheckReq
 			req.After, req.Place, req.Again = view.next, view.place, append(req.Again, view.chunks()...)
 		}
 		view = viewAfter(view, req.After)
-		view.place = req.Place
+		view.place, view.allFiles = req.Place, req.AllFiles
 		stream, err := c.Check(ctx, req)
 		if err != nil {
 			return err
@@ -188,7 +194,7 @@ func (v *checkView) take(r *adminpb.CheckReply) {
 	v.total, v.place, v.next = r.Total, r.Place, max(v.next, r.Next)
 	v.Chunks, v.Fragments, v.Bytes = v.Chunks+v.before.Chunks, v.Fragments+v.before.Fragments, v.Bytes+v.before.Bytes
 	for _, f := range r.Findings {
-		x := findingView{Kind: f.Kind, Server: f.Server, Inode: f.Ino, Text: f.Text, Files: f.Files, Repaired: f.Repaired}
+		x := findingView{Kind: f.Kind, Server: f.Server, Inode: f.Ino, Text: f.Text, Files: f.Files, Count: cmp.Or(f.FileCount, uint64(len(f.Files))), Repaired: f.Repaired}
 		if f.Chunk != 0 {
 			x.Chunk = dfs.ChunkID(f.Chunk).String()
 		}
@@ -201,10 +207,24 @@ func (v *checkView) take(r *adminpb.CheckReply) {
 				x.Files[i] = string(path)
 			}
 		}
-		if int(f.Id) < len(v.Findings) {
-			v.Findings[f.Id] = x
+		if v.last = min(int(f.Id), len(v.Findings)); v.last < len(v.Findings) {
+			v.Findings[v.last] = x
 		} else {
 			v.Findings = append(v.Findings, x)
+		}
+	}
+	if len(v.Findings) > 0 {
+		v.Findings[v.last].add(r.MoreFiles)
+	}
+}
+
+// add adds paths.
+func (f *findingView) add(paths [][]byte) {
+	for _, path := range paths {
+		if f.Files = append(f.Files, string(path)); len(f.Exact) > 0 || !utf8.Valid(path) {
+			for _, name := range f.Files[len(f.Exact):] {
+				f.Exact = append(f.Exact, []byte(name))
+			}
 		}
 	}
 }
@@ -255,10 +275,13 @@ func (v *checkView) broken(w io.Writer) {
 func (v *checkView) table() table {
 	t := table{columns: []string{"CHUNK", "KIND", "SERVER", "REPAIRED", "FILES"}}
 	for _, f := range v.Findings {
-		t.rows = append(t.rows, []string{f.Chunk, f.Kind, f.Server, fmt.Sprint(f.Repaired), fmt.Sprint(len(f.Files))})
+		t.rows = append(t.rows, []string{f.Chunk, f.Kind, f.Server, fmt.Sprint(f.Repaired), fmt.Sprint(f.Count)})
 	}
 	return t
 }
+
+// filesShown is how many paths of a finding the text has. Thousands of small files can share a chunk.
+const filesShown = 20
 
 func (v *checkView) printFindings(w io.Writer) {
 	for _, f := range v.Findings {
@@ -273,7 +296,11 @@ func (v *checkView) printFindings(w io.Writer) {
 			what += " on " + f.Server
 		}
 		fmt.Fprintf(w, "%s: %s\n", what, f.Text)
-		for _, name := range f.Files {
+		for i, name := range f.Files {
+			if i == filesShown && !v.allFiles {
+				fmt.Fprintf(w, "    and %d more: --all-files lists them\n", f.Count-filesShown)
+				break
+			}
 			fmt.Fprintf(w, "    %s\n", cli.Printable(name))
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,5 +33,22 @@ func TestCheckCountsWhatAnotherMasterHadLookedAt(t *testing.T) {
 	v.take(&adminpb.CheckReply{Chunks: 3, Total: 40, Next: 0}) // another part of the answer
 	if v.next != 0x99 {
 		t.Errorf("it would begin anew, after %x", v.next)
+	}
+}
+
+func TestCheckShowsFewFilesOrAll(t *testing.T) {
+	v := viewAfter(nil, 0)
+	v.take(&adminpb.CheckReply{Findings: []*adminpb.Finding{{}, {Id: 1}}})
+	v.take(&adminpb.CheckReply{Findings: []*adminpb.Finding{{Files: slices.Repeat([]string{"/f"}, 30), FileCount: 33}}})
+	v.take(&adminpb.CheckReply{MoreFiles: [][]byte{[]byte("/g"), []byte("/\xff"), []byte("/last")}})
+	if f := v.Findings[0]; len(f.Files) != 33 || len(f.Exact) != 33 {
+		t.Errorf("%d paths, %d as bytes", len(f.Files), len(f.Exact))
+	}
+	for _, v.allFiles = range []bool{false, true} {
+		var out strings.Builder
+		v.printFindings(&out)
+		if text := out.String(); strings.Contains(text, "/last") != v.allFiles || strings.Contains(text, "and 13 more: --all-files") == v.allFiles {
+			t.Errorf("all files: %v\n%s", v.allFiles, text)
+		}
 	}
 }

@@ -30,7 +30,8 @@ const (
 	checkProgress = time.Second // between reports of progress
 	checkPathMax  = 1 << 20     // chunks of one file or folder tree
 	findingsMax   = 1000
-	findingsFiles = 1000 // paths in one finding
+	findingsFiles = 1000 // paths in one finding, unless the request wants all
+	filesPart     = 512  // further ones in one message
 )
 
 // checking is one run of a check. It reports only what was wrong twice, because chunks move and are freed
@@ -157,48 +158,6 @@ func (c *checking) all(ctx context.Context) error {
 
 // pageOf returns the number of chunks that are checked together.
 func pageOf(m *dfs.ClusterMap) int { return min(checkPage, checkEach*(len(m.Servers)+1)) }
-
-// tree checks the chunks of one file, or of all files in a folder tree.
-func (c *checking) tree(ctx context.Context) error {
-	chunks := map[dfs.ChunkID]bool{}
-	err := c.g.Node().Frozen(func(v meta.View) error {
-		top := dfs.Ino(c.req.Ino)
-		if top == 0 {
-			attr, err := v.Resolve(dfs.Cred{}, c.req.Path)
-			if err != nil {
-				return err
-			}
-			top = attr.Ino
-		}
-		return v.Tree(top, func(ino dfs.Ino, dir bool) error {
-			c.sum.Files++
-			if dir {
-				return ctx.Err()
-			}
-			return v.EachExtentOf(ino, func(e dfs.Extent) error {
-				if chunks[e.Chunk] = true; len(chunks) > checkPathMax {
-					return status.Errorf(codes.FailedPrecondition, "more than %d chunks are below it: check everything, or smaller folders", checkPathMax)
-				}
-				return nil
-			})
-		})
-	})
-	if err != nil {
-		return err
-	}
-	c.sum.Total = uint64(len(chunks))
-	maps.DeleteFunc(chunks, func(id dfs.ChunkID, _ bool) bool { return id <= dfs.ChunkID(c.req.After) })
-	for part := range slices.Chunk(slices.Sorted(maps.Keys(chunks)), pageOf(c.g.Map())) {
-		m, page, err := c.records(part)
-		if err != nil {
-			return err
-		}
-		if err := c.chunks(ctx, m, page); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // records reads the map, and the records of chunks that still exist.
 func (c *checking) records(ids []dfs.ChunkID) (m *dfs.ClusterMap, page []meta.Chunk, err error) {

@@ -16,7 +16,8 @@ import (
 // finding is something that is wrong.
 type finding struct {
 	*adminpb.Finding
-	at target // the fragment to restore; empty when it is no fragment
+	at   target   // the fragment to restore; empty when it is no fragment
+	rest []string // the paths that follow in further messages
 }
 
 func (c *checking) add(at target, f *adminpb.Finding) {
@@ -25,7 +26,7 @@ func (c *checking) add(at target, f *adminpb.Finding) {
 		return
 	}
 	f.Id = uint32(len(c.found))
-	c.found = append(c.found, &finding{f, at})
+	c.found = append(c.found, &finding{Finding: f, at: at})
 }
 
 // sendFindings reports the findings, with the files that they concern.
@@ -51,8 +52,25 @@ func (c *checking) sendFindings(ctx context.Context) error {
 		if f.Ino != 0 {
 			list = append(slices.Clone(list), dfs.Ino(f.Ino))
 		}
-		f.name(list, paths)
-		if err := c.send(&adminpb.CheckReply{Findings: []*adminpb.Finding{f.Finding}}); err != nil {
+		f.name(list, paths, c.req.AllFiles)
+		if err := c.sendFinding(f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendFinding reports a finding with its paths.
+func (c *checking) sendFinding(f *finding) error {
+	if err := c.send(&adminpb.CheckReply{Findings: []*adminpb.Finding{f.Finding}}); err != nil {
+		return err
+	}
+	for part := range slices.Chunk(f.rest, filesPart) {
+		r := &adminpb.CheckReply{}
+		for _, path := range part {
+			r.MoreFiles = append(r.MoreFiles, []byte(path))
+		}
+		if err := c.send(r); err != nil {
 			return err
 		}
 	}
@@ -60,7 +78,7 @@ func (c *checking) sendFindings(ctx context.Context) error {
 }
 
 // name adds the paths of inodes to a finding.
-func (f *finding) name(inodes []dfs.Ino, paths map[dfs.Ino]string) {
+func (f *finding) name(inodes []dfs.Ino, paths map[dfs.Ino]string, all bool) {
 	for _, ino := range inodes {
 		path := paths[ino]
 		if path == "" {
@@ -69,7 +87,10 @@ func (f *finding) name(inodes []dfs.Ino, paths map[dfs.Ino]string) {
 		f.Files = append(f.Files, path)
 	}
 	slices.Sort(f.Files)
-	if n := len(f.Files) - findingsFiles; n > 0 {
+	f.FileCount = uint64(len(f.Files))
+	if n := len(f.Files) - findingsFiles; n > 0 && all {
+		f.Files, f.rest = f.Files[:findingsFiles], f.Files[findingsFiles:]
+	} else if n > 0 {
 		f.Files = append(f.Files[:findingsFiles], fmt.Sprintf("and %d more", n))
 	}
 	if slices.ContainsFunc(f.Files, func(path string) bool { return !utf8.ValidString(path) }) {
@@ -109,7 +130,7 @@ func (c *checking) awaitRepair(ctx context.Context) error {
 				continue
 			}
 			f.Repaired = true
-			if err := c.send(&adminpb.CheckReply{Findings: []*adminpb.Finding{f.Finding}}); err != nil {
+			if err := c.sendFinding(f); err != nil {
 				return err
 			}
 		}

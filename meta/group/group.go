@@ -109,3 +109,6 @@ func (g *Group) MasterAddrs() (addrs []string, err error) {
 	})
 	return addrs, err
 }
+
+// Logger returns the master's logger.
+func (g *Group) Logger() *slog.Logger { return g.cfg.Logger }

@@ -45,11 +45,7 @@ func (k *Keeper) countOnce(ids []meta.QuotaID) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	var count meta.Count
-	err := k.node.Frozen(func(v meta.View) (err error) {
-		count, err = v.Count(ids, k.areas.WasEmpty, k.ctx.Err)
-		return err
-	})
+	count, err := k.countRows(ids)
 	if err != nil || len(count.Ops) == 0 {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"dfs/meta/check"
 	"dfs/meta/copies"
 	"dfs/meta/errand"
+	"dfs/meta/quota"
 	"dfs/proto/metapb"
 )
 
@@ -14,11 +15,14 @@ type errands struct {
 	metapb.UnsafeErrandServer
 	*copies.Maker
 	check.Rows
+	quota.Counter
 	errand.Progress
 }
 
 func newErrands(s *Server) errands {
 	every := func() time.Duration { return s.duration("backup-every", s.cfg.BackupEvery) }
 	cfg := copies.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Version: s.cfg.Version, Logger: s.logger, Every: every}
-	return errands{Maker: copies.NewMaker(s.group, cfg), Rows: check.Rows{Group: s.group}, Progress: errand.Progress{Group: s.group}}
+	return errands{
+		Maker: copies.NewMaker(s.group, cfg), Rows: check.Rows{Group: s.group}, Counter: quota.Counter{Group: s.group}, Progress: errand.Progress{Group: s.group},
+	}
 }

@@ -3911,6 +3911,7 @@ type CheckRequest struct {
 	After         uint64                 `protobuf:"fixed64,6,opt,name=after,proto3" json:"after,omitempty"`                         // an interrupted check has covered the chunks up to this one
 	Again         []uint64               `protobuf:"fixed64,7,rep,packed,name=again,proto3" json:"again,omitempty"`                  // of these: chunks with findings, to check again
 	Place         []byte                 `protobuf:"bytes,8,opt,name=place,proto3" json:"place,omitempty"`                           // as the interrupted check has last sent it
+	AllFiles      bool                   `protobuf:"varint,9,opt,name=all_files,json=allFiles,proto3" json:"all_files,omitempty"`    // send the paths that a finding has no room for
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4001,20 +4002,28 @@ func (x *CheckRequest) GetPlace() []byte {
 	return nil
 }
 
+func (x *CheckRequest) GetAllFiles() bool {
+	if x != nil {
+		return x.AllFiles
+	}
+	return false
+}
+
 type CheckReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunks        uint64                 `protobuf:"varint,1,opt,name=chunks,proto3" json:"chunks,omitempty"` // so far
 	Fragments     uint64                 `protobuf:"varint,2,opt,name=fragments,proto3" json:"fragments,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`      // read by the servers
-	Findings      []*Finding             `protobuf:"bytes,4,rep,name=findings,proto3" json:"findings,omitempty"` // new findings
-	Done          bool                   `protobuf:"varint,5,opt,name=done,proto3" json:"done,omitempty"`        // the check has ended
-	Errno         uint32                 `protobuf:"varint,6,opt,name=errno,proto3" json:"errno,omitempty"`      // of path
-	Files         uint64                 `protobuf:"varint,7,opt,name=files,proto3" json:"files,omitempty"`      // files that the check covers
-	Due           uint64                 `protobuf:"varint,8,opt,name=due,proto3" json:"due,omitempty"`          // stored fragments that the cluster will free
-	More          bool                   `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`        // there are more findings than the check lists
-	Next          uint64                 `protobuf:"fixed64,10,opt,name=next,proto3" json:"next,omitempty"`      // the check has covered the chunks up to this one
-	Total         uint64                 `protobuf:"varint,11,opt,name=total,proto3" json:"total,omitempty"`     // all chunks of the file system, or of the path
-	Place         []byte                 `protobuf:"bytes,12,opt,name=place,proto3" json:"place,omitempty"`      // the check has covered the metadata up to here, without a finding
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`                          // read by the servers
+	Findings      []*Finding             `protobuf:"bytes,4,rep,name=findings,proto3" json:"findings,omitempty"`                     // new findings
+	Done          bool                   `protobuf:"varint,5,opt,name=done,proto3" json:"done,omitempty"`                            // the check has ended
+	Errno         uint32                 `protobuf:"varint,6,opt,name=errno,proto3" json:"errno,omitempty"`                          // of path
+	Files         uint64                 `protobuf:"varint,7,opt,name=files,proto3" json:"files,omitempty"`                          // files that the check covers
+	Due           uint64                 `protobuf:"varint,8,opt,name=due,proto3" json:"due,omitempty"`                              // stored fragments that the cluster will free
+	More          bool                   `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`                            // there are more findings than the check lists
+	Next          uint64                 `protobuf:"fixed64,10,opt,name=next,proto3" json:"next,omitempty"`                          // the check has covered the chunks up to this one
+	Total         uint64                 `protobuf:"varint,11,opt,name=total,proto3" json:"total,omitempty"`                         // all chunks of the file system, or of the path
+	Place         []byte                 `protobuf:"bytes,12,opt,name=place,proto3" json:"place,omitempty"`                          // the check has covered the metadata up to here, without a finding
+	MoreFiles     [][]byte               `protobuf:"bytes,13,rep,name=more_files,json=moreFiles,proto3" json:"more_files,omitempty"` // with all_files: further paths of the last finding
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4133,6 +4142,13 @@ func (x *CheckReply) GetPlace() []byte {
 	return nil
 }
 
+func (x *CheckReply) GetMoreFiles() [][]byte {
+	if x != nil {
+		return x.MoreFiles
+	}
+	return nil
+}
+
 type Finding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`        // a finding comes a second time when it is repaired
@@ -4143,7 +4159,8 @@ type Finding struct {
 	Text          string                 `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
 	Files         []string               `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"` // with bytes in the chunk
 	Repaired      bool                   `protobuf:"varint,8,opt,name=repaired,proto3" json:"repaired,omitempty"`
-	FileBytes     [][]byte               `protobuf:"bytes,9,rep,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"` // when a name is not UTF-8: files as bytes; files itself has U+FFFD instead
+	FileBytes     [][]byte               `protobuf:"bytes,9,rep,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"`   // when a name is not UTF-8: files as bytes; files itself has U+FFFD instead
+	FileCount     uint64                 `protobuf:"varint,10,opt,name=file_count,json=fileCount,proto3" json:"file_count,omitempty"` // of all files; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4239,6 +4256,13 @@ func (x *Finding) GetFileBytes() [][]byte {
 		return x.FileBytes
 	}
 	return nil
+}
+
+func (x *Finding) GetFileCount() uint64 {
+	if x != nil {
+		return x.FileCount
+	}
+	return 0
 }
 
 type DrillRequest struct {
@@ -8072,7 +8096,7 @@ const file_admin_proto_rawDesc = "" +
 	"\rBackupRequest\" \n" +
 	"\n" +
 	"BackupPart\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xc3\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xe0\x01\n" +
 	"\fCheckRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x14\n" +
@@ -8082,7 +8106,8 @@ const file_admin_proto_rawDesc = "" +
 	"wait_nanos\x18\x05 \x01(\x03R\twaitNanos\x12\x14\n" +
 	"\x05after\x18\x06 \x01(\x06R\x05after\x12\x14\n" +
 	"\x05again\x18\a \x03(\x06R\x05again\x12\x14\n" +
-	"\x05place\x18\b \x01(\fR\x05place\"\xb1\x02\n" +
+	"\x05place\x18\b \x01(\fR\x05place\x12\x1b\n" +
+	"\tall_files\x18\t \x01(\bR\ballFiles\"\xd0\x02\n" +
 	"\n" +
 	"CheckReply\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\x04R\x06chunks\x12\x1c\n" +
@@ -8097,7 +8122,9 @@ const file_admin_proto_rawDesc = "" +
 	"\x04next\x18\n" +
 	" \x01(\x06R\x04next\x12\x14\n" +
 	"\x05total\x18\v \x01(\x04R\x05total\x12\x14\n" +
-	"\x05place\x18\f \x01(\fR\x05place\"\xd2\x01\n" +
+	"\x05place\x18\f \x01(\fR\x05place\x12\x1d\n" +
+	"\n" +
+	"more_files\x18\r \x03(\fR\tmoreFiles\"\xf1\x01\n" +
 	"\aFinding\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -8108,7 +8135,10 @@ const file_admin_proto_rawDesc = "" +
 	"\x05files\x18\a \x03(\tR\x05files\x12\x1a\n" +
 	"\brepaired\x18\b \x01(\bR\brepaired\x12\x1d\n" +
 	"\n" +
-	"file_bytes\x18\t \x03(\fR\tfileBytes\"\x81\x01\n" +
+	"file_bytes\x18\t \x03(\fR\tfileBytes\x12\x1d\n" +
+	"\n" +
+	"file_count\x18\n" +
+	" \x01(\x04R\tfileCount\"\x81\x01\n" +
 	"\fDrillRequest\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\tR\x06server\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x16\n" +

@@ -413,6 +413,291 @@ func (x *SearchRowsReply) GetPlace() []byte {
 	return nil
 }
 
+type TreeRowsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Top           uint64                 `protobuf:"varint,2,opt,name=top,proto3" json:"top,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeRowsRequest) Reset() {
+	*x = TreeRowsRequest{}
+	mi := &file_errand_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeRowsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeRowsRequest) ProtoMessage() {}
+
+func (x *TreeRowsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeRowsRequest.ProtoReflect.Descriptor instead.
+func (*TreeRowsRequest) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TreeRowsRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *TreeRowsRequest) GetTop() uint64 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
+}
+
+type TreeRowsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Errno         uint32                 `protobuf:"varint,1,opt,name=errno,proto3" json:"errno,omitempty"` // of top; E2BIG: there are too many chunks
+	Files         uint64                 `protobuf:"varint,2,opt,name=files,proto3" json:"files,omitempty"`
+	Steps         []uint64               `protobuf:"varint,3,rep,packed,name=steps,proto3" json:"steps,omitempty"` // from 0 to the first chunk, and from each to the next
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeRowsReply) Reset() {
+	*x = TreeRowsReply{}
+	mi := &file_errand_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeRowsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeRowsReply) ProtoMessage() {}
+
+func (x *TreeRowsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeRowsReply.ProtoReflect.Descriptor instead.
+func (*TreeRowsReply) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *TreeRowsReply) GetErrno() uint32 {
+	if x != nil {
+		return x.Errno
+	}
+	return 0
+}
+
+func (x *TreeRowsReply) GetFiles() uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *TreeRowsReply) GetSteps() []uint64 {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+type QuotaName struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaName) Reset() {
+	*x = QuotaName{}
+	mi := &file_errand_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaName) ProtoMessage() {}
+
+func (x *QuotaName) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaName.ProtoReflect.Descriptor instead.
+func (*QuotaName) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *QuotaName) GetKind() uint32 {
+	if x != nil {
+		return x.Kind
+	}
+	return 0
+}
+
+func (x *QuotaName) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+type CountRowsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Quotas        []*QuotaName           `protobuf:"bytes,2,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	Whole         []uint64               `protobuf:"varint,3,rep,packed,name=whole,proto3" json:"whole,omitempty"` // see meta.View.Count
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountRowsRequest) Reset() {
+	*x = CountRowsRequest{}
+	mi := &file_errand_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountRowsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountRowsRequest) ProtoMessage() {}
+
+func (x *CountRowsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountRowsRequest.ProtoReflect.Descriptor instead.
+func (*CountRowsRequest) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *CountRowsRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CountRowsRequest) GetQuotas() []*QuotaName {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
+func (x *CountRowsRequest) GetWhole() []uint64 {
+	if x != nil {
+		return x.Whole
+	}
+	return nil
+}
+
+// CountRowsReply is a meta.Count.
+type CountRowsReply struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Uses          []*CountRowsReply_Use    `protobuf:"bytes,1,rep,name=uses,proto3" json:"uses,omitempty"`
+	Linked        []*CountRowsReply_Linked `protobuf:"bytes,2,rep,name=linked,proto3" json:"linked,omitempty"`
+	Inner         []*QuotaName             `protobuf:"bytes,3,rep,name=inner,proto3" json:"inner,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountRowsReply) Reset() {
+	*x = CountRowsReply{}
+	mi := &file_errand_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountRowsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountRowsReply) ProtoMessage() {}
+
+func (x *CountRowsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountRowsReply.ProtoReflect.Descriptor instead.
+func (*CountRowsReply) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *CountRowsReply) GetUses() []*CountRowsReply_Use {
+	if x != nil {
+		return x.Uses
+	}
+	return nil
+}
+
+func (x *CountRowsReply) GetLinked() []*CountRowsReply_Linked {
+	if x != nil {
+		return x.Linked
+	}
+	return nil
+}
+
+func (x *CountRowsReply) GetInner() []*QuotaName {
+	if x != nil {
+		return x.Inner
+	}
+	return nil
+}
+
 type CheckRowsReply_Problem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -424,7 +709,7 @@ type CheckRowsReply_Problem struct {
 
 func (x *CheckRowsReply_Problem) Reset() {
 	*x = CheckRowsReply_Problem{}
-	mi := &file_errand_proto_msgTypes[8]
+	mi := &file_errand_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +721,7 @@ func (x *CheckRowsReply_Problem) String() string {
 func (*CheckRowsReply_Problem) ProtoMessage() {}
 
 func (x *CheckRowsReply_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[8]
+	mi := &file_errand_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -485,7 +770,7 @@ type SearchRowsReply_Hit struct {
 
 func (x *SearchRowsReply_Hit) Reset() {
 	*x = SearchRowsReply_Hit{}
-	mi := &file_errand_proto_msgTypes[9]
+	mi := &file_errand_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +782,7 @@ func (x *SearchRowsReply_Hit) String() string {
 func (*SearchRowsReply_Hit) ProtoMessage() {}
 
 func (x *SearchRowsReply_Hit) ProtoReflect() protoreflect.Message {
-	mi := &file_errand_proto_msgTypes[9]
+	mi := &file_errand_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,6 +826,150 @@ func (x *SearchRowsReply_Hit) GetPath() []byte {
 	return nil
 }
 
+type CountRowsReply_Use struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Quota         *QuotaName             `protobuf:"bytes,1,opt,name=quota,proto3" json:"quota,omitempty"`
+	SinceSec      int64                  `protobuf:"varint,2,opt,name=since_sec,json=sinceSec,proto3" json:"since_sec,omitempty"`
+	SinceNsec     uint32                 `protobuf:"varint,3,opt,name=since_nsec,json=sinceNsec,proto3" json:"since_nsec,omitempty"`
+	Bytes         int64                  `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Files         int64                  `protobuf:"varint,5,opt,name=files,proto3" json:"files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountRowsReply_Use) Reset() {
+	*x = CountRowsReply_Use{}
+	mi := &file_errand_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountRowsReply_Use) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountRowsReply_Use) ProtoMessage() {}
+
+func (x *CountRowsReply_Use) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountRowsReply_Use.ProtoReflect.Descriptor instead.
+func (*CountRowsReply_Use) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{12, 0}
+}
+
+func (x *CountRowsReply_Use) GetQuota() *QuotaName {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+func (x *CountRowsReply_Use) GetSinceSec() int64 {
+	if x != nil {
+		return x.SinceSec
+	}
+	return 0
+}
+
+func (x *CountRowsReply_Use) GetSinceNsec() uint32 {
+	if x != nil {
+		return x.SinceNsec
+	}
+	return 0
+}
+
+func (x *CountRowsReply_Use) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *CountRowsReply_Use) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+type CountRowsReply_Linked struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Quota         *QuotaName             `protobuf:"bytes,1,opt,name=quota,proto3" json:"quota,omitempty"`
+	Files         uint64                 `protobuf:"varint,2,opt,name=files,proto3" json:"files,omitempty"`
+	Uncounted     uint64                 `protobuf:"varint,3,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	Paths         [][]byte               `protobuf:"bytes,4,rep,name=paths,proto3" json:"paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountRowsReply_Linked) Reset() {
+	*x = CountRowsReply_Linked{}
+	mi := &file_errand_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountRowsReply_Linked) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountRowsReply_Linked) ProtoMessage() {}
+
+func (x *CountRowsReply_Linked) ProtoReflect() protoreflect.Message {
+	mi := &file_errand_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountRowsReply_Linked.ProtoReflect.Descriptor instead.
+func (*CountRowsReply_Linked) Descriptor() ([]byte, []int) {
+	return file_errand_proto_rawDescGZIP(), []int{12, 1}
+}
+
+func (x *CountRowsReply_Linked) GetQuota() *QuotaName {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+func (x *CountRowsReply_Linked) GetFiles() uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *CountRowsReply_Linked) GetUncounted() uint64 {
+	if x != nil {
+		return x.Uncounted
+	}
+	return 0
+}
+
+func (x *CountRowsReply_Linked) GetPaths() [][]byte {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
 var File_errand_proto protoreflect.FileDescriptor
 
 const file_errand_proto_rawDesc = "" +
@@ -575,12 +1004,44 @@ const file_errand_proto_rawDesc = "" +
 	"\x06wanted\x18\x01 \x01(\x04R\x06wanted\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
 	"\x04shed\x18\x03 \x01(\bR\x04shed\x12\x12\n" +
-	"\x04path\x18\x04 \x01(\fR\x04path2\xac\x02\n" +
+	"\x04path\x18\x04 \x01(\fR\x04path\"9\n" +
+	"\x0fTreeRowsRequest\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x10\n" +
+	"\x03top\x18\x02 \x01(\x04R\x03top\"Q\n" +
+	"\rTreeRowsReply\x12\x14\n" +
+	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x14\n" +
+	"\x05files\x18\x02 \x01(\x04R\x05files\x12\x14\n" +
+	"\x05steps\x18\x03 \x03(\x04R\x05steps\"7\n" +
+	"\tQuotaName\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"n\n" +
+	"\x10CountRowsRequest\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
+	"\x06quotas\x18\x02 \x03(\v2\x16.dfs.meta.v1.QuotaNameR\x06quotas\x12\x14\n" +
+	"\x05whole\x18\x03 \x03(\x04R\x05whole\"\xd0\x03\n" +
+	"\x0eCountRowsReply\x123\n" +
+	"\x04uses\x18\x01 \x03(\v2\x1f.dfs.meta.v1.CountRowsReply.UseR\x04uses\x12:\n" +
+	"\x06linked\x18\x02 \x03(\v2\".dfs.meta.v1.CountRowsReply.LinkedR\x06linked\x12,\n" +
+	"\x05inner\x18\x03 \x03(\v2\x16.dfs.meta.v1.QuotaNameR\x05inner\x1a\x9b\x01\n" +
+	"\x03Use\x12,\n" +
+	"\x05quota\x18\x01 \x01(\v2\x16.dfs.meta.v1.QuotaNameR\x05quota\x12\x1b\n" +
+	"\tsince_sec\x18\x02 \x01(\x03R\bsinceSec\x12\x1d\n" +
+	"\n" +
+	"since_nsec\x18\x03 \x01(\rR\tsinceNsec\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12\x14\n" +
+	"\x05files\x18\x05 \x01(\x03R\x05files\x1a\x80\x01\n" +
+	"\x06Linked\x12,\n" +
+	"\x05quota\x18\x01 \x01(\v2\x16.dfs.meta.v1.QuotaNameR\x05quota\x12\x14\n" +
+	"\x05files\x18\x02 \x01(\x04R\x05files\x12\x1c\n" +
+	"\tuncounted\x18\x03 \x01(\x04R\tuncounted\x12\x14\n" +
+	"\x05paths\x18\x04 \x03(\fR\x05paths2\xbb\x03\n" +
 	"\x06Errand\x12D\n" +
 	"\bCopyRows\x12\x1c.dfs.meta.v1.CopyRowsRequest\x1a\x1a.dfs.meta.v1.CopyRowsReply\x12G\n" +
 	"\tCheckRows\x12\x1d.dfs.meta.v1.CheckRowsRequest\x1a\x1b.dfs.meta.v1.CheckRowsReply\x12J\n" +
 	"\n" +
-	"SearchRows\x12\x1e.dfs.meta.v1.SearchRowsRequest\x1a\x1c.dfs.meta.v1.SearchRowsReply\x12G\n" +
+	"SearchRows\x12\x1e.dfs.meta.v1.SearchRowsRequest\x1a\x1c.dfs.meta.v1.SearchRowsReply\x12D\n" +
+	"\bTreeRows\x12\x1c.dfs.meta.v1.TreeRowsRequest\x1a\x1a.dfs.meta.v1.TreeRowsReply\x12G\n" +
+	"\tCountRows\x12\x1d.dfs.meta.v1.CountRowsRequest\x1a\x1b.dfs.meta.v1.CountRowsReply\x12G\n" +
 	"\tAwaitRows\x12\x1d.dfs.meta.v1.AwaitRowsRequest\x1a\x1b.dfs.meta.v1.AwaitRowsReplyB\x12Z\x10dfs/proto/metapbb\x06proto3"
 
 var (
@@ -595,7 +1056,7 @@ func file_errand_proto_rawDescGZIP() []byte {
 	return file_errand_proto_rawDescData
 }
 
-var file_errand_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_errand_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_errand_proto_goTypes = []any{
 	(*AwaitRowsRequest)(nil),       // 0: dfs.meta.v1.AwaitRowsRequest
 	(*AwaitRowsReply)(nil),         // 1: dfs.meta.v1.AwaitRowsReply
@@ -605,25 +1066,42 @@ var file_errand_proto_goTypes = []any{
 	(*CheckRowsReply)(nil),         // 5: dfs.meta.v1.CheckRowsReply
 	(*SearchRowsRequest)(nil),      // 6: dfs.meta.v1.SearchRowsRequest
 	(*SearchRowsReply)(nil),        // 7: dfs.meta.v1.SearchRowsReply
-	(*CheckRowsReply_Problem)(nil), // 8: dfs.meta.v1.CheckRowsReply.Problem
-	(*SearchRowsReply_Hit)(nil),    // 9: dfs.meta.v1.SearchRowsReply.Hit
+	(*TreeRowsRequest)(nil),        // 8: dfs.meta.v1.TreeRowsRequest
+	(*TreeRowsReply)(nil),          // 9: dfs.meta.v1.TreeRowsReply
+	(*QuotaName)(nil),              // 10: dfs.meta.v1.QuotaName
+	(*CountRowsRequest)(nil),       // 11: dfs.meta.v1.CountRowsRequest
+	(*CountRowsReply)(nil),         // 12: dfs.meta.v1.CountRowsReply
+	(*CheckRowsReply_Problem)(nil), // 13: dfs.meta.v1.CheckRowsReply.Problem
+	(*SearchRowsReply_Hit)(nil),    // 14: dfs.meta.v1.SearchRowsReply.Hit
+	(*CountRowsReply_Use)(nil),     // 15: dfs.meta.v1.CountRowsReply.Use
+	(*CountRowsReply_Linked)(nil),  // 16: dfs.meta.v1.CountRowsReply.Linked
 }
 var file_errand_proto_depIdxs = []int32{
-	8, // 0: dfs.meta.v1.CheckRowsReply.problems:type_name -> dfs.meta.v1.CheckRowsReply.Problem
-	9, // 1: dfs.meta.v1.SearchRowsReply.hits:type_name -> dfs.meta.v1.SearchRowsReply.Hit
-	2, // 2: dfs.meta.v1.Errand.CopyRows:input_type -> dfs.meta.v1.CopyRowsRequest
-	4, // 3: dfs.meta.v1.Errand.CheckRows:input_type -> dfs.meta.v1.CheckRowsRequest
-	6, // 4: dfs.meta.v1.Errand.SearchRows:input_type -> dfs.meta.v1.SearchRowsRequest
-	0, // 5: dfs.meta.v1.Errand.AwaitRows:input_type -> dfs.meta.v1.AwaitRowsRequest
-	3, // 6: dfs.meta.v1.Errand.CopyRows:output_type -> dfs.meta.v1.CopyRowsReply
-	5, // 7: dfs.meta.v1.Errand.CheckRows:output_type -> dfs.meta.v1.CheckRowsReply
-	7, // 8: dfs.meta.v1.Errand.SearchRows:output_type -> dfs.meta.v1.SearchRowsReply
-	1, // 9: dfs.meta.v1.Errand.AwaitRows:output_type -> dfs.meta.v1.AwaitRowsReply
-	6, // [6:10] is the sub-list for method output_type
-	2, // [2:6] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	13, // 0: dfs.meta.v1.CheckRowsReply.problems:type_name -> dfs.meta.v1.CheckRowsReply.Problem
+	14, // 1: dfs.meta.v1.SearchRowsReply.hits:type_name -> dfs.meta.v1.SearchRowsReply.Hit
+	10, // 2: dfs.meta.v1.CountRowsRequest.quotas:type_name -> dfs.meta.v1.QuotaName
+	15, // 3: dfs.meta.v1.CountRowsReply.uses:type_name -> dfs.meta.v1.CountRowsReply.Use
+	16, // 4: dfs.meta.v1.CountRowsReply.linked:type_name -> dfs.meta.v1.CountRowsReply.Linked
+	10, // 5: dfs.meta.v1.CountRowsReply.inner:type_name -> dfs.meta.v1.QuotaName
+	10, // 6: dfs.meta.v1.CountRowsReply.Use.quota:type_name -> dfs.meta.v1.QuotaName
+	10, // 7: dfs.meta.v1.CountRowsReply.Linked.quota:type_name -> dfs.meta.v1.QuotaName
+	2,  // 8: dfs.meta.v1.Errand.CopyRows:input_type -> dfs.meta.v1.CopyRowsRequest
+	4,  // 9: dfs.meta.v1.Errand.CheckRows:input_type -> dfs.meta.v1.CheckRowsRequest
+	6,  // 10: dfs.meta.v1.Errand.SearchRows:input_type -> dfs.meta.v1.SearchRowsRequest
+	8,  // 11: dfs.meta.v1.Errand.TreeRows:input_type -> dfs.meta.v1.TreeRowsRequest
+	11, // 12: dfs.meta.v1.Errand.CountRows:input_type -> dfs.meta.v1.CountRowsRequest
+	0,  // 13: dfs.meta.v1.Errand.AwaitRows:input_type -> dfs.meta.v1.AwaitRowsRequest
+	3,  // 14: dfs.meta.v1.Errand.CopyRows:output_type -> dfs.meta.v1.CopyRowsReply
+	5,  // 15: dfs.meta.v1.Errand.CheckRows:output_type -> dfs.meta.v1.CheckRowsReply
+	7,  // 16: dfs.meta.v1.Errand.SearchRows:output_type -> dfs.meta.v1.SearchRowsReply
+	9,  // 17: dfs.meta.v1.Errand.TreeRows:output_type -> dfs.meta.v1.TreeRowsReply
+	12, // 18: dfs.meta.v1.Errand.CountRows:output_type -> dfs.meta.v1.CountRowsReply
+	1,  // 19: dfs.meta.v1.Errand.AwaitRows:output_type -> dfs.meta.v1.AwaitRowsReply
+	14, // [14:20] is the sub-list for method output_type
+	8,  // [8:14] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_errand_proto_init() }
@@ -637,7 +1115,7 @@ func file_errand_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_errand_proto_rawDesc), len(file_errand_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

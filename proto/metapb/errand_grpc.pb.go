@@ -22,6 +22,8 @@ const (
 	Errand_CopyRows_FullMethodName   = "/dfs.meta.v1.Errand/CopyRows"
 	Errand_CheckRows_FullMethodName  = "/dfs.meta.v1.Errand/CheckRows"
 	Errand_SearchRows_FullMethodName = "/dfs.meta.v1.Errand/SearchRows"
+	Errand_TreeRows_FullMethodName   = "/dfs.meta.v1.Errand/TreeRows"
+	Errand_CountRows_FullMethodName  = "/dfs.meta.v1.Errand/CountRows"
 	Errand_AwaitRows_FullMethodName  = "/dfs.meta.v1.Errand/AwaitRows"
 )
 
@@ -37,6 +39,10 @@ type ErrandClient interface {
 	CheckRows(ctx context.Context, in *CheckRowsRequest, opts ...grpc.CallOption) (*CheckRowsReply, error)
 	// SearchRows reads one part of a search for files or their names.
 	SearchRows(ctx context.Context, in *SearchRowsRequest, opts ...grpc.CallOption) (*SearchRowsReply, error)
+	// TreeRows lists the chunks of the files in a tree.
+	TreeRows(ctx context.Context, in *TreeRowsRequest, opts ...grpc.CallOption) (*TreeRowsReply, error)
+	// CountRows counts the use of new quotas.
+	CountRows(ctx context.Context, in *CountRowsRequest, opts ...grpc.CallOption) (*CountRowsReply, error)
 	// AwaitRows only waits a moment for that.
 	AwaitRows(ctx context.Context, in *AwaitRowsRequest, opts ...grpc.CallOption) (*AwaitRowsReply, error)
 }
@@ -79,6 +85,26 @@ func (c *errandClient) SearchRows(ctx context.Context, in *SearchRowsRequest, op
 	return out, nil
 }
 
+func (c *errandClient) TreeRows(ctx context.Context, in *TreeRowsRequest, opts ...grpc.CallOption) (*TreeRowsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TreeRowsReply)
+	err := c.cc.Invoke(ctx, Errand_TreeRows_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *errandClient) CountRows(ctx context.Context, in *CountRowsRequest, opts ...grpc.CallOption) (*CountRowsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CountRowsReply)
+	err := c.cc.Invoke(ctx, Errand_CountRows_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *errandClient) AwaitRows(ctx context.Context, in *AwaitRowsRequest, opts ...grpc.CallOption) (*AwaitRowsReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AwaitRowsReply)
@@ -101,6 +127,10 @@ type ErrandServer interface {
 	CheckRows(context.Context, *CheckRowsRequest) (*CheckRowsReply, error)
 	// SearchRows reads one part of a search for files or their names.
 	SearchRows(context.Context, *SearchRowsRequest) (*SearchRowsReply, error)
+	// TreeRows lists the chunks of the files in a tree.
+	TreeRows(context.Context, *TreeRowsRequest) (*TreeRowsReply, error)
+	// CountRows counts the use of new quotas.
+	CountRows(context.Context, *CountRowsRequest) (*CountRowsReply, error)
 	// AwaitRows only waits a moment for that.
 	AwaitRows(context.Context, *AwaitRowsRequest) (*AwaitRowsReply, error)
 	mustEmbedUnimplementedErrandServer()
@@ -121,6 +151,12 @@ func (UnimplementedErrandServer) CheckRows(context.Context, *CheckRowsRequest) (
 }
 func (UnimplementedErrandServer) SearchRows(context.Context, *SearchRowsRequest) (*SearchRowsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method SearchRows not implemented")
+}
+func (UnimplementedErrandServer) TreeRows(context.Context, *TreeRowsRequest) (*TreeRowsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method TreeRows not implemented")
+}
+func (UnimplementedErrandServer) CountRows(context.Context, *CountRowsRequest) (*CountRowsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CountRows not implemented")
 }
 func (UnimplementedErrandServer) AwaitRows(context.Context, *AwaitRowsRequest) (*AwaitRowsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method AwaitRows not implemented")
@@ -200,6 +236,42 @@ func _Errand_SearchRows_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Errand_TreeRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TreeRowsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ErrandServer).TreeRows(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Errand_TreeRows_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ErrandServer).TreeRows(ctx, req.(*TreeRowsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Errand_CountRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountRowsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ErrandServer).CountRows(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Errand_CountRows_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ErrandServer).CountRows(ctx, req.(*CountRowsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Errand_AwaitRows_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AwaitRowsRequest)
 	if err := dec(in); err != nil {
@@ -236,6 +308,14 @@ var Errand_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SearchRows",
 			Handler:    _Errand_SearchRows_Handler,
+		},
+		{
+			MethodName: "TreeRows",
+			Handler:    _Errand_TreeRows_Handler,
+		},
+		{
+			MethodName: "CountRows",
+			Handler:    _Errand_CountRows_Handler,
 		},
 		{
 			MethodName: "AwaitRows",

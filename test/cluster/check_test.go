@@ -26,12 +26,15 @@ func (c *Cluster) check(req *adminpb.CheckRequest) (findings map[uint32]*adminpb
 		if err != nil {
 			return err
 		}
-		for {
+		for f := new(adminpb.Finding); ; {
 			if last, err = stream.Recv(); err != nil {
 				return err
 			}
-			for _, f := range last.Findings {
+			for _, f = range last.Findings {
 				findings[f.Id] = f
+			}
+			for _, path := range last.MoreFiles {
+				f.Files = append(f.Files, string(path))
 			}
 			if last.Done {
 				_, _ = stream.Recv() // the next check can begin when the stream has ended

@@ -98,6 +98,7 @@ type Cluster struct {
 	dir     string
 	logger  *slog.Logger
 	said    bytes.Buffer    // the log, with Options.Mem: the test that judges prints it
+	saying  *lines          // writes to said
 	network *rpc.MemNetwork // with Options.Mem
 	gossip  *gossip.Network
 	finder  *rpc.Masters
@@ -194,7 +195,8 @@ func (c *Cluster) admin() *auth.Ring {
 // log writes the daemons' logs to a file, which a failed test prints.
 func (c *Cluster) log() *slog.Logger {
 	if c.o.Mem {
-		return slog.New(slog.NewTextHandler(&lines{w: &c.said}, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		c.saying = &lines{w: &c.said}
+		return slog.New(slog.NewTextHandler(c.saying, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 	f, err := os.CreateTemp(c.dir, "log")
 	if err != nil {

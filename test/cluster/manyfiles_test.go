@@ -16,6 +16,7 @@ import (
 	"dfs/meta/backup"
 	"dfs/meta/copies"
 	"dfs/meta/masterdir"
+	"dfs/meta/quota"
 	"dfs/proto/adminpb"
 )
 
@@ -160,4 +161,34 @@ func TestCopyOfTheStoresFilesIsRestored(t *testing.T) {
 	}
 	c.Restart(m.name)
 	user{t, "B", c.Client()}.reads("/f", content(1, 5000))
+}
+
+func TestFollowerReadsALargeTreeForQuotaAndCheck(t *testing.T) {
+	inMemory(t, Options{Masters: 3}, func(t *testing.T, c *Cluster) {
+		const files = quota.ShortCount + 10
+		u := user{t, "A", c.dialNow()}
+		top := u.mkdir(dfs.RootIno, "top")
+		for i := range files {
+			f := u.file(top, fmt.Sprint(i))
+			u.write(f, []byte("abc"), 0)
+			f.Release()
+		}
+		c.ok(u.fs.Close())
+		errands := func(name string) int {
+			c.saying.mu.Lock()
+			defer c.saying.mu.Unlock()
+			return strings.Count(c.said.String(), name)
+		}
+		is(u, "the use", c.setQuota(adminpb.Quota_FOLDER, uint64(top), dfs.Use{Files: 2 * files}), dfs.Use{Bytes: 3 * files, Files: files + 1})
+		is(u, "a follower has counted", errands("counted quotas for the leader") > 0, true)
+		c.Kill(c.chunks[0].name)
+		found, _ := c.check(&adminpb.CheckRequest{Path: "/top", Quick: true, AllFiles: true})
+		is(u, "a follower has read the tree", errands("reading a tree for the leader") > 0, true)
+		named := 0
+		for _, f := range found {
+			is(u, "the count of the paths", int(f.FileCount), len(f.Files))
+			named += len(f.Files)
+		}
+		is(u, "the paths", named, files)
+	})
 }

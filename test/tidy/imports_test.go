@@ -42,7 +42,7 @@ var table = []row{
 	{"meta/lease", ". meta meta/group rpc proto/metapb internal/nonce internal/wait"},
 	{"meta/duty", ". meta meta/group meta/lease meta/repair proto/adminpb"},
 	{"meta/area", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/repair"},
-	{"meta/quota", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
+	{"meta/quota", ". meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
 	{"meta/history", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
 	{"meta/rewrite", ". meta meta/duty meta/group meta/repair proto/adminpb internal/wait"},

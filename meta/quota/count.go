@@ -1,0 +1,115 @@
+package quota
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/errand"
+	"dfs/meta/group"
+	"dfs/meta/store"
+	"dfs/proto/metapb"
+)
+
+// This file reads the inodes that a new quota concerns. A count is of one moment, and any master's moment will do: the
+// quota has noted all changes since it began.
+
+// ShortCount is how many inodes the leader counts itself. So a small folder gets its quota without a follower.
+const ShortCount = 1024
+
+var errLong = errors.New("the count is long")
+
+// countRows counts those of some quotas that are new.
+func (k *Keeper) countRows(ids []meta.QuotaID) (meta.Count, error) {
+	req := &metapb.CountRowsRequest{}
+	for _, id := range ids {
+		if req.Quotas = append(req.Quotas, nameOf(id)); id.Kind == meta.FolderQuota && k.areas.WasEmpty(dfs.Ino(id.Number)) {
+			req.Whole = append(req.Whole, id.Number)
+		}
+	}
+	here, inodes := Counter{k.group}, 0
+	count, err := here.count(k.ctx, req, func() error {
+		if inodes++; inodes > ShortCount {
+			return errLong
+		}
+		return nil
+	})
+	if !errors.Is(err, errLong) {
+		return count, err
+	}
+	return errand.Run(k.ctx, k.group, func(ctx context.Context, follower metapb.ErrandClient, index uint64) (meta.Count, error) {
+		req.Index = index
+		r, err := follower.CountRows(ctx, req)
+		return countFromProto(r), err
+	}, func() (meta.Count, error) { return here.count(k.ctx, req, k.ctx.Err) })
+}
+
+// Counter counts in this master's rows, for the leader.
+type Counter struct{ Group *group.Group }
+
+// CountRows counts the use of new quotas.
+func (c Counter) CountRows(ctx context.Context, req *metapb.CountRowsRequest) (*metapb.CountRowsReply, error) {
+	if err := errand.Accept(ctx, c.Group, req.Index); err != nil {
+		return nil, err
+	}
+	count, err := c.count(ctx, req, ctx.Err)
+	c.Group.Logger().Debug("counted quotas for the leader", "quotas", len(count.Ops), "err", err)
+	return countToProto(count), err
+}
+
+func (c Counter) count(ctx context.Context, req *metapb.CountRowsRequest, stop func() error) (count meta.Count, err error) {
+	err = errand.Read(ctx, c.Group.Node(), func(rows meta.Reader, _ store.Position) (err error) {
+		whole := func(area dfs.Ino) bool { return slices.Contains(req.Whole, uint64(area)) }
+		count, err = meta.NewView(rows).Count(idsOf(req.Quotas), whole, stop)
+		return err
+	})
+	return count, err
+}
+
+func nameOf(id meta.QuotaID) *metapb.QuotaName {
+	return &metapb.QuotaName{Kind: uint32(id.Kind), Number: id.Number}
+}
+
+func idOf(name *metapb.QuotaName) meta.QuotaID {
+	return meta.QuotaID{Kind: meta.QuotaKind(name.GetKind()), Number: name.GetNumber()}
+}
+
+func idsOf(names []*metapb.QuotaName) (ids []meta.QuotaID) {
+	for _, name := range names {
+		ids = append(ids, idOf(name))
+	}
+	return ids
+}
+
+func countToProto(c meta.Count) *metapb.CountRowsReply {
+	r := &metapb.CountRowsReply{}
+	for _, op := range c.Ops {
+		r.Uses = append(r.Uses, &metapb.CountRowsReply_Use{
+			Quota: nameOf(op.ID), SinceSec: op.Since.Sec, SinceNsec: op.Since.Nsec, Bytes: op.Before.Bytes, Files: op.Before.Files,
+		})
+	}
+	for id, l := range c.Linked {
+		r.Linked = append(r.Linked, &metapb.CountRowsReply_Linked{Quota: nameOf(id), Files: l.Files, Uncounted: l.Uncounted, Paths: LinkedPaths(l)})
+	}
+	for _, id := range c.Inner {
+		r.Inner = append(r.Inner, nameOf(id))
+	}
+	return r
+}
+
+func countFromProto(r *metapb.CountRowsReply) meta.Count {
+	c := meta.Count{Linked: map[meta.QuotaID]meta.Linked{}, Inner: idsOf(r.GetInner())}
+	for _, u := range r.GetUses() {
+		c.Ops = append(c.Ops, &meta.CountQuota{ID: idOf(u.Quota), Since: dfs.Time{Sec: u.SinceSec, Nsec: u.SinceNsec}, Before: dfs.Use{Bytes: u.Bytes, Files: u.Files}})
+	}
+	for _, l := range r.GetLinked() {
+		linked := meta.Linked{Files: l.Files, Uncounted: l.Uncounted}
+		for _, path := range l.Paths {
+			linked.Paths = append(linked.Paths, string(path))
+		}
+		c.Linked[idOf(l.Quota)] = linked
+	}
+	return c
+}
