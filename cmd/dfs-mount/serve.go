@@ -21,6 +21,7 @@ import (
 	"dfs/client"
 	"dfs/fuse"
 	"dfs/internal/admin"
+	"dfs/internal/cli"
 	"dfs/internal/clock"
 )
 
@@ -227,6 +228,7 @@ func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, si
 		Masters:       opts.masters,
 		Host:          host,
 		Mountpoint:    opts.mountpoint,
+		Version:       cli.Version(),
 		Restrict:      opts.restrictions(),
 		OpTimeout:     opts.opTimeout,
 		DirtyBytes:    int64(opts.dirty),
