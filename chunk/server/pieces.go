@@ -12,9 +12,20 @@ import (
 	"dfs/proto/chunkpb"
 )
 
-// pieceTrusted is how long a piece counts as whole after the server has read it. No scrub reads pieces, and an idle
-// cluster offers its copy once a week.
-const pieceTrusted = 6 * 24 * time.Hour
+// No scrub reads pieces, so the server does before a new copy builds on them.
+const (
+	trustedMax = 6 * 24 * time.Hour // an idle cluster offers its copy once a week
+	readHourly = 256 << 20          // bytes of pieces, on average
+)
+
+// trustOf returns how long a piece of a copy counts as whole after the server has read it. A small copy is read each time.
+func trustOf(list []pieces.Piece) time.Duration {
+	bytes := int64(0)
+	for _, p := range list {
+		bytes += p.Bytes
+	}
+	return min(time.Duration(bytes/readHourly), trustedMax/time.Hour) * time.Hour
+}
 
 // PutPieces is PutBackup for a copy that shares pieces with earlier ones. The pieces of a copy that fails stay for the next.
 func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
@@ -34,18 +45,21 @@ func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
 		return err
 	}
 	s.sweepPieces(shelf, list.Pieces)
-	known := s.backups.verified
+	known, trusted := s.backups.verified, trustOf(list.Pieces)
 	s.backups.verified = map[string]time.Time{}
 	_, room := s.store.Usage()
 	for i, p := range list.Pieces {
 		verified := known[string(p.Sum)]
 		switch has := shelf.Has(p); {
-		case has && time.Since(verified) < pieceTrusted:
+		case has && time.Since(verified) < trusted:
 		case has && shelf.Verify(p) == nil:
 			verified, err = time.Now(), in.Send(&chunkpb.PieceWanted{})
 		case uint64(p.Bytes) > room:
 			err = status.Error(codes.ResourceExhausted, "there is no room for the copy of the metadata")
 		default:
+			if has {
+				s.logger.Warn("a piece of the copies of the metadata is damaged: the master sends it again")
+			}
 			if err = in.Send(&chunkpb.PieceWanted{Number: uint32(i + 1)}); err == nil {
 				verified, room, err = time.Now(), room-uint64(p.Bytes), shelf.Put(p, data)
 			}

@@ -103,6 +103,18 @@ func TestFollowerCopiesOnlyWhatIsNew(t *testing.T) {
 			c.newestCopy(s)
 		}
 
+		// No new copy builds on a damaged piece.
+		dir := filepath.Join(filepath.Dir(first), "pieces")
+		stored, err := s.fs.ReadDir(dir)
+		c.ok(err)
+		for _, e := range stored {
+			_ = s.fs.(*disk.Mem).Flip(filepath.Join(dir, e.Name), 0, 1) // it may be empty
+		}
+		u.mkdir(dfs.RootIno, "after-the-damage")
+		c.ok(u.fs.Sync(t.Context()))
+		c.newestCopy(s)
+		is(u, "the server has found the damage", c.hasLogged("a piece of the copies of the metadata is damaged"), true)
+
 		// Other masters step in for each follower.
 		for _, m := range c.masters {
 			if m != leader {
@@ -174,16 +186,11 @@ func TestFollowerReadsALargeTreeForQuotaAndCheck(t *testing.T) {
 			f.Release()
 		}
 		c.ok(u.fs.Close())
-		errands := func(name string) int {
-			c.saying.mu.Lock()
-			defer c.saying.mu.Unlock()
-			return strings.Count(c.said.String(), name)
-		}
 		is(u, "the use", c.setQuota(adminpb.Quota_FOLDER, uint64(top), dfs.Use{Files: 2 * files}), dfs.Use{Bytes: 3 * files, Files: files + 1})
-		is(u, "a follower has counted", errands("counted quotas for the leader") > 0, true)
+		is(u, "a follower has counted", c.hasLogged("counted quotas for the leader"), true)
 		c.Kill(c.chunks[0].name)
 		found, _ := c.check(&adminpb.CheckRequest{Path: "/top", Quick: true, AllFiles: true})
-		is(u, "a follower has read the tree", errands("reading a tree for the leader") > 0, true)
+		is(u, "a follower has read the tree", c.hasLogged("reading a tree for the leader"), true)
 		named := 0
 		for _, f := range found {
 			is(u, "the count of the paths", int(f.FileCount), len(f.Files))
@@ -191,4 +198,11 @@ func TestFollowerReadsALargeTreeForQuotaAndCheck(t *testing.T) {
 		}
 		is(u, "the paths", named, files)
 	})
+}
+
+// hasLogged reports whether the log of a cluster in memory has a text.
+func (c *Cluster) hasLogged(text string) bool {
+	c.saying.mu.Lock()
+	defer c.saying.mu.Unlock()
+	return strings.Contains(c.said.String(), text)
 }
