@@ -29,6 +29,7 @@ type fragment struct {
 	again     bool          // it counts as damaged only because the file could not be read: the next use tries again
 	loading   chan struct{} // not nil: it stands in for a file that is being recovered; closed afterwards
 	unread    bool          // the recovery could not read the file behind end, so no seal may cut it there
+	cutAt     uint32        // see Info.CutAt
 	recovered uint32        // of the records below this, a crash may have left the header only
 
 	users  atomic.Int32  // see Store.use
@@ -69,7 +70,7 @@ func (c *fragment) path() string { return c.volume.fragmentPath(c.id, c.fragment
 func (c *fragment) info() Info {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return Info{Chunk: c.id, Fragment: c.fragment, End: c.synced, Sealed: c.sealed, Damaged: c.damaged, Failing: c.volume.broken.Load(), Dir: c.volume.dir}
+	return Info{Chunk: c.id, Fragment: c.fragment, End: c.synced, CutAt: c.cutAt, Sealed: c.sealed, Damaged: c.damaged, Failing: c.volume.broken.Load(), Dir: c.volume.dir}
 }
 
 // close refuses new appends. Those that wait go on.

@@ -134,6 +134,7 @@ func (s *Store) restore(c *fragment) (kept bool, err error) {
 			end := m.end
 			c.sealed, c.end, c.synced, c.recovered, c.marked = true, end, end, end, end
 			if size < int64(end) {
+				c.cutAt = uint32(size)
 				s.logger.Error("fragment file is shorter than it was when it was sealed", "file", c.path(), "bytes", size, "want", end)
 			}
 			return true, nil

@@ -107,7 +107,7 @@ func (c *fragment) short() (e shelved, ok bool) {
 		sealed: c.sealed, sealDurable: c.sealDurable, marked: c.marked >= c.end,
 	}
 	guarded := !c.sealed && c.key.Load() != 0 // the key keeps other clients from sealing it
-	return e, !guarded && !c.damaged && c.failed == nil && c.named && c.synced == c.end
+	return e, !guarded && !c.damaged && c.cutAt == 0 && c.failed == nil && c.named && c.synced == c.end
 }
 
 // keepLocked makes c the fragment of its chunk. From time to time it shelves those whose files are closed. So the

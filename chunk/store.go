@@ -80,6 +80,7 @@ type Info struct {
 	Chunk    dfs.ChunkID
 	Fragment uint32
 	End      uint32 // the records before this are on disk
+	CutAt    uint32 // the length of a sealed file that has lost its end; else 0
 	Sealed   bool
 	Damaged  bool   // it can neither be read nor written, and stays as it is
 	Failing  bool   // its disk does not work, so it has to be restored in another data folder

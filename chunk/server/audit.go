@@ -15,7 +15,8 @@ const auditOpens = 20
 
 // short reports whether a fragment of the store cannot serve as the expected one, as far as that is known.
 func short(info chunk.Info, f *metapb.Fragment) bool {
-	return info.Failing || !info.Unopened &&
+	cut := info.CutAt != 0 && info.CutAt+dfs.PageBytes <= f.End // the last record may end within its page
+	return info.Failing || cut || !info.Unopened &&
 		(info.Damaged || info.End < f.End || info.Fragment != f.Fragment && info.Chunk.Layout().Data() > 1)
 }
 

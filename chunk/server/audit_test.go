@@ -40,12 +40,15 @@ func stock(t testing.TB, fs disk.FS, dirs []string, n, records, bytes int) (list
 
 func TestAuditFindsDamageInUnopenedFiles(t *testing.T) {
 	fs, m := disk.NewMem(), startMaster(t, "127.0.0.1:0")
-	list, files := stock(t, fs, []string{"/data"}, 5, 1, 40_000)
-	f, err := fs.OpenFile(files[2], os.O_RDWR)
-	if err != nil {
-		t.Fatal(err)
+	list, files := stock(t, fs, []string{"/data"}, 6, 1, 40_000)
+	cut := func(name string, size int64) error {
+		f, err := fs.OpenFile(name, os.O_RDWR)
+		if err != nil {
+			return err
+		}
+		return errors.Join(f.Truncate(size), f.Close())
 	}
-	if err := errors.Join(f.Truncate(0), f.Close(), fs.Remove(files[1]), fs.Flip(files[3], 20, 1)); err != nil {
+	if err := errors.Join(cut(files[2], 0), cut(files[5], dfs.FirstRecord), fs.Remove(files[1]), fs.Flip(files[3], 20, 1)); err != nil {
 		t.Fatal(err)
 	}
 	list[4].End += dfs.PageBytes
@@ -63,9 +66,9 @@ func TestAuditFindsDamageInUnopenedFiles(t *testing.T) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		got = slices.Compact(slices.Sorted(slices.Values(lack)))
-		return slices.Contains(got, list[4].Chunk)
+		return slices.Contains(got, list[5].Chunk)
 	})
-	if want := []uint64{list[1].Chunk, list[2].Chunk, list[3].Chunk, list[4].Chunk}; !slices.Equal(got, want) {
+	if want := []uint64{list[1].Chunk, list[2].Chunk, list[3].Chunk, list[4].Chunk, list[5].Chunk}; !slices.Equal(got, want) {
 		t.Errorf("%x are reported, want %x", got, want)
 	}
 }

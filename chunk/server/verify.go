@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -35,7 +36,7 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 		case f.End < dfs.FirstRecord:
 			err = fmt.Errorf("no fragment ends at %d: %w", f.End, dfs.EINVAL)
 		case s.lacks(&metapb.Fragment{Chunk: f.Chunk, Fragment: f.Fragment, End: f.End}):
-			err = fmt.Errorf("the fragment has %d of %d bytes, damaged: %v: %w", info.End, f.End, info.Damaged, dfs.EIO)
+			err = fmt.Errorf("the fragment has %d of %d bytes, damaged: %v: %w", cmp.Or(info.CutAt, info.End), f.End, info.Damaged, dfs.EIO)
 		case req.Quick:
 			err = s.store.Look(id, f.End)
 		default:
