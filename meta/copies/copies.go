@@ -35,6 +35,7 @@ type copies struct {
 	last   time.Time // when a copy was last known to be current; zero: none is known
 	failed time.Time // the last failure
 	why    error
+	moves  moves
 }
 
 func (c *copies) note(made time.Time, err error) {
@@ -79,6 +80,7 @@ type Config struct {
 	Version string // of the program
 	Logger  *slog.Logger
 	Every   func() time.Duration
+	Pause   time.Duration // between two early copies, at least
 }
 
 // Copier is the leader's duty to keep copies.
@@ -107,7 +109,8 @@ func (c *Copier) Note(made time.Time) { c.copies.note(made, nil) }
 func (c *Copier) Run() {
 	c.findCopies()
 	for wait.For(c.t.Context(), backupLook) {
-		if !c.copies.due(c.began, c.maker.cfg.Every()) || len(c.g.Map().Servers) == 0 {
+		early := c.copies.early()
+		if !early && !c.copies.due(c.began, c.maker.cfg.Every()) || len(c.g.Map().Servers) == 0 {
 			continue
 		}
 		if now := time.Now(); copiesAreCurrent(c.t.Context(), c.g.Pool(), c.g.Map(), c.g.Node().Position()) {
@@ -116,7 +119,9 @@ func (c *Copier) Run() {
 		}
 		made := time.Now()
 		err := c.copyOnce(c.t.Context())
-		c.copies.note(made, err)
+		if c.copies.note(made, err); early {
+			c.copies.pause(max(c.maker.cfg.Pause, earlyShare*time.Since(made)))
+		}
 		c.t.Log("cannot copy the metadata to chunk servers", err)
 	}
 }

@@ -3,6 +3,7 @@ package repair
 import (
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"dfs"
@@ -30,6 +31,7 @@ func (kp *Keeper) dropWait() time.Duration {
 func (kp *Keeper) dropDead(since map[dfs.ChunkID]time.Time) error {
 	seen := map[dfs.ChunkID]bool{}
 	var ripe []dfs.ChunkID
+	urgent := sync.OnceValue(func() bool { return kp.cfg.Hurries() || kp.cfg.SpaceIsShort() })
 	for after := dfs.ChunkID(0); ; {
 		var page []dfs.ChunkID
 		err := kp.node.Read(kp.ctx, func(v meta.View) (err error) {
@@ -47,7 +49,7 @@ func (kp *Keeper) dropDead(since map[dfs.ChunkID]time.Time) error {
 			seen[id] = true
 			if t, ok := since[id]; !ok {
 				since[id] = time.Now()
-			} else if time.Since(t) >= kp.dropWait() {
+			} else if (!kp.cfg.CopyNeeds(t) || urgent()) && time.Since(t) >= kp.dropWait() {
 				ripe = append(ripe, id)
 			}
 		}

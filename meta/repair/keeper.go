@@ -45,6 +45,8 @@ type Config struct {
 	KeepsUnknown func() bool                          // nothing may be deleted, because the metadata was restored
 	SpaceIsShort func() bool
 	Hurries      func() bool // something was just freed whose space is needed now
+	// CopyNeeds reports whether a restore of the metadata may still need a chunk that has been dead since a time.
+	CopyNeeds func(dead time.Time) bool
 	// FilesOf finds the files that have bytes in chunks, and a path of each.
 	FilesOf func(map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, map[dfs.Ino]string, error)
 }

@@ -21,7 +21,7 @@ type errands struct {
 
 func newErrands(s *Server) errands {
 	every := func() time.Duration { return s.duration("backup-every", s.cfg.BackupEvery) }
-	cfg := copies.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Version: s.cfg.Version, Logger: s.logger, Every: every}
+	cfg := copies.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Version: s.cfg.Version, Logger: s.logger, Every: every, Pause: s.cfg.DropWait}
 	return errands{
 		Maker: copies.NewMaker(s.group, cfg), Rows: check.Rows{Group: s.group}, Counter: quota.Counter{Group: s.group}, Progress: errand.Progress{Group: s.group},
 	}

@@ -23,5 +23,19 @@ func (s *Server) openMover(ctx context.Context) (Mover, error) {
 	if err != nil {
 		return nil, err // callers close each mover that is not nil
 	}
+	if l := s.leading.Load(); l != nil {
+		mover = notedMover{mover, l.copies.Moving()}
+	}
 	return mover, nil
+}
+
+// notedMover is a mover that the copier of the metadata knows of.
+type notedMover struct {
+	Mover
+	done func()
+}
+
+func (m notedMover) Close() error {
+	defer m.done()
+	return m.Mover.Close()
 }

@@ -3,11 +3,13 @@ package cluster
 import (
 	"flag"
 	"fmt"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"dfs"
+	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
 )
@@ -112,5 +114,32 @@ func TestWriterWithPausesKeepsItsChunk(t *testing.T) {
 			t.Errorf("want a sealed chunk with the first line, and one with the rest: %+v, %v", chunks, err)
 		}
 		user{t, "reader", c.Client()}.reads("/log", data)
+	})
+}
+
+// A restore from the older copy would lose files that no program has changed.
+func TestPackedChunksStayUntilTheMetadataIsCopied(t *testing.T) {
+	const look, sessions = 70 * time.Second, 33 // the first copy comes after a minute
+	inMemory(t, Options{Masters: 1, ReclaimEvery: look, DropWait: time.Second}, func(t *testing.T, c *Cluster) {
+		for i := range sessions {
+			u := user{t, "writer", c.dialNow()}
+			u.writeFile(fmt.Sprint("/f", i), content(uint64(i), 100))
+			c.ok(u.fs.Close())
+		}
+		c.newestCopy(c.chunks[0])
+		var copied atomic.Bool
+		c.chunks[0].fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpWrite, Path: "*.backup.part", Times: 1, Do: func() {
+			time.Sleep(20 * time.Second)
+			copied.Store(true)
+		}})
+		c.Eventually("the end of the packed chunks", func() error {
+			if n := c.fragments(); n >= 3*sessions {
+				return fmt.Errorf("%d fragments", n)
+			}
+			return nil
+		})
+		if !copied.Load() {
+			t.Error("the newest copy of the metadata names chunks that are gone")
+		}
 	})
 }
