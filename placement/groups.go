@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"fmt"
 	"slices"
 
 	"dfs"
@@ -33,4 +34,23 @@ func SameServers(a, b []dfs.NodeID) bool {
 		return !slices.ContainsFunc(a, func(id dfs.NodeID) bool { return !slices.Contains(b, id) })
 	}
 	return len(a) == len(b) && within(a, b) && within(b, a)
+}
+
+// HomesBytesMax is the part of a message that the homes of all groups may take. The whole map must fit in one.
+const HomesBytesMax = 5 << 20
+
+// HomesBytes returns the bytes that the homes of some layouts take in a message, at most.
+func HomesBytes(layouts map[dfs.Layout]bool, buckets uint32) (n int) {
+	for l := range layouts {
+		n += int(buckets) * (12 + 8*l.Width())
+	}
+	return n
+}
+
+// RoomFor returns why the map has no room for the groups of one more layout; nil if it has.
+func RoomFor(l dfs.Layout, used map[dfs.Layout]bool, buckets uint32) error {
+	if used[l] || HomesBytes(used, buckets)+HomesBytes(map[dfs.Layout]bool{l: true}, buckets) <= HomesBytesMax {
+		return nil
+	}
+	return fmt.Errorf("the cluster map has no room for %d more placement groups of %v: take a policy that 'dfs status' lists", buckets, l)
 }

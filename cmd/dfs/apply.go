@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func policyTest(status *statusView, l dfs.Layout) policyTestView {
 		Schema: "dfs.policy.test/v1", Policy: l.String(), WritesAt: l.MinWrite(),
 		Overhead: fmt.Sprintf("%.2f", float64(l.Width())/float64(l.Data())),
 	}
-	if err := placement.Holds(servers, l); err != nil {
+	if err := cmp.Or(placement.Holds(servers, l), roomFor(status, l)); err != nil {
 		v.Reason = err.Error()
 		return v
 	}

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -9,6 +11,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/cli"
+	"dfs/placement"
 )
 
 // policyView is the schema of `dfs policy get -o json`.
@@ -100,6 +103,9 @@ cluster has too few chunk servers for it.`,
 			if have := upServers(&status); have < l.Width() {
 				return cli.Refusedf("%s needs %s, %d are up: add servers, or choose fewer copies", l, count(l.Width(), "chunk server"), have)
 			}
+			if err := roomFor(&status, l); err != nil {
+				return cli.Refusedf("%v", err)
+			}
 			v := newPolicyView(args[0], l)
 			if !dryRun {
 				if err := g.setPolicy(cmd, args[0], dfs.Ino(where.Ino), l); err != nil {
@@ -112,6 +118,17 @@ cluster has too few chunk servers for it.`,
 	rootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only test whether the cluster can hold it")
 	return cmd
+}
+
+// roomFor returns why the cluster map has no room for the groups of a policy; nil if it has.
+func roomFor(status *statusView, l dfs.Layout) error {
+	used, buckets := map[dfs.Layout]bool{}, uint32(0)
+	for _, g := range status.Groups {
+		if have, err := dfs.ParseLayout(g.Policy); err == nil {
+			used[have], buckets = true, max(buckets, g.Total)
+		}
+	}
+	return placement.RoomFor(l, used, buckets)
 }
 
 func upServers(status *statusView) int {
@@ -134,6 +151,9 @@ func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.L
 		return err
 	}
 	err = fs.SetPolicy(cmd.Context(), dfs.Cred{}, ino, l)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("%w; the leader may still be placing the groups of a new policy: run this again", err)
+	}
 	if cerr := fs.Close(); err == nil {
 		err = cerr
 	}

@@ -172,11 +172,12 @@ func (kp *Keeper) PrepareLayout(ctx context.Context, layout dfs.Layout, keeps bo
 	if err := kp.group.Read(ctx, func(v meta.View) (err error) { m, err = kp.group.MapOf(v); return err }); err != nil {
 		return 0, err
 	}
-	if !layoutsOf(m)[layout] && homesBytes(m)+int(m.Buckets)*homeBytes(layout) > homesBytesMax {
-		kp.logger.Warn("policy refused: the cluster map has no room for its placement groups; take a policy that is in use", "policy", layout)
+	if err := placement.RoomFor(layout, layoutsOf(m), m.Buckets); err != nil {
+		kp.logger.Warn("policy refused", "policy", layout, "err", err)
 		return dfs.EINVAL, nil
 	}
-	_, err := kp.changeMapLocked(ctx, []dfs.Layout{layout}, nil)
+	// Many groups take several changes. The leader finishes them if the caller gives up, so its next try is short.
+	_, err := kp.changeMapLocked(kp.ctx, []dfs.Layout{layout}, nil)
 	return dfs.OK, kp.group.Failure(err)
 }
 

@@ -1,10 +1,13 @@
 package repair
 
 import (
+	"strconv"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/placement"
 	"dfs/rpc"
 )
 
@@ -14,19 +17,26 @@ const ServersMax = 16384
 // The whole map must fit in one message. These are the parts for its servers and its homes.
 const (
 	ServersBytesMax = rpc.MessageBytesMax * 5 / 16
-	homesBytesMax   = rpc.MessageBytesMax * 10 / 16
+	homesBytesMax   = placement.HomesBytesMax      // ten sixteenths
 	splitBytesMax   = rpc.MessageBytesMax * 8 / 16 // the leader splits no further by itself, and leaves room for a policy
 	serverBytes     = 36                           // at most, without its texts
 )
 
-// homeBytes returns the bytes of one home in a message, at most.
-func homeBytes(l dfs.Layout) int { return 12 + 8*l.Width() }
+func homesBytes(m *dfs.ClusterMap) int { return placement.HomesBytes(layoutsOf(m), m.Buckets) }
 
-func homesBytes(m *dfs.ClusterMap) (n int) {
-	for l := range layoutsOf(m) {
-		n += int(m.Buckets) * homeBytes(l)
+// CheckSetting refuses a number of groups for which the map has no room. The splits would stop without a word.
+func CheckSetting(m *dfs.ClusterMap, name, value string) error {
+	if name != groupsSetting || len(m.Home) == 0 {
+		return nil
 	}
-	return n
+	most := int(m.Buckets)
+	for bytes := homesBytes(m); 2*bytes <= homesBytesMax; bytes *= 2 {
+		most *= 2
+	}
+	if n, _ := strconv.Atoi(value); n >= 2*most { // no value is 0
+		return status.Errorf(codes.FailedPrecondition, "the cluster map has room for %d placement groups of each policy in use: give 30 for each chunk server, because groups never merge again", most)
+	}
+	return nil
 }
 
 // WithServer adds a new server to those of a map, or refuses it.

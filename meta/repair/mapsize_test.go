@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -44,6 +45,11 @@ func TestLargestMapFitsInAMessage(t *testing.T) {
 	}
 	if n := proto.Size(rpc.ClusterMapToProto(m)); m.Buckets != 16384 || n > homesBytes(m)+ServersBytesMax {
 		t.Errorf("%d groups take %d bytes", m.Buckets, n)
+	}
+	for value, fits := range map[string]bool{"": true, "32767": true, "32768": false} {
+		if err := CheckSetting(m, groupsSetting, value); err == nil != fits {
+			t.Errorf("%q groups: %v", value, err)
+		}
 	}
 }
 
@@ -95,5 +101,25 @@ func TestServerThatGoesDownChangesNoHomeOfALargeMap(t *testing.T) {
 		if err != nil || len(op.Acting) > 0 != moves {
 			t.Errorf("%v: %+v, %v", state, op, err)
 		}
+	}
+}
+
+func TestPolicyGetsAllItsGroupsThoughItsCallerGivesUp(t *testing.T) {
+	s := newStoredIn(t, homesMax)
+	kp, before := s.keeper(), s.node.Applied()
+	wide, err := dfs.EC(2, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() {
+		_ = s.node.WaitApplied(ctx, before) // until the first change of the map
+		cancel()
+	})
+	if errno, err := kp.PrepareLayout(ctx, wide, false); errno != dfs.OK || err != nil || len(s.theMap().Home) != (len(s.layouts())+1)*homesMax {
+		t.Errorf("%d homes: %v, %v", len(s.theMap().Home), errno, err)
 	}
 }

@@ -1,9 +1,11 @@
 package server
 
 import (
+	"dfs"
 	"dfs/meta"
 	"dfs/meta/certs"
 	"dfs/meta/repair"
+	"dfs/placement"
 )
 
 // nearPercent is the part of a bound from which on the status names it.
@@ -19,6 +21,10 @@ func (d *diagnosis) bounds(snap *overview) {
 	host, ofHost := l.hosts.busiest()
 	l.mu.Unlock()
 	servers, mapBytes := repair.SizeOf(snap.m.Servers)
+	layouts := map[dfs.Layout]bool{}
+	for _, g := range d.Groups {
+		layouts[dfs.Layout(g.Layout)] = true
+	}
 	for _, b := range []struct {
 		what       string
 		used, most int
@@ -28,6 +34,7 @@ func (d *diagnosis) bounds(snap *overview) {
 		{"sessions of the machine " + host, ofHost, hostSessionsMax, "look there for a program that closes no clients: see 'dfs clients list'"},
 		{"chunk servers", servers, repair.ServersMax, "give further disks to the servers that there are"},
 		{"bytes for servers in the cluster map", mapBytes, repair.ServersBytesMax, "give new servers short names, hosts and zones"},
+		{"bytes for placement groups in the cluster map", placement.HomesBytes(layouts, snap.m.Buckets), placement.HomesBytesMax, "give new folders a policy that is in use"},
 		{"certificates", l.certs.Count(), certs.EntriesAll, "let machines keep their certificates, instead of joining anew"},
 		{"named snapshots", snap.named, meta.SnapshotsMax, "remove some with 'dfs snapshot remove'"},
 	} {

@@ -11,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/proto/adminpb"
 )
 
@@ -58,6 +59,9 @@ func (s *Server) SetConfig(ctx context.Context, req *adminpb.SetConfigRequest) (
 	}
 	if x.Name == levelSetting {
 		return &adminpb.SetConfigReply{}, setLevel(ctx, l, x, value)
+	}
+	if err := repair.CheckSetting(s.mapNow(), x.Name, value); err != nil {
+		return nil, err
 	}
 	r, err := s.propose(ctx, &meta.SetConfig{Name: x.Name, Value: value})
 	if err == nil && r.Errno != dfs.OK {
