@@ -193,6 +193,7 @@ func (w *crowd) restart() {
 }
 
 // No call may fail, each synced file must stay, and in the end all chunks are whole and none is left over.
+// Give a large cluster -sim.seed 2. Its clients have no disk caches, which would take gigabytes of memory.
 func TestZoneIsLostAndAllRestart(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // see TestSimulation
 	r := &run{seed: max(*simSeed, 1), zones: 4, rests: true}

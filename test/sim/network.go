@@ -285,7 +285,7 @@ func (s *stream) take(p []byte) (int, error) {
 			n := copy(p, s.parts[0].data)
 			s.bytes -= n
 			if s.parts[0].data = s.parts[0].data[n:]; len(s.parts[0].data) == 0 {
-				s.parts = s.parts[1:]
+				s.parts[0], s.parts = part{}, s.parts[1:]
 			}
 			s.touch()
 			s.mu.Unlock()
