@@ -2,9 +2,7 @@ package server
 
 import (
 	"cmp"
-	"flag"
 	"fmt"
-	"os"
 	"runtime"
 	"slices"
 	"syscall"
@@ -68,65 +66,10 @@ func commitChunks(b *testing.B, s *Server, n int) (first dfs.ChunkID, chunks int
 	return first, chunks
 }
 
-var scaleChunks = flag.Int("scale.chunks", 0, "the only size of BenchmarkScaleChunks, such as 15000000")
-
-// creator returns a function that makes some synced creates, and returns the processor time of one in microseconds.
-func creator(b *testing.B, s *Server) func() float64 {
-	const n = 200
-	l := leads(b, s)
-	session, seq := openSession(b, s, 2), uint64(0)
-	return func() float64 {
-		seq++
-		r, err := l.ProposeAll([]meta.Command{{Time: s.now(), Session: dfs.SessionID(session.Session), Seq: seq, Acked: seq, Op: &meta.GrantIDs{Inodes: true}}})
-		if err != nil {
-			b.Fatal(err)
-		}
-		return float64(processorTimeOf(b, func() {
-			for i := range uint64(n) {
-				seq++
-				if r := mutate(b, s, session.Session, seq, createOp(fmt.Sprint("n", seq), r[0].Inodes.From+i, true, false)); r.Errno != 0 {
-					b.Fatal(r)
-				}
-			}
-		})) / n / 1e3
-	}
-}
-
-// compareCreates lets a master and an empty one take turns, so that the noise of the machine hits both.
-func compareCreates(b *testing.B, s *Server) {
-	const rounds = 20
-	empty := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL, c.FormatLevel = 0, time.Hour, dfs.FormatLevel })
-	with, without := creator(b, s), creator(b, empty)
-	var sums [2]float64
-	for range rounds {
-		sums[0] += with()
-		sums[1] += without()
-	}
-	b.ReportMetric(sums[0]/rounds, "µs/create")
-	b.ReportMetric(sums[1]/rounds, "µs/create-without")
-}
-
-// residentMiB returns the memory of this process.
-func residentMiB(b *testing.B) float64 {
-	var size, resident int
-	text, err := os.ReadFile("/proc/self/statm")
-	if err == nil {
-		_, err = fmt.Sscan(string(text), &size, &resident)
-	}
-	if err != nil {
-		b.Fatal(err)
-	}
-	return float64(resident*os.Getpagesize()) / (1 << 20)
-}
-
 // BenchmarkScaleChunks measures what chunks cost a leader with three chunk servers, which only answer probes and report.
 // Run it with -benchtime 1x.
 func BenchmarkScaleChunks(b *testing.B) {
-	sizes := []int{100_000, 1_000_000}
-	if *scaleChunks > 0 {
-		sizes = []int{*scaleChunks}
-	}
-	for _, size := range sizes {
+	for _, size := range []int{20_000, 200_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL, c.FormatLevel = 0, time.Hour, dfs.FormatLevel })
 			l := leads(b, s)
@@ -144,21 +87,6 @@ func BenchmarkScaleChunks(b *testing.B) {
 			if err := l.keeper.Update(b.Context()); err != nil {
 				b.Fatal(err)
 			}
-			// The store goes on compacting after the last commit. So watch several rounds of reports, and count the last ones.
-			const round, counted = 10 * time.Second, 3
-			var idle []float64
-			for range 1 + counted + size/1_000_000 {
-				idle = append(idle, 100*float64(processorTimeOf(b, func() {
-					for i := range uint64(3) {
-						report(&metapb.ReportChunksRequest{Server: 1 + i, Follows: true})
-						time.Sleep(round / 3)
-					}
-				}))/float64(round))
-			}
-			b.Logf("percent of a core in each %v: %.1f", round, idle)
-			b.ReportMetric(slices.Max(idle[len(idle)-counted:]), "%core-idle")
-			b.ReportMetric(residentMiB(b), "MiB-idle")
-			compareCreates(b, s)
 			b.ReportMetric(perChunk(func() {
 				for from := 0; from < chunks; from += 4096 {
 					page := make([]uint64, min(4096, chunks-from))

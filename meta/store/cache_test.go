@@ -99,11 +99,11 @@ func TestLargerCacheSavesReads(t *testing.T) {
 
 // BenchmarkScaleLookup gives the cache 30 bytes for each file, as --memory 8GiB does for 100 million files.
 func BenchmarkScaleLookup(b *testing.B) {
-	for _, files := range []int{200_000, 2_000_000} {
+	for _, files := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprint("files=", files), func(b *testing.B) {
 			x := newTree(b, files)
 			for b.Loop() {
-				b.ReportMetric(x.readsOfALookup(b, 30*int64(files), 50_000), "reads/lookup")
+				b.ReportMetric(x.readsOfALookup(b, 30*int64(files), 20_000), "reads/lookup")
 			}
 		})
 	}

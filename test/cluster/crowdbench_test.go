@@ -185,11 +185,9 @@ func (l *leaderProcess) slowestBeat() func(length time.Duration) time.Duration {
 	pool.Secure(l.clients.Keys)
 	masters := rpc.NewMasters(pool, l.clients.Masters, slog.New(slog.DiscardHandler))
 	l.b.Cleanup(func() { masters.Close(); pool.Close() })
-	var leader metapb.MetaClient
 	var opened *metapb.OpenSessionReply
 	if err := masters.Call(l.b.Context(), func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-		leader = metapb.NewMetaClient(conn)
-		opened, err = leader.OpenSession(ctx, &metapb.OpenSessionRequest{Nonce: 1})
+		opened, err = metapb.NewMetaClient(conn).OpenSession(ctx, &metapb.OpenSessionRequest{Nonce: 1})
 		return err
 	}); err != nil {
 		l.b.Fatal(err)
@@ -197,7 +195,10 @@ func (l *leaderProcess) slowestBeat() func(length time.Duration) time.Duration {
 	return func(length time.Duration) (slowest time.Duration) {
 		for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(time.Second / 4) {
 			sent := time.Now()
-			if _, err := leader.Heartbeat(l.b.Context(), &metapb.HeartbeatRequest{Session: opened.Session}); err != nil {
+			if err := masters.Call(l.b.Context(), func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := metapb.NewMetaClient(conn).Heartbeat(ctx, &metapb.HeartbeatRequest{Session: opened.Session})
+				return err
+			}); err != nil {
 				l.b.Error(err)
 			}
 			slowest = max(slowest, time.Since(sent))
@@ -214,9 +215,9 @@ func benchOverload(b *testing.B, ask request) {
 			cr.add(b, clients, l.clients)
 			beat := l.slowestBeat()
 			made, stop := cr.overload(b, programs/(clients+4), ask)
-			beat(length / 4) // the clients connect their lines
+			beat(length / 2) // the clients connect their lines
 			end := l.slow()
-			beat(length / 2)
+			beat(length / 6)
 			before, all, first, began := l.cost(false), sum(made), made[0].Load(), time.Now()
 			b.ReportMetric(float64(beat(length).Milliseconds()), "ms/slowest-heartbeat")
 			after, all, first := l.cost(false), sum(made)-all, made[0].Load()-first
@@ -233,8 +234,8 @@ func benchOverload(b *testing.B, ask request) {
 
 // BenchmarkScaleIdleSessions reports what a resting session adds to the cost of an idle leader.
 func BenchmarkScaleIdleSessions(b *testing.B) {
-	const length = 30 * time.Second
-	for _, n := range []int{500, 5000} {
+	const length = 20 * time.Second
+	for _, n := range []int{300, 3000} {
 		b.Run(fmt.Sprint("sessions=", n), func(b *testing.B) {
 			l, cr := startLeader(b), &crowd{}
 			idle := func() (time.Duration, int64) {

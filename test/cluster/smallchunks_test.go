@@ -71,7 +71,7 @@ func TestHourOfShortSessions(t *testing.T) {
 		t.Skip("it takes minutes: give -short.sessions")
 	}
 	virtualtime.Test(t, func(t *testing.T) {
-		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true, Crowd: true})
 		const size = 33 << 10 // behind smaller records, the disks in memory would keep gigabytes of zeros
 		began := time.Now()
 		for i := range *shortOnes {

@@ -20,7 +20,7 @@ import (
 
 // BenchmarkScaleDaemonChunks has full chunks of one file. Their fragment files have a header and a hole, and take 4 KiB each.
 func BenchmarkScaleDaemonChunks(b *testing.B) {
-	eachSize(b, "chunks", "10000,100000", func(c *cluster, n int) {
+	eachSize(b, "chunks", "3000,30000", func(c *cluster, n int) {
 		c.addServer()
 		chunks := c.commitChunks(n)
 		c.chunk.stop(syscall.SIGTERM)
@@ -40,7 +40,7 @@ func BenchmarkScaleDaemonChunks(b *testing.B) {
 		c.chunk.start()
 		c.awaitUp()
 		c.copyNow(c.master)
-		time.Sleep(20 * time.Second)
+		time.Sleep(5 * time.Second)
 		c.report(c.master.processor(), "s-start-master")
 		c.report(c.chunk.processor(), "s-start-server")
 		c.reportIdle()

@@ -24,15 +24,17 @@ import (
 
 // BenchmarkScaleDaemonFiles needs 250 bytes of disk for each file.
 func BenchmarkScaleDaemonFiles(b *testing.B) {
-	eachSize(b, "files", "1000000,10000000", func(c *cluster, files int) {
+	eachSize(b, "files", "100000,1000000", func(c *cluster, files int) {
 		t := c.fill(files)
 		c.part("rates", func() {
 			c.report(float64(t.bytes)/float64(files), "B/file")
 			c.reportIdle()
 			small := newCluster(c.B)
 			small.fill(min(files, 1_000_000))
+			_, evict := small.cacheTables(), c.cacheTables()
 			c.compareLookups(small)
 			c.compareCreates(small, 16)
+			c.reportDisk(evict())
 			c.report(c.master.peak(), "MiB-most")
 		})
 		c.part("follower", func() {
@@ -98,18 +100,17 @@ func (c *cluster) lookups(t *tree, n, callers, among int) {
 // compareLookups counts each read of a table, also if the kernel has it cached. Lookups of one file show how many reads are
 // those of the socket.
 func (c *cluster) compareLookups(small *cluster) {
-	const n, callers = 3200, 64
+	const n, callers = 1920, 64
 	random := func(x *cluster, n int) { x.lookups(x.tree, n, callers, x.tree.folders*folderFiles) }
 	for _, x := range []*cluster{c, small} {
-		random(x, min(x.tree.folders*folderFiles/20, 250_000)) // fills the cache
+		random(x, min(x.tree.folders*folderFiles/100+20_000, 300_000)) // fills the cache
 	}
 	c.compare(small, "lookup", n, func(x *cluster) { random(x, n) })
 	reads := c.master.counter("io", "syscr")
 	c.lookups(c.tree, n, callers, 1)
-	between, bytes := c.master.counter("io", "syscr"), c.master.counter("io", "read_bytes")
+	between := c.master.counter("io", "syscr")
 	random(c, n)
 	c.report((c.master.counter("io", "syscr")-between-(between-reads))/n, "reads/lookup")
-	c.report((c.master.counter("io", "read_bytes")-bytes)/n, "B-from-disk/lookup")
 }
 
 // compareCreates has so many programs make synced files.

@@ -38,7 +38,7 @@ func BenchmarkScaleDaemonPetabyte(b *testing.B) {
 		c.report(time.Since(began).Seconds(), "s-until-repair")
 		c.report(c.master.processor(), "cpu-s-until-repair")
 
-		const idle = 30
+		const idle = 20
 		time.Sleep(5 * time.Second)
 		c.report(c.master.spends(func() {
 			for i := range uint64(idle) {
