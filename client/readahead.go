@@ -12,10 +12,10 @@ import (
 
 // Bounds of read-ahead.
 const (
-	aheadMin    = 1 << 20 // window of a reader that reads on and on
-	aheadBytes  = 8 << 20 // largest window
-	aheadJitter = 2 << 20 // the kernel's own read-ahead comes out of order
-	aheadPlaces = 16      // in one open file, as threads read a mapped model
+	aheadMin    = 128 << 10 // first window, or as much as the read: two random reads may follow each other by chance
+	aheadBytes  = 8 << 20   // largest window
+	aheadJitter = 2 << 20   // the kernel's own read-ahead comes out of order
+	aheadPlaces = 16        // in one open file, as threads read a mapped model
 )
 
 // readAhead notices that a program reads a file from front to back, also at several places in turn.
@@ -32,7 +32,8 @@ type aheadPlace struct {
 
 // continues reports whether a read belongs to the place.
 func (p aheadPlace) continues(off int64) bool {
-	return off == p.next || p.window > 0 && off > 0 && off >= p.next-aheadJitter && off <= p.next+aheadJitter
+	jitter := min(2*p.window, aheadJitter)
+	return off == p.next || off > 0 && off >= p.next-jitter && off <= p.next+jitter
 }
 
 // advise takes over a read, and returns what to fetch ahead. The windows of all places share limit.
@@ -55,7 +56,7 @@ func (ra *readAhead) advise(off int64, n int, limit int64) (from, to int64) {
 		}
 	}
 	p.next = max(p.next, end)
-	p.window = min(max(2*p.window, aheadMin), aheadBytes, limit/turns)
+	p.window = min(max(2*p.window, aheadMin, int64(n)), aheadBytes, limit/turns)
 	if from, to = max(p.upto, p.next), p.next+p.window; to-from >= p.window/2 {
 		p.upto = to
 	} else {
