@@ -3,10 +3,7 @@
 # shellcheck shell=bash
 
 # seaweedfs_start WHERE DIR ARGUMENTS... starts weed in the background. WHERE is in_netns or on_client.
-seaweedfs_start() {
-  (cd "$2" && "$1" weed -logtostderr "${@:3}") >>"$2/$3.log" 2>&1 </dev/null &
-  disown
-}
+seaweedfs_start() { "$1" env -C "$2" setsid -f weed -logtostderr "${@:3}" >>"$2/$3.log" 2>&1 </dev/null; }
 
 seaweedfs_up() {
   local dir=$1 i
@@ -32,4 +29,4 @@ seaweedfs_ended() { ! pgrep -f -- "-dir $1 "; }
 
 seaweedfs_remount() { seaweedfs_down "$1" && seaweedfs_mount "$1"; }
 seaweedfs_down() { umount_wait "$1/mnt" && wait_for 60 "the end of the SeaweedFS mount" seaweedfs_ended "$1/mnt"; }
-seaweedfs_version() { weed version | awk 'NR == 1 { print $3 }'; }
+seaweedfs_version() { weed version 2>/dev/null | awk 'NR == 1 { print $3 }'; }
