@@ -1,6 +1,9 @@
 package dfs
 
-import "syscall"
+import (
+	"io/fs"
+	"syscall"
+)
 
 // Errno is a verdict: the masters have refused an operation. It has Linux's numbers on every platform,
 // and is never retried. A plain error is a failure: no verdict has come.
@@ -54,4 +57,17 @@ func (e Errno) Err() error {
 		return nil
 	}
 	return e
+}
+
+// Is makes errors.Is work with fs.ErrNotExist, fs.ErrExist and fs.ErrPermission, as it does for the errors of package os.
+func (e Errno) Is(target error) bool {
+	switch target {
+	case fs.ErrNotExist:
+		return e == ENOENT
+	case fs.ErrExist:
+		return e == EEXIST || e == ENOTEMPTY
+	case fs.ErrPermission:
+		return e == EACCES || e == EPERM
+	}
+	return false
 }

@@ -22,9 +22,13 @@ const (
 	Master
 	Viewer // an admin that changes nothing
 	Admin
+	S3 // a gateway: a mount that also reads the secrets of access keys
 )
 
-var roleNames = [...]string{"stranger", "mount", "chunk", "master", "viewer", "admin"}
+var roleNames = [...]string{"stranger", "mount", "chunk", "master", "viewer", "admin", "s3"}
+
+// IsClient reports whether programs with this role serve files to users. Only they can be limited.
+func (r Role) IsClient() bool { return r == Mount || r == S3 }
 
 func (r Role) String() string {
 	if int(r) < len(roleNames) {

@@ -2,7 +2,7 @@ package auth
 
 import "strings"
 
-// methods has the roles that may call each method. An admin may call what a mount may, and a master everything. A chunk
+// methods has the roles that may call each method. An admin and a gateway may call what a mount may, and a master everything. A chunk
 // server may see the state of the cluster, because root of its machine has no other certificate.
 var methods = map[string][]Role{
 	"/dfs.auth.v1.Auth/Describe":    {Stranger, Mount, Chunk, Viewer, Admin},
@@ -44,6 +44,17 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Meta/MakeRoom":        {Mount, Admin},
 	"/dfs.meta.v1.Meta/ChangeSnapshots": {Mount, Admin},
 	"/dfs.meta.v1.Meta/ReportActivity":  {Mount, Admin},
+
+	"/dfs.meta.v1.Objects/FindObject":      {S3, Admin},
+	"/dfs.meta.v1.Objects/HoldObject":      {S3, Admin},
+	"/dfs.meta.v1.Objects/ListKeys":        {S3, Admin},
+	"/dfs.meta.v1.Objects/ChangeObjects":   {S3, Admin},
+	"/dfs.meta.v1.Objects/Registered":      {S3, Admin},
+	"/dfs.meta.v1.Objects/PutBucket":       {S3, Admin},
+	"/dfs.meta.v1.Objects/Buckets":         {S3, Viewer, Admin},
+	"/dfs.meta.v1.Objects/AddAccessKey":    {Admin},
+	"/dfs.meta.v1.Objects/RemoveAccessKey": {Admin},
+	"/dfs.meta.v1.Objects/AccessKeys":      {Viewer, Admin},
 
 	"/dfs.meta.v1.Cluster/Hello":        {Mount, Chunk, Viewer, Admin},
 	"/dfs.meta.v1.Cluster/WatchMap":     {Mount, Chunk, Viewer, Admin},
@@ -131,7 +142,7 @@ func (r Role) MayCall(method string) bool {
 		return true
 	}
 	for _, allowed := range methods[method] {
-		if r == allowed {
+		if r == allowed || r == S3 && allowed == Mount {
 			return true
 		}
 	}

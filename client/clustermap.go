@@ -39,6 +39,9 @@ func (fs *FS) setMap(m *dfs.ClusterMap) {
 	fs.pool.AllowClear(!m.Security().Required)
 	fs.mapSecures.Wake()
 	fs.app.SetMap(m)
+	if a := fs.secondApp.Load(); a != nil {
+		a.SetMap(m)
+	}
 }
 
 // refresh requests the map once.

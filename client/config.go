@@ -42,6 +42,7 @@ type Config struct {
 	Disk           disk.FS // nil: the machine's; for tests
 
 	RestAfter time.Duration // an unused client returns its leases after so long, and sends few heartbeats; 0 is 2 min, negative is never
+	Gateway   bool          // the client wants a certificate of the role s3
 }
 
 // Defaults and limits of Config.

@@ -31,9 +31,13 @@ func (fs *FS) enroll(ctx context.Context) error {
 
 // program is this client for the masters.
 func (fs *FS) program() *enroll.Program {
-	return &enroll.Program{Enroll: rpc.Enroll{
+	p := &enroll.Program{Enroll: rpc.Enroll{
 		Masters: fs.masters.Addrs(), Token: fs.cfg.Token, Role: auth.Mount, Host: fs.cfg.Host, Dialer: fs.cfg.Dialer,
 	}, Mountpoint: fs.cfg.Mountpoint}
+	if fs.cfg.Gateway {
+		p.Role, p.Mountpoint = auth.S3, "" // it keeps its certificate at another address
+	}
+	return p
 }
 
 // followSecurity gets certificates while the client runs.

@@ -39,6 +39,8 @@ type FS struct {
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
 
+	secondApp atomic.Pointer[appender.Appender] // see Gateway.StartAppender
+
 	cluster     atomic.Pointer[dfs.ClusterMap] // nil before the first
 	session     atomic.Pointer[session]
 	root        atomic.Uint64 // see Root; 0: the root of the file system

@@ -86,6 +86,9 @@ func (fs *FS) replace() error {
 	}
 	fs.checkUncommitted(s, reply.GetLeaderTerm())
 	fs.app.Reset(s.id)
+	if a := fs.secondApp.Load(); a != nil {
+		a.Reset(s.id)
+	}
 	old := fs.session.Swap(s)
 	old.finish()
 	fs.cfg.Logger.Info("session opened", "session", s.id.String())

@@ -3,6 +3,8 @@ package meta
 import (
 	"encoding/binary"
 
+	"dfs/internal/access"
+
 	"dfs"
 )
 
@@ -10,21 +12,21 @@ import (
 // order of their tags.
 const (
 	aclVersion    = 2
-	aclHeader     = 4
-	aclEntryBytes = 8
+	aclHeader     = access.HeaderBytes
+	aclEntryBytes = access.EntryBytes
 
 	// aclMax is what the kernel accepts: a page.
 	aclMax = 4096
 )
 
-// Tags of entries; POSIX.1e draft 17, 23.2.
+// Tags of entries.
 const (
-	aclOwner  = 0x01
-	aclUser   = 0x02
-	aclGroup0 = 0x04 // the group of the inode
-	aclGroup  = 0x08
-	aclMask   = 0x10 // bounds all entries but those of the owner and of "other"
-	aclOther  = 0x20
+	aclOwner  = access.TagOwner
+	aclUser   = access.TagUser
+	aclGroup0 = access.TagOwnGroup
+	aclGroup  = access.TagGroup
+	aclMask   = access.TagMask
+	aclOther  = access.TagOther
 )
 
 type aclEntry struct {
@@ -126,42 +128,6 @@ func (a acl) chmod(mode uint32) {
 	a.find(aclOther).perm = uint16(mode & 7)
 }
 
-// permits decides by the algorithm of POSIX.1e, 23.1.5, as Linux's posix_acl_permission does, for a caller other
-// than root.
-func (a acl) permits(in *inode, cred *dfs.Cred, want uint16) bool {
-	mask := uint16(7)
-	if m := a.find(aclMask); m != nil {
-		mask = m.perm
-	}
-	ofGroup := false
-	for _, e := range a {
-		switch e.tag {
-		case aclOwner:
-			if cred.UID == in.UID {
-				return want&^e.perm == 0
-			}
-		case aclUser:
-			if cred.UID == e.id {
-				return want&^(e.perm&mask) == 0
-			}
-		case aclGroup0, aclGroup:
-			gid := e.id
-			if e.tag == aclGroup0 {
-				gid = in.GID
-			}
-			if inGroup(cred, gid) {
-				ofGroup = true
-				if want&^e.perm == 0 {
-					return want&^mask == 0
-				}
-			}
-		case aclOther:
-			return !ofGroup && want&^e.perm == 0
-		}
-	}
-	return false
-}
-
 // aclFlag returns the flag of inodes that have that list; 0 for another attribute.
 func aclFlag(name string) uint32 {
 	switch name {
@@ -175,6 +141,14 @@ func aclFlag(name string) uint32 {
 
 // acl reads one of the inode's lists, nil when it has none.
 func (v View) acl(in *inode, name string) (acl, error) {
+	b, err := v.aclBytes(in, name)
+	if err != nil {
+		return nil, err
+	}
+	return parseACL(b)
+}
+
+func (v View) aclBytes(in *inode, name string) ([]byte, error) {
 	if in.Flags&aclFlag(name) == 0 {
 		return nil, nil
 	}
@@ -182,10 +156,7 @@ func (v View) acl(in *inode, name string) (acl, error) {
 	if err != nil || b == nil {
 		return nil, err
 	}
-	if b, err = decodeXattr(b); err != nil {
-		return nil, err
-	}
-	return parseACL(b)
+	return decodeXattr(b)
 }
 
 // inheritACL gives a new inode what the default ACL of its folder says, as Linux's posix_acl_create does. Without

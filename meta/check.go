@@ -267,6 +267,7 @@ func (c *checker) rest() {
 	c.readTrash()
 	c.readQuotas()
 	c.readHeld()
+	c.readOrder()
 	c.readChunks()
 	c.readTreeJobs()
 	c.readMap()
@@ -275,7 +276,7 @@ func (c *checker) rest() {
 
 // strangers finds rows of no known kind.
 func (c *checker) strangers() {
-	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdfghijpqrstuvwyz"
+	const kinds = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdfghijkpqrstuvwyz"
 	lo := []byte{0}
 	for i := range len(kinds) + 1 {
 		hi := []byte{0xff, 0xff}
@@ -319,6 +320,9 @@ func (c *checker) readInodes() {
 			ino: ino, parent: in.parent, body: in.body, size: in.Size, has: in.Alloc,
 			mode: in.Mode, nlink: in.Nlink, flags: in.Flags, xattrBytes: in.XattrBytes, trashed: in.trashed != 0,
 		})
+		if in.s3.ordered != 0 {
+			return c.checkOrder(in)
+		}
 		return nil
 	})
 	c.ours(kindOrphan, 1, func(k, b []byte) error {

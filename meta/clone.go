@@ -235,7 +235,7 @@ func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
 		return nil, dfs.ESTALE
 	}
 	a, mode := j.owners(from)
-	in := &inode{target: from.target, Attr: dfs.Attr{
+	in := &inode{target: from.target, s3: from.s3.copied(), Attr: dfs.Attr{
 		Ino: j.Top + dfs.Ino(j.Done.Files), Mode: mode, Nlink: 1, UID: a.UID, GID: a.GID, Area: a.Area, Rdev: from.Rdev, Layout: from.Layout,
 		Size: from.Size, Atime: from.Atime, Mtime: from.Mtime, Ctime: now, Btime: now, Change: 1,
 	}}

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"slices"
 
 	"dfs"
@@ -67,18 +68,20 @@ func (tx *tx) addName(b *bucket, name string, in *inode) error {
 		i++
 	}
 	b.list = slices.Insert(b.list, i, e)
-	return tx.saveBucket(b)
+	return cmp.Or(tx.saveBucket(b), tx.reorder(b, e, true))
 }
 
 // setName makes an entry lead to another inode. Its cookie stays the same.
 func (tx *tx) setName(b *bucket, i int, in *inode) error {
+	old := b.list[i]
 	b.list[i].ino, b.list[i].mode = in.Ino, in.Type()
-	return tx.saveBucket(b)
+	return cmp.Or(tx.saveBucket(b), tx.reorder(b, old, false), tx.reorder(b, b.list[i], true))
 }
 
 func (tx *tx) removeName(b *bucket, i int) error {
+	old := b.list[i]
 	b.list = slices.Delete(b.list, i, i+1)
-	return tx.saveBucket(b)
+	return cmp.Or(tx.saveBucket(b), tx.reorder(b, old, false))
 }
 
 func (tx *tx) saveBucket(b *bucket) error {

@@ -59,6 +59,7 @@ var rowKinds = map[byte]struct {
 	kindTrash:     {"trash", func(_, b []byte) (any, error) { return decodeTrashed(0, 0, b) }},
 	kindTrashName: {"trash-name", decodeMarker},
 	kindTrashDue:  {"trash-due", decodeMarker},
+	kindOrder:     {"order", decodeAny("order")},
 	kindHeld:      {"held", decodeMarker},
 	kindQuota:     {"quota", func(_, b []byte) (any, error) { return decodeQuota(QuotaID{}, b) }},
 }
@@ -102,7 +103,7 @@ func Dump(k, b []byte) (DumpedRow, error) {
 		r.Numbers = append(r.Numbers, number(k, len(r.Numbers)))
 	}
 	if k[0] != kindSetting {
-		for limit := 2; len(rest) >= 8 && limit > 0 && (k[0] != kindXattr || limit == 2); limit-- {
+		for limit := 2; len(rest) >= 8 && limit > 0 && (k[0] != kindXattr && k[0] != kindOrder || limit == 2); limit-- {
 			r.Numbers = append(r.Numbers, number(append([]byte{0}, rest...), 0))
 			rest = rest[8:]
 		}

@@ -23,6 +23,8 @@ const (
 	RefusalTable     = 4
 	OwnerTable       = 5 // by session: the id of its certificate, 8 bytes
 	UserJobTable     = 6 // events of the jobs that users of mounts start and cancel
+	AccessKeyTable   = 7 // of S3, by the hash of the id
+	BucketTable      = 8 // by the hash of the name
 )
 
 // Bounds of entries.

@@ -73,6 +73,17 @@ func (v View) charges(c *Command) (from, to charge, err error) {
 		to = in.charge()
 	case *CopyRange:
 		return v.chargesOfCopy(op)
+	case *Publish:
+		to, err = v.chargeOfPublish(op, &cred)
+	case *Draft:
+		if !op.Joins {
+			to, err = v.chargeOfCreate(&Create{Parent: op.Folder}, &cred)
+			to.use.Bytes = int64(op.Size)
+		}
+	case *Fill:
+		to, err = v.chargeOfDraft(op.Ino, bytesOf(op.Extents))
+	case *Splice:
+		to, err = v.chargeOfDraft(op.Range.To, int64(min(op.Range.Len, Unlimited)))
 	}
 	return from, to, err
 }

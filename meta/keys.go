@@ -41,6 +41,7 @@ const (
 	kindCloning   = 'h' // job, inode of its clone -> the source, and what the inode still lacks
 	kindCloneLink = 'i' // job, inode of its source with several names -> the copy
 	kindHeld      = 'j' // file of the trash -> marker: it may be open, and counts for quotas
+	kindOrder     = 'k' // folder, part of keys -> inode
 	kindPurge     = 'p' // first bytes of keys -> their rows are being removed from snapshots
 	kindArea      = 'q' // folder -> the next area above it
 	kindTrashRule = 'r' // folder -> how long removed files stay below it

@@ -16,7 +16,7 @@ import (
 // decided of a Server. 3: PutJob. 4: Replay.Few, Server.Told. 5: VoidLeases, Home.Seen. 6: PutEntries, PutArea,
 // OpenSession.Area. 7: snapshots, trash and quotas. 8: Attr.Written in the rows of files; a move joins rows under
 // snapshots; Recover copies StepMax extents; a truncation to a small size sheds. 9: the history of areas, tree jobs and
-// soft limits. 10: splits of placement groups, series of records, sessions that rest, and heirs of folders.
+// soft limits. 10: splits of placement groups, series of records, sessions that rest, and heirs of folders. 11: S3.
 const Level = dfs.FormatLevel
 
 // ScaleLevel is the level of the rows and commands that large clusters need.
@@ -38,6 +38,8 @@ func LevelOf(op Op) uint32 {
 		return 3
 	case *VoidLeases:
 		return 5
+	case *Draft, *Fill, *Splice, *Publish, *Unpublish, *Order:
+		return ObjectLevel
 	case *SetPhase:
 		return ScaleLevel
 	case *PutEntries, *PutArea:

@@ -1,17 +1,18 @@
 package meta
 
 import (
-	"slices"
 	"strings"
+
+	"dfs/internal/access"
 
 	"dfs"
 )
 
 // What a caller wants to do with an inode, as in access(2).
 const (
-	mayExec  = 1
-	mayWrite = 2
-	mayRead  = 4
+	mayExec  = access.Exec
+	mayWrite = access.Write
+	mayRead  = access.Read
 )
 
 const (
@@ -20,60 +21,36 @@ const (
 	modeSticky = 0o1000
 	modePerm   = 0o7777
 	modeGroupX = 0o0010
-	modeAnyX   = 0o0111
 )
 
 func inGroup(cred *dfs.Cred, gid uint32) bool {
-	return cred.GID == gid || slices.Contains(cred.Groups, gid)
+	return access.InGroup(cred, gid)
 }
 
 // root reports whether the caller has Linux's CAP_DAC_OVERRIDE, CAP_FOWNER,
 // CAP_CHOWN and CAP_FSETID: in dfs that is user 0.
 func root(cred *dfs.Cred) bool { return cred.UID == 0 }
 
-// may checks the permission bits and the access ACL as Linux's generic_permission does. Exactly one class counts.
-// Root still needs one x bit to execute anything but a folder.
+// may checks the permission bits and the access ACL.
 func (v View) may(in *inode, cred *dfs.Cred, mask uint32) error {
 	if cred.Checked {
 		return nil
 	}
-	if root(cred) {
-		if mask&mayExec != 0 && !in.IsDir() && in.Mode&modeAnyX == 0 {
-			return dfs.EACCES
-		}
-		return nil
-	}
-	if v.today != nil && in.IsDir() {
+	if v.today != nil && in.IsDir() && !root(cred) {
 		g, err := v.gatesOf(in)
 		if err != nil {
 			return err
 		}
 		return g.pass(cred, mask)
 	}
-	// Linux does not read a list whose mask allows nothing.
-	if in.Flags&dfs.FlagAccessACL != 0 && in.Mode&0o070 != 0 {
-		list, err := v.acl(in, dfs.XattrAccessACL)
-		if err != nil {
+	var list []byte
+	if access.NeedsACL(&in.Attr, cred) {
+		var err error
+		if list, err = v.aclBytes(in, dfs.XattrAccessACL); err != nil {
 			return err
 		}
-		if list != nil {
-			if !list.permits(in, cred, uint16(mask)) {
-				return dfs.EACCES
-			}
-			return nil
-		}
 	}
-	bits := in.Mode
-	switch {
-	case cred.UID == in.UID:
-		bits >>= 6
-	case inGroup(cred, in.GID):
-		bits >>= 3
-	}
-	if mask&^bits&7 != 0 {
-		return dfs.EACCES
-	}
-	return nil
+	return access.May(&in.Attr, list, cred, mask)
 }
 
 // owns reports whether the caller may do what only the owner and root may.
@@ -87,7 +64,7 @@ func (v View) mayRemove(cred *dfs.Cred, dir, victim *inode) error {
 	if err := v.may(dir, cred, mayWrite|mayExec); err != nil {
 		return err
 	}
-	if dir.Mode&modeSticky != 0 && !victim.owns(cred) && !dir.owns(cred) {
+	if !cred.Checked && access.Sticks(&dir.Attr, &victim.Attr, cred) {
 		return dfs.EPERM
 	}
 	return nil

@@ -65,6 +65,9 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 		in.Atime, in.Mtime = from.Atime, from.Mtime
 	}
 	in.newBytes()
+	if !more {
+		in.s3.digest, in.s3.implied = from.s3.digest, from.s3.implied
+	}
 	tx.change(in)
 	rep := tx.attr(in)
 	rep.More = more
@@ -90,6 +93,7 @@ func (o *Recover) target(tx *tx, from *inode) (*inode, error) {
 	}
 	in := tx.newInode(ino, from.Mode)
 	in.Rdev, in.Layout, in.Area, in.target = from.Rdev, from.Layout, parent.Area, from.target
+	in.s3 = from.s3.copied()
 	tx.created(in)
 	return in, cmp.Or(tx.inherit(in, from), tx.giveName(in, parent, b, o.Name))
 }

@@ -205,7 +205,7 @@ func (tx *tx) joinInPlace(in *inode, off, end uint64) error {
 // noteShared marks a chunk whose live bytes have grown without a write. Some of them count more than once from then on.
 func (tx *tx) noteShared(c *chunk) {
 	switch tx.c.Op.(type) {
-	case *Commit, *Replay, *Repoint:
+	case *Commit, *Replay, *Repoint, *Fill, *Publish:
 	default:
 		c.shared = c.shared || tx.memo.level >= ExactLevel && c.live > c.liveBefore
 	}

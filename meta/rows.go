@@ -28,6 +28,7 @@ type inode struct {
 	held    bool    // it is in the trash, and counts for quotas because a program may have it open
 	hides   bool    // a folder that closes a removed one below it; see markHiding
 	descent descent // of a folder that a restore has made
+	s3      objectMarks
 
 	dirty   bool
 	inPlace bool   // the change is nothing that a snapshot has to keep
@@ -59,6 +60,7 @@ const (
 	inodeHeld
 	inodeHides
 	inodeDescent
+	inodeObject
 	inodeEnd
 )
 
@@ -86,6 +88,7 @@ func (in *inode) encode(b []byte) []byte {
 	set(inodeHeld, in.held)
 	set(inodeHides, in.hides)
 	set(inodeDescent, in.descent != descent{})
+	set(inodeObject, in.s3 != objectMarks{})
 	set(inodeWritten, in.Written != 0 && in.Written != in.Change)
 
 	b = append(b, rowVersion)
@@ -139,6 +142,9 @@ func (in *inode) encode(b []byte) []byte {
 	}
 	if has&inodeDescent != 0 {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(in.descent.source)), uint64(in.descent.first))
+	}
+	if has&inodeObject != 0 {
+		b = in.s3.encode(b)
 	}
 	return b
 }
@@ -213,6 +219,9 @@ func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 	}
 	if has&inodeDescent != 0 {
 		in.descent = descent{dfs.Ino(d.uvarint()), dfs.Ino(d.uvarint())}
+	}
+	if has&inodeObject != 0 {
+		in.s3.read(&d)
 	}
 	return in, d.done()
 }

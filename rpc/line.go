@@ -45,6 +45,11 @@ var lineCalls = map[string]bool{
 	metapb.Meta_GetXattr_FullMethodName:  true,
 	metapb.Meta_ListXattr_FullMethodName: true,
 	metapb.Meta_StatFS_FullMethodName:    true,
+
+	metapb.Objects_FindObject_FullMethodName:    true,
+	metapb.Objects_HoldObject_FullMethodName:    true,
+	metapb.Objects_ListKeys_FullMethodName:      true,
+	metapb.Objects_ChangeObjects_FullMethodName: true,
 }
 
 // lines are the lines to one address. It stands between a grpc.ClientConn and its callers, and passes to

@@ -59,7 +59,8 @@ func newAuthToken(g *global) *cobra.Command {
 		Long: `Prints TOKEN@ADDRESSES. A program needs it at its first start only, in place of the
 addresses of the masters. Keep it secret until it ends: any program that has it can join.
 
---ro, --root-squash and --path make a token for mounts only. A master gets the key of the
+--ro, --root-squash and --path make a token for mounts, or with --role s3 for gateways.
+A gateway can read the secrets of the S3 keys within its folder. A master gets the key of the
 authority, and so all rights.`,
 		Example: `  dfs auth token --role mount --uses 1
   dfs auth token --ro --path /home/ann                   # mounts that read this folder only
@@ -85,7 +86,7 @@ authority, and so all rights.`,
 				if err != nil {
 					return cli.Usagef("--role: %w", err)
 				}
-				if limited && role != auth.Mount {
+				if limited && !role.IsClient() {
 					return cli.Usagef("--ro, --root-squash and --path limit only mounts, and the role %s would have all its rights: use --role mount", role)
 				}
 				req.Roles = append(req.Roles, uint32(role))
@@ -120,7 +121,7 @@ authority, and so all rights.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&roles, "role", []string{"chunk", "mount"}, "what the token admits: master, chunk, mount, admin or viewer")
+	f.StringSliceVar(&roles, "role", []string{"chunk", "mount"}, "what the token admits: master, chunk, mount, s3, admin or viewer")
 	f.StringVar(&valid, "for", "24h", "how long the token is valid")
 	f.Uint32Var(&uses, "uses", 0, "how many programs it admits; 0, the default, is any number")
 	f.BoolVar(&readOnly, "ro", false, "mounts with it cannot change anything")
@@ -217,7 +218,7 @@ func hasEnded(c *authpb.Certificate, authorities []string) bool {
 
 // rights describes what a mount may do.
 func rights(role auth.Role, r dfs.Restrictions, path string) string {
-	if role != auth.Mount {
+	if !role.IsClient() {
 		return "-"
 	}
 	text := "write"

@@ -81,6 +81,7 @@ func newCommand() *cobra.Command {
 		newMaster(g),
 		newConfig(g),
 		newAuth(g),
+		newS3(g),
 		newMeta(g),
 		newClients(g),
 		newLock(g),

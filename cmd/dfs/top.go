@@ -68,7 +68,7 @@ CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list'.
 
 BUSY is the time of all operations: 200 % means that two wait all the time. RECALLS are leases
 that a client had to return. Many of them on one file mean that machines take turns on it.
-What the kernel answers from its cache does not count.
+What the kernel answers from its cache does not count. --by user also names the keys of S3.
 
 With --for, one table has the whole time. Otherwise a new one comes every 2 s.`,
 		Example: `  dfs top
@@ -152,7 +152,7 @@ func (t *top) add(r *adminpb.WatchReply) {
 		name := clientText(r.Session)
 		switch {
 		case t.by == "user":
-			name = t.users.of(row.Uid)
+			name = withKey(t.users.of(row.Uid), row.AccessKey)
 		case t.by == "folder":
 			name = string(row.Folder)
 		case t.by == "file" && len(row.Path) == 0 && len(row.Folder) > 0:
@@ -173,6 +173,14 @@ func (t *top) add(r *adminpb.WatchReply) {
 		sum.Written += w.GetWritten()
 		sum.Recalls += w.GetRecalls()
 	}
+}
+
+// withKey adds the name of an access key of S3 to that of its user.
+func withKey(user, key string) string {
+	if key == "" {
+		return user
+	}
+	return user + " (key " + key + ")"
 }
 
 // take returns the work since the last screen.

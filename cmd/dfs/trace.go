@@ -22,8 +22,9 @@ type operationView struct {
 	Schema    string    `json:"schema"` // dfs.trace/v1
 	Time      time.Time `json:"time"`
 	Client    string    `json:"client"`
-	User      string    `json:"user"` // "-" for a recall
-	PID       uint32    `json:"pid"`  // of the thread
+	User      string    `json:"user"`          // "-" for a recall
+	Key       string    `json:"key,omitempty"` // of S3
+	PID       uint32    `json:"pid"`           // of the thread
 	Operation string    `json:"operation"`
 	Path      string    `json:"path"`
 	Exact     []byte    `json:"path_bytes,omitempty"` // when it is not UTF-8
@@ -108,7 +109,7 @@ A "recall" is a lease that the client has returned for another one.
 func operationOf(s *adminpb.Session, op *adminpb.WatchReply_Operation, users userNames) operationView {
 	seconds := func(nanos int64) float64 { return time.Duration(max(nanos, 0)).Seconds() }
 	v := operationView{
-		Schema: "dfs.trace/v1", Time: time.Unix(0, op.BeganNanos), Client: clientText(s), User: users.of(op.Uid), PID: op.Pid,
+		Schema: "dfs.trace/v1", Time: time.Unix(0, op.BeganNanos), Client: clientText(s), User: users.of(op.Uid), Key: op.AccessKey, PID: op.Pid,
 		Operation: op.Name, Path: string(op.Path), Exact: cli.Bytes(string(op.Path)), Bytes: op.Bytes, Result: "ok",
 		Seconds: seconds(op.Nanos), InClient: seconds(op.Nanos - op.KernelNanos - op.LeaderNanos - op.ChunkNanos), AtLeader: seconds(op.LeaderNanos),
 		AtChunks: seconds(op.ChunkNanos - op.DiskNanos), OnDisks: seconds(op.DiskNanos), InKernel: seconds(op.KernelNanos),
@@ -133,7 +134,7 @@ func (v operationView) print(out io.Writer, asJSON bool) error {
 		}
 		return text.Duration(time.Duration(seconds * 1e9))
 	}
-	bytes, by := "-", v.User
+	bytes, by := "-", withKey(v.User, v.Key)
 	if v.Bytes > 0 {
 		bytes = text.Bytes(v.Bytes)
 	}

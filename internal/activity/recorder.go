@@ -23,6 +23,7 @@ type Operation struct {
 	Ino           dfs.Ino // of the folder, if there is a name
 	Name          string
 	UID, PID      uint32
+	AccessKey     string // on a gateway: the name of the key
 	Read, Written int
 	Began         time.Time
 	Took          time.Duration
@@ -57,9 +58,10 @@ type Place struct {
 
 // key is what a row counts.
 type key struct {
-	ino    dfs.Ino // 0: several
-	folder dfs.Ino // of those
-	uid    int64   // -1: none
+	ino       dfs.Ino // 0: several
+	folder    dfs.Ino // of those
+	uid       int64   // -1: none
+	accessKey string
 }
 
 // Want sets how much a report may have, and reports whether an admin watches.
@@ -134,7 +136,7 @@ func (r *Recorder) record(op *Operation, uid int64, w *metapb.Work) {
 		if r.rows == nil {
 			r.rows = map[key]*metapb.Work{}
 		}
-		count(r.rows, key{ino: op.Ino, uid: uid}, w, keysMax)
+		count(r.rows, key{ino: op.Ino, uid: uid, accessKey: op.AccessKey}, w, keysMax)
 	}
 	switch most := r.tracedMax.Load(); {
 	case most == 0:
@@ -146,7 +148,7 @@ func (r *Recorder) record(op *Operation, uid int64, w *metapb.Work) {
 			place = &metapb.Place{Folder: uint64(op.Ino), Name: []byte(op.Name)}
 		}
 		r.traced = append(r.traced, &metapb.Activity_Operation{
-			Name: op.Kind, Place: place, Uid: userOf(uid), Pid: op.PID, BeganNanos: op.Began.UnixNano(), Nanos: int64(op.Took),
+			Name: op.Kind, Place: place, Uid: userOf(uid), Pid: op.PID, AccessKey: op.AccessKey, BeganNanos: op.Began.UnixNano(), Nanos: int64(op.Took),
 			LeaderNanos: op.waited[Leader].Load(), ChunkNanos: op.waited[Chunks].Load(), KernelNanos: op.waited[Kernel].Load(),
 			DiskNanos: min(int64(op.disk.Total()), op.waited[Chunks].Load()), Bytes: uint64(op.Read + op.Written), Errno: uint32(op.Errno),
 		})
@@ -163,7 +165,7 @@ func userOf(uid int64) *uint32 {
 // count adds work to a row. Beyond most rows it goes to the row of its user, and beyond twice as many to one last row.
 func count(rows map[key]*metapb.Work, k key, w *metapb.Work, most int) {
 	if rows[k] == nil && len(rows) >= most {
-		k = key{uid: k.uid}
+		k = key{uid: k.uid, accessKey: k.accessKey}
 	}
 	if rows[k] == nil && len(rows) >= 2*most {
 		k = key{uid: -1}

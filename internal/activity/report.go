@@ -52,7 +52,7 @@ func (p *Reporter) Next(ahead time.Duration) *metapb.Activity {
 		}
 	}
 	for k, w := range shorten(rows, places, max(int(r.rowsMax.Load()), 4)) {
-		report.Rows = append(report.Rows, &metapb.Activity_Row{Place: placeOf(k.ino, k.folder), Uid: userOf(k.uid), Work: w})
+		report.Rows = append(report.Rows, &metapb.Activity_Row{Place: placeOf(k.ino, k.folder), Uid: userOf(k.uid), AccessKey: k.accessKey, Work: w})
 	}
 	return report
 }
@@ -68,7 +68,7 @@ func shorten(rows map[key]*metapb.Work, places map[dfs.Ino]Place, most int) map[
 	for i, k := range slices.SortedFunc(maps.Keys(rows), func(a, b key) int { return cmp.Compare(weight(b), weight(a)) }) {
 		to := k
 		if i >= most/4 {
-			to = key{folder: places[k.ino].Folder, uid: k.uid}
+			to = key{folder: places[k.ino].Folder, uid: k.uid, accessKey: k.accessKey}
 		}
 		count(short, to, rows[k], most/2)
 	}

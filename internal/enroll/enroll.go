@@ -92,7 +92,7 @@ func (p *Program) complete() {
 	if p.ReadFile == nil {
 		p.ReadFile = os.ReadFile
 	}
-	p.NoAdmin = p.Role == auth.Mount && filepath.IsAbs(p.Mountpoint) // it serves all programs of the machine
+	p.NoAdmin = p.Role == auth.S3 || p.Role == auth.Mount && filepath.IsAbs(p.Mountpoint) // it serves all programs of the machine
 	if u, err := user.Current(); err == nil && p.Name == "" {
 		p.Name = u.Username + "@" + p.Host
 	}

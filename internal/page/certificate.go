@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -37,6 +38,11 @@ type identity struct {
 	read    time.Time // when it was read from an admin's file
 }
 
+// Certificates returns tls.Config.GetCertificate for another server that programs outside the cluster reach.
+func Certificates(cfg Config) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	return (&identity{cfg: cfg}).certificate
+}
+
 func decodeCertificate(b []byte) (*tls.Certificate, error) {
 	c, err := tls.X509KeyPair(b, b)
 	return &c, err
@@ -64,12 +70,12 @@ func (id *identity) certificate(*tls.ClientHelloInfo) (_ *tls.Certificate, err e
 		!slices.ContainsFunc(hosts, func(host string) bool { return c.Leaf.VerifyHostname(host) != nil }) {
 		return c, nil
 	}
-	b, err := newCertificate(id.cfg.Master, hosts, now)
+	b, err := newCertificate(id.cfg.Master, hosts, now, cmp.Or(id.cfg.Valid, certificateValid))
 	if err != nil {
 		return nil, err
 	}
 	if err := disk.WriteFile(id.cfg.FS, id.cfg.OwnFile, b); err != nil {
-		id.cfg.Logger.Warn("cannot keep the certificate of the page: the next start makes another one", "err", err)
+		id.cfg.Logger.Warn("cannot keep the certificate for HTTPS: the next start makes another one", "err", err)
 	}
 	id.current, err = decodeCertificate(b)
 	return id.current, err
@@ -93,21 +99,21 @@ func (id *identity) givenLocked(now time.Time) (*tls.Certificate, error) {
 	case id.current == nil:
 		return nil, err
 	default:
-		id.cfg.Logger.Warn("cannot read the certificate of the page again", "err", err)
+		id.cfg.Logger.Warn("cannot read the certificate for HTTPS again", "err", err)
 	}
 	return id.current, nil
 }
 
 // newCertificate returns a certificate that has signed itself, and its key. It can sign no other one, so a browser that
 // trusts it trusts this page alone.
-func newCertificate(master string, hosts []string, now time.Time) ([]byte, error) {
+func newCertificate(master string, hosts []string, now time.Time, valid time.Duration) ([]byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
 	}
 	from := now.Add(-24 * time.Hour) // a browser's clock may be late
 	c := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "dfs " + master}, NotBefore: from, NotAfter: from.Add(certificateValid),
+		Subject: pkix.Name{CommonName: "dfs " + master}, NotBefore: from, NotAfter: from.Add(valid),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, BasicConstraintsValid: true,
 	}
 	for _, host := range hosts {

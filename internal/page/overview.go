@@ -38,6 +38,15 @@ type overview struct {
 	Quotas    some[*adminpb.Quota]
 	Snapshots some[*adminpb.Snapshot]
 	History   some[*adminpb.HistoryReply_Area]
+	Keys      []AccessKey
+	MoreKeys  bool
+}
+
+// AccessKey is a key of S3, without its secret.
+type AccessKey struct {
+	Name, ID, Path string
+	UID            uint32
+	ReadOnly       bool
 }
 
 type client struct {
@@ -85,6 +94,11 @@ func (s *Server) overview(ctx context.Context) *overview {
 	var wg sync.WaitGroup
 	for i, p := range parts {
 		wg.Go(func() { errs[i] = p.ask(ctx, leader) })
+	}
+	if s.cfg.AccessKeys != nil {
+		keys, more, _ := s.cfg.AccessKeys(ctx) // an older leader has none
+		slices.SortFunc(keys, func(a, b AccessKey) int { return cmp.Compare(a.Name, b.Name) })
+		o.Keys, o.MoreKeys = headOf(keys, rowsShown).Rows, more || len(keys) > rowsShown
 	}
 	wg.Wait()
 	for i, p := range parts {

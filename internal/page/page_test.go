@@ -120,7 +120,7 @@ func TestCertificateOfAnAdminIsReadAgain(t *testing.T) {
 		t.Error("a missing file is no error")
 	}
 	for _, step := range []struct{ name, want string }{{"a", "a"}, {"b", "b"}, {"", "b"}} {
-		b, err := newCertificate("m", []string{step.name}, time.Now())
+		b, err := newCertificate("m", []string{step.name}, time.Now(), certificateValid)
 		if step.name == "" {
 			b = b[:100] // it is being written
 		}

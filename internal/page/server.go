@@ -45,11 +45,13 @@ type Config struct {
 	Now    func() time.Time
 
 	FS        disk.FS
-	OwnFile   string // keeps the certificate that the server makes
-	GivenFile string // has an admin's certificate; empty: none
+	OwnFile   string        // keeps the certificate that the server makes
+	Valid     time.Duration // of that certificate; 0: as long as browsers accept
+	GivenFile string        // has an admin's certificate; empty: none
 
 	Leader     func() (adminpb.AdminClient, error)
-	Leaderless func() *adminpb.StatusReply // the status while no leader answers
+	AccessKeys func(context.Context) (first []AccessKey, more bool, err error) // nil: there are none
+	Leaderless func() *adminpb.StatusReply                                     // the status while no leader answers
 }
 
 // Server serves a page until Close.

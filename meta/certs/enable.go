@@ -57,6 +57,9 @@ func (s *Service) Enable(ctx context.Context, req *authpb.EnableRequest) (*authp
 	if err := l.term.Need(ctx, meta.LevelOf(&meta.PutEntries{})); err != nil {
 		return nil, s.group.Failure(err)
 	}
+	if err := l.sealForBoth(ctx, next); err != nil {
+		return nil, err
+	}
 	now.Tokens = now.Tokens || req.Tokens
 	now.Authorities = append([]string{next.ID()}, now.Authorities...)
 	if err := s.group.Carry(ctx, &meta.SetConfig{Name: dfs.SecuritySetting, Value: now.String()}); err != nil {
@@ -65,6 +68,7 @@ func (s *Service) Enable(ctx context.Context, req *authpb.EnableRequest) (*authp
 	if err := errors.Join(s.group.LookAtMap(), s.useNewest(ctx)); err != nil {
 		return nil, s.group.Failure(err)
 	}
+	l.term.Log("the old authority can still open the secrets of S3 keys", l.cfg.Reseal(ctx, next))
 	s.Note(ctx, "a new authority, %s", next.ID())
 	return &authpb.EnableReply{Authority: next.ID()}, nil
 }

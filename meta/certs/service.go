@@ -76,6 +76,8 @@ type LeaderConfig struct {
 	WakeServers   func() // has the leader look at the chunk servers now
 	BeginArea     func(ctx context.Context, folder dfs.Ino) (was, numbered bool, err error)
 	Numbered      func() uint64 // counts the inodes that have got the number of an area
+	// Reseal seals the secrets that the first authority can open for these authorities alone.
+	Reseal func(context.Context, ...*auth.Authority) error
 }
 
 // Leader keeps account of certificates for one term.

@@ -56,7 +56,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		return nil, err
 	}
 	role := auth.Role(req.Role)
-	if req.Role < uint32(auth.Mount) || req.Role > uint32(auth.Admin) || len(req.Name) > dfs.NameMax || len(req.Host) > dfs.NameMax {
+	if req.Role < uint32(auth.Mount) || req.Role > uint32(auth.S3) || len(req.Name) > dfs.NameMax || len(req.Host) > dfs.NameMax {
 		return nil, status.Error(codes.InvalidArgument, "the request names no role, or its texts are too long")
 	}
 	if role != auth.Chunk && role != auth.Master {
@@ -74,7 +74,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		if err := s.genuine(ctx); err != nil {
 			return nil, err
 		}
-	case s.trustsStrangers() && (role == auth.Mount || role == auth.Chunk || role == auth.Master):
+	case s.trustsStrangers() && (role.IsClient() || role == auth.Chunk || role == auth.Master):
 		if err := s.itself(ctx, role, req.Id); err != nil {
 			return nil, err
 		}

@@ -81,9 +81,9 @@ func checkRoles(req *authpb.NewTokenRequest) error {
 	}
 	for _, n := range req.Roles {
 		switch {
-		case n < uint32(auth.Mount) || n > uint32(auth.Admin):
+		case n < uint32(auth.Mount) || n > uint32(auth.S3):
 			return status.Errorf(codes.InvalidArgument, "the leader knows no role %d", n)
-		case n != uint32(auth.Mount) && (req.Restrict != 0 || req.Area != 0):
+		case !auth.Role(n).IsClient() && (req.Restrict != 0 || req.Area != 0):
 			return status.Errorf(codes.InvalidArgument, "only mounts can be limited, and the role %s would have all its rights: use --role mount", auth.Role(n))
 		}
 	}
@@ -151,7 +151,7 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 		return refuse("was used already")
 	case !slices.Contains(t.Roles, uint32(role)):
 		return refuse(fmt.Sprintf("does not admit the role %s", role))
-	case role != auth.Mount && (t.Restrict != 0 || t.Area != 0): // an older leader has made it
+	case !role.IsClient() && (t.Restrict != 0 || t.Area != 0): // an older leader has made it
 		return refuse("is limited, so it admits only mounts")
 	}
 	if t.Uses != unlimited {

@@ -144,7 +144,7 @@ func (k *Keeper) ChangeSnapshots(ctx context.Context, req *metapb.ChangeSnapshot
 	case err != nil:
 	case dfs.Ino(req.Parent) != dfs.RootIno.In(dfs.SlotSnapshots) || session.ID == 0 || session.Restrict&dfs.ReadOnly != 0:
 		err = dfs.EROFS
-	case session.Restrict.Squash(rpc.CredFromProto(req.Cred)).UID != 0, req.Remove && caller.Role == auth.Mount && !k.cfg.Open():
+	case session.Restrict.Squash(rpc.CredFromProto(req.Cred)).UID != 0, req.Remove && caller.Role.IsClient() && !k.cfg.Open():
 		err = dfs.EPERM
 	case req.Remove && old.Name != asked:
 		err = dfs.ENOTDIR

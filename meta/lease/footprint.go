@@ -49,6 +49,9 @@ func Footprint(commands []meta.Command) (names, victims []Name, inos []dfs.Ino) 
 		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob:
 			n, v, i := treeFootprint(op)
 			names, victims, inos = append(names, n...), append(victims, v...), append(inos, i...)
+		case *meta.Fill, *meta.Splice, *meta.Publish, *meta.Unpublish:
+			v, i := objectFootprint(op)
+			victims, inos = append(victims, v...), append(inos, i...)
 		case *meta.Commit:
 			for _, f := range op.Files {
 				if !f.Move { // a move changes nothing that a program sees
@@ -82,4 +85,28 @@ func treeFootprint(op meta.Op) (names, victims []Name, inos []dfs.Ino) {
 		}
 	}
 	return names, nil, inos
+}
+
+// objectFootprint is footprint for the commands of S3. A mount may have a speculative lease on a draft.
+func objectFootprint(op meta.Op) (victims []Name, inos []dfs.Ino) {
+	var spot meta.Spot
+	switch op := op.(type) {
+	case *meta.Fill:
+		return nil, []dfs.Ino{op.Ino}
+	case *meta.Splice:
+		return nil, []dfs.Ino{op.Range.To}
+	case *meta.Publish:
+		if spot = op.Spot; op.Drafted {
+			inos = append(inos, op.Ino)
+		}
+	case *meta.Unpublish:
+		spot = op.Spot
+		for _, e := range op.Above {
+			victims, inos = append(victims, Name{e.Folder, e.Name}), append(inos, e.Folder)
+		}
+	}
+	for _, name := range spot.Names() {
+		victims = append(victims, Name{spot.Folder, name})
+	}
+	return victims, append(inos, spot.Folder)
 }

@@ -82,6 +82,7 @@ type Table struct {
 	unusedAt  time.Time // of the last RETURN_UNUSED
 	cuts      []*Cut    // of the snapshots that are being created: see metapb.Recall.hold
 	grants    grantTable
+	yielded   uint64 // see Downgrades
 	looks     uint64 // at a lease or a session, by requests that wait for answers; tests count them
 }
 

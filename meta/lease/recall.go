@@ -181,7 +181,8 @@ func (t *Table) TakeBack(session dfs.SessionID, returned []*metapb.Returned) {
 		}
 		if h.passed {
 			t.serial++
-			h.serial, h.exclusive, h.passed, h.second = t.serial, false, false, true
+			t.endExclusiveLocked(h)
+			h.serial, h.passed, h.second = t.serial, false, true
 			s.wake.Wake()
 			t.signalLocked(ino, t.entryLocked(ino))
 			continue
@@ -210,7 +211,8 @@ func (t *Table) settleLocked(ino dfs.Ino, h *lease) {
 	if !h.recalled.IsZero() {
 		le.recalled[h.stays]--
 	}
-	h.exclusive, h.recalled, h.stays = false, time.Time{}, staysNothing
+	t.endExclusiveLocked(h)
+	h.recalled, h.stays = time.Time{}, staysNothing
 	if !h.listed {
 		t.ages.renew(h)
 	}

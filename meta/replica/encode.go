@@ -285,9 +285,7 @@ func commandToProto(c *meta.Command) (*logpb.Command, error) {
 			return &logpb.Entry{Table: e.Table, Key: e.Key, Revision: e.Revision, Value: e.Value}
 		})}}
 	case *meta.PutArea:
-		p.Op = &logpb.Command_PutArea{PutArea: &logpb.PutArea{Ino: uint64(op.Ino), Done: op.Done, Entries: slice(op.Entries, func(e meta.Entrance) *logpb.Entrance {
-			return &logpb.Entrance{Folder: uint64(e.Folder), Name: []byte(e.Name), Ino: uint64(e.Ino)}
-		})}}
+		p.Op = &logpb.Command_PutArea{PutArea: &logpb.PutArea{Ino: uint64(op.Ino), Done: op.Done, Entries: slice(op.Entries, entranceToProto)}}
 	case *meta.SetLevel:
 		p.Op = &logpb.Command_SetLevel{SetLevel: &logpb.SetLevel{Level: op.Level, Program: op.Program}}
 	case *meta.SetPhase:
@@ -299,7 +297,7 @@ func commandToProto(c *meta.Command) (*logpb.Command, error) {
 		}
 		p.Op = &logpb.Command_VoidLeases{VoidLeases: v}
 	default:
-		if !keepingToProto(p, op) && !treeToProto(p, op) {
+		if !keepingToProto(p, op) && !treeToProto(p, op) && !objectToProto(p, op) {
 			return nil, fmt.Errorf("the log has no form for %T", c.Op)
 		}
 	}
@@ -380,9 +378,7 @@ func commandFromProto(p *logpb.Command) (meta.Command, error) {
 		c.Op = &meta.SetConfig{Name: op.SetConfig.Name, Value: op.SetConfig.Value}
 	case *logpb.Command_PutArea:
 		o := op.PutArea
-		c.Op = &meta.PutArea{Ino: dfs.Ino(o.Ino), Done: o.Done, Entries: slice(o.Entries, func(e *logpb.Entrance) meta.Entrance {
-			return meta.Entrance{Folder: dfs.Ino(e.Folder), Name: string(e.Name), Ino: dfs.Ino(e.Ino)}
-		})}
+		c.Op = &meta.PutArea{Ino: dfs.Ino(o.Ino), Done: o.Done, Entries: slice(o.Entries, entranceFromProto)}
 	case *logpb.Command_PutEntries:
 		c.Op = &meta.PutEntries{Entries: slice(op.PutEntries.Entries, func(e *logpb.Entry) meta.Entry {
 			return meta.Entry{Table: e.GetTable(), Key: e.GetKey(), Revision: e.GetRevision(), Value: e.GetValue()}
@@ -400,7 +396,7 @@ func commandFromProto(p *logpb.Command) (meta.Command, error) {
 		}
 		c.Op = v
 	default:
-		if c.Op = cmp.Or(keepingFromProto(p), treeFromProto(p)); c.Op == nil {
+		if c.Op = cmp.Or(keepingFromProto(p), treeFromProto(p), objectFromProto(p)); c.Op == nil {
 			return meta.Command{}, fmt.Errorf("the log holds an operation that this program does not know: a newer version of dfs wrote it")
 		}
 	}

@@ -20,9 +20,7 @@ func treeToProto(p *logpb.Command, op meta.Op) bool {
 	case *meta.ContinueClone:
 		p.Op = &logpb.Command_ContinueClone{ContinueClone: &logpb.ContinueClone{Job: op.Job}}
 	case *meta.Prune:
-		p.Op = &logpb.Command_Prune{Prune: &logpb.Prune{Job: op.Job, Entries: slice(op.Entries, func(e meta.Entrance) *logpb.Entrance {
-			return &logpb.Entrance{Folder: uint64(e.Folder), Name: []byte(e.Name), Ino: uint64(e.Ino)}
-		})}}
+		p.Op = &logpb.Command_Prune{Prune: &logpb.Prune{Job: op.Job, Entries: slice(op.Entries, entranceToProto)}}
 	case *meta.StopTreeJob:
 		p.Op = &logpb.Command_StopTreeJob{StopTreeJob: &logpb.StopTreeJob{Job: op.Job, State: uint32(op.State), Error: []byte(op.Error)}}
 	case *meta.EndTreeJob:
@@ -49,9 +47,7 @@ func treeFromProto(p *logpb.Command) meta.Op {
 	case *logpb.Command_ContinueClone:
 		return &meta.ContinueClone{Job: op.ContinueClone.Job}
 	case *logpb.Command_Prune:
-		return &meta.Prune{Job: op.Prune.Job, Entries: slice(op.Prune.Entries, func(e *logpb.Entrance) meta.Entrance {
-			return meta.Entrance{Folder: dfs.Ino(e.Folder), Name: string(e.Name), Ino: dfs.Ino(e.Ino)}
-		})}
+		return &meta.Prune{Job: op.Prune.Job, Entries: slice(op.Prune.Entries, entranceFromProto)}
 	case *logpb.Command_StopTreeJob:
 		o := op.StopTreeJob
 		return &meta.StopTreeJob{Job: o.Job, State: meta.JobState(o.State), Error: string(o.Error)}

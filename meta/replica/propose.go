@@ -85,6 +85,8 @@ func weight(commands []meta.Command) int {
 		switch op := commands[i].Op.(type) {
 		case *meta.Commit:
 			n += commitWeight(op)
+		case *meta.Fill, *meta.Publish, *meta.Unpublish:
+			n += objectWeight(op)
 		case *meta.Replay:
 			n += commitWeight(&op.Commit)
 		case *meta.Access:

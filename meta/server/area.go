@@ -65,7 +65,7 @@ func (s *Server) MayUse(_ context.Context, req *metapb.MayUseRequest) (*metapb.M
 	l.mu.Lock()
 	var sessions []dfs.SessionID
 	for id, f := range l.open {
-		if f.caller.Role == auth.Mount && f.caller.ID == req.Certificate {
+		if f.caller.Role.IsClient() && f.caller.ID == req.Certificate {
 			sessions = append(sessions, id)
 		}
 	}

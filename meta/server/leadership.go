@@ -19,6 +19,7 @@ import (
 	"dfs/meta/history"
 	"dfs/meta/intake"
 	"dfs/meta/lease"
+	"dfs/meta/objects"
 	"dfs/meta/quota"
 	"dfs/meta/repair"
 	"dfs/meta/rewrite"
@@ -48,6 +49,7 @@ type leadership struct {
 	defrag  *rewrite.Defrag
 	stepper stepper
 	certs   *certs.Leader
+	objects *objects.Leader
 
 	history  *history.Keeper
 	quotas   *quota.Keeper

@@ -129,7 +129,7 @@ func (s *Server) owns(caller auth.Identity, id dfs.SessionID) error {
 // reportsEnd reports whether the reply to a request says that the session has ended, so that the client opens another one.
 func (s *Server) reportsEnd(req any, id dfs.SessionID) (ended bool) {
 	switch req.(type) {
-	case *metapb.HeartbeatRequest, *metapb.MutateRequest, *metapb.CloseSessionRequest:
+	case *metapb.HeartbeatRequest, *metapb.MutateRequest, *metapb.ChangeObjectsRequest, *metapb.CloseSessionRequest:
 		err := s.node.LocalRead(func(v meta.View) (err error) { ended, err = v.Ended(id); return err })
 		return err == nil && ended
 	}

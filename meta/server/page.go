@@ -6,11 +6,13 @@ import (
 	"net"
 	"path/filepath"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"dfs/internal/page"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -23,11 +25,12 @@ func (s *Server) startPage() {
 		return
 	}
 	host, _, _ := net.SplitHostPort(s.Addr()) // the master has made this address
+	leader := pageSource(s.leaderForPage)
 	var err error
 	if s.page, err = page.Start(page.Config{
 		Listen: s.cfg.PageListen, Master: s.cfg.Name, Hosts: []string{host, s.cfg.Host}, Logger: s.logger, Now: s.cfg.Now,
 		FS: s.cfg.FS, OwnFile: filepath.Join(s.cfg.Dir, pageFile), GivenFile: s.cfg.PageCertificate,
-		Leader: s.leaderForPage, Leaderless: s.leaderless,
+		Leader: leader.admin, Leaderless: s.leaderless, AccessKeys: leader.accessKeys,
 	}); err != nil {
 		s.logger.Warn("this master serves no page: see --page-listen and --page-certificate", "err", err)
 		return
@@ -36,7 +39,7 @@ func (s *Server) startPage() {
 }
 
 // leaderForPage connects to the leader, also when that is this master.
-func (s *Server) leaderForPage() (adminpb.AdminClient, error) {
+func (s *Server) leaderForPage() (*grpc.ClientConn, error) {
 	st := s.node.Status()
 	addr := s.group.AddrOf(st.Leader)
 	if st.Leading {
@@ -45,8 +48,27 @@ func (s *Server) leaderForPage() (adminpb.AdminClient, error) {
 	if addr == "" {
 		return nil, errors.New("no master leads")
 	}
-	conn, err := s.pool.ConnToMaster(addr)
+	return s.pool.ConnToMaster(addr)
+}
+
+// pageSource is what the page asks the leader.
+type pageSource func() (*grpc.ClientConn, error)
+
+func (connect pageSource) admin() (adminpb.AdminClient, error) {
+	conn, err := connect()
 	return adminpb.NewAdminClient(conn), err
+}
+
+func (connect pageSource) accessKeys(ctx context.Context) (first []page.AccessKey, more bool, err error) {
+	conn, err := connect()
+	if err != nil {
+		return nil, false, err
+	}
+	r, err := metapb.NewObjectsClient(conn).AccessKeys(ctx, &metapb.RegistryPage{})
+	for _, k := range r.GetKeys() {
+		first = append(first, page.AccessKey{Name: k.Name, ID: k.Id, Path: string(k.Actor.GetPath()), UID: k.Actor.GetCred().GetUid(), ReadOnly: k.ReadOnly})
+	}
+	return first, r.GetNext() != 0, err
 }
 
 // PageLink makes a link for a login. The login lasts only while the caller would be let in.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/auth"
 	"dfs/meta"
 	"dfs/meta/area"
 	"dfs/meta/certs"
@@ -40,7 +41,9 @@ func (l *leadership) addParts() {
 	l.defrag, l.jobs = rewrite.NewDefrag(l.Term, defrag), rewrite.NewJobs(l.Term, s.openMover)
 	l.certs = s.certs.Lead(l.Term, certs.LeaderConfig{
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
+		Reseal: func(ctx context.Context, to ...*auth.Authority) error { return l.objects.Reseal(ctx, to...) },
 	})
+	l.objects = leadObjects(l)
 }
 
 // force is change whatever the quotas say.

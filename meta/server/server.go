@@ -256,6 +256,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.grpc.Secure(s.certs.Ring(), guard{s})
 	metapb.RegisterMetaServer(s.grpc, s)
 	metapb.RegisterClusterServer(s.grpc, s)
+	metapb.RegisterObjectsServer(s.grpc, objectsService(s))
 	metapb.RegisterRaftServer(s.grpc, s.group)
 	s.errands = newErrands(s)
 	metapb.RegisterErrandServer(s.grpc, s.errands)

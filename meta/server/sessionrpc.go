@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
-	"dfs/auth"
 	"dfs/meta"
 	"dfs/meta/group"
 	"dfs/meta/lease"
@@ -142,7 +141,7 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 		return nil, s.notReady()
 	}
 	id, heir := dfs.SessionID(req.Session), dfs.SessionID(req.Heir)
-	if caller := rpc.Identity(ctx); heir != 0 && caller.Role == auth.Mount {
+	if caller := rpc.Identity(ctx); heir != 0 && caller.Role.IsClient() {
 		if err := s.owns(caller, heir); err != nil {
 			return nil, err
 		}

@@ -185,7 +185,7 @@ func (n *namer) addRows(v meta.View, report *metapb.Activity, out *adminpb.Watch
 	err := n.learn(v, places)
 	for _, row := range report.Rows {
 		if whole, folder := n.pathOf(row.Place); n.wants(cmp.Or(whole, folder)) {
-			out.Rows = append(out.Rows, &adminpb.WatchReply_Row{Path: tail(whole), Folder: tail(folder), Uid: row.Uid, Work: workForAdmin(row.Work)})
+			out.Rows = append(out.Rows, &adminpb.WatchReply_Row{Path: tail(whole), Folder: tail(folder), Uid: row.Uid, AccessKey: row.AccessKey, Work: workForAdmin(row.Work)})
 		}
 	}
 	return err
@@ -211,7 +211,7 @@ func (n *namer) addOperations(v meta.View, report *metapb.Activity, out *adminpb
 		out.Operations = append(out.Operations, &adminpb.WatchReply_Operation{
 			Name: op.Name, Path: tail(whole), Uid: op.Uid, Pid: op.Pid, BeganNanos: op.BeganNanos, Nanos: op.Nanos,
 			LeaderNanos: op.LeaderNanos, ChunkNanos: op.ChunkNanos, KernelNanos: op.KernelNanos, DiskNanos: op.DiskNanos,
-			Bytes: op.Bytes, Errno: op.Errno,
+			Bytes: op.Bytes, Errno: op.Errno, AccessKey: op.AccessKey,
 		})
 	}
 	return err

@@ -7391,6 +7391,7 @@ type WatchReply_Row struct {
 	Folder        []byte                 `protobuf:"bytes,2,opt,name=folder,proto3" json:"folder,omitempty"` // empty: not known, or several
 	Uid           *uint32                `protobuf:"varint,3,opt,name=uid,proto3,oneof" json:"uid,omitempty"`
 	Work          *Work                  `protobuf:"bytes,4,opt,name=work,proto3" json:"work,omitempty"`
+	AccessKey     string                 `protobuf:"bytes,5,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"` // on a gateway: the name of the key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7453,6 +7454,13 @@ func (x *WatchReply_Row) GetWork() *Work {
 	return nil
 }
 
+func (x *WatchReply_Row) GetAccessKey() string {
+	if x != nil {
+		return x.AccessKey
+	}
+	return ""
+}
+
 type WatchReply_Operation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -7467,6 +7475,7 @@ type WatchReply_Operation struct {
 	Errno         uint32                 `protobuf:"varint,10,opt,name=errno,proto3" json:"errno,omitempty"`
 	KernelNanos   int64                  `protobuf:"varint,11,opt,name=kernel_nanos,json=kernelNanos,proto3" json:"kernel_nanos,omitempty"` // of nanos: waits until the kernel has dropped what it caches
 	DiskNanos     int64                  `protobuf:"varint,12,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"`       // of chunk_nanos: the disks of the chunk servers
+	AccessKey     string                 `protobuf:"bytes,13,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7583,6 +7592,13 @@ func (x *WatchReply_Operation) GetDiskNanos() int64 {
 		return x.DiskNanos
 	}
 	return 0
+}
+
+func (x *WatchReply_Operation) GetAccessKey() string {
+	if x != nil {
+		return x.AccessKey
+	}
+	return ""
 }
 
 type UsageReply_Line struct {
@@ -7795,7 +7811,7 @@ const file_admin_proto_rawDesc = "" +
 	"operations\x18\x01 \x01(\bR\n" +
 	"operations\x12\x1a\n" +
 	"\bsessions\x18\x02 \x03(\x04R\bsessions\x12,\n" +
-	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\"\x98\x05\n" +
+	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\"\xd7\x05\n" +
 	"\n" +
 	"WatchReply\x12/\n" +
 	"\asession\x18\x01 \x01(\v2\x15.dfs.admin.v1.SessionR\asession\x120\n" +
@@ -7803,13 +7819,15 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x03 \x03(\v2\".dfs.admin.v1.WatchReply.OperationR\n" +
 	"operations\x12\x19\n" +
-	"\bleft_out\x18\x04 \x01(\x04R\aleftOut\x1ax\n" +
+	"\bleft_out\x18\x04 \x01(\x04R\aleftOut\x1a\x97\x01\n" +
 	"\x03Row\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\fR\x06folder\x12\x15\n" +
 	"\x03uid\x18\x03 \x01(\rH\x00R\x03uid\x88\x01\x01\x12&\n" +
-	"\x04work\x18\x04 \x01(\v2\x12.dfs.admin.v1.WorkR\x04workB\x06\n" +
-	"\x04_uid\x1a\xcd\x02\n" +
+	"\x04work\x18\x04 \x01(\v2\x12.dfs.admin.v1.WorkR\x04work\x12\x1d\n" +
+	"\n" +
+	"access_key\x18\x05 \x01(\tR\taccessKeyB\x06\n" +
+	"\x04_uid\x1a\xec\x02\n" +
 	"\tOperation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x15\n" +
@@ -7826,7 +7844,9 @@ const file_admin_proto_rawDesc = "" +
 	" \x01(\rR\x05errno\x12!\n" +
 	"\fkernel_nanos\x18\v \x01(\x03R\vkernelNanos\x12\x1d\n" +
 	"\n" +
-	"disk_nanos\x18\f \x01(\x03R\tdiskNanosB\x06\n" +
+	"disk_nanos\x18\f \x01(\x03R\tdiskNanos\x12\x1d\n" +
+	"\n" +
+	"access_key\x18\r \x01(\tR\taccessKeyB\x06\n" +
 	"\x04_uid\"\x11\n" +
 	"\x0fPageLinkRequest\"E\n" +
 	"\rPageLinkReply\x12\x12\n" +

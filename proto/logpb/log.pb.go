@@ -355,6 +355,12 @@ type Command struct {
 	//	*Command_StopTreeJob
 	//	*Command_EndTreeJob
 	//	*Command_ReleaseTrashed
+	//	*Command_Draft
+	//	*Command_Fill
+	//	*Command_Splice
+	//	*Command_Publish
+	//	*Command_Unpublish
+	//	*Command_Order
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -945,6 +951,60 @@ func (x *Command) GetReleaseTrashed() *ReleaseTrashed {
 	return nil
 }
 
+func (x *Command) GetDraft() *Draft {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Draft); ok {
+			return x.Draft
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetFill() *Fill {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Fill); ok {
+			return x.Fill
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSplice() *Splice {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Splice); ok {
+			return x.Splice
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPublish() *Publish {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Publish); ok {
+			return x.Publish
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUnpublish() *Unpublish {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Unpublish); ok {
+			return x.Unpublish
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetOrder() *Order {
+	if x != nil {
+		if x, ok := x.Op.(*Command_Order); ok {
+			return x.Order
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1177,6 +1237,30 @@ type Command_ReleaseTrashed struct {
 	ReleaseTrashed *ReleaseTrashed `protobuf:"bytes,73,opt,name=release_trashed,json=releaseTrashed,proto3,oneof"`
 }
 
+type Command_Draft struct {
+	Draft *Draft `protobuf:"bytes,100,opt,name=draft,proto3,oneof"`
+}
+
+type Command_Fill struct {
+	Fill *Fill `protobuf:"bytes,101,opt,name=fill,proto3,oneof"`
+}
+
+type Command_Splice struct {
+	Splice *Splice `protobuf:"bytes,102,opt,name=splice,proto3,oneof"`
+}
+
+type Command_Publish struct {
+	Publish *Publish `protobuf:"bytes,103,opt,name=publish,proto3,oneof"`
+}
+
+type Command_Unpublish struct {
+	Unpublish *Unpublish `protobuf:"bytes,104,opt,name=unpublish,proto3,oneof"`
+}
+
+type Command_Order struct {
+	Order *Order `protobuf:"bytes,105,opt,name=order,proto3,oneof"`
+}
+
 func (*Command_Create) isCommand_Op() {}
 
 func (*Command_Link) isCommand_Op() {}
@@ -1290,6 +1374,18 @@ func (*Command_StopTreeJob) isCommand_Op() {}
 func (*Command_EndTreeJob) isCommand_Op() {}
 
 func (*Command_ReleaseTrashed) isCommand_Op() {}
+
+func (*Command_Draft) isCommand_Op() {}
+
+func (*Command_Fill) isCommand_Op() {}
+
+func (*Command_Splice) isCommand_Op() {}
+
+func (*Command_Publish) isCommand_Op() {}
+
+func (*Command_Unpublish) isCommand_Op() {}
+
+func (*Command_Order) isCommand_Op() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5597,6 +5693,558 @@ func (x *Refuse) GetErrno() uint32 {
 	return 0
 }
 
+type Spot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Uploads       bool                   `protobuf:"varint,3,opt,name=uploads,proto3" json:"uploads,omitempty"`
+	Unmade        bool                   `protobuf:"varint,4,opt,name=unmade,proto3" json:"unmade,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Spot) Reset() {
+	*x = Spot{}
+	mi := &file_log_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Spot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Spot) ProtoMessage() {}
+
+func (x *Spot) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Spot.ProtoReflect.Descriptor instead.
+func (*Spot) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *Spot) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *Spot) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Spot) GetUploads() bool {
+	if x != nil {
+		return x.Uploads
+	}
+	return false
+}
+
+func (x *Spot) GetUnmade() bool {
+	if x != nil {
+		return x.Unmade
+	}
+	return false
+}
+
+type Condition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Match         []byte                 `protobuf:"bytes,1,opt,name=match,proto3" json:"match,omitempty"`
+	NoneMatch     []byte                 `protobuf:"bytes,2,opt,name=none_match,json=noneMatch,proto3" json:"none_match,omitempty"`
+	Size          *int64                 `protobuf:"varint,3,opt,name=size,proto3,oneof" json:"size,omitempty"`
+	Mtime         *int64                 `protobuf:"varint,4,opt,name=mtime,proto3,oneof" json:"mtime,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Condition) Reset() {
+	*x = Condition{}
+	mi := &file_log_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Condition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Condition) ProtoMessage() {}
+
+func (x *Condition) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Condition.ProtoReflect.Descriptor instead.
+func (*Condition) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *Condition) GetMatch() []byte {
+	if x != nil {
+		return x.Match
+	}
+	return nil
+}
+
+func (x *Condition) GetNoneMatch() []byte {
+	if x != nil {
+		return x.NoneMatch
+	}
+	return nil
+}
+
+func (x *Condition) GetSize() int64 {
+	if x != nil && x.Size != nil {
+		return *x.Size
+	}
+	return 0
+}
+
+func (x *Condition) GetMtime() int64 {
+	if x != nil && x.Mtime != nil {
+		return *x.Mtime
+	}
+	return 0
+}
+
+type Draft struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
+	Layout        uint32                 `protobuf:"varint,3,opt,name=layout,proto3" json:"layout,omitempty"`
+	Size          uint64                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	Joins         bool                   `protobuf:"varint,5,opt,name=joins,proto3" json:"joins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Draft) Reset() {
+	*x = Draft{}
+	mi := &file_log_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Draft) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Draft) ProtoMessage() {}
+
+func (x *Draft) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Draft.ProtoReflect.Descriptor instead.
+func (*Draft) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *Draft) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *Draft) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Draft) GetLayout() uint32 {
+	if x != nil {
+		return x.Layout
+	}
+	return 0
+}
+
+func (x *Draft) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Draft) GetJoins() bool {
+	if x != nil {
+		return x.Joins
+	}
+	return false
+}
+
+type Fill struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Extents       []*Extent              `protobuf:"bytes,2,rep,name=extents,proto3" json:"extents,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fill) Reset() {
+	*x = Fill{}
+	mi := &file_log_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fill) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fill) ProtoMessage() {}
+
+func (x *Fill) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fill.ProtoReflect.Descriptor instead.
+func (*Fill) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *Fill) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Fill) GetExtents() []*Extent {
+	if x != nil {
+		return x.Extents
+	}
+	return nil
+}
+
+type Splice struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Range         *CopyRange             `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
+	Written       uint64                 `protobuf:"varint,2,opt,name=written,proto3" json:"written,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Splice) Reset() {
+	*x = Splice{}
+	mi := &file_log_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Splice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Splice) ProtoMessage() {}
+
+func (x *Splice) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Splice.ProtoReflect.Descriptor instead.
+func (*Splice) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *Splice) GetRange() *CopyRange {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+func (x *Splice) GetWritten() uint64 {
+	if x != nil {
+		return x.Written
+	}
+	return 0
+}
+
+type Publish struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Spot          *Spot                  `protobuf:"bytes,1,opt,name=spot,proto3" json:"spot,omitempty"`
+	Condition     *Condition             `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
+	Ino           uint64                 `protobuf:"varint,3,opt,name=ino,proto3" json:"ino,omitempty"`
+	Drafted       bool                   `protobuf:"varint,4,opt,name=drafted,proto3" json:"drafted,omitempty"`
+	Layout        uint32                 `protobuf:"varint,5,opt,name=layout,proto3" json:"layout,omitempty"`
+	Area          uint64                 `protobuf:"varint,6,opt,name=area,proto3" json:"area,omitempty"`
+	Extents       []*Extent              `protobuf:"bytes,7,rep,name=extents,proto3" json:"extents,omitempty"`
+	Umask         uint32                 `protobuf:"varint,8,opt,name=umask,proto3" json:"umask,omitempty"`
+	Etag          []byte                 `protobuf:"bytes,9,opt,name=etag,proto3" json:"etag,omitempty"`
+	Checksum      []byte                 `protobuf:"bytes,10,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	Xattrs        []*Publish_Xattr       `protobuf:"bytes,11,rep,name=xattrs,proto3" json:"xattrs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Publish) Reset() {
+	*x = Publish{}
+	mi := &file_log_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Publish) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Publish) ProtoMessage() {}
+
+func (x *Publish) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Publish.ProtoReflect.Descriptor instead.
+func (*Publish) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{76}
+}
+
+func (x *Publish) GetSpot() *Spot {
+	if x != nil {
+		return x.Spot
+	}
+	return nil
+}
+
+func (x *Publish) GetCondition() *Condition {
+	if x != nil {
+		return x.Condition
+	}
+	return nil
+}
+
+func (x *Publish) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *Publish) GetDrafted() bool {
+	if x != nil {
+		return x.Drafted
+	}
+	return false
+}
+
+func (x *Publish) GetLayout() uint32 {
+	if x != nil {
+		return x.Layout
+	}
+	return 0
+}
+
+func (x *Publish) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
+func (x *Publish) GetExtents() []*Extent {
+	if x != nil {
+		return x.Extents
+	}
+	return nil
+}
+
+func (x *Publish) GetUmask() uint32 {
+	if x != nil {
+		return x.Umask
+	}
+	return 0
+}
+
+func (x *Publish) GetEtag() []byte {
+	if x != nil {
+		return x.Etag
+	}
+	return nil
+}
+
+func (x *Publish) GetChecksum() []byte {
+	if x != nil {
+		return x.Checksum
+	}
+	return nil
+}
+
+func (x *Publish) GetXattrs() []*Publish_Xattr {
+	if x != nil {
+		return x.Xattrs
+	}
+	return nil
+}
+
+type Unpublish struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Spot          *Spot                  `protobuf:"bytes,1,opt,name=spot,proto3" json:"spot,omitempty"`
+	Condition     *Condition             `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
+	Bucket        uint64                 `protobuf:"varint,3,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Above         []*Entrance            `protobuf:"bytes,4,rep,name=above,proto3" json:"above,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Unpublish) Reset() {
+	*x = Unpublish{}
+	mi := &file_log_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Unpublish) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Unpublish) ProtoMessage() {}
+
+func (x *Unpublish) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Unpublish.ProtoReflect.Descriptor instead.
+func (*Unpublish) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *Unpublish) GetSpot() *Spot {
+	if x != nil {
+		return x.Spot
+	}
+	return nil
+}
+
+func (x *Unpublish) GetCondition() *Condition {
+	if x != nil {
+		return x.Condition
+	}
+	return nil
+}
+
+func (x *Unpublish) GetBucket() uint64 {
+	if x != nil {
+		return x.Bucket
+	}
+	return 0
+}
+
+func (x *Unpublish) GetAbove() []*Entrance {
+	if x != nil {
+		return x.Above
+	}
+	return nil
+}
+
+type Order struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Order) Reset() {
+	*x = Order{}
+	mi := &file_log_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Order) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Order) ProtoMessage() {}
+
+func (x *Order) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Order.ProtoReflect.Descriptor instead.
+func (*Order) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *Order) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
 type Repoint_Row struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Body          uint64                 `protobuf:"varint,1,opt,name=body,proto3" json:"body,omitempty"`
@@ -5609,7 +6257,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +6269,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5665,6 +6313,58 @@ func (x *Repoint_Row) GetAt() uint64 {
 	return 0
 }
 
+type Publish_Xattr struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Publish_Xattr) Reset() {
+	*x = Publish_Xattr{}
+	mi := &file_log_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Publish_Xattr) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Publish_Xattr) ProtoMessage() {}
+
+func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Publish_Xattr.ProtoReflect.Descriptor instead.
+func (*Publish_Xattr) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{76, 0}
+}
+
+func (x *Publish_Xattr) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Publish_Xattr) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 var File_log_proto protoreflect.FileDescriptor
 
 const file_log_proto_rawDesc = "" +
@@ -5690,7 +6390,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xde\x19\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xf2\x1b\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -5766,7 +6466,13 @@ const file_log_proto_rawDesc = "" +
 	"\rstop_tree_job\x18G \x01(\v2\x17.dfs.log.v1.StopTreeJobH\x00R\vstopTreeJob\x12:\n" +
 	"\fend_tree_job\x18H \x01(\v2\x16.dfs.log.v1.EndTreeJobH\x00R\n" +
 	"endTreeJob\x12E\n" +
-	"\x0frelease_trashed\x18I \x01(\v2\x1a.dfs.log.v1.ReleaseTrashedH\x00R\x0ereleaseTrashedB\x04\n" +
+	"\x0frelease_trashed\x18I \x01(\v2\x1a.dfs.log.v1.ReleaseTrashedH\x00R\x0ereleaseTrashed\x12)\n" +
+	"\x05draft\x18d \x01(\v2\x11.dfs.log.v1.DraftH\x00R\x05draft\x12&\n" +
+	"\x04fill\x18e \x01(\v2\x10.dfs.log.v1.FillH\x00R\x04fill\x12,\n" +
+	"\x06splice\x18f \x01(\v2\x12.dfs.log.v1.SpliceH\x00R\x06splice\x12/\n" +
+	"\apublish\x18g \x01(\v2\x13.dfs.log.v1.PublishH\x00R\apublish\x125\n" +
+	"\tunpublish\x18h \x01(\v2\x15.dfs.log.v1.UnpublishH\x00R\tunpublish\x12)\n" +
+	"\x05order\x18i \x01(\v2\x11.dfs.log.v1.OrderH\x00R\x05orderB\x04\n" +
 	"\x02op\"\xca\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -6104,7 +6810,55 @@ const file_log_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x12R\x05bytes\x12\x14\n" +
 	"\x05files\x18\x04 \x01(\x12R\x05files\"\x1e\n" +
 	"\x06Refuse\x12\x14\n" +
-	"\x05errno\x18\x01 \x01(\rR\x05errnoB\x11Z\x0fdfs/proto/logpbb\x06proto3"
+	"\x05errno\x18\x01 \x01(\rR\x05errno\"b\n" +
+	"\x04Spot\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
+	"\auploads\x18\x03 \x01(\bR\auploads\x12\x16\n" +
+	"\x06unmade\x18\x04 \x01(\bR\x06unmade\"\x87\x01\n" +
+	"\tCondition\x12\x14\n" +
+	"\x05match\x18\x01 \x01(\fR\x05match\x12\x1d\n" +
+	"\n" +
+	"none_match\x18\x02 \x01(\fR\tnoneMatch\x12\x17\n" +
+	"\x04size\x18\x03 \x01(\x03H\x00R\x04size\x88\x01\x01\x12\x19\n" +
+	"\x05mtime\x18\x04 \x01(\x03H\x01R\x05mtime\x88\x01\x01B\a\n" +
+	"\x05_sizeB\b\n" +
+	"\x06_mtime\"s\n" +
+	"\x05Draft\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x10\n" +
+	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x16\n" +
+	"\x06layout\x18\x03 \x01(\rR\x06layout\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x14\n" +
+	"\x05joins\x18\x05 \x01(\bR\x05joins\"F\n" +
+	"\x04Fill\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12,\n" +
+	"\aextents\x18\x02 \x03(\v2\x12.dfs.log.v1.ExtentR\aextents\"O\n" +
+	"\x06Splice\x12+\n" +
+	"\x05range\x18\x01 \x01(\v2\x15.dfs.log.v1.CopyRangeR\x05range\x12\x18\n" +
+	"\awritten\x18\x02 \x01(\x04R\awritten\"\x96\x03\n" +
+	"\aPublish\x12$\n" +
+	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
+	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x10\n" +
+	"\x03ino\x18\x03 \x01(\x04R\x03ino\x12\x18\n" +
+	"\adrafted\x18\x04 \x01(\bR\adrafted\x12\x16\n" +
+	"\x06layout\x18\x05 \x01(\rR\x06layout\x12\x12\n" +
+	"\x04area\x18\x06 \x01(\x04R\x04area\x12,\n" +
+	"\aextents\x18\a \x03(\v2\x12.dfs.log.v1.ExtentR\aextents\x12\x14\n" +
+	"\x05umask\x18\b \x01(\rR\x05umask\x12\x12\n" +
+	"\x04etag\x18\t \x01(\fR\x04etag\x12\x1a\n" +
+	"\bchecksum\x18\n" +
+	" \x01(\fR\bchecksum\x121\n" +
+	"\x06xattrs\x18\v \x03(\v2\x19.dfs.log.v1.Publish.XattrR\x06xattrs\x1a1\n" +
+	"\x05Xattr\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xaa\x01\n" +
+	"\tUnpublish\x12$\n" +
+	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
+	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x16\n" +
+	"\x06bucket\x18\x03 \x01(\x04R\x06bucket\x12*\n" +
+	"\x05above\x18\x04 \x03(\v2\x14.dfs.log.v1.EntranceR\x05above\"\x1f\n" +
+	"\x05Order\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folderB\x11Z\x0fdfs/proto/logpbb\x06proto3"
 
 var (
 	file_log_proto_rawDescOnce sync.Once
@@ -6118,7 +6872,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),           // 0: dfs.log.v1.Batch
 	(*Time)(nil),            // 1: dfs.log.v1.Time
@@ -6191,99 +6945,123 @@ var file_log_proto_goTypes = []any{
 	(*ReleaseTrashed)(nil),  // 68: dfs.log.v1.ReleaseTrashed
 	(*CountQuota)(nil),      // 69: dfs.log.v1.CountQuota
 	(*Refuse)(nil),          // 70: dfs.log.v1.Refuse
-	(*Repoint_Row)(nil),     // 71: dfs.log.v1.Repoint.Row
+	(*Spot)(nil),            // 71: dfs.log.v1.Spot
+	(*Condition)(nil),       // 72: dfs.log.v1.Condition
+	(*Draft)(nil),           // 73: dfs.log.v1.Draft
+	(*Fill)(nil),            // 74: dfs.log.v1.Fill
+	(*Splice)(nil),          // 75: dfs.log.v1.Splice
+	(*Publish)(nil),         // 76: dfs.log.v1.Publish
+	(*Unpublish)(nil),       // 77: dfs.log.v1.Unpublish
+	(*Order)(nil),           // 78: dfs.log.v1.Order
+	(*Repoint_Row)(nil),     // 79: dfs.log.v1.Repoint.Row
+	(*Publish_Xattr)(nil),   // 80: dfs.log.v1.Publish.Xattr
 }
 var file_log_proto_depIdxs = []int32{
-	4,  // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
-	1,  // 1: dfs.log.v1.Command.time:type_name -> dfs.log.v1.Time
-	2,  // 2: dfs.log.v1.Command.cred:type_name -> dfs.log.v1.Cred
-	5,  // 3: dfs.log.v1.Command.create:type_name -> dfs.log.v1.Create
-	6,  // 4: dfs.log.v1.Command.link:type_name -> dfs.log.v1.Link
-	7,  // 5: dfs.log.v1.Command.unlink:type_name -> dfs.log.v1.Unlink
-	8,  // 6: dfs.log.v1.Command.rmdir:type_name -> dfs.log.v1.Rmdir
-	9,  // 7: dfs.log.v1.Command.rename:type_name -> dfs.log.v1.Rename
-	10, // 8: dfs.log.v1.Command.set_attr:type_name -> dfs.log.v1.SetAttr
-	11, // 9: dfs.log.v1.Command.set_xattr:type_name -> dfs.log.v1.SetXattr
-	12, // 10: dfs.log.v1.Command.remove_xattr:type_name -> dfs.log.v1.RemoveXattr
-	13, // 11: dfs.log.v1.Command.commit:type_name -> dfs.log.v1.Commit
-	24, // 12: dfs.log.v1.Command.set_policy:type_name -> dfs.log.v1.SetPolicy
-	25, // 13: dfs.log.v1.Command.grant_ids:type_name -> dfs.log.v1.GrantIDs
-	26, // 14: dfs.log.v1.Command.open_session:type_name -> dfs.log.v1.OpenSession
-	27, // 15: dfs.log.v1.Command.close_session:type_name -> dfs.log.v1.CloseSession
-	28, // 16: dfs.log.v1.Command.reap:type_name -> dfs.log.v1.Reap
-	29, // 17: dfs.log.v1.Command.drop_chunks:type_name -> dfs.log.v1.DropChunks
-	30, // 18: dfs.log.v1.Command.bootstrap:type_name -> dfs.log.v1.Bootstrap
-	33, // 19: dfs.log.v1.Command.put_map:type_name -> dfs.log.v1.PutMap
-	35, // 20: dfs.log.v1.Command.put_master:type_name -> dfs.log.v1.PutMaster
-	36, // 21: dfs.log.v1.Command.remove_master:type_name -> dfs.log.v1.RemoveMaster
-	18, // 22: dfs.log.v1.Command.set_lock:type_name -> dfs.log.v1.SetLock
-	19, // 23: dfs.log.v1.Command.put_locks:type_name -> dfs.log.v1.PutLocks
-	20, // 24: dfs.log.v1.Command.fallocate:type_name -> dfs.log.v1.Fallocate
-	21, // 25: dfs.log.v1.Command.copy_range:type_name -> dfs.log.v1.CopyRange
-	14, // 26: dfs.log.v1.Command.replay:type_name -> dfs.log.v1.Replay
-	23, // 27: dfs.log.v1.Command.access:type_name -> dfs.log.v1.Access
-	22, // 28: dfs.log.v1.Command.set_present:type_name -> dfs.log.v1.SetPresent
-	38, // 29: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
-	37, // 30: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
-	34, // 31: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
-	45, // 32: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
-	40, // 33: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
-	39, // 34: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
-	41, // 35: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
-	42, // 36: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	53, // 37: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	56, // 38: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	57, // 39: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	58, // 40: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	59, // 41: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	60, // 42: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	61, // 43: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	62, // 44: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	63, // 45: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	64, // 46: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	65, // 47: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	67, // 48: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	69, // 49: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	70, // 50: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	54, // 51: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
-	55, // 52: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
-	47, // 53: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
-	48, // 54: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
-	49, // 55: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
-	50, // 56: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
-	51, // 57: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
-	52, // 58: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
-	68, // 59: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
-	1,  // 60: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,  // 61: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15, // 62: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16, // 63: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13, // 64: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,  // 65: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,  // 66: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,  // 67: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,  // 68: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17, // 69: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17, // 70: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,  // 71: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31, // 72: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32, // 73: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	44, // 74: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	43, // 75: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,  // 76: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,  // 77: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	46, // 78: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	43, // 79: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	71, // 80: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	66, // 81: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	66, // 82: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,  // 83: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,  // 84: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	85, // [85:85] is the sub-list for method output_type
-	85, // [85:85] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	4,   // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
+	1,   // 1: dfs.log.v1.Command.time:type_name -> dfs.log.v1.Time
+	2,   // 2: dfs.log.v1.Command.cred:type_name -> dfs.log.v1.Cred
+	5,   // 3: dfs.log.v1.Command.create:type_name -> dfs.log.v1.Create
+	6,   // 4: dfs.log.v1.Command.link:type_name -> dfs.log.v1.Link
+	7,   // 5: dfs.log.v1.Command.unlink:type_name -> dfs.log.v1.Unlink
+	8,   // 6: dfs.log.v1.Command.rmdir:type_name -> dfs.log.v1.Rmdir
+	9,   // 7: dfs.log.v1.Command.rename:type_name -> dfs.log.v1.Rename
+	10,  // 8: dfs.log.v1.Command.set_attr:type_name -> dfs.log.v1.SetAttr
+	11,  // 9: dfs.log.v1.Command.set_xattr:type_name -> dfs.log.v1.SetXattr
+	12,  // 10: dfs.log.v1.Command.remove_xattr:type_name -> dfs.log.v1.RemoveXattr
+	13,  // 11: dfs.log.v1.Command.commit:type_name -> dfs.log.v1.Commit
+	24,  // 12: dfs.log.v1.Command.set_policy:type_name -> dfs.log.v1.SetPolicy
+	25,  // 13: dfs.log.v1.Command.grant_ids:type_name -> dfs.log.v1.GrantIDs
+	26,  // 14: dfs.log.v1.Command.open_session:type_name -> dfs.log.v1.OpenSession
+	27,  // 15: dfs.log.v1.Command.close_session:type_name -> dfs.log.v1.CloseSession
+	28,  // 16: dfs.log.v1.Command.reap:type_name -> dfs.log.v1.Reap
+	29,  // 17: dfs.log.v1.Command.drop_chunks:type_name -> dfs.log.v1.DropChunks
+	30,  // 18: dfs.log.v1.Command.bootstrap:type_name -> dfs.log.v1.Bootstrap
+	33,  // 19: dfs.log.v1.Command.put_map:type_name -> dfs.log.v1.PutMap
+	35,  // 20: dfs.log.v1.Command.put_master:type_name -> dfs.log.v1.PutMaster
+	36,  // 21: dfs.log.v1.Command.remove_master:type_name -> dfs.log.v1.RemoveMaster
+	18,  // 22: dfs.log.v1.Command.set_lock:type_name -> dfs.log.v1.SetLock
+	19,  // 23: dfs.log.v1.Command.put_locks:type_name -> dfs.log.v1.PutLocks
+	20,  // 24: dfs.log.v1.Command.fallocate:type_name -> dfs.log.v1.Fallocate
+	21,  // 25: dfs.log.v1.Command.copy_range:type_name -> dfs.log.v1.CopyRange
+	14,  // 26: dfs.log.v1.Command.replay:type_name -> dfs.log.v1.Replay
+	23,  // 27: dfs.log.v1.Command.access:type_name -> dfs.log.v1.Access
+	22,  // 28: dfs.log.v1.Command.set_present:type_name -> dfs.log.v1.SetPresent
+	38,  // 29: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
+	37,  // 30: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
+	34,  // 31: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
+	45,  // 32: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
+	40,  // 33: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
+	39,  // 34: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
+	41,  // 35: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
+	42,  // 36: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
+	53,  // 37: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	56,  // 38: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	57,  // 39: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	58,  // 40: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	59,  // 41: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	60,  // 42: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	61,  // 43: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	62,  // 44: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	63,  // 45: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	64,  // 46: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	65,  // 47: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	67,  // 48: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	69,  // 49: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	70,  // 50: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	54,  // 51: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	55,  // 52: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	47,  // 53: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
+	48,  // 54: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
+	49,  // 55: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
+	50,  // 56: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
+	51,  // 57: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
+	52,  // 58: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
+	68,  // 59: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
+	73,  // 60: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
+	74,  // 61: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
+	75,  // 62: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
+	76,  // 63: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
+	77,  // 64: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
+	78,  // 65: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
+	1,   // 66: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,   // 67: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15,  // 68: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16,  // 69: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13,  // 70: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,   // 71: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,   // 72: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,   // 73: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,   // 74: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17,  // 75: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17,  // 76: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,   // 77: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31,  // 78: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32,  // 79: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	44,  // 80: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	43,  // 81: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,   // 82: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,   // 83: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	46,  // 84: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	43,  // 85: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	79,  // 86: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	66,  // 87: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	66,  // 88: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,   // 89: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,   // 90: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
+	21,  // 91: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
+	71,  // 92: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
+	72,  // 93: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
+	3,   // 94: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
+	80,  // 95: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
+	71,  // 96: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	72,  // 97: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	43,  // 98: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	3,   // 99: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	100, // [100:100] is the sub-list for method output_type
+	100, // [100:100] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -6349,15 +7127,22 @@ func file_log_proto_init() {
 		(*Command_StopTreeJob)(nil),
 		(*Command_EndTreeJob)(nil),
 		(*Command_ReleaseTrashed)(nil),
+		(*Command_Draft)(nil),
+		(*Command_Fill)(nil),
+		(*Command_Splice)(nil),
+		(*Command_Publish)(nil),
+		(*Command_Unpublish)(nil),
+		(*Command_Order)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
+	file_log_proto_msgTypes[72].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   72,
+			NumMessages:   81,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

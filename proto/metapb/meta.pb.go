@@ -8325,6 +8325,7 @@ type Activity_Row struct {
 	Place         *Place                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
 	Uid           *uint32                `protobuf:"varint,2,opt,name=uid,proto3,oneof" json:"uid,omitempty"` // recalls have none
 	Work          *Work                  `protobuf:"bytes,3,opt,name=work,proto3" json:"work,omitempty"`
+	AccessKey     string                 `protobuf:"bytes,4,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"` // on a gateway: the name of the key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8380,6 +8381,13 @@ func (x *Activity_Row) GetWork() *Work {
 	return nil
 }
 
+func (x *Activity_Row) GetAccessKey() string {
+	if x != nil {
+		return x.AccessKey
+	}
+	return ""
+}
+
 type Activity_Operation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of a system call, or "recall"
@@ -8394,6 +8402,7 @@ type Activity_Operation struct {
 	Errno         uint32                 `protobuf:"varint,10,opt,name=errno,proto3" json:"errno,omitempty"`
 	KernelNanos   int64                  `protobuf:"varint,11,opt,name=kernel_nanos,json=kernelNanos,proto3" json:"kernel_nanos,omitempty"` // of nanos: waits until the kernel has dropped what it caches
 	DiskNanos     int64                  `protobuf:"varint,12,opt,name=disk_nanos,json=diskNanos,proto3" json:"disk_nanos,omitempty"`       // of chunk_nanos: the disks of the chunk servers
+	AccessKey     string                 `protobuf:"bytes,13,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8510,6 +8519,13 @@ func (x *Activity_Operation) GetDiskNanos() int64 {
 		return x.DiskNanos
 	}
 	return 0
+}
+
+func (x *Activity_Operation) GetAccessKey() string {
+	if x != nil {
+		return x.AccessKey
+	}
+	return ""
 }
 
 type MissedNames_Name struct {
@@ -8928,19 +8944,21 @@ const file_meta_proto_rawDesc = "" +
 	"\x05Place\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x12\n" +
-	"\x04name\x18\x03 \x01(\fR\x04name\"\x8c\x05\n" +
+	"\x04name\x18\x03 \x01(\fR\x04name\"\xcb\x05\n" +
 	"\bActivity\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
 	"\x04rows\x18\x02 \x03(\v2\x19.dfs.meta.v1.Activity.RowR\x04rows\x12?\n" +
 	"\n" +
 	"operations\x18\x03 \x03(\v2\x1f.dfs.meta.v1.Activity.OperationR\n" +
 	"operations\x12\x19\n" +
-	"\bleft_out\x18\x04 \x01(\x04R\aleftOut\x1au\n" +
+	"\bleft_out\x18\x04 \x01(\x04R\aleftOut\x1a\x94\x01\n" +
 	"\x03Row\x12(\n" +
 	"\x05place\x18\x01 \x01(\v2\x12.dfs.meta.v1.PlaceR\x05place\x12\x15\n" +
 	"\x03uid\x18\x02 \x01(\rH\x00R\x03uid\x88\x01\x01\x12%\n" +
-	"\x04work\x18\x03 \x01(\v2\x11.dfs.meta.v1.WorkR\x04workB\x06\n" +
-	"\x04_uid\x1a\xe3\x02\n" +
+	"\x04work\x18\x03 \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x1d\n" +
+	"\n" +
+	"access_key\x18\x04 \x01(\tR\taccessKeyB\x06\n" +
+	"\x04_uid\x1a\x82\x03\n" +
 	"\tOperation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x05place\x18\x02 \x01(\v2\x12.dfs.meta.v1.PlaceR\x05place\x12\x15\n" +
@@ -8957,7 +8975,9 @@ const file_meta_proto_rawDesc = "" +
 	" \x01(\rR\x05errno\x12!\n" +
 	"\fkernel_nanos\x18\v \x01(\x03R\vkernelNanos\x12\x1d\n" +
 	"\n" +
-	"disk_nanos\x18\f \x01(\x03R\tdiskNanosB\x06\n" +
+	"disk_nanos\x18\f \x01(\x03R\tdiskNanos\x12\x1d\n" +
+	"\n" +
+	"access_key\x18\r \x01(\tR\taccessKeyB\x06\n" +
 	"\x04_uid\"\x15\n" +
 	"\x13ReportActivityReply\"Y\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +

@@ -41,7 +41,7 @@ func (c *Cluster) token(req *authpb.NewTokenRequest) *auth.Token {
 func (c *Cluster) join(role auth.Role, t *auth.Token) (*auth.Keys, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 20*time.Second)
 	defer cancel()
-	e := rpc.Enroll{Masters: c.Masters(), Token: t, Role: role, Name: "a-" + role.String()}
+	e := rpc.Enroll{Masters: c.Masters(), Token: t, Role: role, Name: "a-" + role.String(), Dialer: c.dialer("client")}
 	return e.Get(ctx)
 }
 

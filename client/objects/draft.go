@@ -1,0 +1,176 @@
+package objects
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+
+	"dfs"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// Bounds of a draft.
+const (
+	blocksAhead = 16 // that the leader does not have yet
+	splicesMax  = 16 // in one request
+)
+
+// Draft is a file without a name that becomes an object. It is for one goroutine, and ends with its session.
+type Draft struct {
+	bucket  Bucket
+	target  *Target
+	ino     dfs.Ino
+	sender  *sender
+	size    int64
+	release func()
+}
+
+// Draft begins an object. Close must follow.
+func (b Bucket) Draft(ctx context.Context, t *Target) (*Draft, error) {
+	place, err := b.Place(ctx, t.Key, t.If)
+	if err != nil {
+		return nil, err
+	}
+	s, d, session := b.store, &Draft{bucket: b, target: t}, b.store.link.Session()
+	if d.ino, err = s.link.NewIno(ctx, session); err != nil {
+		return nil, err
+	}
+	if d.release, err = s.link.Hold(ctx, d.ino); err != nil {
+		return nil, err
+	}
+	attr, err := s.changeOne(ctx, session, &metapb.ObjectChange{
+		Kind: metapb.ObjectChange_DRAFT, Scope: b.scope, Key: []byte(t.Key), Ino: uint64(d.ino), Layout: uint32(cmp.Or(t.Layout, place.Layout)), Size: uint64(t.Size), Joins: t.Joins,
+	})
+	if err != nil {
+		d.release()
+		return nil, err
+	}
+	d.sender = s.newSender(Place{Layout: dfs.Layout(attr.Layout), Area: dfs.Ino(attr.Area)}, session, &metapb.ObjectChange{Kind: metapb.ObjectChange_FILL, Ino: uint64(d.ino)})
+	return d, nil
+}
+
+// Close lets the leader free the draft, unless it is published.
+func (d *Draft) Close() {
+	d.sender.close()
+	d.release()
+}
+
+// Append adds all bytes of a reader. It fails with EFBIG if they are more than n.
+func (d *Draft) Append(ctx context.Context, r io.Reader, n int64) (err error) {
+	s, w := d.bucket.store, d.sender
+	for ended, ahead := false, uint64(blocksAhead); !ended; {
+		if last := w.file.Last(); last > ahead {
+			if err := w.wait(ctx, last-ahead); err != nil {
+				return err
+			}
+		}
+		size, large := int64(smallBlock), s.takeLarge()
+		if ahead = 0; large { // the next block waits until the one small block is free again
+			size, ahead = largeBlock, blocksAhead
+		}
+		buf := s.newBlock(int(min(size, n)), large)
+		if ended, err = readBlock(r, buf, size >= n); err != nil || len(buf.Bytes) == 0 {
+			buf.Drop()
+			break
+		}
+		got := int64(len(buf.Bytes))
+		w.send(d.size, buf)
+		d.size, n = d.size+got, n-got
+	}
+	if err != nil {
+		return err
+	}
+	return w.wait(ctx, w.file.Last())
+}
+
+// Source is bytes of one version of a file.
+type Source struct {
+	Ino      dfs.Ino
+	Written  uint64
+	Off, Len int64
+}
+
+// Range returns some bytes of an object as a Source.
+func (o *Object) Range(off, n int64) Source { return Source{o.Attr.Ino, o.Attr.Written, off, n} }
+
+// Share adds bytes of other files, and writes none. It fails with object.Foreign if they have another area or policy, and
+// with ESTALE if a version is gone.
+func (d *Draft) Share(ctx context.Context, sources ...Source) error {
+	var todo []*metapb.ObjectChange
+	for _, x := range sources {
+		if x.Len > 0 {
+			todo = append(todo, &metapb.ObjectChange{
+				Kind: metapb.ObjectChange_SPLICE, Ino: uint64(d.ino), Written: x.Written,
+				Copy: &metapb.CopyRange{From: uint64(x.Ino), FromOff: uint64(x.Off), ToOff: uint64(d.size), Len: uint64(x.Len)},
+			})
+		}
+		d.size += x.Len
+	}
+	for len(todo) > 0 {
+		replies, err := d.bucket.store.change(ctx, d.sender.session, todo[:min(len(todo), splicesMax)]...)
+		for i, r := range replies {
+			if r.Copied == 0 {
+				return cmp.Or(dfs.Errno(r.Errno), dfs.ESTALE)
+			}
+			c := todo[i].Copy
+			c.FromOff, c.ToOff, c.Len = c.FromOff+r.Copied, c.ToOff+r.Copied, c.Len-r.Copied
+		}
+		if err != nil {
+			return err
+		}
+		todo = slices.DeleteFunc(todo, func(c *metapb.ObjectChange) bool { return c.Copy.Len == 0 })
+	}
+	return nil
+}
+
+// Publish gives the draft its key.
+func (d *Draft) Publish(ctx context.Context, digest object.Digest) (*Object, error) {
+	change := d.bucket.publishing(d.target, digest)
+	change.Ino, change.Drafted = uint64(d.ino), true
+	attr, err := d.bucket.store.changeOne(ctx, d.sender.session, change)
+	if err != nil {
+		return nil, err
+	}
+	return &Object{Attr: rpc.AttrFromProto(attr), Digest: digest}, nil
+}
+
+// Join makes an object of the bytes of files. It copies them only if they have another area or policy.
+func (b Bucket) Join(ctx context.Context, t Target, digest object.Digest, sources ...Source) (*Object, error) {
+	if t.Size == 0 {
+		return b.Put(ctx, &t, strings.NewReader(""), func() object.Digest { return digest })
+	}
+	build := func(fill func(*Draft, context.Context, ...Source) error) (*Object, error) {
+		d, err := b.Draft(ctx, &t)
+		if err != nil {
+			return nil, err
+		}
+		defer d.Close()
+		if err := fill(d, ctx, sources...); err != nil {
+			return nil, err
+		}
+		return d.Publish(ctx, digest)
+	}
+	if o, err := build((*Draft).Share); !errors.Is(err, object.Foreign) {
+		return o, err
+	}
+	t.Joins = false // the parts may count for other quotas
+	return build((*Draft).copy)
+}
+
+func (d *Draft) copy(ctx context.Context, sources ...Source) error {
+	for _, x := range sources {
+		r, err := d.bucket.store.Open(ctx, &Object{Attr: dfs.Attr{Ino: x.Ino, Written: x.Written}}, x.Off, x.Len)
+		if err != nil {
+			return err
+		}
+		if err := cmp.Or(d.Append(ctx, r, x.Len), r.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}

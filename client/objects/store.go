@@ -1,0 +1,243 @@
+// Package objects is the file system by buckets and keys, for a gateway. It caches no name and no attribute: the leader
+// answers each read with one request. So any number of gateways can work in one folder. docs/s3.md explains the whole.
+//
+// Verdicts are those of package object. ENXIO says that the bucket has no folder.
+package objects
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/client"
+	appender "dfs/client/append"
+	"dfs/internal/activity"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// Bounds of memory. Each transfer has one small block. Large ones come from a stock that all transfers share.
+const (
+	smallBlock  = 256 << 10
+	largeBlock  = dfs.RecordBytes
+	largeBlocks = 96
+)
+
+// movedTries is how often a change is sent whose folders others change meanwhile.
+const movedTries = 32
+
+// Store is the objects of a cluster. It is safe for concurrent use.
+type Store struct {
+	link     client.Gateway
+	activity *activity.Recorder
+	app      *appender.Appender
+	stock    chan struct{} // has an element for each large block in use
+	removing chan struct{} // has an element for each request with many removals
+	senders  sync.Map      // by the number that the appender knows them by
+	numbers  atomic.Uint64
+	places   places
+	registry registry
+}
+
+// Start begins to use a client, right after its Dial. Close the store before the client.
+func Start(fs *client.FS) *Store {
+	s := &Store{link: client.GatewayOf(fs), activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
+	s.app = s.link.StartAppender(s.commit)
+	return s
+}
+
+// Close ends the writes under way.
+func (s *Store) Close() error {
+	s.app.Seal()
+	return s.app.Close()
+}
+
+// Stats counts what the store has written.
+func (s *Store) Stats() appender.Stats { return s.app.Stats() }
+
+// takeLarge takes a large block from the stock, if there is one. It never waits, so slow clients stop no others.
+func (s *Store) takeLarge() bool {
+	select {
+	case s.stock <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// Bucket is a bucket as one user sees it. It is for one request.
+type Bucket struct {
+	store  *Store
+	scope  *metapb.Scope
+	folder *atomic.Uint64
+}
+
+// Bucket returns a bucket, without a request.
+func (s *Store) Bucket(scope *metapb.Scope) Bucket { return Bucket{s, scope, new(atomic.Uint64)} }
+
+// Uploads returns the keys in the bucket's folder of uploads.
+func (b Bucket) Uploads() Bucket {
+	b.scope = &metapb.Scope{Actor: b.scope.Actor, Path: b.scope.Path, Snapshot: b.scope.Snapshot, Uploads: true}
+	return b
+}
+
+// Folder returns the bucket's folder, as far as a reply has named it.
+func (b Bucket) Folder() dfs.Ino { return dfs.Ino(b.folder.Load()) }
+
+// Object is one version of an object.
+type Object struct {
+	Attr   dfs.Attr
+	Digest object.Digest
+	Xattrs []object.Xattr
+
+	extents []dfs.Extent
+	known   uint64 // extents has all up to this offset
+}
+
+// ETag returns the ETag, without quotes.
+func (o *Object) ETag() string { return object.ETagOf(&o.Attr, o.Digest) }
+
+// Size returns the number of bytes.
+func (o *Object) Size() int64 { return int64(object.SizeOf(&o.Attr)) }
+
+// Xattr returns an extended attribute, or an empty string.
+func (o *Object) Xattr(name string) string {
+	if i := slices.IndexFunc(o.Xattrs, func(x object.Xattr) bool { return x.Name == name }); i >= 0 {
+		return o.Xattrs[i].Value
+	}
+	return ""
+}
+
+func (o *Object) setExtents(list []*metapb.Extent, more bool) {
+	if o.extents, o.known = rpc.ExtentsFromProto(list), o.Attr.Size; more && len(list) > 0 {
+		o.known = o.extents[len(list)-1].End()
+	}
+}
+
+func (b Bucket) find(ctx context.Context, req *metapb.FindObjectRequest) (reply *metapb.FindObjectReply, err error) {
+	err = b.store.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, session uint64) (err error) {
+		req.Session, req.Scope = session, b.scope
+		reply, err = c.FindObject(ctx, req)
+		return err
+	})
+	b.folder.Store(reply.GetBucket())
+	return reply, cmp.Or(err, rpc.Errno(reply.GetErrno()))
+}
+
+// Find returns an object that the user may read. With bytes, a small one can be read without a further request.
+func (b Bucket) Find(ctx context.Context, key string, bytes bool) (*Object, error) {
+	reply, err := b.find(ctx, &metapb.FindObjectRequest{Key: []byte(key), Extents: bytes})
+	if err != nil {
+		return nil, err
+	}
+	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs)}
+	if bytes {
+		o.setExtents(reply.Extents, reply.More)
+	}
+	return o, nil
+}
+
+// Reach fails unless the user can enter the bucket.
+func (b Bucket) Reach(ctx context.Context) error {
+	if _, err := b.Find(ctx, "\xff", false); !errors.Is(err, dfs.ENOENT) { // no object has this key
+		return err
+	}
+	return nil
+}
+
+// Query asks for a page of keys.
+type Query struct {
+	Prefix, Delimiter, After string
+	Limit                    int
+}
+
+// List returns a page of keys.
+func (b Bucket) List(ctx context.Context, q Query) (reply *metapb.ListKeysReply, err error) {
+	err = b.store.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, session uint64) (err error) {
+		reply, err = c.ListKeys(ctx, &metapb.ListKeysRequest{
+			Session: session, Scope: b.scope, Prefix: []byte(q.Prefix), Delimiter: []byte(q.Delimiter), After: []byte(q.After), Limit: uint32(q.Limit),
+		})
+		return err
+	})
+	b.folder.Store(reply.GetBucket())
+	return reply, cmp.Or(err, rpc.Errno(reply.GetErrno()))
+}
+
+// Pages calls fn for each page, until it fails.
+func (b Bucket) Pages(ctx context.Context, q Query, fn func([]*metapb.ListedKey) error) error {
+	for q.Limit = object.PageMax; ; {
+		page, err := b.List(ctx, q)
+		if err == nil {
+			err = fn(page.Keys)
+		}
+		if q.After = page.GetNext(); err != nil || q.After == "" {
+			return err
+		}
+	}
+}
+
+func conditionToProto(c object.Condition) *metapb.Condition {
+	if c == (object.Condition{}) {
+		return nil
+	}
+	return &metapb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime}
+}
+
+// change sends changes, and again those whose folders have moved.
+func (s *Store) change(ctx context.Context, session dfs.SessionID, changes ...*metapb.ObjectChange) ([]*metapb.MutationReply, error) {
+	replies, err := s.link.Change(ctx, session, changes...)
+	for i := range replies {
+		for try := 1; dfs.Errno(replies[i].Errno) == object.Moved && try < movedTries; try++ {
+			again, err := s.link.Change(ctx, session, changes[i])
+			if err != nil {
+				return nil, err
+			}
+			replies[i] = again[0]
+		}
+	}
+	return replies, err
+}
+
+// Removal is a key to remove.
+type Removal struct {
+	Key string
+	If  object.Condition
+}
+
+// removalBytes bounds a request with removals. Each folder of a key counts, because the command may name them all.
+const removalBytes = 256 << 10
+
+// Remove removes keys, and returns the result of each. ENOENT: there was no such key.
+func (b Bucket) Remove(ctx context.Context, list ...Removal) []error {
+	s, errs := b.store, make([]error, 0, len(list))
+	if len(list) > 1 { // a session has a bounded number of changes under way
+		s.removing <- struct{}{}
+		defer func() { <-s.removing }()
+	}
+	var failure error
+	for len(errs) < len(list) {
+		var changes []*metapb.ObjectChange
+		for rest, bytes := list[len(errs):], 0; len(rest) > 0 && bytes < removalBytes; rest = rest[1:] {
+			c := &metapb.ObjectChange{Kind: metapb.ObjectChange_UNPUBLISH, Scope: b.scope, Key: []byte(rest[0].Key), Condition: conditionToProto(rest[0].If)}
+			changes, bytes = append(changes, c), bytes+1024+proto.Size(c)+32*strings.Count(rest[0].Key, "/")
+		}
+		var replies []*metapb.MutationReply
+		if failure == nil {
+			replies, failure = s.change(ctx, s.link.Session(), changes...)
+		}
+		for i := range changes {
+			if errs = append(errs, failure); failure == nil {
+				errs[len(errs)-1] = rpc.Errno(replies[i].Errno)
+			}
+		}
+	}
+	return errs
+}

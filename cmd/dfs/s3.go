@@ -1,0 +1,152 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/client/objects"
+	"dfs/internal/cli"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+func newS3(g *global) *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "s3",
+		Short: "Manage the keys and buckets of S3",
+		Long: `An object is a file, and a bucket is a folder. A key acts as one user, within one folder.
+dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
+	},
+		cli.Group(&cobra.Command{Use: "key", Short: "Add, import, list and remove access keys"}, newKeyAdd(g), newKeyImport(g), newKeyList(g), newKeyRemove(g)),
+		cli.Group(&cobra.Command{Use: "bucket", Short: "Make folders buckets, and list them"}, newBucketAdd(g), newBucketList(g), newBucketRemove(g)),
+	)
+}
+
+// objects calls the leader's service for S3.
+func (g *global) objects(ctx context.Context, path string, fn func(context.Context, metapb.ObjectsClient) error) error {
+	err := g.leader(ctx, path, func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, metapb.NewObjectsClient(conn)) })
+	if status.Code(err) == codes.Unimplemented {
+		return errors.New("the masters are of a version without S3: update them")
+	}
+	return err
+}
+
+func (g *global) buckets(ctx context.Context) (all []*metapb.Bucket, err error) {
+	err = g.objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) (err error) {
+		all, err = objects.Buckets(ctx, c)
+		return err
+	})
+	return all, err
+}
+
+func (g *global) putBucket(ctx context.Context, path string, req *metapb.PutBucketRequest) error {
+	return g.objects(ctx, path, func(ctx context.Context, c metapb.ObjectsClient) error {
+		r, err := c.PutBucket(ctx, req)
+		return cmp.Or(err, rpc.Errno(r.GetErrno()))
+	})
+}
+
+func newBucketAdd(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:   "add NAME FOLDER",
+		Short: "Make a folder a bucket; nothing is copied",
+		Long: `FOLDER is on a mount of this machine, or a path from the root of the file system. All keys
+for that folder or one above it see the bucket. The owner of the folder owns the bucket.`,
+		Example: "  dfs s3 bucket add photos /users/ann/photos",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !object.IsBucketName(args[0]) {
+				return cli.Usagef("%q: the name of a bucket has %s", args[0], object.BucketRule)
+			}
+			folder, err := g.s3Folder(cmd.Context(), args[1])
+			if err != nil {
+				return err
+			}
+			switch err = g.putBucket(cmd.Context(), args[1], &metapb.PutBucketRequest{Bucket: &metapb.Bucket{Name: args[0], Nonce: rand.Uint64()}, Folder: folder}); {
+			case errors.Is(err, dfs.EEXIST):
+				return fmt.Errorf("there is a bucket %s: choose another name, or run 'dfs s3 bucket remove %[1]s'", args[0])
+			case errors.Is(err, dfs.EMLINK):
+				return errors.New("the cluster has as many buckets as it can: remove some")
+			case err == nil:
+				fmt.Fprintf(cmd.OutOrStdout(), "s3://%s is %s\n", args[0], cli.Printable(args[1]))
+			}
+			return err
+		},
+	}
+}
+
+// bucketView is a bucket in `dfs s3 bucket list -o json`.
+type bucketView struct {
+	Name  string `json:"name"`
+	Path  string `json:"path"`
+	Owner uint32 `json:"owner"`
+	Made  int64  `json:"made"`
+}
+
+func newBucketList(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List the buckets with their folders",
+		Example: "  dfs s3 bucket list",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all, err := g.buckets(cmd.Context())
+			if err != nil {
+				return err
+			}
+			views, t := []bucketView{}, table{columns: []string{"NAME", "FOLDER", "OWNER", "MADE"}}
+			for _, b := range all {
+				v := bucketView{b.Name, string(b.Path), b.Owner.GetCred().GetUid(), b.Made}
+				views, t.rows = append(views, v), append(t.rows, []string{v.Name, v.Path, userText(v.Owner), time.Unix(v.Made, 0).Format(time.DateTime)})
+			}
+			return g.emit(cmd, map[string]any{"schema": "dfs.s3.buckets/v1", "buckets": views}, t, nil)
+		},
+	}
+}
+
+func newBucketRemove(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:     "remove NAME",
+		Short:   "Remove a bucket with its policy; its folder and files stay",
+		Example: "  dfs s3 bucket remove photos",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := g.buckets(cmd.Context())
+			i := slices.IndexFunc(all, func(b *metapb.Bucket) bool { return b.Name == args[0] })
+			if err != nil || i < 0 {
+				return cmp.Or(err, fmt.Errorf("there is no bucket %q: see 'dfs s3 bucket list'", args[0]))
+			}
+			if err = g.putBucket(cmd.Context(), "", &metapb.PutBucketRequest{Bucket: all[i], Remove: true}); errors.Is(err, dfs.EEXIST) {
+				return errors.New("a client has changed the bucket meanwhile: try again")
+			} else if err == nil {
+				fmt.Fprintf(cmd.OutOrStdout(), "s3://%s is removed; %s stays\n", args[0], cli.Printable(string(all[i].Path)))
+			}
+			return err
+		},
+	}
+}
+
+// s3Folder finds a folder on a mount of this machine, or else from the root of the file system.
+func (g *global) s3Folder(ctx context.Context, path string) (uint64, error) {
+	if path == "" { // a script's variable may be empty
+		return 0, cli.Usagef("the path is empty: name a folder, or / for all files")
+	}
+	_, err := mountOf(path)
+	if err != nil && !filepath.IsAbs(path) {
+		return 0, cli.Usagef("%s is on no dfs mount: begin with / for a path from the root of the file system", path)
+	}
+	return g.realFolder(ctx, path, err != nil)
+}

@@ -1,0 +1,301 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/user"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dfs/internal/cli"
+	"dfs/internal/input"
+	"dfs/object"
+	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// keyView is a key in the JSON of `dfs s3 key`.
+type keyView struct {
+	Schema   string   `json:"schema,omitempty"` // dfs.s3.key/v1
+	Name     string   `json:"name"`
+	ID       string   `json:"id"`
+	Secret   string   `json:"secret,omitempty"` // only of a new key
+	UID      uint32   `json:"uid"`
+	GID      uint32   `json:"gid"`
+	Groups   []uint32 `json:"groups"`
+	Path     string   `json:"path"`
+	ReadOnly bool     `json:"read_only"`
+	Made     int64    `json:"made"`
+	Ends     int64    `json:"ends"` // 0: never
+	Lost     bool     `json:"secret_lost"`
+}
+
+func viewOfKey(k *metapb.AccessKey) keyView {
+	c := rpc.CredFromProto(k.Actor.GetCred())
+	return keyView{
+		Name: k.Name, ID: k.Id, UID: c.UID, GID: c.GID, Groups: append([]uint32{}, c.Groups...), Path: string(k.Actor.GetPath()), ReadOnly: k.ReadOnly, Made: k.Made, Ends: k.Ends, Lost: k.Lost,
+	}
+}
+
+// keyOptions are the flags of a new key.
+type keyOptions struct {
+	user, path, valid, umask string
+	groups                   []string
+	readOnly                 bool
+}
+
+func (o *keyOptions) register(cmd *cobra.Command) *cobra.Command {
+	f := cmd.Flags()
+	f.StringVar(&o.user, "user", "", "name or number of the user that the key acts as")
+	f.StringSliceVar(&o.groups, "groups", nil, "names or numbers; new files get the first (default: those of the user on this machine, or the user's number)")
+	f.StringVar(&o.path, "path", "", "folder that the key is limited to, and that gets its new buckets: on a mount of this machine, or from the root of the file system")
+	f.StringVar(&o.valid, "for", "", "how long the key is valid, such as 30d (default: until it is removed)")
+	f.StringVar(&o.umask, "umask", "022", "permissions that new files and folders do not get")
+	f.BoolVar(&o.readOnly, "ro", false, "the key cannot change anything")
+	return cmd
+}
+
+// cred finds the numbers of the user and the groups.
+func (o *keyOptions) cred() (*metapb.Cred, error) {
+	u, err := user.Lookup(o.user)
+	if err != nil {
+		u, err = user.LookupId(o.user)
+	}
+	ids := []string{o.user, o.user}
+	if err == nil {
+		more, _ := u.GroupIds() // without them the key has fewer rights
+		ids = append([]string{u.Uid, u.Gid}, more...)
+	}
+	if len(o.groups) > 0 {
+		ids = ids[:1]
+	}
+	for _, name := range o.groups {
+		if found, err := user.LookupGroup(name); err == nil {
+			name = found.Gid
+		}
+		ids = append(ids, name)
+	}
+	numbers := make([]uint32, len(ids))
+	for i, id := range ids {
+		n, err := strconv.ParseUint(id, 10, 32)
+		if numbers[i] = uint32(n); err != nil || n == math.MaxUint32 {
+			return nil, cli.Usagef("this machine knows no user or group %q: give the number", id)
+		}
+	}
+	return &metapb.Cred{Uid: numbers[0], Gid: numbers[1], Groups: numbers[2:]}, nil
+}
+
+// add completes a key by the flags, and gives it to the leader.
+func (o *keyOptions) add(ctx context.Context, g *global, k *metapb.AccessKey) (added *metapb.AccessKey, err error) {
+	if o.user == "" || o.path == "" {
+		return nil, cli.Usagef("a key needs --user and --path; --user root --path / gives it all files")
+	}
+	umask, err := strconv.ParseUint(o.umask, 8, 6)
+	if err != nil {
+		return nil, cli.Usagef("--umask=%s: want an octal number up to 077", o.umask)
+	}
+	if o.valid != "" {
+		d, err := input.Duration(o.valid)
+		if err != nil || d < time.Second {
+			return nil, cli.Usagef("--for=%s: want a time, for example 30d", o.valid)
+		}
+		k.Ends = time.Now().Add(d).Unix()
+	}
+	k.Actor, k.ReadOnly = &metapb.Actor{Umask: uint32(umask)}, o.readOnly
+	if k.Actor.Cred, err = o.cred(); err != nil {
+		return nil, err
+	}
+	if k.Folder, err = g.s3Folder(ctx, o.path); err != nil {
+		return nil, err
+	}
+	err = g.objects(ctx, o.path, func(ctx context.Context, c metapb.ObjectsClient) (err error) {
+		added, err = c.AddAccessKey(ctx, k)
+		return err
+	})
+	return added, err
+}
+
+func randomKey(name string) *metapb.AccessKey {
+	return &metapb.AccessKey{Name: name, Id: "DFS" + rand.Text()[:17], Secret: strings.ToLower(rand.Text() + rand.Text())[:40]}
+}
+
+// s3Variables returns the lines of a shell that give a key to S3 clients.
+func s3Variables(endpoint string, k *metapb.AccessKey) string {
+	lines := fmt.Sprintf("export AWS_REGION=%s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s\n", object.Region, k.Id, k.Secret)
+	if endpoint != "" {
+		lines = "export AWS_ENDPOINT_URL=" + endpoint + "\n" + lines
+	}
+	return lines
+}
+
+// endpoint returns the URL of the gateway that was heard of last; empty if none runs.
+func (g *global) endpoint(ctx context.Context, path string) (url string) {
+	_ = g.admin(ctx, path, func(ctx context.Context, c adminpb.AdminClient) error { // the key is of use without it
+		r, err := c.Status(ctx, &adminpb.StatusRequest{})
+		idle := int64(math.MaxInt64)
+		for _, s := range r.GetSessions() {
+			if object.IsEndpoint(s.Mountpoint) && s.IdleNanos < idle {
+				url, idle = s.Mountpoint, s.IdleNanos
+			}
+		}
+		return err
+	})
+	return url
+}
+
+func newKeyAdd(g *global) *cobra.Command {
+	var o keyOptions
+	return o.register(&cobra.Command{
+		Use:   "add NAME --user USER --path FOLDER",
+		Short: "Make an access key",
+		Long: `Prints the key as variables for a shell, which the AWS CLI and the SDKs read. No command shows
+the secret again. The key sees the buckets within its folder, with the permissions of its user.`,
+		Example: `  dfs s3 key add ann --user ann --path /users/ann > ann.env
+  dfs s3 key add reports --user 1200 --path /data --ro --for 30d`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if g.output == "name" {
+				return cli.Usagef("-o name would lose the secret: leave it out, or use -o json")
+			}
+			k := randomKey(args[0])
+			added, err := o.add(cmd.Context(), g, k)
+			if err != nil {
+				return err
+			}
+			v := viewOfKey(added)
+			v.Schema, v.Secret = "dfs.s3.key/v1", k.Secret
+			return g.emit(cmd, v, table{}, func(out io.Writer) {
+				endpoint := g.endpoint(cmd.Context(), o.path)
+				fmt.Fprint(out, s3Variables(endpoint, k))
+				fmt.Fprintf(cmd.ErrOrStderr(), "the key %s acts as %s within %s. With these variables:\n  aws s3 ls\n"+
+					"  rclone config create dfs s3 provider=Other env_auth=true endpoint=$AWS_ENDPOINT_URL\n", v.Name, userText(v.UID), cli.Printable(v.Path))
+				if endpoint == "" {
+					fmt.Fprintln(cmd.ErrOrStderr(), "no gateway runs yet: run 'dfs setup s3', and set AWS_ENDPOINT_URL")
+				}
+			})
+		},
+	})
+}
+
+func newKeyImport(g *global) *cobra.Command {
+	var o keyOptions
+	return o.register(&cobra.Command{
+		Use:     "import NAME ID --user USER --path FOLDER",
+		Short:   "Add the access key of another server, so that its programs need no new one",
+		Long:    "Reads the secret from the first line of standard input, where other users cannot see it.",
+		Example: "  dfs s3 key import backup backup-user --user backup --path /backups < secret.txt",
+		Args:    cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if isTerminal(os.Stdin) {
+				fmt.Fprint(cmd.ErrOrStderr(), "secret: ")
+			}
+			line := make(chan string, 1)
+			go func() {
+				text, _ := bufio.NewReader(io.LimitReader(cmd.InOrStdin(), 1024)).ReadString('\n') // the leader refuses an empty one
+				line <- strings.TrimRight(text, "\r\n")
+			}()
+			k := &metapb.AccessKey{Name: args[0], Id: args[1]}
+			select {
+			case k.Secret = <-line:
+			case <-cmd.Context().Done():
+				return errors.New("interrupted")
+			}
+			added, err := o.add(cmd.Context(), g, k)
+			if err != nil {
+				return err
+			}
+			return g.emitKeys(cmd, added)
+		},
+	})
+}
+
+func (g *global) accessKeys(ctx context.Context) (all []*metapb.AccessKey, err error) {
+	for from, first := uint64(0), true; err == nil && (first || from != 0); first = false {
+		err = g.objects(ctx, "", func(ctx context.Context, c metapb.ObjectsClient) error {
+			page, err := c.AccessKeys(ctx, &metapb.RegistryPage{From: from})
+			if err == nil {
+				all, from = append(all, page.Keys...), page.Next
+			}
+			return err
+		})
+	}
+	slices.SortFunc(all, func(a, b *metapb.AccessKey) int { return strings.Compare(a.Name, b.Name) })
+	return all, err
+}
+
+func (g *global) emitKeys(cmd *cobra.Command, all ...*metapb.AccessKey) error {
+	views, t := []keyView{}, table{columns: []string{"NAME", "ID", "USER", "FOLDER", "RIGHTS", "ENDS", "GROUPS", "UMASK"}, narrow: 6}
+	for _, k := range all {
+		v, rights, ends := viewOfKey(k), "write", time.Unix(k.Ends, 0).Format(time.DateTime)
+		if v.ReadOnly {
+			rights = "read"
+		}
+		switch {
+		case v.Lost:
+			ends = "ended with its authority"
+		case v.Ends == 0:
+			ends = "never"
+		case v.Ends <= time.Now().Unix():
+			ends = "ended " + ends
+		}
+		groups := strings.Trim(fmt.Sprint(append([]uint32{v.GID}, v.Groups...)), "[]")
+		views, t.rows = append(views, v), append(t.rows, []string{v.Name, v.ID, userText(v.UID), v.Path, rights, ends, groups, fmt.Sprintf("%03o", k.Actor.GetUmask())})
+	}
+	return g.emit(cmd, map[string]any{"schema": "dfs.s3.keys/v1", "keys": views}, t, nil)
+}
+
+func newKeyList(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List the access keys, without their secrets",
+		Example: "  dfs s3 key list",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all, err := g.accessKeys(cmd.Context())
+			if err != nil {
+				return err
+			}
+			return g.emitKeys(cmd, all...)
+		},
+	}
+}
+
+func newKeyRemove(g *global) *cobra.Command {
+	return &cobra.Command{
+		Use:     "remove NAME|ID",
+		Short:   "Remove an access key",
+		Long:    "When this returns, no gateway accepts the key or its presigned URLs. Its buckets and their\npolicies stay.",
+		Example: "  dfs s3 key remove ann",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := g.accessKeys(cmd.Context())
+			i := slices.IndexFunc(all, func(k *metapb.AccessKey) bool { return k.Name == args[0] })
+			if i < 0 {
+				i = slices.IndexFunc(all, func(k *metapb.AccessKey) bool { return k.Id == args[0] })
+			}
+			if err != nil || i < 0 {
+				return cmp.Or(err, fmt.Errorf("there is no key %q: see 'dfs s3 key list'", args[0]))
+			}
+			err = g.objects(cmd.Context(), "", func(ctx context.Context, c metapb.ObjectsClient) error {
+				_, err := c.RemoveAccessKey(ctx, all[i])
+				return err
+			})
+			if err == nil {
+				fmt.Fprintf(cmd.OutOrStdout(), "the key %s is removed\n", all[i].Name)
+			}
+			return err
+		},
+	}
+}

@@ -1,0 +1,129 @@
+package meta
+
+import (
+	"cmp"
+	"errors"
+
+	"dfs"
+	"dfs/object"
+)
+
+// Draft makes a file without a name, which gathers the bytes of a large object. It lives while its session has it open.
+// Publish checks the rights.
+type Draft struct {
+	Folder dfs.Ino // gives its area and its group
+	Ino    dfs.Ino // from the session's range
+	Layout dfs.Layout
+	Size   uint64 // the leader refuses the draft if so many bytes do not fit in the quotas now
+	Joins  bool   // it joins parts, which count for quotas until they are removed. So the draft does not count
+}
+
+func (o *Draft) apply(tx *tx) (Reply, error) {
+	_, w, err := tx.reach(Spot{Folder: o.Folder, Uploads: true})
+	if err != nil {
+		return Reply{}, err
+	}
+	if err := cmp.Or(tx.checkIno(o.Ino), tx.checkLayout(o.Layout, w.dir)); err != nil {
+		return Reply{}, err
+	}
+	in := tx.newInode(o.Ino, dfs.TypeFile|0o600)
+	in.Layout, in.Area, in.Nlink, in.Flags, in.expired = o.Layout, w.dir.Area, 0, dfs.FlagTmpfile, o.Joins
+	inheritGroup(in, w.dir, &tx.c.Cred)
+	tx.created(in)
+	return tx.attr(in), tx.orphan(in.Ino)
+}
+
+// checkLayout refuses a layout that no inode has had, because its placement groups have no homes.
+func (tx *tx) checkLayout(l dfs.Layout, dir *inode) error {
+	if l == dir.Layout {
+		return nil
+	}
+	if b, err := tx.t.Get(key1(kindLayout, uint64(l))); err != nil || b == nil {
+		return orVerdict(err, object.Foreign)
+	}
+	return nil
+}
+
+// draft reads a file that has had no name yet.
+func (tx *tx) draft(ino dfs.Ino) (*inode, error) {
+	in, err := tx.stale(ino)
+	if err == nil && (tx.tally == nil || in.Nlink != 0 || in.Flags&dfs.FlagTmpfile == 0) {
+		err = dfs.EINVAL
+	}
+	return in, err
+}
+
+// Fill adds extents to a draft. An earlier Commit has named their chunks.
+type Fill struct {
+	Ino     dfs.Ino
+	Extents []dfs.Extent
+}
+
+func (o *Fill) apply(tx *tx) (Reply, error) {
+	in, err := tx.draft(o.Ino)
+	if err != nil {
+		return Reply{}, err
+	}
+	if stale, err := tx.checkFill(in, o.Extents); err != nil || stale {
+		return Reply{StaleMap: stale}, err
+	}
+	in.newBytes()
+	tx.change(in)
+	return Reply{}, tx.fill(in, o.Extents)
+}
+
+// checkFill is checkFile. It also reports stale for bytes whose Commit was refused.
+func (tx *tx) checkFill(in *inode, extents []dfs.Extent) (stale bool, err error) {
+	for _, e := range extents {
+		if c, err := tx.chunk(e.Chunk); err != nil || c == nil || e.Record >= c.committed {
+			return err == nil, err
+		}
+	}
+	return tx.checkFile(&FileCommit{Extents: extents}, in, tx.c.Session)
+}
+
+func (tx *tx) fill(in *inode, extents []dfs.Extent) (err error) {
+	for _, e := range extents {
+		err = cmp.Or(err, tx.write(in, e))
+	}
+	return err
+}
+
+func bytesOf(extents []dfs.Extent) (n int64) {
+	for _, e := range extents {
+		n += int64(e.Len)
+	}
+	return n
+}
+
+// Splice is CopyRange into a draft, from one version of a file. It fails with ESTALE if that version is gone.
+type Splice struct {
+	Range   CopyRange
+	Written uint64
+}
+
+func (o *Splice) apply(tx *tx) (Reply, error) {
+	to, err := tx.draft(o.Range.To)
+	if err != nil {
+		return Reply{}, err
+	}
+	// A file without a name may have lost some extents to Reap.
+	if _, from, err := tx.v.behind(o.Range.From); err != nil || from.Written != o.Written || from.Nlink == 0 {
+		return Reply{}, orVerdict(err, dfs.ESTALE)
+	}
+	joins := to.expired
+	rep, err := o.Range.apply(tx)
+	if to.expired = joins; errors.Is(err, dfs.EOPNOTSUPP) {
+		err = object.Foreign
+	}
+	return rep, err
+}
+
+// chargeOfDraft returns what so many more bytes of a draft count for.
+func (v View) chargeOfDraft(ino dfs.Ino, bytes int64) (charge, error) {
+	in, err := v.stale(ino)
+	if err != nil || in.expired {
+		return charge{}, err
+	}
+	return charge{in.Account(), dfs.Use{Bytes: bytes}}, nil
+}

@@ -1,0 +1,355 @@
+package meta
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"strings"
+
+	"dfs"
+	"dfs/object"
+)
+
+// This file finds the inode of a key. docs/s3.md has the rules.
+
+// ObjectLevel is the level of the rows and commands of S3.
+const ObjectLevel = 11
+
+// objectMarks is what S3 adds to the row of an inode.
+type objectMarks struct {
+	digest  object.Digest // a folder has one if a client has put its key
+	long    string        // the part of a key, if that is too long for a name
+	implied bool          // a folder that goes with its last key
+	uploads bool          // the folder of a bucket's uploads, or one in it
+	ordered uint64        // of a folder: the order index has all names with lower hashes
+}
+
+// copied returns the marks of a clone or a restored inode.
+func (m objectMarks) copied() objectMarks {
+	m.ordered = 0
+	return m
+}
+
+const (
+	markImplied = 1 << iota
+	markUploads
+	markEnd
+)
+
+func (m *objectMarks) encode(b []byte) []byte {
+	var bits byte
+	if m.implied {
+		bits |= markImplied
+	}
+	if m.uploads {
+		bits |= markUploads
+	}
+	b = binary.AppendUvarint(append(b, bits), m.ordered)
+	return appendString(appendString(appendString(b, m.digest.ETag), m.digest.Checksum), m.long)
+}
+
+func (m *objectMarks) read(d *decoder) {
+	bits := d.byte()
+	m.implied, m.uploads, m.ordered = bits&markImplied != 0, bits&markUploads != 0, d.uvarint()
+	m.digest, m.long = object.Digest{ETag: d.string(object.DigestMax), Checksum: d.string(object.DigestMax)}, d.string(object.UploadKeyMax)
+	if bits >= markEnd || *m == (objectMarks{}) {
+		d.fail(errors.New("impossible marks of an object"))
+	}
+}
+
+// isKey reports whether a folder is an object itself.
+func (in *inode) isKey() bool { return in.Size == 0 || in.s3.digest.ETag != "" }
+
+// Scope is a bucket as a user sees it.
+type Scope struct {
+	Cred     dfs.Cred
+	Path     string // of the bucket's folder
+	Home     string // the user needs no rights above this folder
+	Snapshot string // its name; empty: the present
+	Uploads  bool   // the keys are those of the bucket's folder of uploads
+}
+
+// Spot is a key below the deepest of its folders that exists.
+type Spot struct {
+	Folder  dfs.Ino
+	Key     string // empty: that of the folder itself
+	Uploads bool
+	Unmade  bool // Folder is the bucket's, and has no folder of uploads yet
+}
+
+// Deep reports whether some folders of the key are missing.
+func (s *Spot) Deep() bool { return s.Unmade || strings.Contains(s.Key, "/") }
+
+// Names returns the names in Folder that a change of the key may concern.
+func (s *Spot) Names() []string {
+	if s.Unmade {
+		return []string{object.UploadsName}
+	}
+	part, _ := object.Cut(s.Key)
+	usual, aside := object.Name(part), object.Escaped(strings.TrimSuffix(part, "/"))
+	if object.IsEscaped(usual) {
+		return []string{usual}
+	}
+	return []string{usual, aside}
+}
+
+// keyReader reads folders for a user, in a view or in a command.
+type keyReader struct {
+	v       View
+	cred    *dfs.Cred
+	uploads bool
+	inode   func(dfs.Ino) (*inode, error)
+}
+
+// may is View.may. The folders of uploads are closed on mounts, and open to all users of a gateway.
+func (r *keyReader) may(dir *inode, mask uint32) error {
+	if r.uploads && dir.s3.uploads {
+		return nil
+	}
+	return r.v.may(dir, r.cred, mask)
+}
+
+// named returns the inode of a name, or nil.
+func (r *keyReader) named(dir *inode, name string) (*inode, error) {
+	b, err := r.v.bucket(dir.Ino, name)
+	i := b.find(name)
+	if err != nil || i < 0 {
+		return nil, err
+	}
+	return r.inode(b.list[i].ino)
+}
+
+// standsFor reports whether an inode under a name is a part. The inode may be nil.
+func (in *inode) standsFor(name, part string) bool {
+	if in == nil {
+		return false
+	}
+	own, ok := object.PartOf(name, in.Type(), in.s3.long)
+	return ok && own == part
+}
+
+// occupant is a name in a folder, and its inode.
+type occupant struct {
+	name string
+	in   *inode
+}
+
+// occupants is what a folder has under the names of the last part of a key.
+type occupants struct {
+	files  []occupant // the first hides the second, which needs a mount's help to exist
+	object *inode     // the first file, or the folder itself; nil: none
+	free   string     // the name for a new file; empty: something is in the way
+}
+
+func (r *keyReader) occupants(dir *inode, part string) (o occupants, err error) {
+	blocked := false
+	for _, name := range (&Spot{Key: part}).Names() {
+		in, err := r.named(dir, name)
+		switch {
+		case err != nil:
+			return o, err
+		case in.standsFor(name, part):
+			o.files, o.object = append(o.files, occupant{name, in}), cmp.Or(o.object, in)
+		case in != nil:
+			blocked = blocked || !in.IsDir()
+			continue
+		}
+		if !blocked {
+			o.free = cmp.Or(o.free, name)
+		}
+	}
+	if o.object == nil && part == "" && dir.isKey() {
+		o.object = dir
+	}
+	return o, nil
+}
+
+func (o *occupants) meet(c *object.Condition) error {
+	if o.object == nil {
+		return c.Check(nil, object.Digest{})
+	}
+	return c.Check(&o.object.Attr, o.object.s3.digest)
+}
+
+// Keys reads one bucket. It follows no symlink.
+type Keys struct {
+	Bucket dfs.Ino // its folder
+	// Seen has the inodes of today that the answers depend on, also after a verdict. Mounts may have unsent changes of them.
+	Seen []dfs.Ino
+
+	keyReader
+	top  *inode
+	slot dfs.Slot // of the snapshot; 0: none
+}
+
+// Keys opens a bucket. It fails with ENXIO if the path leads to no folder. The result is never nil.
+func (v View) Keys(s *Scope) (*Keys, error) {
+	k := &Keys{keyReader: keyReader{v: v, cred: &s.Cred, uploads: s.Uploads}}
+	k.inode = func(ino dfs.Ino) (*inode, error) {
+		if k.slot == 0 {
+			k.Seen = append(k.Seen, ino)
+		}
+		return k.v.inode(ino)
+	}
+	at, err := k.inode(v.root())
+	trusted := len(namesOf(s.Home))
+	for i, name := range namesOf(s.Path) {
+		if err != nil || at == nil || !at.IsDir() {
+			break
+		}
+		if i >= trusted {
+			err = v.may(at, k.cred, mayExec)
+		}
+		if err == nil {
+			at, err = k.named(at, name)
+		}
+	}
+	if err != nil || at == nil || !at.IsDir() {
+		return k, orVerdict(err, dfs.ENXIO)
+	}
+	if k.top, k.Bucket = at, at.Ino; s.Snapshot != "" {
+		err = k.enterSnapshot(s.Snapshot)
+	}
+	return k, err
+}
+
+// enterSnapshot finds a snapshot by the letters and digits of its name, unless one has the very name. Buckets cannot have all names.
+func (k *Keys) enterSnapshot(name string) error {
+	list, err := k.v.SnapshotsOf(k.top.Area)
+	if err = cmp.Or(err, k.may(k.top, mayExec)); err != nil {
+		return err
+	}
+	i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == name })
+	if i < 0 {
+		i = slices.IndexFunc(list, func(s Snapshot) bool { return lettersOf(s.Name) == lettersOf(name) })
+	}
+	if i < 0 {
+		return dfs.ENXIO
+	}
+	k.slot = list[i].Slot()
+	if k.v, k.top, err = k.v.behind(k.Bucket.In(k.slot)); errors.Is(err, dfs.ESTALE) {
+		return dfs.ENXIO // the folder is younger
+	}
+	return err
+}
+
+func lettersOf(name string) string {
+	return strings.Map(func(c rune) rune {
+		if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
+			return c
+		}
+		return -1
+	}, strings.ToLower(name))
+}
+
+// Way is the folders of a key that exist.
+type Way struct {
+	Spot
+	steps   []Entrance // from the bucket down
+	folders []*inode   // that they lead to
+	dir     *inode
+}
+
+// Way walks towards a key.
+func (k *Keys) Way(key string) (Way, error) {
+	return k.walk(k.top, Spot{Folder: k.top.Ino, Key: key, Uploads: k.uploads, Unmade: k.uploads})
+}
+
+// Deepens reports whether the first missing folder of a spot exists by now.
+func (v View) Deepens(s Spot) (bool, error) {
+	r := keyReader{v: v, cred: &dfs.Cred{Checked: true}, inode: v.inode}
+	w, err := r.walk(&inode{Attr: dfs.Attr{Ino: s.Folder}}, s)
+	if isVerdict(err) {
+		err = nil
+	}
+	return w.Folder != s.Folder, err
+}
+
+func (r *keyReader) walk(dir *inode, from Spot) (Way, error) {
+	for w := (Way{Spot: from, dir: dir}); ; {
+		if err := r.may(w.dir, mayExec); err != nil || !w.Deep() {
+			return w, err
+		}
+		part, rest := object.Cut(w.Key)
+		name := object.Name(part)
+		if w.Unmade {
+			name, rest = object.UploadsName, w.Key
+		}
+		in, err := r.named(w.dir, name)
+		if err != nil || in == nil || !in.IsDir() || !w.Unmade && !in.standsFor(name, part) {
+			return w, err
+		}
+		w.steps, w.folders = append(w.steps, Entrance{Folder: w.Folder, Name: name, Ino: in.Ino}), append(w.folders, in)
+		w.dir, w.Folder, w.Key, w.Unmade = in, in.Ino, rest, false
+	}
+}
+
+// Emptied returns the names of the folders that may go with so many keys, the deepest first.
+func (w *Way) Emptied(keys int) (list []Entrance) {
+	for i, dir := range slices.Backward(w.folders) {
+		own := dir == w.dir && w.Key == ""
+		if dir.Size > 2*uint64(keys) || !dir.s3.implied && !own && (keys == 1 || dir.s3.digest.ETag == "") {
+			break
+		}
+		list = append(list, w.steps[i])
+	}
+	return list
+}
+
+// Object is a file or a folder as S3 shows it.
+type Object struct {
+	Attr    dfs.Attr
+	Digest  object.Digest
+	Xattrs  []object.Xattr
+	Extents []dfs.Extent // the first ones
+	More    bool
+}
+
+// Find returns an object that the user may read, with at most so many extents.
+func (k *Keys) Find(key string, extents int) (o Object, err error) {
+	w, err := k.Way(key)
+	if err != nil || w.Deep() {
+		return o, orVerdict(err, dfs.ENOENT)
+	}
+	found, err := k.occupants(w.dir, w.Key)
+	in := found.object
+	if err != nil || in == nil {
+		return o, orVerdict(err, dfs.ENOENT)
+	}
+	if err := k.v.may(in, k.cred, mayRead); err != nil {
+		return o, err
+	}
+	if o.Attr, o.Digest = in.Attr, in.s3.digest; k.slot != 0 {
+		o.Attr.Ino = in.Ino.In(k.slot)
+	}
+	if o.Xattrs, err = k.v.objectXattrs(in); err == nil && extents > 0 {
+		o.Extents, o.More, err = k.v.extents(in, 0, extents)
+	}
+	return o, err
+}
+
+// objectXattrs reads the extended attributes of S3, as far as one object may have them.
+func (v View) objectXattrs(in *inode) (list []object.Xattr, err error) {
+	if in.XattrBytes == 0 {
+		return nil, nil
+	}
+	from, left := xattrKey(in.Ino, object.XattrPrefix), object.XattrBytes
+	err = v.r.Scan(from, xattrKey(in.Ino, object.XattrPrefix+"\xff"), func(k, b []byte) (bool, error) {
+		value, err := decodeXattr(b)
+		if left -= len(value); left >= 0 && len(k) > len(from) {
+			list = append(list, object.Xattr{Name: string(k[len(from):]), Value: string(value)})
+		}
+		return left >= 0 && len(list) < object.XattrsMax, err
+	})
+	return list, err
+}
+
+// Place returns the folder whose area and policy a key would get. It fails as Publish would, so that no bytes travel in vain.
+func (k *Keys) Place(key string, c *object.Condition) (dfs.Attr, error) {
+	w, err := k.Way(key)
+	if err == nil {
+		_, err = k.planPublish(w.dir, &w.Spot, c)
+	}
+	return w.dir.Attr, err
+}

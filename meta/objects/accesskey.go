@@ -1,0 +1,169 @@
+package objects
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"regexp"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/auth"
+	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/group"
+	"dfs/proto/metapb"
+)
+
+// What an access key may be. A signature names the id between commas and slashes.
+var (
+	idForm     = regexp.MustCompile(`^[\w.@+-]{3,128}$`)
+	nameForm   = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.@+-]{0,63}$`)
+	secretForm = regexp.MustCompile(`^[ -~]{8,128}$`)
+)
+
+// secretOf returns the secret of a stored key; empty if another authority has sealed it. The authority may be nil.
+func secretOf(k *metapb.AccessKey, a *auth.Authority) string {
+	if k.Secret != "" || a == nil {
+		return k.Secret
+	}
+	secret, _ := a.OpenSecret(k.Sealed[a.ID()], k.Id)
+	return secret
+}
+
+// seal stores a secret for some authorities. For a nil one it stays readable.
+func seal(k *metapb.AccessKey, secret string, authorities ...*auth.Authority) (err error) {
+	k.Secret, k.Sealed = "", map[string][]byte{}
+	for _, a := range authorities {
+		if a == nil {
+			k.Secret = secret
+		} else if k.Sealed[a.ID()], err = a.SealSecret(secret, k.Id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkKey(k *metapb.AccessKey) error {
+	switch {
+	case !nameForm.MatchString(k.Name):
+		return status.Error(codes.InvalidArgument, "the name of a key has 1 to 64 letters, digits and _.@+-")
+	case !idForm.MatchString(k.Id) || strings.HasPrefix(k.Id, "ASIA"):
+		return status.Error(codes.InvalidArgument, "the id of a key has 3 to 128 letters, digits and _.@+-, and does not begin with ASIA, as temporary ones do")
+	case !secretForm.MatchString(k.Secret):
+		return status.Error(codes.InvalidArgument, "a secret has 8 to 128 printable characters of ASCII")
+	case k.Actor.GetCred() == nil:
+		return status.Error(codes.InvalidArgument, "a key needs a user")
+	}
+	return group.Bound("groups", len(k.Actor.Cred.Groups), groupsMax)
+}
+
+// AddAccessKey adds an access key, and returns it without its secret. The same key again changes nothing.
+func (s *Service) AddAccessKey(ctx context.Context, k *metapb.AccessKey) (*metapb.AccessKey, error) {
+	l, err := s.serving(ctx)
+	if err = cmp.Or(err, checkKey(k)); err != nil {
+		return nil, err
+	}
+	home, _, err := l.folder(ctx, max(dfs.Ino(k.Folder), dfs.RootIno))
+	if err != nil {
+		return nil, err
+	}
+	k.Actor.Path, k.Folder, k.Made = []byte(home), 0, l.group.Now().Sec
+	err = l.cfg.Certs.WithSealer(ctx, func(a *auth.Authority) error { return l.addKey(ctx, k, a) })
+	if errors.Is(err, dfs.EMLINK) {
+		err = status.Errorf(codes.FailedPrecondition, "the cluster has %d keys: remove some", registeredMax)
+	}
+	l.term.Audit(ctx, err, "S3 key %s (%s) for user %d in %q", k.Name, k.Id, k.Actor.Cred.Uid, home)
+	k.Secret, k.Sealed = "", nil
+	return k, duty.RefusedFor(err)
+}
+
+func (l *Leader) addKey(ctx context.Context, k *metapb.AccessKey, a *auth.Authority) error {
+	secret, other := k.Secret, &metapb.AccessKey{}
+	taken := func() error {
+		return status.Errorf(codes.AlreadyExists, "there is a key %s with the id %s: choose another name and id, or run 'dfs s3 key remove %[1]s'", other.Name, other.Id)
+	}
+	err := l.checkRoom(ctx, meta.AccessKeyTable, func(e meta.Entry) error {
+		if err := proto.Unmarshal(e.Value, other); err != nil || other.Name != k.Name || other.Id == k.Id {
+			return err
+		}
+		return taken()
+	})
+	if err = cmp.Or(err, seal(k, secret, a)); err != nil {
+		return err
+	}
+	return l.register(ctx, func(v meta.View) ([]meta.Entry, error) {
+		e, err := entryOf(v, meta.AccessKeyTable, k.Id, other)
+		switch {
+		case err != nil:
+			return nil, err
+		case e.Revision == 0:
+			return revised(e, k)
+		case other.Name == k.Name && secretOf(other, a) == secret && proto.Equal(other.Actor, k.Actor) && other.ReadOnly == k.ReadOnly && other.Ends == k.Ends:
+			return nil, nil
+		}
+		return nil, taken()
+	})
+}
+
+// RemoveAccessKey removes an access key, if it is there.
+func (s *Service) RemoveAccessKey(ctx context.Context, req *metapb.AccessKey) (*metapb.AccessKey, error) {
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	k := &metapb.AccessKey{}
+	err = l.register(ctx, func(v meta.View) ([]meta.Entry, error) {
+		e, err := entryOf(v, meta.AccessKeyTable, req.Id, k)
+		if err != nil || k.Id != req.Id || e.Revision == 0 {
+			return nil, err
+		}
+		return revised(e, nil)
+	})
+	l.term.Audit(ctx, err, "S3 key %s (%.128q): remove", k.Name, req.Id)
+	return &metapb.AccessKey{Id: req.Id}, err
+}
+
+// AccessKeys lists access keys without their secrets.
+func (s *Service) AccessKeys(ctx context.Context, req *metapb.RegistryPage) (*metapb.AccessKeysReply, error) {
+	out, newest := &metapb.AccessKeysReply{}, s.Group.Map().Security().Newest()
+	return out, s.Group.ReadLong(ctx, func(v meta.View) (err error) {
+		out.Next, err = eachOnPage(v, meta.AccessKeyTable, req.From, func(e meta.Entry) error {
+			k := &metapb.AccessKey{}
+			err := proto.Unmarshal(e.Value, k)
+			k.Lost, k.Secret, k.Sealed = k.Secret == "" && k.Sealed[newest] == nil, "", nil
+			out.Keys = append(out.Keys, k)
+			return err
+		})
+		return err
+	})
+}
+
+// Reseal seals all secrets that the first authority can open for these authorities, and for no other one.
+func (l *Leader) Reseal(ctx context.Context, authorities ...*auth.Authority) (err error) {
+	for from, first := uint64(0), true; err == nil && (first || from != 0); first = false {
+		page := from
+		err = l.cfg.Certs.ChangeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
+			from, err = eachOnPage(v, meta.AccessKeyTable, page, func(e meta.Entry) error {
+				k := &metapb.AccessKey{}
+				err := proto.Unmarshal(e.Value, k)
+				secret := secretOf(k, authorities[0])
+				if err != nil || secret == "" {
+					return err
+				}
+				if err := seal(k, secret, authorities...); err != nil {
+					return err
+				}
+				next, err := revised(e, k)
+				changes = append(changes, next...)
+				return err
+			})
+			return changes, err
+		})
+	}
+	return err
+}

@@ -1,0 +1,236 @@
+package objects
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/quota"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// Bounds of a request.
+const (
+	changesMax     = 4096
+	changeBytesMax = 2 << 20
+)
+
+// batch is a request for changes. The leader refuses a change by a command too, so a repeated request gets its first answer.
+type batch struct {
+	*Leader
+	req      *metapb.ChangeObjectsRequest
+	scopes   []*meta.Scope
+	commands []meta.Command
+	ends     []func() // undo what is locked and reserved
+}
+
+// ChangeObjects carries out a gateway's changes.
+func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRequest) (*metapb.MutateReply, error) {
+	size := proto.Size(req)
+	if req.Session == 0 || len(req.Changes) > changesMax || size > changeBytesMax {
+		return nil, status.Errorf(codes.InvalidArgument, "want a session, and at most %d changes with %d bytes", changesMax, changeBytesMax)
+	}
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.term.Need(ctx, meta.ObjectLevel); err != nil {
+		return nil, l.group.Failure(err)
+	}
+	b := &batch{Leader: l, req: req, scopes: make([]*meta.Scope, len(req.Changes)), commands: make([]meta.Command, len(req.Changes))}
+	for i, c := range req.Changes {
+		if b.scopes[i], err = l.scope(req.Session, c.Scope); err != nil {
+			return nil, err
+		}
+	}
+	defer b.end()
+	for ready := false; !ready; {
+		b.end()
+		if ready, err = b.prepare(ctx); err != nil {
+			return nil, err
+		}
+	}
+	session, now := dfs.SessionID(req.Session), l.group.Now()
+	for i := range b.commands {
+		b.commands[i].Time = now
+		if d, is := b.commands[i].Op.(*meta.Draft); is {
+			l.cfg.Open(session, d.Ino) // before it exists, so that it cannot be freed in between
+		}
+	}
+	replies, err := l.cfg.Propose(session, b.commands, size)
+	if err != nil {
+		return nil, err
+	}
+	return b.answer(replies)
+}
+
+func (b *batch) end() {
+	for _, end := range slices.Backward(b.ends) {
+		end()
+	}
+	b.ends = nil
+}
+
+// prepare makes the commands, reserves room for them, and locks what they change. It reports false if a missing folder
+// has come meanwhile, whose names it has not locked.
+func (b *batch) prepare(ctx context.Context) (ready bool, err error) {
+	err = b.flushed(ctx, func() (seen []dfs.Ino, err error) {
+		err = b.group.Read(ctx, func(v meta.View) (err error) {
+			seen, err = b.plan(v)
+			return err
+		})
+		return seen, err
+	})
+	if err == nil && b.term.Rules()&dfs.RuleQuotas != 0 {
+		err = b.withinQuotas(ctx) // first, because mounts may need the inodes to return their grants
+	}
+	if err != nil {
+		return false, err
+	}
+	done, err := b.cfg.Exclude(ctx, b.commands)
+	if err != nil {
+		return false, err
+	}
+	b.ends, ready = append(b.ends, done), true
+	err = b.group.Read(ctx, func(v meta.View) error {
+		for i := range b.commands {
+			if p, is := b.commands[i].Op.(*meta.Publish); is && p.Deep() {
+				deeper, err := v.Deepens(p.Spot)
+				if ready = ready && !deeper; err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	return ready, err
+}
+
+// plan makes a command of each change.
+func (b *batch) plan(v meta.View) (seen []dfs.Ino, err error) {
+	for i, c := range b.req.Changes {
+		var op meta.Op
+		switch scope := b.scopes[i]; {
+		case c.Kind == metapb.ObjectChange_CHUNKS:
+			op, err = b.cfg.Commit(&metapb.Commit{Chunks: c.Chunks.GetChunks()})
+		case c.Kind != metapb.ObjectChange_UNPUBLISH && b.term.Full():
+			err = dfs.ENOSPC
+		case scope.Snapshot != "":
+			err = dfs.EROFS
+		default:
+			var more []dfs.Ino
+			op, more, err = b.operation(v, scope, c)
+			seen = append(seen, more...)
+		}
+		errno, err := duty.Verdict(err)
+		if err != nil {
+			return nil, err
+		}
+		if errno != 0 {
+			op = &meta.Refuse{Errno: dfs.Errno(errno)}
+		}
+		b.commands[i] = meta.Command{Session: dfs.SessionID(b.req.Session), Seq: c.Seq, Acked: b.req.Acked, Cred: b.scopes[i].Cred, Op: op}
+	}
+	return seen, nil
+}
+
+func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange) (_ meta.Op, seen []dfs.Ino, _ error) {
+	ino := dfs.Ino(c.Ino)
+	if c.Drafted || c.Kind == metapb.ObjectChange_FILL || c.Kind == metapb.ObjectChange_SPLICE {
+		if _, err := v.GetAttr(ino); err != nil { // a gateway recalls no lease outside its area
+			return nil, nil, err
+		}
+	}
+	switch r := c.Copy; {
+	case c.Kind == metapb.ObjectChange_FILL:
+		return &meta.Fill{Ino: ino, Extents: rpc.ExtentsFromProto(c.Extents)}, nil, nil
+	case c.Kind == metapb.ObjectChange_SPLICE:
+		op := &meta.Splice{Range: meta.CopyRange{From: dfs.Ino(r.GetFrom()), FromOff: r.GetFromOff(), To: ino, ToOff: r.GetToOff(), Len: min(r.GetLen(), dfs.FileMax)}, Written: c.Written}
+		return op, nil, v.Shorten(&op.Range)
+	case len(c.Key) == 0 || len(c.Key) > object.UploadKeyMax:
+		return nil, nil, dfs.EINVAL
+	}
+	k, err := v.Keys(scope)
+	if err != nil {
+		return nil, k.Seen, err
+	}
+	w, err := k.Way(string(c.Key))
+	switch {
+	case err != nil:
+	case c.Kind == metapb.ObjectChange_DRAFT:
+		return &meta.Draft{Folder: w.Folder, Ino: ino, Layout: dfs.Layout(c.Layout), Size: min(c.Size, meta.Unlimited), Joins: c.Joins}, k.Seen, nil
+	case c.Kind == metapb.ObjectChange_PUBLISH:
+		return &meta.Publish{
+			Spot: w.Spot, If: conditionOf(c.Condition), Ino: ino, Drafted: c.Drafted, Layout: dfs.Layout(c.Layout), Area: dfs.Ino(c.Area),
+			Extents: rpc.ExtentsFromProto(c.Extents), Umask: c.Scope.GetActor().GetUmask(), Digest: object.Digest{ETag: c.Etag, Checksum: c.Checksum}, Xattrs: rpc.XattrsFromProto(c.Xattrs),
+		}, k.Seen, nil
+	case c.Kind != metapb.ObjectChange_UNPUBLISH:
+		err = dfs.EOPNOTSUPP
+	case w.Deep():
+		err = dfs.ENOENT
+	default:
+		return &meta.Unpublish{Spot: w.Spot, If: conditionOf(c.Condition), Bucket: k.Bucket, Above: w.Emptied(len(b.commands))}, k.Seen, nil
+	}
+	return nil, k.Seen, err
+}
+
+// reserve finds room for commands in the quotas. With patient, mounts return their grants for that.
+func (b *batch) reserve(ctx context.Context, commands []meta.Command, patient bool) (fits bool, err error) {
+	var need map[meta.QuotaID]dfs.Use
+	err = b.group.Read(ctx, func(v meta.View) (err error) {
+		need, err = v.Growth(commands)
+		return err
+	})
+	if err != nil || len(need) == 0 {
+		return true, err
+	}
+	err = b.cfg.Quotas.FindRoom(ctx, need, patient, func(_ quota.Rooms, enough bool) error {
+		if fits = enough; fits {
+			b.ends = append(b.ends, b.term.Leases.Reserve(need))
+		}
+		return nil
+	})
+	return fits, err
+}
+
+// withinQuotas refuses only the commands that do not fit, because they are of many users. It waits only once: later it would
+// wait for its own reservations.
+func (b *batch) withinQuotas(ctx context.Context) error {
+	commands := b.commands
+	if fits, err := b.reserve(ctx, commands, true); err != nil || fits {
+		return err
+	}
+	for i := range commands {
+		if fits, err := b.reserve(ctx, commands[i:i+1], false); err != nil {
+			return err
+		} else if !fits {
+			commands[i].Op = &meta.Refuse{Errno: dfs.EDQUOT}
+		}
+	}
+	return nil
+}
+
+func (b *batch) answer(replies []meta.Reply) (*metapb.MutateReply, error) {
+	out := &metapb.MutateReply{Replies: make([]*metapb.MutationReply, len(replies))}
+	for i := range replies {
+		r := &replies[i]
+		switch b.term.Suspect(r.Orphaned...); {
+		case r.Expired:
+			return &metapb.MutateReply{Expired: true}, nil
+		case r.Duplicate:
+			return nil, status.Errorf(codes.FailedPrecondition, "sequence %d was acknowledged before: its answer is forgotten", b.commands[i].Seq)
+		}
+		if out.Replies[i] = (&metapb.MutationReply{Errno: uint32(r.Errno), StaleMap: r.StaleMap, Copied: r.Copied}); r.Attr != nil {
+			out.Replies[i].Attr = rpc.AttrToProto(r.Attr)
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,158 @@
+package objects
+
+import (
+	"cmp"
+	"context"
+	"unicode/utf8"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/group"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// Bounds of the extents in a reply.
+const (
+	foundExtents = 16
+	heldExtents  = 1024
+)
+
+// FindObject returns an object, or the place that it would get.
+func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest) (*metapb.FindObjectReply, error) {
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	scope, err := l.scope(req.Session, req.Scope)
+	if err = cmp.Or(err, group.Bound("bytes of a key", len(req.Key), object.UploadKeyMax)); err != nil {
+		return nil, err
+	}
+	var o meta.Object
+	out, extents, condition := &metapb.FindObjectReply{}, 0, conditionOf(req.Condition)
+	if req.Extents {
+		extents = foundExtents
+	}
+	err = l.inBucket(ctx, l.group.Read, scope, func(k *meta.Keys) (err error) {
+		if out.Bucket = uint64(k.Bucket); req.Place {
+			o.Attr, err = k.Place(string(req.Key), &condition)
+		} else {
+			o, err = k.Find(string(req.Key), extents)
+		}
+		return err
+	})
+	if out.Errno, err = duty.Verdict(err); err != nil || out.Errno != 0 {
+		return out, err
+	}
+	if out.Layout, out.Area = uint32(o.Attr.Layout), uint64(o.Attr.Area); !req.Place {
+		out.Attr, out.Etag, out.Checksum = rpc.AttrToProto(&o.Attr), o.Digest.ETag, o.Digest.Checksum
+		out.Extents, out.More, out.Xattrs = rpc.ExtentsToProto(o.Extents), o.More, rpc.XattrsToProto(o.Xattrs)
+	}
+	return out, nil
+}
+
+// HoldObject registers a file as open, and lists extents of one version of it. It recalls nothing: what a mount has not sent
+// belongs to a later version.
+func (s *Service) HoldObject(ctx context.Context, req *metapb.HoldObjectRequest) (*metapb.ExtentsReply, error) {
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ino, out := dfs.Ino(req.Ino), &metapb.ExtentsReply{}
+	if _, ok := l.cfg.Open(dfs.SessionID(req.Session), ino); !ok {
+		return &metapb.ExtentsReply{Errno: uint32(dfs.ESTALE)}, nil
+	}
+	out.Errno, err = duty.Verdict(l.group.Read(ctx, func(v meta.View) error {
+		attr, err := v.GetAttr(ino)
+		if err != nil || attr.Written != req.Written {
+			return duty.OrErrno(err, dfs.ESTALE)
+		}
+		list, more, err := v.JoinedExtents(ino, req.Off, int(min(req.Len/dfs.PageBytes+2, heldExtents)))
+		out.Attr, out.Extents, out.More = rpc.AttrToProto(&attr), rpc.ExtentsToProto(list), more
+		return err
+	}))
+	return out, err
+}
+
+// ListKeys returns a page of keys.
+func (s *Service) ListKeys(ctx context.Context, req *metapb.ListKeysRequest) (*metapb.ListKeysReply, error) {
+	l, err := s.serving(ctx)
+	if err != nil {
+		return nil, err
+	}
+	scope, err := l.scope(req.Session, req.Scope)
+	if err != nil {
+		return nil, err
+	}
+	q := meta.KeyQuery{Prefix: string(req.Prefix), Delimiter: string(req.Delimiter), After: string(req.After), Limit: int(min(req.Limit, object.PageMax))}
+	if !utf8.Valid(req.Delimiter) || max(len(q.Prefix), len(q.Delimiter), len(q.After)) > dfs.PathMax {
+		return &metapb.ListKeysReply{Errno: uint32(dfs.EINVAL)}, nil
+	}
+	page, bucket, err := l.list(ctx, scope, q)
+	out := &metapb.ListKeysReply{Bucket: uint64(bucket)}
+	if out.Errno, err = duty.Verdict(err); err != nil || out.Errno != 0 {
+		return out, err
+	}
+	all := make([]metapb.ListedKey, len(page.Keys))
+	for i := range page.Keys {
+		if k := &page.Keys[i]; k.Ino == 0 || k.ETag != "" { // else an admin has purged it from the snapshot
+			all[i] = metapb.ListedKey{Key: k.Key, Ino: uint64(k.Ino), Size: k.Size, Mtime: k.Mtime, Etag: k.ETag, Checksum: k.Checksum, Written: k.Written, Uid: k.UID}
+			out.Keys = append(out.Keys, &all[i])
+		}
+	}
+	out.Next = page.Next
+	return out, nil
+}
+
+// list reads the names of a page at one moment. If mounts have changed its files, it reads their attributes once more.
+func (l *Leader) list(ctx context.Context, scope *meta.Scope, q meta.KeyQuery) (page meta.KeyPage, bucket dfs.Ino, err error) {
+	began := l.now()
+	for {
+		q.Sort = l.term.Full() || l.group.Node().Level() < meta.ObjectLevel
+		err = l.inBucket(ctx, l.readLong, scope, func(k *meta.Keys) (err error) {
+			bucket = k.Bucket
+			page, err = k.List(q)
+			return cmp.Or(err, k.Describe(page.Keys))
+		})
+		if err != nil || scope.Snapshot != "" {
+			return page, bucket, err
+		}
+		if page.Unordered == 0 {
+			break
+		}
+		if err := l.order(ctx, page.Unordered); err != nil {
+			return page, bucket, err
+		}
+	}
+	inos := make([]dfs.Ino, len(page.Keys))
+	for i := range page.Keys {
+		inos[i] = page.Keys[i].Ino
+	}
+	quiet, err := l.flush(ctx, began, inos)
+	if err == nil && !quiet {
+		err = l.inBucket(ctx, l.readLong, scope, func(k *meta.Keys) error { return k.Describe(page.Keys) })
+	}
+	return page, bucket, err
+}
+
+// order gives a folder its order index. The next request goes on where this one has stopped.
+func (l *Leader) order(ctx context.Context, folder dfs.Ino) error {
+	for ctx.Err() == nil {
+		l.ordering.Lock()
+		replies, err := l.term.KeepAll([]meta.Op{&meta.Order{Folder: folder}})
+		l.ordering.Unlock()
+		if err != nil || !replies[0].More {
+			return err
+		}
+	}
+	return rpc.Unavailable("the leader sorts a large folder for its first listing: %v", ctx.Err())
+}
+
+func conditionOf(c *metapb.Condition) object.Condition {
+	if c == nil {
+		return object.Condition{}
+	}
+	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime}
+}

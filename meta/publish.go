@@ -1,0 +1,290 @@
+package meta
+
+import (
+	"cmp"
+	"strings"
+
+	"dfs"
+	"dfs/object"
+)
+
+// Publish gives a key a new file, and makes its missing folders. It does all of that, or nothing. A key that ends with
+// a slash, and has no bytes, is a folder.
+type Publish struct {
+	Spot
+	If      object.Condition
+	Ino     dfs.Ino // a draft, or from the session's range
+	Drafted bool
+	Layout  dfs.Layout
+	Area    dfs.Ino      // for which the client has written the bytes
+	Extents []dfs.Extent // beside those of the draft
+	Umask   uint32
+	Digest  object.Digest
+	Xattrs  []object.Xattr
+}
+
+// publishing is what a Publish replaces.
+type publishing struct {
+	occupants
+	aside occupant // an object that has the name of the first new folder, and gets its escaped name
+}
+
+// planPublish makes the checks that depend on the folder.
+func (r *keyReader) planPublish(dir *inode, s *Spot, c *object.Condition) (p publishing, err error) {
+	if !s.Unmade { // the gateway has checked the rights at the key of the upload
+		err = r.may(dir, mayWrite|mayExec)
+	}
+	switch {
+	case err != nil:
+	case s.Deep():
+		p.aside, err = r.inTheWay(dir, s)
+	default:
+		if p.occupants, err = r.occupants(dir, s.Key); err == nil && p.free == "" {
+			err = object.InTheWay
+		}
+	}
+	if err == nil {
+		err = r.mayRemove(dir, append(p.files, p.aside))
+	}
+	return p, cmp.Or(err, p.meet(c))
+}
+
+// inTheWay returns the object under the name of a missing folder. A file from a mount keeps its name, because programs know it.
+func (r *keyReader) inTheWay(dir *inode, s *Spot) (occupant, error) {
+	if dir.Nlink >= dfs.LinkMax {
+		return occupant{}, dfs.EMLINK
+	}
+	names := s.Names()
+	in, err := r.named(dir, names[0])
+	if err != nil || in == nil {
+		return occupant{}, err
+	}
+	if !in.IsFile() || in.s3.digest.ETag == "" || len(names) == 1 || in.s3.long != "" && in.s3.long != names[0] && object.IsHashed(names[1]) {
+		return occupant{}, object.InTheWay
+	}
+	if other, err := r.named(dir, names[1]); err != nil || other != nil {
+		return occupant{}, orVerdict(err, object.InTheWay)
+	}
+	return occupant{names[0], in}, nil
+}
+
+func (r *keyReader) mayRemove(dir *inode, list []occupant) (err error) {
+	for _, o := range list {
+		if o.in != nil && !(r.uploads && dir.s3.uploads) {
+			err = cmp.Or(err, r.v.mayRemove(r.cred, dir, o.in))
+		}
+	}
+	return err
+}
+
+// reach returns the deepest folder of a key. The leader has locked the names of the spot, so only earlier commands of
+// the same request can have made further ones.
+func (tx *tx) reach(s Spot) (*keyReader, Way, error) {
+	if tx.tally == nil || len(s.Key) > object.UploadKeyMax || !object.IsText(s.Key) {
+		return nil, Way{}, dfs.EINVAL
+	}
+	dir, err := tx.inode(s.Folder)
+	if err != nil || dir == nil || dir.Nlink == 0 || !dir.IsDir() {
+		return nil, Way{}, orVerdict(err, object.Moved)
+	}
+	r := &keyReader{v: tx.v, cred: &tx.c.Cred, uploads: s.Uploads, inode: tx.inode}
+	w, err := r.walk(dir, s)
+	return r, w, err
+}
+
+func (o *Publish) apply(tx *tx) (Reply, error) {
+	if err := o.check(); err != nil {
+		return Reply{}, err
+	}
+	r, w, err := tx.reach(o.Spot)
+	if err != nil {
+		return Reply{}, err
+	}
+	p, err := r.planPublish(w.dir, &w.Spot, &o.If)
+	if err != nil {
+		return Reply{}, err
+	}
+	in, err := o.file(tx, w.dir)
+	if err != nil {
+		return Reply{}, err
+	}
+	if stale, err := tx.checkFill(in, o.Extents); err != nil || stale {
+		return Reply{StaleMap: stale}, err
+	}
+
+	dir, part := w.dir, w.Key
+	if w.Deep() {
+		if dir, part, err = o.makeFolders(tx, &w, p.aside); err != nil {
+			return Reply{}, err
+		}
+		p.free = object.Name(part)
+	}
+	if err := tx.dropKeys(dir, p.files...); err != nil {
+		return Reply{}, err
+	}
+	if part == "" {
+		if err := tx.unmark(dir); err != nil {
+			return Reply{}, err
+		}
+	}
+	if part == "" && !o.Drafted && len(o.Extents) == 0 {
+		in, dir.s3.implied = dir, false
+	} else if err := o.name(tx, in, dir, part, &p); err != nil {
+		return Reply{}, err
+	}
+	for _, x := range o.Xattrs {
+		err = cmp.Or(err, tx.putXattr(in, object.XattrPrefix+x.Name, []byte(x.Value)))
+	}
+	in.newBytes()
+	in.s3.digest, in.Mtime = o.Digest, tx.c.Time
+	tx.change(in)
+	return tx.attr(in), err
+}
+
+func (o *Publish) check() error {
+	bytes := 0
+	for _, x := range o.Xattrs {
+		if bytes += len(x.Value); x.Name == "" || len(object.XattrPrefix)+len(x.Name) > dfs.XattrNameMax || strings.IndexByte(x.Name, 0) >= 0 {
+			return dfs.EINVAL
+		}
+	}
+	if len(o.Xattrs) > object.XattrsMax || bytes > object.XattrBytes || max(len(o.Digest.ETag), len(o.Digest.Checksum)) > object.DigestMax {
+		return dfs.E2BIG
+	}
+	return nil
+}
+
+// file returns the draft, or an inode that the command does not write yet.
+func (o *Publish) file(tx *tx, dir *inode) (in *inode, err error) {
+	if o.Drafted {
+		in, err = tx.draft(o.Ino)
+	} else {
+		in, err = tx.newInode(o.Ino, dfs.TypeFile), cmp.Or(tx.checkIno(o.Ino), tx.checkLayout(o.Layout, dir))
+		in.Layout, in.Area = o.Layout, o.Area
+	}
+	// A part has the policy of its object. A draft keeps that of its beginning, as an open file does.
+	if err == nil && (in.Area != dir.Area || in.Layout != dir.Layout && !o.Drafted && !o.Uploads) {
+		err = object.Foreign
+	}
+	return in, err
+}
+
+// makeFolders makes the missing folders of a key, and returns the last one with the rest of the key.
+func (o *Publish) makeFolders(tx *tx, w *Way, aside occupant) (dir *inode, key string, err error) {
+	dir, key = w.dir, w.Key
+	if aside.in != nil {
+		tx.change(aside.in)
+		if err = tx.takeName(dir, aside); err == nil {
+			err = tx.putName(dir, occupant{object.Escaped(aside.name), aside.in}, aside.name)
+		}
+	}
+	if w.Unmade && err == nil {
+		dir, err = o.makeFolder(tx, dir, object.UploadsName, "")
+	}
+	for part, rest := object.Cut(key); object.IsFolder(part) && err == nil; part, rest = object.Cut(key) {
+		dir, err = o.makeFolder(tx, dir, object.Name(part), part)
+		key = rest
+	}
+	return dir, key, err
+}
+
+func (o *Publish) makeFolder(tx *tx, parent *inode, name, part string) (*inode, error) {
+	ino, err := tx.nextIno()
+	if err != nil {
+		return nil, err
+	}
+	in := tx.newInode(ino, dfs.TypeDir|0o777)
+	in.Nlink, in.parent, in.Layout, in.Area = 2, parent.Ino, parent.Layout, parent.Area
+	in.s3.implied, in.s3.uploads = true, o.Uploads
+	tx.created(in)
+	if inheritGroup(in, parent, &tx.c.Cred); o.Uploads { // the owner of the bucket can remove them on a mount
+		in.UID, in.Mode = parent.UID, in.Mode&^0o077
+	} else if err := tx.inheritACL(in, parent, o.Umask); err != nil {
+		return nil, err
+	}
+	return in, tx.putName(parent, occupant{name, in}, part)
+}
+
+// name makes a file whole, and puts it into its folder.
+func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err error) {
+	if o.Drafted {
+		err = tx.adopt(in)
+	} else {
+		tx.created(in)
+	}
+	if in.Nlink, in.expired, in.Mode = 1, false, dfs.TypeFile|0o666; len(p.files) > 0 {
+		in.Mode &= p.object.Mode | 0o600 // a private file stays so
+	}
+	inheritGroup(in, dir, &tx.c.Cred)
+	return cmp.Or(err, tx.inheritACL(in, dir, o.Umask), tx.fill(in, o.Extents), tx.putName(dir, occupant{p.free, in}, part))
+}
+
+// putName adds a free name for a part.
+func (tx *tx) putName(dir *inode, o occupant, part string) error {
+	if object.IsHashed(o.name) {
+		o.in.s3.long = part
+	}
+	b, err := tx.v.bucket(dir.Ino, o.name)
+	if err != nil {
+		return err
+	}
+	tx.changeDir(dir, 1, isDir(o.in))
+	return tx.addName(b, o.name, o.in)
+}
+
+// takeName removes a name that exists, and leaves its inode as it is.
+func (tx *tx) takeName(dir *inode, o occupant) error {
+	b, err := tx.v.bucket(dir.Ino, o.name)
+	if err != nil {
+		return err
+	}
+	tx.changeDir(dir, -1, -isDir(o.in))
+	return tx.removeName(b, b.find(o.name))
+}
+
+// dropKeys removes files or empty folders. The trash takes no part of an upload.
+func (tx *tx) dropKeys(dir *inode, list ...occupant) (err error) {
+	for _, o := range list {
+		if err = tx.takeName(dir, o); err != nil {
+			return err
+		}
+		if dir.s3.uploads || o.in.s3.uploads {
+			err = tx.dropForGood(&TreeJob{}, o.in, dir, o.name)
+		} else {
+			err = tx.dropLink(o.in, dir, o.name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unmark takes from a folder what a client has put under its key.
+func (tx *tx) unmark(dir *inode) error {
+	if dir.s3.digest.ETag == "" {
+		return nil
+	}
+	list, err := tx.v.objectXattrs(dir)
+	for _, x := range list {
+		name := object.XattrPrefix + x.Name
+		dir.XattrBytes -= uint32(len(name)) + 1
+		err = cmp.Or(err, tx.t.Delete(xattrKey(dir.Ino, name)))
+	}
+	dir.s3.digest, dir.s3.implied = object.Digest{}, true
+	tx.change(dir)
+	return err
+}
+
+// chargeOfPublish returns what the command adds to quotas. As with a rename, the replaced file counts until it is freed.
+func (v View) chargeOfPublish(o *Publish, cred *dfs.Cred) (charge, error) {
+	c, err := v.chargeOfCreate(&Create{Parent: o.Folder}, cred)
+	c.use = dfs.Use{Bytes: bytesOf(o.Extents), Files: int64(strings.Count(o.Key, "/"))}
+	if o.Unmade {
+		c.use.Files++
+	}
+	if !o.Drafted && (len(o.Extents) > 0 || o.Key != "" && !object.IsFolder(o.Key)) {
+		c.use.Files++
+	}
+	return c, err
+}

@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"dfs"
+	"dfs/meta"
+	"dfs/object"
+	"dfs/proto/logpb"
+)
+
+// This file converts the commands of S3.
+
+// objectToProto sets the operation of p, and reports whether it is such a command.
+func objectToProto(p *logpb.Command, op meta.Op) bool {
+	switch op := op.(type) {
+	case *meta.Draft:
+		p.Op = &logpb.Command_Draft{Draft: &logpb.Draft{Folder: uint64(op.Folder), Ino: uint64(op.Ino), Layout: uint32(op.Layout), Size: op.Size, Joins: op.Joins}}
+	case *meta.Fill:
+		p.Op = &logpb.Command_Fill{Fill: &logpb.Fill{Ino: uint64(op.Ino), Extents: slice(op.Extents, extentToProto)}}
+	case *meta.Splice:
+		r := op.Range
+		p.Op = &logpb.Command_Splice{Splice: &logpb.Splice{
+			Range: &logpb.CopyRange{From: uint64(r.From), FromOff: r.FromOff, To: uint64(r.To), ToOff: r.ToOff, Len: r.Len}, Written: op.Written,
+		}}
+	case *meta.Publish:
+		p.Op = &logpb.Command_Publish{Publish: &logpb.Publish{
+			Spot: spotToProto(op.Spot), Condition: conditionToProto(op.If), Ino: uint64(op.Ino), Drafted: op.Drafted, Layout: uint32(op.Layout), Area: uint64(op.Area),
+			Extents: slice(op.Extents, extentToProto), Umask: op.Umask, Etag: []byte(op.Digest.ETag), Checksum: []byte(op.Digest.Checksum),
+			Xattrs: slice(op.Xattrs, func(x object.Xattr) *logpb.Publish_Xattr {
+				return &logpb.Publish_Xattr{Name: []byte(x.Name), Value: []byte(x.Value)}
+			}),
+		}}
+	case *meta.Unpublish:
+		p.Op = &logpb.Command_Unpublish{Unpublish: &logpb.Unpublish{
+			Spot: spotToProto(op.Spot), Condition: conditionToProto(op.If), Bucket: uint64(op.Bucket), Above: slice(op.Above, entranceToProto),
+		}}
+	case *meta.Order:
+		p.Op = &logpb.Command_Order{Order: &logpb.Order{Folder: uint64(op.Folder)}}
+	default:
+		return false
+	}
+	return true
+}
+
+// objectFromProto returns the operation of p; nil if it is no such command.
+func objectFromProto(p *logpb.Command) meta.Op {
+	switch op := p.Op.(type) {
+	case *logpb.Command_Draft:
+		o := op.Draft
+		return &meta.Draft{Folder: dfs.Ino(o.Folder), Ino: dfs.Ino(o.Ino), Layout: dfs.Layout(o.Layout), Size: o.Size, Joins: o.Joins}
+	case *logpb.Command_Fill:
+		return &meta.Fill{Ino: dfs.Ino(op.Fill.Ino), Extents: slice(op.Fill.Extents, extentFromProto)}
+	case *logpb.Command_Splice:
+		r := op.Splice.Range
+		return &meta.Splice{
+			Range: meta.CopyRange{From: dfs.Ino(r.GetFrom()), FromOff: r.GetFromOff(), To: dfs.Ino(r.GetTo()), ToOff: r.GetToOff(), Len: r.GetLen()}, Written: op.Splice.Written,
+		}
+	case *logpb.Command_Publish:
+		o := op.Publish
+		return &meta.Publish{
+			Spot: spotFromProto(o.Spot), If: conditionFromProto(o.Condition), Ino: dfs.Ino(o.Ino), Drafted: o.Drafted, Layout: dfs.Layout(o.Layout), Area: dfs.Ino(o.Area),
+			Extents: slice(o.Extents, extentFromProto), Umask: o.Umask, Digest: object.Digest{ETag: string(o.Etag), Checksum: string(o.Checksum)},
+			Xattrs: slice(o.Xattrs, func(x *logpb.Publish_Xattr) object.Xattr {
+				return object.Xattr{Name: string(x.Name), Value: string(x.Value)}
+			}),
+		}
+	case *logpb.Command_Unpublish:
+		o := op.Unpublish
+		return &meta.Unpublish{Spot: spotFromProto(o.Spot), If: conditionFromProto(o.Condition), Bucket: dfs.Ino(o.Bucket), Above: slice(o.Above, entranceFromProto)}
+	case *logpb.Command_Order:
+		return &meta.Order{Folder: dfs.Ino(op.Order.Folder)}
+	}
+	return nil
+}
+
+func spotToProto(s meta.Spot) *logpb.Spot {
+	return &logpb.Spot{Folder: uint64(s.Folder), Key: []byte(s.Key), Uploads: s.Uploads, Unmade: s.Unmade}
+}
+
+func spotFromProto(s *logpb.Spot) meta.Spot {
+	return meta.Spot{Folder: dfs.Ino(s.GetFolder()), Key: string(s.GetKey()), Uploads: s.GetUploads(), Unmade: s.GetUnmade()}
+}
+
+func conditionToProto(c object.Condition) *logpb.Condition {
+	if c == (object.Condition{}) {
+		return nil
+	}
+	return &logpb.Condition{Match: []byte(c.Match), NoneMatch: []byte(c.NoneMatch), Size: c.Size, Mtime: c.Mtime}
+}
+
+func conditionFromProto(c *logpb.Condition) object.Condition {
+	if c == nil {
+		return object.Condition{}
+	}
+	return object.Condition{Match: string(c.Match), NoneMatch: string(c.NoneMatch), Size: c.Size, Mtime: c.Mtime}
+}
+
+func entranceToProto(e meta.Entrance) *logpb.Entrance {
+	return &logpb.Entrance{Folder: uint64(e.Folder), Name: []byte(e.Name), Ino: uint64(e.Ino)}
+}
+
+func entranceFromProto(e *logpb.Entrance) meta.Entrance {
+	return meta.Entrance{Folder: dfs.Ino(e.Folder), Name: string(e.Name), Ino: dfs.Ino(e.Ino)}
+}
+
+// objectWeight is weight for the commands of S3.
+func objectWeight(op meta.Op) (n int) {
+	const extent = 48
+	switch op := op.(type) {
+	case *meta.Fill:
+		return extent * len(op.Extents)
+	case *meta.Publish:
+		n = 64 + len(op.Key) + len(op.If.Match) + len(op.If.NoneMatch) + len(op.Digest.ETag) + len(op.Digest.Checksum) + extent*len(op.Extents)
+		for _, x := range op.Xattrs {
+			n += 12 + len(x.Name) + len(x.Value)
+		}
+	case *meta.Unpublish:
+		n = 64 + len(op.Key) + len(op.If.Match) + len(op.If.NoneMatch)
+		for _, e := range op.Above {
+			n += 32 + len(e.Name)
+		}
+	}
+	return n
+}

@@ -1,0 +1,71 @@
+package meta
+
+import (
+	"cmp"
+
+	"dfs"
+	"dfs/object"
+)
+
+// Unpublish removes a key, and the implied folders that have no other one. It fails with ENOENT if there is no such key.
+type Unpublish struct {
+	Spot
+	If     object.Condition
+	Bucket dfs.Ino    // this folder stays
+	Above  []Entrance // the names of Folder and of folders above it, which the leader has locked
+}
+
+func (o *Unpublish) apply(tx *tx) (Reply, error) {
+	r, w, err := tx.reach(o.Spot)
+	if err != nil || o.Deep() {
+		return Reply{}, orVerdict(err, dfs.ENOENT)
+	}
+	dir := w.dir
+	found, err := r.occupants(dir, o.Key)
+	if err != nil || found.object == nil {
+		return Reply{}, orVerdict(err, dfs.ENOENT)
+	}
+	if err := cmp.Or(r.may(dir, mayWrite|mayExec), r.mayRemove(dir, found.files), found.meet(&o.If)); err != nil {
+		return Reply{}, err
+	}
+	parents, err := o.emptied(r, dir, &found)
+	if err != nil {
+		return Reply{}, err
+	}
+
+	if err = tx.dropKeys(dir, found.files...); o.Key == "" {
+		err = cmp.Or(err, tx.unmark(dir))
+	}
+	for i, parent := range parents {
+		err, dir = cmp.Or(err, tx.dropKeys(parent, occupant{o.Above[i].Name, dir})), parent
+	}
+	return Reply{}, err
+}
+
+// emptied returns the parents of the folders that go with the key, the deepest first. A folder with a quota or a history of
+// its own goes only by its own key.
+func (o *Unpublish) emptied(r *keyReader, dir *inode, found *occupants) (parents []*inode, err error) {
+	own := o.Key == ""
+	for going := len(found.files); dir.Ino != o.Bucket && dir.Size == uint64(going) && (own || dir.s3.implied && dir.Area != dir.Ino); going, own = 1, false {
+		if len(parents) == len(o.Above) || o.Above[len(parents)].Folder != dir.parent {
+			return nil, object.Moved
+		}
+		parent, err := r.inode(dir.parent)
+		if err != nil || parent == nil {
+			return nil, orVerdict(err, object.Moved)
+		}
+		if in, err := r.named(parent, o.Above[len(parents)].Name); err != nil || in != dir {
+			return nil, orVerdict(err, object.Moved)
+		}
+		if !r.uploads || !dir.s3.uploads {
+			err = r.v.mayRemove(r.cred, parent, dir)
+		}
+		if isVerdict(err) && !own {
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		parents, dir = append(parents, parent), parent
+	}
+	return parents, nil
+}

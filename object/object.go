@@ -1,0 +1,140 @@
+// Package object has what masters and gateways agree on about S3: which file a key names, its ETag, and conditions.
+// It is pure. docs/s3.md explains the whole.
+package object
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"net/netip"
+	"strings"
+	"unicode/utf8"
+
+	"dfs"
+)
+
+// Limits.
+const (
+	KeyMax       = 1024         // bytes of a key
+	UploadKeyMax = KeyMax + 128 // bytes of a key in the folder of uploads
+	DigestMax    = 256          // bytes of an ETag, and of a checksum
+	PageMax      = 1000         // keys of one listing
+	XattrsMax    = 32           // of one change
+	XattrBytes   = 60 << 10     // of all these
+)
+
+// XattrPrefix begins the names of the extended attributes with an object's headers and tags.
+const XattrPrefix = "user.s3."
+
+// Registry is no inode. A lease on this number covers all keys and buckets that a gateway has cached.
+const Registry dfs.Ino = 2
+
+// SnapshotMark stands between the names of a bucket and of a snapshot.
+const SnapshotMark = "--"
+
+// Verdicts with a meaning of their own.
+const (
+	Unmet    = dfs.ERANGE // a condition does not hold
+	InTheWay = dfs.EEXIST // something from a mount has a name that the key needs
+	Moved    = dfs.EAGAIN // the folders have changed since the leader looked: send the change again
+	Foreign  = dfs.EXDEV  // the bytes belong to another area or policy than their new place
+)
+
+// Digest is what S3 has said of some bytes. Each change of the bytes drops it.
+type Digest struct {
+	ETag     string // without quotes
+	Checksum string // only gateways read it
+}
+
+// EmptyETag is the MD5 of no bytes.
+const EmptyETag = "d41d8cd98f00b204e9800998ecf8427e"
+
+// ETagOf returns the ETag of an inode. Without a digest it names the version of the bytes, and its suffix tells clients
+// that it is no MD5.
+func ETagOf(a *dfs.Attr, d Digest) string {
+	switch {
+	case d.ETag != "":
+		return d.ETag
+	case a.IsDir():
+		return EmptyETag
+	}
+	b := make([]byte, 0, 24)
+	for _, n := range [...]uint64{uint64(a.Ino.Real()), a.Written, a.Size} {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:16]) + "-1"
+}
+
+// SizeOf returns the size of the object that an inode is.
+func SizeOf(a *dfs.Attr) uint64 {
+	if a.IsDir() {
+		return 0
+	}
+	return a.Size
+}
+
+// Xattr is an extended attribute, without XattrPrefix.
+type Xattr struct{ Name, Value string }
+
+// Any matches each ETag.
+const Any = "*"
+
+// Condition is what must hold of the object that a change replaces or removes. Empty fields do not count.
+type Condition struct {
+	Match, NoneMatch string // an ETag, or Any
+	Size, Mtime      *int64 // Mtime in seconds
+}
+
+// Check fails with Unmet, or with ENOENT if the condition needs an object. a is nil if there is none.
+func (c *Condition) Check(a *dfs.Attr, d Digest) error {
+	switch {
+	case a == nil && c.Match != "":
+		return dfs.ENOENT
+	case a == nil, *c == Condition{}:
+		return nil
+	}
+	etag := ETagOf(a, d)
+	if c.Match != "" && c.Match != Any && c.Match != etag || c.NoneMatch == Any || c.NoneMatch == etag ||
+		c.Size != nil && *c.Size != int64(SizeOf(a)) || c.Mtime != nil && *c.Mtime != a.Mtime.Sec {
+		return Unmet
+	}
+	return nil
+}
+
+// IsText reports whether a string may be a part of a key.
+func IsText(s string) bool { return utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 }
+
+// BucketRule says what IsBucketName accepts.
+const BucketRule = "3 to 63 lower-case letters, digits, dots and hyphens, with a letter or digit at both ends and around each dot"
+
+// IsBucketName reports whether S3 allows a name for a bucket.
+func IsBucketName(name string) bool {
+	if _, err := netip.ParseAddr(name); err == nil || len(name) < 3 || len(name) > 63 {
+		return false
+	}
+	for label := range strings.SplitSeq(name, ".") {
+		if label == "" || strings.Trim(label, "-") != label || strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
+			return false
+		}
+	}
+	return true
+}
+
+// Below returns a clean absolute path as it is seen from a folder; false if it is outside.
+func Below(folder, path string) (string, bool) {
+	if path == folder {
+		return "/", true
+	}
+	rest, ok := strings.CutPrefix(path, strings.TrimSuffix(folder, "/"))
+	return rest, ok && strings.HasPrefix(rest, "/")
+}
+
+// Region is the region of a gateway, unless its admin names another one.
+const Region = "us-east-1"
+
+// IsEndpoint reports whether the mount point of a session is the URL of a gateway. A shell takes such a URL as one word.
+func IsEndpoint(mountpoint string) bool {
+	scheme, host, _ := strings.Cut(strings.ToLower(mountpoint), "://")
+	return (scheme == "http" || scheme == "https") && host != "" && strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789_.:[]-") == ""
+}

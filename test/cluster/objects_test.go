@@ -1,0 +1,339 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"crypto/md5"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"dfs"
+	"dfs/auth"
+	"dfs/client"
+	"dfs/client/files"
+	"dfs/client/objects"
+	"dfs/internal/virtualtime"
+	"dfs/object"
+	"dfs/proto/adminpb"
+	"dfs/proto/authpb"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+var objectKeys = flag.Int("objects.keys", 2500, "keys in the folder of TestPageOfALargeFolderIsOneRequest")
+
+// gateway is the bucket /b on a gateway without HTTP.
+type gateway struct {
+	user
+	objects.Bucket
+	store *objects.Store
+	wire  *Wire
+}
+
+func gatewayOn(u user, w *Wire) gateway {
+	g := gateway{user: u, store: objects.Start(u.fs), wire: w}
+	u.t.Cleanup(func() { _ = g.store.Close() }) // its wire may be cut
+	return g.as(root)
+}
+
+func (g gateway) as(cred dfs.Cred) gateway {
+	g.Bucket = g.store.Bucket(&metapb.Scope{Path: []byte("/b"), Actor: &metapb.Actor{Cred: rpc.CredToProto(cred), Umask: 0o022, Path: []byte("/")}})
+	return g
+}
+
+// withBucket runs a test with a gateway, and with the bucket's folder on a mount. The cluster must be sound afterwards.
+func withBucket(t *testing.T, test func(*testing.T, *Cluster, gateway, *files.FS)) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true})
+		test(t, c, gatewayOn(c.cuttable(t, "gateway")), c.bucketFolder(c.Client()))
+		if findings, _ := c.check(&adminpb.CheckRequest{}); len(findings) > 0 {
+			t.Errorf("dfs check: %v", findings)
+		}
+	})
+}
+
+func (c *Cluster) bucketFolder(on *client.FS) *files.FS {
+	tree := files.As(c.t.Context(), on, root)
+	c.ok(cmp.Or(tree.MkdirAll("b", 0o777), tree.Sync()))
+	tree, err := tree.Within("b")
+	c.ok(err)
+	return tree
+}
+
+func tagOf(text string) string { return fmt.Sprintf("%x", md5.Sum([]byte(text))) }
+
+func (g gateway) put(key, text string) error { return g.putIf(key, text, object.Condition{}) }
+
+func (g gateway) putIf(key, text string, c object.Condition) error {
+	_, err := g.Put(g.t.Context(), &objects.Target{Key: key, If: c, Size: int64(len(text))}, strings.NewReader(text), func() object.Digest { return object.Digest{ETag: tagOf(text)} })
+	return err
+}
+
+func (g gateway) drop(key string) error { return g.Remove(g.t.Context(), objects.Removal{Key: key})[0] }
+
+func (g gateway) get(key string) (text, etag string, err error) {
+	o, err := g.Find(g.t.Context(), key, true)
+	if err != nil {
+		return "", "", err
+	}
+	r, err := g.store.Open(g.t.Context(), o, 0, o.Size())
+	if err != nil {
+		return "", "", err
+	}
+	defer r.Close()
+	b, err := io.ReadAll(r)
+	return string(b), o.ETag(), err
+}
+
+func (g gateway) has(key, want string) (etag string) {
+	g.t.Helper()
+	text, etag, err := g.get(key)
+	if err != nil || text != want {
+		g.t.Fatalf("%q has %d bytes %.40q, %v; want %d bytes %.40q", key, len(text), text, err, len(want), want)
+	}
+	return etag
+}
+
+func (g gateway) refuses(err error, want dfs.Errno) {
+	g.t.Helper()
+	if !errors.Is(err, want) {
+		g.t.Errorf("got %v, want %v", err, want)
+	}
+}
+
+// lists compares all pages with a sorted list, and returns the number of requests.
+func (g gateway) lists(q objects.Query, want ...string) (requests int) {
+	g.t.Helper()
+	var got []string
+	for next := q; requests == 0 || next.After != ""; requests++ {
+		page, err := g.List(g.t.Context(), next)
+		g.ok("list", err)
+		for _, k := range page.Keys {
+			got = append(got, k.Key)
+		}
+		next.After = page.Next
+	}
+	if !slices.Equal(got, want) {
+		g.t.Fatalf("%+v: %d keys, want %d\n%.20q\n%.20q", q, len(got), len(want), got[:min(len(got), 60)], want[:min(len(want), 60)])
+	}
+	return requests
+}
+
+// listingOf is what S3 lists of some keys.
+func listingOf(keys map[string]string, q objects.Query) (list []string) {
+	for _, key := range slices.Sorted(maps.Keys(keys)) {
+		rest, below := strings.CutPrefix(key, q.Prefix)
+		if head, _, found := strings.Cut(rest, q.Delimiter); found && q.Delimiter != "" {
+			key = q.Prefix + head + q.Delimiter
+		}
+		if below && key > q.After {
+			list = append(list, key)
+		}
+	}
+	return slices.Compact(list)
+}
+
+func TestListingsAgreeWithASortedMap(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		random, keys := rand.New(rand.NewPCG(1, 2)), map[string]string{}
+		pieces := []string{"a", "a", "a/", "a/", "b", "/", "/", "-", "0", ".", "..", "é", ".s3-f-a", ".snapshots", ".trash", ".s3-uploads", strings.Repeat("x", 200)}
+		word := func(n int) (s string) {
+			for range n {
+				s += pieces[random.IntN(len(pieces))]
+			}
+			return s
+		}
+		for i := range 600 {
+			key := word(1 + random.IntN(5))
+			if len(keys) > 40+random.IntN(40) {
+				key = slices.Sorted(maps.Keys(keys))[random.IntN(len(keys))]
+				g.has(key, keys[key])
+				g.ok("remove "+key, g.drop(key))
+				delete(keys, key)
+			} else {
+				keys[key] = strings.Repeat(fmt.Sprint(i), i%2)
+				g.ok("put "+key, g.put(key, keys[key]))
+			}
+			q := objects.Query{Prefix: word(random.IntN(3)), Delimiter: []string{"", "/", "/", word(1)}[i%4], After: word(random.IntN(5) - 2), Limit: 1 + random.IntN(30)}
+			g.lists(q, listingOf(keys, q)...)
+		}
+		for key := range keys {
+			g.ok("remove "+key, g.drop(key))
+		}
+		if left, err := tree.ReadDir("."); len(left) > 0 || err != nil {
+			t.Errorf("without keys the folder has %v, %v", left, err)
+		}
+	})
+}
+
+func TestPageOfALargeFolderIsOneRequest(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		keys, q := map[string]string{}, objects.Query{Limit: 1000}
+		for i := range *objectKeys {
+			keys[fmt.Sprint(i)] = ""
+			c.ok(tree.WriteFile(fmt.Sprint(i), nil, 0o644))
+		}
+		if n := g.lists(q, listingOf(keys, q)...); n != (len(keys)+999)/1000 {
+			t.Errorf("%d requests for %d keys", n, len(keys))
+		}
+		c.snapshot("before")
+		old, then := g, listingOf(keys, q)
+		old.Bucket = g.store.Bucket(&metapb.Scope{Path: []byte("/b"), Snapshot: "before", Actor: &metapb.Actor{Cred: rpc.CredToProto(root), Path: []byte("/")}})
+		c.ok(cmp.Or(tree.Rename("1", "moved"), tree.Rename("2", "20"), tree.Remove("3"), tree.Mkdir("3", 0o755), tree.Symlink("5", "link"), g.drop("4"), g.put("4/x", "")))
+		maps.DeleteFunc(keys, func(key, _ string) bool { return len(key) == 1 && key >= "1" && key <= "4" })
+		keys["moved"], keys["3/"], keys["4/x"] = "", "", ""
+		g.lists(q, listingOf(keys, q)...)
+		old.lists(q, then...)
+	})
+}
+
+func TestNoETagOutlivesItsBytes(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		c.ok(cmp.Or(g.put("d/first", "one"), tree.Chmod("d/first", 0o600), tree.Rename("d/first", "k")))
+		if etag := g.has("k", "one"); etag != tagOf("one") {
+			t.Errorf("the same bytes have the ETag %s", etag)
+		}
+		f, err := tree.OpenFile("k", os.O_RDWR, 0)
+		c.ok(err)
+		defer f.Close()
+		seen := []string{tagOf("one")}
+		for _, text := range []string{"two", "six", "si", ""} { // the mount syncs nothing
+			if len(text) == 3 {
+				_, err = f.WriteAt([]byte(text), 0)
+			} else {
+				err = f.Truncate(int64(len(text)))
+			}
+			c.ok(cmp.Or(err, tree.Chtimes("k", time.Unix(1, 0), time.Unix(1, 0))))
+			g.refuses(g.putIf("k", "late", object.Condition{Match: seen[len(seen)-1]}), object.Unmet)
+			etag := g.has("k", text)
+			if slices.Contains(seen, etag) {
+				t.Errorf("%q has the earlier ETag %s", text, etag)
+			}
+			seen = append(seen, etag)
+		}
+	})
+}
+
+func TestReaderKeepsItsVersionOfAnObject(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, _ *files.FS) {
+		text := strings.Repeat("version", 2<<20)
+		c.ok(g.put("k", text))
+		o, err := g.Find(t.Context(), "k", true)
+		c.ok(err)
+		r, err := g.store.Open(t.Context(), o, 0, o.Size())
+		c.ok(err)
+		defer r.Close()
+		c.ok(g.put("k", "new"))
+		leader := c.Leader()
+		c.Kill(leader)
+		time.Sleep(time.Minute) // the next leader frees what nobody holds
+		c.Restart(leader)
+		if got, err := io.ReadAll(r); err != nil || string(got) != text {
+			t.Errorf("%d of %d bytes, %v", len(got), len(text), err)
+		}
+		g.has("k", "new")
+		c.WaitHealthy()
+	})
+}
+
+func TestObjectsObeyPermissionsAndQuotas(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		ann := g.as(dfs.Cred{UID: 1000, GID: 1000})
+		c.ok(cmp.Or(g.put("closed/k", "x"), g.put("open/k", "x"), g.put("secret", "x"), tree.Chmod("closed", 0o700), tree.Chmod("secret", 0o600),
+			tree.Chmod(".", 0o777|fs.ModeSticky), tree.Symlink("open", "link"), tree.Symlink("open/k", "alias")))
+		c.snapshot("s")
+		for key, want := range map[string]dfs.Errno{"closed/k": dfs.EACCES, "secret": dfs.EACCES, "link/k": dfs.ENOENT, "alias": dfs.ENOENT, ".snapshots/s/open/k": dfs.ENOENT, "../b/open/k": dfs.ENOENT} {
+			_, _, err := ann.get(key)
+			ann.refuses(err, want)
+		}
+		ann.refuses(ann.put("open/k", "y"), dfs.EACCES)
+		ann.refuses(ann.drop("open/k"), dfs.EACCES)
+		ann.refuses(ann.put("secret", "y"), dfs.EPERM)
+		g.refuses(g.put("link/new", "y"), object.InTheWay)
+
+		c.setQuota(adminpb.Quota_USER, 1000, dfs.Use{Bytes: 4 << 20})
+		ann.refuses(ann.put("own/large", strings.Repeat("x", 5<<20)), dfs.EDQUOT)
+		c.ok(ann.put("own/k", strings.Repeat("x", 7<<19)))
+		ann.refuses(ann.put("own/small", strings.Repeat("x", 1<<20)), dfs.EDQUOT)
+		ann.lists(objects.Query{Limit: 10}, "open/k", "own/k", "secret")
+	})
+}
+
+func TestRemovedKeyStopsAtOnce(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true})
+		g := gatewayOn(c.cuttable(t, "gateway"))
+		for _, fault := range []func(){func() {}, func() { g.wire.cut(true) }, func() { g.wire.cut(true); c.Kill(c.Leader()) }} {
+			key := c.addAccessKey()
+			c.soon("the key", func() error { return g.knows(key) })
+			fault()
+			c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := metapb.NewObjectsClient(conn).RemoveAccessKey(ctx, key)
+				return err
+			}))
+			if g.knows(key) == nil {
+				t.Error("the gateway still has the key")
+			}
+			g.wire.mend()
+		}
+	})
+}
+
+func (c *Cluster) addAccessKey() *metapb.AccessKey {
+	key := &metapb.AccessKey{Name: "ann", Id: "ann-key", Secret: "ann-secret", Folder: uint64(dfs.RootIno), Actor: &metapb.Actor{Cred: rpc.CredToProto(root)}}
+	c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := metapb.NewObjectsClient(conn).AddAccessKey(ctx, key)
+		return err
+	}))
+	return key
+}
+
+func (g gateway) knows(key *metapb.AccessKey) error {
+	got, err := g.store.AccessKey(g.t.Context(), key.Id)
+	if got.GetSecret() != key.Secret {
+		return fmt.Errorf("got %v, %v", got, err)
+	}
+	return nil
+}
+
+func TestSecretsOutliveTheAuthorityAndReachOnlyGateways(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true, Level: 10})
+		key, replaced := c.addAccessKey(), ""
+		for authorities := 1; authorities <= 2; authorities++ {
+			c.enable(&authpb.EnableRequest{Replaces: replaced})
+			replaced = c.certified(authorities)[0]
+			c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := authpb.NewAuthClient(conn).SetSecurity(ctx, &authpb.SetSecurityRequest{Offered: true, Required: true})
+				return err
+			}))
+			c.certified(1)
+		}
+		c.Kill(c.Leader())
+		for _, role := range []auth.Role{auth.S3, auth.Mount} {
+			keys, err := c.join(role, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(role)}}))
+			c.ok(err)
+			on, err := c.dialAs(keys)
+			c.ok(err)
+			t.Cleanup(func() { c.ok(on.Close()) })
+			if err := gatewayOn(user{t, "gateway", on}, nil).knows(key); (err == nil) != (role == auth.S3) {
+				t.Errorf("role %v: %v", role, err)
+			}
+		}
+	})
+}
