@@ -106,7 +106,7 @@ func (b bundle) addMachine(ctx context.Context) {
 		b.add("machine"+name, text, err)
 	}
 	b.addLog(ctx, "dfs-mount")
-	for _, s := range []machine.Service{machine.Master, machine.Chunk} {
+	for _, s := range []machine.Service{machine.Master, machine.Chunk, machine.S3} {
 		settings, err := machine.ReadVariables(s.Settings)
 		if len(settings) == 0 && err == nil {
 			continue

@@ -45,7 +45,7 @@ func newDev(g *global) *cobra.Command {
 		Long: `Runs masters, chunk servers and, with --mount, a mount in one process. They use real
 Raft and real replication over loopback, with all data in one folder. The next start on
 the same folder finds the data again. The addresses of the masters are in DIR/masters,
-the log is in DIR/log.
+the log is in DIR/log. If dfs-s3 is beside this program, it runs too, and DIR/s3.env has a key.
 
 Ctrl-C or SIGTERM ends the cluster. SIGUSR1 takes chunk-2 away, as if its machine had
 failed, and the next SIGUSR1 brings it back.
@@ -143,7 +143,11 @@ func runDev(cmd *cobra.Command, o devOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	d.announce(cmd)
+	s3, s3Err := d.startGateway(ctx, log)
+	if s3 = ". " + s3 + " && aws s3 ls"; s3Err != nil { // the cluster is of use without it
+		s3 = "none: " + s3Err.Error()
+	}
+	d.announce(cmd, s3)
 	toggle := make(chan os.Signal, 1)
 	signal.Notify(toggle, syscall.SIGUSR1)
 	defer signal.Stop(toggle)
@@ -347,7 +351,7 @@ func (d *dev) startMount(ctx context.Context) (<-chan struct{}, error) {
 	return m.Done(), nil
 }
 
-func (d *dev) announce(cmd *cobra.Command) {
+func (d *dev) announce(cmd *cobra.Command, s3 string) {
 	out := cmd.OutOrStdout()
 	fmt.Fprintf(out, "dfs is up: %s, %s, data in %s\n", count(len(d.masters), "master"), count(d.o.chunks, "chunk server"), d.o.dir)
 	if d.o.mount != "" {
@@ -356,5 +360,6 @@ func (d *dev) announce(cmd *cobra.Command) {
 		fmt.Fprintf(out, "mount it: dfs-mount %s MOUNTPOINT\n", strings.Join(d.masters, ","))
 	}
 	fmt.Fprintf(out, "status:   dfs status --masters %s\n", strings.Join(d.masters, ","))
+	fmt.Fprintf(out, "S3:       %s\n", s3)
 	fmt.Fprintln(out, "end it with Ctrl-C or SIGTERM; the data stays")
 }

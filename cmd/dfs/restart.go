@@ -37,7 +37,7 @@ stays down. An upgrade of the package runs this command.`,
 			if err := needServices(); err != nil {
 				return err
 			}
-			return g.restartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master}, cmd.OutOrStdout(), patience)
+			return g.restartAll(cmd.Context(), []machine.Service{machine.Chunk, machine.Master, machine.S3}, cmd.OutOrStdout(), patience)
 		},
 	}
 	cmd.Flags().DurationVar(&patience, "wait", restartWait, "how long to wait before each restart, and after it")
@@ -81,7 +81,7 @@ func newSetupCheck() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var errs []error
-			for _, service := range []machine.Service{machine.Master, machine.Chunk} {
+			for _, service := range []machine.Service{machine.Master, machine.Chunk, machine.S3} {
 				if !exists(service.Settings) {
 					continue
 				}
@@ -114,6 +114,12 @@ func (g *global) restart(ctx context.Context, service machine.Service, out io.Wr
 		return err
 	}
 	if err := checkSettings(ctx, service); err != nil {
+		return err
+	}
+	if service.Unit == machine.S3.Unit { // the cluster does not depend on it
+		if err = service.Revive(ctx); err == nil {
+			fmt.Fprintf(out, "%s has restarted\n", service.Unit)
+		}
 		return err
 	}
 	if service.Unit == machine.Chunk.Unit {

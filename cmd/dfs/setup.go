@@ -86,7 +86,7 @@ prints a token. DFS_MASTERS can stand for the argument, which hides the token fr
 		Long: `Writes the settings of this machine to /etc/dfs and /etc/fstab, and starts its services.
 It needs root, systemd and the packages. Run it again to go on after an error, or to add
 a disk or a mount.`,
-	}, found, join, newSetupDisk(g), newSetupAddresses(g), newSetupLeave(g), newSetupRestore(g), newSetupCheck(), newSetupRestart(g))
+	}, found, join, newSetupS3(g), newSetupDisk(g), newSetupAddresses(g), newSetupLeave(g), newSetupRestore(g), newSetupCheck(), newSetupRestart(g))
 }
 
 func (s *setup) run(cmd *cobra.Command, args []string) error {

@@ -19,7 +19,7 @@ import (
 )
 
 // leaving is what 'dfs setup leave' takes from a machine.
-type leaving struct{ master, chunk, mounts, force, yes bool }
+type leaving struct{ master, chunk, s3, mounts, force, yes bool }
 
 func newSetupLeave(g *global) *cobra.Command {
 	var l leaving
@@ -28,12 +28,12 @@ func newSetupLeave(g *global) *cobra.Command {
 		Short: "Take this machine out of its cluster",
 		Long: `Unmounts, stops the daemons for good, and sets their settings aside. It removes no data.
 It refuses while the cluster uses a daemon, and names the command that removes that one.
-Without --master, --chunk or --mounts it takes all three.`,
+Without --master, --chunk, --s3 or --mounts it takes all.`,
 		Example: "  dfs setup leave\n  dfs setup leave --chunk --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !l.master && !l.chunk && !l.mounts {
-				l.master, l.chunk, l.mounts = true, true, true
+			if !l.master && !l.chunk && !l.s3 && !l.mounts {
+				l.master, l.chunk, l.s3, l.mounts = true, true, true, true
 			}
 			if err := needServices(); err != nil {
 				return err
@@ -44,6 +44,7 @@ Without --master, --chunk or --mounts it takes all three.`,
 	f := cmd.Flags()
 	f.BoolVar(&l.master, "master", false, "take the master")
 	f.BoolVar(&l.chunk, "chunk", false, "take the chunk server")
+	f.BoolVar(&l.s3, "s3", false, "take the S3 gateway")
 	f.BoolVar(&l.mounts, "mounts", false, "take the mounts")
 	f.BoolVar(&l.force, "force", false, "do not ask the cluster whether it uses the daemons")
 	f.BoolVar(&l.yes, "yes", false, "do not ask")
@@ -54,7 +55,7 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 	ctx := cmd.Context()
 	var services []machine.Service
 	var plan, points []string
-	for service, goes := range map[machine.Service]bool{machine.Master: l.master, machine.Chunk: l.chunk} {
+	for service, goes := range map[machine.Service]bool{machine.Master: l.master, machine.Chunk: l.chunk, machine.S3: l.s3} {
 		if goes && exists(service.Settings) {
 			services, plan = append(services, service), append(plan, "stop "+service.Unit)
 		}
@@ -72,7 +73,7 @@ func (l leaving) run(cmd *cobra.Command, g *global) error {
 		fmt.Fprintln(cmd.OutOrStdout(), "nothing of that is set up on this machine")
 		return nil
 	}
-	if len(services) > 0 && !l.force {
+	if slices.ContainsFunc(services, func(s machine.Service) bool { return s != machine.S3 }) && !l.force {
 		if err := g.needUnused(ctx, services); err != nil {
 			return err
 		}

@@ -147,8 +147,11 @@ func isNoted(masters []string) bool {
 // from the cluster, so nothing restarts. Unless they are of the same cluster as before, only the dfs command gets them.
 func noteMasters(ctx context.Context, masters []string, same bool) error {
 	list := mastersText(nil, masters)
-	if same && exists(machine.Chunk.Settings) {
-		if _, err := machine.Chunk.Configure(machine.Variables{"DFS_MASTERS": list}, machine.Variables{}); err != nil {
+	for _, service := range []machine.Service{machine.Chunk, machine.S3} {
+		if !same || !exists(service.Settings) {
+			continue
+		}
+		if _, err := service.Configure(machine.Variables{"DFS_MASTERS": list}, machine.Variables{}); err != nil {
 			return err
 		}
 	}

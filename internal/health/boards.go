@@ -65,6 +65,14 @@ var Boards = []Board{
 		chart("99 % of the time, by mount", "s", Query{"{{instance}}", "topk(10, histogram_quantile(0.99, sum by (le, instance) (" + rate("dfs_fuse_request_seconds_bucket") + ")))"}),
 		chart("99 % of the time, by kind", "s", Query{"{{op}}", "histogram_quantile(0.99, sum by (le, op) (" + rate("dfs_fuse_request_seconds_bucket") + ")) > 0"}),
 	}},
+	{"dfs-s3", "dfs: S3", []Panel{
+		chart("Requests by gateway", "ops", Query{"{{instance}}", "sum by (instance) (" + rate("dfs_s3_requests_total") + ")"}),
+		chart("Requests by operation and answer", "ops", Query{"{{operation}} {{code}}", "sum by (operation, code) (" + rate("dfs_s3_requests_total") + ") > 0"}),
+		chart("Requests by key", "ops", Query{"{{key}}", "topk(10, sum by (key) (" + rate("dfs_s3_key_requests_total") + "))"}),
+		chart("Bytes by key", "binBps", Query{"{{key}} {{direction}}", "topk(10, sum by (key, direction) (" + rate("dfs_s3_bytes_total") + "))"}),
+		chart("99 % of the time, by operation", "s", Query{"{{operation}}", "histogram_quantile(0.99, sum by (le, operation) (" + rate("dfs_s3_request_seconds_bucket") + ")) > 0"}),
+		chart("Requests under way", "short", Query{"{{instance}}", of("dfs_s3_active_requests")}),
+	}},
 }
 
 type object = map[string]any
@@ -99,7 +107,7 @@ func (b Board) Grafana() any {
 			{"name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus"},
 			{
 				"name": "job", "type": "query", "datasource": source, "refresh": 2, "multi": true, "includeAll": true,
-				"query": `label_values({__name__=~"dfs_master_term|dfs_chunk_map_epoch|dfs_fuse_request_errors_total"}, job)`,
+				"query": `label_values({__name__=~"dfs_master_term|dfs_chunk_map_epoch|dfs_fuse_request_errors_total|dfs_s3_active_requests"}, job)`,
 			},
 		}},
 	}

@@ -28,10 +28,11 @@ type Service struct {
 	flags    string // that its variables stand for
 }
 
-// The two services.
+// The services.
 var (
 	Master = Service{"dfs-master", "/etc/dfs/master.env", "/run/dfs-master.first", ":7480", "", masterFlags}
 	Chunk  = Service{"dfs-chunk", "/etc/dfs/chunk.env", "/run/dfs-chunk.first", ":7580", "/etc/systemd/system/dfs-chunk.service.d/disks.conf", chunkFlags}
+	S3     = Service{"dfs-s3", "/etc/dfs/s3.env", "/run/dfs-s3.first", ":7680", "", s3Flags}
 )
 
 // Below returns the service with its files below another root.

@@ -23,6 +23,7 @@ const (
 	sharedFlags = "admin-listen admin-open advertise dir gossip-advertise gossip-listen host listen log-level name reserve zone "
 	masterFlags = sharedFlags + "backup-every bootstrap expected format-level insecure join memory on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
 	chunkFlags  = sharedFlags + "masters repair-rate scrub-every scrub-rate weight"
+	s3Flags     = "admin-listen admin-open advertise dir domain host listen log-level masters op-timeout plain-http region tls-certificate uploads-idle"
 )
 
 // Names returns the variables that the daemon of the service reads.
@@ -139,7 +140,7 @@ func (s Service) unusable(ctx context.Context, name string, v Variables) string 
 		return ""
 	case "DFS_DIR":
 		paths = v.Folders() // the server starts without one that it cannot read
-	case "DFS_PAGE_CERTIFICATE", "DFS_ON_HEALTH":
+	case "DFS_PAGE_CERTIFICATE", "DFS_TLS_CERTIFICATE", "DFS_ON_HEALTH":
 	default:
 		return ""
 	}
@@ -147,7 +148,7 @@ func (s Service) unusable(ctx context.Context, name string, v Variables) string 
 		if folder := s.hides(ctx, mountinfo.Resolve(path)); folder != "" {
 			return fmt.Sprintf("the service cannot see %s, because systemd hides %s from it: choose another folder", path, folder)
 		}
-		if name == "DFS_PAGE_CERTIFICATE" && deniesDaemon("-r", path) {
+		if strings.HasSuffix(name, "_CERTIFICATE") && deniesDaemon("-r", path) {
 			return "the user dfs cannot read " + path
 		}
 	}

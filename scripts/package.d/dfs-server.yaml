@@ -1,6 +1,6 @@
 name: dfs-server
 description: |
-  distributed POSIX file system: masters and chunk servers
+  distributed POSIX file system: masters, chunk servers and S3
   Masters keep names and attributes, and chunk servers keep bytes. The package
   starts nothing: "dfs setup" makes the machine a part of a cluster.
 overrides:

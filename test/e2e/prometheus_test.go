@@ -111,11 +111,19 @@ func (p prometheus) fires(t *testing.T, codes ...string) {
 	p.await(t, `ALERTS{alertstate="firing", severity!="", code!=""}`, "alertname", codes...)
 }
 
-// fillsTheBoards waits until each query of each board returns data.
+// fillsTheBoards waits until each query of each board returns data, except for that of S3.
 func (p prometheus) fillsTheBoards(t *testing.T) {
+	t.Helper()
+	p.fills(t, func(b health.Board) bool { return b.ID != "dfs-s3" })
+}
+
+func (p prometheus) fills(t *testing.T, chosen func(health.Board) bool) {
 	t.Helper()
 	variables := strings.NewReplacer("$job", ".*", "$__rate_interval", "15s")
 	for _, board := range health.Boards {
+		if !chosen(board) {
+			continue
+		}
 		for _, panel := range board.Panels {
 			for _, q := range panel.Queries {
 				p.await(t, variables.Replace(q.Expr), "")

@@ -1,0 +1,217 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"net/http"
+	"path"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/versity/versitygw/backend"
+	"github.com/versity/versitygw/s3err"
+	"github.com/versity/versitygw/s3response"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/client/files"
+	"dfs/client/objects"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// home returns the folder of an actor, with the actor's rights.
+func (r *request) home(a *metapb.Actor) (*files.FS, error) {
+	home, err := files.As(r.ctx, r.cfg.Client, dfs.Cred{}).WithoutSymlinks().Within(path.Join(".", string(a.Path)))
+	if isAbsent(err) {
+		return nil, denied("The folder of this key is gone.")
+	} else if err != nil {
+		return nil, err
+	}
+	cred := rpc.CredFromProto(a.Cred)
+	cred.Umask = a.Umask
+	return home.As(cred), nil
+}
+
+func isAbsent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, dfs.ENOTDIR) || errors.Is(err, dfs.ELOOP)
+}
+
+// fromHome returns the path of a bucket in the folder of an actor.
+func fromHome(a *metapb.Actor, b *metapb.Bucket) string {
+	below, _ := object.Below(string(a.Path), string(b.Path))
+	return path.Join(".", below)
+}
+
+func (*calls) ListBuckets(ctx context.Context, in s3response.ListBucketsInput) (out s3response.ListAllMyBucketsResult, _ error) {
+	r := requestOf(ctx)
+	if err := r.identify(); err != nil {
+		return out, err
+	}
+	all, err := r.store.Buckets(r.ctx)
+	if err != nil {
+		return out, r.failure(err)
+	}
+	out.Owner, out.Prefix = s3response.CanonicalUser{ID: r.caller.Id, DisplayName: r.caller.Id}, in.Prefix
+	for _, b := range all {
+		if !r.isMember(b) || !strings.HasPrefix(b.Name, in.Prefix) || b.Name <= in.ContinuationToken {
+			continue
+		}
+		if err := r.reach(r.caller.Actor, b); rpc.IsVerdict(err) {
+			continue
+		} else if err != nil {
+			return out, r.failure(err)
+		}
+		if n := len(out.Buckets.Bucket); n == int(in.MaxBuckets) && n > 0 {
+			out.ContinuationToken = out.Buckets.Bucket[n-1].Name
+			break
+		}
+		out.Buckets.Bucket = append(out.Buckets.Bucket, s3response.ListAllMyBucketsEntry{Name: b.Name, CreationDate: timeOf(b.Made)})
+	}
+	return out, nil
+}
+
+// reach fails unless an actor can enter the folder of a bucket.
+func (r *request) reach(a *metapb.Actor, b *metapb.Bucket) error {
+	return r.store.Bucket(&metapb.Scope{Actor: a, Path: b.Path}).Reach(r.ctx)
+}
+
+func (*calls) HeadBucket(ctx context.Context, in *s3.HeadBucketInput) (*s3.HeadBucketOutput, error) {
+	r := requestOf(ctx)
+	b, err := r.enter(*in.Bucket)
+	if err == nil {
+		err = b.Reach(r.ctx)
+	}
+	return &s3.HeadBucketOutput{}, r.failure(err)
+}
+
+func (*calls) CreateBucket(ctx context.Context, in *s3.CreateBucketInput, acl []byte) error {
+	r, name := requestOf(ctx), strings.Clone(*in.Bucket)
+	tags, err := backend.ParseCreateBucketTags(in.CreateBucketConfiguration.Tags)
+	switch err = cmp.Or(err, r.identify()); {
+	case err != nil:
+		return err
+	case !object.IsBucketName(name):
+		return s3err.GetBucketErr(s3err.ErrInvalidBucketName, name)
+	case *in.ObjectLockEnabledForBucket:
+		return notImplemented("object lock")
+	case r.caller.ReadOnly:
+		return errReadOnlyKey
+	}
+	b := &metapb.Bucket{Name: name, Path: []byte(path.Join(string(r.caller.Actor.Path), name)), Owner: r.caller.Actor, Settings: map[string][]byte{
+		ownerSetting: []byte(r.caller.Id), aclSetting: acl,
+	}}
+	if len(tags) > 0 {
+		b.Settings[tagsSetting] = []byte(encodePairs(tags))
+	}
+	if r.header("X-Amz-Object-Ownership") != "" {
+		b.Settings[ownershipSetting] = []byte(in.ObjectOwnership)
+	}
+	if err = r.create(b); errors.Is(err, dfs.EEXIST) { // another request was faster
+		err = cmp.Or(r.freeName(name), apiError(s3err.ErrBucketAlreadyExists))
+	}
+	return r.bucketFailure(err)
+}
+
+// freeName refuses a name that is taken. A bucket whose folder is gone gives way to a member.
+func (r *request) freeName(name string) error {
+	old, snapshot, err := r.lookUp(name)
+	switch {
+	case errors.Is(err, apiError(s3err.ErrNoSuchBucket)):
+		return nil
+	case err != nil:
+		return err
+	case snapshot != "":
+		return refusal(http.StatusConflict, "BucketAlreadyExists", "This name stands for a snapshot of the bucket "+old.Name+".")
+	case !r.isMember(old):
+		return s3err.GetBucketErr(s3err.ErrBucketAlreadyExists, name)
+	}
+	switch err := r.reach(r.caller.Actor, old); {
+	case errors.Is(err, dfs.ENXIO):
+		return r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: proto.CloneOf(old), Remove: true})
+	case rpc.IsVerdict(err):
+		return s3err.GetBucketErr(s3err.ErrBucketAlreadyExists, name)
+	case err != nil:
+		return err
+	}
+	return s3err.GetBucketErr(s3err.ErrBucketAlreadyOwnedByYou, name)
+}
+
+// create makes the folder of a bucket, or takes one of the user's, and registers the bucket.
+func (r *request) create(b *metapb.Bucket) error {
+	if err := r.freeName(b.Name); err != nil {
+		return err
+	}
+	home, err := r.home(b.Owner)
+	if err != nil {
+		return err
+	}
+	if err = home.Mkdir(b.Name, 0o777); errors.Is(err, fs.ErrExist) {
+		var info fs.FileInfo
+		info, err = home.Lstat(b.Name)
+		if uid := b.Owner.Cred.GetUid(); err == nil && (!info.IsDir() || uid != 0 && info.Sys().(*dfs.Attr).UID != uid) {
+			return refusal(http.StatusConflict, "BucketAlreadyExists", "The folder of this key has a file of that name, or another user's folder: see 'dfs s3 bucket add'.")
+		}
+		b.Adopted = true
+	}
+	if err = cmp.Or(err, home.Sync()); err != nil {
+		return err
+	}
+	return r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: b})
+}
+
+// bucketFailure is failure for a change of a bucket.
+func (r *request) bucketFailure(err error) error {
+	switch {
+	case errors.Is(err, dfs.EMLINK):
+		return refusal(http.StatusBadRequest, "TooManyBuckets", "The cluster has as many buckets as it can.")
+	case errors.Is(err, dfs.E2BIG):
+		return refusal(http.StatusBadRequest, "EntityTooLarge", "Policy, CORS rules, ACL and tags of a bucket may have 15 KiB together.")
+	case errors.Is(err, dfs.EEXIST):
+		return refusal(http.StatusConflict, "OperationAborted", "Another request has changed the bucket meanwhile: try again.")
+	}
+	return r.failure(err)
+}
+
+// enterAsOwner is enter for a change of the bucket itself.
+func (r *request) enterAsOwner(name string) (*bucket, error) {
+	b, err := r.enterToWrite(name)
+	if err == nil && !b.owns() {
+		err = denied("Only the user that owns the bucket may change it.")
+	}
+	return b, err
+}
+
+func (*calls) DeleteBucket(ctx context.Context, name string) error {
+	r := requestOf(ctx)
+	b, err := r.enterAsOwner(name)
+	if err != nil {
+		return err
+	}
+	if err = r.removeFolder(b); errors.Is(err, dfs.ENOTEMPTY) {
+		return s3err.GetBucketErr(s3err.ErrBucketNotEmpty, name)
+	} else if err == nil || errors.Is(err, dfs.ENXIO) || isAbsent(err) {
+		err = r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: proto.CloneOf(b.entry), Remove: true})
+	}
+	return r.bucketFailure(err)
+}
+
+// removeFolder removes the uploads of a bucket without keys, and the folder if S3 has made it.
+func (r *request) removeFolder(b *bucket) error {
+	page, err := b.List(r.ctx, objects.Query{Delimiter: "/", Limit: 1})
+	if err != nil || len(page.Keys) > 0 {
+		return cmp.Or(err, error(dfs.ENOTEMPTY))
+	}
+	name := fromHome(b.actor, b.entry)
+	if err := removeAll(r.ctx, b.Uploads(), ""); err != nil || b.entry.Adopted || name == "." {
+		return err
+	}
+	home, err := r.home(b.actor)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(home.Remove(name), home.Sync())
+}

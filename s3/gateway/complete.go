@@ -1,0 +1,149 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/versity/versitygw/backend"
+	"github.com/versity/versitygw/s3api/utils"
+	"github.com/versity/versitygw/s3err"
+	"github.com/versity/versitygw/s3response"
+
+	"dfs"
+	"dfs/client/objects"
+	"dfs/object"
+	"dfs/proto/metapb"
+)
+
+// sizesBytes bounds the sizes of the parts in their xattr. An object with thousands of different sizes counts as one part.
+const sizesBytes = 32 << 10
+
+func (*calls) CompleteMultipartUpload(ctx context.Context, in *s3.CompleteMultipartUploadInput) (out s3response.CompleteMultipartUploadResult, version string, _ error) {
+	r := requestOf(ctx)
+	var o *objects.Object
+	err := r.whileStale(func() error {
+		u, err := r.multipart(*in.Bucket, *in.Key, *in.UploadId, r.enterToWrite)
+		if err == nil {
+			o, err = u.complete(r, in)
+		}
+		return err
+	})
+	if err != nil { // the client may repeat a request whose answer it has lost
+		etag, _ := backend.ComputeMultipartETagFromPartETags(in.MultipartUpload.Parts)
+		if _, o, _ = r.find(*in.Bucket, *in.Key, "", false); o == nil || *quoted(o.Digest.ETag) != etag || o.Xattr(uploadXattr) != *in.UploadId {
+			return out, "", err
+		}
+	}
+	out.Bucket, out.Key, out.ETag = in.Bucket, in.Key, quoted(o.ETag())
+	if sum := parseChecksum(o.Digest.Checksum); sum.algorithm != "" {
+		out.ChecksumType = new(sum.kind())
+		sum.into(&out)
+	}
+	return out, "", nil
+}
+
+// complete shares the extents of the parts with the object, and then removes the parts. So a refusal or a crash loses none.
+func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*objects.Object, error) {
+	if in.ChecksumType != "" && in.ChecksumType != u.kind {
+		return nil, s3err.GetChecksumTypeMismatchOnMpErr(cmp.Or(u.kind, "null"))
+	}
+	parts, err := u.chosen(r.ctx, in.MultipartUpload.Parts)
+	if err != nil {
+		return nil, err
+	}
+	t, sources := objects.Target{Key: u.key, If: r.condition(), Joins: true}, make([]objects.Source, len(parts))
+	for i, p := range parts {
+		sources[i], t.Size = objects.Source{Ino: dfs.Ino(p.Ino), Written: p.Written, Len: int64(p.Size)}, t.Size+int64(p.Size)
+	}
+	if in.MpuObjectSize != nil && *in.MpuObjectSize != t.Size {
+		return nil, s3err.GetIncorrectMpObjectSizeErr(t.Size, *in.MpuObjectSize)
+	}
+	t.Xattrs = withXattr(u.record.Xattrs, uploadXattr, u.id)
+	if sizes := encodeSizes(sources); len(sizes) <= sizesBytes {
+		t.Xattrs = withXattr(t.Xattrs, partsXattr, sizes)
+	}
+	etag, err := backend.ComputeMultipartETagFromPartETags(in.MultipartUpload.Parts)
+	sum, sumErr := u.checksumOf(parts)
+	if err = cmp.Or(err, sumErr); err != nil {
+		return nil, err
+	}
+	if given, n := checksumIn(in); n > 0 && u.algorithm != "" && given != sum && fmt.Sprint(given, "-", len(parts)) != sum.String() {
+		return nil, s3err.GetChecksumBadDigestErr(given.algorithm)
+	}
+	o, err := u.Join(r.ctx, t, object.Digest{ETag: unquoted(etag), Checksum: sum.String()}, sources...)
+	if err == nil {
+		if err := removeUpload(r.ctx, u.Uploads(), u.key, u.id); err != nil {
+			r.cfg.Logger.Warn("the parts of a completed upload stay until it expires", "bucket", u.name, "upload", u.id, "err", err)
+		}
+	}
+	return o, err
+}
+
+// chosen finds the parts that a client has named.
+func (u *multipart) chosen(ctx context.Context, named []types.CompletedPart) (parts []*metapb.ListedKey, err error) {
+	last, stored := int32(0), map[string]*metapb.ListedKey{}
+	for _, p := range named {
+		switch {
+		case p.PartNumber == nil || p.ETag == nil:
+			return nil, apiError(s3err.ErrMalformedXML)
+		case *p.PartNumber < 1:
+			return nil, s3err.GetInvalidArgumentErr(s3err.InvalidArgCompleteMpPartNumber, fmt.Sprint(*p.PartNumber))
+		case *p.PartNumber <= last:
+			return nil, apiError(s3err.ErrInvalidPartOrder)
+		}
+		last, stored[u.partKey(*p.PartNumber)] = *p.PartNumber, nil
+	}
+	err = u.Uploads().Pages(ctx, objects.Query{Prefix: partsOf(u.id)}, func(keys []*metapb.ListedKey) error {
+		for _, k := range keys {
+			// On a mount, the bucket's owner can move a file here that the user may not read.
+			if _, wanted := stored[k.Key]; wanted && (k.Uid == u.uid() || u.uid() == 0) {
+				stored[k.Key] = k
+			}
+		}
+		return nil
+	})
+	for i := 0; i < len(named) && err == nil; i++ {
+		k := stored[u.partKey(*named[i].PartNumber)]
+		parts, err = append(parts, k), u.checkPart(&named[i], k, i == len(named)-1)
+	}
+	return parts, err
+}
+
+func (u *multipart) checkPart(named *types.CompletedPart, stored *metapb.ListedKey, last bool) error {
+	given, n := checksumIn(named)
+	switch {
+	case n > 1, n == 1 && !utils.IsValidChecksum(given.value, given.algorithm):
+		return s3err.GetInvalidArgumentErr(s3err.InvalidArgChecksumPart, given.value)
+	case stored == nil, unquoted(*named.ETag) != stored.Etag, n == 1 && given.String() != stored.Checksum:
+		return s3err.GetInvalidPartErr(u.id, *named.PartNumber, *named.ETag)
+	case !last && stored.Size < backend.MinPartSize:
+		return s3err.GetEntityTooSmallErr(int64(stored.Size), backend.MinPartSize)
+	}
+	return nil
+}
+
+// checksumOf combines the checksums of parts. There is none if the client has chosen no algorithm, and the parts have no common CRC.
+func (u *multipart) checksumOf(parts []*metapb.ListedKey) (sum checksum, err error) {
+	sum = parseChecksum(parts[0].Checksum)
+	if u.kind == types.ChecksumTypeComposite {
+		all, err := utils.NewCompositeChecksumReader(hashType(u.algorithm))
+		if err != nil {
+			return sum, err
+		}
+		for _, p := range parts {
+			err = cmp.Or(err, all.Process(parseChecksum(p.Checksum).value))
+		}
+		return checksum{u.algorithm, fmt.Sprint(all.Sum(), "-", len(parts))}, err
+	}
+	for _, p := range parts[1:] {
+		next := parseChecksum(p.Checksum)
+		if next.algorithm != sum.algorithm || !utils.IsChecksumComposable(sum.algorithm) || err != nil {
+			return checksum{}, err
+		}
+		sum.value, err = utils.AddCRCChecksum(sum.algorithm, sum.value, next.value, int64(p.Size))
+	}
+	return sum, err
+}

@@ -1,0 +1,90 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"encoding/xml"
+	"errors"
+	"slices"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/versity/versitygw/s3err"
+	"github.com/versity/versitygw/s3response"
+
+	"dfs"
+	"dfs/client/objects"
+	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+func removalOf(id types.ObjectIdentifier) (objects.Removal, error) {
+	x := objects.Removal{Key: aws.ToString(id.Key), If: object.Condition{Match: unquoted(aws.ToString(id.ETag)), Size: id.Size}}
+	if id.LastModifiedTime != nil {
+		x.If.Mtime = new(id.LastModifiedTime.Unix())
+	}
+	return x, cmp.Or(checkKey(x.Key), checkVersion(aws.ToString(id.VersionId)))
+}
+
+// removed returns the answer to a removal. An absent key is no error, unless the client has named its ETag: then another one has won.
+func (r *request) removed(x objects.Removal, err error) error {
+	if errors.Is(err, dfs.ENOENT) && x.If.Match == "" {
+		return nil
+	}
+	return r.failure(err)
+}
+
+func (*calls) DeleteObject(ctx context.Context, in *s3.DeleteObjectInput) (*s3.DeleteObjectOutput, error) {
+	r := requestOf(ctx)
+	b, err := r.enterToWrite(*in.Bucket)
+	x, bad := removalOf(types.ObjectIdentifier{Key: in.Key, VersionId: in.VersionId, ETag: new(r.header("If-Match")), Size: in.IfMatchSize, LastModifiedTime: in.IfMatchLastModifiedTime})
+	if err = cmp.Or(err, bad); err != nil {
+		return nil, err
+	}
+	return &s3.DeleteObjectOutput{}, r.removed(x, b.Remove(r.ctx, x)[0])
+}
+
+func (*calls) DeleteObjects(ctx context.Context, in *s3.DeleteObjectsInput) (out s3response.DeleteResult, _ error) {
+	r := requestOf(ctx)
+	b, err := r.enterToWrite(*in.Bucket)
+	if err != nil {
+		return out, err
+	}
+	var mode struct{ Quiet bool }
+	if len(in.Delete.Objects) > object.PageMax || xml.Unmarshal(r.http.Request.Body(), &mode) != nil {
+		return out, apiError(s3err.ErrMalformedXML)
+	}
+	var ids []types.ObjectIdentifier
+	var list []objects.Removal
+	for _, id := range in.Delete.Objects {
+		if x, err := removalOf(id); err != nil {
+			out.Error = append(out.Error, s3err.ObjectDeleteError(id.Key, id.VersionId, err))
+		} else {
+			ids, list = append(ids, id), append(list, x)
+		}
+	}
+	for i, err := range b.Remove(r.ctx, list...) {
+		if err != nil && (!rpc.IsVerdict(err) || errors.Is(err, dfs.ENXIO)) {
+			return out, r.failure(err)
+		}
+		if err = r.removed(list[i], err); err != nil {
+			out.Error = append(out.Error, s3err.ObjectDeleteError(ids[i].Key, ids[i].VersionId, err))
+		} else if !mode.Quiet {
+			out.Deleted = append(out.Deleted, types.DeletedObject{Key: ids[i].Key, VersionId: ids[i].VersionId})
+		}
+	}
+	return out, nil
+}
+
+// removeAll removes all keys with a prefix.
+func removeAll(ctx context.Context, b objects.Bucket, prefix string) error {
+	return b.Pages(ctx, objects.Query{Prefix: prefix}, func(keys []*metapb.ListedKey) error {
+		list := make([]objects.Removal, len(keys))
+		for i, k := range keys {
+			list[i].Key = k.Key
+		}
+		return cmp.Or(slices.DeleteFunc(b.Remove(ctx, list...), func(err error) bool { return errors.Is(err, dfs.ENOENT) })...)
+	})
+}

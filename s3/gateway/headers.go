@@ -1,0 +1,185 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"mime"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/versity/versitygw/backend"
+	"github.com/versity/versitygw/s3err"
+	"golang.org/x/net/http/httpguts"
+
+	"dfs"
+	"dfs/client/objects"
+	"dfs/object"
+	"dfs/rpc"
+)
+
+// Names of extended attributes, behind object.XattrPrefix. They are part of the disk format.
+const (
+	metaXattr   = "meta"   // as the query of a URL
+	tagsXattr   = "tags"   // likewise
+	partsXattr  = "parts"  // the sizes of the parts, as varints: a size, and how many parts in a row have it
+	uploadXattr = "upload" // the id of the upload that has made the object
+)
+
+// headerXattrs has the names for the fields of headers.
+var headerXattrs = [...]string{"content-type", "content-encoding", "content-disposition", "content-language", "cache-control", "expires", "redirect"}
+
+// headers is what S3 keeps of the headers of an object, in the order of headerXattrs.
+type headers [len(headerXattrs)]*string
+
+// plainType is the type of an object that has come without one.
+const plainType = "binary/octet-stream"
+
+// tagsMax is the number of tags of an object.
+const tagsMax = 10
+
+func (h headers) xattrs(meta map[string]string, tagging string) (list []object.Xattr, err error) {
+	tags, err := backend.ParseObjectTags(tagging)
+	if len(tags) > tagsMax {
+		err = apiError(s3err.ErrObjectTaggingLimited)
+	}
+	for i, value := range h {
+		text := aws.ToString(value)
+		if i == 1 && strings.Contains(text, "aws-chunked") { // that was the encoding of the request
+			codings := slices.DeleteFunc(strings.Split(text, ","), func(c string) bool { return strings.TrimSpace(c) == "aws-chunked" })
+			text = strings.TrimSpace(strings.Join(codings, ","))
+		}
+		if i > 0 || text != plainType {
+			list = withXattr(list, headerXattrs[i], text)
+		}
+	}
+	return withXattr(withXattr(list, metaXattr, encodePairs(meta)), tagsXattr, encodePairs(tags)), err
+}
+
+// withXattr sets an extended attribute in a list. An empty value removes it.
+func withXattr(list []object.Xattr, name, value string) []object.Xattr {
+	if list = slices.DeleteFunc(list, func(x object.Xattr) bool { return x.Name == name }); value == "" {
+		return list
+	}
+	return append(list, object.Xattr{Name: name, Value: value})
+}
+
+// headersOf returns the headers of an object. A mount can set any bytes, so this leaves out what HTTP cannot carry.
+func headersOf(o *objects.Object, key string) (h headers, meta map[string]string) {
+	for i, name := range headerXattrs {
+		if value := o.Xattr(name); value != "" && httpguts.ValidHeaderFieldValue(value) {
+			h[i] = new(value)
+		}
+	}
+	switch {
+	case h[0] != nil:
+	case o.Attr.IsDir():
+		h[0] = new(backend.DirContentType)
+	case o.Digest.ETag == "":
+		h[0] = new(cmp.Or(mime.TypeByExtension(path.Ext(key)), plainType))
+	default:
+		h[0] = new(plainType)
+	}
+	meta = decodePairs(o.Xattr(metaXattr))
+	maps.DeleteFunc(meta, func(name, value string) bool {
+		return !httpguts.ValidHeaderFieldName("x"+name) || !httpguts.ValidHeaderFieldValue(value)
+	})
+	return h, meta
+}
+
+func encodePairs(pairs map[string]string) string {
+	values := url.Values{}
+	for name, value := range pairs {
+		values.Set(name, value)
+	}
+	return values.Encode()
+}
+
+func decodePairs(text string) map[string]string {
+	if text == "" {
+		return nil
+	}
+	values, _ := url.ParseQuery(text) // it returns the pairs that it can read
+	pairs := make(map[string]string, len(values))
+	for name := range values {
+		pairs[name] = values.Get(name)
+	}
+	return pairs
+}
+
+func encodeSizes(parts []objects.Source) string {
+	var b []byte
+	for i, run := 0, 1; i < len(parts); i, run = i+1, run+1 {
+		if i+1 == len(parts) || parts[i+1].Len != parts[i].Len {
+			b, run = binary.AppendUvarint(binary.AppendUvarint(b, uint64(parts[i].Len)), uint64(run)), 0
+		}
+	}
+	return string(b)
+}
+
+// partSizes returns the sizes of an object's parts; nil if it has none, or a mount has written to it.
+func partSizes(o *objects.Object) (sizes []int64) {
+	left := uint64(o.Size())
+	for r := strings.NewReader(o.Xattr(partsXattr)); r.Len() > 0; {
+		size, _ := binary.ReadUvarint(r) // the sum shows damage
+		run, _ := binary.ReadUvarint(r)
+		for ; run > 0 && size <= left && len(sizes) < partsMax; run-- {
+			sizes, left = append(sizes, int64(size)), left-size
+		}
+	}
+	if left != 0 || !strings.HasSuffix(o.Digest.ETag, fmt.Sprint("-", len(sizes))) {
+		return nil
+	}
+	return sizes
+}
+
+func quoted(etag string) *string { return new(`"` + etag + `"`) }
+
+func (*calls) GetObjectTagging(ctx context.Context, name, key, version string) (map[string]string, error) {
+	r := requestOf(ctx)
+	_, o, err := r.find(name, key, version, false)
+	if err != nil {
+		return nil, err
+	}
+	tags, d := decodePairs(o.Xattr(tagsXattr)), newDocument("Tagging", 1024)
+	d.open("TagSet")
+	for _, key := range slices.Sorted(maps.Keys(tags)) { // the library has no order
+		d.open("Tag")
+		d.text("Key", key)
+		d.text("Value", tags[key])
+		d.close("Tag")
+	}
+	d.close("TagSet")
+	r.document = d.end()
+	return nil, nil
+}
+
+func (*calls) PutObjectTagging(ctx context.Context, name, key, version string, tags map[string]string) error {
+	r := requestOf(ctx)
+	if _, err := r.enterToWrite(name); err != nil {
+		return err
+	}
+	b, o, err := r.find(name, key, version, false)
+	if err != nil {
+		return err
+	}
+	if cred := rpc.CredFromProto(b.actor.Cred); len(tags) > 0 {
+		err = r.cfg.Client.SetXattr(r.ctx, cred, o.Attr.Ino, object.XattrPrefix+tagsXattr, []byte(encodePairs(tags)), 0)
+	} else {
+		err = r.cfg.Client.RemoveXattr(r.ctx, cred, o.Attr.Ino, object.XattrPrefix+tagsXattr)
+	}
+	if errors.Is(err, dfs.ENODATA) || errors.Is(err, dfs.ESTALE) { // the tags went with the object
+		return nil
+	}
+	return r.failure(err)
+}
+
+func (c *calls) DeleteObjectTagging(ctx context.Context, name, key, version string) error {
+	return c.PutObjectTagging(ctx, name, key, version, nil)
+}

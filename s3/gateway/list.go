@@ -1,0 +1,133 @@
+package gateway
+
+import (
+	"context"
+	"net/url"
+	"strconv"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/versity/versitygw/s3response"
+
+	"dfs/client/objects"
+	"dfs/proto/metapb"
+)
+
+// nullVersion is the version of each object in a bucket without versioning.
+const nullVersion = "null"
+
+// listing is a page on its way into a document.
+type listing struct {
+	*document
+	bucket *bucket
+	page   *metapb.ListKeysReply
+}
+
+// beginListing begins the document of a listing.
+func (r *request) beginListing(root string, q objects.Query, entries int) (*document, error) {
+	encoding := string(r.http.QueryArgs().Peek("encoding-type"))
+	if encoding != "" && encoding != "url" {
+		return nil, invalid("The encoding-type can only be url.")
+	}
+	d := newDocument(root, 1024+384*entries)
+	if d.encoded = encoding != ""; d.encoded {
+		d.text("EncodingType", encoding)
+	}
+	d.key("Prefix", q.Prefix)
+	d.keyIfAny("Delimiter", q.Delimiter)
+	return d, nil
+}
+
+func (r *request) list(root, name string, q objects.Query) (l listing, err error) {
+	if l.bucket, err = r.enter(name); err != nil {
+		return l, err
+	}
+	if l.page, err = l.bucket.List(r.ctx, q); err != nil {
+		return l, r.failure(err)
+	}
+	if l.document, err = r.beginListing(root, q, len(l.page.Keys)); err != nil {
+		return l, err
+	}
+	l.text("Name", name)
+	l.number("MaxKeys", int64(q.Limit))
+	l.text("IsTruncated", strconv.FormatBool(l.page.Next != ""))
+	return l, nil
+}
+
+// finish writes the keys, each in an element of that name.
+func (l listing) finish(element string, withOwner bool) []byte {
+	owner := l.bucket.ownerID()
+	for _, k := range l.page.Keys {
+		if k.Ino == 0 {
+			continue
+		}
+		l.open(element)
+		if l.key("Key", k.Key); element == "Version" {
+			l.text("VersionId", nullVersion)
+			l.text("IsLatest", "true")
+		}
+		l.time("LastModified", k.Mtime)
+		l.b = append(append(append(l.b, "<ETag>&quot;"...), k.Etag...), "&quot;</ETag>"...)
+		if sum := parseChecksum(k.Checksum); sum.algorithm != "" {
+			l.text("ChecksumAlgorithm", string(sum.algorithm))
+			l.text("ChecksumType", string(sum.kind()))
+		}
+		if l.number("Size", int64(k.Size)); withOwner {
+			l.user("Owner", owner)
+		}
+		l.text("StorageClass", "STANDARD")
+		l.close(element)
+	}
+	for _, k := range l.page.Keys {
+		if k.Ino == 0 {
+			l.commonPrefix(k.Key)
+		}
+	}
+	return l.end()
+}
+
+func (*calls) ListObjects(ctx context.Context, in *s3.ListObjectsInput) (none s3response.ListObjectsResult, _ error) {
+	r := requestOf(ctx)
+	l, err := r.list("ListBucketResult", *in.Bucket, objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.Marker, Limit: int(*in.MaxKeys)})
+	if err == nil {
+		l.key("Marker", *in.Marker)
+		l.keyIfAny("NextMarker", l.page.Next)
+		r.document = l.finish("Contents", true)
+	}
+	return none, err
+}
+
+func (*calls) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input) (none s3response.ListObjectsV2Result, _ error) {
+	r := requestOf(ctx)
+	after, err := url.PathUnescape(*in.ContinuationToken)
+	if err != nil {
+		return none, invalid("The continuation token is not one of this server.")
+	}
+	l, err := r.list("ListBucketResult", *in.Bucket, objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: max(after, *in.StartAfter), Limit: int(*in.MaxKeys)})
+	if err != nil {
+		return none, err
+	}
+	if l.keyIfAny("StartAfter", *in.StartAfter); r.asks("continuation-token") {
+		l.text("ContinuationToken", *in.ContinuationToken)
+	}
+	if l.page.Next != "" {
+		l.text("NextContinuationToken", keptInKeys.Replace(url.QueryEscape(l.page.Next)))
+	}
+	l.number("KeyCount", int64(len(l.page.Keys)))
+	r.document = l.finish("Contents", *in.FetchOwner)
+	return none, nil
+}
+
+func (*calls) ListObjectVersions(ctx context.Context, in *s3.ListObjectVersionsInput) (none s3response.ListVersionsResult, _ error) {
+	r := requestOf(ctx)
+	l, err := r.list("ListVersionsResult", *in.Bucket, objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Limit: int(*in.MaxKeys)})
+	if err != nil {
+		return none, err
+	}
+	l.key("KeyMarker", *in.KeyMarker)
+	if l.text("VersionIdMarker", *in.VersionIdMarker); l.page.Next != "" {
+		l.key("NextKeyMarker", l.page.Next)
+		l.text("NextVersionIdMarker", nullVersion)
+	}
+	r.document = l.finish("Version", true)
+	return none, nil
+}

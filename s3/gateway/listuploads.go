@@ -1,0 +1,107 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/versity/versitygw/s3err"
+	"github.com/versity/versitygw/s3response"
+
+	"dfs/client/objects"
+	"dfs/proto/metapb"
+)
+
+// listedUpload is an upload, or a common prefix without a record.
+type listedUpload struct {
+	key, id string
+	record  *metapb.ListedKey
+}
+
+var errEnough = errors.New("the page is full")
+
+// uploads lists one upload more than the limit, if there are so many. The leader cannot apply the delimiter: an id may have it.
+func (b *bucket) uploads(ctx context.Context, q objects.Query, afterID string) (list []listedUpload, err error) {
+	records, last := objects.Query{Prefix: recordPrefix + q.Prefix}, q.After
+	if q.After != "" {
+		records.After = recordKey(q.After, cmp.Or(afterID, "g"))
+	}
+	err = b.Uploads().Pages(ctx, records, func(keys []*metapb.ListedKey) error {
+		for _, k := range keys {
+			key, id, ok := cutRecordKey(k.Key)
+			rest, below := strings.CutPrefix(key, q.Prefix)
+			if !ok || !below || k.Uid != b.uid() && !b.owns() {
+				continue
+			}
+			if before, _, found := strings.Cut(rest, q.Delimiter); !found || q.Delimiter == "" {
+				list = append(list, listedUpload{key, id, k})
+			} else if common := q.Prefix + before + q.Delimiter; common > last {
+				list, last = append(list, listedUpload{key: common}), common
+			}
+			if len(list) > q.Limit {
+				return errEnough
+			}
+		}
+		return nil
+	})
+	if errors.Is(err, errEnough) {
+		err = nil
+	}
+	return list, err
+}
+
+func (*calls) ListMultipartUploads(ctx context.Context, in *s3.ListMultipartUploadsInput) (none s3response.ListMultipartUploadsResult, _ error) {
+	r, q := requestOf(ctx), objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Limit: int(*in.MaxUploads)}
+	b, err := r.enter(*in.Bucket)
+	if err != nil {
+		return none, err
+	}
+	if id := *in.UploadIdMarker; id != "" && q.After != "" && !isUploadID(id) {
+		return none, s3err.GetInvalidArgumentErr(s3err.InvalidArgUploadIdMarker, id)
+	}
+	list, err := b.uploads(r.ctx, q, *in.UploadIdMarker)
+	if err != nil {
+		return none, r.failure(err)
+	}
+	d, err := r.beginListing("ListMultipartUploadsResult", q, len(list))
+	if err != nil {
+		return none, err
+	}
+	more := len(list) > q.Limit && q.Limit > 0
+	d.text("Bucket", b.name)
+	d.key("KeyMarker", q.After)
+	d.text("UploadIdMarker", *in.UploadIdMarker)
+	d.number("MaxUploads", int64(q.Limit))
+	d.text("IsTruncated", strconv.FormatBool(more))
+	if list = list[:min(len(list), q.Limit)]; more {
+		d.key("NextKeyMarker", list[q.Limit-1].key)
+		d.text("NextUploadIdMarker", list[q.Limit-1].id)
+	}
+	for _, u := range list {
+		u.write(d, b.ownerID())
+	}
+	r.document = d.end()
+	return none, nil
+}
+
+func (u listedUpload) write(d *document, owner string) {
+	if u.record == nil {
+		d.commonPrefix(u.key)
+		return
+	}
+	d.open("Upload")
+	d.key("Key", u.key)
+	d.text("UploadId", u.id)
+	d.user("Initiator", owner)
+	d.user("Owner", owner)
+	d.text("StorageClass", "STANDARD")
+	d.time("Initiated", u.record.Mtime)
+	if chosen := parseChecksum(u.record.Checksum); chosen.algorithm != "" {
+		d.text("ChecksumAlgorithm", string(chosen.algorithm))
+		d.text("ChecksumType", chosen.value)
+	}
+	d.close("Upload")
+}

@@ -1,0 +1,58 @@
+# shellcheck shell=bash disable=SC2154 # scripts/bench sets the options
+# scripts/bench s3: the gateway beside MinIO and SeaweedFS. Each has one copy, and is told to sync before it answers.
+
+s3_dfs() {
+  "$repository/scripts/cluster" up --dir "$work/dfs" --masters 1 --chunk-servers 1
+  "$repository/scripts/cluster" s3 --dir "$work/dfs"
+  local tool=("$repository/bin/dfs" --masters "$(cat "$work/dfs/masters")")
+  "${tool[@]}" s3 key import bench "$AWS_ACCESS_KEY_ID" --user 0 --path / <<<"$AWS_SECRET_ACCESS_KEY"
+  servers+=("dfs=$(sed -n 's/.*AWS_ENDPOINT_URL=//p' "$work/dfs/s3.env")")
+}
+
+s3_minio() {
+  minio --version | sed -n 1p
+  HOME=$work MINIO_UPDATE=off MINIO_BROWSER=off MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
+    minio server --address 127.0.0.1:9000 "$work/minio" >"$work/minio.log" 2>&1 &
+  peers+=($!) servers+=(MinIO=http://127.0.0.1:9000)
+}
+
+s3_weed() {
+  local try
+  weed version | sed -n 1p
+  mkdir "$work/weed"
+  HOME=$work weed server -ip=127.0.0.1 -dir="$work/weed" -master.telemetry=false -master.volumeSizeLimitMB=1024 -volume.max=100 -s3 >"$work/weed.log" 2>&1 &
+  peers+=($!) servers+=(SeaweedFS=http://127.0.0.1:8333)
+  for ((try = 0; try < 120; try++)); do
+    if (exec 3<>/dev/tcp/127.0.0.1/8333) 2>/dev/null; then break; fi
+    sleep 1
+  done
+  HOME=$work timeout 60 weed shell -master=127.0.0.1:9333 <<<'fs.configure -locationPrefix=/buckets/ -fsync -apply' | grep fsync
+}
+
+s3_end() {
+  ((${#peers[@]} == 0)) || kill -KILL "${peers[@]}" || true
+  wait 2>/dev/null
+  [[ ! -e $work/dfs/masters ]] || "$repository/scripts/cluster" down --dir "$work/dfs" >&2
+  rm -rf --one-file-system "$work"
+}
+
+s3() {
+  local system span=2s servers=()
+  for system in "${systems[@]}"; do
+    [[ $system =~ ^(dfs|minio|weed)$ ]] || bad "--systems: want some of dfs,minio,weed"
+    [[ $system == dfs ]] || command -v "$system" >/dev/null || die "$system is not in PATH: conda-forge has the packages minio-server and seaweedfs"
+  done
+  if [[ -z ${BENCH_OWN_NETWORK:-} ]]; then # the peers reach nothing from there
+    ((EUID == 0)) || die "s3 needs root, for a network namespace"
+    (cd "$repository" && export CGO_ENABLED=0 && go build -o bin/ ./cmd/... ./test/s3bench && go -C s3 build -o ../bin/ ./cmd/...)
+    BENCH_OWN_NETWORK=1 exec unshare --net "$0" s3 "${arguments[@]}"
+  fi
+  ip link set lo up
+  work=$(mktemp -d "${dir:-/var/tmp}/dfs-bench-XXXXXX") peers=()
+  trap s3_end EXIT
+  trap 'exit 130' INT TERM
+  export AWS_ACCESS_KEY_ID=bench-user AWS_SECRET_ACCESS_KEY=bench-secret AWS_EC2_METADATA_DISABLED=true
+  for system in "${systems[@]}"; do "s3_$system" >&2; done
+  ((${#size_options[@]} == 0)) || span=500ms
+  "$repository/bin/s3bench" -rounds "$rounds" -for "$span" "${servers[@]}"
+}

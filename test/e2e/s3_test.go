@@ -1,0 +1,206 @@
+package e2e
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"dfs/internal/health"
+	"dfs/test/s3client"
+)
+
+// The key of these tests.
+const s3ID, s3Secret = "test-user", "test-secret"
+
+// buildS3 adds the gateway to the programs. It is in a module of its own, and most runs of single tests do not need it.
+var buildS3 = sync.OnceValue(func() error {
+	if *bin != "" {
+		return nil
+	}
+	return runLine([]string{"go", "-C", filepath.Join(repository(), "s3"), "build", "-buildvcs=false", "-o", binaries, "./cmd/..."})
+})
+
+// s3Gateway starts a gateway, and adds the key.
+func (c *cluster) s3Gateway(t *testing.T, args ...string) *process {
+	t.Helper()
+	must(t, buildS3())
+	out, _ := c.admin(t, "auth", "token", "--role", "s3")
+	masters := regexp.MustCompile(`dfs1-\S+`).FindString(out)
+	p := c.process("s3", append([]string{"dfs-s3", "--masters", masters, "--dir", c.dir + "/s3", "--admin-listen=", "--op-timeout=3m"}, args...)...)
+	line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "--timeout=60s", "s3", "key", "import", "test", s3ID, "--user=0", "--path=/"})
+	command(t, "/", "sh", append([]string{"-c", `echo "$0" | "$@"`, s3Secret}, line...)...)
+	t.Cleanup(p.kill)
+	serveS3(t, p)
+	return p
+}
+
+// serveS3 starts the process of a gateway, and waits until it serves.
+func serveS3(t *testing.T, p *process) {
+	t.Helper()
+	must(t, cmp.Or(os.RemoveAll(p.log), p.start()))
+	must(t, eventually(3*time.Minute, "the gateway", func() error {
+		if log := lastLines(p.log, 1000); !strings.Contains(log, "serving S3") {
+			return errors.New(log)
+		}
+		return nil
+	}))
+}
+
+// localS3 starts a gateway on a free port of this host, with the bucket "box".
+func (c *cluster) localS3(t *testing.T, args ...string) (*process, *s3client.Client) {
+	t.Helper()
+	p := c.s3Gateway(t, append(args, "--listen=127.0.0.1:0")...)
+	must(t, clientOfS3(p).Put("box", nil))
+	return p, clientOfS3(p)
+}
+
+func clientOfS3(p *process) *s3client.Client {
+	return s3client.New(regexp.MustCompile(`serving S3" url=(\S+)`).FindStringSubmatch(lastLines(p.log, 1000))[1], s3ID, s3Secret)
+}
+
+// s3Programs copy the folder "in" to a bucket, and from there to $OUT. The tests of s3/gateway use the AWS SDK for Go.
+var s3Programs = []struct{ name, script string }{
+	{"rclone", `export RCLONE_CA_CERT=$AWS_CA_BUNDLE; unset AWS_CA_BUNDLE
+		rclone config create dfs s3 provider=Other env_auth=true endpoint=https://$HOST upload_cutoff=5M
+		rclone sync in dfs:rclone/first; rclone move dfs:rclone/first dfs:rclone/in; rclone check in dfs:rclone/in
+		diff -r in $MOUNT/rclone/in; cp -r in $MOUNT/rclone/mounted; rclone sync dfs:rclone/mounted $OUT; rclone purge dfs:rclone`},
+	{"s3cmd", `s3() { s3cmd --host=$HOST --host-bucket=$HOST --region=us-east-1 --ca-certs=$AWS_CA_BUNDLE --multipart-chunk-size-mb=5 "$@"; }
+		s3 mb s3://s3cmd; s3 sync in s3://s3cmd/; s3 info s3://s3cmd/in/large; diff -r in $MOUNT/s3cmd/in
+		mkdir $OUT; s3 sync s3://s3cmd/in/ $OUT/; s3 rb --recursive --force s3://s3cmd`},
+	{"restic", `export RESTIC_PASSWORD=x; r() { restic -r s3:https://$HOST/restic --cacert $AWS_CA_BUNDLE --no-cache "$@"; }
+		r init; (cd in; r backup .); r check --read-data; r restore latest --target $OUT`},
+	{"boto3", `/usr/bin/python3 -c '
+import boto3, os, pathlib
+bucket = boto3.resource("s3", endpoint_url="https://" + os.environ["HOST"]).create_bucket(Bucket="boto3")
+for file in filter(pathlib.Path.is_file, pathlib.Path("in").rglob("*")):
+    bucket.upload_file(str(file), str(file.relative_to("in")))
+for found in bucket.objects.page_size(2):
+    file = pathlib.Path(os.environ["OUT"], found.key)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    bucket.download_file(found.key, str(file))
+bucket.objects.delete()
+bucket.delete()'`},
+}
+
+// The programs are on a host that reaches only the cluster, and speak HTTPS.
+func TestS3Programs(t *testing.T) {
+	slowScenario(t, 1)
+	t.Parallel()
+	c := newCluster(t, options{masters: 1, hosts: newHosts(t)})
+	h, err := c.hosts.add("s3")
+	must(t, err)
+	c.s3Gateway(t, "--listen", h.at("7600"))
+	m, dir := c.mount(t), t.TempDir()
+	command(t, dir, "sh", "-ec", `mkdir -p in/d/e; head -c 9000000 /dev/urandom >in/large; : >in/d/empty; echo text >"in/d/e/a b+c%é"`)
+	for _, p := range s3Programs {
+		t.Run(p.name, func(t *testing.T) {
+			line := inside(c.hosts.all["admin"].holder, "env", "-i", "PATH=/usr/bin:/bin", "LANG=C.UTF-8", "HOME="+dir, "TMPDIR="+dir, "HOST="+h.at("7600"), "MOUNT="+m.dir, "OUT=out-"+p.name,
+				"AWS_EC2_METADATA_DISABLED=true", "AWS_DEFAULT_REGION=us-east-1", "AWS_ACCESS_KEY_ID="+s3ID, "AWS_SECRET_ACCESS_KEY="+s3Secret, "AWS_CA_BUNDLE="+c.dir+"/s3/s3.crt",
+				"sh", "-exc", p.script+"\ndiff -r in $OUT")
+			command(t, dir, line[0], line[1:]...)
+		})
+	}
+}
+
+func TestS3LosesNoAnsweredWrite(t *testing.T) {
+	slowScenario(t, 2)
+	t.Parallel()
+	c := newCluster(t, options{})
+	p, client := c.localS3(t)
+	contents := func(n int64) []byte { return bytes.Repeat(fmt.Append(nil, n), 1<<(n%8*3)/2) }
+	var begun atomic.Int64
+	var answered sync.Map
+	var wg sync.WaitGroup
+	const writes = 60
+	for range 4 {
+		wg.Go(func() {
+			for n := begun.Add(1); client.Put(fmt.Sprint("box/", n), contents(n)) == nil; n = begun.Add(1) {
+				if answered.Store(n, true); n == writes {
+					for _, victim := range append(c.all(), p) {
+						victim.signal(syscall.SIGKILL)
+					}
+				}
+			}
+			p.signal(syscall.SIGKILL) // an early failure ends the other writers
+		})
+	}
+	wg.Wait()
+	if _, reached := answered.Load(int64(writes)); !reached {
+		t.Fatalf("a write has failed before the kill: %s", lastLines(p.log, 10))
+	}
+	for _, victim := range append(c.all(), p) {
+		victim.kill()
+	}
+	must(t, cmp.Or(c.startAll(), c.waitHealthy(healthyTimeout)))
+	serveS3(t, p)
+	client = clientOfS3(p)
+	for n := range begun.Load() + 1 {
+		got, err := client.Get(fmt.Sprint("box/", n))
+		if _, promised := answered.Load(n); err == nil && !bytes.Equal(got, contents(n)) || err != nil && (promised || !strings.Contains(err.Error(), "NoSuchKey")) {
+			t.Errorf("object %d: %d bytes, %v", n, len(got), err)
+		}
+	}
+}
+
+func TestS3ShowsEverywhere(t *testing.T) {
+	slowScenario(t, 0)
+	t.Parallel()
+	c, watcher := newWatchedCluster(t, options{masters: 1})
+	_, client := c.localS3(t, "--"+watcher.mount)
+	repeat(t, func() error { return client.Put("box/busy", []byte("x")) })
+	watcher.fills(t, func(b health.Board) bool { return b.ID == "dfs-s3" })
+	c.says(t, 0, client.URL, "clients", "list")
+	for _, args := range [][]string{{"top", "--by=user", "--for=2s"}, {"trace", "--for=3s"}} {
+		must(t, eventually(2*time.Minute, args[0], func() error {
+			if out, _ := c.admin(t, args...); !strings.Contains(out, "root (key test)") {
+				return errors.New(out)
+			}
+			return nil
+		}))
+	}
+	load := c.browser(t, c.addrs[0])
+	must(t, eventually(2*time.Minute, "the page", func() error {
+		if page := load(); !strings.Contains(page, s3ID) || !strings.Contains(page, client.URL) || strings.Contains(page, s3Secret) {
+			return errors.New(page)
+		}
+		return nil
+	}))
+}
+
+func TestS3MemoryWithManyTransfers(t *testing.T) {
+	if !*full {
+		t.Skip("it writes 4 GiB: scripts/test long runs it")
+	}
+	c := newCluster(t, options{masters: 1})
+	c.says(t, 0, "", "policy", "set", "--root", "/", "copies=1")
+	p, client := c.localS3(t)
+	for _, step := range []struct {
+		method string
+		body   []byte
+	}{{http.MethodPut, bytes.Repeat([]byte("data"), 4<<20)}, {http.MethodGet, nil}} {
+		errs := make([]error, 256)
+		var wg sync.WaitGroup
+		for i := range errs {
+			wg.Go(func() { _, errs[i] = client.Do(io.Discard, step.method, fmt.Sprint("box/", i), step.body) })
+		}
+		wg.Wait()
+		must(t, cmp.Or(errs...))
+	}
+	var peak int
+	_, err := fmt.Sscanf(command(t, "/", "grep", "VmHWM", fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid)), "VmHWM: %d", &peak)
+	if t.Logf("the gateway has taken %d MiB", peak>>10); err != nil || peak>>10 >= 512 {
+		t.Errorf("want less than 512 MiB: %v", err)
+	}
+}
