@@ -2,6 +2,12 @@
 // answers each read with one request. So any number of gateways can work in one folder. docs/s3.md explains the whole.
 //
 // Verdicts are those of package object. ENXIO says that the bucket has no folder.
+//
+// No mount uses this package, but the checker of locks cannot tell the owners of appenders apart.
+//
+// Lock order:
+//
+//	fuse.fileSystem.gate > sender.mu
 package objects
 
 import (

@@ -6,4 +6,5 @@
 // Lock order:
 //
 //	Leader.enabling > Service.files > localKeys.mu
+//	Leader.enabling > meta/lease.Table.mu
 package certs
