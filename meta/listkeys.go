@@ -175,9 +175,15 @@ func (k *Keys) Describe(keys []ListedKey) error {
 		if in == nil {
 			return true, err
 		}
+		digest := in.s3.digest
+		if err := k.v.may(in, k.cred, mayRead); isVerdict(err) { // a sum gives a short secret away
+			digest = object.Digest{}
+		} else if err != nil {
+			return false, err
+		}
 		for _, x := range same {
 			x.Size, x.Written, x.Mtime, x.UID = object.SizeOf(&in.Attr), in.Written, in.Mtime.Sec, in.UID
-			x.ETag, x.Checksum = object.ETagOf(&in.Attr, in.s3.digest), in.s3.digest.Checksum
+			x.ETag, x.Checksum = object.ETagOf(&in.Attr, digest), digest.Checksum
 		}
 		return true, nil
 	})

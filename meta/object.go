@@ -21,6 +21,7 @@ type objectMarks struct {
 	digest  object.Digest // a folder has one if a client has put its key
 	long    string        // the part of a key, if that is too long for a name
 	implied bool          // a folder that goes with its last key
+	kept    bool          // a folder that stays all the same, because somebody has made it or set its rights
 	uploads bool          // the folder of a bucket's uploads, or one in it
 	ordered uint64        // of a folder: the order index has all names with lower hashes
 }
@@ -34,6 +35,7 @@ func (m objectMarks) copied() objectMarks {
 const (
 	markImplied = 1 << iota
 	markUploads
+	markKept
 	markEnd
 )
 
@@ -45,6 +47,9 @@ func (m *objectMarks) encode(b []byte) []byte {
 	if m.uploads {
 		bits |= markUploads
 	}
+	if m.kept {
+		bits |= markKept
+	}
 	b = binary.AppendUvarint(append(b, bits), m.ordered)
 	return appendString(appendString(appendString(b, m.digest.ETag), m.digest.Checksum), m.long)
 }
@@ -53,8 +58,15 @@ func (m *objectMarks) read(d *decoder) {
 	bits := d.byte()
 	m.implied, m.uploads, m.ordered = bits&markImplied != 0, bits&markUploads != 0, d.uvarint()
 	m.digest, m.long = object.Digest{ETag: d.string(object.DigestMax), Checksum: d.string(object.DigestMax)}, d.string(object.UploadKeyMax)
-	if bits >= markEnd || *m == (objectMarks{}) {
+	if m.kept = bits&markKept != 0; bits >= markEnd || *m == (objectMarks{}) {
 		d.fail(errors.New("impossible marks of an object"))
+	}
+}
+
+// keepFolder is for a change of rights or attributes, which would be lost if S3 removed the folder and made it again.
+func (in *inode) keepFolder() {
+	if in.s3 != (objectMarks{}) && in.IsDir() && !in.s3.uploads {
+		in.s3.kept = true
 	}
 }
 
@@ -68,6 +80,7 @@ type Scope struct {
 	Home     string // the user needs no rights above this folder
 	Snapshot string // its name; empty: the present
 	Uploads  bool   // the keys are those of the bucket's folder of uploads
+	Guest    bool   // a policy lets the caller act as this user, as long as the user owns the folder
 }
 
 // Spot is a key below the deepest of its folders that exists.
@@ -207,6 +220,9 @@ func (v View) Keys(s *Scope) (*Keys, error) {
 	}
 	if err != nil || at == nil || !at.IsDir() {
 		return k, orVerdict(err, dfs.ENXIO)
+	}
+	if s.Guest && at.UID != s.Cred.UID {
+		return k, dfs.EACCES
 	}
 	if k.top, k.Bucket = at, at.Ino; s.Snapshot != "" {
 		err = k.enterSnapshot(s.Snapshot)

@@ -128,7 +128,7 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 		}
 	}
 	if part == "" && !o.Drafted && len(o.Extents) == 0 {
-		in, dir.s3.implied = dir, false
+		in, dir.s3.implied, dir.s3.kept = dir, false, dir.s3.kept || !dir.s3.implied
 	} else if err := o.name(tx, in, dir, part, &p); err != nil {
 		return Reply{}, err
 	}
@@ -214,6 +214,9 @@ func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err 
 	}
 	if in.Nlink, in.expired, in.Mode = 1, false, dfs.TypeFile|0o666; len(p.files) > 0 {
 		in.Mode &= p.object.Mode | 0o600 // a private file stays so
+	}
+	if o.Uploads && (o.Drafted || len(o.Extents) > 0) { // the object may go to a folder that the bucket's owner cannot read
+		in.Mode &^= 0o077
 	}
 	inheritGroup(in, dir, &tx.c.Cred)
 	return cmp.Or(err, tx.inheritACL(in, dir, o.Umask), tx.fill(in, o.Extents), tx.putName(dir, occupant{p.free, in}, part))

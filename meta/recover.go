@@ -66,7 +66,7 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 	}
 	in.newBytes()
 	if !more {
-		in.s3.digest, in.s3.implied = from.s3.digest, from.s3.implied
+		in.s3.digest, in.s3.implied, in.s3.kept = from.s3.digest, from.s3.implied, from.s3.kept
 	}
 	tx.change(in)
 	rep := tx.attr(in)

@@ -16,6 +16,9 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 		return tx.attr(in), nil
 	}
 	o.setOwner(in, &tx.c.Cred)
+	if o.Mode != nil || o.UID != nil || o.GID != nil {
+		in.keepFolder()
+	}
 	if o.Mode != nil {
 		if err := tx.chmodACL(in); err != nil {
 			return Reply{}, err

@@ -28,7 +28,7 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	if err := cmp.Or(r.may(dir, mayWrite|mayExec), r.mayRemove(dir, found.files), found.meet(&o.If)); err != nil {
 		return Reply{}, err
 	}
-	parents, err := o.emptied(r, dir, &found)
+	parents, err := o.emptied(tx, r, dir, &found)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -42,11 +42,11 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	return Reply{}, err
 }
 
-// emptied returns the parents of the folders that go with the key, the deepest first. A folder with a quota or a history of
+// emptied returns the parents of the folders that go with the key, the deepest first. A folder with rights or settings of
 // its own goes only by its own key.
-func (o *Unpublish) emptied(r *keyReader, dir *inode, found *occupants) (parents []*inode, err error) {
+func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *inode, found *occupants) (parents []*inode, err error) {
 	own := o.Key == ""
-	for going := len(found.files); dir.Ino != o.Bucket && dir.Size == uint64(going) && (own || dir.s3.implied && dir.Area != dir.Ino); going, own = 1, false {
+	for going := len(found.files); dir.Ino != o.Bucket && dir.Size == uint64(going) && (own || dir.s3.implied && !dir.s3.kept && dir.Area != dir.Ino); going, own = 1, false {
 		if len(parents) == len(o.Above) || o.Above[len(parents)].Folder != dir.parent {
 			return nil, object.Moved
 		}
@@ -56,6 +56,9 @@ func (o *Unpublish) emptied(r *keyReader, dir *inode, found *occupants) (parents
 		}
 		if in, err := r.named(parent, o.Above[len(parents)].Name); err != nil || in != dir {
 			return nil, orVerdict(err, object.Moved)
+		}
+		if _, trash := tx.memo.trashRules[dir.Ino]; !own && !dir.s3.uploads && (trash || dir.Layout != parent.Layout) {
+			break
 		}
 		if !r.uploads || !dir.s3.uploads {
 			err = r.v.mayRemove(r.cred, parent, dir)

@@ -76,6 +76,7 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	if !old && in.XattrBytes+uint32(len(o.Name))+1 > dfs.XattrMax {
 		return Reply{}, dfs.ENOSPC // listxattr(2) could not list them all
 	}
+	in.keepFolder()
 	if isACL {
 		err = o.setACL(tx, in, list)
 	} else {
@@ -141,6 +142,7 @@ func (o *RemoveXattr) apply(tx *tx) (Reply, error) {
 	}
 	in.XattrBytes -= uint32(len(o.Name)) + 1
 	in.Flags &^= xattrFlag(o.Name)
+	in.keepFolder()
 	tx.change(in)
 	return tx.attr(in), nil
 }

@@ -29,7 +29,10 @@ func aclDocument(acl auth.ACL) []byte {
 	d := newDocument("AccessControlPolicy", 1024)
 	d.user("Owner", acl.Owner)
 	d.open("AccessControlList")
-	for _, g := range acl.Grantees {
+	for i, g := range acl.Grantees {
+		if slices.Contains(acl.Grantees[:i], g) { // the library adds the owner's grant to each list
+			continue
+		}
 		d.open("Grant")
 		d.open(`Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="` + string(g.Type) + `"`)
 		if g.Type == types.TypeGroup {

@@ -155,7 +155,10 @@ func (r *request) create(b *metapb.Bucket) error {
 		if uid := b.Owner.Cred.GetUid(); err == nil && (!info.IsDir() || uid != 0 && info.Sys().(*dfs.Attr).UID != uid) {
 			return refusal(http.StatusConflict, "BucketAlreadyExists", "The folder of this key has a file of that name, or another user's folder: see 'dfs s3 bucket add'.")
 		}
-		b.Adopted = true
+		if b.Adopted = true; err == nil && b.Owner.Cred.GetUid() == 0 { // the folder may be another user's
+			attr := info.Sys().(*dfs.Attr)
+			b.Owner = &metapb.Actor{Cred: &metapb.Cred{Uid: attr.UID, Gid: attr.GID}, Umask: b.Owner.Umask, Path: b.Path}
+		}
 	}
 	if err = cmp.Or(err, home.Sync()); err != nil {
 		return err

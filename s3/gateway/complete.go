@@ -99,7 +99,7 @@ func (u *multipart) chosen(ctx context.Context, named []types.CompletedPart) (pa
 	err = u.Uploads().Pages(ctx, objects.Query{Prefix: partsOf(u.id)}, func(keys []*metapb.ListedKey) error {
 		for _, k := range keys {
 			// On a mount, the bucket's owner can move a file here that the user may not read.
-			if _, wanted := stored[k.Key]; wanted && (k.Uid == u.uid() || u.uid() == 0) {
+			if _, wanted := stored[k.Key]; wanted && (k.Uid == u.uid() || u.uid() == 0 && k.Uid == u.record.Attr.UID) {
 				stored[k.Key] = k
 			}
 		}

@@ -240,6 +240,14 @@ func TestKeysPoliciesAndSnapshots(t *testing.T) {
 	refused(t, ann.Put("photos--monday/own", nil), "AccessDenied")
 	must(t, ann.Put("photos/own", nil), ann.Put("photos/own", nil, "X-Amz-Copy-Source", "photos--monday/own"))
 
+	refused(t, errOf(reader.Get("photos--monday/own")), "AccessDenied")
+	for _, field := range []string{`"Principal":"*","Conditions":{}`, `"NotPrincipal":"*"`, `"Sid":"x"`} {
+		refused(t, ann.Put("photos?policy", bytes.Replace(policy, []byte(`"Principal":"*"`), []byte(field), 1)), "MalformedPolicy")
+	}
+	refused(t, ann.Put("photos?policy", bytes.Replace(policy, []byte(`"*"`), []byte(`"eve"`), 1)), "<Message>No key")
+	must(t, s.tree.Chown("ann/photos", 1003, 1003))
+	refused(t, errOf(nobody.Get("photos/public/k")), "AccessDenied")
+
 	signed, err := s3.NewPresignClient(sdk(ann)).PresignGetObject(t.Context(), &s3.GetObjectInput{Bucket: new("photos"), Key: new("own")})
 	must(t, err)
 	for _, want := range []int{http.StatusOK, http.StatusForbidden} {

@@ -49,10 +49,15 @@ func (a accounts) GetUserAccount(id string) (auth.Account, error) {
 	return auth.Account{Access: k.Id, Secret: k.Secret, Role: auth.RoleUserPlus}, nil
 }
 
+// unknownKey has a plain text, because the library puts that into its answer to a policy.
+type unknownKey struct{ s3err.APIError }
+
+func (e unknownKey) Error() string { return e.Description }
+
 func (a accounts) ResolveAccounts(ids []string) (missing []string, err error) {
 	for _, id := range ids {
 		if k, err := a.g.accessKey(id); k == nil {
-			return nil, cmp.Or(err, invalid(fmt.Sprintf("No key has the id %.128q: see 'dfs s3 key list'.", id)))
+			return nil, cmp.Or(err, error(unknownKey{invalid(fmt.Sprintf("No key has the id %.128q: see 'dfs s3 key list'.", id)).(s3err.APIError)}))
 		}
 	}
 	return nil, nil
@@ -121,10 +126,10 @@ func (r *request) enter(name string) (_ *bucket, err error) {
 	if b.actor, b.member = b.entry.Owner, r.isMember(b.entry); b.member {
 		b.actor = r.caller.Actor
 	}
-	if b.snapshot != "" && (!b.member || !b.owns() && b.entry.Settings[policySetting] != nil) { // no policy names the snapshot
-		return nil, denied("Only keys for the bucket's folder may read its snapshots. If the bucket has a policy, only its owner may.")
+	if b.snapshot != "" && (!b.member || (!b.owns() || r.caller.ReadOnly) && b.entry.Settings[policySetting] != nil) { // no policy names the snapshot
+		return nil, denied("Only keys for the bucket's folder may read its snapshots. If the bucket has a policy, only keys that can change that may.")
 	}
-	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Snapshot: b.snapshot})
+	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Snapshot: b.snapshot, Guest: !b.member})
 	r.entered = append(r.entered, b)
 	return b, nil
 }

@@ -1,9 +1,12 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
+	"net/http"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/versity/versitygw/s3err"
@@ -34,6 +37,9 @@ func (r *request) set(name, setting string, value []byte) error {
 		return err
 	}
 	for try, now := 1, b.entry; ; try++ {
+		if bytes.Equal(now.Settings[setting], value) {
+			return nil
+		}
 		next := proto.CloneOf(now)
 		next.Settings = map[string][]byte{}
 		maps.Copy(next.Settings, now.Settings)
@@ -59,6 +65,22 @@ func (r *request) setting(name, setting string, absent s3err.ErrorCode) ([]byte,
 }
 
 func (*calls) PutBucketPolicy(ctx context.Context, name string, policy []byte) error {
+	// The library ignores other fields. A misspelt condition would open the bucket, and a denial without a principal would stop nobody.
+	var doc struct {
+		Version, ID string
+		Statement   []struct{ Sid, Effect, Principal, Action, Resource, Condition any }
+	}
+	d := json.NewDecoder(bytes.NewReader(policy))
+	d.DisallowUnknownFields()
+	err := d.Decode(&doc)
+	for _, s := range doc.Statement {
+		if err == nil && (s.Principal == nil || s.Action == nil || s.Resource == nil) {
+			err = errors.New("a statement needs Principal, Action and Resource")
+		}
+	}
+	if err != nil {
+		return refusal(http.StatusBadRequest, "MalformedPolicy", err.Error())
+	}
 	return requestOf(ctx).set(name, policySetting, policy)
 }
 

@@ -272,6 +272,24 @@ func TestObjectsObeyPermissionsAndQuotas(t *testing.T) {
 	})
 }
 
+func TestObjectsKeepWhatIsPrivate(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		c.ok(cmp.Or(g.put("a", "secret"), g.put("mode/k", ""), g.put("owner/", ""), g.put("owner/k", ""), g.put("plain/k", ""),
+			tree.Chmod("a", 0o600), tree.Chmod("mode", 0o700), tree.Chown("owner", 7, 7), g.drop("mode/k"), g.drop("owner/"), g.drop("owner/k"), g.drop("plain/k")))
+		g.lists(objects.Query{Limit: 10}, "a", "mode/", "owner/")
+		page, err := g.as(dfs.Cred{UID: 1000, GID: 1000}).List(t.Context(), objects.Query{Limit: 1})
+		if c.ok(err); page.Keys[0].Etag == tagOf("secret") {
+			t.Error("a listing has the sum of a file that its user cannot read")
+		}
+		g.Bucket = g.Uploads()
+		c.ok(g.put("part", "secret"))
+		info, err := tree.Stat(object.UploadsName + "/part")
+		if c.ok(err); info.Mode() != 0o600 {
+			t.Errorf("a part has the mode %v", info.Mode())
+		}
+	})
+}
+
 func TestRemovedKeyStopsAtOnce(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
