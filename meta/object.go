@@ -230,7 +230,7 @@ func (v View) Keys(s *Scope) (*Keys, error) {
 	return k, err
 }
 
-// enterSnapshot finds a snapshot by the letters and digits of its name, unless one has the very name. Buckets cannot have all names.
+// enterSnapshot finds the snapshot with a name, or else the only one that differs just in case and signs. Buckets cannot have all names.
 func (k *Keys) enterSnapshot(name string) error {
 	list, err := k.v.SnapshotsOf(k.top.Area)
 	if err = cmp.Or(err, k.may(k.top, mayExec)); err != nil {
@@ -238,7 +238,10 @@ func (k *Keys) enterSnapshot(name string) error {
 	}
 	i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == name })
 	if i < 0 {
-		i = slices.IndexFunc(list, func(s Snapshot) bool { return lettersOf(s.Name) == lettersOf(name) })
+		fits := func(s Snapshot) bool { return inBucketName(s.Name) == inBucketName(name) }
+		if i = slices.IndexFunc(list, fits); slices.ContainsFunc(list[i+1:], fits) {
+			i = -1
+		}
 	}
 	if i < 0 {
 		return dfs.ENXIO
@@ -250,13 +253,13 @@ func (k *Keys) enterSnapshot(name string) error {
 	return err
 }
 
-func lettersOf(name string) string {
-	return strings.Map(func(c rune) rune {
+func inBucketName(name string) string {
+	return strings.Trim(strings.Map(func(c rune) rune {
 		if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
 			return c
 		}
-		return -1
-	}, strings.ToLower(name))
+		return '-'
+	}, strings.ToLower(name)), "-")
 }
 
 // Way is the folders of a key that exist.

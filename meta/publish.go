@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"strings"
 
@@ -27,6 +28,7 @@ type Publish struct {
 type publishing struct {
 	occupants
 	aside occupant // an object that has the name of the first new folder, and gets its escaped name
+	acl   []byte   // of the replaced file
 }
 
 // planPublish makes the checks that depend on the folder.
@@ -110,6 +112,15 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 	}
 	if stale, err := tx.checkFill(in, o.Extents); err != nil || stale {
 		return Reply{StaleMap: stale}, err
+	}
+
+	if len(p.files) > 0 && p.object.Flags&dfs.FlagAccessACL != 0 {
+		if p.acl, err = tx.t.Get(xattrKey(p.object.Ino, dfs.XattrAccessACL)); err == nil {
+			p.acl, err = decodeXattr(bytes.Clone(p.acl))
+		}
+		if err != nil {
+			return Reply{}, err
+		}
 	}
 
 	dir, part := w.dir, w.Key
@@ -219,7 +230,19 @@ func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err 
 		in.Mode &^= 0o077
 	}
 	inheritGroup(in, dir, &tx.c.Cred)
-	return cmp.Or(err, tx.inheritACL(in, dir, o.Umask), tx.fill(in, o.Extents), tx.putName(dir, occupant{p.free, in}, part))
+	return cmp.Or(err, p.setRights(tx, in, dir, o.Umask), tx.fill(in, o.Extents), tx.putName(dir, occupant{p.free, in}, part))
+}
+
+// setRights keeps the ACL of a replaced file, and its group if that decides who may read.
+func (p *publishing) setRights(tx *tx, in, dir *inode, umask uint32) error {
+	if len(p.files) > 0 && (p.acl != nil || (p.object.Mode>>3^p.object.Mode)&0o7 != 0) {
+		in.GID = p.object.GID
+	}
+	if p.acl == nil {
+		return tx.inheritACL(in, dir, umask)
+	}
+	in.Mode = dfs.TypeFile | p.object.Mode&0o777
+	return tx.putXattr(in, dfs.XattrAccessACL, p.acl)
 }
 
 // putName adds a free name for a part.

@@ -57,6 +57,7 @@ type Config struct {
 type Gateway struct {
 	cfg       Config
 	store     *objects.Store
+	app       *fiber.App
 	server    *fasthttp.Server
 	protocol  fasthttp.RequestHandler
 	metrics   *metrics
@@ -83,7 +84,7 @@ func Start(ctx context.Context, cfg Config) (*Gateway, error) {
 		return nil, errors.New("this version of versitygw keeps its server elsewhere")
 	}
 	app := (*fiber.App)(field.UnsafePointer())
-	g.protocol, g.server = app.Handler(), app.Server()
+	g.app, g.protocol, g.server = app, app.Handler(), app.Server()
 	s := g.server
 	s.Handler, s.Name, s.ReadBufferSize, s.WriteBufferSize = g.serve, "dfs", headerBytes, 8<<10
 	s.ReadTimeout, s.IdleTimeout, s.CloseOnShutdown = patience, idleTimeout, true

@@ -265,6 +265,39 @@ func TestKeysPoliciesAndSnapshots(t *testing.T) {
 	refused(t, errOf(ann.Get("photos/own")), "InvalidAccessKeyId")
 }
 
+func TestFormObeysThePolicy(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box?policy", []byte(`{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:PutObject","Resource":"arn:aws:s3:::box/no*"}]}`)))
+	for key, want := range map[string]int{"yes": http.StatusNoContent, "no": http.StatusForbidden} {
+		signed, err := s3.NewPresignClient(sdk(s.root)).PresignPostObject(t.Context(), &s3.PutObjectInput{Bucket: box, Key: &key})
+		must(t, err)
+		const field = "--B\r\nContent-Disposition: form-data; name=%q%s\r\n\r\n%s\r\n"
+		var form bytes.Buffer
+		for name, value := range signed.Values {
+			fmt.Fprintf(&form, field, name, "", value)
+		}
+		fmt.Fprintf(&form, field+"--B--\r\n", "file", `; filename="f"`, "text")
+		reply, err := s.root.HTTP.Post(s.root.URL+"/box", "multipart/form-data; boundary=B", &form)
+		must(t, err)
+		if reply.Body.Close(); reply.StatusCode != want {
+			t.Errorf("%s: %s", key, reply.Status)
+		}
+	}
+	has(t, s.root, "box/yes", []byte("text"))
+}
+
+func TestMetadataEndsWithItsBytes(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box/k", []byte("old"), "X-Amz-Meta-Mtime", "1"), s.tree.WriteFile("box/k", []byte("new"), 0), s.root.Put("box/copy", nil, "X-Amz-Copy-Source", "box/k"))
+	for _, target := range []string{"box/k", "box/copy"} {
+		if h, err := s.root.Do(io.Discard, http.MethodHead, target, nil); err != nil || h.Get("X-Amz-Meta-Mtime") != "" {
+			t.Errorf("%s: %v, %v", target, h, err)
+		}
+	}
+}
+
 // partly sends a request without its last byte, and returns the answer.
 func (s *site) partly(target string, body []byte, headers ...string) error {
 	req, err := s.root.Request(http.MethodPut, target, body, headers...)

@@ -86,6 +86,9 @@ func headersOf(o *objects.Object, key string) (h headers, meta map[string]string
 	default:
 		h[0] = new(plainType)
 	}
+	if o.Digest.ETag == "" { // a mount has changed the bytes, and programs keep their sums and times in the metadata
+		return h, nil
+	}
 	meta = decodePairs(o.Xattr(metaXattr))
 	maps.DeleteFunc(meta, func(name, value string) bool {
 		return !httpguts.ValidHeaderFieldName("x"+name) || !httpguts.ValidHeaderFieldValue(value)

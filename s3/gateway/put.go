@@ -73,6 +73,11 @@ func (*calls) PutObject(ctx context.Context, in s3response.PutObjectInput) (out 
 	if err = cmp.Or(err, checkKey(*in.Key)); err != nil {
 		return out, err
 	}
+	if r.http.IsPost() {
+		if err := r.mayPost(b, *in.Key); err != nil {
+			return out, err
+		}
+	}
 	t := &objects.Target{Key: *in.Key, If: r.condition(), Size: *in.ContentLength}
 	h := headers{in.ContentType, in.ContentEncoding, in.ContentDisposition, in.ContentLanguage, in.CacheControl, in.Expires, in.WebsiteRedirectLocation}
 	if t.Xattrs, err = h.xattrs(in.Metadata, *in.Tagging); err != nil {

@@ -166,6 +166,19 @@ func (r *request) unchecked(b *bucket) bool {
 		(b.entry.Settings[policySetting] == nil || r.asksOnly("policy") || r.asksOnly("policyStatus") && r.http.IsGet())
 }
 
+// mayPost checks the key of a form against the policy. The library checks only its bucket.
+func (r *request) mayPost(b *bucket, key string) error {
+	c := r.app.AcquireCtx(r.http)
+	defer r.app.ReleaseCtx(c)
+	if r.caller == nil {
+		return auth.VerifyPublicAccess(c, &calls{}, auth.PutObjectAction, auth.PermissionWrite, b.name, key)
+	}
+	acl, _ := r.http.UserValue(string(utils.ContextKeyParsedAcl)).(auth.ACL)
+	return auth.VerifyAccess(c, &calls{}, auth.AccessOptions{
+		Acl: acl, AclPermission: auth.PermissionWrite, Acc: r.account(), Iam: accounts{g: r.Gateway}, Bucket: b.name, Object: key, Actions: []auth.Action{auth.PutObjectAction},
+	})
+}
+
 // GetBucketAcl is the library's first call after the signature.
 func (*calls) GetBucketAcl(ctx context.Context, in *s3.GetBucketAclInput) ([]byte, error) {
 	r := requestOf(ctx)

@@ -189,9 +189,13 @@ func TestPageOfALargeFolderIsOneRequest(t *testing.T) {
 		if n := g.lists(q, listingOf(keys, q)...); n != (len(keys)+999)/1000 {
 			t.Errorf("%d requests for %d keys", n, len(keys))
 		}
-		c.snapshot("before")
+		c.snapshot("W1.10")
 		old, then := g, listingOf(keys, q)
-		old.Bucket = g.store.Bucket(&metapb.Scope{Path: []byte("/b"), Snapshot: "before", Actor: &metapb.Actor{Cred: rpc.CredToProto(root), Path: []byte("/")}})
+		at := func(name string) objects.Bucket {
+			return g.store.Bucket(&metapb.Scope{Path: []byte("/b"), Snapshot: name, Actor: &metapb.Actor{Cred: rpc.CredToProto(root), Path: []byte("/")}})
+		}
+		old.Bucket = at("w1-10")
+		g.refuses(at("w11-0").Reach(t.Context()), dfs.ENXIO)
 		c.ok(cmp.Or(tree.Rename("1", "moved"), tree.Rename("2", "20"), tree.Remove("3"), tree.Mkdir("3", 0o755), tree.Symlink("5", "link"), g.drop("4"), g.put("4/x", "")))
 		maps.DeleteFunc(keys, func(key, _ string) bool { return len(key) == 1 && key >= "1" && key <= "4" })
 		keys["moved"], keys["3/"], keys["4/x"] = "", "", ""
@@ -281,6 +285,17 @@ func TestObjectsKeepWhatIsPrivate(t *testing.T) {
 		if c.ok(err); page.Keys[0].Etag == tagOf("secret") {
 			t.Error("a listing has the sum of a file that its user cannot read")
 		}
+		o, err := g.Find(t.Context(), "a", false)
+		c.ok(err)
+		acl := []byte{2, 0, 0, 0}
+		for _, entry := range [][2]byte{{1, 6}, {2, 0}, {4, 4}, {16, 4}, {32, 0}} { // the group reads, but for user 9
+			acl = append(acl, entry[0], 0, entry[1], 0, 9, 0, 0, 0)
+		}
+		c.ok(cmp.Or(tree.Chown("a", 0, 5), c.Client().SetXattr(t.Context(), root, o.Attr.Ino, dfs.XattrAccessACL, acl, 0), g.put("a", "new")))
+		g.as(dfs.Cred{UID: 8, GID: 5}).has("a", "new")
+		_, _, err = g.as(dfs.Cred{UID: 9, GID: 5}).get("a")
+		g.refuses(err, dfs.EACCES)
+
 		g.Bucket = g.Uploads()
 		c.ok(g.put("part", "secret"))
 		info, err := tree.Stat(object.UploadsName + "/part")
