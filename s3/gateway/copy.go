@@ -102,6 +102,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		if err != nil {
 			return err
 		}
+		digest.ETag = cmp.Or(digest.ETag, from.ETag()) // without one, its metadata would not count
 		o, err := b.Join(r.ctx, t, digest, from.Range(0, t.Size))
 		if err == nil {
 			sum := parseChecksum(digest.Checksum)

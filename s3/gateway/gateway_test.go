@@ -287,10 +287,27 @@ func TestFormObeysThePolicy(t *testing.T) {
 	has(t, s.root, "box/yes", []byte("text"))
 }
 
+func TestDenialHoldsForTheNullVersion(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, Config{}), []byte("text")
+	must(t, s.root.Put("box/no", text), s.root.Put("box/yes", text),
+		s.root.Put("box?policy", []byte(`{"Statement":[{"Effect":"Deny","Principal":"*","Action":["s3:GetObject","s3:DeleteObject"],"Resource":"arn:aws:s3:::box/no"}]}`)))
+	for _, method := range []string{http.MethodGet, http.MethodDelete} {
+		refused(t, errOf(s.root.Do(io.Discard, method, "box/no?versionId=null", nil)), "AccessDenied")
+		must(t, errOf(s.root.Do(io.Discard, method, "box/yes?versionId=null", nil)))
+	}
+	_, err := sdk(s.root).DeleteObjects(t.Context(), &s3.DeleteObjectsInput{Bucket: box, Delete: &types.Delete{Objects: []types.ObjectIdentifier{{Key: new("no"), VersionId: new(nullVersion)}}}})
+	must(t, err, errOf(s.tree.Stat("box/no")))
+}
+
 func TestMetadataEndsWithItsBytes(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Config{})
 	must(t, s.root.Put("box/k", []byte("old"), "X-Amz-Meta-Mtime", "1"), s.tree.WriteFile("box/k", []byte("new"), 0), s.root.Put("box/copy", nil, "X-Amz-Copy-Source", "box/k"))
+	info, err := s.tree.Stat("box/k")
+	must(t, err)
+	must(t, s.cluster.Client().SetXattr(t.Context(), dfs.Cred{}, info.Sys().(*dfs.Attr).Ino, object.XattrPrefix+tagsXattr, []byte("\xff\r\n{"), 0),
+		errOf(sdk(s.root).GetObjectTagging(t.Context(), &s3.GetObjectTaggingInput{Bucket: box, Key: new("k")})))
 	for _, target := range []string{"box/k", "box/copy"} {
 		if h, err := s.root.Do(io.Discard, http.MethodHead, target, nil); err != nil || h.Get("X-Amz-Meta-Mtime") != "" {
 			t.Errorf("%s: %v, %v", target, h, err)

@@ -12,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/versity/versitygw/backend"
@@ -153,6 +154,9 @@ func (*calls) GetObjectTagging(ctx context.Context, name, key, version string) (
 	tags, d := decodePairs(o.Xattr(tagsXattr)), newDocument("Tagging", 1024)
 	d.open("TagSet")
 	for _, key := range slices.Sorted(maps.Keys(tags)) { // the library has no order
+		if !utf8.ValidString(key) || !utf8.ValidString(tags[key]) { // a mount has set it
+			continue
+		}
 		d.open("Tag")
 		d.text("Key", key)
 		d.text("Value", tags[key])

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -206,6 +207,32 @@ func (*calls) GetBucketAcl(ctx context.Context, in *s3.GetBucketAclInput) ([]byt
 	return json.Marshal(acl)
 }
 
+// withVersions extends each action to the version "null", which is the object itself.
+func withVersions(policy []byte) ([]byte, error) {
+	var doc struct {
+		Statement []struct {
+			Effect, Principal, Resource, Condition json.RawMessage `json:",omitempty"`
+			Action                                 any
+		}
+	}
+	if err := json.Unmarshal(policy, &doc); err != nil {
+		return nil, err
+	}
+	for i, s := range doc.Statement {
+		actions, isList := s.Action.([]any)
+		if !isList {
+			actions = []any{s.Action}
+		}
+		for _, plain := range []string{"s3:GetObject", "s3:DeleteObject", "s3:GetObjectAttributes", "s3:GetObjectTagging", "s3:PutObjectTagging", "s3:DeleteObjectTagging"} {
+			if slices.ContainsFunc(actions, func(pattern any) bool { fits, _ := path.Match(fmt.Sprint(pattern), plain); return fits }) {
+				actions = append(actions, strings.Replace(plain, "Object", "ObjectVersion", 1))
+			}
+		}
+		doc.Statement[i].Action = actions
+	}
+	return json.Marshal(doc)
+}
+
 // GetBucketPolicy adds a statement for a member, so that only a denial stops it.
 func (*calls) GetBucketPolicy(ctx context.Context, name string) ([]byte, error) {
 	r := requestOf(ctx)
@@ -214,6 +241,11 @@ func (*calls) GetBucketPolicy(ctx context.Context, name string) ([]byte, error) 
 		return nil, err
 	}
 	policy := b.entry.Settings[policySetting]
+	if policy != nil && r.asks("versionId", "delete") {
+		if policy, err = withVersions(policy); err != nil {
+			return nil, err
+		}
+	}
 	if !b.member || r.unchecked(b) {
 		if policy == nil {
 			return nil, apiError(s3err.ErrNoSuchBucketPolicy)
