@@ -18,26 +18,27 @@ import (
 
 // FS is a file system as one client sees it. Safe for concurrent use.
 type FS struct {
-	cfg       Config
-	pool      *rpc.Pool
-	masters   *rpc.Masters
-	app       *appender.Appender
-	fetcher   *fetch.Fetcher
-	extents   extentCache
-	memory    *budget // of dirty bytes
-	near      near
-	polling   polling
-	old       snapshotCache
-	returning returnQueue
-	recalled  fetch.Streams[bool] // by whether the leader wanted shared leases
-	returned  returned
-	room      roomAsks
-	rest      resting
-	activity  activity.Recorder
-	watched   wait.Kick       // wakes reportLoop
-	ctx       context.Context // ends at Close
-	cancel    context.CancelFunc
-	wg        sync.WaitGroup
+	cfg          Config
+	pool         *rpc.Pool
+	masters      *rpc.Masters
+	app          *appender.Appender
+	fetcher      *fetch.Fetcher
+	extents      extentCache
+	memory       *budget // of dirty bytes
+	near         near
+	polling      polling
+	old          snapshotCache
+	returning    returnQueue
+	recalled     fetch.Streams[bool] // by whether the leader wanted shared leases
+	returned     returned
+	room         roomAsks
+	rest         resting
+	readThrottle throttle
+	activity     activity.Recorder
+	watched      wait.Kick       // wakes reportLoop
+	ctx          context.Context // ends at Close
+	cancel       context.CancelFunc
+	wg           sync.WaitGroup
 
 	secondApp atomic.Pointer[appender.Appender] // see Gateway.StartAppender
 

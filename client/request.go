@@ -61,7 +61,7 @@ func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, R
 	}
 	defer fs.rest.leave()
 	fs.asked.Add(1)
-	err = fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = fs.readThrottle.call(ctx, fs.masters.Call, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = call(metapb.NewMetaClient(conn), ctx, request(fs.leases.session()))
 		return err
 	})

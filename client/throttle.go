@@ -6,6 +6,11 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
 
@@ -17,7 +22,7 @@ const (
 	queuedTimes     = 3           // a request may wait so many times as long as the last ones
 )
 
-// throttle keeps requests for changes in the client while the leader is busy. At the leader each would take memory,
+// throttle keeps requests in the client while the leader is busy. At the leader each would take memory,
 // and the client would send it again and again. Without the leader's advice it lets all pass. The zero value is ready.
 type throttle struct {
 	mu      sync.Mutex
@@ -108,4 +113,30 @@ func (t *throttle) ease() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.setLocked(2 * t.limit)
+}
+
+// oneTry sends a request to the leader once.
+type oneTry = func(context.Context, *grpc.ClientConn) error
+
+// call sends a read by rpc.Masters.Call. If the leader has no room for it, the read waits here before its next try.
+func (t *throttle) call(ctx context.Context, call func(context.Context, oneTry) error, try oneTry) error {
+	for {
+		if err := t.enter(ctx, true); err != nil {
+			return err
+		}
+		refused := false
+		err := call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+			err := try(ctx, conn)
+			if refused = status.Code(err) == codes.Aborted; refused {
+				return nil
+			}
+			return err
+		})
+		if t.leave(nil, refused); !refused {
+			return err
+		}
+		if !wait.For(ctx, refusedPause) {
+			return context.Cause(ctx)
+		}
+	}
 }

@@ -2,11 +2,16 @@ package client
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/internal/virtualtime"
@@ -104,6 +109,33 @@ func TestStuckChangesStopNoOthers(t *testing.T) {
 		}
 		if d := enter(true); d != throttleEase {
 			t.Errorf("a change has waited for %v, want %v", d, throttleEase)
+		}
+	})
+}
+
+func TestRefusedReadsWaitInTheClient(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const reads, room = 500, 10
+		var th throttle
+		var waiting, tries atomic.Int64
+		leader := func(context.Context, *grpc.ClientConn) error {
+			defer waiting.Add(-1)
+			if tries.Add(1); waiting.Add(1) > room {
+				return status.Error(codes.Aborted, "busy")
+			}
+			time.Sleep(100 * time.Millisecond)
+			return dfs.ENOENT
+		}
+		var wg sync.WaitGroup
+		for range reads {
+			wg.Go(func() {
+				if err := th.call(t.Context(), func(ctx context.Context, try oneTry) error { return try(ctx, nil) }, leader); !errors.Is(err, dfs.ENOENT) {
+					t.Error(err)
+				}
+			})
+		}
+		if wg.Wait(); tries.Load() > 4*reads {
+			t.Errorf("%d tries for %d reads", tries.Load(), reads)
 		}
 	})
 }

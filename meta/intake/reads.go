@@ -14,8 +14,9 @@ import (
 
 // Bounds of reads.
 const (
-	roundEach = 32      // in a round, for each processor
-	readsMax  = 8 << 10 // that wait. With more, a session that has more than its share gets no further one in
+	roundEach    = 32      // in a round, for each processor
+	readsMax     = 8 << 10 // that wait. With more, a session that has more than its share gets no further one in
+	readsAdvised = 512     // the same for a client that then keeps its reads back, where they cost the leader nothing
 )
 
 // ErrTooManyReads refuses a read that has no room to wait. A client sends it again after a pause.
@@ -43,8 +44,12 @@ type read struct {
 }
 
 // Turn waits until a session's read may begin. It fails if the client has stopped waiting by then.
-func (r *Reads) Turn(ctx context.Context, session dfs.SessionID) error {
-	last, turn, err := r.enter(ctx, session)
+// keepsBack reports whether a refusal slows the session's client down. An older one sends the read again and again.
+func (r *Reads) Turn(ctx context.Context, session dfs.SessionID, keepsBack func(dfs.SessionID) bool) error {
+	last, turn, err := r.enter(ctx, session, readsAdvised)
+	if err != nil && !keepsBack(session) {
+		last, turn, err = r.enter(ctx, session, readsMax)
+	}
 	if turn != nil {
 		if last = <-turn; ctx.Err() != nil {
 			err = rpc.Unavailable("waiting behind other reads: %v", ctx.Err())
@@ -58,14 +63,14 @@ func (r *Reads) Turn(ctx context.Context, session dfs.SessionID) error {
 }
 
 // enter returns a channel if the read has to wait.
-func (r *Reads) enter(ctx context.Context, session dfs.SessionID) (last bool, turn chan bool, err error) {
+func (r *Reads) enter(ctx context.Context, session dfs.SessionID, most int) (last bool, turn chan bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.ending {
 		return r.countLocked(), nil, nil
 	}
 	queue := r.queues[session]
-	if r.waiting >= readsMax && len(queue)*len(r.order) >= readsMax {
+	if r.waiting >= most && len(queue) >= max(most/len(r.order), shareMin) {
 		return false, nil, ErrTooManyReads
 	}
 	if len(queue) == 0 {

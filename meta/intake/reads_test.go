@@ -19,7 +19,7 @@ func TestRoundHasReadsOfAllSessions(t *testing.T) {
 	cancel()
 	enter := func(ctx context.Context, session dfs.SessionID, n int) (err error) {
 		for range n {
-			_, _, err = r.enter(ctx, session)
+			_, _, err = r.enter(ctx, session, readsMax)
 		}
 		return err
 	}
@@ -46,7 +46,7 @@ func TestOtherWorkWaitsForFewOfManyReads(t *testing.T) {
 		recall := make(chan struct{})
 		for i := range reads {
 			wg.Go(func() {
-				if err := r.Turn(t.Context(), dfs.SessionID(i%10)); err != nil {
+				if err := r.Turn(t.Context(), dfs.SessionID(i%10), func(dfs.SessionID) bool { return false }); err != nil {
 					t.Error(err)
 				}
 				begun.Add(1)
@@ -54,6 +54,9 @@ func TestOtherWorkWaitsForFewOfManyReads(t *testing.T) {
 			})
 		}
 		synctest.Wait()
+		if err := r.Turn(t.Context(), 1, func(dfs.SessionID) bool { return true }); !errors.Is(err, ErrTooManyReads) {
+			t.Errorf("a client that can keep its reads back: %v", err)
+		}
 		r.begin(roundEach)
 		for range 5 {
 			runtime.Gosched()

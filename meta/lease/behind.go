@@ -1,6 +1,11 @@
 package lease
 
-import "time"
+import (
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+)
 
 // Bounds of a leader that is behind.
 const (
@@ -33,4 +38,12 @@ func (l *lateness) note(now time.Time, late bool) {
 // spares reports whether the leader still waits for a session whose leases have expired at a time.
 func (l *lateness) spares(now, expired time.Time) bool {
 	return now.Sub(l.behind) < behindWait && now.Sub(expired) < behindWait
+}
+
+// KeepsBack reports whether a session's client sends fewer requests after a refusal. Each client that regains leases does.
+func (t *Table) KeepsBack(id dfs.SessionID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.sessions[id]
+	return s != nil && s.understands(metapb.Feature_FEATURE_REGAIN)
 }

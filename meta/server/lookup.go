@@ -41,7 +41,7 @@ func servingReads(ctx context.Context, s *Server, session uint64) (*leadership, 
 	if err := l.leases.Readable(ctx, dfs.SessionID(session)); err != nil {
 		return nil, err
 	}
-	return l, l.reads.Turn(ctx, dfs.SessionID(session))
+	return l, l.reads.Turn(ctx, dfs.SessionID(session), l.leases.KeepsBack)
 }
 
 // servingInode is servingReads for a request about an inode, which another session may have made in memory.

@@ -215,7 +215,9 @@ func benchOverload(b *testing.B, ask request) {
 			cr.add(b, clients, l.clients)
 			beat := l.slowestBeat()
 			made, stop := cr.overload(b, programs/(clients+4), ask)
-			beat(length / 2) // the clients connect their lines
+			for sum(made) < 15_000 && !b.Failed() { // the clients connect their lines, and learn their shares
+				beat(time.Second)
+			}
 			end := l.slow()
 			beat(length / 6)
 			before, all, first, began := l.cost(false), sum(made), made[0].Load(), time.Now()
