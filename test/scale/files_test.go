@@ -39,6 +39,7 @@ func BenchmarkScaleDaemonFiles(b *testing.B) {
 		})
 		c.part("follower", func() {
 			follower := c.catchUp(t)
+			time.Sleep(10 * time.Second) // until the chunk server knows the new master; else the leader would make the copy
 			c.reportCopies(t, follower)
 			c.report(c.master.spends(func() {
 				c.report(follower.spends(func() { c.tool("check", "--quick") })/float64(files), "µs/file-check-follower")
