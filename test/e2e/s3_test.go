@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -36,11 +37,13 @@ var buildS3 = sync.OnceValue(func() error {
 func (c *cluster) s3Gateway(t *testing.T, args ...string) *process {
 	t.Helper()
 	must(t, buildS3())
-	out, _ := c.admin(t, "auth", "token", "--role", "s3")
-	masters := regexp.MustCompile(`dfs1-\S+`).FindString(out)
+	asAdmin := func(args ...string) string {
+		line := c.line(c.masters[0].name, []string{"dfs", "--masters", strings.Join(c.addrs, ","), "--timeout=60s"})
+		return command(t, "/", "sh", slices.Concat([]string{"-c", `echo "$0" | "$@"`, s3Secret}, line, args)...)
+	}
+	asAdmin("s3", "key", "import", "test", s3ID, "--user=0", "--path=/")
+	masters := regexp.MustCompile(`(?m)^dfs1-\S+`).FindString(asAdmin("auth", "token", "--role=s3"))
 	p := c.process("s3", append([]string{"dfs-s3", "--masters", masters, "--dir", c.dir + "/s3", "--admin-listen=", "--op-timeout=3m"}, args...)...)
-	line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "--timeout=60s", "s3", "key", "import", "test", s3ID, "--user=0", "--path=/"})
-	command(t, "/", "sh", append([]string{"-c", `echo "$0" | "$@"`, s3Secret}, line...)...)
 	t.Cleanup(p.kill)
 	serveS3(t, p)
 	return p
@@ -75,7 +78,7 @@ var s3Programs = []struct{ name, script string }{
 	{"rclone", `export RCLONE_CA_CERT=$AWS_CA_BUNDLE; unset AWS_CA_BUNDLE
 		rclone config create dfs s3 provider=Other env_auth=true endpoint=https://$HOST upload_cutoff=5M
 		rclone sync in dfs:rclone/first; rclone move dfs:rclone/first dfs:rclone/in; rclone check in dfs:rclone/in
-		diff -r in $MOUNT/rclone/in; cp -r in $MOUNT/rclone/mounted; rclone sync dfs:rclone/mounted $OUT; rclone purge dfs:rclone`},
+		diff -r in $MOUNT/rclone/in; cp -r in $MOUNT/rclone/mounted; rclone sync dfs:rclone/mounted $OUT; rm -r $MOUNT/rclone/mounted; rclone purge dfs:rclone`},
 	{"s3cmd", `s3() { s3cmd --host=$HOST --host-bucket=$HOST --region=us-east-1 --ca-certs=$AWS_CA_BUNDLE --multipart-chunk-size-mb=5 "$@"; }
 		s3 mb s3://s3cmd; s3 sync in s3://s3cmd/; s3 info s3://s3cmd/in/large; diff -r in $MOUNT/s3cmd/in
 		mkdir $OUT; s3 sync s3://s3cmd/in/ $OUT/; s3 rb --recursive --force s3://s3cmd`},
@@ -158,11 +161,11 @@ func TestS3ShowsEverywhere(t *testing.T) {
 	slowScenario(t, 0)
 	t.Parallel()
 	c, watcher := newWatchedCluster(t, options{masters: 1})
-	_, client := c.localS3(t, "--"+watcher.mount)
+	_, client := c.localS3(t, "--"+watcher.mount, "--host=gateway")
 	repeat(t, func() error { return client.Put("box/busy", []byte("x")) })
 	watcher.fills(t, func(b health.Board) bool { return b.ID == "dfs-s3" })
 	c.says(t, 0, client.URL, "clients", "list")
-	for _, args := range [][]string{{"top", "--by=user", "--for=2s"}, {"trace", "--for=3s"}} {
+	for _, args := range [][]string{{"top", "--by=user", "--for=2s"}, {"trace", "gateway", "--for=3s"}} {
 		must(t, eventually(2*time.Minute, args[0], func() error {
 			if out, _ := c.admin(t, args...); !strings.Contains(out, "root (key test)") {
 				return errors.New(out)
