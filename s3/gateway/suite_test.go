@@ -22,7 +22,7 @@ import (
 func TestSuiteOfVersitygw(t *testing.T) {
 	text, err := os.ReadFile("testdata/skipped")
 	must(t, err)
-	for name, value := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull} {
+	for name, value := range map[string]string{"AWS_EC2_METADATA_DISABLED": "true", "AWS_CA_BUNDLE": "", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull} {
 		t.Setenv(name, value)
 	}
 	s, cases := newSite(t, Config{}), integration.GetIntTests()
