@@ -93,18 +93,18 @@ func (fs *FS) setLockHere(fl *fileLocks, s *lockChange) (done bool, err error) {
 }
 
 // awaitClosing waits a moment, as long as all locks of concern belong to files that are being
-// closed.
+// closed. Later closes cannot prolong that for ever: each child of a program closes the descriptors that it has inherited.
 func (l *leases) awaitClosing(ctx context.Context, fl *fileLocks, concerns func(dfs.Lock) bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for len(fl.closing) > 0 {
+	for began := time.Now(); len(fl.closing) > 0 && time.Since(began) < dfs.LockClosing; {
 		now, until := time.Now(), time.Time{}
 		for _, h := range fl.held {
 			if !concerns(h) {
 				continue
 			}
 			end := fl.closing[h.File]
-			if now.After(end) {
+			if !now.Before(end) {
 				return nil // the lock stays
 			}
 			if until.IsZero() || end.Before(until) {

@@ -278,7 +278,7 @@ func (q *Locks) AwaitClosing(ctx context.Context, session dfs.SessionID, ino dfs
 	defer func() {
 		f.watchers = slices.DeleteFunc(f.watchers, func(o wait.Kick) bool { return o == wake })
 	}()
-	for {
+	for began := time.Now(); time.Since(began) < dfs.LockClosing; { // a program may close descriptors all the time
 		var until time.Time
 		now := time.Now()
 		lasting := false
@@ -286,7 +286,7 @@ func (q *Locks) AwaitClosing(ctx context.Context, session dfs.SessionID, ino dfs
 			held, err := v.Conflicts(session, ino, want)
 			for _, h := range held {
 				end := f.closing[lockSetter{h.Session, h.File}]
-				lasting = lasting || now.After(end)
+				lasting = lasting || !now.Before(end)
 				if until.IsZero() || end.Before(until) {
 					until = end
 				}
@@ -300,6 +300,7 @@ func (q *Locks) AwaitClosing(ctx context.Context, session dfs.SessionID, ino dfs
 			return err
 		}
 	}
+	return nil
 }
 
 // Wait returns when the lock is free, and keeps it free for a turn. It fails with EDEADLK for a byte-range lock

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
@@ -110,5 +111,35 @@ func TestLocksOfAKilledProgramAreFreeAtItsEnd(t *testing.T) {
 		b.ok("lock", g.SetLock(t.Context(), theirs, false))
 		theirs.Type = dfs.Unlocked
 		b.ok("unlock", g.SetLock(t.Context(), theirs, false))
+	}
+}
+
+// Each child of a program closes the descriptors that it has inherited. So a program that starts many seems to be closing
+// its locked file all the time.
+func TestClosesOfALockedFileHoldNobodyUp(t *testing.T) {
+	t.Parallel()
+	c := Start(t, Options{Masters: 1, ChunkServers: 3})
+	a, b := user{t, "A", c.Client()}, user{t, "B", c.Client()}
+	f := a.file(dfs.RootIno, "x")
+	lock := dfs.Lock{Kind: dfs.LockFile, Type: dfs.LockAlone, Owner: 1, End: dfs.LockEnd}
+	a.ok("lock", f.SetLock(t.Context(), lock, false))
+	const child = 2
+	a.ok("close", f.CloseLocks(t.Context(), child))
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	var children sync.WaitGroup
+	defer children.Wait()
+	defer cancel()
+	children.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(dfs.LockClosing / 10) {
+			_ = f.CloseLocks(ctx, child) // it fails when the test ends
+		}
+	})
+	attr, err := b.fs.Lookup(ctx, dfs.Cred{}, dfs.RootIno, "x")
+	b.ok("lookup", err)
+	lock.Owner = 3
+	for _, u := range []user{a, b} {
+		if err := u.open(attr.Ino, oRDWR).SetLock(ctx, lock, false); !errors.Is(err, dfs.EAGAIN) {
+			t.Errorf("a lock beside that of the parent: %v, want EAGAIN", err)
+		}
 	}
 }
