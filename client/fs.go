@@ -182,7 +182,7 @@ func (fs *FS) stop() {
 
 // bound limits an operation to Config.OpTimeout.
 func (fs *FS) bound(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, fs.cfg.OpTimeout)
+	return wait.Bound(ctx, fs.cfg.OpTimeout)
 }
 
 // Sync writes back all files. It reports lost writes that no fsync or close has reported.

@@ -37,7 +37,9 @@ type fileSystem struct {
 
 	base     context.Context // ends when the mount is gone
 	stop     context.CancelFunc
-	watchers sync.WaitGroup // of request.watchSignals
+	watchers sync.WaitGroup // goroutines that end with base
+	waiting  waitingRequests
+	readers  readers // unused while go-fuse reads the requests
 
 	mu         sync.RWMutex
 	nextHandle uint64
@@ -112,6 +114,7 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 func (fs *fileSystem) close() {
 	fs.stop()
 	fs.watchers.Wait()
+	fs.waiting.timers.Wait()
 	fs.unopened.trim(0)
 	fs.mu.Lock()
 	files := fs.files

@@ -113,9 +113,6 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{fs: fs, fuse: srv, mountpoint: mountpoint, done: make(chan struct{})}
-	if cfg.State != nil {
-		warm()
-	}
 	if m, err := mountinfo.At(mountpoint); m != nil {
 		fs.callers.device = m.Device
 		fs.holdUnmounts(&cfg, m.Device)
@@ -124,7 +121,8 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	go func() { // owned by the mount: it ends with it, and Wait waits for it
 		defer close(s.done)
-		srv.Serve()
+		fs.readers.serve()
+		srv.Serve() // after the readers it finds the connection ended, and closes it
 		fs.detached()
 		fs.close()
 	}()

@@ -18,6 +18,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/activity"
+	"dfs/internal/wait"
 )
 
 // How long a request continues after a signal.
@@ -38,8 +39,7 @@ const (
 
 // request is the context of one kernel request. It ends with the request, or when a signal ends it.
 type request struct {
-	context.Context
-	stop        context.CancelFunc
+	wait.Lazy
 	fs          *fileSystem
 	op          *opMetrics
 	interrupt   <-chan struct{} // closed by go-fuse on FUSE_INTERRUPT
@@ -72,7 +72,7 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 	if h.Uid == noID && fs.client.Activity().Watched() {
 		r.facts.UID = fs.callers.recentUserOf(h.Pid)
 	}
-	r.Context, r.stop = context.WithCancel(fs.client.Activity().Begin(fs.base, &r.facts))
+	r.Begin(fs.client.Activity().Begin(fs.base, &r.facts))
 	return r
 }
 
@@ -84,7 +84,7 @@ func (r *request) end(status *gofuse.Status) {
 	if r.changes && *status == gofuse.OK {
 		r.fs.guard()
 	}
-	r.stop()
+	r.Cancel()
 	r.facts.Took, r.facts.Errno = time.Since(r.facts.Began), dfs.Errno(*status)
 	r.op.observe(r.facts.Took, *status)
 	r.fs.client.Activity().End(&r.facts)
@@ -95,14 +95,47 @@ func (r *request) end(status *gofuse.Status) {
 // from memory do not get here.
 func (r *request) Done() <-chan struct{} {
 	r.watch.Do(func() {
-		r.fs.watchers.Add(1)
-		go r.watchSignals()
+		if r.Err() == nil {
+			r.fs.readers.waits()
+			r.fs.waiting.add(r)
+		}
 	})
-	return r.Context.Done()
+	return r.Lazy.Done()
+}
+
+// waitingRequests is the requests that have just begun to wait. Most end before a goroutine for each would pay.
+type waitingRequests struct {
+	mu     sync.Mutex
+	recent []*request
+	timers sync.WaitGroup // and the goroutines that they start
+}
+
+// unwatchedMax is how long a request may wait before a goroutine watches for its signals.
+const unwatchedMax = 10 * time.Millisecond
+
+func (w *waitingRequests) add(r *request) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.recent = append(w.recent, r); len(w.recent) == 1 {
+		w.timers.Add(1)
+		time.AfterFunc(unwatchedMax, w.watch)
+	}
+}
+
+func (w *waitingRequests) watch() {
+	defer w.timers.Done()
+	w.mu.Lock()
+	recent := w.recent
+	w.recent = nil
+	w.mu.Unlock()
+	for _, r := range recent {
+		if r.Err() == nil {
+			w.timers.Go(r.watchSignals)
+		}
+	}
 }
 
 func (r *request) watchSignals() {
-	defer r.fs.watchers.Done()
 	var look <-chan time.Time
 	if r.op == &r.fs.metrics[opFlush] {
 		ticker := time.NewTicker(signalPoll)
@@ -111,7 +144,7 @@ func (r *request) watchSignals() {
 	}
 	for asked := false; !asked; {
 		select {
-		case <-r.Context.Done():
+		case <-r.Lazy.Done():
 			return
 		case <-r.interrupt:
 			asked = true
@@ -122,7 +155,7 @@ func (r *request) watchSignals() {
 			// leader does not answer, no other mount sees the file.
 			if r.fs.client.Silent() && withoutProgram(r.pid) {
 				r.interrupted.Store(true)
-				r.stop()
+				r.Cancel()
 				return
 			}
 		}
@@ -140,11 +173,11 @@ func (r *request) watchSignals() {
 		}
 		if time.Since(since) >= grace {
 			r.interrupted.Store(true)
-			r.stop()
+			r.Cancel()
 			return
 		}
 		select {
-		case <-r.Context.Done():
+		case <-r.Lazy.Done():
 			return
 		case <-ticker.C:
 		}

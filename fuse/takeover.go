@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"sync"
 	"time"
 	"unsafe"
@@ -111,24 +110,12 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 	case !bytes.Equal(reply, agreed):
 		return nil, errOther
 	}
-	return srv, unix.Dup3(int(device.Fd()), pair[0], unix.O_CLOEXEC)
-}
-
-// warm touches the memory into which go-fuse will read requests. A thread that is being killed may
-// still take a request. If the kernel cannot copy the request, because a page is missing, it fails
-// with EIO. Else the kernel sends it again to the next process.
-func warm() {
-	const more = 4 // requests that are being handled
-	bufs := make([][]byte, min(max(runtime.GOMAXPROCS(0), 2), 16)+more)
-	for i := range bufs {
-		bufs[i] = make([]byte, writeBytes+4*dfs.PageBytes)
-		for at := 0; at < len(bufs[i]); at += dfs.PageBytes {
-			bufs[i][at] = 1
-		}
+	protocol := gofuse.NewProtocolServer(&shortNames{fileSystem: fs}, opts)
+	if _, status := protocol.HandleRequest([][]byte{init}, [][]byte{make([]byte, stateTextMax)}); !status.Ok() {
+		return nil, fmt.Errorf("the kernel's first message: %w", unix.Errno(status))
 	}
-	runtime.KeepAlive(bufs)
-	clear(bufs)
-	runtime.GC() // frees the buffers, which go-fuse allocates again
+	fs.readers = readers{device: pair[0], protocol: protocol, logger: fs.logger, ended: fs.stop}
+	return srv, unix.Dup3(int(device.Fd()), pair[0], unix.O_CLOEXEC)
 }
 
 // agreeOn removes the flags from the kernel's INIT that the first process has not agreed on.

@@ -62,7 +62,7 @@ func (r *request) orUmount() (stop func(err error) bool) {
 		defer close(done)
 		if r.byUmount() {
 			cut = true
-			r.stop()
+			r.Cancel()
 		}
 	})
 	return func(err error) bool {
@@ -132,6 +132,7 @@ func (fs *fileSystem) guard() {
 	if h.ustat == nil || h.none.Load() || h.on.Load() || !fs.client.Unwritten() {
 		return
 	}
+	fs.readers.waits()
 	h.begin(fs.base)
 }
 

@@ -69,7 +69,7 @@ var table = []row{
 	{"client/objects", ". object client client/append client/fetch rpc proto/metapb internal/activity internal/wait"},
 	{"s3/gateway", ". object client client/files client/objects rpc proto/metapb internal/activity internal/wait"},
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
-	{"fuse", ". client client/diskcache internal/activity internal/input internal/mountinfo internal/wait"},
+	{"fuse", ". client client/diskcache internal/activity internal/input internal/mountinfo internal/wait rpc"},
 	{"cmd/*", ". object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 

@@ -1,0 +1,110 @@
+package fuse
+
+import (
+	"encoding/binary"
+	"sync"
+	"unsafe"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"dfs"
+	"dfs/rpc"
+)
+
+// exchange is the memory for one request of the kernel and its reply.
+type exchange struct {
+	request []byte
+	large   *requestBuffer // has the request, unless small has it
+	small   [2 * dfs.PageBytes]byte
+	reply   [2 * dfs.PageBytes]byte // more than the target of a symlink needs
+	in      [1][]byte
+	out     [2][]byte
+}
+
+// requestBuffer has room for the largest request. The kernel reads into no smaller one.
+type requestBuffer [writeBytes + dfs.PageBytes]byte
+
+var (
+	exchanges      = sync.Pool{New: func() any { return new(exchange) }}
+	requestBuffers = sync.Pool{New: newRequestBuffer}
+)
+
+// newRequestBuffer touches the memory. A thread that is being killed may still take a request. If the kernel cannot copy the
+// request, because a page is missing, it fails with EIO. Else the kernel sends it again to the next process.
+func newRequestBuffer() any {
+	b := new(requestBuffer)
+	for at := 0; at < len(b); at += dfs.PageBytes {
+		b[at] = 1
+	}
+	return b
+}
+
+// receive waits for a request.
+func (x *exchange) receive(device int) error {
+	b := requestBuffers.Get().(*requestBuffer)
+	n, err := unix.Read(device, b[:])
+	for err == unix.EINTR || err == unix.ENOENT { // ENOENT: its caller has given the request up
+		n, err = unix.Read(device, b[:])
+	}
+	switch {
+	case err != nil:
+		return err
+	case n < inHeaderLen:
+		return unix.EBADMSG
+	case n > len(x.small):
+		x.request, x.large = b[:n], b
+	default: // thousands of small requests may wait for the cluster
+		x.request = x.small[:copy(x.small[:], b[:n])]
+		requestBuffers.Put(b)
+	}
+	return nil
+}
+
+func (x *exchange) header() *gofuse.InHeader {
+	return (*gofuse.InHeader)(unsafe.Pointer(&x.request[0]))
+}
+
+// replyBytes returns how many bytes the request asks for. It is 0 for a reply of a fixed size.
+func (x *exchange) replyBytes() int {
+	switch in := unsafe.Pointer(&x.request[0]); x.header().Opcode {
+	case codeRead, codeReadDir, codeReadDirPlus:
+		return int((*gofuse.ReadIn)(in).Size)
+	case codeGetXAttr, codeListXAttr:
+		return int((*gofuse.GetXAttrIn)(in).Size)
+	case codeIoctl:
+		return int((*gofuse.IoctlIn)(in).OutSize) + int(unsafe.Sizeof(gofuse.IoctlOut{}))
+	}
+	return 0
+}
+
+// answer calls the request's handler, and sends the reply.
+func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
+	defer x.free()
+	body := x.reply[outHeaderLen:]
+	if n := x.replyBytes(); n > len(body) {
+		body = rpc.Alloc(n)
+		defer rpc.Free(body)
+	}
+	x.in[0], x.out = x.request, [2][]byte{x.reply[:outHeaderLen], body}
+	n, status := protocol.HandleRequest(x.in[:], x.out[:])
+	if !status.Ok() {
+		n, _ = binary.Encode(x.reply[:], binary.NativeEndian, gofuse.OutHeader{Length: outHeaderLen, Status: -int32(status), Unique: x.header().Unique}) // it fits
+	}
+	if n == 0 {
+		return nil // the kernel wants no reply
+	}
+	x.out[1] = body[:n-outHeaderLen]
+	for {
+		if _, err := unix.Writev(device, x.out[:]); err != unix.EINTR {
+			return err
+		}
+	}
+}
+
+func (x *exchange) free() {
+	if x.large != nil {
+		requestBuffers.Put(x.large)
+	}
+	x.request, x.large, x.in[0], x.out[1] = nil, nil, nil, nil
+}

@@ -1,0 +1,169 @@
+package fuse
+
+import (
+	"log/slog"
+	"os"
+	"runtime"
+	"strconv"
+	"sync"
+	"time"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+func knob(n string, d int) int {
+	if v, err := strconv.Atoi(os.Getenv(n)); err == nil {
+		return v
+	}
+	return d
+}
+
+var kRaw, kSpin, kYield, kAny = knob("KRAW", 300), knob("KSPIN", 0), knob("KYIELD", 0), knob("KANY", 0)
+
+// readers is the goroutines that read the kernel's requests and answer them.
+//
+// Waking a thread costs more than a request that is answered from memory. So while one program sends such requests, one
+// reader works alone, and Go leaves it its processor between them. At other times a reader answers only while another one reads.
+type readers struct {
+	device   int
+	protocol *gofuse.ProtocolServer
+	logger   *slog.Logger
+	ended    func() // called when the connection has ended
+	spare    int    // the most readers that wait for a request
+	all      sync.WaitGroup
+
+	mu       sync.Mutex
+	reading  int    // readers that wait for a request
+	caller   uint32 // the thread of the last request
+	run      int    // its requests in a row that were small and did not wait
+	taken    uint64 // counts requests
+	seen     uint64 // taken at the watchdog's last look
+	watchdog *time.Timer
+	watching bool
+	over     bool
+}
+
+// Bounds of a reader that works alone.
+const (
+	aloneAfter = 8                    // requests in a row
+	aloneBytes = 64 << 10             // of a request or its reply
+	aloneStuck = 2 * time.Millisecond // a handler that takes longer waits for something, without having said so
+	yieldEvery = 5 * time.Millisecond // Go takes the processor from a goroutine that has not yielded for 10 ms
+)
+
+// Numbers of the kernel's protocol that go-fuse does not export.
+const (
+	codeForget      = 2
+	codeRead        = 15
+	codeRelease     = 18
+	codeGetXAttr    = 22
+	codeListXAttr   = 23
+	codeReadDir     = 28
+	codeIoctl       = 39
+	codeBatchForget = 42
+	codeReadDirPlus = 44
+)
+
+// serve returns when the connection has ended, and all handlers have returned. Without a protocol it returns at once.
+func (s *readers) serve() {
+	s.spare = min(max(runtime.GOMAXPROCS(0), 2), 16)
+	s.waits()
+	s.all.Wait()
+}
+
+// waits tells that a handler is about to wait.
+func (s *readers) waits() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.run = 0
+	s.relieveLocked()
+}
+
+// relieveLocked starts a reader, unless one waits for requests.
+//
+// +checklocks:s.mu
+func (s *readers) relieveLocked() {
+	if s.reading == 0 && !s.over && s.protocol != nil {
+		s.reading++
+		s.all.Go(s.read)
+	}
+}
+
+// took notes that a reader has a request.
+func (s *readers) took(h *gofuse.InHeader, bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reading--
+	s.taken++
+	forgets := h.Opcode == codeForget || h.Opcode == codeBatchForget // the kernel sends any number of them without waiting
+	switch {
+	case forgets || h.Opcode == codeRelease: // they name no thread
+	case h.Pid == s.caller && h.Pid != 0 && bytes <= aloneBytes:
+		s.run = min(s.run+1, aloneAfter)
+	default:
+		s.caller, s.run = h.Pid, 0
+	}
+	if s.run < aloneAfter && !forgets {
+		s.relieveLocked()
+	}
+	if s.reading == 0 && !s.watching {
+		s.watching, s.seen = true, s.taken
+		s.watchdog = time.AfterFunc(aloneStuck, s.watch)
+	}
+}
+
+// watch relieves a reader that is stuck in a handler.
+func (s *readers) watch() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.watching = s.seen != s.taken; s.watching {
+		s.seen = s.taken
+		s.watchdog.Reset(aloneStuck)
+		return
+	}
+	s.relieveLocked()
+}
+
+// answered tells a reader whether it shall read again, and whether it is the only one.
+func (s *readers) answered() (again, alone bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	alone = s.run == aloneAfter
+	if s.reading > s.spare || alone && s.reading > 0 {
+		return false, false
+	}
+	s.reading++
+	return true, alone
+}
+
+// read is one reader.
+func (s *readers) read() {
+	x := exchanges.Get().(*exchange)
+	defer exchanges.Put(x)
+	yielded := time.Now()
+	for again, alone := true, false; again; again, alone = s.answered() {
+		if alone && time.Since(yielded) > yieldEvery {
+			runtime.Gosched()
+			yielded = time.Now()
+		}
+		if err := x.receive(s.device); err != nil {
+			s.end(err)
+			return
+		}
+		s.took(x.header(), max(len(x.request), x.replyBytes()))
+		if err := x.answer(s.device, s.protocol); err != nil && err != unix.ENOENT && err != unix.ENODEV {
+			s.logger.Warn("the kernel refuses a reply", "err", err)
+		}
+	}
+}
+
+func (s *readers) end(err error) {
+	s.mu.Lock()
+	s.over = true
+	s.mu.Unlock()
+	if err != unix.ENODEV {
+		s.logger.Warn("cannot read the kernel's requests", "err", err)
+	}
+	s.ended()
+}
