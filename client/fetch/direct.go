@@ -34,6 +34,9 @@ type direct struct {
 	heads record.Cache
 	some  atomic.Bool // a server is on this machine
 
+	reads   atomic.Uint64
+	waiting atomic.Int32 // reads that may wait for a disk
+
 	mu      sync.Mutex
 	files   map[directKey]*directFile
 	order   *list.List          // of *directFile, the least recently used first
@@ -42,7 +45,6 @@ type direct struct {
 	secrets map[dfs.NodeID][]byte // that go with each request for a file
 	closing *time.Timer           // closes unused files; nil: none is open
 	closed  bool
-	reads   uint64
 }
 
 type directKey struct {
@@ -77,10 +79,13 @@ func (d *direct) read(ctx context.Context, src source, e dfs.Extent, from, to in
 	}
 	p := record.Piece{Chunk: e.Chunk, Fragment: uint32(src.position), Record: e.Record, Off: uint32(from), Len: uint32(to - from)}
 	done := make(chan result, 1)
+	d.reads.Add(1)
+	d.waiting.Add(1)
 	go func() { // it ends when the disk answers, and the caller does not wait for that
 		buf := rpc.Alloc(p.BufBytes())
 		began := time.Now()
 		pages, err := record.Read(f.file, &d.heads, p, buf)
+		d.waiting.Add(-1)
 		d.cfg.Activity.Disk(ctx, time.Since(began))
 		if err == nil && int(pages.Off)+len(pages.Data) < to {
 			err = fmt.Errorf("record at %d ends at %d: %w", e.Record, int(pages.Off)+len(pages.Data), dfs.EIO)
@@ -176,7 +181,6 @@ func (d *direct) useLocked(key directKey) *directFile {
 	f.refs++
 	f.used = time.Now()
 	d.order.MoveToBack(f.place)
-	d.reads++
 	return f
 }
 

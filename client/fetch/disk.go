@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client/diskcache"
+	"dfs/internal/wait"
 )
 
 // UseDisk puts a disk cache in front of the chunk servers, before the first read. Close closes it.
@@ -23,7 +24,7 @@ func (fr *Fetcher) Disk() *diskcache.Cache { return fr.disk }
 
 // onDisk names the record of an extent for the disk cache. near says that a chunk server on this machine has it.
 func (fr *Fetcher) onDisk(ctx context.Context, e dfs.Extent) (r diskcache.Record, near bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, fr.cfg.OpTimeout)
+	ctx, cancel := wait.Bound(ctx, fr.cfg.OpTimeout)
 	defer cancel()
 	m, err := fr.cfg.Map(ctx)
 	if err != nil {
@@ -47,6 +48,7 @@ func (fr *Fetcher) load(ctx context.Context, pt Part, lo, hi int) (off int, data
 		return 0, nil, err
 	}
 	if off, data = fr.disk.Read(ctx, r, int(e.Start), int(e.Start+e.Len)); data != nil {
+		fr.cfg.Activity.Fetched(e.Ino, 0, len(data))
 		return off, data, nil
 	}
 	lo, hi = r.Pages(lo, hi)

@@ -142,7 +142,7 @@ func (fr *Fetcher) Cached(parts []Part) bool {
 // fetchRecord reads at least [from, to) of a record's payload from the servers. It waits for them
 // if none answers. data begins at off, and is from rpc.Alloc. With doubts it does not wait after ErrLacking.
 func (fr *Fetcher) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to int, doubts bool) (off int, data []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, fr.cfg.OpTimeout)
+	ctx, cancel := wait.Bound(ctx, fr.cfg.OpTimeout)
 	defer cancel()
 	for {
 		m, err := fr.cfg.Map(ctx)
@@ -172,6 +172,13 @@ func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileE
 	all := fr.sources(m, e.Chunk, e.Record>>20)
 	if len(all) == 0 {
 		return 0, nil, fmt.Errorf("the map has no servers for chunk %s", e.Chunk)
+	}
+	if to-from <= nowBytes && fr.direct.some.Load() {
+		if off, data := fr.direct.readNow(all[0], e.Extent, from, to); data != nil {
+			fr.fetched.Add(1)
+			fr.count(e.Ino, data)
+			return off, data, nil
+		}
 	}
 	outer := ctx
 	ctx, cancel := context.WithCancel(ctx)
@@ -285,7 +292,7 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 	if fr.cfg.Root() != dfs.RootIno { // the server reads for this client what belongs to files of its area
 		req.Ino, req.At = uint64(e.Ino), e.Off
 	} else if off, data, ok := fr.direct.read(ctx, src, e.Extent, from, to); ok {
-		fr.bytes.Add(uint64(len(data)))
+		fr.count(e.Ino, data)
 		return off, data, nil
 	}
 	conn, err := fr.cfg.Pool.ConnTo(src.addr, src.server)
@@ -314,7 +321,7 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 	fr.cfg.Activity.Disk(ctx, time.Duration(reply.DiskNanos))
 	fr.health.answered(src.server, to-from, now.Sub(start), now)
 	off, data := int(reply.Off), reply.Data
-	fr.bytes.Add(uint64(len(data)))
+	fr.count(e.Ino, data)
 	if off > from || off%dfs.PageBytes != 0 || off+len(data) < to {
 		rpc.Free(data)
 		return 0, nil, fmt.Errorf("server %s answered bytes %d to %d, not %d to %d: %w", src.server, off, off+len(data), from, to, dfs.EIO)
@@ -343,4 +350,10 @@ func (fr *Fetcher) fetchPieces(ctx context.Context, m *dfs.ClusterMap, e dfs.Fil
 		rpc.Free(got)
 	}
 	return from, data, nil
+}
+
+// count counts bytes that a chunk server has returned for a file.
+func (fr *Fetcher) count(ino dfs.Ino, data []byte) {
+	fr.bytes.Add(uint64(len(data)))
+	fr.cfg.Activity.Fetched(ino, len(data), 0)
 }

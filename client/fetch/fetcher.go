@@ -91,11 +91,7 @@ type Stats struct {
 
 // Stats returns the counts so far.
 func (fr *Fetcher) Stats() Stats {
-	st := Stats{Cache: fr.cache.Stats(), Fetched: fr.fetched.Load(), Bytes: fr.bytes.Load(), Unforeseen: fr.unforeseen.Load()}
-	fr.direct.mu.Lock()
-	defer fr.direct.mu.Unlock()
-	st.Direct = fr.direct.reads
-	return st
+	return Stats{Cache: fr.cache.Stats(), Fetched: fr.fetched.Load(), Bytes: fr.bytes.Load(), Unforeseen: fr.unforeseen.Load(), Direct: fr.direct.reads.Load()}
 }
 
 // ErrGone says that no server has the bytes: each has answered that they are missing or damaged.

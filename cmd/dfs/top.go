@@ -38,6 +38,8 @@ type topRow struct {
 	Read       uint64  `json:"read_bytes"`
 	Written    uint64  `json:"written_bytes"`
 	Recalls    uint64  `json:"recalls"`
+	Fetched    uint64  `json:"fetched_bytes"` // from chunk servers
+	FromDisk   uint64  `json:"disk_cache_bytes"`
 }
 
 // Times of dfs top.
@@ -68,6 +70,7 @@ CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list'.
 
 BUSY is the time of all operations: 200 % means that two wait all the time. RECALLS are leases
 that a client had to return. Many of them on one file mean that machines take turns on it.
+FETCHED comes from chunk servers, DISK-CACHE from the disk cache, and the rest of READ from memory.
 What the kernel answers from its cache does not count. --by user also names the keys of S3.
 
 With --for, one table has the whole time. Otherwise a new one comes every 2 s.`,
@@ -172,6 +175,8 @@ func (t *top) add(r *adminpb.WatchReply) {
 		sum.Read += w.GetRead()
 		sum.Written += w.GetWritten()
 		sum.Recalls += w.GetRecalls()
+		sum.Fetched += w.GetFetched()
+		sum.FromDisk += w.GetFromDisk()
 	}
 }
 
@@ -215,7 +220,7 @@ func (r topRow) weight(order string) float64 {
 }
 
 func (v topView) table() table {
-	t := table{columns: []string{strings.ToUpper(v.By), "BUSY", "OPERATIONS/S", "LATENCY", "READ/S", "WRITTEN/S", "RECALLS/S"}}
+	t := table{columns: []string{strings.ToUpper(v.By), "BUSY", "OPERATIONS/S", "LATENCY", "READ/S", "WRITTEN/S", "RECALLS/S", "FETCHED/S", "DISK-CACHE/S"}}
 	each := func(n uint64) float64 { return float64(n) / v.Seconds }
 	for _, r := range v.Rows {
 		latency := "-"
@@ -225,6 +230,7 @@ func (v topView) table() table {
 		t.rows = append(t.rows, []string{
 			r.Name, text.Number(100*r.Busy/v.Seconds) + " %", text.Number(each(r.Operations)), latency,
 			text.Bytes(uint64(each(r.Read))), text.Bytes(uint64(each(r.Written))), text.Number(each(r.Recalls)),
+			text.Bytes(uint64(each(r.Fetched))), text.Bytes(uint64(each(r.FromDisk))),
 		})
 	}
 	return t

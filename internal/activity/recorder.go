@@ -114,6 +114,24 @@ func (r *Recorder) Recalled(op *Operation) {
 	}
 }
 
+// Fetched counts bytes of a file that have come from chunk servers and from the disk cache. Read-ahead has no user.
+func (r *Recorder) Fetched(ino dfs.Ino, servers, disk int) {
+	if r.rowsMax.Load() == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.countLocked(key{ino: ino, uid: -1}, &metapb.Work{Fetched: uint64(servers), FromDisk: uint64(disk)})
+}
+
+// +checklocks:r.mu
+func (r *Recorder) countLocked(k key, w *metapb.Work) {
+	if r.rows == nil {
+		r.rows = map[key]*metapb.Work{}
+	}
+	count(r.rows, k, w, keysMax)
+}
+
 // Named notes a name of an inode, which may be gone by the next report.
 func (r *Recorder) Named(ino, folder dfs.Ino, name string) {
 	if !r.Watched() {
@@ -133,10 +151,7 @@ func (r *Recorder) record(op *Operation, uid int64, w *metapb.Work) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.rowsMax.Load() > 0 {
-		if r.rows == nil {
-			r.rows = map[key]*metapb.Work{}
-		}
-		count(r.rows, key{ino: op.Ino, uid: uid, accessKey: op.AccessKey}, w, keysMax)
+		r.countLocked(key{ino: op.Ino, uid: uid, accessKey: op.AccessKey}, w)
 	}
 	switch most := r.tracedMax.Load(); {
 	case most == 0:
@@ -180,4 +195,6 @@ func count(rows map[key]*metapb.Work, k key, w *metapb.Work, most int) {
 	sum.Read += w.Read
 	sum.Written += w.Written
 	sum.Recalls += w.Recalls
+	sum.Fetched += w.Fetched
+	sum.FromDisk += w.FromDisk
 }

@@ -63,7 +63,9 @@ func shorten(rows map[key]*metapb.Work, places map[dfs.Ino]Place, most int) map[
 	if len(rows) <= most {
 		return rows
 	}
-	weight := func(k key) uint64 { return rows[k].Nanos + rows[k].Recalls*uint64(time.Millisecond) }
+	weight := func(k key) uint64 {
+		return rows[k].Nanos + rows[k].Recalls*uint64(time.Millisecond) + rows[k].Fetched + rows[k].FromDisk
+	}
 	short := map[key]*metapb.Work{}
 	for i, k := range slices.SortedFunc(maps.Keys(rows), func(a, b key) int { return cmp.Compare(weight(b), weight(a)) }) {
 		to := k

@@ -712,7 +712,9 @@ type Work struct {
 	Nanos         uint64                 `protobuf:"varint,2,opt,name=nanos,proto3" json:"nanos,omitempty"` // of all operations
 	Read          uint64                 `protobuf:"varint,3,opt,name=read,proto3" json:"read,omitempty"`   // bytes
 	Written       uint64                 `protobuf:"varint,4,opt,name=written,proto3" json:"written,omitempty"`
-	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"` // of leases, for other clients
+	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"`                   // of leases, for other clients
+	Fetched       uint64                 `protobuf:"varint,6,opt,name=fetched,proto3" json:"fetched,omitempty"`                   // in a row: bytes from chunk servers
+	FromDisk      uint64                 `protobuf:"varint,7,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"` // in a row: bytes from the disk cache
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -778,6 +780,20 @@ func (x *Work) GetWritten() uint64 {
 func (x *Work) GetRecalls() uint64 {
 	if x != nil {
 		return x.Recalls
+	}
+	return 0
+}
+
+func (x *Work) GetFetched() uint64 {
+	if x != nil {
+		return x.Fetched
+	}
+	return 0
+}
+
+func (x *Work) GetFromDisk() uint64 {
+	if x != nil {
+		return x.FromDisk
 	}
 	return 0
 }
@@ -7797,7 +7813,7 @@ const file_admin_proto_rawDesc = "" +
 	"\vtotal_bytes\x18\x04 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +
 	"\n" +
-	"free_bytes\x18\x05 \x01(\x04R\tfreeBytes\"\x84\x01\n" +
+	"free_bytes\x18\x05 \x01(\x04R\tfreeBytes\"\xbb\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -7805,7 +7821,9 @@ const file_admin_proto_rawDesc = "" +
 	"\x05nanos\x18\x02 \x01(\x04R\x05nanos\x12\x12\n" +
 	"\x04read\x18\x03 \x01(\x04R\x04read\x12\x18\n" +
 	"\awritten\x18\x04 \x01(\x04R\awritten\x12\x18\n" +
-	"\arecalls\x18\x05 \x01(\x04R\arecalls\"x\n" +
+	"\arecalls\x18\x05 \x01(\x04R\arecalls\x12\x18\n" +
+	"\afetched\x18\x06 \x01(\x04R\afetched\x12\x1b\n" +
+	"\tfrom_disk\x18\a \x01(\x04R\bfromDisk\"x\n" +
 	"\fWatchRequest\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\bR\n" +

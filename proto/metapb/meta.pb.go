@@ -691,6 +691,7 @@ type Lease struct {
 	Queued        bool                   `protobuf:"varint,7,opt,name=queued,proto3" json:"queued,omitempty"`                        // in a Recall: another session waits for a turn
 	SameBytes     bool                   `protobuf:"varint,8,opt,name=same_bytes,json=sameBytes,proto3" json:"same_bytes,omitempty"` // in a Recall: the change leaves the bytes as they are, so the session may keep a page lease
 	Polled        bool                   `protobuf:"varint,9,opt,name=polled,proto3" json:"polled,omitempty"`                        // other sessions get replies about the folder without leases: the leader has to make each change of its permissions
+	Stripes       *Stripes               `protobuf:"bytes,10,opt,name=stripes,proto3" json:"stripes,omitempty"`                      // an exclusive lease only to write these bytes: it covers no answer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -786,6 +787,13 @@ func (x *Lease) GetPolled() bool {
 		return x.Polled
 	}
 	return false
+}
+
+func (x *Lease) GetStripes() *Stripes {
+	if x != nil {
+		return x.Stripes
+	}
+	return nil
 }
 
 type RecallsRequest struct {
@@ -1521,6 +1529,7 @@ type AcquireRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	Ino           uint64                 `protobuf:"varint,2,opt,name=ino,proto3" json:"ino,omitempty"`
+	Stripes       *Stripes               `protobuf:"bytes,3,opt,name=stripes,proto3" json:"stripes,omitempty"` // a lease on these bytes is enough, if other sessions write the file too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1569,6 +1578,82 @@ func (x *AcquireRequest) GetIno() uint64 {
 	return 0
 }
 
+func (x *AcquireRequest) GetStripes() *Stripes {
+	if x != nil {
+		return x.Stripes
+	}
+	return nil
+}
+
+// Stripes is bytes of a file in [from, to): the first width of each step.
+type Stripes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	Width         uint64                 `protobuf:"varint,3,opt,name=width,proto3" json:"width,omitempty"`
+	Step          uint64                 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"` // 0: all bytes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Stripes) Reset() {
+	*x = Stripes{}
+	mi := &file_meta_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stripes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stripes) ProtoMessage() {}
+
+func (x *Stripes) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stripes.ProtoReflect.Descriptor instead.
+func (*Stripes) Descriptor() ([]byte, []int) {
+	return file_meta_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Stripes) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *Stripes) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *Stripes) GetWidth() uint64 {
+	if x != nil {
+		return x.Width
+	}
+	return 0
+}
+
+func (x *Stripes) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
 type OpenSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
@@ -1583,7 +1668,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_meta_proto_msgTypes[20]
+	mi := &file_meta_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1680,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[20]
+	mi := &file_meta_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1693,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{20}
+	return file_meta_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OpenSessionRequest) GetHost() string {
@@ -1666,7 +1751,7 @@ type OpenSessionReply struct {
 
 func (x *OpenSessionReply) Reset() {
 	*x = OpenSessionReply{}
-	mi := &file_meta_proto_msgTypes[21]
+	mi := &file_meta_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1763,7 @@ func (x *OpenSessionReply) String() string {
 func (*OpenSessionReply) ProtoMessage() {}
 
 func (x *OpenSessionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[21]
+	mi := &file_meta_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1776,7 @@ func (x *OpenSessionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionReply.ProtoReflect.Descriptor instead.
 func (*OpenSessionReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{21}
+	return file_meta_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OpenSessionReply) GetSession() uint64 {
@@ -1742,7 +1827,7 @@ type MayUseRequest struct {
 
 func (x *MayUseRequest) Reset() {
 	*x = MayUseRequest{}
-	mi := &file_meta_proto_msgTypes[22]
+	mi := &file_meta_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1839,7 @@ func (x *MayUseRequest) String() string {
 func (*MayUseRequest) ProtoMessage() {}
 
 func (x *MayUseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[22]
+	mi := &file_meta_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1852,7 @@ func (x *MayUseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MayUseRequest.ProtoReflect.Descriptor instead.
 func (*MayUseRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{22}
+	return file_meta_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MayUseRequest) GetCertificate() uint64 {
@@ -1815,7 +1900,7 @@ type MayUseReply struct {
 
 func (x *MayUseReply) Reset() {
 	*x = MayUseReply{}
-	mi := &file_meta_proto_msgTypes[23]
+	mi := &file_meta_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1912,7 @@ func (x *MayUseReply) String() string {
 func (*MayUseReply) ProtoMessage() {}
 
 func (x *MayUseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[23]
+	mi := &file_meta_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1925,7 @@ func (x *MayUseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MayUseReply.ProtoReflect.Descriptor instead.
 func (*MayUseReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{23}
+	return file_meta_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MayUseReply) GetWrites() bool {
@@ -1872,13 +1957,14 @@ type HeartbeatRequest struct {
 	Work          *Work                  `protobuf:"bytes,11,opt,name=work,proto3" json:"work,omitempty"`                                     // since the start of the client's process
 	Top           uint64                 `protobuf:"fixed64,12,opt,name=top,proto3" json:"top,omitempty"`                                     // programs reach only what is below this folder; 0: the client does not say
 	Phase         uint64                 `protobuf:"varint,13,opt,name=phase,proto3" json:"phase,omitempty"`                                  // grows by one when the session begins to rest, and when it wakes. Odd: it uses no lease, and open is complete
+	Striped       []uint64               `protobuf:"varint,14,rep,packed,name=striped,proto3" json:"striped,omitempty"`                       // those in keep that are stripe leases
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_meta_proto_msgTypes[24]
+	mi := &file_meta_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +1976,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[24]
+	mi := &file_meta_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +1989,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{24}
+	return file_meta_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HeartbeatRequest) GetSession() uint64 {
@@ -1997,6 +2083,13 @@ func (x *HeartbeatRequest) GetPhase() uint64 {
 	return 0
 }
 
+func (x *HeartbeatRequest) GetStriped() []uint64 {
+	if x != nil {
+		return x.Striped
+	}
+	return nil
+}
+
 type HeartbeatReply struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Expired          bool                   `protobuf:"varint,1,opt,name=expired,proto3" json:"expired,omitempty"` // the session has ended: open a new one
@@ -2021,7 +2114,7 @@ type HeartbeatReply struct {
 
 func (x *HeartbeatReply) Reset() {
 	*x = HeartbeatReply{}
-	mi := &file_meta_proto_msgTypes[25]
+	mi := &file_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2126,7 @@ func (x *HeartbeatReply) String() string {
 func (*HeartbeatReply) ProtoMessage() {}
 
 func (x *HeartbeatReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[25]
+	mi := &file_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2139,7 @@ func (x *HeartbeatReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatReply.ProtoReflect.Descriptor instead.
 func (*HeartbeatReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{25}
+	return file_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HeartbeatReply) GetExpired() bool {
@@ -2168,14 +2261,16 @@ type Work struct {
 	Nanos         uint64                 `protobuf:"varint,2,opt,name=nanos,proto3" json:"nanos,omitempty"` // of all operations
 	Read          uint64                 `protobuf:"varint,3,opt,name=read,proto3" json:"read,omitempty"`   // bytes
 	Written       uint64                 `protobuf:"varint,4,opt,name=written,proto3" json:"written,omitempty"`
-	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"` // of leases, for other clients
+	Recalls       uint64                 `protobuf:"varint,5,opt,name=recalls,proto3" json:"recalls,omitempty"`                   // of leases, for other clients
+	Fetched       uint64                 `protobuf:"varint,6,opt,name=fetched,proto3" json:"fetched,omitempty"`                   // in a row: bytes from chunk servers
+	FromDisk      uint64                 `protobuf:"varint,7,opt,name=from_disk,json=fromDisk,proto3" json:"from_disk,omitempty"` // in a row: bytes from the disk cache
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Work) Reset() {
 	*x = Work{}
-	mi := &file_meta_proto_msgTypes[26]
+	mi := &file_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2187,7 +2282,7 @@ func (x *Work) String() string {
 func (*Work) ProtoMessage() {}
 
 func (x *Work) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[26]
+	mi := &file_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2200,7 +2295,7 @@ func (x *Work) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Work.ProtoReflect.Descriptor instead.
 func (*Work) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{26}
+	return file_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Work) GetOperations() uint64 {
@@ -2238,6 +2333,20 @@ func (x *Work) GetRecalls() uint64 {
 	return 0
 }
 
+func (x *Work) GetFetched() uint64 {
+	if x != nil {
+		return x.Fetched
+	}
+	return 0
+}
+
+func (x *Work) GetFromDisk() uint64 {
+	if x != nil {
+		return x.FromDisk
+	}
+	return 0
+}
+
 // Place is an inode, or a name in a folder, or both.
 type Place struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2250,7 +2359,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_meta_proto_msgTypes[27]
+	mi := &file_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2262,7 +2371,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[27]
+	mi := &file_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2275,7 +2384,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{27}
+	return file_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Place) GetIno() uint64 {
@@ -2311,7 +2420,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_meta_proto_msgTypes[28]
+	mi := &file_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2323,7 +2432,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[28]
+	mi := &file_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2336,7 +2445,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{28}
+	return file_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Activity) GetSession() uint64 {
@@ -2375,7 +2484,7 @@ type ReportActivityReply struct {
 
 func (x *ReportActivityReply) Reset() {
 	*x = ReportActivityReply{}
-	mi := &file_meta_proto_msgTypes[29]
+	mi := &file_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2496,7 @@ func (x *ReportActivityReply) String() string {
 func (*ReportActivityReply) ProtoMessage() {}
 
 func (x *ReportActivityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[29]
+	mi := &file_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2509,7 @@ func (x *ReportActivityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportActivityReply.ProtoReflect.Descriptor instead.
 func (*ReportActivityReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{29}
+	return file_meta_proto_rawDescGZIP(), []int{30}
 }
 
 type CloseSessionRequest struct {
@@ -2414,7 +2523,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_meta_proto_msgTypes[30]
+	mi := &file_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2426,7 +2535,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[30]
+	mi := &file_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2439,7 +2548,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{30}
+	return file_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CloseSessionRequest) GetSession() uint64 {
@@ -2472,7 +2581,7 @@ type CloseSessionReply struct {
 
 func (x *CloseSessionReply) Reset() {
 	*x = CloseSessionReply{}
-	mi := &file_meta_proto_msgTypes[31]
+	mi := &file_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2484,7 +2593,7 @@ func (x *CloseSessionReply) String() string {
 func (*CloseSessionReply) ProtoMessage() {}
 
 func (x *CloseSessionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[31]
+	mi := &file_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2497,7 +2606,7 @@ func (x *CloseSessionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionReply.ProtoReflect.Descriptor instead.
 func (*CloseSessionReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{31}
+	return file_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CloseSessionReply) GetNoHeir() bool {
@@ -2520,7 +2629,7 @@ type MutateRequest struct {
 
 func (x *MutateRequest) Reset() {
 	*x = MutateRequest{}
-	mi := &file_meta_proto_msgTypes[32]
+	mi := &file_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2641,7 @@ func (x *MutateRequest) String() string {
 func (*MutateRequest) ProtoMessage() {}
 
 func (x *MutateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[32]
+	mi := &file_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2654,7 @@ func (x *MutateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutateRequest.ProtoReflect.Descriptor instead.
 func (*MutateRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{32}
+	return file_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MutateRequest) GetSession() uint64 {
@@ -2597,7 +2706,7 @@ type MutateReply struct {
 
 func (x *MutateReply) Reset() {
 	*x = MutateReply{}
-	mi := &file_meta_proto_msgTypes[33]
+	mi := &file_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2718,7 @@ func (x *MutateReply) String() string {
 func (*MutateReply) ProtoMessage() {}
 
 func (x *MutateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[33]
+	mi := &file_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2731,7 @@ func (x *MutateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutateReply.ProtoReflect.Descriptor instead.
 func (*MutateReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{33}
+	return file_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MutateReply) GetReplies() []*MutationReply {
@@ -2700,7 +2809,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_meta_proto_msgTypes[34]
+	mi := &file_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2821,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[34]
+	mi := &file_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2834,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{34}
+	return file_meta_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Mutation) GetSeq() uint64 {
@@ -3027,7 +3136,7 @@ type MutationReply struct {
 
 func (x *MutationReply) Reset() {
 	*x = MutationReply{}
-	mi := &file_meta_proto_msgTypes[35]
+	mi := &file_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3039,7 +3148,7 @@ func (x *MutationReply) String() string {
 func (*MutationReply) ProtoMessage() {}
 
 func (x *MutationReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[35]
+	mi := &file_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3161,7 @@ func (x *MutationReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MutationReply.ProtoReflect.Descriptor instead.
 func (*MutationReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{35}
+	return file_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *MutationReply) GetErrno() uint32 {
@@ -3144,7 +3253,7 @@ type Create struct {
 
 func (x *Create) Reset() {
 	*x = Create{}
-	mi := &file_meta_proto_msgTypes[36]
+	mi := &file_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3156,7 +3265,7 @@ func (x *Create) String() string {
 func (*Create) ProtoMessage() {}
 
 func (x *Create) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[36]
+	mi := &file_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3169,7 +3278,7 @@ func (x *Create) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Create.ProtoReflect.Descriptor instead.
 func (*Create) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{36}
+	return file_meta_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Create) GetParent() uint64 {
@@ -3253,7 +3362,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_meta_proto_msgTypes[37]
+	mi := &file_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3265,7 +3374,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[37]
+	mi := &file_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3387,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{37}
+	return file_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Link) GetIno() uint64 {
@@ -3312,7 +3421,7 @@ type Unlink struct {
 
 func (x *Unlink) Reset() {
 	*x = Unlink{}
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3324,7 +3433,7 @@ func (x *Unlink) String() string {
 func (*Unlink) ProtoMessage() {}
 
 func (x *Unlink) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[38]
+	mi := &file_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3337,7 +3446,7 @@ func (x *Unlink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlink.ProtoReflect.Descriptor instead.
 func (*Unlink) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{38}
+	return file_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Unlink) GetParent() uint64 {
@@ -3364,7 +3473,7 @@ type Rmdir struct {
 
 func (x *Rmdir) Reset() {
 	*x = Rmdir{}
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3376,7 +3485,7 @@ func (x *Rmdir) String() string {
 func (*Rmdir) ProtoMessage() {}
 
 func (x *Rmdir) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[39]
+	mi := &file_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3389,7 +3498,7 @@ func (x *Rmdir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rmdir.ProtoReflect.Descriptor instead.
 func (*Rmdir) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{39}
+	return file_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Rmdir) GetParent() uint64 {
@@ -3420,7 +3529,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3541,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[40]
+	mi := &file_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3554,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{40}
+	return file_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Rename) GetParent() uint64 {
@@ -3509,7 +3618,7 @@ type SetAttr struct {
 
 func (x *SetAttr) Reset() {
 	*x = SetAttr{}
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3521,7 +3630,7 @@ func (x *SetAttr) String() string {
 func (*SetAttr) ProtoMessage() {}
 
 func (x *SetAttr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[41]
+	mi := &file_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3534,7 +3643,7 @@ func (x *SetAttr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttr.ProtoReflect.Descriptor instead.
 func (*SetAttr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{41}
+	return file_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetAttr) GetIno() uint64 {
@@ -3626,7 +3735,7 @@ type SetXattr struct {
 
 func (x *SetXattr) Reset() {
 	*x = SetXattr{}
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3638,7 +3747,7 @@ func (x *SetXattr) String() string {
 func (*SetXattr) ProtoMessage() {}
 
 func (x *SetXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[42]
+	mi := &file_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3651,7 +3760,7 @@ func (x *SetXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetXattr.ProtoReflect.Descriptor instead.
 func (*SetXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{42}
+	return file_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetXattr) GetIno() uint64 {
@@ -3692,7 +3801,7 @@ type RemoveXattr struct {
 
 func (x *RemoveXattr) Reset() {
 	*x = RemoveXattr{}
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3704,7 +3813,7 @@ func (x *RemoveXattr) String() string {
 func (*RemoveXattr) ProtoMessage() {}
 
 func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[43]
+	mi := &file_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3717,7 +3826,7 @@ func (x *RemoveXattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveXattr.ProtoReflect.Descriptor instead.
 func (*RemoveXattr) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{43}
+	return file_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RemoveXattr) GetIno() uint64 {
@@ -3746,7 +3855,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3758,7 +3867,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[44]
+	mi := &file_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3771,7 +3880,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{44}
+	return file_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Commit) GetFiles() []*FileCommit {
@@ -3812,7 +3921,7 @@ type FileCommit struct {
 
 func (x *FileCommit) Reset() {
 	*x = FileCommit{}
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3824,7 +3933,7 @@ func (x *FileCommit) String() string {
 func (*FileCommit) ProtoMessage() {}
 
 func (x *FileCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[45]
+	mi := &file_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3837,7 +3946,7 @@ func (x *FileCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileCommit.ProtoReflect.Descriptor instead.
 func (*FileCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{45}
+	return file_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FileCommit) GetIno() uint64 {
@@ -3915,7 +4024,7 @@ type ChunkCommit struct {
 
 func (x *ChunkCommit) Reset() {
 	*x = ChunkCommit{}
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4036,7 @@ func (x *ChunkCommit) String() string {
 func (*ChunkCommit) ProtoMessage() {}
 
 func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[46]
+	mi := &file_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4049,7 @@ func (x *ChunkCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkCommit.ProtoReflect.Descriptor instead.
 func (*ChunkCommit) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{46}
+	return file_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ChunkCommit) GetChunk() uint64 {
@@ -3990,7 +4099,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4111,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[47]
+	mi := &file_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4015,7 +4124,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{47}
+	return file_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Lock) GetKind() uint32 {
@@ -4100,7 +4209,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4112,7 +4221,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[48]
+	mi := &file_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4125,7 +4234,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{48}
+	return file_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetLock) GetIno() uint64 {
@@ -4166,7 +4275,7 @@ type PutLocks struct {
 
 func (x *PutLocks) Reset() {
 	*x = PutLocks{}
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4287,7 @@ func (x *PutLocks) String() string {
 func (*PutLocks) ProtoMessage() {}
 
 func (x *PutLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[49]
+	mi := &file_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4300,7 @@ func (x *PutLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutLocks.ProtoReflect.Descriptor instead.
 func (*PutLocks) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{49}
+	return file_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PutLocks) GetIno() uint64 {
@@ -4220,7 +4329,7 @@ type Fallocate struct {
 
 func (x *Fallocate) Reset() {
 	*x = Fallocate{}
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4232,7 +4341,7 @@ func (x *Fallocate) String() string {
 func (*Fallocate) ProtoMessage() {}
 
 func (x *Fallocate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[50]
+	mi := &file_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4245,7 +4354,7 @@ func (x *Fallocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fallocate.ProtoReflect.Descriptor instead.
 func (*Fallocate) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{50}
+	return file_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Fallocate) GetIno() uint64 {
@@ -4289,7 +4398,7 @@ type CopyRange struct {
 
 func (x *CopyRange) Reset() {
 	*x = CopyRange{}
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4410,7 @@ func (x *CopyRange) String() string {
 func (*CopyRange) ProtoMessage() {}
 
 func (x *CopyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[51]
+	mi := &file_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4423,7 @@ func (x *CopyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRange.ProtoReflect.Descriptor instead.
 func (*CopyRange) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{51}
+	return file_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CopyRange) GetFrom() uint64 {
@@ -4363,7 +4472,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4375,7 +4484,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[52]
+	mi := &file_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4388,7 +4497,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{52}
+	return file_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Access) GetInos() []uint64 {
@@ -4416,7 +4525,7 @@ type SetPolicy struct {
 
 func (x *SetPolicy) Reset() {
 	*x = SetPolicy{}
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4428,7 +4537,7 @@ func (x *SetPolicy) String() string {
 func (*SetPolicy) ProtoMessage() {}
 
 func (x *SetPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[53]
+	mi := &file_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4441,7 +4550,7 @@ func (x *SetPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPolicy.ProtoReflect.Descriptor instead.
 func (*SetPolicy) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{53}
+	return file_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetPolicy) GetIno() uint64 {
@@ -4475,7 +4584,7 @@ type GrantIDs struct {
 
 func (x *GrantIDs) Reset() {
 	*x = GrantIDs{}
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4487,7 +4596,7 @@ func (x *GrantIDs) String() string {
 func (*GrantIDs) ProtoMessage() {}
 
 func (x *GrantIDs) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[54]
+	mi := &file_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4500,7 +4609,7 @@ func (x *GrantIDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantIDs.ProtoReflect.Descriptor instead.
 func (*GrantIDs) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{54}
+	return file_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GrantIDs) GetInodes() bool {
@@ -4533,7 +4642,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4545,7 +4654,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[55]
+	mi := &file_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4558,7 +4667,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{55}
+	return file_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *LookupRequest) GetParent() uint64 {
@@ -4632,7 +4741,7 @@ type LookupReply struct {
 
 func (x *LookupReply) Reset() {
 	*x = LookupReply{}
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4644,7 +4753,7 @@ func (x *LookupReply) String() string {
 func (*LookupReply) ProtoMessage() {}
 
 func (x *LookupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[56]
+	mi := &file_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4657,7 +4766,7 @@ func (x *LookupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupReply.ProtoReflect.Descriptor instead.
 func (*LookupReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{56}
+	return file_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LookupReply) GetErrno() uint32 {
@@ -4723,7 +4832,7 @@ type GetAttrRequest struct {
 
 func (x *GetAttrRequest) Reset() {
 	*x = GetAttrRequest{}
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4735,7 +4844,7 @@ func (x *GetAttrRequest) String() string {
 func (*GetAttrRequest) ProtoMessage() {}
 
 func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[57]
+	mi := &file_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4748,7 +4857,7 @@ func (x *GetAttrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrRequest.ProtoReflect.Descriptor instead.
 func (*GetAttrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{57}
+	return file_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GetAttrRequest) GetIno() uint64 {
@@ -4805,7 +4914,7 @@ type GetAttrReply struct {
 
 func (x *GetAttrReply) Reset() {
 	*x = GetAttrReply{}
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4817,7 +4926,7 @@ func (x *GetAttrReply) String() string {
 func (*GetAttrReply) ProtoMessage() {}
 
 func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[58]
+	mi := &file_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4830,7 +4939,7 @@ func (x *GetAttrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAttrReply.ProtoReflect.Descriptor instead.
 func (*GetAttrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{58}
+	return file_meta_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *GetAttrReply) GetErrno() uint32 {
@@ -4872,7 +4981,7 @@ type MissedNames struct {
 
 func (x *MissedNames) Reset() {
 	*x = MissedNames{}
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4884,7 +4993,7 @@ func (x *MissedNames) String() string {
 func (*MissedNames) ProtoMessage() {}
 
 func (x *MissedNames) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[59]
+	mi := &file_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4897,7 +5006,7 @@ func (x *MissedNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames.ProtoReflect.Descriptor instead.
 func (*MissedNames) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{59}
+	return file_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MissedNames) GetNames() []*MissedNames_Name {
@@ -4927,7 +5036,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4939,7 +5048,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[60]
+	mi := &file_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4952,7 +5061,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{60}
+	return file_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *OpenRequest) GetSession() uint64 {
@@ -5003,7 +5112,7 @@ type OpenReply struct {
 
 func (x *OpenReply) Reset() {
 	*x = OpenReply{}
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5124,7 @@ func (x *OpenReply) String() string {
 func (*OpenReply) ProtoMessage() {}
 
 func (x *OpenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[61]
+	mi := &file_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5137,7 @@ func (x *OpenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenReply.ProtoReflect.Descriptor instead.
 func (*OpenReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{61}
+	return file_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *OpenReply) GetErrno() uint32 {
@@ -5079,7 +5188,7 @@ type ExtentsRequest struct {
 
 func (x *ExtentsRequest) Reset() {
 	*x = ExtentsRequest{}
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5091,7 +5200,7 @@ func (x *ExtentsRequest) String() string {
 func (*ExtentsRequest) ProtoMessage() {}
 
 func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[62]
+	mi := &file_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5104,7 +5213,7 @@ func (x *ExtentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsRequest.ProtoReflect.Descriptor instead.
 func (*ExtentsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{62}
+	return file_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ExtentsRequest) GetIno() uint64 {
@@ -5155,7 +5264,7 @@ type ExtentsReply struct {
 
 func (x *ExtentsReply) Reset() {
 	*x = ExtentsReply{}
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5167,7 +5276,7 @@ func (x *ExtentsReply) String() string {
 func (*ExtentsReply) ProtoMessage() {}
 
 func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[63]
+	mi := &file_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5180,7 +5289,7 @@ func (x *ExtentsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtentsReply.ProtoReflect.Descriptor instead.
 func (*ExtentsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{63}
+	return file_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ExtentsReply) GetErrno() uint32 {
@@ -5232,7 +5341,7 @@ type NearRequest struct {
 
 func (x *NearRequest) Reset() {
 	*x = NearRequest{}
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5244,7 +5353,7 @@ func (x *NearRequest) String() string {
 func (*NearRequest) ProtoMessage() {}
 
 func (x *NearRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[64]
+	mi := &file_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5257,7 +5366,7 @@ func (x *NearRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearRequest.ProtoReflect.Descriptor instead.
 func (*NearRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{64}
+	return file_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *NearRequest) GetSession() uint64 {
@@ -5305,7 +5414,7 @@ type NearReply struct {
 
 func (x *NearReply) Reset() {
 	*x = NearReply{}
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5317,7 +5426,7 @@ func (x *NearReply) String() string {
 func (*NearReply) ProtoMessage() {}
 
 func (x *NearReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[65]
+	mi := &file_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5330,7 +5439,7 @@ func (x *NearReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearReply.ProtoReflect.Descriptor instead.
 func (*NearReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{65}
+	return file_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *NearReply) GetFiles() []*NearFile {
@@ -5357,7 +5466,7 @@ type NearFile struct {
 
 func (x *NearFile) Reset() {
 	*x = NearFile{}
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5369,7 +5478,7 @@ func (x *NearFile) String() string {
 func (*NearFile) ProtoMessage() {}
 
 func (x *NearFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[66]
+	mi := &file_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5382,7 +5491,7 @@ func (x *NearFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NearFile.ProtoReflect.Descriptor instead.
 func (*NearFile) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{66}
+	return file_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *NearFile) GetAttr() *Attr {
@@ -5416,7 +5525,7 @@ type ReadDirRequest struct {
 
 func (x *ReadDirRequest) Reset() {
 	*x = ReadDirRequest{}
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5428,7 +5537,7 @@ func (x *ReadDirRequest) String() string {
 func (*ReadDirRequest) ProtoMessage() {}
 
 func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[67]
+	mi := &file_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5441,7 +5550,7 @@ func (x *ReadDirRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirRequest.ProtoReflect.Descriptor instead.
 func (*ReadDirRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReadDirRequest) GetIno() uint64 {
@@ -5507,7 +5616,7 @@ type ReadDirReply struct {
 
 func (x *ReadDirReply) Reset() {
 	*x = ReadDirReply{}
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5519,7 +5628,7 @@ func (x *ReadDirReply) String() string {
 func (*ReadDirReply) ProtoMessage() {}
 
 func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[68]
+	mi := &file_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5532,7 +5641,7 @@ func (x *ReadDirReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadDirReply.ProtoReflect.Descriptor instead.
 func (*ReadDirReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReadDirReply) GetErrno() uint32 {
@@ -5590,7 +5699,7 @@ type DirEntry struct {
 
 func (x *DirEntry) Reset() {
 	*x = DirEntry{}
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5602,7 +5711,7 @@ func (x *DirEntry) String() string {
 func (*DirEntry) ProtoMessage() {}
 
 func (x *DirEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[69]
+	mi := &file_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5615,7 +5724,7 @@ func (x *DirEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DirEntry.ProtoReflect.Descriptor instead.
 func (*DirEntry) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DirEntry) GetName() []byte {
@@ -5663,7 +5772,7 @@ type ReadlinkRequest struct {
 
 func (x *ReadlinkRequest) Reset() {
 	*x = ReadlinkRequest{}
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5675,7 +5784,7 @@ func (x *ReadlinkRequest) String() string {
 func (*ReadlinkRequest) ProtoMessage() {}
 
 func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[70]
+	mi := &file_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5688,7 +5797,7 @@ func (x *ReadlinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkRequest.ProtoReflect.Descriptor instead.
 func (*ReadlinkRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReadlinkRequest) GetIno() uint64 {
@@ -5715,7 +5824,7 @@ type ReadlinkReply struct {
 
 func (x *ReadlinkReply) Reset() {
 	*x = ReadlinkReply{}
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +5836,7 @@ func (x *ReadlinkReply) String() string {
 func (*ReadlinkReply) ProtoMessage() {}
 
 func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[71]
+	mi := &file_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +5849,7 @@ func (x *ReadlinkReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadlinkReply.ProtoReflect.Descriptor instead.
 func (*ReadlinkReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReadlinkReply) GetErrno() uint32 {
@@ -5769,7 +5878,7 @@ type GetXattrRequest struct {
 
 func (x *GetXattrRequest) Reset() {
 	*x = GetXattrRequest{}
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5781,7 +5890,7 @@ func (x *GetXattrRequest) String() string {
 func (*GetXattrRequest) ProtoMessage() {}
 
 func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[72]
+	mi := &file_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5794,7 +5903,7 @@ func (x *GetXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrRequest.ProtoReflect.Descriptor instead.
 func (*GetXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GetXattrRequest) GetIno() uint64 {
@@ -5835,7 +5944,7 @@ type GetXattrReply struct {
 
 func (x *GetXattrReply) Reset() {
 	*x = GetXattrReply{}
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5847,7 +5956,7 @@ func (x *GetXattrReply) String() string {
 func (*GetXattrReply) ProtoMessage() {}
 
 func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[73]
+	mi := &file_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5860,7 +5969,7 @@ func (x *GetXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetXattrReply.ProtoReflect.Descriptor instead.
 func (*GetXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *GetXattrReply) GetErrno() uint32 {
@@ -5888,7 +5997,7 @@ type ListXattrRequest struct {
 
 func (x *ListXattrRequest) Reset() {
 	*x = ListXattrRequest{}
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5900,7 +6009,7 @@ func (x *ListXattrRequest) String() string {
 func (*ListXattrRequest) ProtoMessage() {}
 
 func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[74]
+	mi := &file_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5913,7 +6022,7 @@ func (x *ListXattrRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrRequest.ProtoReflect.Descriptor instead.
 func (*ListXattrRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListXattrRequest) GetIno() uint64 {
@@ -5947,7 +6056,7 @@ type ListXattrReply struct {
 
 func (x *ListXattrReply) Reset() {
 	*x = ListXattrReply{}
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5959,7 +6068,7 @@ func (x *ListXattrReply) String() string {
 func (*ListXattrReply) ProtoMessage() {}
 
 func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[75]
+	mi := &file_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5972,7 +6081,7 @@ func (x *ListXattrReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListXattrReply.ProtoReflect.Descriptor instead.
 func (*ListXattrReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListXattrReply) GetErrno() uint32 {
@@ -6002,7 +6111,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6014,7 +6123,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[76]
+	mi := &file_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6027,7 +6136,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *AskRequest) GetSession() uint64 {
@@ -6075,7 +6184,7 @@ type AskReply struct {
 
 func (x *AskReply) Reset() {
 	*x = AskReply{}
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6087,7 +6196,7 @@ func (x *AskReply) String() string {
 func (*AskReply) ProtoMessage() {}
 
 func (x *AskReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[77]
+	mi := &file_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6100,7 +6209,7 @@ func (x *AskReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskReply.ProtoReflect.Descriptor instead.
 func (*AskReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AskReply) GetErrno() uint32 {
@@ -6128,7 +6237,7 @@ type WaitLockRequest struct {
 
 func (x *WaitLockRequest) Reset() {
 	*x = WaitLockRequest{}
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6140,7 +6249,7 @@ func (x *WaitLockRequest) String() string {
 func (*WaitLockRequest) ProtoMessage() {}
 
 func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[78]
+	mi := &file_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6153,7 +6262,7 @@ func (x *WaitLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockRequest.ProtoReflect.Descriptor instead.
 func (*WaitLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *WaitLockRequest) GetSession() uint64 {
@@ -6186,7 +6295,7 @@ type WaitLockReply struct {
 
 func (x *WaitLockReply) Reset() {
 	*x = WaitLockReply{}
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6198,7 +6307,7 @@ func (x *WaitLockReply) String() string {
 func (*WaitLockReply) ProtoMessage() {}
 
 func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[79]
+	mi := &file_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6211,7 +6320,7 @@ func (x *WaitLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitLockReply.ProtoReflect.Descriptor instead.
 func (*WaitLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *WaitLockReply) GetErrno() uint32 {
@@ -6232,7 +6341,7 @@ type ClosingLockRequest struct {
 
 func (x *ClosingLockRequest) Reset() {
 	*x = ClosingLockRequest{}
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6244,7 +6353,7 @@ func (x *ClosingLockRequest) String() string {
 func (*ClosingLockRequest) ProtoMessage() {}
 
 func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[80]
+	mi := &file_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6257,7 +6366,7 @@ func (x *ClosingLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockRequest.ProtoReflect.Descriptor instead.
 func (*ClosingLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ClosingLockRequest) GetSession() uint64 {
@@ -6289,7 +6398,7 @@ type ClosingLockReply struct {
 
 func (x *ClosingLockReply) Reset() {
 	*x = ClosingLockReply{}
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6301,7 +6410,7 @@ func (x *ClosingLockReply) String() string {
 func (*ClosingLockReply) ProtoMessage() {}
 
 func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[81]
+	mi := &file_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6314,7 +6423,7 @@ func (x *ClosingLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingLockReply.ProtoReflect.Descriptor instead.
 func (*ClosingLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_proto_rawDescGZIP(), []int{82}
 }
 
 type GetLockRequest struct {
@@ -6328,7 +6437,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6340,7 +6449,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[82]
+	mi := &file_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6353,7 +6462,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GetLockRequest) GetSession() uint64 {
@@ -6388,7 +6497,7 @@ type GetLockReply struct {
 
 func (x *GetLockReply) Reset() {
 	*x = GetLockReply{}
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6400,7 +6509,7 @@ func (x *GetLockReply) String() string {
 func (*GetLockReply) ProtoMessage() {}
 
 func (x *GetLockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[83]
+	mi := &file_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6413,7 +6522,7 @@ func (x *GetLockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockReply.ProtoReflect.Descriptor instead.
 func (*GetLockReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetLockReply) GetErrno() uint32 {
@@ -6446,7 +6555,7 @@ type StatFSRequest struct {
 
 func (x *StatFSRequest) Reset() {
 	*x = StatFSRequest{}
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6458,7 +6567,7 @@ func (x *StatFSRequest) String() string {
 func (*StatFSRequest) ProtoMessage() {}
 
 func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[84]
+	mi := &file_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6471,7 +6580,7 @@ func (x *StatFSRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSRequest.ProtoReflect.Descriptor instead.
 func (*StatFSRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *StatFSRequest) GetIno() uint64 {
@@ -6493,7 +6602,7 @@ type StatFSReply struct {
 
 func (x *StatFSReply) Reset() {
 	*x = StatFSReply{}
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6505,7 +6614,7 @@ func (x *StatFSReply) String() string {
 func (*StatFSReply) ProtoMessage() {}
 
 func (x *StatFSReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[85]
+	mi := &file_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6518,7 +6627,7 @@ func (x *StatFSReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatFSReply.ProtoReflect.Descriptor instead.
 func (*StatFSReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *StatFSReply) GetTotalBytes() uint64 {
@@ -6564,7 +6673,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6576,7 +6685,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[86]
+	mi := &file_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6589,7 +6698,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Server) GetId() uint64 {
@@ -6658,7 +6767,7 @@ type ClusterMap struct {
 
 func (x *ClusterMap) Reset() {
 	*x = ClusterMap{}
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6670,7 +6779,7 @@ func (x *ClusterMap) String() string {
 func (*ClusterMap) ProtoMessage() {}
 
 func (x *ClusterMap) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[87]
+	mi := &file_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6683,7 +6792,7 @@ func (x *ClusterMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMap.ProtoReflect.Descriptor instead.
 func (*ClusterMap) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ClusterMap) GetCluster() uint64 {
@@ -6752,7 +6861,7 @@ type Acting struct {
 
 func (x *Acting) Reset() {
 	*x = Acting{}
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6764,7 +6873,7 @@ func (x *Acting) String() string {
 func (*Acting) ProtoMessage() {}
 
 func (x *Acting) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[88]
+	mi := &file_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6777,7 +6886,7 @@ func (x *Acting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acting.ProtoReflect.Descriptor instead.
 func (*Acting) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Acting) GetPg() uint32 {
@@ -6802,7 +6911,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6814,7 +6923,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[89]
+	mi := &file_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6827,7 +6936,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_proto_rawDescGZIP(), []int{90}
 }
 
 type HelloReply struct {
@@ -6849,7 +6958,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6861,7 +6970,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[90]
+	mi := &file_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6874,7 +6983,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *HelloReply) GetCluster() uint64 {
@@ -6966,7 +7075,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6978,7 +7087,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[91]
+	mi := &file_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6991,7 +7100,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *JoinRequest) GetServer() *Server {
@@ -7034,7 +7143,7 @@ type JoinReply struct {
 
 func (x *JoinReply) Reset() {
 	*x = JoinReply{}
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7155,7 @@ func (x *JoinReply) String() string {
 func (*JoinReply) ProtoMessage() {}
 
 func (x *JoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[92]
+	mi := &file_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7168,7 @@ func (x *JoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinReply.ProtoReflect.Descriptor instead.
 func (*JoinReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *JoinReply) GetCluster() uint64 {
@@ -7104,7 +7213,7 @@ type JoinMasterRequest struct {
 
 func (x *JoinMasterRequest) Reset() {
 	*x = JoinMasterRequest{}
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7116,7 +7225,7 @@ func (x *JoinMasterRequest) String() string {
 func (*JoinMasterRequest) ProtoMessage() {}
 
 func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[93]
+	mi := &file_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7129,7 +7238,7 @@ func (x *JoinMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterRequest.ProtoReflect.Descriptor instead.
 func (*JoinMasterRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *JoinMasterRequest) GetId() uint64 {
@@ -7184,7 +7293,7 @@ type JoinMasterReply struct {
 
 func (x *JoinMasterReply) Reset() {
 	*x = JoinMasterReply{}
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7196,7 +7305,7 @@ func (x *JoinMasterReply) String() string {
 func (*JoinMasterReply) ProtoMessage() {}
 
 func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[94]
+	mi := &file_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7209,7 +7318,7 @@ func (x *JoinMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMasterReply.ProtoReflect.Descriptor instead.
 func (*JoinMasterReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *JoinMasterReply) GetCluster() uint64 {
@@ -7237,7 +7346,7 @@ type WatchMapRequest struct {
 
 func (x *WatchMapRequest) Reset() {
 	*x = WatchMapRequest{}
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7249,7 +7358,7 @@ func (x *WatchMapRequest) String() string {
 func (*WatchMapRequest) ProtoMessage() {}
 
 func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[95]
+	mi := &file_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7262,7 +7371,7 @@ func (x *WatchMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMapRequest.ProtoReflect.Descriptor instead.
 func (*WatchMapRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *WatchMapRequest) GetEpoch() uint64 {
@@ -7296,7 +7405,7 @@ type ReportServerRequest struct {
 
 func (x *ReportServerRequest) Reset() {
 	*x = ReportServerRequest{}
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7308,7 +7417,7 @@ func (x *ReportServerRequest) String() string {
 func (*ReportServerRequest) ProtoMessage() {}
 
 func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[96]
+	mi := &file_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7321,7 +7430,7 @@ func (x *ReportServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerRequest.ProtoReflect.Descriptor instead.
 func (*ReportServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReportServerRequest) GetServer() uint64 {
@@ -7348,7 +7457,7 @@ type ReportServerReply struct {
 
 func (x *ReportServerReply) Reset() {
 	*x = ReportServerReply{}
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7360,7 +7469,7 @@ func (x *ReportServerReply) String() string {
 func (*ReportServerReply) ProtoMessage() {}
 
 func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[97]
+	mi := &file_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7373,7 +7482,7 @@ func (x *ReportServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServerReply.ProtoReflect.Descriptor instead.
 func (*ReportServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReportServerReply) GetEpoch() uint64 {
@@ -7402,7 +7511,7 @@ type ReportChunksRequest struct {
 
 func (x *ReportChunksRequest) Reset() {
 	*x = ReportChunksRequest{}
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7414,7 +7523,7 @@ func (x *ReportChunksRequest) String() string {
 func (*ReportChunksRequest) ProtoMessage() {}
 
 func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[98]
+	mi := &file_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7427,7 +7536,7 @@ func (x *ReportChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksRequest.ProtoReflect.Descriptor instead.
 func (*ReportChunksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ReportChunksRequest) GetServer() uint64 {
@@ -7469,7 +7578,7 @@ type GroupDigest struct {
 
 func (x *GroupDigest) Reset() {
 	*x = GroupDigest{}
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7481,7 +7590,7 @@ func (x *GroupDigest) String() string {
 func (*GroupDigest) ProtoMessage() {}
 
 func (x *GroupDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[99]
+	mi := &file_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7494,7 +7603,7 @@ func (x *GroupDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupDigest.ProtoReflect.Descriptor instead.
 func (*GroupDigest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GroupDigest) GetGroup() uint32 {
@@ -7525,7 +7634,7 @@ type ReportChunksReply struct {
 
 func (x *ReportChunksReply) Reset() {
 	*x = ReportChunksReply{}
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7537,7 +7646,7 @@ func (x *ReportChunksReply) String() string {
 func (*ReportChunksReply) ProtoMessage() {}
 
 func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[100]
+	mi := &file_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7550,7 +7659,7 @@ func (x *ReportChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportChunksReply.ProtoReflect.Descriptor instead.
 func (*ReportChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReportChunksReply) GetFree() []uint64 {
@@ -7606,7 +7715,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7618,7 +7727,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[101]
+	mi := &file_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7631,7 +7740,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Fragment) GetChunk() uint64 {
@@ -7665,7 +7774,7 @@ type ExpectRequest struct {
 
 func (x *ExpectRequest) Reset() {
 	*x = ExpectRequest{}
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7677,7 +7786,7 @@ func (x *ExpectRequest) String() string {
 func (*ExpectRequest) ProtoMessage() {}
 
 func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[102]
+	mi := &file_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7690,7 +7799,7 @@ func (x *ExpectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectRequest.ProtoReflect.Descriptor instead.
 func (*ExpectRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ExpectRequest) GetServer() uint64 {
@@ -7717,7 +7826,7 @@ type ExpectReply struct {
 
 func (x *ExpectReply) Reset() {
 	*x = ExpectReply{}
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7729,7 +7838,7 @@ func (x *ExpectReply) String() string {
 func (*ExpectReply) ProtoMessage() {}
 
 func (x *ExpectReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[103]
+	mi := &file_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7742,7 +7851,7 @@ func (x *ExpectReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpectReply.ProtoReflect.Descriptor instead.
 func (*ExpectReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ExpectReply) GetFragments() []*Fragment {
@@ -7773,7 +7882,7 @@ type RepairsRequest struct {
 
 func (x *RepairsRequest) Reset() {
 	*x = RepairsRequest{}
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7785,7 +7894,7 @@ func (x *RepairsRequest) String() string {
 func (*RepairsRequest) ProtoMessage() {}
 
 func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[104]
+	mi := &file_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7798,7 +7907,7 @@ func (x *RepairsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsRequest.ProtoReflect.Descriptor instead.
 func (*RepairsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RepairsRequest) GetServer() uint64 {
@@ -7856,7 +7965,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7868,7 +7977,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[105]
+	mi := &file_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7881,7 +7990,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Scrub) GetDone() uint64 {
@@ -7922,7 +8031,7 @@ type RepairsReply struct {
 
 func (x *RepairsReply) Reset() {
 	*x = RepairsReply{}
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7934,7 +8043,7 @@ func (x *RepairsReply) String() string {
 func (*RepairsReply) ProtoMessage() {}
 
 func (x *RepairsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[106]
+	mi := &file_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7947,7 +8056,7 @@ func (x *RepairsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply.ProtoReflect.Descriptor instead.
 func (*RepairsReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RepairsReply) GetRepairs() []*RepairsReply_Repair {
@@ -7974,7 +8083,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7986,7 +8095,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[107]
+	mi := &file_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7999,7 +8108,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RaftMessage) GetTo() uint64 {
@@ -8030,7 +8139,7 @@ type SnapshotPart struct {
 
 func (x *SnapshotPart) Reset() {
 	*x = SnapshotPart{}
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8042,7 +8151,7 @@ func (x *SnapshotPart) String() string {
 func (*SnapshotPart) ProtoMessage() {}
 
 func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[108]
+	mi := &file_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8055,7 +8164,7 @@ func (x *SnapshotPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPart.ProtoReflect.Descriptor instead.
 func (*SnapshotPart) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SnapshotPart) GetTo() uint64 {
@@ -8108,7 +8217,7 @@ type RaftDone struct {
 
 func (x *RaftDone) Reset() {
 	*x = RaftDone{}
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8120,7 +8229,7 @@ func (x *RaftDone) String() string {
 func (*RaftDone) ProtoMessage() {}
 
 func (x *RaftDone) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[109]
+	mi := &file_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8133,7 +8242,7 @@ func (x *RaftDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftDone.ProtoReflect.Descriptor instead.
 func (*RaftDone) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{109}
+	return file_meta_proto_rawDescGZIP(), []int{110}
 }
 
 type LeaveRequest struct {
@@ -8146,7 +8255,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_meta_proto_msgTypes[110]
+	mi := &file_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +8267,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[110]
+	mi := &file_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +8280,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{110}
+	return file_meta_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -8196,7 +8305,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8208,7 +8317,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[111]
+	mi := &file_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8221,7 +8330,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{111}
+	return file_meta_proto_rawDescGZIP(), []int{112}
 }
 
 type ConfirmRequest struct {
@@ -8234,7 +8343,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8246,7 +8355,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[112]
+	mi := &file_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8259,7 +8368,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{112}
+	return file_meta_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ConfirmRequest) GetNode() uint64 {
@@ -8285,7 +8394,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8297,7 +8406,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[113]
+	mi := &file_meta_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8310,7 +8419,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{113}
+	return file_meta_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ConfirmReply) GetOwn() bool {
@@ -8332,7 +8441,7 @@ type Activity_Row struct {
 
 func (x *Activity_Row) Reset() {
 	*x = Activity_Row{}
-	mi := &file_meta_proto_msgTypes[114]
+	mi := &file_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8344,7 +8453,7 @@ func (x *Activity_Row) String() string {
 func (*Activity_Row) ProtoMessage() {}
 
 func (x *Activity_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[114]
+	mi := &file_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8357,7 +8466,7 @@ func (x *Activity_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity_Row.ProtoReflect.Descriptor instead.
 func (*Activity_Row) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{28, 0}
+	return file_meta_proto_rawDescGZIP(), []int{29, 0}
 }
 
 func (x *Activity_Row) GetPlace() *Place {
@@ -8409,7 +8518,7 @@ type Activity_Operation struct {
 
 func (x *Activity_Operation) Reset() {
 	*x = Activity_Operation{}
-	mi := &file_meta_proto_msgTypes[115]
+	mi := &file_meta_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8421,7 +8530,7 @@ func (x *Activity_Operation) String() string {
 func (*Activity_Operation) ProtoMessage() {}
 
 func (x *Activity_Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[115]
+	mi := &file_meta_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8434,7 +8543,7 @@ func (x *Activity_Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity_Operation.ProtoReflect.Descriptor instead.
 func (*Activity_Operation) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{28, 1}
+	return file_meta_proto_rawDescGZIP(), []int{29, 1}
 }
 
 func (x *Activity_Operation) GetName() string {
@@ -8538,7 +8647,7 @@ type MissedNames_Name struct {
 
 func (x *MissedNames_Name) Reset() {
 	*x = MissedNames_Name{}
-	mi := &file_meta_proto_msgTypes[116]
+	mi := &file_meta_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8550,7 +8659,7 @@ func (x *MissedNames_Name) String() string {
 func (*MissedNames_Name) ProtoMessage() {}
 
 func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[116]
+	mi := &file_meta_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8563,7 +8672,7 @@ func (x *MissedNames_Name) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedNames_Name.ProtoReflect.Descriptor instead.
 func (*MissedNames_Name) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{59, 0}
+	return file_meta_proto_rawDescGZIP(), []int{60, 0}
 }
 
 func (x *MissedNames_Name) GetName() []byte {
@@ -8590,7 +8699,7 @@ type RepairsReply_Source struct {
 
 func (x *RepairsReply_Source) Reset() {
 	*x = RepairsReply_Source{}
-	mi := &file_meta_proto_msgTypes[118]
+	mi := &file_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8602,7 +8711,7 @@ func (x *RepairsReply_Source) String() string {
 func (*RepairsReply_Source) ProtoMessage() {}
 
 func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[118]
+	mi := &file_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8615,7 +8724,7 @@ func (x *RepairsReply_Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Source.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Source) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{106, 0}
+	return file_meta_proto_rawDescGZIP(), []int{107, 0}
 }
 
 func (x *RepairsReply_Source) GetFragment() uint32 {
@@ -8643,7 +8752,7 @@ type RepairsReply_Repair struct {
 
 func (x *RepairsReply_Repair) Reset() {
 	*x = RepairsReply_Repair{}
-	mi := &file_meta_proto_msgTypes[119]
+	mi := &file_meta_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8655,7 +8764,7 @@ func (x *RepairsReply_Repair) String() string {
 func (*RepairsReply_Repair) ProtoMessage() {}
 
 func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[119]
+	mi := &file_meta_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8668,7 +8777,7 @@ func (x *RepairsReply_Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Repair.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Repair) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{106, 1}
+	return file_meta_proto_rawDescGZIP(), []int{107, 1}
 }
 
 func (x *RepairsReply_Repair) GetFragment() *Fragment {
@@ -8703,7 +8812,7 @@ type RepairsReply_Reclaim struct {
 
 func (x *RepairsReply_Reclaim) Reset() {
 	*x = RepairsReply_Reclaim{}
-	mi := &file_meta_proto_msgTypes[120]
+	mi := &file_meta_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8715,7 +8824,7 @@ func (x *RepairsReply_Reclaim) String() string {
 func (*RepairsReply_Reclaim) ProtoMessage() {}
 
 func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_proto_msgTypes[120]
+	mi := &file_meta_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8728,7 +8837,7 @@ func (x *RepairsReply_Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RepairsReply_Reclaim.ProtoReflect.Descriptor instead.
 func (*RepairsReply_Reclaim) Descriptor() ([]byte, []int) {
-	return file_meta_proto_rawDescGZIP(), []int{106, 2}
+	return file_meta_proto_rawDescGZIP(), []int{107, 2}
 }
 
 func (x *RepairsReply_Reclaim) GetFragment() *Fragment {
@@ -8794,7 +8903,7 @@ const file_meta_proto_rawDesc = "" +
 	"leaderAddr\"-\n" +
 	"\aIDRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xff\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xaf\x02\n" +
 	"\x05Lease\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x12\x16\n" +
@@ -8805,7 +8914,9 @@ const file_meta_proto_rawDesc = "" +
 	"\x06queued\x18\a \x01(\bR\x06queued\x12\x1d\n" +
 	"\n" +
 	"same_bytes\x18\b \x01(\bR\tsameBytes\x12\x16\n" +
-	"\x06polled\x18\t \x01(\bR\x06polled\"*\n" +
+	"\x06polled\x18\t \x01(\bR\x06polled\x12.\n" +
+	"\astripes\x18\n" +
+	" \x01(\v2\x14.dfs.meta.v1.StripesR\astripes\"*\n" +
 	"\x0eRecallsRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\"\xce\x02\n" +
 	"\x06Recall\x12*\n" +
@@ -8865,10 +8976,16 @@ const file_meta_proto_rawDesc = "" +
 	"keepsNames\x12\x1f\n" +
 	"\vkeeps_pages\x18\x06 \x01(\bR\n" +
 	"keepsPages\"\r\n" +
-	"\vReturnReply\"<\n" +
+	"\vReturnReply\"l\n" +
 	"\x0eAcquireRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
-	"\x03ino\x18\x02 \x01(\x04R\x03ino\"\xb6\x01\n" +
+	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12.\n" +
+	"\astripes\x18\x03 \x01(\v2\x14.dfs.meta.v1.StripesR\astripes\"W\n" +
+	"\aStripes\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x14\n" +
+	"\x05width\x18\x03 \x01(\x04R\x05width\x12\x12\n" +
+	"\x04step\x18\x04 \x01(\x04R\x04step\"\xb6\x01\n" +
 	"\x12OpenSessionRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1e\n" +
 	"\n" +
@@ -8892,7 +9009,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x02at\x18\x05 \x01(\x04R\x02at\"?\n" +
 	"\vMayUseReply\x12\x16\n" +
 	"\x06writes\x18\x01 \x01(\bR\x06writes\x12\x18\n" +
-	"\arecords\x18\x02 \x03(\rR\arecords\"\x81\x03\n" +
+	"\arecords\x18\x02 \x03(\rR\arecords\"\x9b\x03\n" +
 	"\x10HeartbeatRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -8909,7 +9026,8 @@ const file_meta_proto_rawDesc = "" +
 	" \x01(\rR\vunderstands\x12%\n" +
 	"\x04work\x18\v \x01(\v2\x11.dfs.meta.v1.WorkR\x04work\x12\x10\n" +
 	"\x03top\x18\f \x01(\x06R\x03top\x12\x14\n" +
-	"\x05phase\x18\r \x01(\x04R\x05phase\"\x8a\x04\n" +
+	"\x05phase\x18\r \x01(\x04R\x05phase\x12\x18\n" +
+	"\astriped\x18\x0e \x03(\x04R\astriped\"\x8a\x04\n" +
 	"\x0eHeartbeatReply\x12\x18\n" +
 	"\aexpired\x18\x01 \x01(\bR\aexpired\x12\x1f\n" +
 	"\vleader_term\x18\x02 \x01(\x04R\n" +
@@ -8932,7 +9050,7 @@ const file_meta_proto_rawDesc = "" +
 	"rowsWanted\x12+\n" +
 	"\x11operations_wanted\x18\x0e \x01(\rR\x10operationsWanted\x12\x19\n" +
 	"\bmay_rest\x18\x0f \x01(\bR\amayRest\x12\x1a\n" +
-	"\bsecurity\x18\x10 \x01(\tR\bsecurity\"\x84\x01\n" +
+	"\bsecurity\x18\x10 \x01(\tR\bsecurity\"\xbb\x01\n" +
 	"\x04Work\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -8940,7 +9058,9 @@ const file_meta_proto_rawDesc = "" +
 	"\x05nanos\x18\x02 \x01(\x04R\x05nanos\x12\x12\n" +
 	"\x04read\x18\x03 \x01(\x04R\x04read\x12\x18\n" +
 	"\awritten\x18\x04 \x01(\x04R\awritten\x12\x18\n" +
-	"\arecalls\x18\x05 \x01(\x04R\arecalls\"E\n" +
+	"\arecalls\x18\x05 \x01(\x04R\arecalls\x12\x18\n" +
+	"\afetched\x18\x06 \x01(\x04R\afetched\x12\x1b\n" +
+	"\tfrom_disk\x18\a \x01(\x04R\bfromDisk\"E\n" +
 	"\x05Place\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\x04R\x06folder\x12\x12\n" +
@@ -9520,7 +9640,7 @@ func file_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
+var file_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_meta_proto_goTypes = []any{
 	(Feature)(0),                   // 0: dfs.meta.v1.Feature
 	(TrashTakes)(0),                // 1: dfs.meta.v1.TrashTakes
@@ -9545,107 +9665,108 @@ var file_meta_proto_goTypes = []any{
 	(*Returned)(nil),               // 20: dfs.meta.v1.Returned
 	(*ReturnReply)(nil),            // 21: dfs.meta.v1.ReturnReply
 	(*AcquireRequest)(nil),         // 22: dfs.meta.v1.AcquireRequest
-	(*OpenSessionRequest)(nil),     // 23: dfs.meta.v1.OpenSessionRequest
-	(*OpenSessionReply)(nil),       // 24: dfs.meta.v1.OpenSessionReply
-	(*MayUseRequest)(nil),          // 25: dfs.meta.v1.MayUseRequest
-	(*MayUseReply)(nil),            // 26: dfs.meta.v1.MayUseReply
-	(*HeartbeatRequest)(nil),       // 27: dfs.meta.v1.HeartbeatRequest
-	(*HeartbeatReply)(nil),         // 28: dfs.meta.v1.HeartbeatReply
-	(*Work)(nil),                   // 29: dfs.meta.v1.Work
-	(*Place)(nil),                  // 30: dfs.meta.v1.Place
-	(*Activity)(nil),               // 31: dfs.meta.v1.Activity
-	(*ReportActivityReply)(nil),    // 32: dfs.meta.v1.ReportActivityReply
-	(*CloseSessionRequest)(nil),    // 33: dfs.meta.v1.CloseSessionRequest
-	(*CloseSessionReply)(nil),      // 34: dfs.meta.v1.CloseSessionReply
-	(*MutateRequest)(nil),          // 35: dfs.meta.v1.MutateRequest
-	(*MutateReply)(nil),            // 36: dfs.meta.v1.MutateReply
-	(*Mutation)(nil),               // 37: dfs.meta.v1.Mutation
-	(*MutationReply)(nil),          // 38: dfs.meta.v1.MutationReply
-	(*Create)(nil),                 // 39: dfs.meta.v1.Create
-	(*Link)(nil),                   // 40: dfs.meta.v1.Link
-	(*Unlink)(nil),                 // 41: dfs.meta.v1.Unlink
-	(*Rmdir)(nil),                  // 42: dfs.meta.v1.Rmdir
-	(*Rename)(nil),                 // 43: dfs.meta.v1.Rename
-	(*SetAttr)(nil),                // 44: dfs.meta.v1.SetAttr
-	(*SetXattr)(nil),               // 45: dfs.meta.v1.SetXattr
-	(*RemoveXattr)(nil),            // 46: dfs.meta.v1.RemoveXattr
-	(*Commit)(nil),                 // 47: dfs.meta.v1.Commit
-	(*FileCommit)(nil),             // 48: dfs.meta.v1.FileCommit
-	(*ChunkCommit)(nil),            // 49: dfs.meta.v1.ChunkCommit
-	(*Lock)(nil),                   // 50: dfs.meta.v1.Lock
-	(*SetLock)(nil),                // 51: dfs.meta.v1.SetLock
-	(*PutLocks)(nil),               // 52: dfs.meta.v1.PutLocks
-	(*Fallocate)(nil),              // 53: dfs.meta.v1.Fallocate
-	(*CopyRange)(nil),              // 54: dfs.meta.v1.CopyRange
-	(*Access)(nil),                 // 55: dfs.meta.v1.Access
-	(*SetPolicy)(nil),              // 56: dfs.meta.v1.SetPolicy
-	(*GrantIDs)(nil),               // 57: dfs.meta.v1.GrantIDs
-	(*LookupRequest)(nil),          // 58: dfs.meta.v1.LookupRequest
-	(*LookupReply)(nil),            // 59: dfs.meta.v1.LookupReply
-	(*GetAttrRequest)(nil),         // 60: dfs.meta.v1.GetAttrRequest
-	(*GetAttrReply)(nil),           // 61: dfs.meta.v1.GetAttrReply
-	(*MissedNames)(nil),            // 62: dfs.meta.v1.MissedNames
-	(*OpenRequest)(nil),            // 63: dfs.meta.v1.OpenRequest
-	(*OpenReply)(nil),              // 64: dfs.meta.v1.OpenReply
-	(*ExtentsRequest)(nil),         // 65: dfs.meta.v1.ExtentsRequest
-	(*ExtentsReply)(nil),           // 66: dfs.meta.v1.ExtentsReply
-	(*NearRequest)(nil),            // 67: dfs.meta.v1.NearRequest
-	(*NearReply)(nil),              // 68: dfs.meta.v1.NearReply
-	(*NearFile)(nil),               // 69: dfs.meta.v1.NearFile
-	(*ReadDirRequest)(nil),         // 70: dfs.meta.v1.ReadDirRequest
-	(*ReadDirReply)(nil),           // 71: dfs.meta.v1.ReadDirReply
-	(*DirEntry)(nil),               // 72: dfs.meta.v1.DirEntry
-	(*ReadlinkRequest)(nil),        // 73: dfs.meta.v1.ReadlinkRequest
-	(*ReadlinkReply)(nil),          // 74: dfs.meta.v1.ReadlinkReply
-	(*GetXattrRequest)(nil),        // 75: dfs.meta.v1.GetXattrRequest
-	(*GetXattrReply)(nil),          // 76: dfs.meta.v1.GetXattrReply
-	(*ListXattrRequest)(nil),       // 77: dfs.meta.v1.ListXattrRequest
-	(*ListXattrReply)(nil),         // 78: dfs.meta.v1.ListXattrReply
-	(*AskRequest)(nil),             // 79: dfs.meta.v1.AskRequest
-	(*AskReply)(nil),               // 80: dfs.meta.v1.AskReply
-	(*WaitLockRequest)(nil),        // 81: dfs.meta.v1.WaitLockRequest
-	(*WaitLockReply)(nil),          // 82: dfs.meta.v1.WaitLockReply
-	(*ClosingLockRequest)(nil),     // 83: dfs.meta.v1.ClosingLockRequest
-	(*ClosingLockReply)(nil),       // 84: dfs.meta.v1.ClosingLockReply
-	(*GetLockRequest)(nil),         // 85: dfs.meta.v1.GetLockRequest
-	(*GetLockReply)(nil),           // 86: dfs.meta.v1.GetLockReply
-	(*StatFSRequest)(nil),          // 87: dfs.meta.v1.StatFSRequest
-	(*StatFSReply)(nil),            // 88: dfs.meta.v1.StatFSReply
-	(*Server)(nil),                 // 89: dfs.meta.v1.Server
-	(*ClusterMap)(nil),             // 90: dfs.meta.v1.ClusterMap
-	(*Acting)(nil),                 // 91: dfs.meta.v1.Acting
-	(*HelloRequest)(nil),           // 92: dfs.meta.v1.HelloRequest
-	(*HelloReply)(nil),             // 93: dfs.meta.v1.HelloReply
-	(*JoinRequest)(nil),            // 94: dfs.meta.v1.JoinRequest
-	(*JoinReply)(nil),              // 95: dfs.meta.v1.JoinReply
-	(*JoinMasterRequest)(nil),      // 96: dfs.meta.v1.JoinMasterRequest
-	(*JoinMasterReply)(nil),        // 97: dfs.meta.v1.JoinMasterReply
-	(*WatchMapRequest)(nil),        // 98: dfs.meta.v1.WatchMapRequest
-	(*ReportServerRequest)(nil),    // 99: dfs.meta.v1.ReportServerRequest
-	(*ReportServerReply)(nil),      // 100: dfs.meta.v1.ReportServerReply
-	(*ReportChunksRequest)(nil),    // 101: dfs.meta.v1.ReportChunksRequest
-	(*GroupDigest)(nil),            // 102: dfs.meta.v1.GroupDigest
-	(*ReportChunksReply)(nil),      // 103: dfs.meta.v1.ReportChunksReply
-	(*Fragment)(nil),               // 104: dfs.meta.v1.Fragment
-	(*ExpectRequest)(nil),          // 105: dfs.meta.v1.ExpectRequest
-	(*ExpectReply)(nil),            // 106: dfs.meta.v1.ExpectReply
-	(*RepairsRequest)(nil),         // 107: dfs.meta.v1.RepairsRequest
-	(*Scrub)(nil),                  // 108: dfs.meta.v1.Scrub
-	(*RepairsReply)(nil),           // 109: dfs.meta.v1.RepairsReply
-	(*RaftMessage)(nil),            // 110: dfs.meta.v1.RaftMessage
-	(*SnapshotPart)(nil),           // 111: dfs.meta.v1.SnapshotPart
-	(*RaftDone)(nil),               // 112: dfs.meta.v1.RaftDone
-	(*LeaveRequest)(nil),           // 113: dfs.meta.v1.LeaveRequest
-	(*LeaveReply)(nil),             // 114: dfs.meta.v1.LeaveReply
-	(*ConfirmRequest)(nil),         // 115: dfs.meta.v1.ConfirmRequest
-	(*ConfirmReply)(nil),           // 116: dfs.meta.v1.ConfirmReply
-	(*Activity_Row)(nil),           // 117: dfs.meta.v1.Activity.Row
-	(*Activity_Operation)(nil),     // 118: dfs.meta.v1.Activity.Operation
-	(*MissedNames_Name)(nil),       // 119: dfs.meta.v1.MissedNames.Name
-	nil,                            // 120: dfs.meta.v1.ClusterMap.SettingsEntry
-	(*RepairsReply_Source)(nil),    // 121: dfs.meta.v1.RepairsReply.Source
-	(*RepairsReply_Repair)(nil),    // 122: dfs.meta.v1.RepairsReply.Repair
-	(*RepairsReply_Reclaim)(nil),   // 123: dfs.meta.v1.RepairsReply.Reclaim
+	(*Stripes)(nil),                // 23: dfs.meta.v1.Stripes
+	(*OpenSessionRequest)(nil),     // 24: dfs.meta.v1.OpenSessionRequest
+	(*OpenSessionReply)(nil),       // 25: dfs.meta.v1.OpenSessionReply
+	(*MayUseRequest)(nil),          // 26: dfs.meta.v1.MayUseRequest
+	(*MayUseReply)(nil),            // 27: dfs.meta.v1.MayUseReply
+	(*HeartbeatRequest)(nil),       // 28: dfs.meta.v1.HeartbeatRequest
+	(*HeartbeatReply)(nil),         // 29: dfs.meta.v1.HeartbeatReply
+	(*Work)(nil),                   // 30: dfs.meta.v1.Work
+	(*Place)(nil),                  // 31: dfs.meta.v1.Place
+	(*Activity)(nil),               // 32: dfs.meta.v1.Activity
+	(*ReportActivityReply)(nil),    // 33: dfs.meta.v1.ReportActivityReply
+	(*CloseSessionRequest)(nil),    // 34: dfs.meta.v1.CloseSessionRequest
+	(*CloseSessionReply)(nil),      // 35: dfs.meta.v1.CloseSessionReply
+	(*MutateRequest)(nil),          // 36: dfs.meta.v1.MutateRequest
+	(*MutateReply)(nil),            // 37: dfs.meta.v1.MutateReply
+	(*Mutation)(nil),               // 38: dfs.meta.v1.Mutation
+	(*MutationReply)(nil),          // 39: dfs.meta.v1.MutationReply
+	(*Create)(nil),                 // 40: dfs.meta.v1.Create
+	(*Link)(nil),                   // 41: dfs.meta.v1.Link
+	(*Unlink)(nil),                 // 42: dfs.meta.v1.Unlink
+	(*Rmdir)(nil),                  // 43: dfs.meta.v1.Rmdir
+	(*Rename)(nil),                 // 44: dfs.meta.v1.Rename
+	(*SetAttr)(nil),                // 45: dfs.meta.v1.SetAttr
+	(*SetXattr)(nil),               // 46: dfs.meta.v1.SetXattr
+	(*RemoveXattr)(nil),            // 47: dfs.meta.v1.RemoveXattr
+	(*Commit)(nil),                 // 48: dfs.meta.v1.Commit
+	(*FileCommit)(nil),             // 49: dfs.meta.v1.FileCommit
+	(*ChunkCommit)(nil),            // 50: dfs.meta.v1.ChunkCommit
+	(*Lock)(nil),                   // 51: dfs.meta.v1.Lock
+	(*SetLock)(nil),                // 52: dfs.meta.v1.SetLock
+	(*PutLocks)(nil),               // 53: dfs.meta.v1.PutLocks
+	(*Fallocate)(nil),              // 54: dfs.meta.v1.Fallocate
+	(*CopyRange)(nil),              // 55: dfs.meta.v1.CopyRange
+	(*Access)(nil),                 // 56: dfs.meta.v1.Access
+	(*SetPolicy)(nil),              // 57: dfs.meta.v1.SetPolicy
+	(*GrantIDs)(nil),               // 58: dfs.meta.v1.GrantIDs
+	(*LookupRequest)(nil),          // 59: dfs.meta.v1.LookupRequest
+	(*LookupReply)(nil),            // 60: dfs.meta.v1.LookupReply
+	(*GetAttrRequest)(nil),         // 61: dfs.meta.v1.GetAttrRequest
+	(*GetAttrReply)(nil),           // 62: dfs.meta.v1.GetAttrReply
+	(*MissedNames)(nil),            // 63: dfs.meta.v1.MissedNames
+	(*OpenRequest)(nil),            // 64: dfs.meta.v1.OpenRequest
+	(*OpenReply)(nil),              // 65: dfs.meta.v1.OpenReply
+	(*ExtentsRequest)(nil),         // 66: dfs.meta.v1.ExtentsRequest
+	(*ExtentsReply)(nil),           // 67: dfs.meta.v1.ExtentsReply
+	(*NearRequest)(nil),            // 68: dfs.meta.v1.NearRequest
+	(*NearReply)(nil),              // 69: dfs.meta.v1.NearReply
+	(*NearFile)(nil),               // 70: dfs.meta.v1.NearFile
+	(*ReadDirRequest)(nil),         // 71: dfs.meta.v1.ReadDirRequest
+	(*ReadDirReply)(nil),           // 72: dfs.meta.v1.ReadDirReply
+	(*DirEntry)(nil),               // 73: dfs.meta.v1.DirEntry
+	(*ReadlinkRequest)(nil),        // 74: dfs.meta.v1.ReadlinkRequest
+	(*ReadlinkReply)(nil),          // 75: dfs.meta.v1.ReadlinkReply
+	(*GetXattrRequest)(nil),        // 76: dfs.meta.v1.GetXattrRequest
+	(*GetXattrReply)(nil),          // 77: dfs.meta.v1.GetXattrReply
+	(*ListXattrRequest)(nil),       // 78: dfs.meta.v1.ListXattrRequest
+	(*ListXattrReply)(nil),         // 79: dfs.meta.v1.ListXattrReply
+	(*AskRequest)(nil),             // 80: dfs.meta.v1.AskRequest
+	(*AskReply)(nil),               // 81: dfs.meta.v1.AskReply
+	(*WaitLockRequest)(nil),        // 82: dfs.meta.v1.WaitLockRequest
+	(*WaitLockReply)(nil),          // 83: dfs.meta.v1.WaitLockReply
+	(*ClosingLockRequest)(nil),     // 84: dfs.meta.v1.ClosingLockRequest
+	(*ClosingLockReply)(nil),       // 85: dfs.meta.v1.ClosingLockReply
+	(*GetLockRequest)(nil),         // 86: dfs.meta.v1.GetLockRequest
+	(*GetLockReply)(nil),           // 87: dfs.meta.v1.GetLockReply
+	(*StatFSRequest)(nil),          // 88: dfs.meta.v1.StatFSRequest
+	(*StatFSReply)(nil),            // 89: dfs.meta.v1.StatFSReply
+	(*Server)(nil),                 // 90: dfs.meta.v1.Server
+	(*ClusterMap)(nil),             // 91: dfs.meta.v1.ClusterMap
+	(*Acting)(nil),                 // 92: dfs.meta.v1.Acting
+	(*HelloRequest)(nil),           // 93: dfs.meta.v1.HelloRequest
+	(*HelloReply)(nil),             // 94: dfs.meta.v1.HelloReply
+	(*JoinRequest)(nil),            // 95: dfs.meta.v1.JoinRequest
+	(*JoinReply)(nil),              // 96: dfs.meta.v1.JoinReply
+	(*JoinMasterRequest)(nil),      // 97: dfs.meta.v1.JoinMasterRequest
+	(*JoinMasterReply)(nil),        // 98: dfs.meta.v1.JoinMasterReply
+	(*WatchMapRequest)(nil),        // 99: dfs.meta.v1.WatchMapRequest
+	(*ReportServerRequest)(nil),    // 100: dfs.meta.v1.ReportServerRequest
+	(*ReportServerReply)(nil),      // 101: dfs.meta.v1.ReportServerReply
+	(*ReportChunksRequest)(nil),    // 102: dfs.meta.v1.ReportChunksRequest
+	(*GroupDigest)(nil),            // 103: dfs.meta.v1.GroupDigest
+	(*ReportChunksReply)(nil),      // 104: dfs.meta.v1.ReportChunksReply
+	(*Fragment)(nil),               // 105: dfs.meta.v1.Fragment
+	(*ExpectRequest)(nil),          // 106: dfs.meta.v1.ExpectRequest
+	(*ExpectReply)(nil),            // 107: dfs.meta.v1.ExpectReply
+	(*RepairsRequest)(nil),         // 108: dfs.meta.v1.RepairsRequest
+	(*Scrub)(nil),                  // 109: dfs.meta.v1.Scrub
+	(*RepairsReply)(nil),           // 110: dfs.meta.v1.RepairsReply
+	(*RaftMessage)(nil),            // 111: dfs.meta.v1.RaftMessage
+	(*SnapshotPart)(nil),           // 112: dfs.meta.v1.SnapshotPart
+	(*RaftDone)(nil),               // 113: dfs.meta.v1.RaftDone
+	(*LeaveRequest)(nil),           // 114: dfs.meta.v1.LeaveRequest
+	(*LeaveReply)(nil),             // 115: dfs.meta.v1.LeaveReply
+	(*ConfirmRequest)(nil),         // 116: dfs.meta.v1.ConfirmRequest
+	(*ConfirmReply)(nil),           // 117: dfs.meta.v1.ConfirmReply
+	(*Activity_Row)(nil),           // 118: dfs.meta.v1.Activity.Row
+	(*Activity_Operation)(nil),     // 119: dfs.meta.v1.Activity.Operation
+	(*MissedNames_Name)(nil),       // 120: dfs.meta.v1.MissedNames.Name
+	nil,                            // 121: dfs.meta.v1.ClusterMap.SettingsEntry
+	(*RepairsReply_Source)(nil),    // 122: dfs.meta.v1.RepairsReply.Source
+	(*RepairsReply_Repair)(nil),    // 123: dfs.meta.v1.RepairsReply.Repair
+	(*RepairsReply_Reclaim)(nil),   // 124: dfs.meta.v1.RepairsReply.Reclaim
 }
 var file_meta_proto_depIdxs = []int32{
 	3,   // 0: dfs.meta.v1.Attr.atime:type_name -> dfs.meta.v1.Time
@@ -9653,183 +9774,185 @@ var file_meta_proto_depIdxs = []int32{
 	3,   // 2: dfs.meta.v1.Attr.ctime:type_name -> dfs.meta.v1.Time
 	3,   // 3: dfs.meta.v1.Attr.btime:type_name -> dfs.meta.v1.Time
 	4,   // 4: dfs.meta.v1.Lease.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 5: dfs.meta.v1.Recall.leases:type_name -> dfs.meta.v1.Lease
-	2,   // 6: dfs.meta.v1.Recall.kind:type_name -> dfs.meta.v1.Recall.Kind
-	12,  // 7: dfs.meta.v1.Recall.accounts:type_name -> dfs.meta.v1.Account
-	12,  // 8: dfs.meta.v1.GrantRequest.account:type_name -> dfs.meta.v1.Account
-	5,   // 9: dfs.meta.v1.ChangeSnapshotsRequest.cred:type_name -> dfs.meta.v1.Cred
-	20,  // 10: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
-	8,   // 11: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
-	8,   // 12: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
-	29,  // 13: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
-	9,   // 14: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
-	3,   // 15: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
-	117, // 16: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
-	118, // 17: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
-	37,  // 18: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	38,  // 19: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
-	9,   // 20: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
-	5,   // 21: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 22: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	39,  // 23: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	40,  // 24: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	41,  // 25: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	42,  // 26: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	43,  // 27: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	44,  // 28: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	45,  // 29: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	46,  // 30: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	47,  // 31: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	56,  // 32: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	57,  // 33: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	51,  // 34: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	52,  // 35: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	53,  // 36: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	54,  // 37: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	55,  // 38: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	4,   // 39: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 40: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	8,   // 41: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	3,   // 42: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	3,   // 43: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	48,  // 44: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	49,  // 45: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	6,   // 46: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	3,   // 47: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	3,   // 48: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	6,   // 49: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	50,  // 50: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	50,  // 51: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	3,   // 52: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	5,   // 53: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 54: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 55: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	6,   // 56: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	1,   // 57: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
-	4,   // 58: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	62,  // 59: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
-	9,   // 60: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	119, // 61: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
-	69,  // 62: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
-	5,   // 63: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 64: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 65: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 66: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 67: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 68: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 69: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	69,  // 70: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	9,   // 71: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 72: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 73: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	5,   // 74: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	72,  // 75: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	4,   // 76: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 77: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 78: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 79: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 80: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 81: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	50,  // 82: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	50,  // 83: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	50,  // 84: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	89,  // 85: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	91,  // 86: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	120, // 87: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	89,  // 88: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	102, // 89: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
-	104, // 90: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	108, // 91: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	122, // 92: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	123, // 93: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	30,  // 94: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	29,  // 95: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	30,  // 96: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	104, // 97: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	121, // 98: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	121, // 99: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	104, // 100: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	23,  // 101: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	27,  // 102: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	33,  // 103: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	35,  // 104: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	10,  // 105: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	19,  // 106: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	22,  // 107: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	58,  // 108: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	60,  // 109: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	63,  // 110: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	65,  // 111: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	67,  // 112: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	70,  // 113: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	73,  // 114: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	75,  // 115: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	77,  // 116: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	87,  // 117: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	81,  // 118: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	83,  // 119: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	85,  // 120: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	79,  // 121: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	13,  // 122: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	15,  // 123: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	17,  // 124: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	31,  // 125: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	92,  // 126: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	94,  // 127: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	96,  // 128: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	98,  // 129: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	99,  // 130: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	101, // 131: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	105, // 132: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	107, // 133: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	25,  // 134: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	113, // 135: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	115, // 136: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	110, // 137: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	111, // 138: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	24,  // 139: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	28,  // 140: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	34,  // 141: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	36,  // 142: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	11,  // 143: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	21,  // 144: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	61,  // 145: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	59,  // 146: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	61,  // 147: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	64,  // 148: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	66,  // 149: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	68,  // 150: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	71,  // 151: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	74,  // 152: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	76,  // 153: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	78,  // 154: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	88,  // 155: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	82,  // 156: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	84,  // 157: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	86,  // 158: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	80,  // 159: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	14,  // 160: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	16,  // 161: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	18,  // 162: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	32,  // 163: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	93,  // 164: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	95,  // 165: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	97,  // 166: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	90,  // 167: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	100, // 168: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	103, // 169: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	106, // 170: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	109, // 171: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	26,  // 172: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	114, // 173: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	116, // 174: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	112, // 175: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	112, // 176: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	139, // [139:177] is the sub-list for method output_type
-	101, // [101:139] is the sub-list for method input_type
-	101, // [101:101] is the sub-list for extension type_name
-	101, // [101:101] is the sub-list for extension extendee
-	0,   // [0:101] is the sub-list for field type_name
+	23,  // 5: dfs.meta.v1.Lease.stripes:type_name -> dfs.meta.v1.Stripes
+	9,   // 6: dfs.meta.v1.Recall.leases:type_name -> dfs.meta.v1.Lease
+	2,   // 7: dfs.meta.v1.Recall.kind:type_name -> dfs.meta.v1.Recall.Kind
+	12,  // 8: dfs.meta.v1.Recall.accounts:type_name -> dfs.meta.v1.Account
+	12,  // 9: dfs.meta.v1.GrantRequest.account:type_name -> dfs.meta.v1.Account
+	5,   // 10: dfs.meta.v1.ChangeSnapshotsRequest.cred:type_name -> dfs.meta.v1.Cred
+	20,  // 11: dfs.meta.v1.ReturnRequest.leases:type_name -> dfs.meta.v1.Returned
+	23,  // 12: dfs.meta.v1.AcquireRequest.stripes:type_name -> dfs.meta.v1.Stripes
+	8,   // 13: dfs.meta.v1.OpenSessionReply.inodes:type_name -> dfs.meta.v1.IDRange
+	8,   // 14: dfs.meta.v1.OpenSessionReply.chunks:type_name -> dfs.meta.v1.IDRange
+	30,  // 15: dfs.meta.v1.HeartbeatRequest.work:type_name -> dfs.meta.v1.Work
+	9,   // 16: dfs.meta.v1.HeartbeatReply.leases:type_name -> dfs.meta.v1.Lease
+	3,   // 17: dfs.meta.v1.HeartbeatReply.time:type_name -> dfs.meta.v1.Time
+	118, // 18: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
+	119, // 19: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
+	38,  // 20: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
+	39,  // 21: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	9,   // 22: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
+	5,   // 23: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 24: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
+	40,  // 25: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	41,  // 26: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	42,  // 27: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	43,  // 28: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	44,  // 29: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	45,  // 30: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	46,  // 31: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	47,  // 32: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	48,  // 33: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	57,  // 34: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	58,  // 35: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	52,  // 36: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	53,  // 37: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	54,  // 38: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	55,  // 39: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	56,  // 40: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	4,   // 41: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 42: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	8,   // 43: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	3,   // 44: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	3,   // 45: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	49,  // 46: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	50,  // 47: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	6,   // 48: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 49: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	3,   // 50: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	6,   // 51: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	51,  // 52: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	51,  // 53: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	3,   // 54: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	5,   // 55: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 56: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 57: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	6,   // 58: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	1,   // 59: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
+	4,   // 60: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	63,  // 61: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	9,   // 62: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	120, // 63: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	70,  // 64: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	5,   // 65: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 66: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 67: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 68: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 69: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 70: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 71: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	70,  // 72: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	9,   // 73: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 74: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 75: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 76: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	73,  // 77: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	4,   // 78: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 79: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 80: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 81: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 82: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 83: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	51,  // 84: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	51,  // 85: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	51,  // 86: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	90,  // 87: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	92,  // 88: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	121, // 89: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	90,  // 90: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	103, // 91: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
+	105, // 92: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	109, // 93: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	123, // 94: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	124, // 95: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	31,  // 96: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	30,  // 97: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	31,  // 98: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	105, // 99: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	122, // 100: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	122, // 101: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	105, // 102: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	24,  // 103: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	28,  // 104: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	34,  // 105: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	36,  // 106: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 107: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 108: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 109: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	59,  // 110: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	61,  // 111: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	64,  // 112: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	66,  // 113: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	68,  // 114: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	71,  // 115: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	74,  // 116: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	76,  // 117: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	78,  // 118: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	88,  // 119: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	82,  // 120: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	84,  // 121: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	86,  // 122: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	80,  // 123: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 124: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 125: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 126: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	32,  // 127: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	93,  // 128: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	95,  // 129: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	97,  // 130: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	99,  // 131: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	100, // 132: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	102, // 133: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	106, // 134: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	108, // 135: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	26,  // 136: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	114, // 137: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	116, // 138: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	111, // 139: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	112, // 140: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	25,  // 141: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	29,  // 142: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	35,  // 143: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	37,  // 144: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 145: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 146: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	62,  // 147: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	60,  // 148: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	62,  // 149: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	65,  // 150: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	67,  // 151: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	69,  // 152: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	72,  // 153: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	75,  // 154: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	77,  // 155: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	79,  // 156: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	89,  // 157: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	83,  // 158: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	85,  // 159: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	87,  // 160: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	81,  // 161: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 162: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 163: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 164: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	33,  // 165: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	94,  // 166: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	96,  // 167: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	98,  // 168: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	91,  // 169: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	101, // 170: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	104, // 171: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	107, // 172: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	110, // 173: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	27,  // 174: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	115, // 175: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	117, // 176: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	113, // 177: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	113, // 178: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	141, // [141:179] is the sub-list for method output_type
+	103, // [103:141] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
@@ -9837,7 +9960,7 @@ func file_meta_proto_init() {
 	if File_meta_proto != nil {
 		return
 	}
-	file_meta_proto_msgTypes[34].OneofWrappers = []any{
+	file_meta_proto_msgTypes[35].OneofWrappers = []any{
 		(*Mutation_Create)(nil),
 		(*Mutation_Link)(nil),
 		(*Mutation_Unlink)(nil),
@@ -9855,16 +9978,16 @@ func file_meta_proto_init() {
 		(*Mutation_CopyRange)(nil),
 		(*Mutation_Access)(nil),
 	}
-	file_meta_proto_msgTypes[41].OneofWrappers = []any{}
-	file_meta_proto_msgTypes[114].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[42].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[115].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[116].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_proto_rawDesc), len(file_meta_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   121,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

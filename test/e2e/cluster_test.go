@@ -437,6 +437,9 @@ func (c *cluster) tryMount(opts ...string) (*mount, error) {
 		}
 	}
 	args := []string{"dfs-mount", "-f", "--log-level=info"}
+	if *cached {
+		args = append(args, "-o", "cache=1,disk-cache="+dir+".cache")
+	}
 	if *small {
 		args = append(args, "-o", "dirty=8M,cache=1,metadata-cache=1M")
 	}

@@ -13,10 +13,11 @@ import (
 )
 
 var (
-	full  = flag.Bool("full", false, "the full sizes of the issue instead of those for a small machine")
-	small = flag.Bool("small", false, "give each mount the smallest caches that its flags allow")
-	keep  = flag.Bool("keep", false, "keep the folders with logs and data")
-	bin   = flag.String("bin", "", "folder with the binaries to test; empty: they are built")
+	full   = flag.Bool("full", false, "the full sizes of the issue instead of those for a small machine")
+	cached = flag.Bool("cached", false, "give each mount a disk cache, and no cache of bytes in memory")
+	small  = flag.Bool("small", false, "give each mount the smallest caches that its flags allow")
+	keep   = flag.Bool("keep", false, "keep the folders with logs and data")
+	bin    = flag.String("bin", "", "folder with the binaries to test; empty: they are built")
 )
 
 // binaries is the folder with the four programs, built once.

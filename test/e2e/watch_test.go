@@ -64,11 +64,12 @@ func TestTopAndTraceFindTheBusyFile(t *testing.T) {
 				Rows []struct {
 					Name    string
 					Written int `json:"written_bytes"`
+					Fetched int `json:"fetched_bytes"`
 					Recalls int
 				}
 			}
 			c.asJSON(t, "dfs.top/v1", &top, append([]string{"top", "--for", "2s", "--sort", "written"}, args...)...)
-			if len(top.Rows) == 0 || !strings.HasSuffix(top.Rows[0].Name, name) || top.Rows[0].Written == 0 || (top.Rows[0].Recalls == 0) != (name == "root") {
+			if len(top.Rows) == 0 || !strings.HasSuffix(top.Rows[0].Name, name) || top.Rows[0].Written == 0 || (top.Rows[0].Recalls == 0) != (name == "root") || name == hot && top.Rows[0].Fetched == 0 {
 				return fmt.Errorf("want %q first, got %+v", name, top.Rows)
 			}
 			return nil
