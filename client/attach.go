@@ -17,20 +17,21 @@ func (l *leases) attachedTo(term uint64) bool {
 }
 
 // leasesToKeep lists inodes with exclusive leases that the client keeps when it attaches to another
-// leader: they have uncommitted bytes, or are being written.
-func (l *leases) leasesToKeep() []uint64 {
-	var inos []uint64
+// leader: they have uncommitted bytes, or are being written. striped has those with stripe leases again.
+func (l *leases) leasesToKeep() (inos, striped []uint64) {
 	for _, in := range l.fs.snapshot() {
 		in.mu.Lock()
 		dirty := in.data.shown() || len(in.data.stores) > 0
 		in.mu.Unlock()
 		l.mu.Lock()
 		if n := l.inodes[in.ino]; n != nil && n.exclusive && (dirty || n.pins > 0 || n.parts.awaited()) {
-			inos = append(inos, uint64(in.ino))
+			if inos = append(inos, uint64(in.ino)); n.stripes != nil {
+				striped = append(striped, uint64(in.ino))
+			}
 		}
 		l.mu.Unlock()
 	}
-	return inos
+	return inos, striped
 }
 
 // anyPinned reports whether a write is in progress.
@@ -134,7 +135,7 @@ func (l *leases) attach(term uint64, until int64, at requestTime, kept []*metapb
 		for _, g := range kept {
 			if n := old[dfs.Ino(g.Ino)]; n != nil && g.Exclusive {
 				l.keepLocked(at, n, g)
-			} else {
+			} else if g.Stripes == nil { // the new leader does not know the stripes
 				l.cacheLeaseLocked(at, g)
 			}
 		}

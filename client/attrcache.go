@@ -7,7 +7,7 @@ import (
 // cacheAttr caches attributes, unless newer ones are cached: replies come in another order than the
 // leader made them.
 func (n *cachedInode) cacheAttr(attr *dfs.Attr) {
-	if attr.Change >= n.attr.Change {
+	if attr.Change >= n.attr.Change && n.stripes == nil {
 		atime := n.attr.Atime
 		same := n.cached && attr.Change == n.attr.Change
 		n.attr, n.cached, n.leaf = *attr, true, !attr.IsDir()

@@ -33,6 +33,7 @@ type File struct {
 	noAtime  atomic.Bool
 	fenced   atomic.Bool // it has lost locks of an earlier process, whose owners and bytes are unknown
 	ahead    readAhead
+	striping striping
 	appended int64 // where the last append through it ended; in.writing guards it
 
 	mu              sync.Mutex

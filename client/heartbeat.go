@@ -203,7 +203,8 @@ func (fs *FS) listLeases(h *heartbeat) {
 	if !h.attaches {
 		return
 	}
-	h.request.Keep, h.request.LeaseTerm = fs.leases.leasesToKeep(), fs.leases.lastTerm.Load()
+	h.request.Keep, h.request.Striped = fs.leases.leasesToKeep()
+	h.request.LeaseTerm = fs.leases.lastTerm.Load()
 	for _, ino := range fs.names.folders(fs.cfg.Clock()) {
 		h.request.Named = append(h.request.Named, uint64(ino))
 	}

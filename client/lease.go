@@ -72,6 +72,7 @@ type cachedInode struct {
 	since         requestTime // when the lease came
 	by            requestTime // of the reply that brought it last
 	exclusive     bool
+	stripes       *metapb.Stripes    // of a stripe lease, which counts as exclusive and has nothing cached; it never changes
 	quietSince    int64              // when another client, or the leader for this one, may have changed it last, by Config.Clock
 	cached        bool               // attr is set
 	leaf          bool               // it is no folder; this holds also while attr is not cached
@@ -165,8 +166,12 @@ func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode 
 			return nil
 		}
 		n = l.addLocked(ino)
+		n.stripes, n.leaf = g.Stripes, g.Stripes != nil
 	}
 	if g.Serial != 0 {
+		if n.stripes != g.Stripes {
+			return nil // the leader ends a lease before it grants another kind
+		}
 		n.serial, n.by = max(n.serial, g.Serial), at
 		if g.Exclusive && g.Contested && !n.exclusive {
 			n.turn = newTurn()

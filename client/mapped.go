@@ -103,7 +103,7 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 		if n := l.coverStore(in, u); n != nil {
 			return f.writeUnder(bounded, n, p, off)
 		}
-		n, err := l.acquire(bounded, in)
+		n, err := l.acquire(bounded, in, nil)
 		if err != nil {
 			return 0, err
 		}
@@ -138,6 +138,12 @@ func (l *leases) coverStore(in *inode, u *pageUse) *cachedInode {
 // writeUnder takes over stored bytes under a lease, which stays meanwhile.
 func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int64) (int, error) {
 	in, l := f.in, f.in.fs.leases
+	if n.stripes != nil {
+		if err := in.storeStriped(ctx, n.stripes, p, off); err != nil {
+			return 0, err
+		}
+		return len(p), nil
+	}
 	l.mu.Lock()
 	exclusive := n.exclusive
 	l.mu.Unlock()

@@ -117,7 +117,7 @@ func (l *leases) coverRead(ctx context.Context, in *inode, u *pageUse, state pag
 		l.mu.Lock()
 		n := l.inodes[in.ino]
 		switch {
-		case n == nil || !l.valid():
+		case n == nil || n.stripes != nil || !l.valid():
 		// A recall that waits for the end of a write has dropped no page yet. The write may wait for the page of this read.
 		case n.recalled && n.parts == nil || in.pages.writes > 0:
 			bounded, cancel := context.WithDeadline(ctx, end)
@@ -143,7 +143,7 @@ func (l *leases) coverRead(ctx context.Context, in *inode, u *pageUse, state pag
 			if _, err := l.fs.GetAttr(ctx, in.ino); err != nil {
 				return false, err
 			}
-		} else if n, err := l.acquire(ctx, in); err != nil {
+		} else if n, err := l.acquire(ctx, in, nil); err != nil {
 			return false, err
 		} else if n != nil {
 			l.mu.Lock()

@@ -21,7 +21,7 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 	for {
 		l.mu.Lock()
 		n := l.inodes[in.ino]
-		here := n != nil && n.exclusive && (!n.recalled || n.parts != nil) && l.valid()
+		here := n != nil && n.exclusive && n.stripes == nil && (!n.recalled || n.parts != nil) && l.valid()
 		if here && n.busy > 0 {
 			// The leader is making a change for this client, which needs no recall.
 			err := l.waitLocked(ctx)
@@ -53,7 +53,7 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 			return nil, errNoLeases
 		}
 		if !keeps {
-			if n, err := l.acquire(ctx, in); n != nil || err != nil {
+			if n, err := l.acquire(ctx, in, nil); n != nil || err != nil {
 				return n, err
 			}
 		}
@@ -63,14 +63,14 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 	}
 }
 
-// acquire requests the exclusive lease, and pins it at once.
-func (l *leases) acquire(ctx context.Context, in *inode) (pinned *cachedInode, err error) {
+// acquire requests the exclusive lease, and pins it at once. With stripes the leader may grant a lease on them alone.
+func (l *leases) acquire(ctx context.Context, in *inode, stripes *metapb.Stripes) (pinned *cachedInode, err error) {
 	l.mu.Lock()
 	l.acquiring[in.ino]++
 	l.mu.Unlock()
 	defer l.endAcquiring(in.ino)
 	at, reply, err := askFlushed(ctx, l.fs, subject{ino: in.ino}, metapb.MetaClient.Acquire, func(session uint64) *metapb.AcquireRequest {
-		return &metapb.AcquireRequest{Session: session, Ino: uint64(in.ino)}
+		return &metapb.AcquireRequest{Session: session, Ino: uint64(in.ino), Stripes: stripes}
 	})
 	if err != nil {
 		return nil, err

@@ -148,6 +148,9 @@ func (r *recall) begin() bool {
 	if r.lease == nil {
 		return false
 	}
+	if r.lease.stripes != nil { // the recall may be a late one, of an earlier lease
+		r.downgrade, r.sameBytes = false, false
+	}
 	r.lease.recalled = true
 	r.lease.recalls++
 	return true
@@ -255,7 +258,7 @@ func (r *recall) flush() bool {
 	fs.leases.mu.Lock()
 	exclusive, queued, locks := r.lease.exclusive, r.lease.queued > 0, r.lease.locksUnsent
 	fs.leases.mu.Unlock()
-	if r.in != nil && exclusive && r.in.hasStores() {
+	if r.in != nil && exclusive && r.lease.stripes == nil && r.in.hasStores() {
 		if err := errors.Join(r.in.refreshAttr(fs.ctx, r.lease), r.in.applyStores(fs.ctx)); err != nil && fs.ctx.Err() == nil {
 			fs.cfg.Logger.Warn("cannot write yet what a program has stored in a mapping", "inode", uint64(r.ino), "err", err)
 		}

@@ -121,7 +121,8 @@ func needsLeases(fs *FS) bool {
 			return true
 		}
 	}
-	return len(l.leasesToKeep()) > 0
+	written, _ := l.leasesToKeep()
+	return len(written) > 0
 }
 
 // restIfDue lets an unused client rest, until a program needs it or its session ends. It reports whether the client has

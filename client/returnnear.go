@@ -101,7 +101,7 @@ func (fs *FS) share(inos []dfs.Ino) (back []*metapb.Returned) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, ino := range inos {
-		if n := l.inodes[ino]; n != nil && n.exclusive && n.idle() {
+		if n := l.inodes[ino]; n != nil && n.exclusive && n.stripes == nil && n.idle() {
 			n.exclusive, n.quietSince = false, fs.cfg.Clock()
 			l.clock.recalled(ino, n.serial)
 			back = append(back, &metapb.Returned{Ino: uint64(ino), Serial: n.serial, Shared: true})

@@ -52,7 +52,9 @@ func (l *leases) begin(inos []dfs.Ino) sentChange {
 		l.busy[ino]++
 		if n := l.inodes[ino]; n != nil {
 			n.busy = l.busy[ino]
-			n.parts = nil // the kernel allows no other change of a file during a write
+			if n.stripes == nil { // else this may be a commit
+				n.parts = nil // the kernel allows no other change of a file during a write
+			}
 		}
 	}
 	return sentChange{at: l.clock.next(), inos: inos}

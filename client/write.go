@@ -34,8 +34,9 @@ type WriteOptions struct {
 	Sync     bool // the bytes are durable when the write returns
 	KillSuid bool // the write clears setuid and setgid
 
-	GoesOn func() bool // as in WritePart
-	Begins bool        // this is no further part of the last write, whatever the GoesOn of that one says
+	GoesOn func() bool  // as in WritePart
+	Length func() int64 // for a first part: the bytes of the whole write, or 0 if that is unknown; may be nil
+	Begins bool         // this is no further part of the last write, whatever the GoesOn of that one says
 
 	// Overtaken is for a part of an append that arrives late. It is the length of the later parts, which this File has
 	// appended already. They move behind this one.
@@ -68,6 +69,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 	if w.Direct {
 		in.fs.leases.disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}
+	f.striping.note(u.span)
 	n, kill, err := f.writeLeased(ctx, u, p, off, w)
 	finding := ctx
 	if err != nil { // one time limit for all requests, because each grant may be recalled before its use
@@ -113,14 +115,17 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 	// The lease keeps other clients out while the file is between two states. It also says where
 	// the file ends.
 	bounded, cancel := in.fs.bound(ctx)
-	held, err := in.fs.leases.pin(bounded, in)
+	held, err := f.striping.pin(bounded, in, span{off, off + int64(len(p))}, &w)
 	cancel()
 	if err != nil && !errors.Is(err, errNoLeases) {
 		return 0, false, err
 	}
 	readsWait := held != nil && in.fs.leases.beginWrite(ctx, in, u, held)
 	var spent *grant
-	if err = in.applyStores(ctx); err == nil {
+	if err = nil; held == nil || held.stripes == nil {
+		err = in.applyStores(ctx)
+	}
+	if err == nil {
 		spent, err = in.spend(len(p), off, w.Append)
 	}
 	if err == nil {

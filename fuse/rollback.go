@@ -1,8 +1,6 @@
 package fuse
 
 import (
-	"bytes"
-	"fmt"
 	"maps"
 	"sync"
 	"time"
@@ -42,34 +40,11 @@ func (r *rollbacks) refuses(thread uint32) bool {
 	at, failed := r.of[thread]
 	delete(r.of, thread)
 	r.mu.Unlock()
-	switch callOf(thread) {
+	switch call, _ := callOf(thread); call {
 	case unix.SYS_FTRUNCATE:
 		return false
 	case unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_WRITEV, unix.SYS_PWRITEV, unix.SYS_PWRITEV2, unix.SYS_IO_SUBMIT:
 		return true
 	}
 	return failed && time.Since(at) < rollbackWithin
-}
-
-// Bounds of the wait until a thread sleeps. Before, /proc does not show its call.
-const (
-	asleepIn   = 20 * time.Millisecond
-	asleepPoll = 20 * time.Microsecond
-)
-
-// callOf returns the number of the system call in which a thread waits for a reply, or -1.
-func callOf(thread uint32) (number int) {
-	call, err := readProc(thread, "syscall")
-	for end := time.Now().Add(asleepIn); bytes.HasPrefix(call, []byte("running")) && time.Now().Before(end); {
-		pause := unix.NsecToTimespec(int64(asleepPoll))
-		_ = unix.Nanosleep(&pause, nil) // time.Sleep would take a millisecond in an idle process
-		call, err = readProc(thread, "syscall")
-	}
-	if err != nil || bytes.HasSuffix(call, []byte(" 0x0 0x0\n")) { // a worker of io_uring has no stack, and shows the call that made it
-		return -1
-	}
-	if _, err := fmt.Sscan(string(call), &number); err != nil {
-		return -1
-	}
-	return number
 }

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // errUnseen says that /proc cannot show the thread that sent a request.
@@ -66,4 +68,27 @@ func threadStateOf(thread uint32) (a threadState, err error) {
 		_, _ = fmt.Sscan(string(sched), &a.cpu, &waited, &a.runs)
 	}
 	return a, nil
+}
+
+// Bounds of the wait until a thread sleeps. Before, /proc does not show its call.
+const (
+	asleepIn   = 20 * time.Millisecond
+	asleepPoll = 20 * time.Microsecond
+)
+
+// callOf returns the number of the system call in which a thread waits for a reply, or -1, and its first arguments.
+func callOf(thread uint32) (number int, args [4]uint64) {
+	call, err := readProc(thread, "syscall")
+	for end := time.Now().Add(asleepIn); bytes.HasPrefix(call, []byte("running")) && time.Now().Before(end); {
+		pause := unix.NsecToTimespec(int64(asleepPoll))
+		_ = unix.Nanosleep(&pause, nil) // time.Sleep would take a millisecond in an idle process
+		call, err = readProc(thread, "syscall")
+	}
+	if err != nil || bytes.HasSuffix(call, []byte(" 0x0 0x0\n")) { // a worker of io_uring has no stack, and shows the call that made it
+		return -1, args
+	}
+	if _, err := fmt.Sscan(string(call), &number, &args[0], &args[1], &args[2], &args[3]); err != nil {
+		return -1, args
+	}
+	return number, args
 }

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"errors"
+	"math"
 
 	"dfs"
 	"dfs/client"
@@ -56,6 +57,7 @@ func (fs *fileSystem) writePart(r *request, h *fileHandle, input *gofuse.WriteIn
 	w.Sync = w.Direct && input.Flags&unix.O_DSYNC != 0 // after other writes the kernel sends FSYNC
 	unique, _ := uniqueOf(input.Unique)
 	p := writePart{unique: unique, thread: input.Pid, off: int64(input.Offset), len: int64(len(data)), unordered: w.Append && w.Direct}
+	w.Length = p.callLength
 	write := func(overtaken int64) (int, error) {
 		continues, err := h.calls.arrive(p)
 		if err != nil {
@@ -81,4 +83,14 @@ type writePart struct {
 	thread    uint32
 	off, len  int64 // in an append, off counts from the end of the file that the kernel knows
 	unordered bool  // the kernel may have sent other parts of the call at the same time
+}
+
+// callLength returns the bytes of the call that begins with the part; 0 if /proc does not show them. In a 32-bit program these
+// numbers are of calls that write nothing.
+func (p writePart) callLength() int64 {
+	call, args := callOf(p.thread)
+	if call == unix.SYS_WRITE || call == unix.SYS_PWRITE64 && args[3] == uint64(p.off) {
+		return int64(min(args[2], math.MaxInt32))
+	}
+	return 0
 }

@@ -38,5 +38,9 @@ func (t *Table) endExclusiveLocked(h *lease) {
 	if h.exclusive {
 		t.yielded++
 	}
-	h.exclusive = false
+	if h.stripes != nil {
+		t.inodes[h.ino].striped--
+		t.striped.Add(-1)
+	}
+	h.exclusive, h.stripes = false, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -61,6 +62,8 @@ type Table struct {
 	locks *Locks
 	names nameLocks
 
+	striped atomic.Int64 // counts the stripe leases
+
 	readable  chan struct{} // closed when no awaited session can have changes
 	graceOver chan struct{} // closed when the grace period is over
 
@@ -96,7 +99,8 @@ type uncoveredReply struct {
 type lease struct {
 	session      *session
 	ino          dfs.Ino
-	older, newer *lease // see ages
+	older, newer *lease          // see ages
+	stripes      *metapb.Stripes // of a stripe lease, which counts as exclusive; else nil
 	listed       bool
 	exclusive    bool
 	place        int32 // in leaseEntry.leases
@@ -124,6 +128,7 @@ type leaseEntry struct {
 	recalled      [staysShared + 1]int32 // counts the recalled leases, by what may stay
 	withheld      bool                   // a read has got no lease because the folder was polled
 	folder        bool                   // a read has found that the inode is one
+	striped       int32                  // counts the stripe leases
 	awaiters      int32                  // requests in AwaitName
 	due           time.Time              // no recalled lease expires before
 	changing      int                    // changes under way: the leader grants no leases
@@ -197,7 +202,7 @@ func (t *Table) signalLocked(ino dfs.Ino, le *leaseEntry) {
 //
 // +checklocks:t.mu
 func (t *Table) grantLocked(s *session, ino dfs.Ino, le *leaseEntry, must bool) *lease {
-	if s == nil || le.changing > 0 && !must || ino.IsHidden() {
+	if s == nil || le.changing > 0 && !must || le.striped > 0 || ino.IsHidden() {
 		return nil
 	}
 	h := s.leases[ino]
@@ -457,8 +462,11 @@ func (t *Table) Shared(session dfs.SessionID, inos []dfs.Ino) bool {
 	})
 }
 
-// exclusive returns another session's exclusive lease; nil if there is none.
+// exclusive returns another session's exclusive lease, or any stripe lease; nil if there is none.
 func (le *leaseEntry) exclusive(but dfs.SessionID) *lease {
+	if le.striped > 0 {
+		return le.leases[slices.IndexFunc(le.leases, func(h *lease) bool { return h.stripes != nil })]
+	}
 	if len(le.leases) > 0 && le.leases[0].exclusive && le.leases[0].session.id != but {
 		return le.leases[0]
 	}
@@ -549,6 +557,9 @@ func (t *Table) GrantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool)
 //
 // +checklocks:t.mu
 func (t *Table) toProtoLocked(ino dfs.Ino, h *lease) *metapb.Lease {
+	if h.stripes != nil {
+		return &metapb.Lease{Ino: uint64(ino), Exclusive: true, Serial: h.serial, Stripes: h.stripes}
+	}
 	le := t.inodes[ino]
 	return &metapb.Lease{
 		Ino: uint64(ino), Exclusive: h.exclusive, Serial: h.serial, Polled: h.exclusive && len(le.uncovered) > 0 && le.withheld,

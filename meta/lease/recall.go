@@ -15,6 +15,10 @@ import (
 //
 // +checklocks:t.mu
 func (t *Table) recallLocked(ino dfs.Ino, le *leaseEntry, h *lease, may stays) {
+	if h.stripes != nil && may != staysNothing {
+		t.recallStripesLocked(le)
+		return
+	}
 	if !h.recalled.IsZero() && may >= h.stays {
 		return // asked already, for as much
 	}
@@ -45,6 +49,10 @@ func (le *leaseEntry) recalls() int32 {
 //
 // +checklocks:t.mu
 func (t *Table) recallOthersLocked(session dfs.SessionID, ino dfs.Ino, le *leaseEntry, may stays) (some bool) {
+	if le.striped > 0 {
+		t.recallStripesLocked(le)
+		return true
+	}
 	others, asked := len(le.leases), 0
 	for _, n := range le.recalled[:may+1] {
 		asked += int(n)

@@ -13,6 +13,11 @@ import (
 // on the returned inodes, except a page lease on a file whose bytes stay.
 func (l *leadership) exclude(ctx context.Context, session dfs.SessionID, commands []meta.Command, wanted []uint64) (inos []dfs.Ino, done func(), err error) {
 	names, victims, inos := lease.Footprint(commands)
+	if len(commands) == 1 {
+		for _, f := range l.leases.StripedCommits(&commands[0]) {
+			inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return ino == f.Ino })
+		}
+	}
 	if len(inos) == 0 {
 		return nil, func() {}, nil
 	}

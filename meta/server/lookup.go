@@ -83,14 +83,18 @@ func (s *Server) leaseNothing(ctx context.Context, session uint64, ino dfs.Ino) 
 	return l, nil, l.leases.AwaitDowngrade(ctx, dfs.SessionID(session), ino)
 }
 
-// leaseToChange is leaseToRead with the exclusive lease.
-func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, []*metapb.Lease, error) {
+// leaseToChange is leaseToRead with the exclusive lease, or with one on stripes, which may be nil.
+func (s *Server) leaseToChange(ctx context.Context, session uint64, ino dfs.Ino, stripes *metapb.Stripes) (*leadership, []*metapb.Lease, error) {
 	l, err := s.servingInode(ctx, session, ino)
 	if err != nil {
 		return nil, nil, err
 	}
 	if err := cmp.Or(l.leases.Ready(ctx), l.stepper.await(ctx, ino)); err != nil {
 		return nil, nil, err
+	}
+	if l.leases.HasWriters(dfs.SessionID(session), ino, stripes) {
+		leases, err := l.leases.AcquireStripes(ctx, dfs.SessionID(session), ino, stripes)
+		return l, leases, err
 	}
 	leases, err := l.leases.Acquire(ctx, dfs.SessionID(session), ino)
 	return l, leases, err
@@ -206,7 +210,9 @@ func allExtents(v meta.View, attr *dfs.Attr) ([]dfs.Extent, error) {
 func (s *Server) GetAttr(ctx context.Context, req *metapb.GetAttrRequest) (*metapb.GetAttrReply, error) {
 	lease := s.leaseToRead
 	if inVain := awaitName(ctx, s.leading.Load(), req); req.Turn && !inVain {
-		lease = s.leaseToChange
+		lease = func(ctx context.Context, session uint64, ino dfs.Ino) (*leadership, []*metapb.Lease, error) {
+			return s.leaseToChange(ctx, session, ino, nil)
+		}
 	}
 	l, leases, err := lease(ctx, req.Session, dfs.Ino(req.Ino))
 	if err != nil {
@@ -239,7 +245,11 @@ func (s *Server) attrReply(ctx context.Context, l *leadership, ino dfs.Ino, leas
 
 // Acquire gives the session the exclusive lease on an inode.
 func (s *Server) Acquire(ctx context.Context, req *metapb.AcquireRequest) (*metapb.GetAttrReply, error) {
-	return s.GetAttr(ctx, &metapb.GetAttrRequest{Session: req.Session, Ino: req.Ino, Turn: true})
+	l, leases, err := s.leaseToChange(ctx, req.Session, dfs.Ino(req.Ino), req.Stripes)
+	if err != nil {
+		return nil, err
+	}
+	return s.attrReply(ctx, l, dfs.Ino(req.Ino), leases)
 }
 
 // Open registers that a session has an inode open, then reads it.

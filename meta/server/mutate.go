@@ -138,6 +138,11 @@ func (m *mutation) decode(ctx context.Context) error {
 		if t := rpc.TimeFromProto(x.Time); m.req.Leased && x.Time != nil && t.Nsec < 1e9 && t.Sec <= now.Sec+clockAhead {
 			m.commands[i].Time, m.commands[i].Dated = t, true
 		}
+		for _, f := range l.leases.StripedCommits(&m.commands[i]) {
+			if f.Mtime != (dfs.Time{}) { // a later write of another session may be committed already
+				f.Mtime, f.Ctime = now, now
+			}
+		}
 		if c, ok := op.(*meta.Create); ok && x.GetCreate().Open {
 			l.opened(m.session, c.Ino) // before it exists, so that it cannot be freed in between
 		}

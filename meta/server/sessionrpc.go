@@ -96,7 +96,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		return out, nil
 	}
 	out.Time, out.Rules = rpc.TimeToProto(s.now()), uint32(l.rules())
-	if err := group.Bound("leases to keep", len(req.Keep)+len(req.Named), lease.PerSessionMax); err != nil {
+	if err := group.Bound("leases to keep", max(len(req.Keep), len(req.Striped))+len(req.Named), lease.PerSessionMax); err != nil {
 		return nil, err
 	}
 	if req.AttachedTerm == l.term && l.leases.TooLate(id, req.Keep, req.LeaseTerm) {
@@ -121,6 +121,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		out.Security = s.mapNow().Security().String()
 	}
 	if req.AttachedTerm == l.term {
+		l.leases.KeepStripes(id, req.Striped)
 		valid, kept := l.leases.Attach(id, req.Keep, req.Named)
 		if out.LeaseNanos, out.Leases = int64(valid), kept; valid == 0 {
 			out.LeaseNanos = -1

@@ -33,6 +33,9 @@ func sharedGroups() []group {
 		{name: "one-file", start: prepare(touch("file")), steps: []step{
 			{name: "one-file-write", unit: "MB", doing: onAll(writeRecords), check: onAll(readRecords)},
 		}},
+		{name: "one-file-paced", start: prepare(touch("file")), steps: []step{
+			{name: "one-file-compute", unit: "MB", doing: onAll(computeRecords), check: onAll(readRecords)},
+		}},
 		{name: "other-records", start: prepare(touch("file"), onAll(writeRecords)), steps: []step{{name: "one-file-read", unit: "MB", doing: onAll(readRecords)}}},
 		{name: "own-file", steps: []step{{name: "own-file-write", unit: "MB", doing: onAll(writeOwn), check: onAll(readOwn)}}},
 		{name: "own-folder", steps: []step{{name: "own-folder-create", unit: "file", doing: onAll(makeFiles(true)), check: onAll(readFiles(true))}}},
@@ -133,12 +136,20 @@ func (s stripes) at(i int) int64 { return int64(s.first+i*s.stride) * int64(s.by
 
 func (s stripes) megabytes() float64 { return float64(s.count*s.bytes) / 1e6 }
 
-func (s stripes) write(ctx context.Context) (float64, error) {
+func (s stripes) write(ctx context.Context) (float64, error) { return s.compute(ctx, 0) }
+
+// compute is write for a program that keeps its processor busy for a while before each piece.
+func (s stripes) compute(ctx context.Context, each time.Duration) (float64, error) {
 	f, err := os.OpenFile(s.path, os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return 0, err
 	}
-	err = repeat(ctx, s.count, func(i int) error { _, err := f.WriteAt(piece(s.writer, i, s.bytes), s.at(i)); return err })
+	err = repeat(ctx, s.count, func(i int) error {
+		for began := time.Now(); time.Since(began) < each; {
+		}
+		_, err := f.WriteAt(piece(s.writer, i, s.bytes), s.at(i))
+		return err
+	})
 	return s.megabytes(), errors.Join(err, f.Sync(), f.Close())
 }
 
@@ -176,6 +187,10 @@ func writeRecords(ctx context.Context, p peer) (float64, error) { return p.recor
 func readRecords(ctx context.Context, p peer) (float64, error)  { return p.records(p.other()).read(ctx) }
 func writeOwn(ctx context.Context, p peer) (float64, error)     { return p.own(p.id).write(ctx) }
 func readOwn(ctx context.Context, p peer) (float64, error)      { return p.own(p.other()).read(ctx) }
+
+func computeRecords(ctx context.Context, p peer) (float64, error) {
+	return p.records(p.id).compute(ctx, 300*time.Microsecond)
+}
 
 // small returns the path of a peer's file: in a folder of that peer, or with those of all.
 func (p peer) small(apart bool, of, i int) string {

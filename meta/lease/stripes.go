@@ -1,0 +1,133 @@
+package lease
+
+import (
+	"context"
+	"slices"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/proto/metapb"
+)
+
+// A stripe lease lets a session write some bytes of a file in memory, while other sessions write other bytes. None of them
+// knows the file's size. So each read and each other change recalls all stripe leases, also that of its own session.
+// See docs/sharing.md.
+
+// overlap reports whether two sets of stripes may have a byte in common.
+func overlap(a, b *metapb.Stripes) bool {
+	if a.From > b.From {
+		a, b = b, a
+	}
+	if a.To <= b.From || a.Step == 0 || a.Step != b.Step {
+		return a.To > b.From
+	}
+	shift := (b.From - a.From) % a.Step
+	return shift < a.Width || shift+b.Width > a.Step
+}
+
+// HasWriters reports whether a session should get the stripes that it wants, because another one may write the file too.
+// Below the level, the next leader might not know stripes.
+func (t *Table) HasWriters(session dfs.SessionID, ino dfs.Ino, want *metapb.Stripes) bool {
+	if want == nil || want.From >= want.To || want.To > dfs.FileMax || want.Step > dfs.FileMax || want.Width > want.Step || t.term.Group().Node().Level() < meta.ScaleLevel {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	le := t.inodes[ino]
+	return le != nil && (len(le.queue) > 0 || slices.ContainsFunc(le.leases, func(h *lease) bool { return h.exclusive && h.session.id != session }))
+}
+
+// AcquireStripes gives a session a stripe lease, which goes on beyond want.To until it meets another one. It grants none if
+// another change of the file is under way.
+func (t *Table) AcquireStripes(ctx context.Context, session dfs.SessionID, ino dfs.Ino, want *metapb.Stripes) ([]*metapb.Lease, error) {
+	leave, err := t.enqueue(ctx, session, ino)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	le := t.entryLocked(ino)
+	le.changing++
+	defer t.doneLocked([]dfs.Ino{ino}, false)
+	for t.clearStripesLocked(session, le, want) || le.reads > 0 {
+		if err := t.waitLocked(ctx, le); err != nil {
+			return nil, err
+		}
+	}
+	s := t.attachedLocked(session)
+	if s == nil || le.changing > 1 || len(s.leases) >= PerSessionMax {
+		return nil, nil
+	}
+	got := &metapb.Stripes{From: want.From, To: dfs.FileMax, Width: want.Width, Step: want.Step}
+	for _, h := range le.leases {
+		if overlap(h.stripes, got) {
+			got.To = h.stripes.From
+		}
+	}
+	return []*metapb.Lease{t.toProtoLocked(ino, t.addStripesLocked(s, ino, got))}, nil
+}
+
+// clearStripesLocked recalls the leases that stand in the way of a stripe lease, and reports whether there are any.
+//
+// +checklocks:t.mu
+func (t *Table) clearStripesLocked(session dfs.SessionID, le *leaseEntry, want *metapb.Stripes) (some bool) {
+	for _, h := range le.leases {
+		if h.stripes == nil || h.session.id == session || overlap(h.stripes, want) {
+			t.recallLocked(h.ino, le, h, staysNothing)
+			some = true
+		}
+	}
+	return some
+}
+
+// +checklocks:t.mu
+func (t *Table) addStripesLocked(s *session, ino dfs.Ino, stripes *metapb.Stripes) *lease {
+	le := t.entryLocked(ino)
+	h := t.addLocked(s, ino, le)
+	t.serial++
+	h.serial, h.exclusive, h.stripes = t.serial, true, stripes
+	le.striped++
+	t.striped.Add(1)
+	return h
+}
+
+// +checklocks:t.mu
+func (t *Table) recallStripesLocked(le *leaseEntry) {
+	for _, h := range le.leases {
+		if h.stripes != nil {
+			t.recallLocked(h.ino, le, h, staysNothing)
+		}
+	}
+}
+
+// KeepStripes comes before Attach. An awaited session keeps its stripe leases on files with unwritten bytes. This leader does
+// not know their stripes, so they stand in the way of each new one.
+func (t *Table) KeepStripes(id dfs.SessionID, inos []uint64) {
+	if len(inos) == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, ino := range inos {
+		if s := t.sessions[id]; s != nil && s.state == sessionAwaited && s.ends == 0 && s.leases[dfs.Ino(ino)] == nil && len(s.leases) < PerSessionMax {
+			t.addStripesLocked(s, dfs.Ino(ino), &metapb.Stripes{To: dfs.FileMax})
+		}
+	}
+}
+
+// StripedCommits returns the parts of a command that its session has written under stripe leases. They need no recall.
+func (t *Table) StripedCommits(c *meta.Command) (files []*meta.FileCommit) {
+	commit, is := c.Op.(*meta.Commit)
+	if !is || t.striped.Load() == 0 {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range commit.Files {
+		if h := t.leaseLocked(c.Session, commit.Files[i].Ino); h != nil && h.stripes != nil {
+			files = append(files, &commit.Files[i])
+		}
+	}
+	return files
+}
