@@ -207,15 +207,22 @@ func (ls *lines) grow() {
 func (ls *lines) give(l *line, broken bool) {
 	ls.mu.Lock()
 	if broken || ls.closed {
-		ls.open--
 		ls.mu.Unlock()
-		l.conn.Close()
+		ls.discard(l)
 		ls.drop()
 		return
 	}
 	l.idleSince = time.Now()
 	ls.idle = append(ls.idle, l)
 	ls.mu.Unlock()
+}
+
+// discard closes a line that was taken.
+func (ls *lines) discard(l *line) {
+	l.conn.Close()
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.open--
 }
 
 func (ls *lines) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
@@ -243,6 +250,10 @@ func (ls *lines) unary(ctx context.Context, method string, req, reply any, cc *g
 		if err != nil {
 			err = status.FromContextError(ctx.Err()).Err()
 		}
+	}
+	if !whole && errors.Is(ctx.Err(), context.Canceled) { // as by a hedge that has won: the other lines are well
+		ls.discard(l)
+		return err
 	}
 	ls.give(l, !whole)
 	return err
