@@ -225,7 +225,9 @@ func (fs *FS) prefetchNear(ctx context.Context, ino dfs.Ino) bool {
 		return true
 	}
 	defer fs.near.end(f)
-	fs.askNear(ctx, from, to)
+	if packed := fs.askNear(ctx, from, to); !crowded {
+		fs.fetcher.PrefetchPacked(packed)
+	}
 	return true
 }
 
@@ -251,18 +253,24 @@ func (n *near) end(f *nearFlight) {
 	close(f.done)
 }
 
-func (fs *FS) askNear(ctx context.Context, from, to dfs.Ino) {
+// askNear caches attributes and extents of small files. It returns the extents of those that share records.
+func (fs *FS) askNear(ctx context.Context, from, to dfs.Ino) (packed []dfs.FileExtent) {
 	at, reply, err := query(ctx, fs, anything, metapb.MetaClient.Near, func(session uint64) *metapb.NearRequest {
 		return &metapb.NearRequest{Session: session, From: uint64(from), To: uint64(to)}
 	})
 	if err != nil { // also if the masters are too old for the request
-		return
+		return nil
 	}
 	for _, f := range reply.Files {
 		attr := rpc.AttrFromProto(f.Attr)
 		fs.leases.cacheAttr(at, &attr)
 		fs.leases.cacheExtents(at, &attr, f.Extents)
 		fs.noteAttr(attr)
+		if attr.Size <= packedBytes {
+			for _, e := range rpc.ExtentsFromProto(f.Extents) {
+				packed = append(packed, dfs.FileExtent{Ino: attr.Ino, Extent: e})
+			}
+		}
 	}
 	l := fs.leases
 	l.mu.Lock()
@@ -272,6 +280,7 @@ func (fs *FS) askNear(ctx context.Context, from, to dfs.Ino) {
 			n.unread = true
 		}
 	}
+	return packed
 }
 
 // cacheExtents caches all extents of a small file. attr is the version that they are of.

@@ -130,7 +130,7 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 			continue
 		}
 		for i := range parts {
-			parts[i].Doubts = doubts
+			parts[i].Doubts, parts[i].Kept = doubts, in.fs.invalidator.Load() != nil
 		}
 		done := func() {}
 		if len(parts) > 0 && parts[0].Packed {

@@ -104,6 +104,10 @@ func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
 				return err
 			}
 			copy(pt.Dst, data[from-off:])
+			if pt.Kept && to-from >= keptBytes && hi-lo == to-from { // the next read finds the buffer in the processor's cache
+				rpc.Free(data)
+				data = nil
+			}
 			fr.cache.End(flight, off, data)
 			return nil
 		case flight != nil:

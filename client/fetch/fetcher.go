@@ -27,6 +27,9 @@ const (
 	packedSpan  = 2 << 20  // bytes of a chunk between two files that are neighbours
 	packedFirst = 64 << 10 // bytes of the first fetch; later ones have twice as many
 	packedMost  = 256 << 10
+	packedAhead = 4 << 20 // bytes of one PrefetchPacked
+
+	keptBytes = 128 << 10 // from this size on, the cache takes no part that the caller keeps
 )
 
 // Config is what a Fetcher needs of its client.
@@ -106,6 +109,7 @@ type Part struct {
 	Dst    []byte
 	Doubts bool // the extent may be old, so the client requests it again before it waits for a server
 	Packed bool // of a small file
+	Kept   bool // the caller has a cache of its own
 	upTo   int  // the end of later parts in the same record, which are worth fetching with this one; 0: none
 }
 
@@ -180,6 +184,30 @@ func (fr *Fetcher) Prefetch(ctx context.Context, e dfs.FileExtent) {
 		return
 	}
 	fr.cache.End(flight, off, data)
+}
+
+// PrefetchPacked brings extents of small files to the cache, in the background. Files that were written slowly lie in many
+// records, and a program would wait a round trip for each. Servers on this machine answer without one.
+func (fr *Fetcher) PrefetchPacked(list []dfs.FileExtent) {
+	if fr.direct.some.Load() || fr.cache.Wastes() {
+		return
+	}
+	room, work := min(packedAhead, fr.cfg.CacheBytes/16), make(chan dfs.FileExtent, len(list))
+	for run := range Runs(list, func(e dfs.FileExtent) dfs.Extent { return e.Extent }) {
+		e, last := run[0], run[len(run)-1]
+		e.Len = last.Start + last.Len - e.Start
+		if room -= int64(e.Len); room >= 0 {
+			work <- e
+		}
+	}
+	close(work)
+	for range min(len(work), fetchMax) {
+		fr.Aside(func(ctx context.Context) {
+			for e := range work {
+				fr.Prefetch(ctx, e)
+			}
+		})
+	}
 }
 
 // packedWindow returns the bytes of a record to fetch together with those of a small file, up to to

@@ -210,3 +210,24 @@ func TestHandOverAmongManyRecallsFew(t *testing.T) {
 		t.Error("want 1.5 times the recalls at most")
 	}
 }
+
+func TestSlowlyWrittenFilesTakeFewRoundTrips(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		const files, trip = 200, 6 * time.Millisecond
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
+		maker := user{t, "maker", c.Client()}
+		for i := range files {
+			maker.save(dfs.RootIno, fmt.Sprint(i), numbered(i, 0, 1000), i%2 == 1)
+		}
+		u, _ := c.awayBy(t, trip/2, "reader")
+		list, began := u.list(dfs.RootIno), time.Now()
+		for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(files) {
+			u.contents(list[fmt.Sprint(i)].Attr.Ino, numbered(i, 0, 1000))
+		}
+		trips := float64(time.Since(began)) / float64(trip) / files
+		if t.Logf("%.2f round trips for each file", trips); trips > 0.2 {
+			t.Error("want 0.2 at most; one for each record would be 0.5")
+		}
+	})
+}
