@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Write passes bytes to the client, which copies them before it returns: data is go-fuse's buffer,
+// Write passes bytes to the client, which copies them before it returns: data is the reader's buffer,
 // and the next request uses it again.
 func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data []byte) (written uint32, status gofuse.Status) {
 	r := fs.begin(opWrite, cancel, &input.InHeader)

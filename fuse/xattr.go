@@ -132,7 +132,7 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 	if isACL(name) && input.SetXAttrFlags&gofuse.SETXATTR_ACL_KILL_SGID != 0 {
 		flags |= dfs.XattrKillSetgid
 	}
-	value := append([]byte(nil), data...) // data is go-fuse's
+	value := append([]byte(nil), data...) // data is the reader's
 	if word, ok := strings.CutPrefix(name, dfs.XattrOrder); ok {
 		return r.status(fs.orders.put(order{word: word, uid: fs.asker(&input.InHeader).UID, folder: fs.ino(input.NodeId), question: value}))
 	}
