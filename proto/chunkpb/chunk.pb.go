@@ -1456,7 +1456,8 @@ type VerifyFragment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint64                 `protobuf:"fixed64,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Fragment      uint32                 `protobuf:"varint,2,opt,name=fragment,proto3" json:"fragment,omitempty"`
-	End           uint32                 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"` // bytes that the fragment file should have
+	End           uint32                 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`     // bytes that the fragment file should have
+	Holes         bool                   `protobuf:"varint,4,opt,name=holes,proto3" json:"holes,omitempty"` // the reply lists them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1512,11 +1513,19 @@ func (x *VerifyFragment) GetEnd() uint32 {
 	return 0
 }
 
+func (x *VerifyFragment) GetHoles() bool {
+	if x != nil {
+		return x.Holes
+	}
+	return false
+}
+
 type VerifyReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint64                 `protobuf:"fixed64,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	Errno         uint32                 `protobuf:"varint,2,opt,name=errno,proto3" json:"errno,omitempty"` // ENOENT: the fragment is missing; EIO: it is damaged
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`  // for people
+	Errno         uint32                 `protobuf:"varint,2,opt,name=errno,proto3" json:"errno,omitempty"`        // ENOENT: the fragment is missing; EIO: it is damaged
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`         // for people
+	Holes         []uint32               `protobuf:"varint,4,rep,packed,name=holes,proto3" json:"holes,omitempty"` // where runs of freed records begin and end, in turn
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1570,6 +1579,13 @@ func (x *VerifyReply) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *VerifyReply) GetHoles() []uint32 {
+	if x != nil {
+		return x.Holes
+	}
+	return nil
 }
 
 type BackupInfo struct {
@@ -2368,15 +2384,17 @@ const file_chunk_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12:\n" +
 	"\tfragments\x18\x02 \x03(\v2\x1c.dfs.chunk.v1.VerifyFragmentR\tfragments\x12\x14\n" +
 	"\x05quick\x18\x03 \x01(\bR\x05quick\x12\x16\n" +
-	"\x06repair\x18\x04 \x01(\bR\x06repair\"T\n" +
+	"\x06repair\x18\x04 \x01(\bR\x06repair\"j\n" +
 	"\x0eVerifyFragment\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x1a\n" +
 	"\bfragment\x18\x02 \x01(\rR\bfragment\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\rR\x03end\"O\n" +
+	"\x03end\x18\x03 \x01(\rR\x03end\x12\x14\n" +
+	"\x05holes\x18\x04 \x01(\bR\x05holes\"e\n" +
 	"\vVerifyReply\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x14\n" +
 	"\x05errno\x18\x02 \x01(\rR\x05errno\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x97\x01\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x14\n" +
+	"\x05holes\x18\x04 \x03(\rR\x05holes\"\x97\x01\n" +
 	"\n" +
 	"BackupInfo\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x12\n" +

@@ -417,6 +417,8 @@ type TreeRowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Top           uint64                 `protobuf:"varint,2,opt,name=top,proto3" json:"top,omitempty"`
+	Began         uint64                 `protobuf:"varint,3,opt,name=began,proto3" json:"began,omitempty"` // the index at which the check began
+	Joins         bool                   `protobuf:"varint,4,opt,name=joins,proto3" json:"joins,omitempty"` // see errand.Scan.Await
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -463,6 +465,20 @@ func (x *TreeRowsRequest) GetTop() uint64 {
 		return x.Top
 	}
 	return 0
+}
+
+func (x *TreeRowsRequest) GetBegan() uint64 {
+	if x != nil {
+		return x.Began
+	}
+	return 0
+}
+
+func (x *TreeRowsRequest) GetJoins() bool {
+	if x != nil {
+		return x.Joins
+	}
+	return false
 }
 
 type TreeRowsReply struct {
@@ -582,6 +598,7 @@ type CountRowsRequest struct {
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Quotas        []*QuotaName           `protobuf:"bytes,2,rep,name=quotas,proto3" json:"quotas,omitempty"`
 	Whole         []uint64               `protobuf:"varint,3,rep,packed,name=whole,proto3" json:"whole,omitempty"` // see meta.View.Count
+	Joins         bool                   `protobuf:"varint,4,opt,name=joins,proto3" json:"joins,omitempty"`        // see errand.Scan.Await
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -635,6 +652,13 @@ func (x *CountRowsRequest) GetWhole() []uint64 {
 		return x.Whole
 	}
 	return nil
+}
+
+func (x *CountRowsRequest) GetJoins() bool {
+	if x != nil {
+		return x.Joins
+	}
+	return false
 }
 
 // CountRowsReply is a meta.Count.
@@ -1004,21 +1028,24 @@ const file_errand_proto_rawDesc = "" +
 	"\x06wanted\x18\x01 \x01(\x04R\x06wanted\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x12\n" +
 	"\x04shed\x18\x03 \x01(\bR\x04shed\x12\x12\n" +
-	"\x04path\x18\x04 \x01(\fR\x04path\"9\n" +
+	"\x04path\x18\x04 \x01(\fR\x04path\"e\n" +
 	"\x0fTreeRowsRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x10\n" +
-	"\x03top\x18\x02 \x01(\x04R\x03top\"Q\n" +
+	"\x03top\x18\x02 \x01(\x04R\x03top\x12\x14\n" +
+	"\x05began\x18\x03 \x01(\x04R\x05began\x12\x14\n" +
+	"\x05joins\x18\x04 \x01(\bR\x05joins\"Q\n" +
 	"\rTreeRowsReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x04R\x05files\x12\x14\n" +
 	"\x05steps\x18\x03 \x03(\x04R\x05steps\"7\n" +
 	"\tQuotaName\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"n\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\x84\x01\n" +
 	"\x10CountRowsRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12.\n" +
 	"\x06quotas\x18\x02 \x03(\v2\x16.dfs.meta.v1.QuotaNameR\x06quotas\x12\x14\n" +
-	"\x05whole\x18\x03 \x03(\x04R\x05whole\"\xd0\x03\n" +
+	"\x05whole\x18\x03 \x03(\x04R\x05whole\x12\x14\n" +
+	"\x05joins\x18\x04 \x01(\bR\x05joins\"\xd0\x03\n" +
 	"\x0eCountRowsReply\x123\n" +
 	"\x04uses\x18\x01 \x03(\v2\x1f.dfs.meta.v1.CountRowsReply.UseR\x04uses\x12:\n" +
 	"\x06linked\x18\x02 \x03(\v2\".dfs.meta.v1.CountRowsReply.LinkedR\x06linked\x12,\n" +
