@@ -8,12 +8,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/internal/activity"
-	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -86,30 +83,16 @@ func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*meta
 
 // send sends a change until the leader answers. lost says that an earlier copy may have been carried out.
 func (s *session) send(ctx context.Context, masters *rpc.Masters, m *metapb.Mutation) (reply *metapb.MutateReply, lost bool, err error) {
-	for {
-		if err := s.throttle.enter(ctx, throttled(m)); err != nil {
-			return nil, lost, fmt.Errorf("the leader has too many changes to make: %w", err)
+	err = s.throttle.call(ctx, masters, throttled(m), func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
+		req := &metapb.MutateRequest{Session: uint64(s.id), Acked: s.acked(), Mutations: []*metapb.Mutation{m}}
+		if reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req); err != nil && !isRefusal(err) {
+			_, _, follower := rpc.IsNotLeader(err)
+			lost = lost || !follower
 		}
-		refused := false
-		err = masters.CallQueued(ctx, s.throttle.patience(), func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			req := &metapb.MutateRequest{Session: uint64(s.id), Acked: s.acked(), Mutations: []*metapb.Mutation{m}}
-			reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req)
-			if refused = status.Code(err) == codes.Aborted; refused || err == nil {
-				return nil
-			}
-			if _, _, follower := rpc.IsNotLeader(err); !follower {
-				lost = true
-			}
-			return err
-		})
-		if s.throttle.leave(reply, refused); !refused {
-			return reply, lost, err
-		}
-		wait.For(ctx, refusedPause)
-	}
+		return reply, err
+	})
+	return reply, lost, err
 }
-
-const refusedPause = 200 * time.Millisecond
 
 // change has the leader make one change. If the session has expired before that, it tries again
 // under the next one. If the outcome is unknown, the error is errUnknown: a second try could undo

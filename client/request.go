@@ -61,9 +61,9 @@ func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, R
 	}
 	defer fs.rest.leave()
 	fs.asked.Add(1)
-	err = fs.readThrottle.call(ctx, fs.masters.Call, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = fs.readThrottle.call(ctx, fs.masters, true, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
 		reply, err = call(metapb.NewMetaClient(conn), ctx, request(fs.leases.session()))
-		return err
+		return nil, err
 	})
 	if r, has := any(reply).(interface{ GetErrno() uint32 }); has && err == nil {
 		err = rpc.Errno(r.GetErrno())

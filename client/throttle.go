@@ -3,6 +3,7 @@ package client
 import (
 	"container/list"
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -12,14 +13,16 @@ import (
 
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // Bounds of a throttle.
 const (
-	throttleRefused = 2           // requests under way after a refusal
-	throttleMax     = 1024        // a higher limit is none
-	throttleEase    = time.Second // without a reply for so much longer than expected, the limit doubles
-	queuedTimes     = 3           // a request may wait so many times as long as the last ones
+	throttleRefused = 2                      // requests under way after a refusal
+	throttleMax     = 1024                   // a higher limit is none
+	throttleEase    = time.Second            // without a reply for so much longer than expected, the limit doubles
+	refusedPause    = 200 * time.Millisecond // before the next try
+	queuedTimes     = 3                      // a request may wait so many times as long as the last ones
 )
 
 // throttle keeps requests in the client while the leader is busy. At the leader each would take memory,
@@ -115,28 +118,28 @@ func (t *throttle) ease() {
 	t.setLocked(2 * t.limit)
 }
 
-// oneTry sends a request to the leader once.
-type oneTry = func(context.Context, *grpc.ClientConn) error
-
-// call sends a read by rpc.Masters.Call. If the leader has no room for it, the read waits here before its next try.
-func (t *throttle) call(ctx context.Context, call func(context.Context, oneTry) error, try oneTry) error {
+// call sends a request until the leader answers. If the leader has no room for it, the request waits here before
+// its next try. waits is that of enter. try returns the reply to a change, which has the leader's advice.
+func (t *throttle) call(ctx context.Context, masters *rpc.Masters, waits bool, try func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error)) error {
 	for {
-		if err := t.enter(ctx, true); err != nil {
-			return err
+		if err := t.enter(ctx, waits); err != nil {
+			return fmt.Errorf("the leader has too much to do: %w", err)
 		}
+		var reply *metapb.MutateReply
 		refused := false
-		err := call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-			err := try(ctx, conn)
-			if refused = status.Code(err) == codes.Aborted; refused {
+		err := masters.CallQueued(ctx, t.patience(), func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+			reply, err = try(ctx, conn)
+			if refused = isRefusal(err); refused {
 				return nil
 			}
 			return err
 		})
-		if t.leave(nil, refused); !refused {
+		if t.leave(reply, refused); !refused {
 			return err
 		}
-		if !wait.For(ctx, refusedPause) {
-			return context.Cause(ctx)
-		}
+		wait.For(ctx, refusedPause) // if ctx has ended, the next try fails
 	}
 }
+
+// isRefusal reports whether the leader had no room for a request.
+func isRefusal(err error) bool { return status.Code(err) == codes.Aborted }

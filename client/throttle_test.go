@@ -42,23 +42,27 @@ func (l *slowLeader) Mutate(ctx context.Context, req *metapb.MutateRequest) (*me
 	})
 }
 
+func (l *slowLeader) serve(t *testing.T) *rpc.Masters {
+	network, server := rpc.NewMemNetwork(), rpc.NewServer(func() dfs.ClusterID { return 1 })
+	listener, err := network.Listen("leader:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	metapb.RegisterMetaServer(server, l)
+	metapb.RegisterClusterServer(server, l)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	pool := rpc.NewPool(1, network.Dialer("client"))
+	masters := rpc.NewMasters(pool, []string{"leader:1"}, slog.New(slog.DiscardHandler))
+	t.Cleanup(func() { masters.Close(); pool.Close() })
+	return masters
+}
+
 func TestBusyLeaderGetsEachChangeOnce(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
-		network, leader, server := rpc.NewMemNetwork(), &slowLeader{}, rpc.NewServer(func() dfs.ClusterID { return 1 })
-		listener, err := network.Listen("leader:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		metapb.RegisterMetaServer(server, leader)
-		metapb.RegisterClusterServer(server, leader)
-		go server.Serve(listener)
-		defer server.Stop()
-		pool := rpc.NewPool(1, network.Dialer("client"))
-		defer pool.Close()
-		masters := rpc.NewMasters(pool, []string{"leader:1"}, slog.New(slog.DiscardHandler))
-		defer masters.Close()
-
+		leader := &slowLeader{}
+		masters := leader.serve(t)
 		var made [2]atomic.Int64
 		var seq atomic.Uint64
 		var wg sync.WaitGroup
@@ -118,18 +122,19 @@ func TestRefusedReadsWaitInTheClient(t *testing.T) {
 		const reads, room = 500, 10
 		var th throttle
 		var waiting, tries atomic.Int64
-		leader := func(context.Context, *grpc.ClientConn) error {
+		masters := (&slowLeader{}).serve(t)
+		leader := func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error) {
 			defer waiting.Add(-1)
 			if tries.Add(1); waiting.Add(1) > room {
-				return status.Error(codes.Aborted, "busy")
+				return nil, status.Error(codes.Aborted, "busy")
 			}
 			time.Sleep(100 * time.Millisecond)
-			return dfs.ENOENT
+			return nil, dfs.ENOENT
 		}
 		var wg sync.WaitGroup
 		for range reads {
 			wg.Go(func() {
-				if err := th.call(t.Context(), func(ctx context.Context, try oneTry) error { return try(ctx, nil) }, leader); !errors.Is(err, dfs.ENOENT) {
+				if err := th.call(t.Context(), masters, true, leader); !errors.Is(err, dfs.ENOENT) {
 					t.Error(err)
 				}
 			})
