@@ -19,6 +19,8 @@ import (
 // Bounds of a throttle.
 const (
 	throttleRefused = 2                      // requests under way after a refusal
+	throttleReads   = 8                      // reads under way for some time after a refusal. So many have lines, which cost the leader less than gRPC
+	throttleWary    = 10 * time.Second       // that time
 	throttleMax     = 1024                   // a higher limit is none
 	throttleEase    = time.Second            // without a reply for so much longer than expected, the limit doubles
 	refusedPause    = 200 * time.Millisecond // before the next try
@@ -33,6 +35,7 @@ type throttle struct {
 	active  int           // requests under way
 	queued  time.Duration // how long the last requests have waited at the leader
 	waiters list.List     // of chan struct{}, in order
+	refused time.Time     // the last refusal
 	easing  *time.Timer
 }
 
@@ -86,9 +89,12 @@ func (t *throttle) leave(reply *metapb.MutateReply, refused bool) {
 	t.queued = max(t.queued-t.queued/4, time.Duration(reply.GetQueuedNanos()))
 	switch {
 	case refused:
+		t.refused = time.Now()
 		t.setLocked(throttleRefused)
 	case reply.GetShare() > 0:
 		t.setLocked(int(reply.Share))
+	case reply == nil && t.limit >= throttleReads && time.Since(t.refused) < throttleWary:
+		t.setLocked(t.limit)
 	case t.limit > 0:
 		t.setLocked(t.limit + 1)
 	}

@@ -139,7 +139,7 @@ func TestRefusedReadsWaitInTheClient(t *testing.T) {
 				}
 			})
 		}
-		if wg.Wait(); tries.Load() > 4*reads {
+		if wg.Wait(); tries.Load() > 2*reads {
 			t.Errorf("%d tries for %d reads", tries.Load(), reads)
 		}
 	})
