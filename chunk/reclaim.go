@@ -80,22 +80,17 @@ func (s *Store) Reclaim(id dfs.ChunkID, end uint32, live []Span) (freed int64, e
 // hole makes one hole of a span of whole records and holes. It also makes existing holes again, because a
 // crash may have come after the block was written and before the space was freed.
 func (c *fragment) hole(file disk.File, d Span) (freed int64, err error) {
-	block := make([]byte, dfs.PageBytes)
-	for off := d.From; off < d.To; {
-		if _, err := file.ReadAt(block, int64(off)); err != nil && err != io.EOF {
-			return 0, err
-		}
-		h, is := record.DecodeHole(block, off)
-		if !is {
-			if h, err = record.Decode(block, off); err != nil {
-				return 0, err
-			}
+	end := d.From
+	err = c.eachHeader(file, d, func(h record.Header) {
+		if end += h.Space(); h.Hole == 0 {
 			freed += int64(h.Space())
 		}
-		if h.Chunk != c.id || h.Fragment != c.fragment || h.Space() > d.To-off {
-			return 0, fmt.Errorf("what begins at %d ends at %d: %w", off, off+h.Space(), dfs.EINVAL)
-		}
-		off += h.Space()
+	})
+	if err != nil {
+		return 0, err
+	}
+	if end != d.To {
+		return 0, fmt.Errorf("its last record ends at %d: %w", end, dfs.EINVAL)
 	}
 	if _, err := file.WriteAt(record.EncodeHole(record.Header{Chunk: c.id, Fragment: c.fragment, Offset: d.From, Hole: d.To - d.From}), int64(d.From)); err != nil {
 		return 0, err
@@ -108,4 +103,57 @@ func (c *fragment) hole(file disk.File, d Span) (freed int64, err error) {
 		return 0, nil // no space, but no harm
 	}
 	return freed, err
+}
+
+// eachHeader calls fn for the records and holes that begin in a span.
+func (c *fragment) eachHeader(file disk.File, d Span, fn func(record.Header)) (err error) {
+	block := make([]byte, dfs.PageBytes)
+	for off := d.From; off < d.To; {
+		if _, err := file.ReadAt(block, int64(off)); err != nil && err != io.EOF {
+			return err
+		}
+		h, is := record.DecodeHole(block, off)
+		if !is {
+			if h, err = record.Decode(block, off); err != nil {
+				return err
+			}
+		}
+		if h.Chunk != c.id || h.Fragment != c.fragment || h.Space() > dfs.ChunkBytes {
+			return fmt.Errorf("what begins at %d ends at %d: %w", off, off+h.Space(), dfs.EINVAL)
+		}
+		fn(h)
+		off += h.Space()
+	}
+	return nil
+}
+
+// Holes returns where a fragment's holes begin and end, in turn. It reads the header of each record before end.
+func (s *Store) Holes(id dfs.ChunkID, end uint32) (edges []uint32, err error) {
+	c := s.use(id)
+	defer s.done(c)
+	if c == nil {
+		return nil, fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
+	}
+	file, err := s.files.acquire(c)
+	if err != nil {
+		return nil, fmt.Errorf("chunk %s: %w", id, verdict(err))
+	}
+	defer s.files.release(c)
+	read := func() error {
+		edges = nil
+		return c.eachHeader(file, Span{dfs.FirstRecord, end}, func(h record.Header) {
+			if h.Hole > 0 {
+				edges = append(edges, h.Offset, min(h.Offset+h.Hole, end))
+			}
+		})
+	}
+	if read() == nil {
+		return edges, nil
+	}
+	c.writeMu.Lock() // Reclaim may have made holes meanwhile
+	defer c.writeMu.Unlock()
+	if err := read(); err != nil {
+		return nil, fmt.Errorf("chunk %s: %w", id, verdict(err))
+	}
+	return edges, nil
 }

@@ -42,6 +42,10 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 		default:
 			err = s.store.Verify(id, f.End, s.paceRead(ctx, id))
 		}
+		var holes []uint32
+		if err == nil && f.Holes {
+			holes, err = s.store.Holes(id, f.End)
+		}
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -50,7 +54,7 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 			s.repairs.kick.Wake()
 		}
 		errno, text := verdict(err)
-		if err := out.Send(&chunkpb.VerifyReply{Chunk: f.Chunk, Errno: errno, Error: text}); err != nil {
+		if err := out.Send(&chunkpb.VerifyReply{Chunk: f.Chunk, Errno: errno, Error: text, Holes: holes}); err != nil {
 			return err
 		}
 	}

@@ -37,9 +37,10 @@ const (
 // checking is one run of a check. It reports only what was wrong twice, because chunks move and are freed
 // meanwhile.
 type checking struct {
-	g   *group.Group
-	req *adminpb.CheckRequest
-	out grpc.ServerStreamingServer[adminpb.CheckReply]
+	g     *group.Group
+	trees Trees
+	req   *adminpb.CheckRequest
+	out   grpc.ServerStreamingServer[adminpb.CheckReply]
 
 	sum   tally         // so far
 	read  atomic.Uint64 // of these, bytes
@@ -47,6 +48,8 @@ type checking struct {
 	place []byte        // in the rows
 	found []*finding
 	more  bool
+	ahead progress // beyond sum and next, while holes wait for a look
+	holes holes
 
 	mu     sync.Mutex
 	silent map[dfs.NodeID]error // servers that do not answer
@@ -54,6 +57,12 @@ type checking struct {
 
 // tally counts what was checked.
 type tally struct{ Chunks, Fragments, Files, Due, Total uint64 }
+
+// progress is a run of checked chunks.
+type progress struct {
+	last              dfs.ChunkID
+	chunks, fragments uint64
+}
 
 // Checker runs one check at a time.
 type Checker struct {
@@ -70,7 +79,7 @@ func (k *Checker) Runs() bool {
 }
 
 // Run reads everything that is stored, and reports what is damaged or missing.
-func (k *Checker) Run(t *group.Term, req *adminpb.CheckRequest, out grpc.ServerStreamingServer[adminpb.CheckReply]) error {
+func (k *Checker) Run(t *group.Term, trees Trees, req *adminpb.CheckRequest, out grpc.ServerStreamingServer[adminpb.CheckReply]) error {
 	if !k.running.TryLock() {
 		return status.Error(codes.FailedPrecondition, "a check is running already: wait for it")
 	}
@@ -78,7 +87,7 @@ func (k *Checker) Run(t *group.Term, req *adminpb.CheckRequest, out grpc.ServerS
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
 	defer context.AfterFunc(t.Context(), cancel)()
-	c := &checking{g: t.Group(), req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
+	c := &checking{g: t.Group(), trees: trees, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
 	err := c.run(ctx)
 	var errno dfs.Errno
 	if errors.As(err, &errno) && (req.Path != "" || req.Ino != 0) {
@@ -100,6 +109,9 @@ func (c *checking) run(ctx context.Context) error {
 		return err
 	}
 	if err := c.confirm(ctx, c.earlier()); err != nil {
+		return err
+	}
+	if err := c.advance(ctx); err != nil {
 		return err
 	}
 	if err := c.sendFindings(ctx); err != nil {
@@ -208,9 +220,23 @@ func (c *checking) chunks(ctx context.Context, m *dfs.ClusterMap, page []meta.Ch
 	if len(page) == 0 {
 		return nil
 	}
+	c.ahead = progress{page[len(page)-1].ID, c.ahead.chunks + looked, c.ahead.fragments + uint64(len(todo))}
+	if c.holes.wait() {
+		return nil
+	}
+	return c.advance(ctx)
+}
+
+// advance reports the chunks so far as checked, with the findings of their holes.
+func (c *checking) advance(ctx context.Context) error {
+	known := len(c.found)
+	if err := c.findFreed(ctx); err != nil {
+		return err
+	}
 	// Change all three together, so that a check that continues after this chunk counts none twice.
-	c.next, c.sum.Chunks, c.sum.Fragments = page[len(page)-1].ID, c.sum.Chunks+looked, c.sum.Fragments+uint64(len(todo))
-	return c.send(&adminpb.CheckReply{})
+	c.next, c.sum.Chunks, c.sum.Fragments = max(c.next, c.ahead.last), c.sum.Chunks+c.ahead.chunks, c.sum.Fragments+c.ahead.fragments
+	c.ahead = progress{}
+	return c.sendSince(known)
 }
 
 // earlier returns the chunks with findings in the check that this one continues.
@@ -247,7 +273,12 @@ func (c *checking) confirm(ctx context.Context, ids []dfs.ChunkID) error {
 		}
 		c.add(b.target, f)
 	}
-	// sendFindings adds the files at the end. If the check is interrupted before that, the client has this much.
+	return c.sendSince(known)
+}
+
+// sendSince reports new findings. sendFindings adds their files at the end. If the check is interrupted before that, the
+// client has this much.
+func (c *checking) sendSince(known int) error {
 	r := &adminpb.CheckReply{}
 	for _, f := range c.found[known:] {
 		r.Findings = append(r.Findings, f.Finding)

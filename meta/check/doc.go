@@ -3,5 +3,5 @@
 //
 // Lock order:
 //
-//	Checker.running > checking.mu
+//	Checker.running > checking.mu, holes.mu, meta/errand.Scan.mu
 package check

@@ -132,8 +132,10 @@ func (c *checking) untilSilent(ctx context.Context, at *dfs.Server, fn func(ctx 
 
 func (c *checking) askVerify(ctx context.Context, at *dfs.Server, part []target, repair bool) (bad []broken, err error) {
 	req := &chunkpb.VerifyRequest{Cluster: uint64(c.g.Cluster()), Quick: c.req.Quick, Repair: repair}
+	m := c.g.Map()
 	for _, t := range part {
-		req.Fragments = append(req.Fragments, &chunkpb.VerifyFragment{Chunk: uint64(t.chunk), Fragment: uint32(t.position), End: t.end})
+		holes := !c.req.Quick || beforeRestore(m, t.chunk)
+		req.Fragments = append(req.Fragments, &chunkpb.VerifyFragment{Chunk: uint64(t.chunk), Fragment: uint32(t.position), End: t.end, Holes: holes})
 	}
 	err = c.untilSilent(ctx, at, func(ctx context.Context, server chunkpb.ChunkClient, heard func()) error {
 		stream, err := server.Verify(ctx, req)
@@ -149,7 +151,10 @@ func (c *checking) askVerify(ctx context.Context, at *dfs.Server, part []target,
 			if r.Errno != 0 {
 				bad = append(bad, broken{t, dfs.Errno(r.Errno), r.Error})
 			} else if !c.req.Quick {
-				c.read.Add(uint64(t.end))
+				c.read.Add(uint64(t.end - holeBytes(r.Holes)))
+			}
+			if beforeRestore(m, t.chunk) {
+				c.holes.note(t.chunk, r.Holes)
 			}
 		}
 		return nil

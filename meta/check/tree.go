@@ -2,7 +2,9 @@ package check
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -12,7 +14,9 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/errand"
+	"dfs/meta/group"
 	"dfs/meta/store"
+	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 )
 
@@ -55,21 +59,42 @@ func (c *checking) readTree(ctx context.Context) (*metapb.TreeRowsReply, error) 
 			return nil, err
 		}
 	}
-	return errand.Run(ctx, c.g, func(ctx context.Context, follower metapb.ErrandClient, index uint64) (*metapb.TreeRowsReply, error) {
-		return follower.TreeRows(ctx, &metapb.TreeRowsRequest{Index: index, Top: uint64(top.Ino)})
-	}, func() (*metapb.TreeRowsReply, error) { return Rows{c.g}.tree(ctx, top.Ino) })
+	// The place of this check is where it began in the log. A list of any later moment will do.
+	began := c.g.Node().Applied()
+	if len(c.req.Place) == 8 {
+		began = binary.BigEndian.Uint64(c.req.Place)
+	}
+	c.place = binary.BigEndian.AppendUint64(nil, began)
+	if err := c.send(&adminpb.CheckReply{}); err != nil {
+		return nil, err
+	}
+	return errand.Resume(ctx, c.g, func(ctx context.Context, follower metapb.ErrandClient, index uint64, joins bool) (*metapb.TreeRowsReply, error) {
+		return follower.TreeRows(ctx, &metapb.TreeRowsRequest{Index: index, Top: uint64(top.Ino), Began: began, Joins: joins})
+	}, func(joins bool) (*metapb.TreeRowsReply, error) { return c.trees.await(ctx, top.Ino, began, joins) })
+}
+
+// Trees reads trees in this master's rows, for the leader.
+type Trees struct {
+	Group *group.Group
+	Scan  *errand.Scan[*metapb.TreeRowsReply]
 }
 
 // TreeRows lists the chunks of the files in a tree.
-func (r Rows) TreeRows(ctx context.Context, req *metapb.TreeRowsRequest) (*metapb.TreeRowsReply, error) {
+func (r Trees) TreeRows(ctx context.Context, req *metapb.TreeRowsRequest) (*metapb.TreeRowsReply, error) {
 	if err := errand.Accept(ctx, r.Group, req.Index); err != nil {
 		return nil, err
 	}
-	r.Group.Logger().Debug("reading a tree for the leader", "ino", req.Top)
-	return r.tree(ctx, dfs.Ino(req.Top))
+	if !req.Joins {
+		r.Group.Logger().Debug("reading a tree for the leader", "ino", req.Top)
+	}
+	return r.await(ctx, dfs.Ino(req.Top), req.Began, req.Joins)
 }
 
-func (r Rows) tree(ctx context.Context, top dfs.Ino) (*metapb.TreeRowsReply, error) {
+func (r Trees) await(ctx context.Context, top dfs.Ino, began uint64, joins bool) (*metapb.TreeRowsReply, error) {
+	return r.Scan.Await(ctx, fmt.Sprint(top, began), joins, func(ctx context.Context) (*metapb.TreeRowsReply, error) { return r.read(ctx, top) })
+}
+
+func (r Trees) read(ctx context.Context, top dfs.Ino) (*metapb.TreeRowsReply, error) {
 	out, chunks := &metapb.TreeRowsReply{}, map[dfs.ChunkID]bool{}
 	err := errand.Read(ctx, r.Group.Node(), func(rows meta.Reader, _ store.Position) error {
 		v := meta.NewView(rows)

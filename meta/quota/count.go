@@ -3,7 +3,9 @@ package quota
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"dfs"
 	"dfs/meta"
@@ -29,7 +31,7 @@ func (k *Keeper) countRows(ids []meta.QuotaID) (meta.Count, error) {
 			req.Whole = append(req.Whole, id.Number)
 		}
 	}
-	here, inodes := Counter{k.group}, 0
+	here, inodes := k.counter, 0
 	count, err := here.count(k.ctx, req, func() error {
 		if inodes++; inodes > ShortCount {
 			return errLong
@@ -39,24 +41,53 @@ func (k *Keeper) countRows(ids []meta.QuotaID) (meta.Count, error) {
 	if !errors.Is(err, errLong) {
 		return count, err
 	}
-	return errand.Run(k.ctx, k.group, func(ctx context.Context, follower metapb.ErrandClient, index uint64) (meta.Count, error) {
-		req.Index = index
+	return errand.Resume(k.ctx, k.group, func(ctx context.Context, follower metapb.ErrandClient, index uint64, joins bool) (meta.Count, error) {
+		req.Index, req.Joins = index, joins
 		r, err := follower.CountRows(ctx, req)
 		return countFromProto(r), err
-	}, func() (meta.Count, error) { return here.count(k.ctx, req, k.ctx.Err) })
+	}, func(joins bool) (meta.Count, error) { return here.await(k.ctx, req, joins) })
 }
 
 // Counter counts in this master's rows, for the leader.
-type Counter struct{ Group *group.Group }
+type Counter struct {
+	Group *group.Group
+	Scan  *errand.Scan[meta.Count]
+}
 
 // CountRows counts the use of new quotas.
 func (c Counter) CountRows(ctx context.Context, req *metapb.CountRowsRequest) (*metapb.CountRowsReply, error) {
 	if err := errand.Accept(ctx, c.Group, req.Index); err != nil {
 		return nil, err
 	}
-	count, err := c.count(ctx, req, ctx.Err)
-	c.Group.Logger().Debug("counted quotas for the leader", "quotas", len(count.Ops), "err", err)
-	return countToProto(count), err
+	count, err := c.await(ctx, req, req.Joins)
+	if err != nil {
+		return nil, err
+	}
+	c.Group.Logger().Debug("counted quotas for the leader", "quotas", len(count.Ops))
+	return countToProto(count), nil
+}
+
+// await returns the result of a long count. One that an earlier leader has begun will do, unless a quota has begun since.
+func (c Counter) await(ctx context.Context, req *metapb.CountRowsRequest, joins bool) (meta.Count, error) {
+	var quotas []string
+	err := c.Group.Node().Frozen(func(v meta.View) error {
+		for _, id := range idsOf(req.Quotas) {
+			if q, err := v.Quota(id); err != nil {
+				return err
+			} else if q != nil && !q.Counted {
+				quotas = append(quotas, fmt.Sprint(uint32(id.Kind), id.Number, q.Since.Sec, q.Since.Nsec))
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return meta.Count{}, err
+	}
+	slices.Sort(quotas)
+	return c.Scan.Await(ctx, strings.Join(slices.Compact(quotas), ","), joins, func(ctx context.Context) (meta.Count, error) {
+		c.Group.Logger().Debug("a long count begins", "quotas", len(quotas))
+		return c.count(ctx, req, ctx.Err)
+	})
 }
 
 func (c Counter) count(ctx context.Context, req *metapb.CountRowsRequest, stop func() error) (count meta.Count, err error) {

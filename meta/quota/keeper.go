@@ -21,12 +21,13 @@ type Claim func(inos []dfs.Ino) (idle []dfs.Ino, done func(), known bool)
 
 // Keeper holds the quotas for one term.
 type Keeper struct {
-	term  *duty.Term
-	group *group.Group
-	node  *replica.Node
-	ctx   context.Context
-	areas *area.Keeper
-	claim Claim
+	term    *duty.Term
+	group   *group.Group
+	node    *replica.Node
+	ctx     context.Context
+	areas   *area.Keeper
+	claim   Claim
+	counter Counter
 
 	count, unsettled wait.Kick
 	uncounted        duty.Worklist[meta.QuotaID]
@@ -37,8 +38,8 @@ type Keeper struct {
 }
 
 // New returns the keeper of a term.
-func New(t *duty.Term, areas *area.Keeper, claim Claim) *Keeper {
-	return &Keeper{term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(), areas: areas, claim: claim, count: wait.NewKick(), unsettled: wait.NewKick()}
+func New(t *duty.Term, areas *area.Keeper, claim Claim, counter Counter) *Keeper {
+	return &Keeper{term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(), areas: areas, claim: claim, counter: counter, count: wait.NewKick(), unsettled: wait.NewKick()}
 }
 
 // Run begins the duties, which end with the term.

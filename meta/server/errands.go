@@ -3,6 +3,7 @@ package server
 import (
 	"time"
 
+	"dfs/meta"
 	"dfs/meta/check"
 	"dfs/meta/copies"
 	"dfs/meta/errand"
@@ -15,6 +16,7 @@ type errands struct {
 	metapb.UnsafeErrandServer
 	*copies.Maker
 	check.Rows
+	check.Trees
 	quota.Counter
 	errand.Progress
 }
@@ -23,6 +25,8 @@ func newErrands(s *Server) errands {
 	every := func() time.Duration { return s.duration("backup-every", s.cfg.BackupEvery) }
 	cfg := copies.Config{FS: s.cfg.FS, Dir: s.cfg.Dir, Version: s.cfg.Version, Logger: s.logger, Every: every, Pause: s.cfg.DropWait}
 	return errands{
-		Maker: copies.NewMaker(s.group, cfg), Rows: check.Rows{Group: s.group}, Counter: quota.Counter{Group: s.group}, Progress: errand.Progress{Group: s.group},
+		Maker: copies.NewMaker(s.group, cfg), Rows: check.Rows{Group: s.group}, Progress: errand.Progress{Group: s.group},
+		Trees:   check.Trees{Group: s.group, Scan: errand.NewScan[*metapb.TreeRowsReply](s.ctx, s.wg.Go)},
+		Counter: quota.Counter{Group: s.group, Scan: errand.NewScan[meta.Count](s.ctx, s.wg.Go)},
 	}
 }

@@ -26,7 +26,7 @@ func (l *leadership) addParts() {
 		OpenMover: func(ctx context.Context) (repair.Mover, error) { return s.openMover(ctx) },
 	}}
 	l.areas = area.New(l.duties)
-	l.quotas = quota.New(l.duties, l.areas, l.claim)
+	l.quotas = quota.New(l.duties, l.areas, l.claim, l.s.errands.Counter)
 	l.history = history.New(l.duties, history.Config{
 		Areas: l.areas, Quotas: l.quotas, Chunks: l.keeper,
 		Gossip: s.gossipNode, Open: s.certs.Open, Lacking: s.space.lacking.Load, HoldSteps: l.stepper.hold, Change: l.change, Force: l.force,

@@ -6,12 +6,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"dfs"
 	"dfs/internal/disk"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/backup"
 	"dfs/meta/copies"
@@ -200,9 +202,48 @@ func TestFollowerReadsALargeTreeForQuotaAndCheck(t *testing.T) {
 	})
 }
 
+func TestNextLeaderGetsTheScansOfTheLast(t *testing.T) {
+	inMemory(t, Options{Masters: 3, Wires: lagging(10 * time.Millisecond)}, func(t *testing.T, c *Cluster) {
+		const files, counts = quota.ShortCount + 10, "a long count begins"
+		u := user{t, "A", c.dialNow()}
+		top := u.mkdir(dfs.RootIno, "top")
+		for i := range files {
+			u.mkdir(top, fmt.Sprint(i))
+		}
+		c.ok(u.fs.Close())
+		old := c.Leader()
+		var killer sync.WaitGroup
+		killer.Go(func() {
+			for !c.hasLogged(counts) {
+				if !wait.For(t.Context(), time.Millisecond) {
+					return
+				}
+			}
+			c.Kill(old)
+		})
+		is(u, "the use", c.setQuota(adminpb.Quota_FOLDER, uint64(top), dfs.Use{Files: 2 * files}), dfs.Use{Files: files + 1})
+		is(u, "counts", c.timesLogged(counts), 1)
+		killer.Wait()
+		c.Restart(old)
+		c.WaitHealthy()
+
+		_, first := c.check(&adminpb.CheckRequest{Path: "/top"})
+		u = user{t, "B", c.dialNow()}
+		u.mkdir(top, "later")
+		c.ok(u.fs.Close())
+		c.Kill(c.Leader())
+		_, resumed := c.check(&adminpb.CheckRequest{Path: "/top", Place: first.Place})
+		_, fresh := c.check(&adminpb.CheckRequest{Path: "/top"})
+		is(u, "the files of a resumed check", resumed.Files, files+1)
+		is(u, "the files of a new check", fresh.Files, files+2)
+	})
+}
+
 // hasLogged reports whether the log of a cluster in memory has a text.
-func (c *Cluster) hasLogged(text string) bool {
+func (c *Cluster) hasLogged(text string) bool { return c.timesLogged(text) > 0 }
+
+func (c *Cluster) timesLogged(text string) int {
 	c.saying.mu.Lock()
 	defer c.saying.mu.Unlock()
-	return strings.Contains(c.said.String(), text)
+	return strings.Count(c.said.String(), text)
 }

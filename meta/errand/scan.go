@@ -1,0 +1,115 @@
+package errand
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs/meta/group"
+	"dfs/proto/metapb"
+)
+
+// unwantedMax is how long a scan goes on while no leader waits for it.
+const unwantedMax = time.Minute
+
+var errNotBegun = status.Error(codes.NotFound, "this master has not begun that scan")
+
+// Scan runs an errand that needs the rows of one moment, and so cannot go part by part. The scan outlives the leader that
+// has asked for it, and the next leader gets its result. A Scan keeps only the last one.
+type Scan[Reply any] struct {
+	ctx   context.Context
+	start func(func())
+
+	mu   sync.Mutex
+	last *scanning[Reply]
+}
+
+// scanning is one run of a Scan. reply and err are set when done is closed.
+type scanning[Reply any] struct {
+	key      string
+	cancel   context.CancelFunc
+	waiters  int
+	unwanted *time.Timer
+	done     chan struct{}
+	reply    Reply
+	err      error
+}
+
+// NewScan returns a Scan that ends with ctx. start runs a goroutine that the master waits for.
+func NewScan[Reply any](ctx context.Context, start func(func())) *Scan[Reply] {
+	return &Scan[Reply]{ctx: ctx, start: start}
+}
+
+// Await returns the result of read, which callers with the same key share. With joins it begins no scan.
+func (s *Scan[Reply]) Await(ctx context.Context, key string, joins bool, read func(context.Context) (Reply, error)) (none Reply, err error) {
+	run := s.enter(key, joins, read)
+	if run == nil {
+		return none, errNotBegun
+	}
+	defer s.leave(run)
+	select {
+	case <-run.done:
+		return run.reply, run.err
+	case <-ctx.Done():
+		return none, ctx.Err()
+	}
+}
+
+func (s *Scan[Reply]) enter(key string, joins bool, read func(context.Context) (Reply, error)) *scanning[Reply] {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.last == nil || s.last.key != key || s.last.failed() {
+		if joins {
+			return nil
+		}
+		if s.last != nil {
+			s.last.cancel()
+		}
+		ctx, cancel := context.WithCancel(s.ctx)
+		run := &scanning[Reply]{key: key, cancel: cancel, unwanted: time.AfterFunc(unwantedMax, cancel), done: make(chan struct{})}
+		s.last = run
+		s.start(func() {
+			defer cancel()
+			run.reply, run.err = read(ctx)
+			close(run.done)
+		})
+	}
+	s.last.waiters++
+	s.last.unwanted.Stop()
+	return s.last
+}
+
+func (s *Scan[Reply]) leave(run *scanning[Reply]) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if run.waiters--; run.waiters == 0 {
+		run.unwanted.Reset(unwantedMax)
+	}
+}
+
+func (r *scanning[Reply]) failed() bool {
+	select {
+	case <-r.done:
+		return r.err != nil
+	default:
+		return false
+	}
+}
+
+// Resume is Run for a Scan. It first looks for a master that has begun the scan for an earlier leader.
+func Resume[Reply any](ctx context.Context, g *group.Group,
+	remote func(ctx context.Context, follower metapb.ErrandClient, index uint64, joins bool) (Reply, error), local func(joins bool) (Reply, error),
+) (Reply, error) {
+	ask := func(joins bool) (Reply, error) {
+		return Run(ctx, g, func(ctx context.Context, follower metapb.ErrandClient, index uint64) (Reply, error) {
+			return remote(ctx, follower, index, joins)
+		}, func() (Reply, error) { return local(joins) })
+	}
+	if r, err := ask(true); err == nil {
+		return r, nil
+	}
+	return ask(false)
+}
