@@ -103,6 +103,9 @@ func newCommand() *cobra.Command {
 			if memory != "" && cfg.Memory < server.DefaultMemory {
 				return cli.Usagef("--memory=%s: want at least 1GiB, for example 8GiB", memory)
 			}
+			if has := machineMemory(); has > 0 && cfg.Memory > max(has, server.DefaultMemory) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: --memory=%s is more than the %d MiB of this machine: the kernel may kill this master\n", memory, has>>20)
+			}
 			if !cmd.Flags().Changed("page-listen") {
 				cfg.PageListen = pageBeside(cfg.Listen)
 			}

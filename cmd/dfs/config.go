@@ -123,10 +123,14 @@ func newConfigSet(g *global) *cobra.Command {
 					value = plain // otherwise the masters answer, because newer ones may accept it
 				}
 			}
-			return g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+			err := g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
 				_, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: value})
 				return err
 			})
+			if err == nil && name == "placement-groups" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "placement groups only double, and a lower number merges none: 'dfs status' shows how many there are")
+			}
+			return err
 		},
 	}
 }
