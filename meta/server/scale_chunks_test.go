@@ -3,11 +3,14 @@ package server
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/meta"
@@ -66,10 +69,27 @@ func commitChunks(b *testing.B, s *Server, n int) (first dfs.ChunkID, chunks int
 	return first, chunks
 }
 
+// randomRead returns the processor time for the extents that a client requests when its reads of that file jump.
+func randomRead(b *testing.B, s *Server, extents int) time.Duration {
+	const reads, few = 20_000, 64
+	file, err := s.Lookup(b.Context(), &metapb.LookupRequest{Parent: uint64(dfs.RootIno), Name: []byte("f")})
+	if err != nil {
+		b.Fatal(err)
+	}
+	return processorTimeOf(b, func() {
+		for range reads {
+			r, err := s.Extents(b.Context(), &metapb.ExtentsRequest{Ino: file.Attr.GetIno(), Off: uint64(rand.IntN(extents-few)) << 20, Limit: few})
+			if _, failure := proto.Marshal(r); failure != nil || len(r.GetExtents()) != few {
+				b.Fatal(r, err, failure)
+			}
+		}
+	}) / reads
+}
+
 // BenchmarkScaleChunks measures what chunks cost a leader with three chunk servers, which only answer probes and report.
 // Run it with -benchtime 1x.
 func BenchmarkScaleChunks(b *testing.B) {
-	for _, size := range []int{20_000, 200_000} {
+	for _, size := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL, c.FormatLevel = 0, time.Hour, dfs.FormatLevel })
 			l := leads(b, s)
@@ -105,6 +125,7 @@ func BenchmarkScaleChunks(b *testing.B) {
 					req.After = r.Next
 				}
 			}), "ns/expected")
+			b.ReportMetric(float64(randomRead(b, s, chunks).Microseconds()), "µs/random-read")
 
 			heap := func() float64 {
 				var m runtime.MemStats

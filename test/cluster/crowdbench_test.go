@@ -3,6 +3,7 @@ package cluster
 import (
 	"bufio"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -261,28 +262,62 @@ func BenchmarkScaleIdleSessions(b *testing.B) {
 	}
 }
 
+// readElsewhere has each client send as many requests as a poller, about a folder that does not change.
+func (cr *crowd) readElsewhere(tb testing.TB, quiet dfs.Ino, length time.Duration) {
+	end := time.Now().Add(length)
+	cr.each(tb, func(i int, fs *client.FS) error {
+		for pause := time.Second * time.Duration(i) / time.Duration(len(cr.clients)); pause < time.Until(end); pause = time.Second {
+			time.Sleep(pause)
+			for range 2 {
+				if _, err := fs.Lookup(tb.Context(), dfs.Cred{}, quiet, "done"); !errors.Is(err, dfs.ENOENT) {
+					return fmt.Errorf("an absent name: %w", err)
+				}
+			}
+		}
+		return nil
+	})
+}
+
 // BenchmarkScalePollers reports the part of its rate that a writer keeps while clients poll its folder once a second.
+// They also take its processors here. Reads of another folder show how much that alone costs.
 func BenchmarkScalePollers(b *testing.B) {
-	const length = 3 * time.Second
+	const rounds, length = 3, 3 * time.Second
 	for _, n := range []int{100, 1000} {
 		b.Run(fmt.Sprint("pollers=", n), func(b *testing.B) {
 			l, writer, cr := startLeader(b), &crowd{}, &crowd{}
 			writer.add(b, 1, l.clients)
+			quiet, err := writer.clients[0].Mkdir(b.Context(), root, dfs.RootIno, "quiet", 0o755)
+			if err != nil {
+				b.Fatal(err)
+			}
 			for l.clients.RestAfter = -1; len(cr.clients) < n; {
 				cr.add(b, 1, l.clients)
-				if _, err := cr.clients[len(cr.clients)-1].GetAttr(b.Context(), dfs.RootIno); err != nil { // it connects a line
+				if _, err := cr.clients[len(cr.clients)-1].GetAttr(b.Context(), quiet.Ino); err != nil { // it connects a line
 					b.Fatal(err)
 				}
 			}
 			for name, cred := range writers {
-				var alone, polled float64
-				for range 3 {
-					alone += polledRate(b, writer.clients[0], cred, &crowd{}, time.Second, length, 0) / 3
-					polled += polledRate(b, writer.clients[0], cred, cr, time.Second, length, 0) / 3
+				var rates [3]float64 // alone, beside reads elsewhere, polled
+				for turn := range rounds * len(rates) {
+					kind, pollers := turn%len(rates), &crowd{}
+					var wg sync.WaitGroup
+					switch kind {
+					case 1:
+						wg.Go(func() { cr.readElsewhere(b, quiet.Ino, length) })
+					case 2:
+						pollers = cr
+					}
+					rates[kind] += polledRate(b, writer.clients[0], cred, pollers, time.Second, length, 0) / rounds
+					wg.Wait()
 				}
-				b.ReportMetric(alone, name+"-alone/s")
-				b.ReportMetric(polled/alone, name+"-kept")
+				b.ReportMetric(rates[0], name+"-alone/s")
+				b.ReportMetric(rates[1]/rates[0], name+"-kept-beside-other-reads")
+				b.ReportMetric(rates[2]/rates[0], name+"-kept")
 			}
+			leader, clients, began := l.cost(false).cpu, ownCost(b).cpu, time.Now()
+			cr.readElsewhere(b, quiet.Ino, 2*length)
+			b.ReportMetric(float64(l.cost(false).cpu-leader)/float64(time.Since(began)), "leader-cores-for-reads")
+			b.ReportMetric(float64(ownCost(b).cpu-clients)/float64(time.Since(began)), "client-cores-for-reads")
 			b.ReportMetric(float64(writer.lost()+cr.lost()), "lost-sessions")
 		})
 	}

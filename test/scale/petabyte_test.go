@@ -21,7 +21,7 @@ import (
 // BenchmarkScaleDaemonPetabyte gives a master the rows of full chunks in three copies. No disk here has room for their fragments,
 // so the benchmark plays the chunk servers. The last chunk lacks a copy.
 func BenchmarkScaleDaemonPetabyte(b *testing.B) {
-	eachSize(b, "records", "1500000,15000000", func(c *cluster, chunks int) {
+	eachSize(b, "records", "150000,1500000", func(c *cluster, chunks int) {
 		c.playServers()
 		fs := c.client()
 		c.ok(fs.WriteFile(c.Context(), root, "/f", nil, 0o644))
