@@ -87,25 +87,54 @@ are. The bytes themselves stay on the chunk servers.`,
 }
 
 func newMetaBackup(g *global) *cobra.Command {
-	return &cobra.Command{
+	var keep time.Duration
+	cmd := &cobra.Command{
 		Use:   "backup FILE",
 		Short: "Write all metadata to a file, while the cluster is in use",
 		Long: `Writes all metadata of one moment to FILE, which must not exist. Programs do not wait for
-it. The command checks the backup while it writes.`,
+it. The command checks the backup while it writes.
+
+FILE has no bytes of files. The cluster goes on to free and move bytes, so an older FILE
+brings back fewer files. With --keep it frees none for that time, unless space is short.`,
 		Example: "  dfs meta backup /backup/dfs-$(date +%F)",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := g.backup(cmd.Context(), args[0])
+			if keep < 0 {
+				return cli.Usagef("--keep=%v: want 0 or more, for example 24h", keep)
+			}
+			c, err := g.backup(cmd.Context(), args[0], keep)
 			if err != nil {
 				return err
+			}
+			if keep == 0 {
+				fmt.Fprintln(cmd.ErrOrStderr(), "this backup loses files as the cluster frees and moves their bytes: --keep prevents that for a time")
 			}
 			return newBackupView(args[0], c).show(g, cmd)
 		},
 	}
+	cmd.Flags().DurationVar(&keep, "keep", 0, "how long the cluster frees no bytes (to end it: dfs config set keep-dead-until=)")
+	return cmd
+}
+
+// keepDead has the cluster free no bytes for some time. It does not shorten the time of an earlier backup.
+func (g *global) keepDead(ctx context.Context, keep time.Duration) error {
+	const name = "keep-dead-until"
+	v, err := g.fetchConfig(ctx, name)
+	if err != nil {
+		return fmt.Errorf("--keep: %w", err)
+	}
+	until := time.Now().Add(keep)
+	if set, err := time.Parse(time.RFC3339, v.Settings[0].Value); err == nil && set.After(until) {
+		return nil
+	}
+	return g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
+		_, err := c.SetConfig(ctx, &adminpb.SetConfigRequest{Name: name, Value: until.UTC().Format(time.RFC3339)})
+		return err
+	})
 }
 
 // backup writes a backup. The file gets its name when it is complete.
-func (g *global) backup(ctx context.Context, name string) (c masterdir.Checked, err error) {
+func (g *global) backup(ctx context.Context, name string, keep time.Duration) (c masterdir.Checked, err error) {
 	if _, err := os.Lstat(name); err == nil {
 		return c, cli.Refusedf("%s is there already: choose another name", name)
 	}
@@ -123,6 +152,11 @@ func (g *global) backup(ctx context.Context, name string) (c masterdir.Checked, 
 			err = errors.Join(err, os.Remove(part.Name()))
 		}
 	}()
+	if keep > 0 {
+		if err := g.keepDead(ctx, keep); err != nil {
+			return c, err
+		}
+	}
 	find, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
 	pool, err := g.pool(find, addrs)
@@ -175,7 +209,8 @@ func newMetaVerify(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Check that a backup is whole and can be restored",
-		Long: `Restores the backup into a scratch folder, and checks that its rows agree.
+		Long: `Restores the backup into a scratch folder, and checks that its rows agree. It does not
+check that the chunk servers still have the bytes of its files.
 
 Exit codes: 0 the backup is good, 1 it cannot be used, 3 its rows contradict each other.`,
 		Example: "  dfs meta verify /backup/dfs-2026-12-01",
@@ -273,7 +308,7 @@ their disks.`,
 					if err != nil {
 						return err
 					}
-					warnNewAuthority(cmd, c)
+					afterRestore(cmd, c)
 					return newBackupView(o.Dir, c).show(g, cmd)
 				}
 				if o.Restores, err = copies.CountRestores(cmd.Context(), pool, addrs); err != nil {
@@ -289,7 +324,8 @@ their disks.`,
 			if err != nil {
 				return err
 			}
-			warnNewAuthority(cmd, c)
+			afterRestore(cmd, c)
+			fmt.Fprintln(cmd.ErrOrStderr(), "if the chunk servers have a newer copy, --from-chunk-servers without a FILE loses less")
 			return newBackupView(args[0], c).show(g, cmd)
 		},
 	}
@@ -301,8 +337,9 @@ their disks.`,
 	return cmd
 }
 
-// warnNewAuthority says what is left to do after the loss of the key that signs certificates.
-func warnNewAuthority(cmd *cobra.Command, c masterdir.Checked) {
+// afterRestore says what is left to do.
+func afterRestore(cmd *cobra.Command, c masterdir.Checked) {
+	fmt.Fprintln(cmd.ErrOrStderr(), "files may have lost bytes that were freed or moved since the backup: when all servers are up, 'dfs check --quick' names them")
 	if c.NewAuthority {
 		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token --role ROLE'")
 	}

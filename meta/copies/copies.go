@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -94,7 +95,7 @@ type Copier struct {
 
 // New returns the copier of a term.
 func New(t *group.Term, maker *Maker) *Copier {
-	return &Copier{t: t, g: t.Group(), maker: maker, began: time.Now()}
+	return &Copier{t: t, g: t.Group(), maker: maker, began: time.Now(), copies: copies{moves: moves{ended: time.Now()}}}
 }
 
 // Late reports whether the last copy is too old, with its time and the last error.
@@ -113,12 +114,10 @@ func (c *Copier) Run() {
 		if !early && !c.copies.due(c.began, c.maker.cfg.Every()) || len(c.g.Map().Servers) == 0 {
 			continue
 		}
-		if now := time.Now(); copiesAreCurrent(c.t.Context(), c.g.Pool(), c.g.Map(), c.g.Node().Position()) {
-			c.copies.note(now, nil)
-			continue
-		}
+		c.copies.setNoCopy(false)
 		made := time.Now()
-		err := c.copyOnce(c.t.Context())
+		taken, err := c.copyOnce(c.t.Context())
+		c.copies.tried(made, taken)
 		if c.copies.note(made, err); early {
 			c.copies.pause(max(c.maker.cfg.Pause, earlyShare*time.Since(made)))
 		}
@@ -128,32 +127,44 @@ func (c *Copier) Run() {
 
 // findCopies finds the newest copy that earlier leaders have made.
 func (c *Copier) findCopies() {
+	if c.g.LookAtMap() != nil { // the map of a master that has just started lags behind its log
+		return
+	}
 	m := c.g.Map()
 	var wg sync.WaitGroup
+	var possible atomic.Bool // that a server has one
 	for i := range m.Servers {
 		server := &m.Servers[i]
 		if server.State != dfs.ServerUp && server.State != dfs.ServerDrain {
+			if server.State == dfs.ServerDown {
+				possible.Store(true)
+			}
 			continue
 		}
 		wg.Go(func() {
-			for _, b := range copiesOn(c.t.Context(), c.g.Pool(), m, server) {
+			list, err := copiesOn(c.t.Context(), c.g.Pool(), m, server)
+			if len(list) > 0 || err != nil {
+				possible.Store(true)
+			}
+			for _, b := range list {
 				c.copies.note(time.Unix(int64(b.MadeUnix), 0), nil)
 			}
 		})
 	}
 	wg.Wait()
+	c.copies.setNoCopy(!possible.Load())
 }
 
-// copiesOn lists the cluster's copies on one server. A server that is down, or of an older version, has none.
-func copiesOn(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, server *dfs.Server) []*chunkpb.BackupInfo {
+// copiesOn lists the cluster's copies on one server.
+func copiesOn(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, server *dfs.Server) ([]*chunkpb.BackupInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, backupListTimeout)
 	defer cancel()
 	conn, err := pool.ConnTo(server.Addr, server.ID)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	r, _ := chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{}) // after an error the list is empty
-	return slices.DeleteFunc(r.GetBackups(), func(b *chunkpb.BackupInfo) bool { return dfs.ClusterID(b.Cluster) != m.Cluster })
+	r, err := chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{}) // after an error the list is empty
+	return slices.DeleteFunc(r.GetBackups(), func(b *chunkpb.BackupInfo) bool { return dfs.ClusterID(b.Cluster) != m.Cluster }), err
 }
 
 // copiesAreCurrent reports whether the servers that would get a copy have one of this position in the log. So an idle
@@ -164,22 +175,25 @@ func copiesAreCurrent(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, at
 	}
 	servers := copyServers(m)
 	for i := range min(backupCopies, len(servers)) {
-		if !slices.ContainsFunc(copiesOn(ctx, pool, m, &servers[i]), current) {
+		if list, err := copiesOn(ctx, pool, m, &servers[i]); err != nil || !slices.ContainsFunc(list, current) {
 			return false
 		}
 	}
 	return len(servers) > 0
 }
 
-// copyOnce has a follower make a copy, or makes it here.
-func (c *Copier) copyOnce(ctx context.Context) error {
+// copyOnce has a follower make a copy, or makes it here. taken says that a server has a current one, even if too few do.
+func (c *Copier) copyOnce(ctx context.Context) (taken bool, err error) {
+	if copiesAreCurrent(ctx, c.g.Pool(), c.g.Map(), c.g.Node().Position()) {
+		return true, nil
+	}
 	r, err := errand.Run(ctx, c.g, func(ctx context.Context, follower metapb.ErrandClient, index uint64) (*metapb.CopyRowsReply, error) {
 		return follower.CopyRows(ctx, &metapb.CopyRowsRequest{Index: index})
 	}, func() (*metapb.CopyRowsReply, error) { return c.maker.copyRows(ctx) })
 	if err == nil && r.Lacking != "" {
-		return errors.New(r.Lacking)
+		return true, errors.New(r.Lacking)
 	}
-	return err
+	return err == nil, err
 }
 
 // copyServers lists the servers that are up in the order in which they get copies. The order never changes, and

@@ -5,14 +5,20 @@ import "time"
 // The leader moves bytes that no program has changed: it packs, converts and defragments. A copy from before names their old
 // chunks. So dead chunks stay after a move until there is a newer copy, and the leader makes that one early.
 
-// earlyShare is the part of the time that early copies take at most.
-const earlyShare = 10
+// Bounds of early copies.
+const (
+	earlyShare = 10               // the part of the time that they take at most, unless space is short
+	urgentWait = 10 * time.Second // dead bytes wait no longer while space is short
+)
 
 // moves has the moves of this term. copies.mu guards it.
 type moves struct {
 	open   int       // under way
-	ended  time.Time // the last one
-	wanted time.Time // a dead chunk waits for a copy that begins after this
+	ended  time.Time // the last one. The last leader may have moved bytes until this term began
+	noCopy bool      // all servers have said that they have none, and this leader has begun none
+	copied time.Time // the begin of this term's last copy that a server has taken
+	fails  bool      // no server has taken the last copy
+	wanted time.Time // dead bytes wait for a copy that begins after this
 	next   time.Time // no early copy begins before
 }
 
@@ -30,24 +36,45 @@ func (c *Copier) Moving() (done func()) {
 	}
 }
 
-// Needs reports whether the newest copy may name moved bytes in a chunk that has been dead since a time. Then a new copy
-// becomes due. While copies fail, no chunk waits: else the disks would fill.
-func (c *Copier) Needs(dead time.Time) bool {
-	k := &c.copies
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.last.IsZero() || k.why != nil || k.last.After(dead) || k.moves.open == 0 && k.last.After(k.moves.ended) {
+// Needs reports whether the newest copy may name moved bytes that have been dead since a time. Then a new copy becomes due.
+// urgent says that writers need the space.
+func (c *Copier) Needs(dead time.Time, urgent bool) bool {
+	c.copies.mu.Lock()
+	defer c.copies.mu.Unlock()
+	m := &c.copies.moves
+	if m.noCopy || m.copied.After(dead) || m.open == 0 && m.copied.After(m.ended) {
 		return false
 	}
-	k.moves.wanted = dead
-	return true
+	if dead.After(m.wanted) {
+		m.wanted = dead
+	}
+	if urgent && !m.fails {
+		m.next = time.Time{}
+	}
+	return !urgent || !m.fails && time.Since(dead) < urgentWait
 }
 
 // early reports whether a copy is due before its time.
 func (c *copies) early() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.why == nil && !c.last.IsZero() && !c.last.After(c.moves.wanted) && time.Now().After(c.moves.next)
+	m := &c.moves
+	return !m.wanted.IsZero() && !m.copied.After(m.wanted) && time.Now().After(m.next)
+}
+
+func (c *copies) setNoCopy(is bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.moves.noCopy = is
+}
+
+// tried notes whether any server has taken a copy. A restore finds the newest, so one is enough.
+func (c *copies) tried(began time.Time, taken bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.moves.fails = !taken; taken {
+		c.moves.copied = began
+	}
 }
 
 // pause delays the next early copy.

@@ -28,10 +28,40 @@ func (kp *Keeper) dropWait() time.Duration {
 	return kp.cfg.DropWait
 }
 
+// urgent reports whether writers need the space of dead bytes.
+func (kp *Keeper) urgent() bool { return kp.cfg.Hurries() || kp.cfg.SpaceIsShort() }
+
+// keepsDead reports whether dead bytes stay for a backup file. They go when space is short, or snapshots would have to.
+func (kp *Keeper) keepsDead() bool {
+	if kp.group.LookAtMap() != nil { // a new setting counts at once
+		return true
+	}
+	if kp.group.Map().Setting("keep-dead-until", 0) <= kp.cfg.Now().Unix() {
+		return false
+	}
+	if !kp.cfg.SpaceIsShort() {
+		return true
+	}
+	kp.keepHint.Do(func() {
+		kp.logger.Warn("space is short, so dead bytes are freed before keep-dead-until: make a new backup file")
+	})
+	return false
+}
+
+// awaitCopy waits until no copy of the metadata needs bytes that have been dead since a time. It fails when the term ends.
+func (kp *Keeper) awaitCopy(dead time.Time) bool {
+	for kp.cfg.CopyNeeds(dead, kp.urgent()) && wait.For(kp.ctx, copyLook) {
+	}
+	return kp.ctx.Err() == nil
+}
+
 func (kp *Keeper) dropDead(since map[dfs.ChunkID]time.Time) error {
+	if kp.keepsDead() {
+		return nil
+	}
 	seen := map[dfs.ChunkID]bool{}
 	var ripe []dfs.ChunkID
-	urgent := sync.OnceValue(func() bool { return kp.cfg.Hurries() || kp.cfg.SpaceIsShort() })
+	urgent := sync.OnceValue(kp.urgent)
 	for after := dfs.ChunkID(0); ; {
 		var page []dfs.ChunkID
 		err := kp.node.Read(kp.ctx, func(v meta.View) (err error) {
@@ -49,7 +79,7 @@ func (kp *Keeper) dropDead(since map[dfs.ChunkID]time.Time) error {
 			seen[id] = true
 			if t, ok := since[id]; !ok {
 				since[id] = time.Now()
-			} else if (!kp.cfg.CopyNeeds(t) || urgent()) && time.Since(t) >= kp.dropWait() {
+			} else if !kp.cfg.CopyNeeds(t, urgent()) && time.Since(t) >= kp.dropWait() {
 				ripe = append(ripe, id)
 			}
 		}
@@ -76,6 +106,7 @@ func (kp *Keeper) drop(chunks []dfs.ChunkID) error {
 const (
 	DefaultDropWait = 30 * time.Second // a reader may still be on its way to a dead chunk
 	dropEvery       = 5 * time.Second
+	copyLook        = time.Second / 2
 	dropPage        = 1024
 	dropSeen        = 64 << 10 // dead chunks that wait for this at a time
 )

@@ -45,8 +45,9 @@ type Config struct {
 	KeepsUnknown func() bool                          // nothing may be deleted, because the metadata was restored
 	SpaceIsShort func() bool
 	Hurries      func() bool // something was just freed whose space is needed now
-	// CopyNeeds reports whether a restore of the metadata may still need a chunk that has been dead since a time.
-	CopyNeeds func(dead time.Time) bool
+	// CopyNeeds reports whether a restore of the metadata may still need bytes that have been dead since a time.
+	// urgent says that writers need the space.
+	CopyNeeds func(dead time.Time, urgent bool) bool
 	// FilesOf finds the files that have bytes in chunks, and a path of each.
 	FilesOf func(map[dfs.ChunkID]bool) (map[dfs.ChunkID][]dfs.Ino, map[dfs.Ino]string, error)
 }
@@ -77,7 +78,7 @@ type Keeper struct {
 	plannedAt time.Time       // when it was so
 	splitFor  *dfs.ClusterMap // the last map for which a split was due
 
-	splitHint sync.Once
+	splitHint, keepHint sync.Once
 }
 
 // New returns a keeper that follows the applied commands until Close.

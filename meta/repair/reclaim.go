@@ -86,6 +86,9 @@ func (kp *Keeper) reclaimOnce() (more bool, err error) {
 	if kp.cfg.KeepsUnknown() { // bytes that look dead may be of changes that the metadata has lost
 		return false, nil
 	}
+	if kp.keepsDead() {
+		return false, nil
+	}
 	if err := kp.chunks.update(kp.ctx); err != nil {
 		return false, err
 	}
@@ -101,6 +104,7 @@ func (kp *Keeper) reclaimOnce() (more bool, err error) {
 	if err != nil || len(list) == 0 {
 		return false, err
 	}
+	found := time.Now()
 	kp.chunks.triedSmall(list)
 	more = len(list) >= reclaimSmall && list[len(list)-reclaimSmall].small
 	var holes, sparse []*dying
@@ -120,11 +124,11 @@ func (kp *Keeper) reclaimOnce() (more bool, err error) {
 	}
 	// A reader may still use older extents. A reader that takes longer than this begins again.
 	if wait.For(kp.ctx, kp.dropWait()) {
-		kp.orderHoles(holes)
+		kp.orderHoles(holes, found)
 	}
 	err = cmp.Or(packing.Wait(), kp.ctx.Err())
 	// What could not be rewritten, for instance of a file that changes all the time, stays until the next look.
-	kp.orderHoles(kp.stillLive(sparse))
+	kp.orderHoles(kp.stillLive(sparse), found)
 	return more && err == nil, err
 }
 
@@ -346,9 +350,9 @@ func (g *gatherable) add(d *dying, r meta.ExtentRow) {
 	}
 }
 
-// orderHoles has servers punch holes in place of dead records.
-func (kp *Keeper) orderHoles(list []*dying) {
-	if len(list) == 0 {
+// orderHoles has servers punch holes in place of the records that were dead at a time. A move may have left them.
+func (kp *Keeper) orderHoles(list []*dying, dead time.Time) {
+	if len(list) == 0 || !kp.awaitCopy(dead) {
 		return
 	}
 	r := &kp.reclaims

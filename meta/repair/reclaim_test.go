@@ -3,6 +3,7 @@ package repair
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"dfs"
 )
@@ -36,7 +37,7 @@ func TestLookForDeadBytesIsPaidForByThem(t *testing.T) {
 			t.Errorf("%v: %v is live, want up to %d", d.chunk.ID, got, end)
 		}
 	}
-	kp.orderHoles(list)
+	kp.orderHoles(list, time.Now())
 	if st := kp.chunks.repairState(); st.DyingRaw != 0 || len(kp.chunks.mostDead()) != 0 {
 		t.Errorf("reclaimed bytes still count as dead: %+v", st)
 	}

@@ -179,6 +179,9 @@ func (d *diagnosis) repair() {
 	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
 	if r := d.Repair; r.GetLost() > 0 && down {
 		d.say("CHUNKS_UNREADABLE", critical, "bring the servers that are down back; dfs check --quick names the files", "%d chunks cannot be read as long as servers are down", r.Lost)
+	} else if r.GetLost() > 0 && d.s.keepsUnknown() {
+		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --quick names the files",
+			"%d chunks of the restored metadata cannot be read, although all servers are up", r.Lost)
 	} else if r.GetLost() > 0 {
 		d.say("CHUNKS_UNREADABLE", critical, "put back a disk that was replaced, removed or not mounted; dfs check --quick names the files", "%d chunks cannot be read, although all servers are up", r.Lost)
 	}
