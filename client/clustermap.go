@@ -38,8 +38,7 @@ func (fs *FS) setMap(m *dfs.ClusterMap) {
 	}
 	fs.pool.AllowClear(!m.Security().Required)
 	fs.mapSecures.Wake()
-	fs.app.SetMap(m)
-	if a := fs.secondApp.Load(); a != nil {
+	for _, a := range *fs.appenders.Load() {
 		a.SetMap(m)
 	}
 }

@@ -40,7 +40,7 @@ type FS struct {
 	cancel       context.CancelFunc
 	wg           sync.WaitGroup
 
-	secondApp atomic.Pointer[appender.Appender] // see Gateway.StartAppender
+	appenders atomic.Pointer[[]*appender.Appender] // app, and that of a gateway. They follow the sessions and the maps
 
 	cluster     atomic.Pointer[dfs.ClusterMap] // nil before the first
 	session     atomic.Pointer[session]
@@ -109,6 +109,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 		Map: fs.waitMap, Root: fs.Root, Revocation: fs.revocation,
 	})
 	fs.app = appender.New(appender.Config{Masters: masters{fs}, Pool: fs.pool, Logger: cfg.Logger, Host: cfg.Host})
+	fs.appenders.Store(&[]*appender.Appender{fs.app})
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	err := fs.enroll(ctx)

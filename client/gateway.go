@@ -10,7 +10,6 @@ import (
 	"dfs"
 	appender "dfs/client/append"
 	"dfs/client/fetch"
-	"dfs/internal/activity"
 	"dfs/object"
 	"dfs/proto/metapb"
 )
@@ -51,7 +50,7 @@ func (c committing) Commit(ctx context.Context, b *appender.Batch) (appender.Res
 func (g Gateway) StartAppender(commit Committer) *appender.Appender {
 	fs := g.fs
 	a := appender.New(appender.Config{Masters: committing{masters{fs}, commit}, Pool: fs.pool, Logger: fs.cfg.Logger, Host: fs.cfg.Host})
-	fs.secondApp.Store(a)
+	fs.appenders.Store(&[]*appender.Appender{fs.app, a})
 	a.Reset(g.Session())
 	if m := fs.cluster.Load(); m != nil {
 		a.SetMap(m)
@@ -62,20 +61,8 @@ func (g Gateway) StartAppender(commit Committer) *appender.Appender {
 // Call sends a request to the leader until it is answered.
 func (g Gateway) Call(ctx context.Context, fn func(ctx context.Context, c metapb.ObjectsClient, session uint64) error) error {
 	g.fs.asked.Add(1)
-	return g.call(ctx, fn)
-}
-
-func (g Gateway) call(ctx context.Context, fn func(context.Context, metapb.ObjectsClient, uint64) error) error {
-	fs := g.fs
-	defer fs.activity.Wait(ctx, activity.Leader).End()
-	ctx, cancel := fs.bound(ctx)
-	defer cancel()
-	if err := fs.rest.enter(ctx); err != nil {
-		return err
-	}
-	defer fs.rest.leave()
-	return fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		return fn(ctx, metapb.NewObjectsClient(conn), uint64(g.Session()))
+	return callLeader(ctx, g.fs, &g.fs.readThrottle, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
+		return nil, fn(ctx, metapb.NewObjectsClient(conn), uint64(g.Session()))
 	})
 }
 
@@ -105,9 +92,9 @@ func (g Gateway) Change(ctx context.Context, id dfs.SessionID, changes ...*metap
 		defer s.end(c.Seq)
 	}
 	var reply *metapb.MutateReply
-	err = g.call(ctx, func(ctx context.Context, c metapb.ObjectsClient, _ uint64) (err error) {
-		reply, err = c.ChangeObjects(ctx, &metapb.ChangeObjectsRequest{Session: uint64(id), Acked: s.acked(), Changes: changes})
-		return err
+	err = callLeader(ctx, g.fs, &s.throttle, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
+		reply, err = metapb.NewObjectsClient(conn).ChangeObjects(ctx, &metapb.ChangeObjectsRequest{Session: uint64(id), Acked: s.acked(), Changes: changes})
+		return reply, err
 	})
 	switch {
 	case err != nil:

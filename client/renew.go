@@ -85,8 +85,7 @@ func (fs *FS) replace() error {
 		fs.cfg.Logger.Warn("cannot report the open files to the leader", "err", err)
 	}
 	fs.checkUncommitted(s, reply.GetLeaderTerm())
-	fs.app.Reset(s.id)
-	if a := fs.secondApp.Load(); a != nil {
+	for _, a := range *fs.appenders.Load() {
 		a.Reset(s.id)
 	}
 	old := fs.session.Swap(s)

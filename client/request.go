@@ -53,15 +53,8 @@ type method[Request, Reply any] func(m metapb.MetaClient, ctx context.Context, r
 // ask sends a request that changes nothing to the leader, and returns the reply with its errno.
 // request makes the request anew for each try, since another session may have begun meanwhile.
 func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, Reply], request func(session uint64) Request) (reply Reply, err error) {
-	defer fs.activity.Wait(ctx, activity.Leader).End()
-	ctx, cancel := fs.bound(ctx)
-	defer cancel()
-	if err := fs.rest.enter(ctx); err != nil {
-		return reply, err
-	}
-	defer fs.rest.leave()
 	fs.asked.Add(1)
-	err = fs.readThrottle.call(ctx, fs.masters, true, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
+	err = callLeader(ctx, fs, &fs.readThrottle, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
 		reply, err = call(metapb.NewMetaClient(conn), ctx, request(fs.leases.session()))
 		return nil, err
 	})
@@ -69,6 +62,18 @@ func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, R
 		err = rpc.Errno(r.GetErrno())
 	}
 	return reply, err
+}
+
+// callLeader wakes a resting client, and sends a request through a throttle until the leader answers.
+func callLeader(ctx context.Context, fs *FS, t *throttle, try func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error)) error {
+	defer fs.activity.Wait(ctx, activity.Leader).End()
+	ctx, cancel := fs.bound(ctx)
+	defer cancel()
+	if err := fs.rest.enter(ctx); err != nil {
+		return err
+	}
+	defer fs.rest.leave()
+	return t.call(ctx, fs.masters, true, try)
 }
 
 // cacheReply caches the leases and the attributes of a reply, if it is not stale.
