@@ -29,6 +29,12 @@ const XattrPrefix = "user.s3."
 // Registry is no inode. A lease on this number covers all keys and buckets that a gateway has cached.
 const Registry dfs.Ino = 2
 
+// Serial is the number under which the cluster map lists an access key as revoked. made is in seconds.
+func Serial(id string, made int64) uint64 {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(id), uint64(made)))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
 // SnapshotMark stands between the names of a bucket and of a snapshot.
 const SnapshotMark = "--"
 
@@ -36,6 +42,7 @@ const SnapshotMark = "--"
 const (
 	Unmet    = dfs.ERANGE // a condition does not hold
 	InTheWay = dfs.EEXIST // something from a mount has a name that the key needs
+	Stays    = dfs.EBUSY  // the key is a folder whose settings would be lost
 	Moved    = dfs.EAGAIN // the folders have changed since the leader looked: send the change again
 	Foreign  = dfs.EXDEV  // the bytes belong to another area or policy than their new place
 )

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -48,7 +49,11 @@ func (s *Store) registered(ctx context.Context, name registered) (*metapb.Regist
 // AccessKey returns an access key with its secret, or nil. The caller must not change it.
 func (s *Store) AccessKey(ctx context.Context, id string) (*metapb.AccessKey, error) {
 	reply, err := s.registered(ctx, registered{accessKey: id})
-	return reply.GetAccessKey(), err
+	k := reply.GetAccessKey()
+	if k == nil || s.cluster().Revoked(object.Serial(k.Id, k.Made)) { // after a restore, the map learns of a removal without a recall
+		return nil, err
+	}
+	return k, err
 }
 
 // Named returns the bucket with a name, or nil. The caller must not change it.

@@ -43,6 +43,7 @@ const movedTries = 32
 // Store is the objects of a cluster. It is safe for concurrent use.
 type Store struct {
 	link     client.Gateway
+	cluster  func() *dfs.ClusterMap
 	activity *activity.Recorder
 	app      *appender.Appender
 	stock    chan struct{} // has an element for each large block in use
@@ -55,7 +56,7 @@ type Store struct {
 
 // Start begins to use a client, right after its Dial. Close the store before the client.
 func Start(fs *client.FS) *Store {
-	s := &Store{link: client.GatewayOf(fs), activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
+	s := &Store{link: client.GatewayOf(fs), cluster: fs.ClusterMap, activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
 	s.app = s.link.StartAppender(s.commit)
 	return s
 }

@@ -16,6 +16,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/group"
+	"dfs/object"
 	"dfs/proto/metapb"
 )
 
@@ -62,6 +63,11 @@ func checkKey(k *metapb.AccessKey) error {
 	return group.Bound("groups", len(k.Actor.Cred.Groups), groupsMax)
 }
 
+// isRevoked reports whether a key was removed. Its entry is still there if an admin has restored older metadata.
+func isRevoked(g *group.Group, k *metapb.AccessKey) bool {
+	return g.Map().Revoked(object.Serial(k.Id, k.Made))
+}
+
 // AddAccessKey adds an access key, and returns it without its secret. The same key again changes nothing.
 func (s *Service) AddAccessKey(ctx context.Context, k *metapb.AccessKey) (*metapb.AccessKey, error) {
 	l, err := s.serving(ctx)
@@ -73,6 +79,9 @@ func (s *Service) AddAccessKey(ctx context.Context, k *metapb.AccessKey) (*metap
 		return nil, err
 	}
 	k.Actor.Path, k.Folder, k.Made = []byte(home), 0, l.group.Now().Sec
+	for isRevoked(l.group, k) { // the id was added and removed in this second
+		k.Made++
+	}
 	err = l.cfg.Certs.WithSealer(ctx, func(a *auth.Authority) error { return l.addKey(ctx, k, a) })
 	if errors.Is(err, dfs.EMLINK) {
 		err = status.Errorf(codes.FailedPrecondition, "the cluster has %d keys: remove some", registeredMax)
@@ -88,7 +97,7 @@ func (l *Leader) addKey(ctx context.Context, k *metapb.AccessKey, a *auth.Author
 		return status.Errorf(codes.AlreadyExists, "there is a key %s with the id %s: choose another name and id, or run 'dfs s3 key remove %[1]s'", other.Name, other.Id)
 	}
 	err := l.checkRoom(ctx, meta.AccessKeyTable, func(e meta.Entry) error {
-		if err := proto.Unmarshal(e.Value, other); err != nil || other.Name != k.Name || other.Id == k.Id {
+		if err := proto.Unmarshal(e.Value, other); err != nil || other.Name != k.Name || other.Id == k.Id || isRevoked(l.group, other) {
 			return err
 		}
 		return taken()
@@ -101,7 +110,7 @@ func (l *Leader) addKey(ctx context.Context, k *metapb.AccessKey, a *auth.Author
 		switch {
 		case err != nil:
 			return nil, err
-		case e.Revision == 0:
+		case e.Revision == 0 || isRevoked(l.group, other):
 			return revised(e, k)
 		case other.Name == k.Name && secretOf(other, a) == secret && proto.Equal(other.Actor, k.Actor) && other.ReadOnly == k.ReadOnly && other.Ends == k.Ends:
 			return nil, nil
@@ -117,6 +126,9 @@ func (s *Service) RemoveAccessKey(ctx context.Context, req *metapb.AccessKey) (*
 		return nil, err
 	}
 	k := &metapb.AccessKey{}
+	if err := l.revoke(ctx, req.Id); err != nil {
+		return nil, err
+	}
 	err = l.register(ctx, func(v meta.View) ([]meta.Entry, error) {
 		e, err := entryOf(v, meta.AccessKeyTable, req.Id, k)
 		if err != nil || k.Id != req.Id || e.Revision == 0 {
@@ -128,6 +140,20 @@ func (s *Service) RemoveAccessKey(ctx context.Context, req *metapb.AccessKey) (*
 	return &metapb.AccessKey{Id: req.Id}, err
 }
 
+// revoke lists a key in the cluster map, as if it were a certificate. Chunk servers remember that list, and bring it back
+// after a restore of the metadata. A key that has ended needs no place there.
+func (l *Leader) revoke(ctx context.Context, id string) error {
+	k := &metapb.AccessKey{}
+	err := l.group.Read(ctx, func(v meta.View) error {
+		_, err := entryOf(v, meta.AccessKeyTable, id, k)
+		return err
+	})
+	if err != nil || k.Id != id || id == "" || k.Ends != 0 && k.Ends <= l.group.Now().Sec {
+		return err
+	}
+	return l.group.Failure(l.group.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(object.Serial(id, k.Made)), Value: "1"}))
+}
+
 // AccessKeys lists access keys without their secrets.
 func (s *Service) AccessKeys(ctx context.Context, req *metapb.RegistryPage) (*metapb.AccessKeysReply, error) {
 	out, newest := &metapb.AccessKeysReply{}, s.Group.Map().Security().Newest()
@@ -136,7 +162,9 @@ func (s *Service) AccessKeys(ctx context.Context, req *metapb.RegistryPage) (*me
 			k := &metapb.AccessKey{}
 			err := proto.Unmarshal(e.Value, k)
 			k.Lost, k.Secret, k.Sealed = k.Secret == "" && k.Sealed[newest] == nil, "", nil
-			out.Keys = append(out.Keys, k)
+			if !isRevoked(s.Group, k) {
+				out.Keys = append(out.Keys, k)
+			}
 			return err
 		})
 		return err

@@ -314,10 +314,7 @@ func TestRemovedKeyStopsAtOnce(t *testing.T) {
 			key := c.addAccessKey()
 			c.soon("the key", func() error { return g.knows(key) })
 			fault()
-			c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-				_, err := metapb.NewObjectsClient(conn).RemoveAccessKey(ctx, key)
-				return err
-			}))
+			c.removeAccessKey(key)
 			if g.knows(key) == nil {
 				t.Error("the gateway still has the key")
 			}
@@ -333,6 +330,13 @@ func (c *Cluster) addAccessKey() *metapb.AccessKey {
 		return err
 	}))
 	return key
+}
+
+func (c *Cluster) removeAccessKey(key *metapb.AccessKey) {
+	c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := metapb.NewObjectsClient(conn).RemoveAccessKey(ctx, key)
+		return err
+	}))
 }
 
 func (g gateway) knows(key *metapb.AccessKey) error {

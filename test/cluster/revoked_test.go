@@ -136,11 +136,13 @@ func restoreAfterRevocation(t *testing.T, old bool) {
 	}
 	revoked, early := mount(), mount()
 	once := c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}, Uses: 1})
+	key := c.addAccessKey()
 	backup := c.backup()
 	late, err := c.join(auth.Mount, once)
 	c.ok(err)
 	authority, err := disk.Load(disk.OS(), filepath.Join(c.masters[0].dir, "authority.pem"), auth.DecodeAuthority)
 	c.ok(err)
+	c.removeAccessKey(key)
 	stolen, kept := c.chunks[3], c.chunks[:3]
 	ids := []uint64{revoked.ID, uint64(stolen.server.ID())}
 	c.Kill(stolen.name)
@@ -204,6 +206,14 @@ func restoreAfterRevocation(t *testing.T, old bool) {
 	if _, err := c.join(auth.Mount, once); err == nil {
 		t.Error("a token admits a second program after the restore")
 	}
+	g := gatewayOn(user{t, "gateway", c.Client()}, nil)
+	c.Eventually("end of the removed key", func() error {
+		if k, err := g.store.AccessKey(t.Context(), key.Id); k != nil || err != nil {
+			return fmt.Errorf("%v, %v", k, err)
+		}
+		return nil
+	})
+	c.ok(g.knows(c.addAccessKey()))
 }
 
 // backup returns a backup of the metadata.
