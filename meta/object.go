@@ -21,7 +21,7 @@ type objectMarks struct {
 	digest  object.Digest // a folder has one if a client has put its key
 	long    string        // the part of a key, if that is too long for a name
 	implied bool          // a folder that goes with its last key
-	kept    bool          // a folder that stays all the same, because somebody has made it or set its rights
+	kept    bool          // a mount has made this folder or changed its rights, so it does not go with its last key
 	uploads bool          // the folder of a bucket's uploads, or one in it
 	ordered uint64        // of a folder: the order index has all names with lower hashes
 }
@@ -115,7 +115,7 @@ type keyReader struct {
 	inode   func(dfs.Ino) (*inode, error)
 }
 
-// may is View.may. The folders of uploads are closed on mounts, and open to all users of a gateway.
+// may is View.may. The modes of the folders of uploads count only on mounts: a gateway keeps their users apart.
 func (r *keyReader) may(dir *inode, mask uint32) error {
 	if r.uploads && dir.s3.uploads {
 		return nil
@@ -314,6 +314,22 @@ func (w *Way) Emptied(keys int) (list []Entrance) {
 		list = append(list, w.steps[i])
 	}
 	return list
+}
+
+// IsPrivateTo reports whether a gateway has made the folders of an upload for this user. The owner of the bucket can put
+// other folders in their place.
+func (w *Way) IsPrivateTo(uid uint32) bool {
+	return len(w.folders) == 0 || !slices.ContainsFunc(w.folders[1:], func(dir *inode) bool { return dir.UID != uid || !dir.s3.uploads })
+}
+
+// Deepest returns the last folder on the way that has one of these paths, or 0. from is the path of the bucket.
+func (w *Way) Deepest(from string, paths map[string]bool) (folder dfs.Ino) {
+	for _, step := range w.steps {
+		if from = strings.TrimSuffix(from, "/") + "/" + step.Name; paths[from] {
+			folder = step.Ino
+		}
+	}
+	return folder
 }
 
 // Object is a file or a folder as S3 shows it.

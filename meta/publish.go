@@ -208,8 +208,10 @@ func (o *Publish) makeFolder(tx *tx, parent *inode, name, part string) (*inode, 
 	in.Nlink, in.parent, in.Layout, in.Area = 2, parent.Ino, parent.Layout, parent.Area
 	in.s3.implied, in.s3.uploads = true, o.Uploads
 	tx.created(in)
-	if inheritGroup(in, parent, &tx.c.Cred); o.Uploads { // the owner of the bucket can remove them on a mount
-		in.UID, in.Mode = parent.UID, in.Mode&^0o077
+	if inheritGroup(in, parent, &tx.c.Cred); o.Uploads {
+		if in.Mode &^= 0o077; name == object.UploadsName { // the folders in it belong to their users
+			in.UID = parent.UID
+		}
 	} else if err := tx.inheritACL(in, parent, o.Umask); err != nil {
 		return nil, err
 	}
@@ -226,14 +228,15 @@ func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err 
 	if in.Nlink, in.expired, in.Mode = 1, false, dfs.TypeFile|0o666; len(p.files) > 0 {
 		in.Mode &= p.object.Mode | 0o600 // a private file stays so
 	}
-	if o.Uploads && (o.Drafted || len(o.Extents) > 0) { // the object may go to a folder that the bucket's owner cannot read
+	if o.Uploads { // the object may go to a folder that the bucket's owner cannot read
 		in.Mode &^= 0o077
 	}
 	inheritGroup(in, dir, &tx.c.Cred)
 	return cmp.Or(err, p.setRights(tx, in, dir, o.Umask), tx.fill(in, o.Extents), tx.putName(dir, occupant{p.free, in}, part))
 }
 
-// setRights keeps the ACL of a replaced file, and its group if that decides who may read.
+// setRights gives the new file the ACL of the one that it replaces. It also keeps the old group if the mode or the ACL treats
+// that group differently from others. Else other users could read the new file.
 func (p *publishing) setRights(tx *tx, in, dir *inode, umask uint32) error {
 	if len(p.files) > 0 && (p.acl != nil || (p.object.Mode>>3^p.object.Mode)&0o7 != 0) {
 		in.GID = p.object.GID

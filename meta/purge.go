@@ -147,7 +147,7 @@ func (v View) purged(ino dfs.Ino) bool {
 // Copies is where old versions of a path are.
 type Copies struct {
 	Inodes    []dfs.Ino
-	Snapshots int // that have a file at the path
+	Snapshots int // that have a file at the path, or a part of an upload to it
 	Trashed   int // files in the trash
 }
 
@@ -197,19 +197,18 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 		}
 	}
 	starts := slices.Collect(maps.Keys(ways))
+	having := map[uint64]bool{}
+	uploads := uploadSearch{ids: map[string]bool{}, inodes: inodes, having: having}
 	for _, s := range snapshots {
-		has, then := false, v.At(s.Number)
+		then := v.At(s.Number)
 		for _, top := range starts {
 			a, err := follow(then, top)
-			if err != nil {
+			if folders = folders || a.IsDir(); err == nil && a.Ino != 0 && !a.IsDir() {
+				inodes[a.Ino], having[s.Number], err = true, true, uploads.noteObject(then, a.Ino)
+			}
+			if err = cmp.Or(err, uploads.noteBucket(then, top.folder, top.path)); err != nil && !isVerdict(err) {
 				return c, err
 			}
-			if folders = folders || a.IsDir(); a.Ino != 0 && !a.IsDir() {
-				inodes[a.Ino], has = true, true
-			}
-		}
-		if has {
-			c.Snapshots++
 		}
 	}
 	trashed := map[dfs.Ino]bool{}
@@ -227,7 +226,13 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 			}
 		}
 	}
-	if c.Inodes, c.Trashed = slices.Sorted(maps.Keys(inodes)), len(trashed); folders && len(inodes) == 0 {
+	for ino := range trashed {
+		err = cmp.Or(err, uploads.noteObject(v, ino))
+	}
+	if err = cmp.Or(err, uploads.findParts()); err != nil {
+		return c, err
+	}
+	if c.Inodes, c.Snapshots, c.Trashed = slices.Sorted(maps.Keys(inodes)), len(having), len(trashed); folders && len(inodes) == 0 {
 		err = dfs.EISDIR
 	}
 	return c, err

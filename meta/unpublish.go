@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 
 	"dfs"
@@ -42,11 +43,15 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	return Reply{}, err
 }
 
-// emptied returns the parents of the folders that go with the key, the deepest first. A folder with rights or settings of
-// its own goes only by its own key.
+// emptied returns the parents of the folders that go with the key, the deepest first. A folder with settings of its
+// own stays, because the next key would make it again without them.
 func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *inode, found *occupants) (parents []*inode, err error) {
 	own := o.Key == ""
-	for going := len(found.files); dir.Ino != o.Bucket && dir.Size == uint64(going) && (own || dir.s3.implied && !dir.s3.kept && dir.Area != dir.Ino); going, own = 1, false {
+	bare := own && dir.Size == 0 // the key is nothing but the folder
+	if bare && dir.Ino == o.Bucket {
+		return nil, object.Stays
+	}
+	for going := len(found.files); dir.Ino != o.Bucket && dir.Size == uint64(going) && (own || dir.s3.implied && !dir.s3.kept); going, own = 1, false {
 		if len(parents) == len(o.Above) || o.Above[len(parents)].Folder != dir.parent {
 			return nil, object.Moved
 		}
@@ -57,7 +62,9 @@ func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *inode, found *occupants) 
 		if in, err := r.named(parent, o.Above[len(parents)].Name); err != nil || in != dir {
 			return nil, orVerdict(err, object.Moved)
 		}
-		if _, trash := tx.memo.trashRules[dir.Ino]; !own && !dir.s3.uploads && (trash || dir.Layout != parent.Layout) {
+		if set, err := tx.hasSettings(dir, parent); err != nil || set && own && bare {
+			return nil, orVerdict(err, object.Stays)
+		} else if set {
 			break
 		}
 		if !r.uploads || !dir.s3.uploads {
@@ -71,4 +78,27 @@ func (o *Unpublish) emptied(tx *tx, r *keyReader, dir *inode, found *occupants) 
 		parents, dir = append(parents, parent), parent
 	}
 	return parents, nil
+}
+
+// hasSettings reports whether a folder has a quota, snapshots, a trash or a policy of its own, or has got other rights than
+// its parent on a mount.
+func (tx *tx) hasSettings(dir, parent *inode) (bool, error) {
+	_, trash := tx.memo.trashRules[dir.Ino]
+	switch {
+	case dir.Area == dir.Ino, !dir.s3.uploads && (trash || dir.Layout != parent.Layout):
+		return true, nil
+	case !dir.s3.kept && (dir.s3.implied || dir.s3.digest.ETag != ""):
+		return false, nil
+	case parent.Mode&^dir.Mode&0o055 != 0, dir.UID != parent.UID && dir.UID != tx.c.Cred.UID, dir.GID != parent.GID && dir.GID != tx.c.Cred.GID:
+		return true, nil
+	}
+	for _, name := range []string{dfs.XattrAccessACL, dfs.XattrDefaultACL} {
+		own, err := tx.v.aclBytes(dir, name)
+		own = bytes.Clone(own)
+		above, aboveErr := tx.v.aclBytes(parent, name)
+		if err = cmp.Or(err, aboveErr); err != nil || own != nil && !bytes.Equal(own, above) {
+			return true, err
+		}
+	}
+	return false, nil
 }

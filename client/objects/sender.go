@@ -102,7 +102,7 @@ func (s *Store) commit(ctx context.Context, b *appender.Batch, chunks *metapb.Co
 			c.Sealed = b.Chunks[i].Sealed && n == len(senders)
 		}
 		replies, err := s.link.Change(ctx, b.Session, changes...)
-		if err != nil { // a second try could undo what others have done since
+		if err != nil { // the leader may have made the changes, so sending them again could replace a newer object
 			for _, w := range senders {
 				w.end(nil, err)
 			}

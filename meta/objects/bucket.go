@@ -104,11 +104,7 @@ func (l *Leader) newBucket(ctx context.Context, root string, req *metapb.PutBuck
 
 // Buckets lists the buckets within the caller's root.
 func (s *Service) Buckets(ctx context.Context, req *metapb.RegistryPage) (*metapb.BucketsReply, error) {
-	l, err := s.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
-	root, err := l.rootOf(ctx)
+	l, root, err := s.servingWithin(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,9 @@
 package objects
 
 import (
+	"cmp"
 	"context"
+	"path"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -29,7 +31,9 @@ type batch struct {
 	req      *metapb.ChangeObjectsRequest
 	scopes   []*meta.Scope
 	commands []meta.Command
-	ends     []func() // undo what is locked and reserved
+	root     string          // of the caller, if it removes keys
+	staying  map[string]bool // the paths of buckets and access keys, likewise
+	ends     []func()        // undo what is locked and reserved
 }
 
 // ChangeObjects carries out a gateway's changes.
@@ -48,6 +52,14 @@ func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRe
 	b := &batch{Leader: l, req: req, scopes: make([]*meta.Scope, len(req.Changes)), commands: make([]meta.Command, len(req.Changes))}
 	for i, c := range req.Changes {
 		if b.scopes[i], err = l.scope(req.Session, c.Scope); err != nil {
+			return nil, err
+		}
+	}
+	if slices.ContainsFunc(req.Changes, mayRemoveFolders) {
+		if b.root, err = l.rootOf(ctx); err == nil {
+			b.staying, err = l.rootPaths(ctx)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -70,6 +82,10 @@ func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRe
 		return nil, err
 	}
 	return b.answer(replies)
+}
+
+func mayRemoveFolders(c *metapb.ObjectChange) bool {
+	return c.Kind == metapb.ObjectChange_UNPUBLISH && !c.Scope.GetUploads() && slices.Contains(c.Key, '/')
 }
 
 func (b *batch) end() {
@@ -165,6 +181,8 @@ func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange
 	w, err := k.Way(string(c.Key))
 	switch {
 	case err != nil:
+	case scope.Uploads && c.Kind != metapb.ObjectChange_UNPUBLISH && !w.IsPrivateTo(scope.Cred.UID):
+		err = object.InTheWay
 	case c.Kind == metapb.ObjectChange_DRAFT:
 		return &meta.Draft{Folder: w.Folder, Ino: ino, Layout: dfs.Layout(c.Layout), Size: min(c.Size, meta.Unlimited), Joins: c.Joins}, k.Seen, nil
 	case c.Kind == metapb.ObjectChange_PUBLISH:
@@ -177,7 +195,8 @@ func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange
 	case w.Deep():
 		err = dfs.ENOENT
 	default:
-		return &meta.Unpublish{Spot: w.Spot, If: conditionOf(c.Condition), Bucket: k.Bucket, Above: w.Emptied(len(b.commands))}, k.Seen, nil
+		stays := cmp.Or(w.Deepest(path.Join(b.root, scope.Path), b.staying), k.Bucket)
+		return &meta.Unpublish{Spot: w.Spot, If: conditionOf(c.Condition), Bucket: stays, Above: w.Emptied(len(b.commands))}, k.Seen, nil
 	}
 	return nil, k.Seen, err
 }

@@ -52,18 +52,24 @@ func eachOnPage(v meta.View, table uint32, from uint64, fn func(meta.Entry) erro
 	return next, err
 }
 
-// checkRoom calls fn for all entries of a table, and fails with EMLINK if it is full.
-func (l *Leader) checkRoom(ctx context.Context, table uint32, fn func(meta.Entry) error) error {
-	return l.group.ReadLong(ctx, func(v meta.View) (err error) {
-		n := 0
+// eachEntry calls fn for all entries of a table, and counts them.
+func (l *Leader) eachEntry(ctx context.Context, table uint32, fn func(meta.Entry) error) (n int, err error) {
+	err = l.group.ReadLong(ctx, func(v meta.View) (err error) {
 		for from, first := uint64(0), true; err == nil && (first || from != 0); first = false {
 			from, err = eachOnPage(v, table, from, func(e meta.Entry) error { n++; return fn(e) })
 		}
-		if err == nil && n >= registeredMax {
-			return dfs.EMLINK
-		}
 		return err
 	})
+	return n, err
+}
+
+// checkRoom is eachEntry, and fails with EMLINK if the table is full.
+func (l *Leader) checkRoom(ctx context.Context, table uint32, fn func(meta.Entry) error) error {
+	n, err := l.eachEntry(ctx, table, fn)
+	if err == nil && n >= registeredMax {
+		return dfs.EMLINK
+	}
+	return err
 }
 
 // register changes entries when no gateway has any cached.
@@ -76,6 +82,7 @@ func (l *Leader) register(ctx context.Context, fn func(meta.View) ([]meta.Entry,
 		return err
 	}
 	defer l.term.Leases.Done(inos, false)
+	defer l.roots.changes.Add(1)
 	return l.cfg.Certs.ChangeEntries(l.term.Context(), fn) // the leader must learn the result before it grants leases again
 }
 
@@ -86,6 +93,14 @@ func (l *Leader) rootOf(ctx context.Context) (root string, err error) {
 		return root, err
 	}
 	return "/", nil
+}
+
+// servingWithin is serving and rootOf.
+func (s *Service) servingWithin(ctx context.Context) (l *Leader, root string, err error) {
+	if l, err = s.serving(ctx); err == nil {
+		root, err = l.rootOf(ctx)
+	}
+	return l, root, err
 }
 
 func (l *Leader) folder(ctx context.Context, ino dfs.Ino) (path string, attr dfs.Attr, err error) {
@@ -103,11 +118,7 @@ func (l *Leader) folder(ctx context.Context, ino dfs.Ino) (path string, attr dfs
 
 // Registered returns an access key with its secret, or a bucket. A gateway gets only those within its root.
 func (s *Service) Registered(ctx context.Context, req *metapb.RegisteredRequest) (*metapb.RegisteredReply, error) {
-	l, err := s.serving(ctx)
-	if err != nil {
-		return nil, err
-	}
-	root, err := l.rootOf(ctx)
+	l, root, err := s.servingWithin(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +135,7 @@ func (s *Service) Registered(ctx context.Context, req *metapb.RegisteredRequest)
 	if bucket.Name == string(req.Bucket) && seenFrom(root, bucket) {
 		out.Bucket = bucket
 	}
-	if path, inside := object.Below(root, string(key.Actor.GetPath())); inside && key.Id == string(req.AccessKey) {
+	if path, inside := object.Below(root, string(key.Actor.GetPath())); inside && key.Id == string(req.AccessKey) && !isRevoked(l.group, key) {
 		authority, err := l.cfg.Certs.Sealer(ctx)
 		if err != nil {
 			return nil, err

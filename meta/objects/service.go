@@ -40,6 +40,7 @@ type Leader struct {
 	term     *duty.Term
 	group    *group.Group
 	cfg      Config
+	roots    roots
 	ordering turn.Mutex // held over the proposal of an Order, so that several do not share a batch
 }
 

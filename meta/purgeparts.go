@@ -1,0 +1,78 @@
+package meta
+
+import (
+	"cmp"
+
+	"dfs"
+	"dfs/object"
+)
+
+// uploadSearch finds what snapshots have of the uploads to a path. The parts have the same bytes as the object.
+type uploadSearch struct {
+	ids    map[string]bool
+	users  []uploadsOfUser
+	inodes map[dfs.Ino]bool
+	having map[uint64]bool // the snapshots with such inodes
+}
+
+type uploadsOfUser struct {
+	*Keys
+	prefix string
+}
+
+// noteObject notes the upload that has made a file, which may have had another name then.
+func (s *uploadSearch) noteObject(v View, ino dfs.Ino) error {
+	id, err := v.r.Get(xattrKey(ino, object.XattrPrefix+object.UploadXattr))
+	if id != nil {
+		if id, err = decodeXattr(id); object.IsUploadID(string(id)) {
+			s.ids[string(id)] = true
+		}
+	}
+	return err
+}
+
+// noteBucket notes the uploads to a key in a folder of a snapshot. Most folders have no uploads.
+func (s *uploadSearch) noteBucket(then View, folder dfs.Ino, key string) error {
+	top, err := then.inode(folder)
+	if top == nil || !top.IsDir() {
+		return err
+	}
+	k := &Keys{keyReader: keyReader{v: then, cred: &dfs.Cred{}, uploads: true, inode: then.inode}, top: top}
+	return k.each(KeyQuery{Delimiter: "/"}, func(user ListedKey) error {
+		s.users = append(s.users, uploadsOfUser{k, user.Key})
+		return k.each(KeyQuery{Prefix: object.Upload{User: user.Key, Key: key}.Record()}, func(record ListedKey) error {
+			if u, ok := object.UploadOf(record.Key); ok && u.Key == key {
+				s.ids[u.ID] = true
+			}
+			return nil
+		})
+	})
+}
+
+// findParts adds the parts of all noted uploads.
+func (s *uploadSearch) findParts() (err error) {
+	for _, user := range s.users {
+		for id := range s.ids {
+			err = cmp.Or(err, user.each(KeyQuery{Prefix: object.Upload{User: user.prefix, ID: id}.Parts()}, func(part ListedKey) error {
+				if !object.IsFolder(part.Key) && !user.v.purged(part.Ino) {
+					s.inodes[part.Ino], s.having[user.v.snapshot] = true, true
+				}
+				return nil
+			}))
+		}
+	}
+	return err
+}
+
+// each calls fn for the keys of all pages.
+func (k *Keys) each(q KeyQuery, fn func(ListedKey) error) error {
+	for q.Limit, q.Sort = object.PageMax, true; ; {
+		page, err := k.List(q)
+		for _, key := range page.Keys {
+			err = cmp.Or(err, fn(key))
+		}
+		if q.After = page.Next; err != nil || q.After == "" {
+			return err
+		}
+	}
+}
