@@ -1,82 +1,190 @@
 package gateway
 
 import (
-	"context"
-	"encoding/xml"
+	"cmp"
+	"encoding/json"
 	"slices"
 
-	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/versity/versitygw/auth"
 	"github.com/versity/versitygw/s3err"
+
+	"dfs/client/objects"
+	"dfs/proto/metapb"
 )
 
-// Buckets have ACLs. An object is always private, because the permissions of its file decide.
+// The ACLs of S3 let guests in. They take nothing from members, and have no meaning on a mount.
 
-func (b *bucket) privateACL() auth.ACL {
-	return auth.ACL{Owner: b.ownerID(), Grantees: []auth.Grantee{{Permission: auth.PermissionFullControl, Access: b.ownerID(), Type: types.TypeCanonicalUser}}}
+// What a grant allows.
+const (
+	read        = auth.PermissionRead
+	write       = auth.PermissionWrite
+	readACL     = auth.PermissionReadAcp
+	writeACL    = auth.PermissionWriteAcp
+	fullControl = auth.PermissionFullControl
+)
+
+// The groups.
+const (
+	allUsers = "all-users"
+	allKeys  = "authenticated-users"
+)
+
+const (
+	withoutACLs = types.ObjectOwnershipBucketOwnerEnforced
+	othersRead  = 0o004 // in the mode of a file
+)
+
+// acl is the ACL of a bucket or an object. Its JSON is part of the disk format.
+type acl struct {
+	Owner    string
+	Grantees []grant
+
+	// On a mount, xattrs move with a file and outlive its bytes. So the ACL of an object names what it was given to.
+	Object string `json:",omitempty"` // BUCKET/KEY
+	ETag   string `json:",omitempty"` // empty: the bytes that came with the ACL
 }
 
-func (b *bucket) acl() (auth.ACL, error) {
-	stored := b.entry.Settings[aclSetting]
-	if stored == nil || string(b.entry.Settings[ownershipSetting]) == string(types.ObjectOwnershipBucketOwnerEnforced) {
-		return b.privateACL(), nil
+type grant struct {
+	Permission auth.Permission
+	Access     string // the id of a key, or a group
+	Type       types.Type
+}
+
+func toKey(id string, p auth.Permission) grant     { return grant{p, id, types.TypeCanonicalUser} }
+func toGroup(name string, p auth.Permission) grant { return grant{p, name, types.TypeGroup} }
+
+func privateTo(owner string) acl {
+	return acl{Owner: owner, Grantees: []grant{toKey(owner, fullControl)}}
+}
+
+func (a acl) isPublic() bool {
+	return slices.ContainsFunc(a.Grantees, func(g grant) bool { return g.Type == types.TypeGroup })
+}
+
+// opens reports whether the ACL lets in others than these keys.
+func (a acl) opens(ids ...string) bool {
+	return a.isPublic() || slices.ContainsFunc(a.Grantees, func(g grant) bool { return !slices.Contains(ids, g.Access) })
+}
+
+// encode returns nil for the ACL that needs no storing.
+func (a acl) encode(b *bucket) []byte {
+	if a.Owner == b.ownerID() && slices.Equal(a.Grantees, privateTo(a.Owner).Grantees) {
+		return nil
 	}
-	return auth.ParseACL(stored)
+	text, _ := json.Marshal(a) // it has only strings
+	return text
 }
 
-func aclDocument(acl auth.ACL) []byte {
-	d := newDocument("AccessControlPolicy", 1024)
-	d.user("Owner", acl.Owner)
-	d.open("AccessControlList")
-	for i, g := range acl.Grantees {
-		if slices.Contains(acl.Grantees[:i], g) { // the library adds the owner's grant to each list
-			continue
-		}
-		d.open("Grant")
-		d.open(`Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="` + string(g.Type) + `"`)
-		if g.Type == types.TypeGroup {
-			d.text("URI", "http://acs.amazonaws.com/groups/global/AllUsers")
-		} else {
-			d.text("ID", g.Access)
-			d.text("DisplayName", g.Access)
-		}
-		d.close("Grantee")
-		d.text("Permission", string(g.Permission))
-		d.close("Grant")
+// ownership says who owns the objects of guests. A bucket that an admin has added begins without ACLs: else each user of its
+// folder could publish files.
+func (b *bucket) ownership() types.ObjectOwnership {
+	set := types.ObjectOwnership(b.entry.Settings[ownershipSetting])
+	if set == "" && b.entry.Settings[ownerSetting] == nil {
+		return withoutACLs
 	}
-	d.close("AccessControlList")
-	return d.end()
+	return set
 }
 
-func (*calls) PutBucketAcl(ctx context.Context, name string, acl []byte) error {
-	return requestOf(ctx).set(name, aclSetting, acl)
+func (b *bucket) decodeACL(text []byte) (a acl) {
+	if len(text) == 0 || b.ownership() == withoutACLs || json.Unmarshal(text, &a) != nil {
+		return privateTo(b.ownerID())
+	}
+	return a
 }
 
-func (*calls) GetObjectAcl(ctx context.Context, in *s3.GetObjectAclInput) (*s3.GetObjectAclOutput, error) {
-	r := requestOf(ctx)
-	b, _, err := r.find(*in.Bucket, *in.Key, "", false)
+func (b *bucket) acl() acl { return b.decodeACL(b.entry.Settings[aclSetting]) }
+
+// aclOf returns the ACL of an object. It counts only while the mode lets others read, because whoever may write a file may set its xattrs.
+func (b *bucket) aclOf(o *objects.Object, key string) acl {
+	a := b.decodeACL([]byte(o.Xattr(aclXattr)))
+	if a.Object != b.name+"/"+key || cmp.Or(a.ETag, o.Digest.ETag) != o.ETag() || o.Attr.Mode&othersRead == 0 {
+		return privateTo(b.ownerID())
+	}
+	return a
+}
+
+// grants reports whether an ACL allows a guest something.
+func (b *bucket) grants(caller *metapb.AccessKey, w *wish) bool {
+	a := b.acl()
+	if w.object != nil {
+		a = b.aclOf(w.object, w.key)
+		a.Grantees = append(a.Grantees, toKey(a.Owner, readACL), toKey(a.Owner, writeACL))
+	}
+	return w.grant != "" && slices.ContainsFunc(a.Grantees, func(g grant) bool {
+		switch {
+		case g.Permission != w.grant && g.Permission != fullControl:
+			return false
+		case g.Type == types.TypeGroup:
+			return (g.Access == allUsers || caller != nil) && !b.block().IgnorePublicAcls
+		}
+		// A guest with the owner's id is another key: an admin has imported that id again, for another folder.
+		return caller != nil && g.Access == caller.Id && caller.Id != b.ownerID()
+	})
+}
+
+func (r *request) getBucketACL() error {
+	r.document = r.bucket.acl().document()
+	return nil
+}
+
+func (r *request) putBucketACL() error {
+	b := r.bucket
+	a, err := r.requestedACL(b, b.ownerID())
+	if err != nil {
+		return err
+	} else if b.ownership() == withoutACLs {
+		return apiError(s3err.ErrAclNotSupported)
+	}
+	return r.set(aclSetting, a.encode(b))
+}
+
+func (r *request) getObjectACL() error {
+	o, err := r.find(r.bucket, r.wish(), false)
 	if err == nil {
-		r.document = aclDocument(b.privateACL())
+		r.document = r.bucket.aclOf(o, r.key).document()
 	}
-	return nil, err
+	return err
 }
 
-// PutObjectAcl accepts only the ACL that each object has. Some clients set it after each copy.
-func (*calls) PutObjectAcl(ctx context.Context, in *s3.PutObjectAclInput) error {
-	r := requestOf(ctx)
-	b, _, err := r.find(*in.Bucket, *in.Key, "", false)
+func (r *request) putObjectACL() error {
+	b := r.bucket
+	o, err := r.find(b, r.wish(), false)
 	if err != nil {
 		return err
 	}
-	var policy auth.AccessControlPolicy
-	if body := r.http.Request.Body(); len(body) > 0 && xml.Unmarshal(body, &policy) != nil {
-		return apiError(s3err.ErrMalformedACL)
+	text, err := r.objectACL(b.aclOf(o, r.key).Owner, o.ETag())
+	switch {
+	case err != nil || text == o.Xattr(aclXattr):
+		return err
+	case b.uid() != 0 && b.uid() != o.Attr.UID:
+		return denied("Only the user that owns the file may change its ACL.")
+	case text != "" && o.Attr.Mode&othersRead == 0:
+		return denied("The mode of the file keeps others out, so an ACL would open nothing: run 'chmod o+r' on a mount.")
 	}
-	if !slices.Contains([]types.ObjectCannedACL{"", "private", "bucket-owner-read", "bucket-owner-full-control"}, in.ACL) ||
-		*in.GrantFullControl+*in.GrantRead+*in.GrantReadACP+*in.GrantWrite+*in.GrantWriteACP != "" ||
-		slices.ContainsFunc(policy.AccessControlList.Grants, func(g auth.Grant) bool { return g.Grantee == nil || g.Grantee.ID != b.ownerID() }) {
-		return notImplemented("ACLs of objects: use a bucket policy")
+	return r.setXattr(o, aclXattr, text)
+}
+
+// newObjectACL returns the xattr with the ACL of a new object.
+func (r *request) newObjectACL() (string, error) {
+	b, owner := r.bucket, r.caller.GetId()
+	handsOver := b.ownership() == types.ObjectOwnershipBucketOwnerPreferred && r.header("X-Amz-Acl") == "bucket-owner-full-control"
+	if b.member || owner == "" || handsOver || b.ownership() == withoutACLs {
+		owner = b.ownerID()
 	}
-	return nil
+	return r.objectACL(owner, "")
+}
+
+func (r *request) objectACL(owner, etag string) (string, error) {
+	b := r.bucket
+	a, err := r.requestedACL(b, owner)
+	switch {
+	case err != nil:
+	case b.ownership() == withoutACLs && a.opens(owner):
+		err = apiError(s3err.ErrAclNotSupported)
+	case a.opens(owner, b.ownerID(), r.caller.GetId()): // the right to put an object is not the right to publish it
+		err = r.may(b, wish{action: "s3:PutObjectAcl", grant: write, key: r.key})
+	}
+	a.Object, a.ETag = b.name+"/"+r.key, etag
+	return string(a.encode(b)), err
 }

@@ -1,16 +1,21 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/xml"
 	"errors"
 	"io/fs"
+	"maps"
 	"net/http"
 	"path"
 	"strings"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/versity/versitygw/backend"
+	"github.com/versity/versitygw/s3api/utils"
 	"github.com/versity/versitygw/s3err"
 	"github.com/versity/versitygw/s3response"
 	"google.golang.org/protobuf/proto"
@@ -48,9 +53,6 @@ func fromHome(a *metapb.Actor, b *metapb.Bucket) string {
 
 func (*calls) ListBuckets(ctx context.Context, in s3response.ListBucketsInput) (out s3response.ListAllMyBucketsResult, _ error) {
 	r := requestOf(ctx)
-	if err := r.identify(); err != nil {
-		return out, err
-	}
 	all, err := r.store.Buckets(r.ctx)
 	if err != nil {
 		return out, r.failure(err)
@@ -79,41 +81,57 @@ func (r *request) reach(a *metapb.Actor, b *metapb.Bucket) error {
 	return r.store.Bucket(&metapb.Scope{Actor: a, Path: b.Path}).Reach(r.ctx)
 }
 
-func (*calls) HeadBucket(ctx context.Context, in *s3.HeadBucketInput) (*s3.HeadBucketOutput, error) {
+func (*calls) HeadBucket(ctx context.Context, _ *s3.HeadBucketInput) (*s3.HeadBucketOutput, error) {
 	r := requestOf(ctx)
-	b, err := r.enter(*in.Bucket)
-	if err == nil {
-		err = b.Reach(r.ctx)
-	}
-	return &s3.HeadBucketOutput{}, r.failure(err)
+	return &s3.HeadBucketOutput{}, r.bucket.Reach(r.ctx)
 }
 
-func (*calls) CreateBucket(ctx context.Context, in *s3.CreateBucketInput, acl []byte) error {
-	r, name := requestOf(ctx), strings.Clone(*in.Bucket)
-	tags, err := backend.ParseCreateBucketTags(in.CreateBucketConfiguration.Tags)
-	switch err = cmp.Or(err, r.identify()); {
-	case err != nil:
-		return err
-	case !object.IsBucketName(name):
-		return s3err.GetBucketErr(s3err.ErrInvalidBucketName, name)
-	case *in.ObjectLockEnabledForBucket:
-		return notImplemented("object lock")
-	case r.caller.ReadOnly:
-		return errReadOnlyKey
-	}
-	b := &metapb.Bucket{Name: name, Path: []byte(path.Join(string(r.caller.Actor.Path), name)), Owner: r.caller.Actor, Settings: map[string][]byte{
-		ownerSetting: []byte(r.caller.Id), aclSetting: acl,
+func (r *request) createBucket() error {
+	b := &bucket{entry: &metapb.Bucket{
+		Name: r.bucketName, Path: []byte(path.Join(string(r.caller.Actor.Path), r.bucketName)), Owner: r.caller.Actor,
+		Settings: map[string][]byte{ownerSetting: []byte(r.caller.Id), ownershipSetting: []byte(r.header("X-Amz-Object-Ownership"))},
 	}}
-	if len(tags) > 0 {
-		b.Settings[tagsSetting] = []byte(encodePairs(tags))
+	err := r.readFirstSettings(b)
+	if err != nil {
+		return err
 	}
-	if r.header("X-Amz-Object-Ownership") != "" {
-		b.Settings[ownershipSetting] = []byte(in.ObjectOwnership)
+	if err = r.create(b.entry); errors.Is(err, dfs.EEXIST) { // another request was faster
+		err = cmp.Or(r.freeName(r.bucketName), apiError(s3err.ErrBucketAlreadyExists))
 	}
-	if err = r.create(b); errors.Is(err, dfs.EEXIST) { // another request was faster
-		err = cmp.Or(r.freeName(name), apiError(s3err.ErrBucketAlreadyExists))
+	if errors.Is(err, apiError(s3err.ErrBucketAlreadyOwnedByYou)) { // as in Amazon's first region, the same request may come again
+		if old, _, _ := r.lookUp(r.bucketName); maps.EqualFunc(old.GetSettings(), b.entry.Settings, bytes.Equal) {
+			err = nil
+		}
+	}
+	if err == nil {
+		r.http.Response.Header.Set("Location", "/"+r.bucketName)
 	}
 	return r.bucketFailure(err)
+}
+
+// readFirstSettings gives a new bucket the ACL and the tags of the request.
+func (r *request) readFirstSettings(b *bucket) error {
+	var doc s3response.CreateBucketConfiguration
+	if text := r.http.Request.Body(); len(text) > 0 && xml.Unmarshal(text, &doc) != nil {
+		return apiError(s3err.ErrMalformedXML)
+	}
+	tags, tagsErr := backend.ParseCreateBucketTags(doc.TagSet)
+	a, err := r.requestedACL(b, b.ownerID())
+	switch region := aws.ToString(doc.LocationConstraint); {
+	case err != nil || tagsErr != nil:
+		return cmp.Or(err, tagsErr)
+	case region != "" && region != r.cfg.Region:
+		return s3err.GetInvalidLocationConstraintErr(region)
+	case strings.EqualFold(r.header("X-Amz-Bucket-Object-Lock-Enabled"), "true"):
+		return notImplemented("object lock")
+	case b.ownership() != "" && !utils.IsValidOwnership(b.ownership()):
+		return s3err.GetInvalidArgObjectOwnership(string(b.ownership()))
+	case b.ownership() == withoutACLs && a.opens(a.Owner):
+		return apiError(s3err.ErrInvalidBucketAclWithObjectOwnership)
+	}
+	b.entry.Settings[aclSetting], b.entry.Settings[tagsSetting] = a.encode(b), []byte(encodePairs(tags))
+	maps.DeleteFunc(b.entry.Settings, func(_ string, value []byte) bool { return len(value) == 0 })
+	return nil
 }
 
 // freeName refuses a name that is taken. A bucket whose folder is gone gives way to a member.
@@ -179,22 +197,11 @@ func (r *request) bucketFailure(err error) error {
 	return r.failure(err)
 }
 
-// enterAsOwner is enter for a change of the bucket itself.
-func (r *request) enterAsOwner(name string) (*bucket, error) {
-	b, err := r.enterToWrite(name)
-	if err == nil && !b.owns() {
-		err = denied("Only the user that owns the bucket may change it.")
-	}
-	return b, err
-}
-
 func (*calls) DeleteBucket(ctx context.Context, name string) error {
 	r := requestOf(ctx)
-	b, err := r.enterAsOwner(name)
-	if err != nil {
-		return err
-	}
-	if err = r.removeFolder(b); errors.Is(err, dfs.ENOTEMPTY) {
+	b := r.bucket
+	err := r.removeFolder(b)
+	if errors.Is(err, dfs.ENOTEMPTY) {
 		return s3err.GetBucketErr(s3err.ErrBucketNotEmpty, name)
 	} else if err == nil || errors.Is(err, dfs.ENXIO) || isAbsent(err) {
 		err = r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: proto.CloneOf(b.entry), Remove: true})

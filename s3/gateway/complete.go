@@ -3,7 +3,11 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
+	"slices"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -18,22 +22,46 @@ import (
 	"dfs/proto/metapb"
 )
 
-// sizesBytes bounds the sizes of the parts in their xattr. An object with thousands of different sizes counts as one part.
-const sizesBytes = 32 << 10
+// A completion first claims its upload, by a new ETag of the record. So no abort and no part succeeds beside it. The claim of a
+// gateway that has died ends after claimFor, and another completion can take it over at once.
+const claimFor = time.Minute
+
+var errCompleting = refusal(http.StatusConflict, "OperationAborted", "Another request is completing this upload.")
+
+func isClaimed(record *objects.Object) bool {
+	return record.ETag() != object.EmptyETag && time.Since(record.Attr.Mtime.Time()) < claimFor
+}
+
+// mark gives the record an ETag. It fails with ESTALE if another request has changed the record.
+func (u *multipart) mark(ctx context.Context, etag string) error {
+	t := objects.Target{Key: u.Record(), If: object.Condition{Match: u.record.ETag()}, Layout: u.record.Attr.Layout, Xattrs: u.record.Xattrs}
+	u.record.Digest.ETag = etag
+	_, err := u.Uploads().Join(ctx, t, u.record.Digest)
+	if errors.Is(err, object.Unmet) || errors.Is(err, dfs.ENOENT) {
+		return dfs.ESTALE
+	}
+	return err
+}
 
 func (*calls) CompleteMultipartUpload(ctx context.Context, in *s3.CompleteMultipartUploadInput) (out s3response.CompleteMultipartUploadResult, version string, _ error) {
 	r := requestOf(ctx)
 	var o *objects.Object
 	err := r.whileStale(func() error {
-		u, err := r.multipart(*in.Bucket, *in.Key, *in.UploadId, r.enterToWrite)
+		u, err := r.multipart(*in.UploadId)
 		if err == nil {
-			o, err = u.complete(r, in)
+			err = u.mark(r.ctx, newUploadID())
+		}
+		if err != nil {
+			return err
+		}
+		if o, err = u.complete(r, in); err != nil {
+			_ = u.mark(r.ctx, object.EmptyETag) // else the claim runs out
 		}
 		return err
 	})
 	if err != nil { // the client may repeat a request whose answer it has lost
 		etag, _ := backend.ComputeMultipartETagFromPartETags(in.MultipartUpload.Parts)
-		if _, o, _ = r.find(*in.Bucket, *in.Key, "", false); o == nil || *quoted(o.Digest.ETag) != etag || o.Xattr(uploadXattr) != *in.UploadId {
+		if o, _ = r.bucket.Find(r.ctx, r.key, false); o == nil || *quoted(o.Digest.ETag) != etag || o.Xattr(object.UploadXattr) != *in.UploadId {
 			return out, "", err
 		}
 	}
@@ -54,17 +82,14 @@ func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*
 	if err != nil {
 		return nil, err
 	}
-	t, sources := objects.Target{Key: u.key, If: r.condition(), Joins: true}, make([]objects.Source, len(parts))
+	t, sources := objects.Target{Key: u.Key, If: r.condition(), Joins: true}, make([]objects.Source, len(parts))
 	for i, p := range parts {
 		sources[i], t.Size = objects.Source{Ino: dfs.Ino(p.Ino), Written: p.Written, Len: int64(p.Size)}, t.Size+int64(p.Size)
 	}
 	if in.MpuObjectSize != nil && *in.MpuObjectSize != t.Size {
 		return nil, s3err.GetIncorrectMpObjectSizeErr(t.Size, *in.MpuObjectSize)
 	}
-	t.Xattrs = withXattr(u.record.Xattrs, uploadXattr, u.id)
-	if sizes := encodeSizes(sources); len(sizes) <= sizesBytes {
-		t.Xattrs = withXattr(t.Xattrs, partsXattr, sizes)
-	}
+	t.Xattrs = withParts(withXattr(slices.Clone(u.record.Xattrs), object.UploadXattr, u.ID), parts, u.algorithm != "")
 	etag, err := backend.ComputeMultipartETagFromPartETags(in.MultipartUpload.Parts)
 	sum, sumErr := u.checksumOf(parts)
 	if err = cmp.Or(err, sumErr); err != nil {
@@ -75,8 +100,8 @@ func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*
 	}
 	o, err := u.Join(r.ctx, t, object.Digest{ETag: unquoted(etag), Checksum: sum.String()}, sources...)
 	if err == nil {
-		if err := removeUpload(r.ctx, u.Uploads(), u.key, u.id); err != nil {
-			r.cfg.Logger.Warn("the parts of a completed upload stay until it expires", "bucket", u.name, "upload", u.id, "err", err)
+		if err := removeUpload(r.ctx, u.Uploads(), u.Upload, object.Any); err != nil && !errors.Is(err, dfs.ENOENT) {
+			r.cfg.Logger.Warn("the parts of a completed upload stay until it expires", "bucket", u.name, "upload", u.ID, "err", err)
 		}
 	}
 	return o, err
@@ -96,10 +121,10 @@ func (u *multipart) chosen(ctx context.Context, named []types.CompletedPart) (pa
 		}
 		last, stored[u.partKey(*p.PartNumber)] = *p.PartNumber, nil
 	}
-	err = u.Uploads().Pages(ctx, objects.Query{Prefix: partsOf(u.id)}, func(keys []*metapb.ListedKey) error {
+	err = u.Uploads().Pages(ctx, objects.Query{Prefix: u.Parts()}, func(keys []*metapb.ListedKey) error {
 		for _, k := range keys {
-			// On a mount, the bucket's owner can move a file here that the user may not read.
-			if _, wanted := stored[k.Key]; wanted && (k.Uid == u.uid() || u.uid() == 0 && k.Uid == u.record.Attr.UID) {
+			// On a mount, the user can move a file here without the right to read it.
+			if _, wanted := stored[k.Key]; wanted && k.Uid == u.record.Attr.UID {
 				stored[k.Key] = k
 			}
 		}
@@ -118,7 +143,7 @@ func (u *multipart) checkPart(named *types.CompletedPart, stored *metapb.ListedK
 	case n > 1, n == 1 && !utils.IsValidChecksum(given.value, given.algorithm):
 		return s3err.GetInvalidArgumentErr(s3err.InvalidArgChecksumPart, given.value)
 	case stored == nil, unquoted(*named.ETag) != stored.Etag, n == 1 && given.String() != stored.Checksum:
-		return s3err.GetInvalidPartErr(u.id, *named.PartNumber, *named.ETag)
+		return s3err.GetInvalidPartErr(u.ID, *named.PartNumber, *named.ETag)
 	case !last && stored.Size < backend.MinPartSize:
 		return s3err.GetEntityTooSmallErr(int64(stored.Size), backend.MinPartSize)
 	}

@@ -20,7 +20,7 @@ const (
 	eachByte = time.Second / 1024
 )
 
-// framingBytes is how much the library may read beyond what it hands over. It keeps the fields of a form in memory.
+// framingBytes is how much of a body may be read beyond the bytes of its object. The fields of a form stay in memory.
 const framingBytes = 128 << 10
 
 const acceptPause = 100 * time.Millisecond

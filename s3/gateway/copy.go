@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"net/url"
-	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -30,20 +28,12 @@ func (r *request) original(header, owner string) (o original, err error) {
 	if err != nil {
 		return o, err
 	}
-	// The library has checked the policy for the bucket that it has entered, and with a version as a part of the key.
-	if !slices.ContainsFunc(r.entered, func(b *bucket) bool { return b.name == name }) {
-		return o, s3err.GetInvalidArgumentErr(s3err.InvalidArgCopySourceBucket, header)
+	if o.bucket, err = r.enter(name, owner); err != nil {
+		return o, err
 	}
 	o.key = key
-	o.bucket, o.Object, err = r.find(name, key, version, false)
-	whole, _ := url.QueryUnescape(header)
-	switch {
-	case err != nil:
+	if o.Object, err = r.find(o.bucket, wish{action: "s3:GetObject", grant: read, key: key, version: version}, false); err != nil {
 		return o, err
-	case whole != name+"/"+key && o.bucket.entry.Settings[policySetting] != nil:
-		return o, notImplemented("a copy of a version from a bucket with a policy: leave out the versionId")
-	case owner != "" && owner != o.bucket.ownerID():
-		return o, apiError(s3err.ErrAccessDenied)
 	}
 	return o, r.meets(o.Object, "X-Amz-Copy-Source-")
 }
@@ -67,35 +57,32 @@ func (r *request) digestOf(o *objects.Object, off, n int64, algorithm types.Chec
 }
 
 // copiedXattrs returns the extended attributes of a copy.
-func copiedXattrs(from original, in *s3response.CopyObjectInput) ([]object.Xattr, error) {
+func (r *request) copiedXattrs(from original, in *s3response.CopyObjectInput) ([]object.Xattr, error) {
 	h, meta := headers{in.ContentType, in.ContentEncoding, in.ContentDisposition, in.ContentLanguage, in.CacheControl, in.Expires, in.WebsiteRedirectLocation}, in.Metadata
 	if in.MetadataDirective != types.MetadataDirectiveReplace {
 		h, meta = headersOf(from.Object, from.key)
 		h[len(h)-1] = in.WebsiteRedirectLocation // S3 does not copy it
 	}
-	list, err := h.xattrs(meta, *in.Tagging)
+	list, err := r.xattrs(h, meta)
 	if in.TaggingDirective != types.TaggingDirectiveReplace {
 		list = withXattr(list, tagsXattr, from.Xattr(tagsXattr))
 	}
-	return withXattr(list, partsXattr, from.Xattr(partsXattr)), err
+	return withXattr(withXattr(list, partsXattr, from.Xattr(partsXattr)), sumsXattr, from.Xattr(sumsXattr)), err
 }
 
 func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (out s3response.CopyObjectOutput, _ error) {
 	r := requestOf(ctx)
-	b, err := r.enterToWrite(*in.Bucket)
-	if err != nil {
-		return out, err
-	}
-	err = r.whileStale(func() error {
+	b := r.bucket
+	err := r.whileStale(func() error {
 		from, err := r.original(*in.CopySource, *in.ExpectedSourceBucketOwner)
 		if err != nil {
 			return err
 		}
-		if from.bucket == b && from.key == *in.Key && in.MetadataDirective != types.MetadataDirectiveReplace {
+		if from.bucket.name == b.name && from.key == *in.Key && in.MetadataDirective != types.MetadataDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}
 		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size()}, from.Digest
-		t.Xattrs, err = copiedXattrs(from, &in)
+		t.Xattrs, err = r.copiedXattrs(from, &in)
 		if err == nil && (in.ChecksumAlgorithm != "" || t.Size == 0 && digest.ETag == "") {
 			digest, err = r.digestOf(from.Object, 0, t.Size, in.ChecksumAlgorithm)
 		}
@@ -116,7 +103,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 
 func (*calls) UploadPartCopy(ctx context.Context, in *s3.UploadPartCopyInput) (out s3response.CopyPartResult, _ error) {
 	r := requestOf(ctx)
-	u, err := r.multipart(*in.Bucket, *in.Key, *in.UploadId, r.enterToWrite)
+	u, err := r.multipart(*in.UploadId)
 	if err != nil {
 		return out, err
 	}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/xml"
@@ -10,6 +11,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/versity/versitygw/s3api/utils"
 	"github.com/versity/versitygw/s3err"
 	"github.com/versity/versitygw/s3response"
 
@@ -38,44 +40,55 @@ func (r *request) removed(x objects.Removal, err error) error {
 
 func (*calls) DeleteObject(ctx context.Context, in *s3.DeleteObjectInput) (*s3.DeleteObjectOutput, error) {
 	r := requestOf(ctx)
-	b, err := r.enterToWrite(*in.Bucket)
-	x, bad := removalOf(types.ObjectIdentifier{Key: in.Key, VersionId: in.VersionId, ETag: new(r.header("If-Match")), Size: in.IfMatchSize, LastModifiedTime: in.IfMatchLastModifiedTime})
-	if err = cmp.Or(err, bad); err != nil {
+	x, err := removalOf(types.ObjectIdentifier{Key: in.Key, VersionId: in.VersionId, ETag: new(r.header("If-Match")), Size: in.IfMatchSize, LastModifiedTime: in.IfMatchLastModifiedTime})
+	if err != nil {
 		return nil, err
 	}
-	return &s3.DeleteObjectOutput{}, r.removed(x, b.Remove(r.ctx, x)[0])
+	if x.If.Mtime == nil && r.header("X-Amz-If-Match-Last-Modified-Time") != "" || x.If.Size == nil && r.header("X-Amz-If-Match-Size") != "" {
+		return nil, apiError(s3err.ErrPreconditionFailed) // the library drops a time in the future, and a value that it cannot read
+	}
+	return &s3.DeleteObjectOutput{}, r.removed(x, r.bucket.Remove(r.ctx, x)[0])
 }
 
-func (*calls) DeleteObjects(ctx context.Context, in *s3.DeleteObjectsInput) (out s3response.DeleteResult, _ error) {
-	r := requestOf(ctx)
-	b, err := r.enterToWrite(*in.Bucket)
-	if err != nil {
-		return out, err
+func (r *request) deleteObjects() error {
+	var in struct {
+		Quiet  bool
+		Object []struct {
+			types.ObjectIdentifier
+			Changed string `xml:"LastModifiedTime"` // in the form of HTTP
+		}
 	}
-	var mode struct{ Quiet bool }
-	if len(in.Delete.Objects) > object.PageMax || xml.Unmarshal(r.http.Request.Body(), &mode) != nil {
-		return out, apiError(s3err.ErrMalformedXML)
+	text := r.http.Request.Body()
+	if bytes.Count(text, []byte("<")) > 16*object.PageMax || xml.Unmarshal(text, &in) != nil || len(in.Object) > object.PageMax { // the count bounds the memory
+		return apiError(s3err.ErrMalformedXML)
 	}
+	var out s3response.DeleteResult
 	var ids []types.ObjectIdentifier
 	var list []objects.Removal
-	for _, id := range in.Delete.Objects {
-		if x, err := removalOf(id); err != nil {
+	for _, named := range in.Object {
+		id, w := named.ObjectIdentifier, r.wish()
+		if id.LastModifiedTime = utils.ParsePreconditionDateHeader(named.Changed); id.LastModifiedTime == nil && named.Changed != "" {
+			return apiError(s3err.ErrMalformedXML)
+		}
+		x, err := removalOf(id)
+		w.key, w.version = x.Key, aws.ToString(id.VersionId)
+		if err = cmp.Or(err, r.may(r.bucket, w)); err != nil {
 			out.Error = append(out.Error, s3err.ObjectDeleteError(id.Key, id.VersionId, err))
 		} else {
 			ids, list = append(ids, id), append(list, x)
 		}
 	}
-	for i, err := range b.Remove(r.ctx, list...) {
+	for i, err := range r.bucket.Remove(r.ctx, list...) {
 		if err != nil && (!rpc.IsVerdict(err) || errors.Is(err, dfs.ENXIO)) {
-			return out, r.failure(err)
+			return err
 		}
 		if err = r.removed(list[i], err); err != nil {
 			out.Error = append(out.Error, s3err.ObjectDeleteError(ids[i].Key, ids[i].VersionId, err))
-		} else if !mode.Quiet {
+		} else if !in.Quiet {
 			out.Deleted = append(out.Deleted, types.DeletedObject{Key: ids[i].Key, VersionId: ids[i].VersionId})
 		}
 	}
-	return out, nil
+	return r.marshal(out)
 }
 
 // removeAll removes all keys with a prefix.

@@ -25,6 +25,13 @@ func newDocument(root string, bytes int) *document {
 	return d
 }
 
+// marshal answers with a value.
+func (r *request) marshal(value any) error {
+	text, err := xml.Marshal(value)
+	r.document = append(append(rpc.Alloc(len(xml.Header) + len(text))[:0], xml.Header...), text...)
+	return err
+}
+
 func (d *document) end() []byte {
 	d.close(d.root)
 	return d.b

@@ -3,8 +3,12 @@ package gateway
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
+	"os"
 
+	"github.com/gofiber/fiber/v3"
+	"github.com/valyala/fasthttp"
 	"github.com/versity/versitygw/s3err"
 
 	"dfs"
@@ -39,6 +43,7 @@ var verdicts = map[dfs.Errno]error{
 	dfs.EDQUOT:      refusal(http.StatusForbidden, "QuotaExceeded", "A quota of the folder, the user or the group is full: remove objects and unfinished uploads, or see 'dfs quota list'."),
 	dfs.ENOSPC:      refusal(http.StatusInsufficientStorage, "InsufficientStorage", "The cluster is full: remove objects, or see 'dfs status'."),
 	dfs.EIO:         refusal(http.StatusInternalServerError, "InternalError", "The cluster cannot read or write these bytes: see 'dfs status'."),
+	object.Stays:    denied("This folder has rights, a quota or other settings of its own, or is the folder of a key or bucket: remove it on a mount."),
 	object.Unmet:    apiError(s3err.ErrPreconditionFailed),
 	object.InTheWay: refusal(http.StatusConflict, "ObjectParentIsFile", "A file, symlink or device from a mount has a name that this key needs: rename or remove it."),
 }
@@ -58,6 +63,22 @@ func (r *request) failure(err error) error {
 func (g *Gateway) unavailable(err error) error {
 	g.cfg.Logger.Warn("a request has failed", "err", err)
 	return refusal(http.StatusServiceUnavailable, "ServiceUnavailable", "The cluster has not done this in time: try again. The log of the gateway and 'dfs status' say more.")
+}
+
+// refuseUnread answers a request whose beginning the server cannot read.
+func refuseUnread(c *fasthttp.RequestCtx, err error) {
+	var answer s3err.S3Error = s3err.GetAPIError(s3err.ErrCannotParseHTTPRequest)
+	switch {
+	case errors.As(err, new(*fasthttp.ErrSmallBuffer)):
+		answer = s3err.GetRequestHeaderSectionTooLargeErr(headerBytes)
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		answer = errTimeout
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		answer = s3err.GetAPIError(s3err.ErrIncompleteBody)
+	}
+	c.SetStatusCode(answer.StatusCode())
+	c.SetContentType(fiber.MIMEApplicationXML)
+	c.SetBody(answer.XMLBody("", ""))
 }
 
 // errnoOf returns what 'dfs trace' shows for a refusal without a verdict.

@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/client/objects"
 	"dfs/internal/wait"
+	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -19,10 +20,10 @@ func (g *Gateway) expireLoop() {
 	for g.cfg.Client.Restrictions()&dfs.ReadOnly == 0 && wait.For(g.ctx, min(expireEvery, g.cfg.UploadsIdle/2)) {
 		all, err := g.store.Buckets(g.ctx)
 		for _, b := range all {
-			uploads := g.store.Bucket(&metapb.Scope{Actor: b.Owner, Path: b.Path, Uploads: true})
-			if failed := g.expire(uploads, time.Now().Add(-g.cfg.UploadsIdle).Unix()); !rpc.IsVerdict(failed) {
-				err = cmp.Or(err, failed)
-			}
+			root := &metapb.Actor{Cred: &metapb.Cred{}, Path: b.Path} // the folder may have another owner by now
+			uploads := g.store.Bucket(&metapb.Scope{Actor: root, Path: b.Path, Uploads: true})
+			since := time.Now().Add(-g.cfg.UploadsIdle).Unix()
+			err = cmp.Or(err, g.each(uploads, objects.Query{Delimiter: "/"}, func(user *metapb.ListedKey) error { return g.expire(uploads, user.Key, since) }))
 		}
 		if err != nil && g.ctx.Err() == nil {
 			g.cfg.Logger.Warn("cannot remove old uploads", "err", err)
@@ -30,8 +31,24 @@ func (g *Gateway) expireLoop() {
 	}
 }
 
-// expire removes the uploads that have not changed since a time. A crash may have left parts without a record.
-func (g *Gateway) expire(uploads objects.Bucket, since int64) error {
+// each calls fn for the keys of a listing. It passes over verdicts, so that one odd folder keeps no other uploads.
+func (g *Gateway) each(b objects.Bucket, q objects.Query, fn func(*metapb.ListedKey) error) error {
+	err := b.Pages(g.ctx, q, func(keys []*metapb.ListedKey) error {
+		for _, k := range keys {
+			if err := fn(k); err != nil && !rpc.IsVerdict(err) {
+				return err
+			}
+		}
+		return nil
+	})
+	if rpc.IsVerdict(err) {
+		return nil
+	}
+	return err
+}
+
+// expire removes the uploads of a user that have not changed since a time. A crash may have left parts without a record.
+func (g *Gateway) expire(uploads objects.Bucket, user string, since int64) error {
 	ifIdle := func(parts string, remove func() error) error {
 		idle := true
 		err := uploads.Pages(g.ctx, objects.Query{Prefix: parts}, func(keys []*metapb.ListedKey) error {
@@ -43,21 +60,22 @@ func (g *Gateway) expire(uploads objects.Bucket, since int64) error {
 		}
 		return remove()
 	}
-	err := uploads.Pages(g.ctx, objects.Query{Prefix: recordPrefix}, func(records []*metapb.ListedKey) (err error) {
-		for _, k := range records {
-			if key, id, ok := cutRecordKey(k.Key); ok && k.Mtime < since && err == nil {
-				err = ifIdle(partsOf(id), func() error { return removeUpload(g.ctx, uploads, key, id) })
-			}
+	inUse := map[string]bool{}
+	err := g.each(uploads, objects.Query{Prefix: user + object.RecordPrefix}, func(record *metapb.ListedKey) error {
+		u, ok := object.UploadOf(record.Key)
+		if ok && record.Mtime < since {
+			return ifIdle(u.Parts(), func() error { return removeUpload(g.ctx, uploads, u, object.Any) })
 		}
-		return err
+		inUse[u.Parts()] = true
+		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return uploads.Pages(g.ctx, objects.Query{Prefix: partPrefix, Delimiter: "/"}, func(folders []*metapb.ListedKey) (err error) {
-		for i := 0; i < len(folders) && err == nil; i++ {
-			err = ifIdle(folders[i].Key, func() error { return removeAll(g.ctx, uploads, folders[i].Key) })
+	return g.each(uploads, objects.Query{Prefix: user + object.PartPrefix, Delimiter: "/"}, func(folder *metapb.ListedKey) error {
+		if inUse[folder.Key] {
+			return nil
 		}
-		return err
+		return ifIdle(folder.Key, func() error { return removeAll(g.ctx, uploads, folder.Key) })
 	})
 }

@@ -1,5 +1,5 @@
-// Package gateway serves S3 over a client of dfs. It keeps no state. The package s3api of versitygw reads the requests and checks
-// their signatures, and this package is its backend. docs/s3.md explains the whole.
+// Package gateway serves S3 over a client of dfs. It keeps no state. It finds the operation of a request and checks its rights.
+// The library versitygw checks signatures of version 4, reads parameters, and calls this package as its backend. docs/s3.md explains the whole.
 //
 // The HTTP server uses the memory of a request's strings again. Clone each string that outlives its request.
 package gateway
@@ -9,10 +9,8 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"errors"
 	"log/slog"
 	"net"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/valyala/fasthttp"
 	"github.com/versity/versitygw/backend"
-	"github.com/versity/versitygw/s3api"
+	"github.com/versity/versitygw/s3api/controllers"
 	"github.com/versity/versitygw/s3api/middlewares"
 	"golang.org/x/sync/semaphore"
 
@@ -57,9 +55,12 @@ type Config struct {
 type Gateway struct {
 	cfg       Config
 	store     *objects.Store
-	app       *fiber.App
 	server    *fasthttp.Server
-	protocol  fasthttp.RequestHandler
+	id        string     // in answers
+	app       *fiber.App // it routes nothing: the library wants its kind of request
+	library   library
+	unused    middlewares.RootUserConfig // the library wants a key with all rights
+	policies  policies
 	metrics   *metrics
 	active    atomic.Int64
 	documents *semaphore.Weighted
@@ -70,26 +71,17 @@ type Gateway struct {
 }
 
 // Start begins to serve.
-func Start(ctx context.Context, cfg Config) (*Gateway, error) {
-	g := &Gateway{cfg: cfg, documents: semaphore.NewWeighted(documentsBytes)}
-	unused := middlewares.RootUserConfig{Access: rand.Text(), Secret: rand.Text()} // the library wants a key with all rights
-	api, err := s3api.New(&calls{}, unused, cmp.Or(cfg.Region, object.Region), accounts{g: g}, nil, nil, nil, outcomes{},
-		s3api.WithQuiet(), s3api.WithKeepAlive(), s3api.WithConcurrencyLimiter(connectionsMax, connectionsMax), s3api.WithHostStyle(cfg.Domain))
-	if err != nil {
-		return nil, err
+func Start(ctx context.Context, cfg Config) *Gateway {
+	cfg.Region = cmp.Or(cfg.Region, object.Region)
+	g := &Gateway{
+		cfg: cfg, documents: semaphore.NewWeighted(documentsBytes), id: rand.Text(), app: fiber.New(),
+		library: controllers.New(&calls{}, nil, nil, nil, nil, false, false, cfg.Domain, partsMax), unused: middlewares.RootUserConfig{Access: rand.Text(), Secret: rand.Text()},
 	}
-	// The library has no option for a listener or for timeouts, so this takes its server.
-	field := reflect.ValueOf(api).Elem().FieldByName("app")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[*fiber.App]() {
-		return nil, errors.New("this version of versitygw keeps its server elsewhere")
+	g.server = &fasthttp.Server{
+		Handler: g.serve, ErrorHandler: refuseUnread, Name: "dfs", Logger: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug), SecureErrorLogMessage: true,
+		Concurrency: connectionsMax, ReadBufferSize: headerBytes, WriteBufferSize: 8 << 10, ReadTimeout: patience, IdleTimeout: idleTimeout, CloseOnShutdown: true,
+		StreamRequestBody: true, DisablePreParseMultipartForm: true, // else it keeps bodies in memory, and forms in temporary files
 	}
-	app := (*fiber.App)(field.UnsafePointer())
-	g.app, g.protocol, g.server = app, app.Handler(), app.Server()
-	s := g.server
-	s.Handler, s.Name, s.ReadBufferSize, s.WriteBufferSize = g.serve, "dfs", headerBytes, 8<<10
-	s.ReadTimeout, s.IdleTimeout, s.CloseOnShutdown = patience, idleTimeout, true
-	s.DisablePreParseMultipartForm = true // else it writes forms to temporary files
-
 	g.ctx, g.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	g.store = objects.Start(cfg.Client)
 	g.metrics = newMetrics(g)
@@ -98,7 +90,7 @@ func Start(ctx context.Context, cfg Config) (*Gateway, error) {
 		listener = tls.NewListener(listener, cfg.TLS)
 	}
 	g.wg.Go(func() {
-		if err := s.Serve(listener); err != nil && g.ctx.Err() == nil {
+		if err := g.server.Serve(listener); err != nil && g.ctx.Err() == nil {
 			cfg.Logger.Error("the gateway accepts no connections any more", "err", err)
 			g.cancel()
 		}
@@ -106,7 +98,7 @@ func Start(ctx context.Context, cfg Config) (*Gateway, error) {
 	if cfg.UploadsIdle > 0 {
 		g.wg.Go(g.expireLoop)
 	}
-	return g, nil
+	return g
 }
 
 // Done is closed when the gateway has stopped serving.
@@ -125,5 +117,5 @@ func (g *Gateway) Close() error {
 	return g.store.Close()
 }
 
-// calls is the backend of the library. What it lacks answers NotImplemented.
+// calls is the backend of the library. Its methods take the bucket from the request, which has checked the rights.
 type calls struct{ backend.BackendUnsupported }

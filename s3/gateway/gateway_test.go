@@ -64,8 +64,7 @@ func newSite(t *testing.T, cfg Config) *site {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	cfg.Client, cfg.Listener, cfg.Logger, cfg.Registry = s.cluster.Client(), listener, slog.New(slog.NewTextHandler(t.Output(), nil)), prometheus.NewRegistry()
-	s.Gateway, err = Start(t.Context(), cfg)
-	must(t, err)
+	s.Gateway = Start(t.Context(), cfg)
 	t.Cleanup(func() { must(t, s.Close()) })
 	s.tree = files.As(t.Context(), s.cluster.Client(), dfs.Cred{})
 	s.root = s.key(&metapb.AccessKey{Id: "root"}, 0, ".")
@@ -86,6 +85,10 @@ func (s *site) key(k *metapb.AccessKey, uid uint32, folder string) *s3client.Cli
 		return errOf(metapb.NewObjectsClient(conn).AddAccessKey(ctx, k))
 	}))
 	return s3client.New("http://"+s.cfg.Listener.Addr().String(), k.Id, k.Secret)
+}
+
+func (s *site) admin(fn func(context.Context, adminpb.AdminClient) error) error {
+	return s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, adminpb.NewAdminClient(conn)) })
 }
 
 // sdk reads no settings of the machine.
@@ -313,6 +316,33 @@ func TestMetadataEndsWithItsBytes(t *testing.T) {
 			t.Errorf("%s: %v, %v", target, h, err)
 		}
 	}
+}
+
+func TestFoldersWithSettingsStay(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.root.Put("box/quota/k", nil), s.root.Put("box/home/k", nil), s.root.Put("box/mode/k", nil), s.tree.Chmod("box/mode", 0o750),
+		s.tree.Mkdir("box/closed", 0o700), s.tree.Mkdir("box/plain", 0o755), remove(s.root, "box/plain/"))
+	s.key(&metapb.AccessKey{Id: "inner"}, 0, "box/home")
+	info, err := s.tree.Stat("box/quota")
+	must(t, err)
+	s.cluster.Eventually("the quota", func() error {
+		return s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+			reply, err := a.SetQuota(ctx, &adminpb.SetQuotaRequest{Kind: adminpb.Quota_FOLDER, Number: uint64(info.Sys().(*dfs.Attr).Ino), BytesMax: aws.Int64(1 << 20)})
+			if err == nil && !reply.Ready {
+				err = errors.New("the leader counts")
+			}
+			return err
+		})
+	})
+	for _, folder := range []string{"box/quota", "box/home", "box/mode", "box/closed"} {
+		must(t, remove(s.root, folder+"/k"))
+		refused(t, remove(s.root, folder+"/"), "remove it on a mount")
+		must(t, s.root.Put(folder+"/", []byte("x")), remove(s.root, folder+"/"), errOf(s.tree.Stat(folder)))
+	}
+	refused(t, errOf(s.root.Get("box/plain/")), "NoSuchKey")
+	must(t, s.root.Put("box/quota/k", make([]byte, 1<<20)))
+	refused(t, s.root.Put("box/quota/more", make([]byte, 4096)), "QuotaExceeded")
 }
 
 // partly sends a request without its last byte, and returns the answer.

@@ -14,7 +14,6 @@ import (
 	"github.com/versity/versitygw/backend"
 	"github.com/versity/versitygw/s3api/utils"
 	"github.com/versity/versitygw/s3err"
-	"github.com/versity/versitygw/s3response"
 
 	"dfs"
 	"dfs/client/objects"
@@ -38,15 +37,6 @@ func checkVersion(version string) error {
 		return s3err.GetInvalidArgumentErr(s3err.InvalidArgVersionId, version)
 	}
 	return nil
-}
-
-func (r *request) find(name, key, version string, bytes bool) (*bucket, *objects.Object, error) {
-	b, err := r.enter(name)
-	if err = cmp.Or(err, checkKey(key), checkVersion(version)); err != nil {
-		return nil, nil, err
-	}
-	o, err := b.Find(r.ctx, key, bytes)
-	return b, o, r.failure(err)
 }
 
 // meets checks the conditions of a read in the order of RFC 9110, 13.2.2. prefix stands before the names of their headers.
@@ -90,18 +80,21 @@ func (r *request) describe(o *objects.Object, in *s3.GetObjectInput) (_ *s3.GetO
 	if err != nil {
 		return nil, 0, err
 	}
+	whole := parseChecksum(o.Digest.Checksum)
+	var sum checksum // of the bytes in the answer
 	if in.PartNumber != nil {
-		sizes := partSizes(o)
-		if out.PartsCount = new(int32(len(sizes))); sizes == nil {
-			sizes, out.PartsCount = []int64{o.Size()}, nil
+		parts := partsOf(o)
+		if out.PartsCount = new(int32(len(parts))); parts == nil {
+			parts, out.PartsCount = []part{{size: o.Size()}}, nil
 		}
-		if int(*in.PartNumber) > len(sizes) {
-			return nil, 0, s3err.GetInvalidPartNumberRangeErr(int32(len(sizes)), *in.PartNumber)
+		if int(*in.PartNumber) > len(parts) {
+			return nil, 0, s3err.GetInvalidPartNumberRangeErr(int32(len(parts)), *in.PartNumber)
 		}
-		n = 0
-		for _, size := range sizes[:*in.PartNumber] {
-			off, n, partial = off+n, size, size > 0
-		}
+		p := parts[*in.PartNumber-1]
+		off, n, partial, sum = p.off, p.size, p.size > 0, p.sum
+	}
+	if n == o.Size() {
+		sum = cmp.Or(sum, whole)
 	}
 	if out.ContentLength = &n; partial {
 		out.ContentRange = new(fmt.Sprintf("bytes %d-%d/%d", off, off+n-1, o.Size()))
@@ -109,8 +102,8 @@ func (r *request) describe(o *objects.Object, in *s3.GetObjectInput) (_ *s3.GetO
 	if tags := len(decodePairs(o.Xattr(tagsXattr))); tags > 0 {
 		out.TagCount = new(int32(tags))
 	}
-	if sum := parseChecksum(o.Digest.Checksum); in.ChecksumMode != "" && n == o.Size() {
-		out.ChecksumType = sum.kind()
+	if in.ChecksumMode != "" && sum.algorithm != "" {
+		out.ChecksumType = whole.kind()
 		sum.into(out)
 	}
 	return out, off, nil
@@ -119,7 +112,7 @@ func (r *request) describe(o *objects.Object, in *s3.GetObjectInput) (_ *s3.GetO
 func (*calls) GetObject(ctx context.Context, in *s3.GetObjectInput) (out *s3.GetObjectOutput, _ error) {
 	r := requestOf(ctx)
 	err := r.whileStale(func() error {
-		_, o, err := r.find(*in.Bucket, *in.Key, *in.VersionId, true)
+		o, err := r.find(r.bucket, r.wish(), true)
 		if err != nil {
 			return err
 		}
@@ -138,7 +131,7 @@ func (*calls) GetObject(ctx context.Context, in *s3.GetObjectInput) (out *s3.Get
 
 func (*calls) HeadObject(ctx context.Context, in *s3.HeadObjectInput) (*s3.HeadObjectOutput, error) {
 	r := requestOf(ctx)
-	_, o, err := r.find(*in.Bucket, *in.Key, *in.VersionId, false)
+	o, err := r.find(r.bucket, r.wish(), false)
 	if err != nil {
 		return nil, err
 	}
@@ -154,18 +147,5 @@ func (*calls) HeadObject(ctx context.Context, in *s3.HeadObjectInput) (*s3.HeadO
 	}
 	sum, _ := checksumIn(g)
 	sum.into(out)
-	return out, nil
-}
-
-func (*calls) GetObjectAttributes(ctx context.Context, in *s3.GetObjectAttributesInput) (out s3response.GetObjectAttributesResponse, _ error) {
-	_, o, err := requestOf(ctx).find(*in.Bucket, *in.Key, *in.VersionId, false)
-	if err != nil {
-		return out, err
-	}
-	out.ETag, out.ObjectSize, out.StorageClass, out.LastModified = new(o.ETag()), new(o.Size()), types.StorageClassStandard, new(timeOf(o.Attr.Mtime.Sec))
-	if sum := parseChecksum(o.Digest.Checksum); sum.algorithm != "" {
-		out.Checksum = &types.Checksum{ChecksumType: sum.kind()}
-		sum.into(out.Checksum)
-	}
 	return out, nil
 }

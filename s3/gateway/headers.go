@@ -3,9 +3,7 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"maps"
 	"mime"
 	"net/url"
@@ -27,11 +25,14 @@ import (
 
 // Names of extended attributes, behind object.XattrPrefix. They are part of the disk format.
 const (
-	metaXattr   = "meta"   // as the query of a URL
-	tagsXattr   = "tags"   // likewise
-	partsXattr  = "parts"  // the sizes of the parts, as varints: a size, and how many parts in a row have it
-	uploadXattr = "upload" // the id of the upload that has made the object
+	metaXattr  = "meta"  // as the query of a URL
+	tagsXattr  = "tags"  // likewise
+	partsXattr = "parts" // the sizes of the parts, as varints: a size, and how many parts in a row have it
+	sumsXattr  = "sums"  // the checksums of the parts, each followed by a space
+	aclXattr   = "acl"   // JSON, see acl
 )
+
+const metaPrefix = "x-amz-meta-"
 
 // headerXattrs has the names for the fields of headers.
 var headerXattrs = [...]string{"content-type", "content-encoding", "content-disposition", "content-language", "cache-control", "expires", "redirect"}
@@ -45,11 +46,18 @@ const plainType = "binary/octet-stream"
 // tagsMax is the number of tags of an object.
 const tagsMax = 10
 
-func (h headers) xattrs(meta map[string]string, tagging string) (list []object.Xattr, err error) {
-	tags, err := backend.ParseObjectTags(tagging)
-	if len(tags) > tagsMax {
-		err = apiError(s3err.ErrObjectTaggingLimited)
+// xattrs returns the extended attributes of a new object.
+func (r *request) xattrs(h headers, meta map[string]string) (list []object.Xattr, err error) {
+	if len(r.tags) > tagsMax {
+		return nil, apiError(s3err.ErrObjectTaggingLimited)
 	}
+	for name := range r.http.QueryArgs().All() { // the library reads only the headers that the client has sent
+		if own, is := strings.CutPrefix(strings.ToLower(string(name)), metaPrefix); is && meta != nil && r.header(string(name)) != "" {
+			meta[own] = r.header(string(name))
+		}
+	}
+	acl, err := r.newObjectACL()
+	list = withXattr(list, aclXattr, acl)
 	for i, value := range h {
 		text := aws.ToString(value)
 		if i == 1 && strings.Contains(text, "aws-chunked") { // that was the encoding of the request
@@ -60,7 +68,7 @@ func (h headers) xattrs(meta map[string]string, tagging string) (list []object.X
 			list = withXattr(list, headerXattrs[i], text)
 		}
 	}
-	return withXattr(withXattr(list, metaXattr, encodePairs(meta)), tagsXattr, encodePairs(tags)), err
+	return withXattr(withXattr(list, metaXattr, encodePairs(meta)), tagsXattr, encodePairs(r.tags)), err
 }
 
 // withXattr sets an extended attribute in a list. An empty value removes it.
@@ -117,37 +125,11 @@ func decodePairs(text string) map[string]string {
 	return pairs
 }
 
-func encodeSizes(parts []objects.Source) string {
-	var b []byte
-	for i, run := 0, 1; i < len(parts); i, run = i+1, run+1 {
-		if i+1 == len(parts) || parts[i+1].Len != parts[i].Len {
-			b, run = binary.AppendUvarint(binary.AppendUvarint(b, uint64(parts[i].Len)), uint64(run)), 0
-		}
-	}
-	return string(b)
-}
-
-// partSizes returns the sizes of an object's parts; nil if it has none, or a mount has written to it.
-func partSizes(o *objects.Object) (sizes []int64) {
-	left := uint64(o.Size())
-	for r := strings.NewReader(o.Xattr(partsXattr)); r.Len() > 0; {
-		size, _ := binary.ReadUvarint(r) // the sum shows damage
-		run, _ := binary.ReadUvarint(r)
-		for ; run > 0 && size <= left && len(sizes) < partsMax; run-- {
-			sizes, left = append(sizes, int64(size)), left-size
-		}
-	}
-	if left != 0 || !strings.HasSuffix(o.Digest.ETag, fmt.Sprint("-", len(sizes))) {
-		return nil
-	}
-	return sizes
-}
-
 func quoted(etag string) *string { return new(`"` + etag + `"`) }
 
-func (*calls) GetObjectTagging(ctx context.Context, name, key, version string) (map[string]string, error) {
+func (*calls) GetObjectTagging(ctx context.Context, _, _, _ string) (map[string]string, error) {
 	r := requestOf(ctx)
-	_, o, err := r.find(name, key, version, false)
+	o, err := r.find(r.bucket, r.wish(), false)
 	if err != nil {
 		return nil, err
 	}
@@ -167,24 +149,27 @@ func (*calls) GetObjectTagging(ctx context.Context, name, key, version string) (
 	return nil, nil
 }
 
-func (*calls) PutObjectTagging(ctx context.Context, name, key, version string, tags map[string]string) error {
+func (*calls) PutObjectTagging(ctx context.Context, _, _, _ string, tags map[string]string) error {
 	r := requestOf(ctx)
-	if _, err := r.enterToWrite(name); err != nil {
-		return err
-	}
-	b, o, err := r.find(name, key, version, false)
+	r.tags = tags
+	o, err := r.find(r.bucket, r.wish(), false)
 	if err != nil {
 		return err
 	}
-	if cred := rpc.CredFromProto(b.actor.Cred); len(tags) > 0 {
-		err = r.cfg.Client.SetXattr(r.ctx, cred, o.Attr.Ino, object.XattrPrefix+tagsXattr, []byte(encodePairs(tags)), 0)
+	return r.setXattr(o, tagsXattr, encodePairs(tags))
+}
+
+// setXattr changes an extended attribute of an object. An empty value removes it.
+func (r *request) setXattr(o *objects.Object, name, value string) (err error) {
+	if cred := rpc.CredFromProto(r.bucket.actor.Cred); value != "" {
+		err = r.cfg.Client.SetXattr(r.ctx, cred, o.Attr.Ino, object.XattrPrefix+name, []byte(value), 0)
 	} else {
-		err = r.cfg.Client.RemoveXattr(r.ctx, cred, o.Attr.Ino, object.XattrPrefix+tagsXattr)
+		err = r.cfg.Client.RemoveXattr(r.ctx, cred, o.Attr.Ino, object.XattrPrefix+name)
 	}
-	if errors.Is(err, dfs.ENODATA) || errors.Is(err, dfs.ESTALE) { // the tags went with the object
+	if errors.Is(err, dfs.ENODATA) || errors.Is(err, dfs.ESTALE) { // the attribute went with the object
 		return nil
 	}
-	return r.failure(err)
+	return err
 }
 
 func (c *calls) DeleteObjectTagging(ctx context.Context, name, key, version string) error {

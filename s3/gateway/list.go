@@ -24,7 +24,7 @@ type listing struct {
 
 // beginListing begins the document of a listing.
 func (r *request) beginListing(root string, q objects.Query, entries int) (*document, error) {
-	encoding := string(r.http.QueryArgs().Peek("encoding-type"))
+	encoding := r.parameter("encoding-type")
 	if encoding != "" && encoding != "url" {
 		return nil, invalid("The encoding-type can only be url.")
 	}
@@ -37,17 +37,15 @@ func (r *request) beginListing(root string, q objects.Query, entries int) (*docu
 	return d, nil
 }
 
-func (r *request) list(root, name string, q objects.Query) (l listing, err error) {
-	if l.bucket, err = r.enter(name); err != nil {
-		return l, err
-	}
+func (r *request) list(root string, q objects.Query) (l listing, err error) {
+	l.bucket = r.bucket
 	if l.page, err = l.bucket.List(r.ctx, q); err != nil {
 		return l, r.failure(err)
 	}
 	if l.document, err = r.beginListing(root, q, len(l.page.Keys)); err != nil {
 		return l, err
 	}
-	l.text("Name", name)
+	l.text("Name", r.bucketName)
 	l.number("MaxKeys", int64(q.Limit))
 	l.text("IsTruncated", strconv.FormatBool(l.page.Next != ""))
 	return l, nil
@@ -87,7 +85,7 @@ func (l listing) finish(element string, withOwner bool) []byte {
 
 func (*calls) ListObjects(ctx context.Context, in *s3.ListObjectsInput) (none s3response.ListObjectsResult, _ error) {
 	r := requestOf(ctx)
-	l, err := r.list("ListBucketResult", *in.Bucket, objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.Marker, Limit: int(*in.MaxKeys)})
+	l, err := r.list("ListBucketResult", objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.Marker, Limit: int(*in.MaxKeys)})
 	if err == nil {
 		l.key("Marker", *in.Marker)
 		l.keyIfAny("NextMarker", l.page.Next)
@@ -102,7 +100,7 @@ func (*calls) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input) (non
 	if err != nil {
 		return none, invalid("The continuation token is not one of this server.")
 	}
-	l, err := r.list("ListBucketResult", *in.Bucket, objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: max(after, *in.StartAfter), Limit: int(*in.MaxKeys)})
+	l, err := r.list("ListBucketResult", objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: max(after, *in.StartAfter), Limit: int(*in.MaxKeys)})
 	if err != nil {
 		return none, err
 	}
@@ -119,7 +117,7 @@ func (*calls) ListObjectsV2(ctx context.Context, in *s3.ListObjectsV2Input) (non
 
 func (*calls) ListObjectVersions(ctx context.Context, in *s3.ListObjectVersionsInput) (none s3response.ListVersionsResult, _ error) {
 	r := requestOf(ctx)
-	l, err := r.list("ListVersionsResult", *in.Bucket, objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Limit: int(*in.MaxKeys)})
+	l, err := r.list("ListVersionsResult", objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Limit: int(*in.MaxKeys)})
 	if err != nil {
 		return none, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/versity/versitygw/s3response"
 
 	"dfs/client/objects"
+	"dfs/object"
 	"dfs/proto/metapb"
 )
 
@@ -23,21 +24,21 @@ type listedUpload struct {
 
 var errEnough = errors.New("the page is full")
 
-// uploads lists one upload more than the limit, if there are so many. The leader cannot apply the delimiter: an id may have it.
+// uploads lists the uploads of the user: one more than the limit, if there are so many. The leader cannot apply the delimiter: an id may have it.
 func (b *bucket) uploads(ctx context.Context, q objects.Query, afterID string) (list []listedUpload, err error) {
-	records, last := objects.Query{Prefix: recordPrefix + q.Prefix}, q.After
+	records, last := objects.Query{Prefix: object.UploadsOf(b.uid()) + object.RecordPrefix + q.Prefix}, q.After
 	if q.After != "" {
-		records.After = recordKey(q.After, cmp.Or(afterID, "g"))
+		records.After = b.upload(q.After, cmp.Or(afterID, "g")).Record()
 	}
 	err = b.Uploads().Pages(ctx, records, func(keys []*metapb.ListedKey) error {
 		for _, k := range keys {
-			key, id, ok := cutRecordKey(k.Key)
-			rest, below := strings.CutPrefix(key, q.Prefix)
-			if !ok || !below || k.Uid != b.uid() && !b.owns() {
+			u, ok := object.UploadOf(k.Key)
+			rest, below := strings.CutPrefix(u.Key, q.Prefix)
+			if !ok || !below || k.Uid != b.uid() && b.uid() != 0 {
 				continue
 			}
 			if before, _, found := strings.Cut(rest, q.Delimiter); !found || q.Delimiter == "" {
-				list = append(list, listedUpload{key, id, k})
+				list = append(list, listedUpload{u.Key, u.ID, k})
 			} else if common := q.Prefix + before + q.Delimiter; common > last {
 				list, last = append(list, listedUpload{key: common}), common
 			}
@@ -55,11 +56,8 @@ func (b *bucket) uploads(ctx context.Context, q objects.Query, afterID string) (
 
 func (*calls) ListMultipartUploads(ctx context.Context, in *s3.ListMultipartUploadsInput) (none s3response.ListMultipartUploadsResult, _ error) {
 	r, q := requestOf(ctx), objects.Query{Prefix: *in.Prefix, Delimiter: *in.Delimiter, After: *in.KeyMarker, Limit: int(*in.MaxUploads)}
-	b, err := r.enter(*in.Bucket)
-	if err != nil {
-		return none, err
-	}
-	if id := *in.UploadIdMarker; id != "" && q.After != "" && !isUploadID(id) {
+	b := r.bucket
+	if id := *in.UploadIdMarker; id != "" && q.After != "" && !object.IsUploadID(id) {
 		return none, s3err.GetInvalidArgumentErr(s3err.InvalidArgUploadIdMarker, id)
 	}
 	list, err := b.uploads(r.ctx, q, *in.UploadIdMarker)
@@ -98,7 +96,7 @@ func (u listedUpload) write(d *document, owner string) {
 	d.user("Initiator", owner)
 	d.user("Owner", owner)
 	d.text("StorageClass", "STANDARD")
-	d.time("Initiated", u.record.Mtime)
+	d.time("Initiated", startOf(u.id))
 	if chosen := parseChecksum(u.record.Checksum); chosen.algorithm != "" {
 		d.text("ChecksumAlgorithm", string(chosen.algorithm))
 		d.text("ChecksumType", chosen.value)

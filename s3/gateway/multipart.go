@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"path"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -23,57 +22,47 @@ import (
 	"dfs/object"
 )
 
-// The folder of uploads has two kinds of keys. They are part of the disk format.
-const (
-	// keys/KEY\x01ID is an empty file with the policy and the xattrs of the object. Its checksum is an algorithm and a type.
-	recordPrefix = "keys/"
-	recordMark   = "\x01"
-	partPrefix   = "parts/" // parts/ID/NUMBER
-	idLength     = 32
-)
-
 const partsMax = 10_000
 
 // multipart is an unfinished upload.
 type multipart struct {
 	*bucket
-	key, id   string
-	record    *objects.Object
+	object.Upload
+	record    *objects.Object         // its checksum is an algorithm and a type
 	algorithm types.ChecksumAlgorithm // empty: the client has chosen none
 	kind      types.ChecksumType
 }
 
-func recordKey(key, id string) string { return recordPrefix + key + recordMark + id }
-func partsOf(id string) string        { return partPrefix + id + "/" }
-
-func isUploadID(id string) bool {
-	return len(id) == idLength && strings.Trim(id, "0123456789abcdef") == ""
+func (b *bucket) upload(key, id string) object.Upload {
+	return object.Upload{User: object.UploadsOf(b.uid()), Key: key, ID: id}
 }
 
-// cutRecordKey is the opposite of recordKey.
-func cutRecordKey(record string) (key, id string, ok bool) {
-	i := strings.LastIndex(record, recordMark)
-	if i < len(recordPrefix) {
-		return "", "", false
-	}
-	return record[len(recordPrefix):i], record[i+1:], isUploadID(record[i+1:])
+// newUploadID begins with the time, so that the uploads of a key sort by their start.
+func newUploadID() string {
+	id := make([]byte, object.UploadIDLength/2)
+	binary.BigEndian.PutUint64(id, uint64(time.Now().UnixNano()))
+	_, _ = rand.Read(id[8:]) // it never fails
+	return hex.EncodeToString(id)
+}
+
+// startOf returns the second in which an upload has begun.
+func startOf(id string) int64 {
+	nanos, _ := strconv.ParseInt(id[:16], 16, 64) // the caller has checked the form
+	return nanos / int64(time.Second)
 }
 
 // multipart finds an upload of the caller's user.
-func (r *request) multipart(name, key, id string, enter func(string) (*bucket, error)) (u *multipart, err error) {
-	u = &multipart{key: key, id: id}
-	if u.bucket, err = enter(name); err != nil {
-		return nil, err
-	}
-	if err = dfs.ENOENT; isUploadID(id) {
-		u.record, err = u.Uploads().Find(r.ctx, recordKey(key, id), false)
+func (r *request) multipart(id string) (u *multipart, err error) {
+	u = &multipart{bucket: r.bucket, Upload: r.bucket.upload(r.key, id)}
+	if err = dfs.ENOENT; object.IsUploadID(id) {
+		u.record, err = u.Uploads().Find(r.ctx, u.Record(), false)
 	}
 	switch {
 	case errors.Is(err, dfs.ENOENT):
 		return nil, s3err.GetNoSuchUploadErr(id)
 	case err != nil:
 		return nil, r.failure(err)
-	case u.record.Attr.UID != u.uid() && u.uid() != 0 && (!u.owns() || !r.http.IsDelete()):
+	case u.record.Attr.UID != u.uid() && u.uid() != 0: // the bucket's owner can rename the folders of users
 		return nil, denied("Another user has begun this upload.")
 	}
 	chosen := parseChecksum(u.record.Digest.Checksum)
@@ -81,45 +70,42 @@ func (r *request) multipart(name, key, id string, enter func(string) (*bucket, e
 	return u, nil
 }
 
-func (u *multipart) partKey(number int32) string { return fmt.Sprintf("%s%05d", partsOf(u.id), number) }
+func (u *multipart) partKey(number int32) string { return fmt.Sprintf("%s%05d", u.Parts(), number) }
 
 func (u *multipart) part(number int32, size int64) *objects.Target {
 	return &objects.Target{Key: u.partKey(number), Size: size, Layout: u.record.Attr.Layout}
 }
 
-// checkAlive removes the parts of an upload that has ended while one was on its way.
+// checkAlive refuses a part that may have come too late for the object. It removes the parts of an upload that has ended.
 func (u *multipart) checkAlive(ctx context.Context) error {
-	_, err := u.Uploads().Find(ctx, recordKey(u.key, u.id), false)
+	record, err := u.Uploads().Find(ctx, u.Record(), false)
 	if errors.Is(err, dfs.ENOENT) {
-		return cmp.Or(removeAll(ctx, u.Uploads(), partsOf(u.id)), error(s3err.GetNoSuchUploadErr(u.id)))
+		return cmp.Or(removeAll(ctx, u.Uploads(), u.Parts()), error(s3err.GetNoSuchUploadErr(u.ID)))
+	} else if err == nil && isClaimed(record) {
+		return errCompleting
 	}
 	return err
 }
 
 // removeUpload removes the record first, so that no upload is seen with only some of its parts.
-func removeUpload(ctx context.Context, uploads objects.Bucket, key, id string) error {
-	if err := uploads.Remove(ctx, objects.Removal{Key: recordKey(key, id)})[0]; err != nil && !errors.Is(err, dfs.ENOENT) {
+func removeUpload(ctx context.Context, uploads objects.Bucket, u object.Upload, etag string) error {
+	if err := uploads.Remove(ctx, objects.Removal{Key: u.Record(), If: object.Condition{Match: etag}})[0]; err != nil {
 		return err
 	}
-	return removeAll(ctx, uploads, partsOf(id))
+	return removeAll(ctx, uploads, u.Parts())
 }
 
 func (*calls) CreateMultipartUpload(ctx context.Context, in s3response.CreateMultipartUploadInput) (out s3response.InitiateMultipartUploadResult, _ error) {
 	r := requestOf(ctx)
-	b, err := r.enterToWrite(*in.Bucket)
-	if err != nil {
-		return out, err
-	}
-	id := binary.BigEndian.AppendUint64(make([]byte, 0, idLength/2), uint64(time.Now().UnixNano()))[:idLength/2] // the uploads of a key sort by their start
-	_, _ = rand.Read(id[8:])                                                                                     // it never fails
-	out.Bucket, out.Key, out.UploadId = *in.Bucket, *in.Key, hex.EncodeToString(id)
+	b := r.bucket
+	out.Bucket, out.Key, out.UploadId = *in.Bucket, *in.Key, newUploadID()
 	place, err := b.Place(r.ctx, *in.Key, object.Condition{})
 	if err != nil {
 		return out, r.failure(err)
 	}
-	t := objects.Target{Key: recordKey(out.Key, out.UploadId), Layout: place.Layout}
+	t := objects.Target{Key: b.upload(out.Key, out.UploadId).Record(), Layout: place.Layout}
 	h := headers{in.ContentType, in.ContentEncoding, in.ContentDisposition, in.ContentLanguage, in.CacheControl, in.Expires, in.WebsiteRedirectLocation}
-	if t.Xattrs, err = h.xattrs(in.Metadata, *in.Tagging); err == nil {
+	if t.Xattrs, err = r.xattrs(h, in.Metadata); err == nil {
 		_, err = b.Uploads().Join(r.ctx, t, object.Digest{ETag: object.EmptyETag, Checksum: checksum{in.ChecksumAlgorithm, string(in.ChecksumType)}.String()})
 	}
 	return out, r.failure(err)
@@ -127,7 +113,7 @@ func (*calls) CreateMultipartUpload(ctx context.Context, in s3response.CreateMul
 
 func (*calls) UploadPart(ctx context.Context, in *s3.UploadPartInput) (*s3.UploadPartOutput, error) {
 	r := requestOf(ctx)
-	u, err := r.multipart(*in.Bucket, *in.Key, *in.UploadId, r.enterToWrite)
+	u, err := r.multipart(*in.UploadId)
 	if err != nil {
 		return nil, err
 	}
@@ -150,30 +136,39 @@ func (*calls) UploadPart(ctx context.Context, in *s3.UploadPartInput) (*s3.Uploa
 
 func (*calls) AbortMultipartUpload(ctx context.Context, in *s3.AbortMultipartUploadInput) error {
 	r := requestOf(ctx)
-	u, err := r.multipart(*in.Bucket, *in.Key, *in.UploadId, r.enterToWrite)
+	u, err := r.multipart(*in.UploadId)
 	if err != nil {
 		return err
 	}
-	if began := in.IfMatchInitiatedTime; began != nil && began.Unix() != u.record.Attr.Mtime.Sec {
+	if began := in.IfMatchInitiatedTime; began != nil && began.Unix() != startOf(u.ID) {
 		return apiError(s3err.ErrPreconditionFailed)
 	}
-	return r.failure(removeUpload(r.ctx, u.Uploads(), u.key, u.id))
+	if isClaimed(u.record) {
+		return errCompleting
+	}
+	switch err = removeUpload(r.ctx, u.Uploads(), u.Upload, u.record.ETag()); {
+	case errors.Is(err, object.Unmet):
+		return errCompleting
+	case errors.Is(err, dfs.ENOENT):
+		return s3err.GetNoSuchUploadErr(u.ID)
+	}
+	return err
 }
 
 func (*calls) ListParts(ctx context.Context, in *s3.ListPartsInput) (out s3response.ListPartsResult, _ error) {
 	r := requestOf(ctx)
-	u, err := r.multipart(*in.Bucket, *in.Key, *in.UploadId, r.enter)
+	u, err := r.multipart(*in.UploadId)
 	if err != nil {
 		return out, err
 	}
 	after, _ := strconv.Atoi(*in.PartNumberMarker) // the library has checked it
-	page, err := u.Uploads().List(r.ctx, objects.Query{Prefix: partsOf(u.id), After: u.partKey(int32(min(after, partsMax))), Limit: int(*in.MaxParts)})
+	page, err := u.Uploads().List(r.ctx, objects.Query{Prefix: u.Parts(), After: u.partKey(int32(min(after, partsMax))), Limit: int(*in.MaxParts)})
 	if err != nil {
 		return out, r.failure(err)
 	}
 	owner := s3response.Owner{ID: u.ownerID(), DisplayName: u.ownerID()}
 	out = s3response.ListPartsResult{
-		Bucket: u.name, Key: u.key, UploadID: u.id, ChecksumAlgorithm: u.algorithm, ChecksumType: u.kind, Initiator: s3response.Initiator(owner), Owner: owner,
+		Bucket: u.name, Key: u.Key, UploadID: u.ID, ChecksumAlgorithm: u.algorithm, ChecksumType: u.kind, Initiator: s3response.Initiator(owner), Owner: owner,
 		StorageClass: types.StorageClassStandard, PartNumberMarker: after, MaxParts: int(*in.MaxParts), IsTruncated: page.Next != "",
 	}
 	for _, k := range page.Keys {

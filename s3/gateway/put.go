@@ -67,25 +67,16 @@ func unquoted(etag string) string {
 	return cmp.Or(strings.Trim(etag, `"`), etag)
 }
 
-func (*calls) PutObject(ctx context.Context, in s3response.PutObjectInput) (out s3response.PutObjectOutput, _ error) {
+func (*calls) PutObject(ctx context.Context, in s3response.PutObjectInput) (out s3response.PutObjectOutput, err error) {
 	r := requestOf(ctx)
-	b, err := r.enterToWrite(*in.Bucket)
-	if err = cmp.Or(err, checkKey(*in.Key)); err != nil {
-		return out, err
-	}
-	if r.http.IsPost() {
-		if err := r.mayPost(b, *in.Key); err != nil {
-			return out, err
-		}
-	}
 	t := &objects.Target{Key: *in.Key, If: r.condition(), Size: *in.ContentLength}
 	h := headers{in.ContentType, in.ContentEncoding, in.ContentDisposition, in.ContentLanguage, in.CacheControl, in.Expires, in.WebsiteRedirectLocation}
-	if t.Xattrs, err = h.xattrs(in.Metadata, *in.Tagging); err != nil {
+	if t.Xattrs, err = r.xattrs(h, in.Metadata); err != nil {
 		return out, err
 	}
 	expected, _ := checksumIn(&in)
 	expected.algorithm = cmp.Or(expected.algorithm, in.ChecksumAlgorithm)
-	o, err := r.receive(b.Bucket, t, in.Body, expected)
+	o, err := r.receive(r.bucket.Bucket, t, in.Body, expected)
 	if err != nil {
 		return out, err
 	}

@@ -1,47 +1,47 @@
 package gateway
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"io"
 	"log/slog"
 	"math"
 	"net/url"
+	"runtime/debug"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/gofiber/fiber/v3"
 	"github.com/valyala/fasthttp"
+	"github.com/versity/versitygw/auth"
+	"github.com/versity/versitygw/s3api/controllers"
+	"github.com/versity/versitygw/s3api/middlewares"
 	"github.com/versity/versitygw/s3api/utils"
 	"github.com/versity/versitygw/s3err"
 
 	"dfs/internal/activity"
 	"dfs/object"
 	"dfs/proto/metapb"
-	"dfs/rpc"
-)
-
-// Bounds of a request.
-const (
-	documentMax   = 4 << 20  // the completion of 10,000 parts fits
-	documentSmall = 64 << 10 // a document up to this size is never refused for memory
-	drainBytes    = 64 << 20
-	drainTime     = 2 * time.Second
 )
 
 // request is one request, until the last byte of its answer.
 type request struct {
 	*Gateway
-	ctx  context.Context
-	http *fasthttp.RequestCtx
-	conn *paced
+	ctx    context.Context
+	http   *fasthttp.RequestCtx
+	routed routed
+	conn   *paced
+	body   body
 
-	key      string            // of the object in the URL; empty: none
-	caller   *metapb.AccessKey // nil: anonymous, or not known yet
-	entered  []*bucket         // that of the URL, and the source of a copy
+	operation       *operation
+	bucketName, key string            // empty: the request names none
+	sentPath        string            // with its bucket, and with the client's escapes
+	form            map[string]string // the fields of a form, by their names in lower case
+	tags            map[string]string // that the request gives an object
+	caller          *metapb.AccessKey // nil: anonymous
+	signature       string            // its version, as policies name it
+	bucket          *bucket           // nil: the operation needs none
+
 	op       activity.Operation
 	code     string // of the error
 	document []byte // takes the place of the library's answer
@@ -54,107 +54,101 @@ type requestKey struct{ r *request }
 
 func requestOf(ctx context.Context) *request { return ctx.Value(requestKey{}).(requestKey).r }
 
-// serve bounds what the library does not, and then calls it.
+// serve answers a request.
 func (g *Gateway) serve(c *fasthttp.RequestCtx) {
-	r := &request{Gateway: g, http: c, conn: pacedOf(c.Conn()), users: 1}
+	fiberCtx := g.app.AcquireCtx(c)
+	defer g.app.ReleaseCtx(fiberCtx)
+	r := &request{Gateway: g, http: c, routed: routed{Ctx: fiberCtx}, conn: pacedOf(c.Conn()), users: 1}
 	r.op.Kind, r.op.Began, r.op.UID = "Unknown", time.Now(), math.MaxUint32
 	r.ctx = g.cfg.Client.Activity().Begin(g.ctx, &r.op)
 	c.SetUserValue(requestKey{}, requestKey{r})
 	defer r.leave()
-	r.conn.beginBody()
-	chunked := c.Request.Header.ContentLength() == -1
-	err := r.screen()
-	if err == nil {
-		g.protocol(c)
-	} else if c.Request.Header.ContentLength() > 0 {
-		r.drain()
-		c.SetConnectionClose()
-	}
-	if r.conn.inBody = false; err == nil && r.document != nil {
-		err = r.sendDocument()
-	}
-	if r.conn.broken != nil && (r.code != "" || err != nil) {
+
+	r.beginBody()
+	response, err := r.perform()
+	if err != nil && r.conn.broken != nil {
 		err = r.conn.broken
 	}
-	if err != nil {
-		r.refuse(err)
+	if r.endBody(); err == nil && r.document != nil {
+		err = r.sendDocument()
 	}
-	if r.conn.broken != nil || chunked && r.code != "" { // the rest of the body is no request
-		c.SetConnectionClose()
+	if err = r.failure(err); err != nil {
+		refused := err.(s3err.S3Error)
+		r.code, r.op.Errno, response = refused.BaseError().Code, cmp.Or(r.op.Errno, errnoOf(refused.StatusCode())), &controllers.Response{}
+	} else if r.document != nil {
+		response.Data = nil
 	}
+	r.tell(utils.ContextKeyHostID, g.id)
+	// This only fills the buffers of the answer, so it does not fail.
+	_ = controllers.ProcessController(&r.routed, func(fiber.Ctx) (*controllers.Response, error) { return response, err }, r.op.Kind, &controllers.Services{})
 }
 
-func (r *request) header(name string) string { return string(r.http.Request.Header.Peek(name)) }
+// perform takes a request through all checks to its operation.
+func (r *request) perform() (_ *controllers.Response, err error) {
+	defer func() {
+		if cause := recover(); cause != nil { // one odd request must not end all others
+			r.cfg.Logger.Error("a request has panicked", "cause", cause, "stack", string(debug.Stack()))
+			err = apiError(s3err.ErrInternalError)
+		}
+	}()
+	if r.active.Add(1) > requestsMax {
+		return nil, apiError(s3err.ErrSlowDown)
+	}
+	for _, step := range [...]func() error{r.readTarget, r.allowOrigin, r.readSmallDocument, r.identify, r.authorize, r.refuseUnbuilt, r.readLargeDocument, r.checkSums} {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+	r.tell(utils.ContextKeyIsRoot, true) // so the library checks no rights
+	r.tell(utils.ContextKeyAccount, auth.Account{})
+	r.tell(utils.ContextKeyParsedAcl, auth.ACL{})
+	r.tell(utils.ContextKeyRegion, r.cfg.Region)
+	return r.operation.serve(r)
+}
+
+// tell sets a value that the library reads.
+func (r *request) tell(key utils.ContextKey, value any) { key.Set(&r.routed, value) }
+
+// header returns a header. A form has fields in the place of Amazon's headers, and its signature covers only those.
+func (r *request) header(name string) string {
+	if r.form != nil && strings.HasPrefix(strings.ToLower(name), "x-amz-") {
+		return r.form[strings.ToLower(name)]
+	}
+	return string(r.http.Request.Header.Peek(name))
+}
+
+func (r *request) parameter(name string) string { return string(r.http.QueryArgs().Peek(name)) }
 
 // asks reports whether the URL has one of these parameters.
 func (r *request) asks(names ...string) bool {
 	return slices.ContainsFunc(names, r.http.QueryArgs().Has)
 }
 
-// asksOnly reports whether the request is about one setting of a bucket, whatever route the library prefers.
-func (r *request) asksOnly(name string) bool {
-	for other := range r.http.QueryArgs().All() {
-		if string(other) != name && !bytes.HasPrefix(bytes.ToLower(other), []byte("x-")) {
-			return false
-		}
-	}
-	return r.key == "" && r.asks(name) && (r.http.IsGet() || r.http.IsPut() || r.http.IsDelete())
-}
-
-// screen refuses a request that needs no look at its signature.
-func (r *request) screen() error {
-	c := r.http
-	if r.active.Add(1) > requestsMax {
-		return apiError(s3err.ErrSlowDown)
-	}
-	whole, err := url.PathUnescape(string(c.URI().PathOriginal()))
-	if err != nil {
+// readTarget finds the bucket, the key and the operation.
+func (r *request) readTarget() error {
+	r.sentPath = string(r.http.URI().PathOriginal())
+	whole, err := url.PathUnescape(r.sentPath)
+	if err != nil || !strings.HasPrefix(whole, "/") {
 		return apiError(s3err.ErrInvalidURI)
 	}
-	r.key = strings.TrimPrefix(whole, "/")
-	if r.cfg.Domain == "" || bytes.Index(c.Host(), []byte("."+r.cfg.Domain)) <= 0 {
-		_, r.key, _ = strings.Cut(r.key, "/")
-	}
-	if r.key != "" {
-		if err := checkKey(r.key); err != nil {
-			return err
-		}
-		if !utils.IsObjectNameValid(r.key) { // the library would take a key of slashes for the bucket
-			return invalid("The key has only slashes and dots, or its '..' lead above the bucket.")
+	r.routed.Ctx.Path(whole) // for the signature
+	if r.cfg.Domain != "" {
+		host, _, _ := strings.Cut(string(r.http.Host()), ":")
+		if name, named := strings.CutSuffix(host, "."+r.cfg.Domain); named && object.IsBucketName(name) {
+			whole, r.sentPath = "/"+name+whole, "/"+name+r.sentPath
 		}
 	}
-	if err := r.unsupported(); err != nil {
+	r.bucketName, r.key, _ = strings.Cut(whole[1:], "/")
+	if r.routed.bucket, r.routed.path = r.bucketName, whole; whole != "/" && !object.IsBucketName(r.bucketName) {
+		return s3err.GetBucketErr(s3err.ErrInvalidBucketName, r.bucketName)
+	}
+	if r.operation, err = r.route(); err != nil {
 		return err
 	}
-	if r.header("Authorization") == "" && !r.asks("X-Amz-Signature") && r.header("X-Amz-Content-Sha256") == "UNSIGNED-PAYLOAD" {
-		c.Request.Header.Del("X-Amz-Content-Sha256") // without a signature, the library takes the word for a sum
+	if r.op.Kind = r.operation.name; r.key == "" {
+		return nil
 	}
-	if c.IsPut() && r.key != "" && r.header("X-Amz-Copy-Source") == "" && !r.asks("tagging", "acl", "retention", "legal-hold") || c.IsPost() && r.key == "" && !r.asks("delete") {
-		return nil // the body is an object
-	}
-	return r.readDocument()
-}
-
-// unsupported refuses what the library would ignore. A client must not believe that its object is encrypted, locked or appended to.
-func (r *request) unsupported() error {
-	for _, name := range [...]string{
-		"X-Amz-Server-Side-Encryption", "X-Amz-Server-Side-Encryption-Customer-Algorithm", "X-Amz-Server-Side-Encryption-Customer-Key",
-		"X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id", "X-Amz-Object-Lock-Mode", "X-Amz-Object-Lock-Legal-Hold", "X-Amz-Write-Offset-Bytes", "X-Amz-Rename-Source",
-	} {
-		switch {
-		case len(r.http.Request.Header.Peek(name)) == 0:
-		case r.http.IsGet() || r.http.IsHead():
-			return invalid("The header " + name + " does not apply to this object.")
-		default:
-			return notImplemented("the header " + name)
-		}
-	}
-	for _, name := range [...]string{"object-lock", "select", "torrent", "metadataTable", "metadataConfiguration", "abac", "session"} {
-		if r.asks(name) && (name != "object-lock" || !r.http.IsGet()) {
-			return notImplemented(name)
-		}
-	}
-	return nil
+	return checkNewKey(r.key)
 }
 
 func checkKey(key string) error {
@@ -167,91 +161,41 @@ func checkKey(key string) error {
 	return nil
 }
 
-// readDocument reads a body that is no object. The library would read any size into memory.
-func (r *request) readDocument() error {
-	req := &r.http.Request
-	n := int64(req.Header.ContentLength())
-	if n == -1 {
-		n = documentMax
+// checkNewKey also refuses a key that would lead a program out of the folder into which it downloads.
+func checkNewKey(key string) error {
+	if !utils.IsObjectNameValid(key) {
+		return invalid("The key has only slashes and dots, or its '..' lead above the bucket.")
 	}
-	if n <= 0 || req.BodyStream() == nil {
+	return checkKey(key)
+}
+
+// allowOrigin adds the headers of CORS. It comes early, so that a page can read a refusal too.
+func (r *request) allowOrigin() error {
+	if r.bucketName == "" || r.http.IsOptions() || r.header("Origin") == "" {
 		return nil
 	}
-	if n > documentMax {
-		return s3err.GetMaxMessageLengthExceeded(documentMax)
-	}
-	if err := r.holdMemory(4 * n); err != nil { // with what is parsed of it
-		return err
-	}
-	r.conn.allowed += n
-	body, err := io.ReadAll(io.LimitReader(req.BodyStream(), n+1))
-	switch {
-	case len(body) > documentMax:
-		return s3err.GetMaxMessageLengthExceeded(documentMax)
-	case err != nil || len(body) < req.Header.ContentLength():
-		return apiError(s3err.ErrIncompleteBody)
-	}
-	req.SetBodyRaw(body)
-	return nil
+	return middlewares.ApplyBucketCORS(&calls{}, middlewares.BucketFromPath, "")(&r.routed)
 }
 
-func (r *request) holdMemory(n int64) error {
-	if n <= documentSmall {
+// refuseUnbuilt refuses what the library would ignore. A client must not believe that its object is encrypted, locked or appended to.
+func (r *request) refuseUnbuilt() error {
+	for _, name := range [...]string{"X-Amz-Object-Lock-Mode", "X-Amz-Object-Lock-Legal-Hold", "X-Amz-Write-Offset-Bytes", "X-Amz-Rename-Source"} {
+		if r.header(name) != "" {
+			return notImplemented("the header " + name)
+		}
+	}
+	const encryption = "X-Amz-Server-Side-Encryption"
+	method, named := r.header(encryption), r.header(encryption+"-Aws-Kms-Key-Id") != ""
+	algorithm, key := r.header(encryption+"-Customer-Algorithm"), r.header(encryption+"-Customer-Key")
+	switch kms := strings.HasPrefix(method, "aws:kms"); {
+	case method == "" && !named && algorithm == "" && key == "":
 		return nil
+	case r.http.IsGet() || r.http.IsHead():
+		return invalid("The headers of encryption do not apply to this object.")
+	case named && !kms, algorithm == "" != (key == ""), method != "" && (key != "" || !kms && method != "AES256"):
+		return invalid("The headers of encryption name no method, or several.")
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, drainTime)
-	defer cancel()
-	if r.documents.Acquire(ctx, n) != nil {
-		return apiError(s3err.ErrSlowDown)
-	}
-	r.held += n
-	return nil
-}
-
-// drain reads some more of a refused body. Many clients read no answer before they have sent all.
-func (r *request) drain() {
-	if req := &r.http.Request; req.BodyStream() != nil && req.Header.ContentLength() > 0 && req.Header.ContentLength() <= drainBytes {
-		r.conn.allowed, r.conn.until = math.MaxInt64, time.Now().Add(drainTime)
-		_, _ = io.Copy(io.Discard, req.BodyStream()) // the answer stays the same
-	}
-}
-
-func (r *request) refuse(err error) {
-	answer := r.failure(err).(s3err.S3Error)
-	r.code = answer.BaseError().Code
-	r.http.SetStatusCode(answer.StatusCode())
-	r.http.SetContentType(fiber.MIMEApplicationXML)
-	r.http.SetBody(answer.XMLBody("", ""))
-}
-
-func (r *request) sendDocument() error {
-	err := r.holdMemory(int64(len(r.document)))
-	if err == nil {
-		r.http.SetContentType(fiber.MIMEApplicationXML)
-		r.http.SetBodyStream(r.answerWith(bytes.NewReader(r.document), func() { rpc.Free(r.document) }), len(r.document))
-	}
-	return err
-}
-
-type source interface {
-	io.Reader
-	io.WriterTo
-}
-
-// answer is the body of an answer, which the server sends after the handler has returned.
-type answer struct {
-	source
-	close func()
-}
-
-func (r *request) answerWith(s source, free func()) *answer {
-	r.users++
-	return &answer{s, sync.OnceFunc(func() { free(); r.leave() })}
-}
-
-func (a *answer) Close() error {
-	a.close()
-	return nil
+	return notImplemented("encryption by the server")
 }
 
 // leave counts the request when its last user has ended.
@@ -263,30 +207,12 @@ func (r *request) leave() {
 		r.documents.Release(r.held)
 	}
 	r.op.Took = time.Since(r.op.Began)
-	if len(r.entered) > 0 {
-		r.op.Ino, r.op.Name = r.entered[0].Folder(), r.key
+	if r.bucket != nil {
+		r.op.Ino, r.op.Name = r.bucket.Folder(), r.key
 	}
 	r.cfg.Client.Activity().End(&r.op)
 	r.metrics.count(r)
 	if r.cfg.Logger.Enabled(r.ctx, slog.LevelDebug) {
 		r.cfg.Logger.Debug("request", "operation", r.op.Kind, "key", r.op.AccessKey, "object", r.key, "error", r.code, "took", r.op.Took)
 	}
-}
-
-// outcomes learns from the library what each request was, and how it has ended.
-type outcomes struct{}
-
-func (outcomes) Close() {}
-
-func (outcomes) Send(c fiber.Ctx, err error, action string, _ int64, _ int) {
-	r := requestOf(c.RequestCtx())
-	if r.op.Kind = strings.TrimPrefix(action, "s3_"); err == nil {
-		return
-	}
-	r.code, r.document = "InternalError", nil
-	if answer, is := err.(s3err.S3Error); is {
-		r.code = answer.BaseError().Code
-		r.op.Errno = cmp.Or(r.op.Errno, errnoOf(answer.StatusCode()))
-	}
-	r.drain()
 }

@@ -2,85 +2,26 @@ package gateway
 
 import (
 	"cmp"
-	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"path"
-	"slices"
 	"strings"
-	"time"
 
-	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/versity/versitygw/auth"
-	"github.com/versity/versitygw/s3api/utils"
+	"github.com/versity/versitygw/backend"
 	"github.com/versity/versitygw/s3err"
 
 	"dfs"
 	"dfs/client/objects"
 	"dfs/object"
 	"dfs/proto/metapb"
+	"dfs/rpc"
+	"dfs/s3/policy"
 )
 
-// A key is a member of the buckets within its folder, and acts there as its own user. All others need a policy or an ACL, which
-// the library checks, and act as the bucket's owner.
+// A key is a member of the buckets within its folder, and acts there as its own user. All others are guests: they need a policy
+// or an ACL, and act as the bucket's owner. The leader then checks the permissions of the files.
 
-// accounts has the access keys for the library. It serves no admin's calls, which would need the other methods.
-type accounts struct {
-	auth.IAMService
-	g *Gateway
-}
-
-// accessKey returns a key that is valid now, or nil.
-func (g *Gateway) accessKey(id string) (*metapb.AccessKey, error) {
-	k, err := g.store.AccessKey(g.ctx, id[:min(len(id), dfs.NameMax)])
-	if err != nil {
-		return nil, g.unavailable(err)
-	}
-	if k.GetEnds() != 0 && time.Now().Unix() >= k.Ends {
-		return nil, nil
-	}
-	return k, nil
-}
-
-func (a accounts) GetUserAccount(id string) (auth.Account, error) {
-	k, err := a.g.accessKey(id)
-	if k == nil {
-		return auth.Account{}, cmp.Or(err, auth.ErrNoSuchUser)
-	}
-	return auth.Account{Access: k.Id, Secret: k.Secret, Role: auth.RoleUserPlus}, nil
-}
-
-// unknownKey has a plain text, because the library puts that into its answer to a policy.
-type unknownKey struct{ s3err.APIError }
-
-func (e unknownKey) Error() string { return e.Description }
-
-func (a accounts) ResolveAccounts(ids []string) (missing []string, err error) {
-	for _, id := range ids {
-		if k, err := a.g.accessKey(id); k == nil {
-			return nil, cmp.Or(err, error(unknownKey{invalid(fmt.Sprintf("No key has the id %.128q: see 'dfs s3 key list'.", id)).(s3err.APIError)}))
-		}
-	}
-	return nil, nil
-}
-
-func (r *request) account() auth.Account {
-	a, _ := r.http.UserValue(string(utils.ContextKeyAccount)).(auth.Account)
-	return a
-}
-
-// identify finds the key whose signature the library has checked.
-func (r *request) identify() (err error) {
-	a := r.account()
-	if r.caller != nil || a.Access == "" {
-		return nil
-	}
-	if r.caller, err = r.accessKey(a.Access); r.caller.GetSecret() != a.Secret {
-		return cmp.Or(err, apiError(s3err.ErrInvalidAccessKeyID))
-	}
-	r.op.AccessKey, r.op.UID = r.caller.Name, r.caller.Actor.Cred.GetUid()
-	return nil
-}
+var errDenied = apiError(s3err.ErrAccessDenied)
 
 func (r *request) isMember(b *metapb.Bucket) bool {
 	_, inside := object.Below(string(r.caller.GetActor().GetPath()), string(b.Path))
@@ -92,6 +33,7 @@ type bucket struct {
 	objects.Bucket
 	name     string
 	entry    *metapb.Bucket
+	policy   policy.Policy
 	actor    *metapb.Actor
 	member   bool
 	snapshot string
@@ -112,43 +54,27 @@ func (r *request) lookUp(name string) (entry *metapb.Bucket, snapshot string, er
 	return nil, "", s3err.GetBucketErr(s3err.ErrNoSuchBucket, name)
 }
 
-// enter returns a bucket. It stays the same for the whole request, so that the library's check is about the one that is used.
-func (r *request) enter(name string) (_ *bucket, err error) {
-	if i := slices.IndexFunc(r.entered, func(b *bucket) bool { return b.name == name }); i >= 0 {
-		return r.entered[i], nil
-	}
+// enter returns a bucket. owner is what the client expects, or empty.
+func (r *request) enter(name, owner string) (_ *bucket, err error) {
 	b := &bucket{name: strings.Clone(name)}
-	if err := r.identify(); err != nil {
-		return nil, err
-	}
 	if b.entry, b.snapshot, err = r.lookUp(name); err != nil {
 		return nil, err
 	}
 	if b.actor, b.member = b.entry.Owner, r.isMember(b.entry); b.member {
 		b.actor = r.caller.Actor
 	}
-	if b.snapshot != "" && (!b.member || (!b.owns() || r.caller.ReadOnly) && b.entry.Settings[policySetting] != nil) { // no policy names the snapshot
-		return nil, denied("Only keys for the bucket's folder may read its snapshots. If the bucket has a policy, only keys that can change that may.")
-	}
 	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Snapshot: b.snapshot, Guest: !b.member})
-	r.entered = append(r.entered, b)
-	return b, nil
-}
-
-var errReadOnlyKey = denied("This key is read-only.")
-
-// enterToWrite is enter for a change.
-func (r *request) enterToWrite(name string) (*bucket, error) {
-	b, err := r.enter(name)
+	rules := b.member && b.owns() && !r.caller.ReadOnly
 	switch {
-	case err != nil:
-		return nil, err
-	case r.caller.GetReadOnly():
-		return nil, errReadOnlyKey
-	case b.snapshot != "":
-		return nil, denied("This bucket is a snapshot, which cannot change.")
+	case owner != "" && owner != b.ownerID():
+		return nil, errDenied
+	case b.snapshot != "" && (!b.member || !rules && b.entry.Settings[policySetting] != nil): // a denied file may have had another key then
+		return nil, denied("Only keys for the bucket's folder may read its snapshots. If the bucket has a policy, only keys that can change that may.")
+	case rules && r.asks("policy"): // an owner can always mend a policy
+		return b, nil
 	}
-	return b, nil
+	b.policy, err = r.policies.of(b.entry)
+	return b, err
 }
 
 func (b *bucket) uid() uint32 { return b.actor.Cred.GetUid() }
@@ -161,104 +87,84 @@ func (b *bucket) ownerID() string {
 	return cmp.Or(string(b.entry.Settings[ownerSetting]), fmt.Sprint("uid:", b.entry.Owner.Cred.GetUid()))
 }
 
-// unchecked reports whether the library has nothing to check. An owner can always mend a policy.
-func (r *request) unchecked(b *bucket) bool {
-	return b.member && r.header("X-Amz-Copy-Source") == "" &&
-		(b.entry.Settings[policySetting] == nil || r.asksOnly("policy") || r.asksOnly("policyStatus") && r.http.IsGet())
+// authorize enters the bucket of a request, and checks all rights that depend on no object.
+func (r *request) authorize() (err error) {
+	op, changes := r.operation, r.http.IsPut() || r.http.IsPost() || r.http.IsDelete()
+	switch {
+	case r.caller == nil && op.has(signed):
+		return errDenied
+	case changes && r.caller.GetReadOnly():
+		return denied("This key is read-only.")
+	case op.action == "":
+		return nil
+	}
+	if r.bucket, err = r.enter(r.bucketName, r.header("X-Amz-Expected-Bucket-Owner")); err != nil {
+		return err
+	}
+	switch {
+	case changes && r.bucket.snapshot != "":
+		return denied("This bucket is a snapshot, which cannot change.")
+	case changes && r.key == "" && !op.has(eachObject) && !r.bucket.owns():
+		return denied("Only the user that owns the bucket may change it.")
+	case op.has(eachObject):
+		return nil
+	}
+	if tagging := r.header("X-Amz-Tagging"); tagging != "" && changes {
+		r.tags, err = backend.ParseObjectTags(tagging)
+		err = cmp.Or(err, r.may(r.bucket, wish{action: "s3:PutObjectTagging", grant: write, key: r.key}))
+	}
+	if err = cmp.Or(r.may(r.bucket, r.wish()), err); err != nil && r.http.IsHead() {
+		r.http.Response.Header.Set("X-Amz-Bucket-Region", r.cfg.Region) // SDKs ask for it without a key
+	}
+	return err
 }
 
-// mayPost checks the key of a form against the policy. The library checks only its bucket.
-func (r *request) mayPost(b *bucket, key string) error {
-	c := r.app.AcquireCtx(r.http)
-	defer r.app.ReleaseCtx(c)
-	if r.caller == nil {
-		return auth.VerifyPublicAccess(c, &calls{}, auth.PutObjectAction, auth.PermissionWrite, b.name, key)
-	}
-	acl, _ := r.http.UserValue(string(utils.ContextKeyParsedAcl)).(auth.ACL)
-	return auth.VerifyAccess(c, &calls{}, auth.AccessOptions{
-		Acl: acl, AclPermission: auth.PermissionWrite, Acc: r.account(), Iam: accounts{g: r.Gateway}, Bucket: b.name, Object: key, Actions: []auth.Action{auth.PutObjectAction},
-	})
+// wish is something that a request wants to do in a bucket.
+type wish struct {
+	action               string
+	grant                auth.Permission
+	key, version, prefix string
+	object               *objects.Object // its ACL counts; nil: that of the bucket does
 }
 
-// GetBucketAcl is the library's first call after the signature.
-func (*calls) GetBucketAcl(ctx context.Context, in *s3.GetBucketAclInput) ([]byte, error) {
-	r := requestOf(ctx)
-	b, err := r.enter(*in.Bucket)
-	if err != nil {
-		return nil, err
+func (w *wish) resource(b *bucket) string {
+	if w.key == "" {
+		return b.entry.Name
 	}
-	if r.unchecked(b) {
-		a := r.account()
-		a.Role = auth.RoleAdmin
-		r.http.SetUserValue(string(utils.ContextKeyAccount), a)
-		if !r.asks("acl") {
-			return []byte(`{"Owner":"` + b.ownerID() + `"}`), nil
-		}
-	}
-	acl, err := b.acl()
-	if err != nil {
-		return nil, err
-	}
-	if r.asksOnly("acl") && r.http.IsGet() {
-		r.document = aclDocument(acl)
-	}
-	// Only members get the owner's grant: an admin may have imported its id again, for another folder.
-	acl.Grantees = slices.DeleteFunc(acl.Grantees, func(g auth.Grantee) bool { return g.Access == acl.Owner })
-	return json.Marshal(acl)
+	return b.entry.Name + "/" + w.key
 }
 
-// withVersions extends each action to the version "null", which is the object itself.
-func withVersions(policy []byte) ([]byte, error) {
-	var doc struct {
-		Statement []struct {
-			Effect, Principal, Resource, Condition json.RawMessage `json:",omitempty"`
-			Action                                 any
-		}
-	}
-	if err := json.Unmarshal(policy, &doc); err != nil {
-		return nil, err
-	}
-	for i, s := range doc.Statement {
-		actions, isList := s.Action.([]any)
-		if !isList {
-			actions = []any{s.Action}
-		}
-		for _, plain := range []string{"s3:GetObject", "s3:DeleteObject", "s3:GetObjectAttributes", "s3:GetObjectTagging", "s3:PutObjectTagging", "s3:DeleteObjectTagging"} {
-			if slices.ContainsFunc(actions, func(pattern any) bool { fits, _ := path.Match(fmt.Sprint(pattern), plain); return fits }) {
-				actions = append(actions, strings.Replace(plain, "Object", "ObjectVersion", 1))
-			}
-		}
-		doc.Statement[i].Action = actions
-	}
-	return json.Marshal(doc)
+// wish returns what the URL asks for.
+func (r *request) wish() wish {
+	return wish{action: r.operation.action, grant: r.operation.grant, key: r.key, version: r.parameter("versionId"), prefix: r.parameter("prefix")}
 }
 
-// GetBucketPolicy adds a statement for a member, so that only a denial stops it.
-func (*calls) GetBucketPolicy(ctx context.Context, name string) ([]byte, error) {
-	r := requestOf(ctx)
-	b, err := r.enter(name)
-	if err != nil {
+// may is the one place that decides by policy and ACL.
+func (r *request) may(b *bucket, w wish) error {
+	switch effect := r.decide(b, &w); {
+	case effect == policy.Deny && r.caller != nil:
+		return s3err.GetExplicitDenyAccessErr(r.caller.Id, w.action, auth.ResourceArnPrefix+w.resource(b), "a resource-based policy")
+	case effect == policy.Deny:
+	case b.member, effect == policy.Allow && !(b.block().RestrictPublicBuckets && b.policy.IsPublic()), b.grants(r.caller, &w):
+		return nil
+	}
+	return errDenied
+}
+
+// find returns an object, if the caller may do that with it. The answer is about the very version that it has checked.
+func (r *request) find(b *bucket, w wish, bytes bool) (_ *objects.Object, err error) {
+	if err = cmp.Or(checkKey(w.key), checkVersion(w.version)); err != nil {
 		return nil, err
 	}
-	policy := b.entry.Settings[policySetting]
-	if policy != nil && r.asks("versionId", "delete") {
-		if policy, err = withVersions(policy); err != nil {
-			return nil, err
-		}
+	w.object, err = b.Find(r.ctx, w.key, bytes)
+	switch {
+	case err == nil:
+		return w.object, r.may(b, w)
+	case !rpc.IsVerdict(err):
+	case r.decide(b, &w) == policy.Deny:
+		err = r.may(b, w)
+	case !b.member && (!errors.Is(err, dfs.ENOENT) || r.may(b, wish{action: "s3:ListBucket", grant: read, prefix: w.key}) != nil):
+		err = errDenied // only a guest that may list learns which keys are missing
 	}
-	if !b.member || r.unchecked(b) {
-		if policy == nil {
-			return nil, apiError(s3err.ErrNoSuchBucketPolicy)
-		}
-		return policy, nil
-	}
-	var doc struct{ Statement []any }
-	if policy != nil {
-		if err := json.Unmarshal(policy, &doc); err != nil {
-			return nil, err
-		}
-	}
-	arn := auth.ResourceArnPrefix + name
-	doc.Statement = append(doc.Statement, map[string]any{"Effect": "Allow", "Principal": r.caller.Id, "Action": "s3:*", "Resource": []string{arn, arn + "/*"}})
-	return json.Marshal(doc)
+	return nil, r.failure(err)
 }

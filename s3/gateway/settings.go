@@ -3,7 +3,6 @@ package gateway
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
@@ -20,9 +19,10 @@ import (
 // Names in metapb.Bucket.Settings. They are part of the disk format.
 const (
 	ownerSetting     = "owner"     // the id of a key
-	aclSetting       = "acl"       // JSON, see auth.ACL
+	aclSetting       = "acl"       // JSON, see acl
 	policySetting    = "policy"    // as the client has sent it
 	corsSetting      = "cors"      // likewise
+	blockSetting     = "block"     // XML, see block
 	ownershipSetting = "ownership" // a word of S3
 	tagsSetting      = "tags"      // as the query of a URL
 )
@@ -31,11 +31,8 @@ const (
 const setTries = 8
 
 // set changes a setting of a bucket. An empty value removes it.
-func (r *request) set(name, setting string, value []byte) error {
-	b, err := r.enterAsOwner(name)
-	if err != nil {
-		return err
-	}
+func (r *request) set(setting string, value []byte) (err error) {
+	b := r.bucket
 	for try, now := 1, b.entry; ; try++ {
 		if bytes.Equal(now.Settings[setting], value) {
 			return nil
@@ -49,81 +46,56 @@ func (r *request) set(name, setting string, value []byte) error {
 		if err = r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: next}); !errors.Is(err, dfs.EEXIST) || try == setTries {
 			return r.bucketFailure(err)
 		}
-		if now, _ = r.store.Named(r.ctx, name); now.GetMade() != b.entry.Made || !proto.Equal(now.Owner, b.entry.Owner) {
+		if now, _ = r.store.Named(r.ctx, b.name); now.GetMade() != b.entry.Made || !proto.Equal(now.Owner, b.entry.Owner) {
 			return r.bucketFailure(err)
 		}
 	}
 }
 
+// removes returns the handler that removes a setting.
+func removes(setting string) handler {
+	return own(http.StatusNoContent, func(r *request) error { return r.set(setting, nil) })
+}
+
 // setting returns a setting of a bucket. The library asks for the CORS rules before it knows the caller.
-func (r *request) setting(name, setting string, absent s3err.ErrorCode) ([]byte, error) {
-	entry, _, err := r.lookUp(name)
+func (r *request) setting(setting string, absent s3err.ErrorCode) ([]byte, error) {
+	entry, _, err := r.lookUp(r.bucketName)
 	if err == nil && entry.Settings[setting] == nil {
 		err = apiError(absent)
 	}
 	return entry.GetSettings()[setting], err
 }
 
-func (*calls) PutBucketPolicy(ctx context.Context, name string, policy []byte) error {
-	// The library ignores other fields. A misspelt condition would open the bucket, and a denial without a principal would stop nobody.
-	var doc struct {
-		Version, ID string
-		Statement   []struct{ Sid, Effect, Principal, Action, Resource, Condition any }
-	}
-	d := json.NewDecoder(bytes.NewReader(policy))
-	d.DisallowUnknownFields()
-	err := d.Decode(&doc)
-	for _, s := range doc.Statement {
-		if err == nil && (s.Principal == nil || s.Action == nil || s.Resource == nil) {
-			err = errors.New("a statement needs Principal, Action and Resource")
-		}
-	}
-	if err != nil {
-		return refusal(http.StatusBadRequest, "MalformedPolicy", err.Error())
-	}
-	return requestOf(ctx).set(name, policySetting, policy)
+func (*calls) PutBucketCors(ctx context.Context, _ string, rules []byte) error {
+	return requestOf(ctx).set(corsSetting, rules)
 }
 
-func (*calls) DeleteBucketPolicy(ctx context.Context, name string) error {
-	return requestOf(ctx).set(name, policySetting, nil)
+func (*calls) GetBucketCors(ctx context.Context, _ string) ([]byte, error) {
+	return requestOf(ctx).setting(corsSetting, s3err.ErrNoSuchCORSConfiguration)
 }
 
-func (*calls) PutBucketCors(ctx context.Context, name string, rules []byte) error {
-	return requestOf(ctx).set(name, corsSetting, rules)
+func (*calls) PutBucketTagging(ctx context.Context, _ string, tags map[string]string) error {
+	return requestOf(ctx).set(tagsSetting, []byte(encodePairs(tags)))
 }
 
-func (*calls) GetBucketCors(ctx context.Context, name string) ([]byte, error) {
-	return requestOf(ctx).setting(name, corsSetting, s3err.ErrNoSuchCORSConfiguration)
-}
-
-func (*calls) DeleteBucketCors(ctx context.Context, name string) error {
-	return requestOf(ctx).set(name, corsSetting, nil)
-}
-
-func (*calls) PutBucketTagging(ctx context.Context, name string, tags map[string]string) error {
-	return requestOf(ctx).set(name, tagsSetting, []byte(encodePairs(tags)))
-}
-
-func (*calls) GetBucketTagging(ctx context.Context, name string) (map[string]string, error) {
-	tags, err := requestOf(ctx).setting(name, tagsSetting, s3err.ErrBucketTaggingNotFound)
+func (*calls) GetBucketTagging(ctx context.Context, _ string) (map[string]string, error) {
+	tags, err := requestOf(ctx).setting(tagsSetting, s3err.ErrBucketTaggingNotFound)
 	return decodePairs(string(tags)), err
 }
 
-func (*calls) DeleteBucketTagging(ctx context.Context, name string) error {
-	return requestOf(ctx).set(name, tagsSetting, nil)
+func (*calls) PutBucketOwnershipControls(ctx context.Context, _ string, o types.ObjectOwnership) error {
+	r := requestOf(ctx)
+	if o == withoutACLs && r.bucket.acl().opens(r.bucket.ownerID()) {
+		return apiError(s3err.ErrInvalidBucketAclWithObjectOwnership)
+	}
+	return r.set(ownershipSetting, []byte(o))
 }
 
-func (*calls) PutBucketOwnershipControls(ctx context.Context, name string, o types.ObjectOwnership) error {
-	return requestOf(ctx).set(name, ownershipSetting, []byte(o))
-}
-
-func (*calls) GetBucketOwnershipControls(ctx context.Context, name string) (types.ObjectOwnership, error) {
-	o, err := requestOf(ctx).setting(name, ownershipSetting, s3err.ErrOwnershipControlsNotFound)
-	return types.ObjectOwnership(o), err
-}
-
-func (*calls) DeleteBucketOwnershipControls(ctx context.Context, name string) error {
-	return requestOf(ctx).set(name, ownershipSetting, nil)
+func (*calls) GetBucketOwnershipControls(ctx context.Context, _ string) (types.ObjectOwnership, error) {
+	if o := requestOf(ctx).bucket.ownership(); o != "" {
+		return o, nil
+	}
+	return "", apiError(s3err.ErrOwnershipControlsNotFound)
 }
 
 // GetBucketVersioning says that versioning was never enabled.

@@ -3,12 +3,14 @@
 package gateway
 
 import (
+	"bufio"
 	"fmt"
 	"maps"
 	"os"
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/versity/versitygw/tests/integration"
@@ -26,6 +28,7 @@ func TestSuiteOfVersitygw(t *testing.T) {
 		t.Setenv(name, value)
 	}
 	s, cases := newSite(t, Config{}), integration.GetIntTests()
+	s.playAdmin()
 	for i, name := range slices.Sorted(maps.Keys(cases)) {
 		t.Run(name, func(t *testing.T) {
 			if reason := reasonToSkip(string(text), name); reason != "" {
@@ -34,12 +37,26 @@ func TestSuiteOfVersitygw(t *testing.T) {
 			id := fmt.Sprint("case-", i) // no case sees the buckets that another has left
 			c := s.key(&metapb.AccessKey{Id: id}, 1000, id)
 			err := cases[name](integration.NewS3Conf(integration.WithAccess(c.ID), integration.WithSecret(c.Secret), integration.WithRegion(object.Region), integration.WithEndpoint(c.URL)))
-			if err != nil && strings.Contains(err.Error(), "./versitygw") {
-				t.Skip("it makes users with the program versitygw")
-			}
 			must(t, err)
 		})
 	}
+}
+
+// playAdmin stands in for the program by which the suite makes users. Each gets a key for a folder of its own.
+func (s *site) playAdmin() {
+	s.t.Chdir(s.t.TempDir())
+	const script = "#!/bin/sh\nshift 7; [ $1 = create-user ] && echo $3 $5 >asked && read done <answered\n"
+	must(s.t, os.WriteFile("versitygw", []byte(script), 0o755), syscall.Mkfifo("asked", 0o600), syscall.Mkfifo("answered", 0o600))
+	asked, err := os.OpenFile("asked", os.O_RDWR, 0)
+	must(s.t, err)
+	s.t.Cleanup(func() { must(s.t, asked.Close()) })
+	go func() {
+		for lines := bufio.NewScanner(asked); lines.Scan(); {
+			id, secret, _ := strings.Cut(lines.Text(), " ")
+			s.key(&metapb.AccessKey{Id: id, Secret: secret}, 1001, id)
+			must(s.t, os.WriteFile("answered", []byte("\n"), 0))
+		}
+	}()
 }
 
 // reasonToSkip reads paragraphs that each have a line with a reason, and then patterns of names.

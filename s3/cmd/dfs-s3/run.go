@@ -63,10 +63,7 @@ func (o *options) run(ctx context.Context) (err error) {
 	}
 	registry := admin.NewRegistry()
 	o.gateway.Client, o.gateway.Registry = c, registry
-	g, err := gateway.Start(ctx, o.gateway)
-	if err != nil {
-		return err
-	}
+	g := gateway.Start(ctx, o.gateway)
 	defer func() { err = errors.Join(err, g.Close()) }()
 	if o.adminListen != "" {
 		s, err := admin.Serve(admin.Config{Addr: o.adminListen, Registry: registry, Health: guard{c}.health, Ring: c.Keys(), Guard: guard{c}, Open: o.adminOpen})

@@ -1,0 +1,219 @@
+package gateway
+
+import (
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha1"
+	"encoding/base64"
+	"fmt"
+	"hash"
+	"io"
+	"maps"
+	"net/http"
+	"net/mail"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/versity/versitygw/auth"
+	"github.com/versity/versitygw/s3api/middlewares"
+	"github.com/versity/versitygw/s3api/utils"
+	"github.com/versity/versitygw/s3err"
+
+	"dfs"
+	"dfs/proto/metapb"
+)
+
+// This file finds out who has sent a request.
+
+// The versions of signatures.
+const (
+	version2 = "AWS"
+	version4 = "AWS4-HMAC-SHA256"
+)
+
+// accessKey returns a key that is valid now, or nil.
+func (r *request) accessKey(id string) (*metapb.AccessKey, error) {
+	k, err := r.store.AccessKey(r.ctx, id[:min(len(id), dfs.NameMax)])
+	if err != nil {
+		return nil, r.unavailable(err)
+	}
+	if k.GetEnds() != 0 && time.Now().Unix() >= k.Ends {
+		return nil, nil
+	}
+	return k, nil
+}
+
+// checkKeys refuses ids that no key has.
+func (r *request) checkKeys(code string, ids ...string) error {
+	for _, id := range ids {
+		if k, err := r.accessKey(id); k == nil {
+			return cmp.Or(err, refusal(http.StatusBadRequest, code, fmt.Sprintf("No key has the id %.128q: see 'dfs s3 key list'.", id)))
+		}
+	}
+	return nil
+}
+
+// claim is the key that a signature names. The library calls none of the other methods.
+type claim struct {
+	auth.IAMService
+	r   *request
+	key *metapb.AccessKey
+}
+
+func (c *claim) GetUserAccount(id string) (_ auth.Account, err error) {
+	if c.key, err = c.r.accessKey(id); c.key == nil {
+		return auth.Account{}, cmp.Or(err, auth.ErrNoSuchUser)
+	}
+	return auth.Account{Access: c.key.Id, Secret: c.key.Secret}, nil
+}
+
+// identify checks the signature of a request, if it has one.
+func (r *request) identify() error {
+	switch header := r.header("Authorization"); {
+	case r.http.IsOptions(): // a browser sends it to the URL that was signed for another method
+		return nil
+	case r.http.IsPost() && r.operation.has(objectBody):
+		return r.readForm()
+	case strings.HasPrefix(header, version2+" ") || r.asks("AWSAccessKeyId"):
+		r.liftParameters()
+		return cmp.Or(r.checkVersion2(), r.decodeBody())
+	case header != "" || utils.IsPresignedURLAuth(&r.routed):
+		defer r.liftParameters()
+		return r.checkVersion4()
+	}
+	r.tell(utils.ContextKeyPublicBucket, true)
+	return r.decodeBody()
+}
+
+func (r *request) admit(k *metapb.AccessKey, signature string) {
+	r.caller, r.signature, r.op.AccessKey, r.op.UID = k, signature, k.Name, k.Actor.Cred.GetUid()
+}
+
+// liftParameters makes headers of the parameters in which presigned URLs have them.
+func (r *request) liftParameters() {
+	for name, value := range r.http.QueryArgs().All() {
+		if lower := strings.ToLower(string(name)); slices.ContainsFunc(liftedHeaders, func(prefix string) bool { return strings.HasPrefix(lower, prefix) }) {
+			r.http.Request.Header.SetBytesKV(name, value)
+		}
+	}
+}
+
+var liftedHeaders = []string{"x-amz-acl", "x-amz-grant-", metaPrefix, "x-amz-tagging", "x-amz-storage-class", "x-amz-server-side-encryption", "x-amz-object-lock-"}
+
+func (r *request) checkVersion4() error {
+	c := &claim{r: r}
+	anyRegion := r.bucketName == "" || r.asks("location") // by these a client learns the region
+	check := middlewares.VerifyV4Signature(r.unused, c, r.cfg.Region, r.streams(), true, anyRegion)
+	if utils.IsPresignedURLAuth(&r.routed) {
+		check = middlewares.VerifyPresignedV4Signature(r.unused, c, r.cfg.Region, r.streams())
+	}
+	if err := check(&r.routed); err != nil || c.key == nil {
+		return cmp.Or(err, errDenied)
+	}
+	r.admit(c.key, version4)
+	return nil
+}
+
+// checkVersion2 checks the older kind of signature. boto3 still gives it to presigned URLs.
+func (r *request) checkVersion2() error {
+	id, given, when := r.parameter("AWSAccessKeyId"), r.parameter("Signature"), r.parameter("Expires")
+	if id == "" {
+		id, given, _ = strings.Cut(strings.TrimPrefix(r.header("Authorization"), version2+" "), ":")
+		if when = r.header("Date"); r.header("X-Amz-Date") != "" {
+			when = ""
+		}
+		sent, err := mail.ParseDate(cmp.Or(when, r.header("X-Amz-Date")))
+		if err != nil {
+			return apiError(s3err.ErrMissingDateHeader)
+		} else if err := utils.ValidateDate(sent); err != nil {
+			return err
+		}
+	} else if end, err := strconv.ParseInt(when, 10, 64); err != nil || end <= time.Now().Unix() {
+		return denied("The URL has expired.")
+	}
+	head := fmt.Sprintf("%s\n%s\n%s\n%s\n%s", r.http.Method(), r.header("Content-Md5"), r.header("Content-Type"), when, r.signedHeaders())
+	err := r.checkSignature(id, version2, given, head+r.sentPath+r.signedParameters(), signVersion2)
+	if err != nil && r.sentPath == "/"+r.bucketName { // some clients sign a bucket with a slash, and send it without
+		err = r.checkSignature(id, version2, given, head+r.sentPath+"/"+r.signedParameters(), signVersion2)
+	}
+	return err
+}
+
+// signedHeaders returns Amazon's headers, as version 2 signs them.
+func (r *request) signedHeaders() string {
+	values := map[string][]string{}
+	for name, value := range r.http.Request.Header.All() {
+		if lower := strings.ToLower(string(name)); strings.HasPrefix(lower, "x-amz-") {
+			values[lower] = append(values[lower], strings.TrimSpace(string(value)))
+		}
+	}
+	var text strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		fmt.Fprintf(&text, "%s:%s\n", name, strings.Join(values[name], ","))
+	}
+	return text.String()
+}
+
+// signedParameters returns the part of the query that version 2 signs.
+func (r *request) signedParameters() string {
+	var list []string
+	for b, value := range r.http.QueryArgs().All() {
+		if name := string(b); slices.Contains(topics, name) || name == "partNumber" || name == "versionId" || strings.HasPrefix(name, "response-") {
+			if len(value) > 0 {
+				name += "=" + string(value)
+			}
+			list = append(list, name)
+		}
+	}
+	if slices.Sort(list); len(list) == 0 {
+		return ""
+	}
+	return "?" + strings.Join(list, "&")
+}
+
+func signVersion2(secret, text string) string {
+	return base64.StdEncoding.EncodeToString(mac(sha1.New, []byte(secret), text))
+}
+
+func mac(kind func() hash.Hash, key []byte, text string) []byte {
+	h := hmac.New(kind, key)
+	h.Write([]byte(text))
+	return h.Sum(nil)
+}
+
+// checkSignature admits a key whose secret gives a text this signature.
+func (r *request) checkSignature(id, version, given, text string, sign func(secret, text string) string) error {
+	k, err := r.accessKey(id)
+	if k == nil {
+		return cmp.Or(err, error(s3err.GetInvalidAccessKeyIdErr(id)))
+	}
+	if !hmac.Equal([]byte(given), []byte(sign(k.Secret, text))) {
+		return s3err.GetSignatureDoesNotMatchErr(id, text, given, utils.HexBytes(text), "", "")
+	}
+	r.admit(k, version)
+	return nil
+}
+
+// decodeBody unpacks and checks a body whose request has no signature of version 4. For those the library does it.
+func (r *request) decodeBody() error {
+	sum := r.header("X-Amz-Content-Sha256")
+	err := utils.IsAnonymousPayloadHashSupported(sum)
+	var decoded io.Reader = &r.body
+	switch {
+	case err != nil || !r.streams():
+	case utils.IsUnsignedStreamingPayload(sum):
+		length, lengthErr := utils.ParseDecodedContentLength(&r.routed)
+		kind, kindErr := utils.ExtractChecksumType(&r.routed)
+		if err = cmp.Or(lengthErr, kindErr); err == nil {
+			decoded, err = utils.NewUnsignedChunkReader(decoded, kind, length)
+		}
+	case r.length() < 0:
+		err = apiError(s3err.ErrMissingContentLength)
+	case sum != "" && !utils.IsUnsignedPaylod(sum):
+		decoded, err = utils.NewHashReader(decoded, sum, utils.HashTypeSha256Hex)
+	}
+	r.tell(utils.ContextKeyBodyReader, decoded)
+	return err
+}

@@ -1,0 +1,168 @@
+package gateway
+
+import (
+	"context"
+	"encoding/xml"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/versity/versitygw/backend"
+	"github.com/versity/versitygw/s3err"
+
+	"dfs/proto/metapb"
+	"dfs/s3/policy"
+)
+
+const policiesMax = 256
+
+// policies has the parsed policies of the buckets in use. A changed bucket is another entry.
+type policies struct {
+	mu    sync.Mutex
+	known map[*metapb.Bucket]policy.Policy
+}
+
+func (p *policies) of(b *metapb.Bucket) (policy.Policy, error) {
+	text := b.Settings[policySetting]
+	if text == nil {
+		return nil, nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if parsed := p.known[b]; parsed != nil {
+		return parsed, nil
+	}
+	parsed, err := policy.Parse(text, b.Name)
+	if err != nil {
+		return nil, denied("This gateway cannot read the policy of the bucket: upgrade it, or put the policy again.")
+	}
+	if p.known == nil || len(p.known) >= policiesMax {
+		p.known = map[*metapb.Bucket]policy.Policy{}
+	}
+	p.known[b] = parsed
+	return parsed, nil
+}
+
+// decide asks the policy of a bucket.
+func (r *request) decide(b *bucket, w *wish) policy.Effect {
+	if b.policy == nil {
+		return policy.Silent
+	}
+	q := policy.Request{Caller: r.caller.GetId(), Actions: []string{w.action}, Resource: w.resource(b), Values: func(name, tag string) []string { return r.values(w, name, tag) }}
+	if w.version != "" { // the version "null" is the object itself, so both actions count
+		q.Actions = append(q.Actions, strings.Replace(w.action, "Object", "ObjectVersion", 1))
+	}
+	if w.action == "s3:GetObjectAttributes" { // it tells what a HEAD does
+		q.Actions = append(q.Actions, "s3:GetObject")
+	}
+	return b.policy.Decide(&q)
+}
+
+// values is policy.Request.Values.
+func (r *request) values(w *wish, name, tag string) []string {
+	value, present := "", false
+	switch _, short, _ := strings.Cut(name, ":"); short {
+	case "currenttime":
+		value = r.op.Began.UTC().Format(time.RFC3339)
+	case "epochtime":
+		value = strconv.FormatInt(r.op.Began.Unix(), 10)
+	case "securetransport":
+		value = strconv.FormatBool(r.cfg.TLS != nil)
+	case "sourceip":
+		value = r.http.RemoteIP().String()
+	case "useragent":
+		value = r.header("User-Agent")
+	case "userid", "username":
+		value = r.caller.GetId()
+	case "signatureversion":
+		value = r.signature
+	case "versionid":
+		value = w.version
+	case "prefix":
+		value, present = w.prefix, strings.HasPrefix(w.action, "s3:ListBucket")
+	case "delimiter", "max-keys":
+		value = r.parameter(short)
+	case "existingobjecttag":
+		if w.object != nil {
+			value, present = decodePairs(w.object.Xattr(tagsXattr))[tag]
+		}
+	case "requestobjecttag":
+		value, present = r.tags[tag]
+	case "requestobjecttagkeys":
+		return slices.Collect(maps.Keys(r.tags))
+	case "x-amz-copy-source":
+		if bucket, key, _, err := backend.ParseCopySource(r.header(short)); err == nil {
+			value = bucket + "/" + key
+		}
+	default:
+		value = r.header(short)
+	}
+	if value == "" && !present {
+		return nil
+	}
+	return []string{value}
+}
+
+func (r *request) putPolicy() error {
+	const malformed = "MalformedPolicy"
+	text := r.http.Request.Body()
+	p, err := policy.Parse(text, r.bucketName)
+	switch {
+	case err != nil:
+		return refusal(http.StatusBadRequest, malformed, err.Error())
+	case p.IsPublic() && r.bucket.block().BlockPublicPolicy:
+		return denied("The public access block of the bucket allows no public policy.")
+	}
+	if err := r.checkKeys(malformed, p.Keys()...); err != nil {
+		return err
+	}
+	return r.set(policySetting, text)
+}
+
+func (*calls) GetBucketPolicy(ctx context.Context, _ string) ([]byte, error) {
+	return requestOf(ctx).setting(policySetting, s3err.ErrNoSuchBucketPolicy)
+}
+
+func (r *request) getPolicyStatus() error {
+	d := newDocument("PolicyStatus", 256)
+	d.text("IsPublic", strconv.FormatBool(r.bucket.policy.IsPublic() || r.bucket.acl().isPublic()))
+	r.document = d.end()
+	return nil
+}
+
+// block is the guards of a bucket against becoming public by mistake.
+type block struct {
+	XMLName xml.Name `xml:"PublicAccessBlockConfiguration"`
+
+	BlockPublicAcls, IgnorePublicAcls, BlockPublicPolicy, RestrictPublicBuckets bool
+}
+
+func (b *bucket) block() (guards block) {
+	if text := b.entry.Settings[blockSetting]; text != nil {
+		_ = xml.Unmarshal(text, &guards) // putBlock has written it
+	}
+	return guards
+}
+
+func (r *request) putBlock() error {
+	var guards block
+	if xml.Unmarshal(r.http.Request.Body(), &guards) != nil {
+		return apiError(s3err.ErrMalformedXML)
+	}
+	text, err := xml.Marshal(guards)
+	if err != nil {
+		return err
+	}
+	return r.set(blockSetting, text)
+}
+
+func (r *request) getBlock() error {
+	if r.bucket.entry.Settings[blockSetting] == nil {
+		return refusal(http.StatusNotFound, "NoSuchPublicAccessBlockConfiguration", "The bucket has no public access block.")
+	}
+	return r.marshal(r.bucket.block())
+}

@@ -1,0 +1,37 @@
+package gateway
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+var manyKeys = flag.Int("keys", 0, "keys in the large folder of TestPageAmongManyKeys")
+
+// It logs the time of a page in a small folder and in a large one.
+func TestPageAmongManyKeys(t *testing.T) {
+	const page, pages = 400, 200
+	if *manyKeys <= page {
+		t.Skip("it takes minutes: give -keys=1000000")
+	}
+	s := newSite(t, Config{})
+	for _, keys := range []int{page, *manyKeys} {
+		must(t, s.tree.Mkdir(fmt.Sprint("box/", keys), 0o755))
+		for i := range keys {
+			must(t, s.tree.WriteFile(fmt.Sprintf("box/%d/%09d", keys, i), nil, 0o644))
+		}
+		must(t, s.tree.Sync())
+		var times []time.Duration
+		for i := range pages {
+			began, after := time.Now(), i*(keys-page)/pages-1
+			text, err := s.root.Get(fmt.Sprintf("box?list-type=2&max-keys=%d&prefix=%d/&start-after=%[2]d/%09[3]d", page, keys, after))
+			if times = append(times, time.Since(began)); err != nil || bytes.Count(text, []byte("<Key>")) != page || !bytes.Contains(text, fmt.Appendf(nil, "%09d</Key>", after+page)) {
+				t.Fatalf("after %d: %.500s, %v", after, text, err)
+			}
+		}
+		t.Logf("%d keys: the first page takes %v, and the median is %v", keys, times[0], slices.Sorted(slices.Values(times))[pages/2])
+	}
+}

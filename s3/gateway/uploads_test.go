@@ -1,0 +1,89 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"dfs"
+	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+	"dfs/test/s3client"
+)
+
+// begin makes an upload with one part, and returns its id.
+func begin(t *testing.T, c *s3client.Client, key string) string {
+	up, err := sdk(c).CreateMultipartUpload(t.Context(), &s3.CreateMultipartUploadInput{Bucket: box, Key: &key})
+	must(t, err)
+	must(t, c.Put("box/"+key+"?partNumber=1&uploadId="+*up.UploadId, []byte("part")))
+	return *up.UploadId
+}
+
+// complete sends a document that counts as large.
+func complete(c *s3client.Client, key, id, part string) error {
+	list := fmt.Appendf(nil, "<CompleteMultipartUpload>%*s<Part><PartNumber>1</PartNumber><ETag>%x</ETag></Part></CompleteMultipartUpload>", documentSmall, "", md5.Sum([]byte(part)))
+	return errOf(c.Do(io.Discard, http.MethodPost, "box/"+key+"?uploadId="+id, list))
+}
+
+func TestUploadEndsOnce(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	for i := range 8 {
+		key := fmt.Sprint(i)
+		id, aborted := begin(t, s.root, key), make(chan error)
+		go func() { aborted <- remove(s.root, "box/"+key+"?uploadId="+id) }()
+		completion, abort := complete(s.root, key, id, "part"), <-aborted
+		if _, err := s.root.Get("box/" + key); completion == nil == (abort == nil) || completion == nil != (err == nil) {
+			t.Errorf("the completion: %v\nthe abort: %v\nthe object: %v", completion, abort, err)
+		}
+	}
+	id := begin(t, s.root, "k")
+	refused(t, complete(s.root, "k", id, "other"), "InvalidPart")
+	must(t, remove(s.root, "box/k?uploadId="+id))
+}
+
+func TestUploadsAreClosedToTheBucketsOwner(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	must(t, s.tree.Chown("box", 1, 1), s.tree.Mkdir("box/bobs", 0o700), s.tree.Chown("box/bobs", 2, 2))
+	ann, bob, mount := s.key(&metapb.AccessKey{Id: "ann"}, 1, "."), s.key(&metapb.AccessKey{Id: "bob"}, 2, "."), s.tree.As(dfs.Cred{UID: 1, GID: 1})
+	begin(t, ann, "k")
+	id := begin(t, bob, "bobs/secret")
+	refused(t, errOf(mount.ReadDir("box/.s3-uploads/2")), "denied")
+	const at = "box/.s3-uploads/"
+	must(t, mount.Rename(at+"2", at+"x"), mount.Rename(at+"1", at+"2"), mount.Rename(at+"x", at+"1"))
+	if text, err := ann.Get("box?uploads"); err != nil || bytes.Contains(text, []byte("secret")) {
+		t.Errorf("%s, %v", text, err)
+	}
+	refused(t, errOf(ann.Get("box/bobs/secret?uploadId="+id)), "AccessDenied")
+	refused(t, errOf(bob.Do(io.Discard, http.MethodPost, "box/bobs/next?uploads", nil)), "409")
+}
+
+func TestPurgeTakesThePartsToo(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	ids := map[string]string{}
+	for _, key := range []string{"d/secret", "first", "d/secret2"} {
+		ids[key] = begin(t, s.root, key)
+	}
+	snapshot := func(name string) error {
+		return s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+			return errOf(a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: name, Nonce: uint64(len(name))}))
+		})
+	}
+	must(t, snapshot("mid"), complete(s.root, "first", ids["first"], "part"), s.tree.Mkdir("box/d", 0o755), s.tree.Rename("box/first", "box/d/secret"), s.tree.Sync(), snapshot("later"))
+	must(t, s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+		return errOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/box/d/secret")}}))
+	}))
+	for key, id := range ids {
+		if text, err := s.root.Get("box--mid/" + key + "?uploadId=" + id); err != nil || bytes.Contains(text, []byte("<Part>")) != (key == "d/secret2") {
+			t.Errorf("the parts of %s: %s, %v", key, text, err)
+		}
+	}
+}

@@ -1,0 +1,233 @@
+// Package policy reads the policy of a bucket, and decides requests by it. It is pure.
+//
+// Parse refuses all that Decide would ignore: a misspelt condition would open the bucket, and a misspelt denial would stop nobody.
+package policy
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/versity/versitygw/auth"
+)
+
+// Effect is what a policy says of a request.
+type Effect string
+
+// The effects.
+const (
+	Silent Effect = ""
+	Allow  Effect = "Allow"
+	Deny   Effect = "Deny"
+)
+
+const everybody = "*"
+
+// Policy is the statements of a bucket. A nil one is silent.
+type Policy []statement
+
+type statement struct {
+	Sid                     string
+	Effect                  Effect
+	Principal, NotPrincipal principals
+	Action, NotAction       list[string]
+	Resource, NotResource   list[string]
+	Condition               map[string]map[string]list[scalar]
+
+	conditions []condition
+}
+
+// Request is what somebody wants to do.
+type Request struct {
+	Caller   string   // the id of a key; empty: anonymous
+	Actions  []string // all names of the action, such as s3:GetObject and s3:GetObjectVersion
+	Resource string   // BUCKET, or BUCKET/KEY
+	// Values returns what a condition compares. name is in lower case, and tag is what follows its slash.
+	Values func(name, tag string) []string
+}
+
+// list is one value, or an array of them.
+type list[T any] []T
+
+func (l *list[T]) UnmarshalJSON(b []byte) error {
+	if b[0] != '[' {
+		b = slices.Concat([]byte("["), b, []byte("]"))
+	}
+	return decode(b, (*[]T)(l))
+}
+
+// principals has the ids of keys.
+type principals list[string]
+
+func (p *principals) UnmarshalJSON(b []byte) error {
+	var named struct{ AWS list[string] }
+	var into any = &named
+	if b[0] != '{' {
+		into = &named.AWS
+	}
+	err := decode(b, into)
+	for _, id := range named.AWS {
+		if _, user, isARN := strings.Cut(id, ":user/"); isARN && user != everybody {
+			id = user
+		}
+		*p = append(*p, id)
+	}
+	return err
+}
+
+func decode(b []byte, into any) error {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	return d.Decode(into)
+}
+
+// Parse reads the policy of a bucket.
+func Parse(text []byte, bucket string) (Policy, error) {
+	var doc struct {
+		Version, ID string
+		Statement   list[statement]
+	}
+	switch err := decode(text, &doc); {
+	case err != nil || !json.Valid(text):
+		return nil, cmp.Or(err, errors.New("text follows the policy"))
+	case !slices.Contains([]string{"", "2008-10-17", "2012-10-17"}, doc.Version):
+		return nil, errors.New("want the Version 2012-10-17")
+	case len(doc.Statement) == 0:
+		return nil, errors.New("the policy has no Statement")
+	}
+	for i := range doc.Statement {
+		s := &doc.Statement[i]
+		if err := cmp.Or(s.checkFields(), s.checkScope(bucket), s.readConditions()); err != nil {
+			return nil, fmt.Errorf("statement %d: %w", i+1, err)
+		}
+	}
+	return Policy(doc.Statement), nil
+}
+
+func (s *statement) checkFields() error {
+	either := func(a, b []string) bool { return len(a) > 0 != (len(b) > 0) }
+	switch {
+	case s.Effect != Allow && s.Effect != Deny:
+		return errors.New("want the Effect Allow or Deny")
+	case !either(s.Principal, s.NotPrincipal) || !either(s.Action, s.NotAction) || !either(s.Resource, s.NotResource):
+		return errors.New("want Principal, Action and Resource, each once, with or without Not")
+	case s.Effect == Allow && len(s.NotPrincipal) > 0:
+		return errors.New("only Deny can have NotPrincipal")
+	case len(s.Principal) > 1 && slices.Contains(s.Principal, everybody):
+		return errors.New("the principal * stands alone")
+	}
+	return nil
+}
+
+// checkScope refuses actions and resources that no request has.
+func (s *statement) checkScope(bucket string) error {
+	var ofBucket, ofObjects bool
+	for _, resource := range slices.Concat(s.Resource, s.NotResource) {
+		pattern, isARN := strings.CutPrefix(resource, auth.ResourceArnPrefix)
+		name, _, deep := strings.Cut(pattern, "/")
+		if !isARN && pattern != "*" || !matches(name, bucket) {
+			return fmt.Errorf("the resource %q is not within %s%s", resource, auth.ResourceArnPrefix, bucket)
+		}
+		if err := checkVariables(pattern); err != nil {
+			return err
+		}
+		ofBucket, ofObjects = ofBucket || !deep, ofObjects || deep || strings.HasSuffix(name, "*")
+	}
+	for _, name := range slices.Concat(s.Action, s.NotAction) {
+		switch action := auth.Action(name); {
+		case name != "*" && action.IsValid() != nil:
+			return fmt.Errorf("no action is named %q", name)
+		case strings.Contains(name, "*") || len(s.NotAction)+len(s.NotResource) > 0:
+		case *action.IsObjectAction() && !ofObjects:
+			return fmt.Errorf("%s needs a resource with keys, such as %s%s/*", name, auth.ResourceArnPrefix, bucket)
+		case !*action.IsObjectAction() && !ofBucket:
+			return fmt.Errorf("%s needs the resource %s%s", name, auth.ResourceArnPrefix, bucket)
+		}
+	}
+	return nil
+}
+
+// Keys returns the ids of the keys that the policy names.
+func (p Policy) Keys() (ids []string) {
+	for i := range p {
+		ids = slices.Concat(ids, []string(p[i].Principal), []string(p[i].NotPrincipal))
+	}
+	return slices.DeleteFunc(ids, func(id string) bool { return id == everybody })
+}
+
+// IsPublic reports whether the policy lets in callers whom it names neither by key nor by address.
+func (p Policy) IsPublic() bool {
+	return slices.ContainsFunc(p, func(s statement) bool {
+		return s.Effect == Allow && slices.Contains(s.Principal, everybody) && !slices.ContainsFunc(s.conditions, condition.namesCallers)
+	})
+}
+
+// Decide returns the effect for a request. A denial wins.
+func (p Policy) Decide(r *Request) (effect Effect) {
+	for i := 0; i < len(p) && effect != Deny; i++ {
+		if p[i].concerns(r) {
+			effect = p[i].Effect
+		}
+	}
+	return effect
+}
+
+func (s *statement) concerns(r *Request) bool {
+	covers := func(these, allBut []string, fits func(string) bool) bool {
+		return slices.ContainsFunc(these, fits) || len(allBut) > 0 && !slices.ContainsFunc(allBut, fits)
+	}
+	caller := func(id string) bool { return id == everybody || id == r.Caller && id != "" }
+	action := func(pattern string) bool {
+		return slices.ContainsFunc(r.Actions, func(name string) bool { return matches(pattern, name) })
+	}
+	resource := func(pattern string) bool {
+		pattern, known := expand(strings.TrimPrefix(pattern, auth.ResourceArnPrefix), r.Caller)
+		return known && matches(pattern, r.Resource)
+	}
+	return covers(s.Principal, s.NotPrincipal, caller) && covers(s.Action, s.NotAction, action) && covers(s.Resource, s.NotResource, resource) &&
+		!slices.ContainsFunc(s.conditions, func(c condition) bool { return !c.holds(r) })
+}
+
+// expand puts the id of a key in the place of the variables. They have no value for an anonymous caller.
+func expand(text, caller string) (_ string, known bool) {
+	if !strings.Contains(text, "${") {
+		return text, true
+	}
+	text = strings.ReplaceAll(strings.ReplaceAll(text, "${aws:username}", caller), "${aws:userid}", caller)
+	return text, caller != "" && !strings.Contains(text, "${")
+}
+
+func checkVariables(text string) error {
+	if _, known := expand(text, "id"); !known {
+		return fmt.Errorf("%q: the only variables are ${aws:username} and ${aws:userid}", text)
+	}
+	return nil
+}
+
+// matches compares a text with a pattern, in which * is any text and ? is one character.
+func matches(pattern, text string) bool {
+	starred, afterStar, rest := false, "", "" // where the last star goes on, with one more character
+	skip := func(s string) string { _, n := utf8.DecodeRuneInString(s); return s[n:] }
+	for text != "" {
+		switch {
+		case strings.HasPrefix(pattern, "*"):
+			pattern = pattern[1:]
+			starred, afterStar, rest = true, pattern, text
+		case strings.HasPrefix(pattern, "?"):
+			pattern, text = pattern[1:], skip(text)
+		case strings.HasPrefix(pattern, text[:1]):
+			pattern, text = pattern[1:], text[1:]
+		case starred:
+			rest = skip(rest)
+			pattern, text = afterStar, rest
+		default:
+			return false
+		}
+	}
+	return strings.Trim(pattern, "*") == ""
+}

@@ -1,0 +1,63 @@
+package policy
+
+import (
+	"strings"
+	"testing"
+)
+
+const open = `{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::box/*"}`
+
+// changed parses the open statement, with some texts replaced.
+func changed(pairs ...string) (Policy, error) {
+	return Parse([]byte(`{"Statement":[`+strings.NewReplacer(pairs...).Replace(open)+`]}`), "box")
+}
+
+func when(condition string) []string { return []string{`}`, `,"Condition":{` + condition + `}}`} }
+
+func TestDecisions(t *testing.T) {
+	values := map[string][]string{"aws:sourceip": {"10.1.2.3"}, "aws:currenttime": {"2020-06-01T00:00:00Z"}, "s3:existingobjecttagKind": {"open"}, "s3:requestobjecttagkeys": {"a", "b"}, "s3:max-keys": {"9"}}
+	r := &Request{Caller: "ann", Actions: []string{"s3:GetObject"}, Resource: "box/ann/é*.jpg", Values: func(name, tag string) []string { return values[name+tag] }}
+	for want, changes := range map[Effect][][]string{
+		Allow: {
+			nil, {`"*"`, `{"AWS":["bob","arn:aws:iam:::user/ann"]}`}, {"s3:GetObject", "*"}, {"/*", "/${aws:username}/??.jpg"}, {"/*", "/*n/é*g"},
+			when(`"IpAddress":{"aws:SourceIp":["::1","10.0.0.0/8"]}`), when(`"StringEquals":{"s3:ExistingObjectTag/Kind":"open"}`),
+			when(`"StringNotLike":{"aws:Referer":"x*"}`), when(`"StringLikeIfExists":{"aws:Referer":"x*"}`), when(`"Null":{"s3:x-amz-acl":true}`),
+			when(`"ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":"a"}`), when(`"NumericLessThan":{"s3:max-keys":10}`),
+		},
+		Silent: {
+			{`"*"`, `"bob"`}, {"Get", "Put"}, {"/*", "/*.png"}, {"Action", "NotAction"}, {"Resource", "NotResource"}, {"Allow", "Deny", `Principal":"*`, `NotPrincipal":"ann`},
+			when(`"NotIpAddress":{"aws:SourceIp":"10.1.2.3"}`), when(`"StringLike":{"aws:Referer":"*"}`), when(`"DateLessThan":{"aws:CurrentTime":"2020-01-01"}`),
+			when(`"ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":"a"}`), when(`"Null":{"s3:x-amz-acl":true,"aws:SourceIp":true}`),
+		},
+		Deny: {{"Allow", "Deny", "}", "}," + open}, {"Allow", "Deny", `Principal":"*`, `NotPrincipal":"bob`}},
+	} {
+		for _, pairs := range changes {
+			if p, err := changed(pairs...); err != nil || p.Decide(r) != want {
+				t.Errorf("%s: %q, %v; want %q", pairs, p.Decide(r), err, want)
+			}
+		}
+	}
+}
+
+func TestMistakesAreRefused(t *testing.T) {
+	for _, pairs := range [][]string{
+		{open, ""}, {open, "null"}, {"Allow", "allow"}, {"Principal", "NotPrincipal"}, {`"*"`, `{"Service":"x"}`}, {"GetObject", "GetObjects"}, {"GetObject", "ListBucket"},
+		{"/*", ""}, {"box", "box2"}, {"/*", "/${jwt:sub}"}, {"}", `,"Conditions":{}}`},
+		when(`"StringEqual":{"s3:prefix":"a"}`), when(`"StringEquals":{"s3:prefixes":"a"}`), when(`"IpAddress":{"aws:SourceIp":"10.0.0"}`), when(`"Bool":{"aws:SecureTransport":"no"}`),
+	} {
+		if _, err := changed(pairs...); err == nil {
+			t.Errorf("%s is accepted", pairs)
+		}
+	}
+}
+
+func TestOnlyKeysAndNetworksMakeAPolicyPrivate(t *testing.T) {
+	for condition, want := range map[string]bool{
+		``: true, `"StringLike":{"aws:Referer":"x"}`: true, `"IpAddress":{"aws:SourceIp":"0.0.0.0/1"}`: true, `"NotIpAddress":{"aws:SourceIp":"10.0.0.1"}`: true,
+		`"IpAddress":{"aws:SourceIp":"10.0.0.0/8"}`: false, `"StringEquals":{"aws:userid":"ann"}`: false,
+	} {
+		if p, err := changed(when(condition)...); err != nil || p.IsPublic() != want {
+			t.Errorf("%s: public is not %v: %v", condition, want, err)
+		}
+	}
+}
