@@ -339,6 +339,15 @@ func (c *Cluster) removeAccessKey(key *metapb.AccessKey) {
 	}))
 }
 
+func (c *Cluster) gatewayAs(t *testing.T, role auth.Role) gateway {
+	keys, err := c.join(role, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(role)}}))
+	c.ok(err)
+	on, err := c.dialAs(keys)
+	c.ok(err)
+	t.Cleanup(func() { c.ok(on.Close()) })
+	return gatewayOn(user{t, "gateway", on}, nil)
+}
+
 func (g gateway) knows(key *metapb.AccessKey) error {
 	got, err := g.store.AccessKey(g.t.Context(), key.Id)
 	if got.GetSecret() != key.Secret {
@@ -363,12 +372,7 @@ func TestSecretsOutliveTheAuthorityAndReachOnlyGateways(t *testing.T) {
 		}
 		c.Kill(c.Leader())
 		for _, role := range []auth.Role{auth.S3, auth.Mount} {
-			keys, err := c.join(role, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(role)}}))
-			c.ok(err)
-			on, err := c.dialAs(keys)
-			c.ok(err)
-			t.Cleanup(func() { c.ok(on.Close()) })
-			if err := gatewayOn(user{t, "gateway", on}, nil).knows(key); (err == nil) != (role == auth.S3) {
+			if err := c.gatewayAs(t, role).knows(key); (err == nil) != (role == auth.S3) {
 				t.Errorf("role %v: %v", role, err)
 			}
 		}

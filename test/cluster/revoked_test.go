@@ -206,7 +206,7 @@ func restoreAfterRevocation(t *testing.T, old bool) {
 	if _, err := c.join(auth.Mount, once); err == nil {
 		t.Error("a token admits a second program after the restore")
 	}
-	g := gatewayOn(user{t, "gateway", c.Client()}, nil)
+	g := c.gatewayAs(t, auth.S3)
 	c.Eventually("end of the removed key", func() error {
 		if k, err := g.store.AccessKey(t.Context(), key.Id); k != nil || err != nil {
 			return fmt.Errorf("%v, %v", k, err)
