@@ -165,16 +165,17 @@ func (r *request) putObjectACL() error {
 	return r.setXattr(o, aclXattr, text)
 }
 
-// newObjectACL returns the xattr with the ACL of a new object.
-func (r *request) newObjectACL() (string, error) {
+// newOwner returns the owner of a new object.
+func (r *request) newOwner() string {
 	b, owner := r.bucket, r.caller.GetId()
 	handsOver := b.ownership() == types.ObjectOwnershipBucketOwnerPreferred && r.header("X-Amz-Acl") == "bucket-owner-full-control"
 	if b.member || owner == "" || handsOver || b.ownership() == withoutACLs {
 		owner = b.ownerID()
 	}
-	return r.objectACL(owner, "")
+	return owner
 }
 
+// objectACL returns the xattr with the ACL that the request gives an object.
 func (r *request) objectACL(owner, etag string) (string, error) {
 	b := r.bucket
 	a, err := r.requestedACL(b, owner)

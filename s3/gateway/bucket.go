@@ -14,6 +14,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/versity/versitygw/auth"
 	"github.com/versity/versitygw/backend"
 	"github.com/versity/versitygw/s3api/utils"
 	"github.com/versity/versitygw/s3err"
@@ -105,6 +106,7 @@ func (r *request) createBucket() error {
 	}
 	if err == nil {
 		r.http.Response.Header.Set("Location", "/"+r.bucketName)
+		r.http.Response.Header.Set("X-Amz-Bucket-Arn", auth.ResourceArnPrefix+r.bucketName)
 	}
 	return r.bucketFailure(err)
 }

@@ -56,7 +56,7 @@ func (r *request) xattrs(h headers, meta map[string]string) (list []object.Xattr
 			meta[own] = r.header(string(name))
 		}
 	}
-	acl, err := r.newObjectACL()
+	acl, err := r.objectACL(r.newOwner(), "")
 	list = withXattr(list, aclXattr, acl)
 	for i, value := range h {
 		text := aws.ToString(value)

@@ -79,27 +79,28 @@ func (*calls) ListMultipartUploads(ctx context.Context, in *s3.ListMultipartUplo
 		d.text("NextUploadIdMarker", list[q.Limit-1].id)
 	}
 	for _, u := range list {
-		u.write(d, b.ownerID())
+		u.write(d)
 	}
 	r.document = d.end()
 	return none, nil
 }
 
-func (u listedUpload) write(d *document, owner string) {
+func (u listedUpload) write(d *document) {
 	if u.record == nil {
 		d.commonPrefix(u.key)
 		return
 	}
+	t := decodeTerms(u.record.Checksum)
 	d.open("Upload")
 	d.key("Key", u.key)
 	d.text("UploadId", u.id)
-	d.user("Initiator", owner)
-	d.user("Owner", owner)
+	d.user("Initiator", t.owner)
+	d.user("Owner", t.owner)
 	d.text("StorageClass", "STANDARD")
 	d.time("Initiated", startOf(u.id))
-	if chosen := parseChecksum(u.record.Checksum); chosen.algorithm != "" {
-		d.text("ChecksumAlgorithm", string(chosen.algorithm))
-		d.text("ChecksumType", chosen.value)
+	if t.algorithm != "" {
+		d.text("ChecksumAlgorithm", string(t.algorithm))
+		d.text("ChecksumType", string(t.kind))
 	}
 	d.close("Upload")
 }

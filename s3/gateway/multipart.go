@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"path"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -28,9 +29,22 @@ const partsMax = 10_000
 type multipart struct {
 	*bucket
 	object.Upload
-	record    *objects.Object         // its checksum is an algorithm and a type
+	record *objects.Object
+	terms
+}
+
+// terms is what listings show of an upload. The record has it in the place of a checksum, with spaces between the fields.
+type terms struct {
 	algorithm types.ChecksumAlgorithm // empty: the client has chosen none
 	kind      types.ChecksumType
+	owner     string // of the object
+}
+
+func (t terms) encode() string { return string(t.algorithm) + " " + string(t.kind) + " " + t.owner }
+
+func decodeTerms(text string) terms {
+	fields := strings.Split(text+"  ", " ")
+	return terms{types.ChecksumAlgorithm(fields[0]), types.ChecksumType(fields[1]), fields[2]}
 }
 
 func (b *bucket) upload(key, id string) object.Upload {
@@ -65,8 +79,7 @@ func (r *request) multipart(id string) (u *multipart, err error) {
 	case u.record.Attr.UID != u.uid() && u.uid() != 0: // the bucket's owner can rename the folders of users
 		return nil, denied("Another user has begun this upload.")
 	}
-	chosen := parseChecksum(u.record.Digest.Checksum)
-	u.algorithm, u.kind = chosen.algorithm, types.ChecksumType(chosen.value)
+	u.terms = decodeTerms(u.record.Digest.Checksum)
 	return u, nil
 }
 
@@ -106,7 +119,7 @@ func (*calls) CreateMultipartUpload(ctx context.Context, in s3response.CreateMul
 	t := objects.Target{Key: b.upload(out.Key, out.UploadId).Record(), Layout: place.Layout}
 	h := headers{in.ContentType, in.ContentEncoding, in.ContentDisposition, in.ContentLanguage, in.CacheControl, in.Expires, in.WebsiteRedirectLocation}
 	if t.Xattrs, err = r.xattrs(h, in.Metadata); err == nil {
-		_, err = b.Uploads().Join(r.ctx, t, object.Digest{ETag: object.EmptyETag, Checksum: checksum{in.ChecksumAlgorithm, string(in.ChecksumType)}.String()})
+		_, err = b.Uploads().Join(r.ctx, t, object.Digest{ETag: object.EmptyETag, Checksum: terms{in.ChecksumAlgorithm, in.ChecksumType, r.newOwner()}.encode()})
 	}
 	return out, r.failure(err)
 }
@@ -166,7 +179,7 @@ func (*calls) ListParts(ctx context.Context, in *s3.ListPartsInput) (out s3respo
 	if err != nil {
 		return out, r.failure(err)
 	}
-	owner := s3response.Owner{ID: u.ownerID(), DisplayName: u.ownerID()}
+	owner := s3response.Owner{ID: u.owner, DisplayName: u.owner}
 	out = s3response.ListPartsResult{
 		Bucket: u.name, Key: u.Key, UploadID: u.ID, ChecksumAlgorithm: u.algorithm, ChecksumType: u.kind, Initiator: s3response.Initiator(owner), Owner: owner,
 		StorageClass: types.StorageClassStandard, PartNumberMarker: after, MaxParts: int(*in.MaxParts), IsTruncated: page.Next != "",

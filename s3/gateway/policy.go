@@ -83,7 +83,7 @@ func (r *request) values(w *wish, name, tag string) []string {
 	case "versionid":
 		value = w.version
 	case "prefix":
-		value, present = w.prefix, strings.HasPrefix(w.action, "s3:ListBucket")
+		value, present = w.prefix, r.asks("prefix")
 	case "delimiter", "max-keys":
 		value = r.parameter(short)
 	case "existingobjecttag":

@@ -179,7 +179,7 @@ func (r *request) allowOrigin() error {
 
 // refuseUnbuilt refuses what the library would ignore. A client must not believe that its object is encrypted, locked or appended to.
 func (r *request) refuseUnbuilt() error {
-	for _, name := range [...]string{"X-Amz-Object-Lock-Mode", "X-Amz-Object-Lock-Legal-Hold", "X-Amz-Write-Offset-Bytes", "X-Amz-Rename-Source"} {
+	for _, name := range [...]string{"X-Amz-Object-Lock-Mode", "X-Amz-Object-Lock-Retain-Until-Date", "X-Amz-Object-Lock-Legal-Hold", "X-Amz-Write-Offset-Bytes", "X-Amz-Rename-Source"} {
 		if r.header(name) != "" {
 			return notImplemented("the header " + name)
 		}
