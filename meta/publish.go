@@ -228,7 +228,7 @@ func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err 
 	if in.Nlink, in.expired, in.Mode = 1, false, dfs.TypeFile|0o666; len(p.files) > 0 {
 		in.Mode &= p.object.Mode | 0o600 // a private file stays so
 	}
-	if o.Uploads { // the object may go to a folder that the bucket's owner cannot read
+	if o.Uploads && (o.Drafted || len(o.Extents) > 0) { // the object may go to a folder that the bucket's owner cannot read
 		in.Mode &^= 0o077
 	}
 	inheritGroup(in, dir, &tx.c.Cred)
