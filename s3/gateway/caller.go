@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/hmac"
 	"crypto/sha1"
+	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 	"hash"
@@ -62,11 +63,26 @@ type claim struct {
 	key *metapb.AccessKey
 }
 
-func (c *claim) GetUserAccount(id string) (_ auth.Account, err error) {
-	if c.key, err = c.r.accessKey(id); c.key == nil {
-		return auth.Account{}, cmp.Or(err, auth.ErrNoSuchUser)
+// DeriveSigningKey implements auth.SigningKeyProvider.
+func (c *claim) DeriveSigningKey(id, token, day, region, _ string) (_ []byte, none auth.Account, err error) {
+	if token != "" {
+		return nil, none, auth.ErrInvalidSessionToken
 	}
-	return auth.Account{Access: c.key.Id, Secret: c.key.Secret}, nil
+	if c.key, err = c.r.accessKey(id); c.key == nil {
+		return nil, none, cmp.Or(err, auth.ErrNoSuchUser)
+	}
+	return c.r.signingKey(c.key.Secret, day, region), none, nil
+}
+
+// signingKey returns the key with which version 4 signs on a day.
+func (g *Gateway) signingKey(secret, day, region string) []byte {
+	return g.signingKeys.get(day+"/"+region+"/"+secret, func() []byte {
+		key := []byte("AWS4" + secret)
+		for _, part := range []string{day, region, "s3", "aws4_request"} {
+			key = mac(sha256.New, key, part)
+		}
+		return key
+	})
 }
 
 // identify checks the signature of a request, if it has one.

@@ -136,10 +136,6 @@ func (r *request) checkFormSignature() error {
 		return s3err.PostAuth.IncorrectRegion(f["x-amz-credential"], r.cfg.Region, scope.Region)
 	}
 	return r.checkSignature(scope.Access, version4, f["x-amz-signature"], f["policy"], func(secret, text string) string {
-		sum := []byte("AWS4" + secret)
-		for _, part := range []string{scope.Date, scope.Region, "s3", "aws4_request", text} {
-			sum = mac(sha256.New, sum, part)
-		}
-		return hex.EncodeToString(sum)
+		return hex.EncodeToString(mac(sha256.New, r.signingKey(secret, scope.Date, scope.Region), text))
 	})
 }

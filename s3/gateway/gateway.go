@@ -26,6 +26,8 @@ import (
 	"dfs/client"
 	"dfs/client/objects"
 	"dfs/object"
+	"dfs/proto/metapb"
+	"dfs/s3/policy"
 )
 
 // Bounds of a gateway.
@@ -60,10 +62,12 @@ type Gateway struct {
 	app       *fiber.App // it routes nothing: the library wants its kind of request
 	library   library
 	unused    middlewares.RootUserConfig // the library wants a key with all rights
-	policies  policies
 	metrics   *metrics
 	active    atomic.Int64
 	documents *semaphore.Weighted
+
+	policies    memo[*metapb.Bucket, policy.Policy] // a changed bucket is another message
+	signingKeys memo[string, []byte]
 
 	ctx    context.Context
 	cancel context.CancelFunc

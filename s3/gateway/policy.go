@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/versity/versitygw/backend"
@@ -18,32 +17,19 @@ import (
 	"dfs/s3/policy"
 )
 
-const policiesMax = 256
-
-// policies has the parsed policies of the buckets in use. A changed bucket is another entry.
-type policies struct {
-	mu    sync.Mutex
-	known map[*metapb.Bucket]policy.Policy
-}
-
-func (p *policies) of(b *metapb.Bucket) (policy.Policy, error) {
+// policyOf returns the policy of a bucket, or nil.
+func (g *Gateway) policyOf(b *metapb.Bucket) (policy.Policy, error) {
 	text := b.Settings[policySetting]
 	if text == nil {
 		return nil, nil
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if parsed := p.known[b]; parsed != nil {
-		return parsed, nil
-	}
-	parsed, err := policy.Parse(text, b.Name)
-	if err != nil {
+	parsed := g.policies.get(b, func() policy.Policy {
+		p, _ := policy.Parse(text, b.Name) // nil says it
+		return p
+	})
+	if parsed == nil {
 		return nil, denied("This gateway cannot read the policy of the bucket: upgrade it, or put the policy again.")
 	}
-	if p.known == nil || len(p.known) >= policiesMax {
-		p.known = map[*metapb.Bucket]policy.Policy{}
-	}
-	p.known[b] = parsed
 	return parsed, nil
 }
 

@@ -73,7 +73,7 @@ func (r *request) enter(name, owner string) (_ *bucket, err error) {
 	case rules && r.asks("policy"): // an owner can always mend a policy
 		return b, nil
 	}
-	b.policy, err = r.policies.of(b.entry)
+	b.policy, err = r.policyOf(b.entry)
 	return b, err
 }
 

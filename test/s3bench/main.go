@@ -151,7 +151,9 @@ func run(servers []string, rounds int, span time.Duration) error {
 func main() {
 	rounds := flag.Int("rounds", 3, "turns of each server with each workload")
 	span := flag.Duration("for", 2*time.Second, "time of a turn")
+	only := flag.String("only", "", "run the workloads whose names have this text")
 	flag.Parse()
+	workloads = slices.DeleteFunc(workloads, func(w workload) bool { return !strings.Contains(w.name, *only) })
 	rand.Read(data)
 	if err := run(flag.Args(), max(*rounds, 1), *span); err != nil {
 		fmt.Fprintln(os.Stderr, "s3bench:", err)
