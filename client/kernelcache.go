@@ -40,7 +40,7 @@ func (fs *FS) CacheFor(ino dfs.Ino) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[ino]
-	if n == nil || n.recalled || n.busy > 0 {
+	if n == nil || n.recalled || n.busy > 0 || n.stripes != nil {
 		return 0
 	}
 	return l.remaining()

@@ -138,8 +138,8 @@ func (l *leases) coverStore(in *inode, u *pageUse) *cachedInode {
 // writeUnder takes over stored bytes under a lease, which stays meanwhile.
 func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int64) (int, error) {
 	in, l := f.in, f.in.fs.leases
-	if n.stripes != nil {
-		if err := in.storeStriped(ctx, n.stripes, p, off); err != nil {
+	if n.stripes != nil { // a program has opened the file while that lease came
+		if err := in.store(ctx, stored{off: off, data: p}); err != nil {
 			return 0, err
 		}
 		return len(p), nil

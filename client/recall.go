@@ -322,6 +322,9 @@ func (r *recall) invalidate() {
 		in.invalidate()
 		in.release()
 	}
+	if r.lease.stripes != nil {
+		return // the kernel has cached nothing under it, and needs the attributes that are on their way
+	}
 	r.fs.leases.mu.Lock()
 	leaf := r.lease.leaf
 	r.fs.leases.mu.Unlock()

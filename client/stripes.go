@@ -87,7 +87,7 @@ func (s *striping) pin(ctx context.Context, in *inode, part span, w *WriteOption
 	case goesOn:
 		call.to = s.callEnd
 		n, err = in.pinStripes(ctx, call)
-	case want != nil && !in.writesAlone():
+	case want != nil && !in.writesAlone() && !in.mayBeMapped():
 		if call.to = w.end(part); call.to >= part.to {
 			n, err = s.begin(ctx, in, call, want)
 		}
@@ -125,7 +125,7 @@ func (s *striping) begin(ctx context.Context, in *inode, call span, want *metapb
 			n, err = in.fs.leases.acquire(ctx, in, want)
 		}
 	}
-	if n != nil && n.stripes != nil && (!within(call, n.stripes) || in.hasStores()) { // stores may lie anywhere
+	if n != nil && n.stripes != nil && (!within(call, n.stripes) || in.mayBeMapped() || in.hasStores()) { // stores may lie anywhere
 		in.fs.leases.unpin(n, nil)
 		return nil, nil
 	}
@@ -173,20 +173,6 @@ func (in *inode) striped() bool {
 	return n != nil && n.stripes != nil
 }
 
-// storeStriped takes over what a program has stored in a mapping under a stripe lease. The kernel has only pages that
-// programs have written wholly under that lease, because a read would have ended it.
-func (in *inode) storeStriped(ctx context.Context, stripes *metapb.Stripes, p []byte, off int64) error {
-	if !within(span{off, off + int64(len(p))}, stripes) {
-		return in.store(ctx, stored{off: off, data: p})
-	}
-	in.mu.Lock()
-	_, push, first := in.writeLocked(p, off, false, in.fs.allocOver)
-	in.mu.Unlock()
-	if first {
-		in.fs.markDirty(in)
-	}
-	if push {
-		in.fs.app.Push()
-	}
-	return nil
-}
+// mayBeMapped reports whether a recall would make the kernel drop pages. The kernel then discards the attributes whose request
+// has caused that recall, and keeps a size without the bytes of other mounts.
+func (in *inode) mayBeMapped() bool { return in.fs.invalidator.Load() != nil && in.mapped(false) }

@@ -420,6 +420,7 @@ func (t *Table) coverLocked(ino dfs.Ino, le *leaseEntry) {
 		if h == nil {
 			h = t.addLocked(s, ino, le)
 		} else if !h.pagesOnly || !h.recalled.IsZero() {
+			h.passed = h.passed || h.stripes != nil // the recall of stripes invalidates nothing, so a second one follows
 			continue
 		}
 		t.serial++

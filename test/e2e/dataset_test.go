@@ -49,7 +49,7 @@ func TestKernelReadsAMountedSnapshotByItself(t *testing.T) {
 	must(t, eventually(time.Minute, "a closed folder", func() error { return old.try(siteOwner, "! cat set/1") }))
 	pass()
 	h.run(0, "dfs snapshot remove s --yes")
-	old.run(0, "! cat set/1")
+	h.run(0, "! cat "+m.dir+"/set/1") // no program can start in that mount any more
 }
 
 func TestSmallFilesComeWithTheirOpen(t *testing.T) {
