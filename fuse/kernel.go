@@ -201,7 +201,7 @@ func (fs *fileSystem) noteReply(a *dfs.Attr, thread uint32, certain bool) time.D
 
 // forget makes the kernel forget a node that the takeover state has evicted.
 func (fs *fileSystem) forget(known uint64) {
-	if known&listedNode != 0 {
+	if isListing(known, fs.root) {
 		fs.kernel.server.InodeNotify(known&^listedNode, 0, 0)
 		return
 	}

@@ -168,7 +168,7 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 	srv.InodeNotify(gofuse.FUSE_ROOT_ID, attributesOnly, 0)
 	var listed []uint64
 	fs.state.takeRemembered(func(known uint64) {
-		if known&listedNode != 0 {
+		if isListing(known, fs.root) {
 			listed = append(listed, known)
 			return
 		}

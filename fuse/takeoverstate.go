@@ -262,6 +262,10 @@ func (t *TakeoverState) files() []openFile {
 // attributes the kernel may have. A folder can be there in both forms.
 const listedNode = 1 << 63
 
+// isListing reports whether a remembered node stands for a listing. Each inode of a snapshot has that bit, and a mount of a
+// snapshot remembers no listing.
+func isListing(known uint64, root dfs.Ino) bool { return known&listedNode != 0 && !root.InSnapshot() }
+
 // remember notes that the kernel may have attributes of a node, or its listing. It returns the node
 // that it replaces, which the kernel has to forget; 0: none.
 func (t *TakeoverState) remember(node uint64) (evicted uint64) {

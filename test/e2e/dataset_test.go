@@ -19,7 +19,7 @@ func TestKernelReadsAMountedSnapshotByItself(t *testing.T) {
 	m := h.mount(t, "at=s", "pid-file="+pidFile)
 	old := history{h.cluster, t, m.dir}
 	pass := func() {
-		for i := range files - 2 { // the last two get purged
+		for i := range files - 3 { // the last three get purged
 			hasBytes(t, filepath.Join(m.dir, "set", fmt.Sprint(i+1)), fmt.Appendln(nil, i+1))
 		}
 	}
@@ -42,7 +42,11 @@ func TestKernelReadsAMountedSnapshotByItself(t *testing.T) {
 			t.Errorf("a purged file: %v", err)
 		}
 		if i == 0 {
+			inherited := fmt.Sprint("set/", files-2) // only the kernel knows it after the takeover
+			old.run(0, "sleep 1; cat "+inherited)
 			h.run(0, fmt.Sprintf("p=$(cat %s); kill -HUP $p; while kill -0 $p 2>/dev/null; do sleep 0.1; done", pidFile))
+			h.run(0, "df "+m.dir, "dfs purge --yes "+inherited)
+			old.run(0, "! cat "+inherited)
 		}
 	}
 	h.run(0, "chmod 700 set")
