@@ -24,6 +24,7 @@ const (
 	fillsMax   = 1024                   // fills that wait
 	fillBytes  = 32 << 20               // their memory
 	retryAfter = 5 * time.Second        // between looks at the folder
+	orderWait  = 20 * time.Second       // for the disk, in one step of a warm-up or a drop
 	settleWait = 2 * time.Second        // for the disk, at the start and at the end
 )
 
@@ -261,7 +262,12 @@ func (c *Cache) Warm(ctx context.Context, r Record, from, to int, w Warming, fet
 	var data []byte
 	var err error
 	if c.use(r.name()) {
-		data, _ = onDisk(ctx, c, func() ([]byte, error) { return c.files.read(r, from, to) }) // damaged pages are written again
+		brief, cancel := context.WithTimeoutCause(ctx, orderWait, errLate)
+		defer cancel()
+		data, err = onDisk(brief, c, func() ([]byte, error) { return c.files.read(r, from, to) })
+		if errors.Is(err, errLate) { // after another error the pages are written again
+			return err
+		}
 	}
 	if data == nil {
 		if from, data, err = fetch(); err != nil {
@@ -291,6 +297,8 @@ func (c *Cache) usable() error {
 }
 
 func (c *Cache) await(ctx context.Context, fn func() error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, orderWait, errLate)
+	defer cancel()
 	_, err := onDisk(ctx, c, func() (struct{}, error) { return struct{}{}, fn() })
 	return err
 }

@@ -225,16 +225,20 @@ func (c *Cache) Drop(ctx context.Context) error {
 		return err
 	}
 	c.drops.Add(1)
-	return c.await(ctx, func() (err error) {
+	err := c.await(ctx, func() (err error) {
 		for i := range c.changing { // a write that has begun before may add a file
 			err = cmp.Or(err, c.change(ctx, name{chunk: dfs.ChunkID(i)}, func() error { return nil }))
 		}
-		c.mu.Lock()
-		names := slices.Collect(maps.Keys(c.chunks))
-		c.mu.Unlock()
-		for _, n := range names {
-			err = cmp.Or(err, c.remove(ctx, n, func(*entry) bool { return true }))
-		}
 		return err
 	})
+	c.mu.Lock()
+	names := slices.Collect(maps.Keys(c.chunks))
+	c.mu.Unlock()
+	for _, n := range names {
+		if ctx.Err() != nil || errors.Is(err, errLate) {
+			return cmp.Or(err, context.Cause(ctx))
+		}
+		err = cmp.Or(c.await(ctx, func() error { return c.remove(ctx, n, func(*entry) bool { return true }) }), err)
+	}
+	return err
 }

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -145,11 +146,14 @@ Exit code 1: the cache lacks something, such as files that the user may not read
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, given := range args {
 				path, err := filepath.EvalSymlinks(given)
-				if err == nil {
-					_, err = g.cacheOf(cmd.Context(), path)
+				if err != nil {
+					return fmt.Errorf("%s: %w", given, err)
 				}
-				if w.paths = append(w.paths, path); err != nil {
+				if _, err = g.cacheOf(cmd.Context(), path); err != nil {
 					return err
+				}
+				if !slices.Contains(w.paths, path) {
+					w.paths = append(w.paths, path)
 				}
 			}
 			if err := w.run(cmd.Context(), cmd.ErrOrStderr()); err != nil {
