@@ -2,11 +2,9 @@ package errand
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"dfs/meta/group"
 	"dfs/proto/metapb"
@@ -15,7 +13,7 @@ import (
 // unwantedMax is how long a scan goes on while no leader waits for it.
 const unwantedMax = time.Minute
 
-var errNotBegun = status.Error(codes.NotFound, "this master has not begun that scan")
+var errNotBegun = errors.New("this master has not begun that scan")
 
 // Scan runs an errand that needs the rows of one moment, and so cannot go part by part. The scan outlives the leader that
 // has asked for it, and the next leader gets its result. A Scan keeps only the last one.

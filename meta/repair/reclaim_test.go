@@ -82,7 +82,7 @@ func TestOneLookServesAllChunksWithDeadBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	list, _, err := kp.findLive()
-	if kp.orderHoles(list); err != nil || kp.reclaims.count() != 5000 || len(kp.chunks.mostDead()) != 0 {
+	if kp.orderHoles(list, time.Now()); err != nil || kp.reclaims.count() != 5000 || len(kp.chunks.mostDead()) != 0 {
 		t.Errorf("one look has ordered holes in %d of 5000 chunks, %v", kp.reclaims.count(), err)
 	}
 }
