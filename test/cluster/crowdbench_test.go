@@ -47,7 +47,13 @@ func ownCost(tb testing.TB) cost {
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		tb.Fatal(err)
 	}
-	return cost{cpu: time.Duration(u.Utime.Nano() + u.Stime.Nano()), peak: int64(u.Maxrss) << 10}
+	var kib int64 // Maxrss would count the parent's memory before exec
+	status, err := os.ReadFile("/proc/self/status")
+	_, peak, _ := strings.Cut(string(status), "VmHWM:")
+	if _, failure := fmt.Sscan(peak, &kib); failure != nil {
+		tb.Fatal(err, failure)
+	}
+	return cost{cpu: time.Duration(u.Utime.Nano() + u.Stime.Nano()), peak: kib << 10}
 }
 
 // TestLeaderOfABenchmark runs a master with TLS, and answers each line of its input with its cost.
@@ -144,7 +150,9 @@ func (cr *crowd) overload(tb testing.TB, programs int, ask request) (made []atom
 		wg.Go(func() {
 			for j := 0; !over.Load(); j++ {
 				if err := ask(cr.clients[i], dirs[i].Ino, fmt.Sprint(k, "-", j)); err != nil {
-					tb.Errorf("client %d: %v", i, err)
+					if !over.Swap(true) {
+						tb.Errorf("client %d: %v", i, err)
+					}
 					return
 				}
 				made[i].Add(1)
