@@ -183,6 +183,8 @@ func (r *request) objectACL(owner, etag string) (string, error) {
 	case err != nil:
 	case b.ownership() == withoutACLs && a.opens(owner):
 		err = apiError(s3err.ErrAclNotSupported)
+	case etag == "" && b.actor.Umask&othersRead != 0 && a.opens(owner, b.ownerID()):
+		err = denied("The umask of the key keeps others out of new files, so an ACL would open nothing.")
 	case a.opens(owner, b.ownerID(), r.caller.GetId()): // the right to put an object is not the right to publish it
 		err = r.may(b, wish{action: "s3:PutObjectAcl", grant: write, key: r.key})
 	}

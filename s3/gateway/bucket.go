@@ -10,7 +10,9 @@ import (
 	"maps"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -59,27 +61,42 @@ func (*calls) ListBuckets(ctx context.Context, in s3response.ListBucketsInput) (
 		return out, r.failure(err)
 	}
 	out.Owner, out.Prefix = s3response.CanonicalUser{ID: r.caller.Id, DisplayName: r.caller.Id}, in.Prefix
-	for _, b := range all {
-		if !r.isMember(b) || !strings.HasPrefix(b.Name, in.Prefix) || b.Name <= in.ContinuationToken {
-			continue
+	all = slices.DeleteFunc(all, func(b *metapb.Bucket) bool {
+		return !r.isMember(b) || !strings.HasPrefix(b.Name, in.Prefix) || b.Name <= in.ContinuationToken
+	})
+	for some := range slices.Chunk(all, reachedAtOnce) {
+		for i, err := range r.reachAll(some) {
+			if rpc.IsVerdict(err) {
+				continue
+			} else if err != nil {
+				return out, err
+			}
+			if n := len(out.Buckets.Bucket); n == int(in.MaxBuckets) && n > 0 {
+				out.ContinuationToken = out.Buckets.Bucket[n-1].Name
+				return out, nil
+			}
+			out.Buckets.Bucket = append(out.Buckets.Bucket, s3response.ListAllMyBucketsEntry{Name: some[i].Name, CreationDate: timeOf(some[i].Made)})
 		}
-		if err := r.reach(r.caller.Actor, b); rpc.IsVerdict(err) {
-			continue
-		} else if err != nil {
-			return out, r.failure(err)
-		}
-		if n := len(out.Buckets.Bucket); n == int(in.MaxBuckets) && n > 0 {
-			out.ContinuationToken = out.Buckets.Bucket[n-1].Name
-			break
-		}
-		out.Buckets.Bucket = append(out.Buckets.Bucket, s3response.ListAllMyBucketsEntry{Name: b.Name, CreationDate: timeOf(b.Made)})
 	}
 	return out, nil
 }
 
-// reach fails unless an actor can enter the folder of a bucket.
-func (r *request) reach(a *metapb.Actor, b *metapb.Bucket) error {
-	return r.store.Bucket(&metapb.Scope{Actor: a, Path: b.Path}).Reach(r.ctx)
+const reachedAtOnce = 32
+
+// reachAll is reach for several buckets, in the time of one trip to the leader.
+func (r *request) reachAll(list []*metapb.Bucket) []error {
+	errs := make([]error, len(list))
+	var wg sync.WaitGroup
+	for i, b := range list {
+		wg.Go(func() { errs[i] = r.reach(b) })
+	}
+	wg.Wait()
+	return errs
+}
+
+// reach fails unless the caller can enter the folder of a bucket.
+func (r *request) reach(b *metapb.Bucket) error {
+	return r.store.Bucket(&metapb.Scope{Actor: r.caller.Actor, Path: b.Path}).Reach(r.ctx)
 }
 
 func (*calls) HeadBucket(ctx context.Context, _ *s3.HeadBucketInput) (*s3.HeadBucketOutput, error) {
@@ -149,7 +166,7 @@ func (r *request) freeName(name string) error {
 	case !r.isMember(old):
 		return s3err.GetBucketErr(s3err.ErrBucketAlreadyExists, name)
 	}
-	switch err := r.reach(r.caller.Actor, old); {
+	switch err := r.reach(old); {
 	case errors.Is(err, dfs.ENXIO):
 		return r.store.PutBucket(r.ctx, &metapb.PutBucketRequest{Bucket: proto.CloneOf(old), Remove: true})
 	case rpc.IsVerdict(err):

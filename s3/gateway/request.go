@@ -184,6 +184,9 @@ func (r *request) refuseUnbuilt() error {
 			return notImplemented("the header " + name)
 		}
 	}
+	if r.asks("x-amz-copy-source", "X-Amz-Copy-Source") && r.header("X-Amz-Copy-Source") == "" { // it would put an empty object
+		return notImplemented("the source of a copy in the URL: send it as a header")
+	}
 	const encryption = "X-Amz-Server-Side-Encryption"
 	method, named := r.header(encryption), r.header(encryption+"-Aws-Kms-Key-Id") != ""
 	algorithm, key := r.header(encryption+"-Customer-Algorithm"), r.header(encryption+"-Customer-Key")

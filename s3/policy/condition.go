@@ -112,14 +112,33 @@ func (s *statement) readConditions() error {
 				}
 			}
 			c.name, c.wanted = strings.ToLower(c.name), wanted
+			if i := slices.IndexFunc(s.Action, func(action string) bool { return !strings.Contains(action, "*") && !c.appliesTo(action) }); i >= 0 {
+				return fmt.Errorf("%s has no %s: give it a statement of its own", s.Action[i], key)
+			}
 			s.conditions = append(s.conditions, c)
 		}
 	}
 	return nil
 }
 
+// appliesTo reports whether an action has the value. Else a caller could meet the condition by a parameter without effect.
+func (c condition) appliesTo(action string) bool {
+	switch {
+	case c.name == "s3:prefix", c.name == "s3:delimiter", c.name == "s3:max-keys":
+		return strings.HasPrefix(action, "s3:ListBucket")
+	case c.name == "s3:existingobjecttag":
+		return matches("s3:GetObject*", action) || matches("s3:*Object*Tagging", action) || action == "s3:PutObjectAcl"
+	case strings.HasPrefix(c.name, "s3:requestobjecttag"), strings.HasPrefix(c.name, "s3:x-amz-") && c.name != "s3:x-amz-content-sha256":
+		return strings.HasPrefix(action, "s3:Put")
+	}
+	return true
+}
+
 func (c condition) holds(r *Request) bool {
-	values := r.Values(c.name, c.tag)
+	var values []string
+	if c.appliesTo(r.Actions[0]) {
+		values = r.Values(c.name, c.tag)
+	}
 	if c.operator == "Null" {
 		values = []string{strconv.FormatBool(len(values) == 0)}
 	}

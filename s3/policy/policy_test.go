@@ -15,19 +15,20 @@ func changed(pairs ...string) (Policy, error) {
 func when(condition string) []string { return []string{`}`, `,"Condition":{` + condition + `}}`} }
 
 func TestDecisions(t *testing.T) {
-	values := map[string][]string{"aws:sourceip": {"10.1.2.3"}, "aws:currenttime": {"2020-06-01T00:00:00Z"}, "s3:existingobjecttagKind": {"open"}, "s3:requestobjecttagkeys": {"a", "b"}, "s3:max-keys": {"9"}}
+	values := map[string][]string{"aws:sourceip": {"10.1.2.3"}, "aws:currenttime": {"2020-06-01T00:00:00Z"}, "s3:existingobjecttagKind": {"open"}, "aws:useragent": {"a", "b"}, "aws:epochtime": {"9"}, "s3:prefix": {"a"}}
 	r := &Request{Caller: "ann", Actions: []string{"s3:GetObject"}, Resource: "box/ann/é*.jpg", Values: func(name, tag string) []string { return values[name+tag] }}
 	for want, changes := range map[Effect][][]string{
 		Allow: {
 			nil, {`"*"`, `{"AWS":["bob","arn:aws:iam:::user/ann"]}`}, {"s3:GetObject", "*"}, {"/*", "/${aws:username}/??.jpg"}, {"/*", "/*n/é*g"},
 			when(`"IpAddress":{"aws:SourceIp":["::1","10.0.0.0/8"]}`), when(`"StringEquals":{"s3:ExistingObjectTag/Kind":"open"}`),
-			when(`"StringNotLike":{"aws:Referer":"x*"}`), when(`"StringLikeIfExists":{"aws:Referer":"x*"}`), when(`"Null":{"s3:x-amz-acl":true}`),
-			when(`"ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":"a"}`), when(`"NumericLessThan":{"s3:max-keys":10}`),
+			when(`"StringNotLike":{"aws:Referer":"x*"}`), when(`"StringLikeIfExists":{"aws:Referer":"x*"}`), when(`"Null":{"aws:Referer":true}`),
+			when(`"ForAnyValue:StringEquals":{"aws:UserAgent":"a"}`), when(`"NumericLessThan":{"aws:EpochTime":10}`),
 		},
 		Silent: {
 			{`"*"`, `"bob"`}, {"Get", "Put"}, {"/*", "/*.png"}, {"Action", "NotAction"}, {"Resource", "NotResource"}, {"Allow", "Deny", `Principal":"*`, `NotPrincipal":"ann`},
 			when(`"NotIpAddress":{"aws:SourceIp":"10.1.2.3"}`), when(`"StringLike":{"aws:Referer":"*"}`), when(`"DateLessThan":{"aws:CurrentTime":"2020-01-01"}`),
-			when(`"ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":"a"}`), when(`"Null":{"s3:x-amz-acl":true,"aws:SourceIp":true}`),
+			append(when(`"StringEquals":{"s3:prefix":"a"}`), "GetObject", "*"),
+			when(`"ForAllValues:StringEquals":{"aws:UserAgent":"a"}`), when(`"Null":{"aws:Referer":true,"aws:SourceIp":true}`),
 		},
 		Deny: {{"Allow", "Deny", "}", "}," + open}, {"Allow", "Deny", `Principal":"*`, `NotPrincipal":"bob`}},
 	} {
@@ -43,7 +44,7 @@ func TestMistakesAreRefused(t *testing.T) {
 	for _, pairs := range [][]string{
 		{open, ""}, {open, "null"}, {"Allow", "allow"}, {"Principal", "NotPrincipal"}, {`"*"`, `{"Service":"x"}`}, {"GetObject", "GetObjects"}, {"GetObject", "ListBucket"},
 		{"/*", ""}, {"box", "box2"}, {"/*", "/${jwt:sub}"}, {"}", `,"Conditions":{}}`},
-		when(`"StringEqual":{"s3:prefix":"a"}`), when(`"StringEquals":{"s3:prefixes":"a"}`), when(`"IpAddress":{"aws:SourceIp":"10.0.0"}`), when(`"Bool":{"aws:SecureTransport":"no"}`),
+		when(`"StringEquals":{"s3:prefix":"a"}`), when(`"StringEqual":{"s3:prefix":"a"}`), when(`"StringEquals":{"s3:prefixes":"a"}`), when(`"IpAddress":{"aws:SourceIp":"10.0.0"}`), when(`"Bool":{"aws:SecureTransport":"no"}`),
 	} {
 		if _, err := changed(pairs...); err == nil {
 			t.Errorf("%s is accepted", pairs)
