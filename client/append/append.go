@@ -121,6 +121,7 @@ type Piece struct {
 	Mtime    dfs.Time // of the last write in it; zero: a program has set it since
 	Ctime    dfs.Time // of the last write in it, if that was made under a lease
 	KillSuid bool     // the write takes set-id bits away
+	More     bool     // the owner is about to submit the next piece
 	Area     dfs.Ino  // of the file; no record has bytes of two areas, because a mount may read one of them only
 
 	// Was says where the bytes are now, if the piece only brings them to another place. If the file

@@ -120,7 +120,8 @@ func (f *File) hasten(n int) {
 //
 // +checklocks:a.mu
 func (a *Appender) dueLocked(f *File) {
-	mayWait := f.pieces[len(f.pieces)-1].state != ready
+	last := f.pieces[len(f.pieces)-1]
+	mayWait := last.state != ready || last.More
 	if f.tracked {
 		mayWait = a.durableLocked(f, f.pieces[0].seq)
 	}

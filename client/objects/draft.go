@@ -16,7 +16,8 @@ import (
 
 // Bounds of a draft.
 const (
-	blocksAhead = 16 // that the leader does not have yet
+	blocksAhead = 16 // that the leader does not have yet, after a wait
+	waitEvery   = 8  // large blocks. Each wait starts a commit
 	splicesMax  = 16 // in one request
 )
 
@@ -64,7 +65,7 @@ func (d *Draft) Close() {
 func (d *Draft) Append(ctx context.Context, r io.Reader, n int64) (err error) {
 	s, w := d.bucket.store, d.sender
 	for ended, ahead := false, uint64(blocksAhead); !ended; {
-		if last := w.file.Last(); last > ahead {
+		if last := w.file.Last(); last > ahead && (ahead == 0 || last%waitEvery == 0) {
 			if err := w.wait(ctx, last-ahead); err != nil {
 				return err
 			}
@@ -79,7 +80,7 @@ func (d *Draft) Append(ctx context.Context, r io.Reader, n int64) (err error) {
 			break
 		}
 		got := int64(len(buf.Bytes))
-		w.send(d.size, buf)
+		w.send(d.size, buf, !ended)
 		d.size, n = d.size+got, n-got
 	}
 	if err != nil {

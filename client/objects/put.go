@@ -118,7 +118,7 @@ func (s *Store) publishBlock(ctx context.Context, place Place, change *metapb.Ob
 	w := s.newSender(place, 0, change)
 	defer w.close()
 	buf.Hold()
-	if err := w.wait(ctx, w.send(0, buf)); err != nil {
+	if err := w.wait(ctx, w.send(0, buf, false)); err != nil {
 		return nil, err
 	}
 	return w.result()

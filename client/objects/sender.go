@@ -43,10 +43,10 @@ func (w *sender) close() {
 	w.file.Doom(errAbandoned)
 }
 
-// send takes one hold of a buffer, and returns the sequence of its piece.
-func (w *sender) send(off int64, buf *appender.Buffer) uint64 {
+// send takes one hold of a buffer, and returns the sequence of its piece. With more, its commit waits for further ones.
+func (w *sender) send(off int64, buf *appender.Buffer, more bool) uint64 {
 	defer w.store.app.Push()
-	return w.file.Submit(&appender.Piece{Off: off, Data: buf.Bytes, Buffer: buf, Layout: w.place.Layout, Area: w.place.Area})
+	return w.file.Submit(&appender.Piece{Off: off, Data: buf.Bytes, Buffer: buf, Layout: w.place.Layout, Area: w.place.Area, More: more})
 }
 
 // wait waits until the leader has the pieces up to seq.
