@@ -6,14 +6,14 @@ s3_dfs() {
   "$repository/scripts/cluster" s3 --dir "$work/dfs"
   local tool=("$repository/bin/dfs" --masters "$(cat "$work/dfs/masters")")
   "${tool[@]}" s3 key import bench "$AWS_ACCESS_KEY_ID" --user 0 --path / <<<"$AWS_SECRET_ACCESS_KEY"
-  servers+=("dfs=$(sed -n 's/.*AWS_ENDPOINT_URL=//p' "$work/dfs/s3.env")")
+  servers+=("dfs=$(sed -n 's/.*AWS_ENDPOINT_URL=//p' "$work/dfs/s3.env")$(awk '{ printf "=%s", $1 }' "$work"/dfs/*.pid)")
 }
 
 s3_minio() {
   minio --version | sed -n 1p
   HOME=$work MINIO_UPDATE=off MINIO_BROWSER=off MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
     minio server --address 127.0.0.1:9000 "$work/minio" >"$work/minio.log" 2>&1 &
-  peers+=($!) servers+=(MinIO=http://127.0.0.1:9000)
+  peers+=($!) servers+=("MinIO=http://127.0.0.1:9000=$!")
 }
 
 s3_weed() {
@@ -21,7 +21,7 @@ s3_weed() {
   weed version | sed -n 1p
   mkdir "$work/weed"
   HOME=$work weed server -ip=127.0.0.1 -dir="$work/weed" -master.telemetry=false -master.volumeSizeLimitMB=1024 -volume.max=100 -s3 >"$work/weed.log" 2>&1 &
-  peers+=($!) servers+=(SeaweedFS=http://127.0.0.1:8333)
+  peers+=($!) servers+=("SeaweedFS=http://127.0.0.1:8333=$!")
   for ((try = 0; try < 120; try++)); do
     if (exec 3<>/dev/tcp/127.0.0.1/8333) 2>/dev/null; then break; fi
     sleep 1

@@ -1,9 +1,12 @@
 // Command s3bench measures servers of S3 in turns, and prints a table of medians. scripts/bench s3 runs it.
+//
+// Each argument is NAME=URL, followed by =PID for each process of that server.
 package main
 
 import (
 	"bytes"
 	"cmp"
+	"crypto/md5"
 	"crypto/rand"
 	"flag"
 	"fmt"
@@ -11,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -97,55 +101,98 @@ func prepare(c *s3client.Client) (err error) {
 	return err
 }
 
-func (w workload) measure(c *s3client.Client, span time.Duration) (float64, error) {
+// server is one that is measured.
+type server struct {
+	*s3client.Client
+	name string
+	pids []string
+}
+
+// busy returns the processor time of the server so far. Other work on the machine changes that less than a rate.
+func (s server) busy() (sum time.Duration) {
+	const tick = 10 * time.Millisecond
+	for _, pid := range s.pids {
+		text, _ := os.ReadFile("/proc/" + pid + "/stat") // the requests show that a process has ended
+		if fields := strings.Fields(string(text)); len(fields) > 14 {
+			user, _ := strconv.Atoi(fields[13])
+			system, _ := strconv.Atoi(fields[14])
+			sum += time.Duration(user+system) * tick
+		}
+	}
+	return sum
+}
+
+// result is the turns of one server with one workload.
+type result struct {
+	rates    []float64
+	requests int64
+	busy     time.Duration
+}
+
+func (r *result) measure(w workload, s server, span time.Duration) error {
 	syscall.Sync() // no server pays for the one before
 	var begun atomic.Int64
 	var wg sync.WaitGroup
-	errs, began := make([]error, w.callers), time.Now()
+	errs, before, began := make([]error, w.callers), s.busy(), time.Now()
 	for i := range errs {
 		wg.Go(func() {
 			for errs[i] == nil && time.Since(began) < span && begun.Load() < w.most {
-				errs[i] = w.request(c, begun.Add(1))
+				errs[i] = w.request(s.Client, begun.Add(1))
 			}
 		})
 	}
 	wg.Wait()
-	return w.unit * float64(begun.Load()) / time.Since(began).Seconds(), cmp.Or(errs...)
+	r.rates = append(r.rates, w.unit*float64(begun.Load())/time.Since(began).Seconds())
+	r.requests, r.busy = r.requests+begun.Load(), r.busy+s.busy()-before
+	return cmp.Or(errs...)
 }
 
-func run(servers []string, rounds int, span time.Duration) error {
-	var clients []*s3client.Client
+func run(args []string, rounds int, span time.Duration) error {
+	var servers []server
 	head := "| |"
-	for _, server := range servers {
-		name, url, _ := strings.Cut(server, "=")
-		c := s3client.New(url, os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"))
-		if err := prepare(c); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+	for _, arg := range args {
+		words := strings.Split(arg, "=")
+		if len(words) < 2 {
+			return fmt.Errorf("%s: want NAME=URL", arg)
 		}
-		clients, head = append(clients, c), head+" "+name+" |"
+		s := server{s3client.New(words[1], os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")), words[0], words[2:]}
+		if err := prepare(s.Client); err != nil {
+			return fmt.Errorf("%s: %w", s.name, err)
+		}
+		servers, head = append(servers, s), head+" "+s.name+" |"
 	}
-	fmt.Printf("%s\n|---|%s\n", head, strings.Repeat("---|", len(clients)))
+	fmt.Printf("%s\n|---|%s\n", head, strings.Repeat("---|", len(servers)))
 	for _, w := range workloads {
-		rates := make([][]float64, len(clients))
-		for turn := range rounds * len(clients) {
-			i := turn % len(clients)
-			rate, err := w.measure(clients[i], span)
-			if err != nil {
-				return fmt.Errorf("%s: %w", servers[i], err)
+		results := make([]result, len(servers))
+		for turn := range rounds * len(servers) {
+			i := turn % len(servers)
+			if err := results[i].measure(w, servers[i], span); err != nil {
+				return fmt.Errorf("%s: %w", servers[i].name, err)
 			}
-			rates[i] = append(rates[i], rate)
 		}
 		fmt.Printf("| %s |", w.name)
-		for i, r := range rates {
-			slices.Sort(r)
-			if fmt.Printf(" %.0f (%.0f to %.0f)", r[rounds/2], r[0], r[rounds-1]); i > 0 {
-				fmt.Printf(", ratio %.2f", rates[0][rounds/2]/r[rounds/2])
+		for i, r := range results {
+			slices.Sort(r.rates)
+			if fmt.Printf(" %.0f (%.0f to %.0f)", r.rates[rounds/2], r.rates[0], r.rates[rounds-1]); i > 0 {
+				fmt.Printf(", ratio %.2f", results[0].rates[rounds/2]/r.rates[rounds/2])
 			}
-			fmt.Print(" |")
+			fmt.Printf(", %d µs |", r.busy.Microseconds()/max(r.requests, 1))
 		}
 		fmt.Println()
 	}
+	fmt.Printf("\nThe times are the server's processor time for a request. The MD5 of 16 MiB alone takes %d µs.\n", timeOfMD5().Microseconds())
 	return nil
+}
+
+// timeOfMD5 returns what each server has to spend on the ETag of a large object.
+func timeOfMD5() time.Duration {
+	const times = 16
+	own := server{pids: []string{"self"}}
+	before := own.busy()
+	for range times {
+		md5.Sum(data)
+	}
+	return (own.busy() - before) / times
 }
 
 func main() {
