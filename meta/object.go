@@ -200,10 +200,11 @@ type Keys struct {
 func (v View) Keys(s *Scope) (*Keys, error) {
 	k := &Keys{keyReader: keyReader{v: v, cred: &s.Cred, uploads: s.Uploads}}
 	k.inode = func(ino dfs.Ino) (*inode, error) {
-		if k.slot == 0 {
+		in, err := k.v.inode(ino)
+		if k.slot == 0 || in != nil && in.IsDir() { // a folder that is closed today is closed in snapshots too
 			k.Seen = append(k.Seen, ino)
 		}
-		return k.v.inode(ino)
+		return in, err
 	}
 	at, err := k.inode(v.root())
 	trusted := len(namesOf(s.Home))

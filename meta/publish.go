@@ -238,11 +238,15 @@ func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err 
 // setRights gives the new file the ACL of the one that it replaces. It also keeps the old group if the mode or the ACL treats
 // that group differently from others. Else other users could read the new file.
 func (p *publishing) setRights(tx *tx, in, dir *inode, umask uint32) error {
-	if len(p.files) > 0 && (p.acl != nil || (p.object.Mode>>3^p.object.Mode)&0o7 != 0) {
+	if len(p.files) == 0 {
+		return tx.inheritACL(in, dir, umask)
+	}
+	if p.acl != nil || (p.object.Mode>>3^p.object.Mode)&0o7 != 0 {
 		in.GID = p.object.GID
 	}
-	if p.acl == nil {
-		return tx.inheritACL(in, dir, umask)
+	if p.acl == nil { // the default ACL of the folder would let further users in
+		in.Mode &^= umask & 0o777
+		return nil
 	}
 	in.Mode = dfs.TypeFile | p.object.Mode&0o777
 	return tx.putXattr(in, dfs.XattrAccessACL, p.acl)

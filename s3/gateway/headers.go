@@ -96,6 +96,7 @@ func headersOf(o *objects.Object, key string) (h headers, meta map[string]string
 		h[0] = new(plainType)
 	}
 	if o.Digest.ETag == "" { // a mount has changed the bytes, and programs keep their sums and times in the metadata
+		h[1] = nil // the new bytes may have another encoding
 		return h, nil
 	}
 	meta = decodePairs(o.Xattr(metaXattr))

@@ -296,6 +296,17 @@ func TestObjectsKeepWhatIsPrivate(t *testing.T) {
 		_, _, err = g.as(dfs.Cred{UID: 9, GID: 5}).get("a")
 		g.refuses(err, dfs.EACCES)
 
+		nine := dfs.Cred{UID: 9, GID: 9}
+		acl[14] = 4 // now user 9 reads
+		c.ok(cmp.Or(g.put("b", ""), g.put("d/k", ""), tree.Chmod("b", 0o640), c.Client().SetXattr(t.Context(), root, g.Folder(), dfs.XattrDefaultACL, acl, 0), g.put("b", "new")))
+		_, _, err = g.as(nine).get("b")
+		g.refuses(err, dfs.EACCES)
+
+		c.snapshot("s")
+		then := g.store.Bucket(&metapb.Scope{Path: []byte("/b"), Snapshot: "s", Actor: &metapb.Actor{Cred: rpc.CredToProto(nine), Path: []byte("/")}})
+		c.ok(cmp.Or(errorOf(then.Find(t.Context(), "d/k", false)), tree.WriteFile("d/other", nil, 0o644), tree.Chmod("d", 0o700))) // the mount has not sent that
+		g.refuses(errorOf(then.Find(t.Context(), "d/k", false)), dfs.EACCES)
+
 		g.Bucket = g.Uploads()
 		c.ok(g.put("part", "secret"))
 		info, err := tree.Stat(object.UploadsName + "/part")
