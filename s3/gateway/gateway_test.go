@@ -379,6 +379,8 @@ func TestBadRequestsChangeNothing(t *testing.T) {
 	}
 	refused(t, s.root.Put("box?versioning", []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")), "NotImplemented")
 	refused(t, s.root.Put("box/k", nil, "X-Amz-Server-Side-Encryption", "AES256"), "NotImplemented")
+	refused(t, s.root.Put("box/k", nil, "Content-Range", "bytes 3-5/6"), "InvalidArgument")
+	refused(t, s.root.Put("box/k", nil, "X-Amz-Copy-Source", ""), "InvalidArgument")
 	refused(t, s.root.Put("box/k", nil, "X-Amz-Meta-Large", strings.Repeat("x", 3000)), "MetadataTooLarge")
 	refused(t, s.root.Put("box/k?tagging", append(bytes.Repeat([]byte(" "), documentMax), "<Tagging><TagSet></TagSet></Tagging>"...)), "")
 	has(t, s.root, "box/k", text)

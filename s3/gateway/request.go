@@ -187,6 +187,13 @@ func (r *request) refuseUnbuilt() error {
 	if r.asks("x-amz-copy-source", "X-Amz-Copy-Source") && r.header("X-Amz-Copy-Source") == "" { // it would put an empty object
 		return notImplemented("the source of a copy in the URL: send it as a header")
 	}
+	if r.http.IsPut() && r.operation.has(objectBody) { // each of these says that the client does not want a plain replacement
+		for _, name := range [...]string{"Content-Range", "If-Unmodified-Since", "X-Amz-Copy-Source"} {
+			if len(r.http.Request.Header.PeekAll(name)) > 0 {
+				return invalid("A PUT of an object cannot have this " + name + ".")
+			}
+		}
+	}
 	const encryption = "X-Amz-Server-Side-Encryption"
 	method, named := r.header(encryption), r.header(encryption+"-Aws-Kms-Key-Id") != ""
 	algorithm, key := r.header(encryption+"-Customer-Algorithm"), r.header(encryption+"-Customer-Key")
