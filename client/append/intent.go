@@ -16,6 +16,9 @@ import (
 // lazyDelay is how long a Commit waits for more pieces, if no caller waits for it.
 const lazyDelay = 20 * time.Millisecond
 
+// moreDelay takes its place after a piece with More. It bounds how long a slow owner keeps its buffers.
+const moreDelay = 200 * time.Millisecond
+
 // Track gives intents to the records of the file from now on.
 func (f *File) Track() {
 	f.a.mu.Lock()
@@ -133,7 +136,11 @@ func (a *Appender) dueLocked(f *File) {
 		return
 	}
 	a.lazy = true
-	time.AfterFunc(lazyDelay, func() {
+	delay := lazyDelay
+	if last.More {
+		delay = moreDelay
+	}
+	time.AfterFunc(delay, func() {
 		a.mu.Lock()
 		a.lazy = false
 		a.mu.Unlock()
