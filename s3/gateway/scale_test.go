@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -21,7 +22,9 @@ func TestPageAmongManyKeys(t *testing.T) {
 	for _, keys := range []int{page, *manyKeys} {
 		must(t, s.tree.Mkdir(fmt.Sprint("box/", keys), 0o755))
 		for i := range keys {
-			must(t, s.tree.WriteFile(fmt.Sprintf("box/%d/%09d", keys, i), nil, 0o644))
+			f, err := s.tree.OpenFile(fmt.Sprintf("box/%d/%09d", keys, i), os.O_WRONLY|os.O_CREATE, 0o644) // WriteFile would sync each
+			must(t, err)
+			must(t, f.Close())
 		}
 		must(t, s.tree.Sync())
 		var times []time.Duration
