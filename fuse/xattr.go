@@ -13,6 +13,7 @@ import (
 	"dfs/client/diskcache"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"dfs"
 )
@@ -143,5 +144,15 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, input *gofuse.SetXAttrIn,
 func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, header *gofuse.InHeader, name string) (status gofuse.Status) {
 	r := fs.begin(opRemoveXattr, cancel, header)
 	defer r.end(&status)
-	return r.status(fs.durableAttr(r, fs.client.RemoveXattr(r, fs.permitted(header), fs.ino(header.NodeId), name)))
+	err := fs.client.RemoveXattr(r, fs.permitted(header), fs.ino(header.NodeId), name)
+	if name == dfs.XattrCapability && errors.Is(err, dfs.ENODATA) && !removesXattr(header.Pid) {
+		err = nil // the kernel removes it before a write, and another mount was faster
+	}
+	return r.status(fs.durableAttr(r, err))
+}
+
+// removesXattr reports whether /proc shows that a program itself removes an extended attribute.
+func removesXattr(thread uint32) bool {
+	call, _ := callOf(thread)
+	return call == unix.SYS_REMOVEXATTR || call == unix.SYS_LREMOVEXATTR || call == unix.SYS_FREMOVEXATTR || call == unix.SYS_REMOVEXATTRAT
 }

@@ -17,7 +17,8 @@ function bar(x, y, width, column) {
 NF < last { exit }
 {
   x = 12 + rows % 4 * 220
-  y = 24 + int(rows++ / 4) * height
+  y = 24 + int(rows / 4) * height
+  rows++
   best = 0
   for (i = 4; i <= last; i++) if ($i + 0 > best) best = $i + 0
   text(x, y, $2 ", " $3)

@@ -2,11 +2,14 @@ package e2e
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Two programs write records in turn. Between the runs one of them does something else.
@@ -70,4 +73,26 @@ func TestMountsWriteStripesOfOneFile(t *testing.T) {
 	defer reader.Close()
 	stripes(run / 2)
 	check(reader, kinds)
+}
+
+// Each kernel removes the capability before its write.
+func TestTwoMountsWriteAFileWithACapability(t *testing.T) {
+	t.Parallel()
+	a, b := onTwoMounts(t)
+	must(t, os.WriteFile(a+"/f", nil, 0o755))
+	for range 10 {
+		command(t, a, tool(t, "setcap", "libcap2-bin"), "cap_net_raw+p", "f")
+		var writers errgroup.Group
+		for _, dir := range []string{a, b} {
+			writers.Go(func() error {
+				f, err := os.OpenFile(dir+"/f", os.O_WRONLY, 0)
+				if err != nil {
+					return err
+				}
+				_, err = f.WriteString("x")
+				return errors.Join(err, f.Close())
+			})
+		}
+		must(t, writers.Wait())
+	}
 }
