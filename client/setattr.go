@@ -232,10 +232,8 @@ func (in *inode) endTruncate(was uint64, size int64) {
 // flushBefore commits all bytes before size. Dirty bytes behind size are not submitted from then
 // on, until in.data.truncateAt is set back. The caller holds in.writing.
 func (in *inode) flushBefore(ctx context.Context, size int64) error {
-	if in.striped() { // the truncation would wait for the recall of that lease, and the recall for the truncation
-		if _, err := in.fs.GetAttr(ctx, in.ino); err != nil {
-			return err
-		}
+	if err := in.endStripes(ctx); err != nil { // else the truncation waits for their recall, and that for the truncation
+		return err
 	}
 	for {
 		in.mu.Lock()

@@ -83,7 +83,7 @@ func (s *striping) pin(ctx context.Context, in *inode, part span, w *WriteOption
 	goesOn := !w.Begins && part.from > s.run.from && part.to <= s.callEnd
 	want := s.foreseen(part)
 	switch {
-	case w.Append || w.Direct || part.from < 0:
+	case w.Append || w.Direct || w.Sync || part.from < 0:
 	case goesOn:
 		call.to = s.callEnd
 		n, err = in.pinStripes(ctx, call)
@@ -171,6 +171,14 @@ func (in *inode) striped() bool {
 	defer l.mu.Unlock()
 	n := l.inodes[in.ino]
 	return n != nil && n.stripes != nil
+}
+
+// endStripes has the leader recall all stripe leases on the file, if this client has one.
+func (in *inode) endStripes(ctx context.Context) (err error) {
+	if in.striped() {
+		_, err = in.fs.GetAttr(ctx, in.ino)
+	}
+	return err
 }
 
 // mayBeMapped reports whether a recall would make the kernel drop pages. The kernel then discards the attributes whose request

@@ -69,6 +69,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 	if w.Direct {
 		in.fs.leases.disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}
+	w.Sync = w.Sync || f.flags&flagDsync != 0
 	f.striping.note(u.span)
 	n, kill, err := f.writeLeased(ctx, u, p, off, w)
 	finding := ctx
@@ -90,7 +91,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 		n, kill, err = f.writeLeased(ctx, u, p, off, w)
 	}
 	in.unlockWriting()
-	if n > 0 && (kill || w.Sync || f.flags&flagDsync != 0) {
+	if n > 0 && (kill || w.Sync) {
 		if err := f.Fsync(ctx, true); err != nil {
 			return 0, err
 		}

@@ -16,7 +16,7 @@
 //	fileSystem.gate > TakeoverState.mu, namesLog.mu, newRoot.mu, takersStripe.mu, umountHold.backMu, umountHold.mu
 //	fileSystem.gate > appendOrder.turn > appendOrder.mu, writeCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
 //	fileSystem.gate > places.mu, movedFolders.mu, failedLookups.mu, callers.mu, orders.mu, rollbacks.mu, lastLookup.mu
-//	fileSystem.gate > pushStripe.mu, unopened.mu
+//	fileSystem.gate > pushStripe.mu, unopened.mu, readers.mu, waitingRequests.mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu
 package fuse

@@ -4,8 +4,6 @@ import (
 	"io"
 	"os"
 
-	"golang.org/x/sys/unix"
-
 	"dfs"
 	"dfs/chunk/record"
 	"dfs/rpc"
@@ -43,7 +41,7 @@ type inMemory struct{ file *os.File }
 
 // ReadAt implements io.ReaderAt.
 func (m inMemory) ReadAt(p []byte, off int64) (int, error) {
-	n, err := unix.Preadv2(int(m.file.Fd()), [][]byte{p}, off, unix.RWF_NOWAIT)
+	n, err := readCached(m.file, p, off)
 	if err == nil && n == len(p) {
 		return n, nil
 	}

@@ -5,14 +5,15 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"dfs/internal/virtualtime"
 )
 
 func TestLazyEndsAsAnOrdinaryContext(t *testing.T) {
 	for _, waits := range []bool{false, true} {
 		for _, want := range []error{context.Canceled, context.DeadlineExceeded, io.EOF} {
-			synctest.Test(t, func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) {
 				parent, end := context.WithCancelCause(t.Context())
 				defer end(nil)
 				ctx, cancel := Bound(parent, time.Second)

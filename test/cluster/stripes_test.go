@@ -105,7 +105,9 @@ func TestStripedWritesAgreeWithAByteSlice(t *testing.T) {
 				r.set(ino, client.SetAttr{Mode: new(uint32(0o666))})
 			case 4:
 				r.ok("fsync", r.f.Fsync(t.Context(), false))
-				stripes(2)
+				for _, other := range ranks {
+					is(other.user, "all bytes are written back", other.f.Clean(), true)
+				}
 			case 5: // each writes the stripes of its neighbour again
 				at -= (run*count - 1) * size
 				stripes(run)

@@ -90,7 +90,7 @@ var importers = map[string]string{
 	"go.yaml.in/yaml":                        "cmd/dfs",
 	"golang.org/x/sync":                      "s3/gateway rpc meta/copies cmd/dfs meta/repair meta/rewrite meta/server chunk/server chunk client client/append",
 	"golang.org/x/net":                       "internal/page s3/gateway",
-	"golang.org/x/sys":                       "internal/clock internal/disk internal/machine internal/mountinfo rpc client fuse cmd/*",
+	"golang.org/x/sys":                       "internal/clock internal/disk internal/machine internal/mountinfo rpc client/fetch fuse cmd/*",
 	"github.com/versity/versitygw":           "s3/gateway s3/policy",
 	"github.com/aws/aws-sdk-go-v2":           "s3/gateway",
 	"github.com/gofiber/fiber":               "s3/gateway",
