@@ -14,6 +14,7 @@ import (
 
 // exchange is the memory for one request of the kernel and its reply.
 type exchange struct {
+	buffers *requestBuffers
 	request []byte
 	large   *requestBuffer // has the request, unless small has it
 	small   [2 * dfs.PageBytes]byte
@@ -25,14 +26,42 @@ type exchange struct {
 // requestBuffer has room for the largest request. The kernel reads into no smaller one.
 type requestBuffer [writeBytes + dfs.PageBytes]byte
 
-var (
-	exchanges      = sync.Pool{New: func() any { return new(exchange) }}
-	requestBuffers = sync.Pool{New: newRequestBuffer}
-)
+var exchanges = sync.Pool{New: func() any { return new(exchange) }}
+
+// requestBuffers has the free ones. Those in kept outlive a collection, because a new one costs as much as a hundred requests.
+type requestBuffers struct {
+	kept chan *requestBuffer
+	more sync.Pool
+}
+
+func newRequestBuffers(kept int) *requestBuffers {
+	p := &requestBuffers{kept: make(chan *requestBuffer, kept), more: sync.Pool{New: func() any { return newRequestBuffer() }}}
+	for range kept {
+		p.put(newRequestBuffer())
+	}
+	return p
+}
+
+func (p *requestBuffers) get() *requestBuffer {
+	select {
+	case b := <-p.kept:
+		return b
+	default:
+		return p.more.Get().(*requestBuffer)
+	}
+}
+
+func (p *requestBuffers) put(b *requestBuffer) {
+	select {
+	case p.kept <- b:
+	default:
+		p.more.Put(b)
+	}
+}
 
 // newRequestBuffer touches the memory. A thread that is being killed may still take a request. If the kernel cannot copy the
 // request, because a page is missing, it fails with EIO. Else the kernel sends it again to the next process.
-func newRequestBuffer() any {
+func newRequestBuffer() *requestBuffer {
 	b := new(requestBuffer)
 	for at := 0; at < len(b); at += dfs.PageBytes {
 		b[at] = 1
@@ -42,7 +71,7 @@ func newRequestBuffer() any {
 
 // receive waits for a request.
 func (x *exchange) receive(device int) error {
-	b := requestBuffers.Get().(*requestBuffer)
+	b := x.buffers.get()
 	n, err := unix.Read(device, b[:])
 	for err == unix.EINTR || err == unix.ENOENT { // ENOENT: its caller has given the request up
 		n, err = unix.Read(device, b[:])
@@ -56,7 +85,7 @@ func (x *exchange) receive(device int) error {
 		x.request, x.large = b[:n], b
 	default: // thousands of small requests may wait for the cluster
 		x.request = x.small[:copy(x.small[:], b[:n])]
-		requestBuffers.Put(b)
+		x.buffers.put(b)
 	}
 	return nil
 }
@@ -104,7 +133,7 @@ func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
 
 func (x *exchange) free() {
 	if x.large != nil {
-		requestBuffers.Put(x.large)
+		x.buffers.put(x.large)
 	}
 	x.request, x.large, x.in[0], x.out[1] = nil, nil, nil, nil
 }

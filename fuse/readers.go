@@ -31,6 +31,7 @@ type readers struct {
 	logger   *slog.Logger
 	ended    func() // called when the connection has ended
 	spare    int    // the most readers that wait for a request
+	buffers  *requestBuffers
 	all      sync.WaitGroup
 
 	mu       sync.Mutex
@@ -46,10 +47,11 @@ type readers struct {
 
 // Bounds of a reader that works alone.
 const (
-	aloneAfter = 8                    // requests in a row
-	aloneBytes = 64 << 10             // of a request or its reply
-	aloneStuck = 2 * time.Millisecond // a handler that takes longer waits for something, without having said so
-	yieldEvery = 5 * time.Millisecond // Go takes the processor from a goroutine that has not yielded for 10 ms
+	fewProcessors = 2                    // with so few it serves all programs, which need the other processor
+	aloneAfter    = 8                    // requests in a row
+	aloneBytes    = 64 << 10             // of a request or its reply
+	aloneStuck    = 2 * time.Millisecond // a handler that takes longer waits for something, without having said so
+	yieldEvery    = 5 * time.Millisecond // Go takes the processor from a goroutine that has not yielded for 10 ms
 )
 
 // Numbers of the kernel's protocol that go-fuse does not export.
@@ -65,9 +67,14 @@ const (
 	codeReadDirPlus = 44
 )
 
+// prepare comes before the first request.
+func (s *readers) prepare() {
+	s.spare = min(max(runtime.GOMAXPROCS(0), fewProcessors), 16)
+	s.buffers = newRequestBuffers(s.spare + 2)
+}
+
 // serve returns when the connection has ended, and all handlers have returned. Without a protocol it returns at once.
 func (s *readers) serve() {
-	s.spare = min(max(runtime.GOMAXPROCS(0), 2), 16)
 	s.waits()
 	s.all.Wait()
 }
@@ -99,7 +106,7 @@ func (s *readers) took(h *gofuse.InHeader, bytes int) {
 	forgets := h.Opcode == codeForget || h.Opcode == codeBatchForget // the kernel sends any number of them without waiting
 	switch {
 	case forgets || h.Opcode == codeRelease: // they name no thread
-	case h.Pid == s.caller && h.Pid != 0 && bytes <= aloneBytes:
+	case (h.Pid == s.caller && h.Pid != 0 || s.spare == fewProcessors) && bytes <= aloneBytes:
 		s.run = min(s.run+1, aloneAfter)
 	default:
 		s.caller, s.run = h.Pid, 0
@@ -141,6 +148,7 @@ func (s *readers) answered() (again, alone bool) {
 func (s *readers) read() {
 	x := exchanges.Get().(*exchange)
 	defer exchanges.Put(x)
+	x.buffers = s.buffers
 	yielded := time.Now()
 	for again, alone := true, false; again; again, alone = s.answered() {
 		if alone && time.Since(yielded) > yieldEvery {

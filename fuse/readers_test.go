@@ -34,6 +34,7 @@ func TestStuckHandlerOfALoneReaderHoldsNobodyUp(t *testing.T) {
 	defer unix.Close(pair[0])
 	kernel, links := pair[1], stuckLinks{gofuse.NewDefaultRawFileSystem(), make(chan struct{})}
 	s := &readers{device: pair[0], protocol: gofuse.NewProtocolServer(links, &gofuse.MountOptions{}), logger: slog.New(slog.DiscardHandler), ended: func() {}}
+	s.prepare()
 	var serving sync.WaitGroup
 	serving.Go(s.serve)
 	defer serving.Wait()

@@ -115,6 +115,7 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 		return nil, fmt.Errorf("the kernel's first message: %w", unix.Errno(status))
 	}
 	fs.readers = readers{device: pair[0], protocol: protocol, logger: fs.logger, ended: fs.stop}
+	fs.readers.prepare()
 	return srv, unix.Dup3(int(device.Fd()), pair[0], unix.O_CLOEXEC)
 }
 
