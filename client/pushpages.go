@@ -1,6 +1,9 @@
 package client
 
-import "dfs/rpc"
+import (
+	"dfs"
+	"dfs/rpc"
+)
 
 // pushBytes is the size of the largest file that the kernel gets with its open.
 const pushBytes = 128 << 10
@@ -15,6 +18,9 @@ func (f *File) PushPages(store func([]byte) bool) bool {
 	size := f.KnownSize()
 	if size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
 		return false
+	}
+	if attr, _ := l.attr(in.ino); in.fs.cfg.Atime == Relatime && in.fs.cfg.Restrict&dfs.ReadOnly == 0 && attr.AtimeDue(in.fs.time()) {
+		return false // the kernel would ask for the new access time in place of the bytes
 	}
 	select {
 	case in.writing <- struct{}{}: // stored bytes would undo a truncation

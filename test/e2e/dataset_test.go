@@ -59,7 +59,7 @@ func TestKernelReadsAMountedSnapshotByItself(t *testing.T) {
 func TestSmallFilesComeWithTheirOpen(t *testing.T) {
 	t.Parallel()
 	const files = 200
-	dir, m := folder(t), shared.get(t).mount(t)
+	dir, m := folder(t), shared.get(t).mount(t, "noatime")
 	seen := filepath.Join(m.dir, filepath.Base(dir))
 	for round, size := range []int{5000, 5000, 100, 9000} { // the kernel has old pages of each size
 		for i := range files {
