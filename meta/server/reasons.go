@@ -56,7 +56,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	if len(out.Servers) > 0 {
 		d.groups(snap.unused)
 	}
-	d.repair()
+	d.repair(out.Repair.GetLost() > 0 && s.keepsUnknown())
 	d.leader()
 	d.masters()
 	if len(out.Servers) > 0 {
@@ -174,12 +174,12 @@ func (d *diagnosis) groups(unused dfs.Layout) {
 	}
 }
 
-// repair looks for missing fragments.
-func (d *diagnosis) repair() {
+// repair looks for missing fragments. restored says that the metadata comes from a backup.
+func (d *diagnosis) repair(restored bool) {
 	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
 	if r := d.Repair; r.GetLost() > 0 && down {
 		d.say("CHUNKS_UNREADABLE", critical, "bring the servers that are down back; dfs check --quick names the files", "%d chunks cannot be read as long as servers are down", r.Lost)
-	} else if r.GetLost() > 0 && d.s.keepsUnknown() {
+	} else if r.GetLost() > 0 && restored {
 		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --quick names the files",
 			"%d chunks of the restored metadata cannot be read, although all servers are up", r.Lost)
 	} else if r.GetLost() > 0 {
