@@ -2,24 +2,13 @@ package fuse
 
 import (
 	"log/slog"
-	"os"
 	"runtime"
-	"strconv"
 	"sync"
 	"time"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 )
-
-func knob(n string, d int) int {
-	if v, err := strconv.Atoi(os.Getenv(n)); err == nil {
-		return v
-	}
-	return d
-}
-
-var kRaw, kSpin, kYield, kAny = knob("KRAW", 300), knob("KSPIN", 0), knob("KYIELD", 0), knob("KANY", 0)
 
 // readers is the goroutines that read the kernel's requests and answer them.
 //
