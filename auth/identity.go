@@ -22,13 +22,15 @@ const (
 	Master
 	Viewer // an admin that changes nothing
 	Admin
-	S3 // a gateway: a mount that also reads the secrets of access keys
+	S3   // a gateway: a mount that also reads the secrets of access keys
+	CSI  // a controller: it manages the volumes in its area
+	Node // a machine of a controller: a mount of each volume that it is admitted to
 )
 
-var roleNames = [...]string{"stranger", "mount", "chunk", "master", "viewer", "admin", "s3"}
+var roleNames = [...]string{"stranger", "mount", "chunk", "master", "viewer", "admin", "s3", "csi", "node"}
 
 // IsClient reports whether programs with this role serve files to users. Only they can be limited.
-func (r Role) IsClient() bool { return r == Mount || r == S3 }
+func (r Role) IsClient() bool { return r == Mount || r == S3 || r == Node }
 
 func (r Role) String() string {
 	if int(r) < len(roleNames) {
@@ -54,6 +56,7 @@ type Identity struct {
 	Cluster  dfs.ClusterID
 	Restrict dfs.Restrictions // what a mount may not do
 	Area     dfs.Ino          // a mount sees nothing outside this folder; 0: it sees everything
+	Node     string           // the name of a node. Its Area is the folder of its controller, and opens nothing
 }
 
 // Limited reports whether a mount lacks some rights of a mount.
@@ -69,6 +72,7 @@ const (
 	rightsPath  = "rights"
 	restrictKey = "restrict"
 	areaKey     = "area"
+	nodeKey     = "node"
 )
 
 // common returns the name that all daemons of a cluster have, for programs that compare names, such as Prometheus.
@@ -85,6 +89,9 @@ func (i Identity) rights() []*url.URL {
 	}
 	if i.Area != 0 {
 		v.Set(areaKey, strconv.FormatUint(uint64(i.Area), 10))
+	}
+	if i.Node != "" {
+		v.Set(nodeKey, i.Node)
 	}
 	return []*url.URL{{Scheme: domain, Opaque: rightsPath, RawQuery: v.Encode()}}
 }
@@ -116,6 +123,8 @@ func identityOf(c *x509.Certificate) (Identity, error) {
 		for key, values := range v {
 			n, err := strconv.ParseUint(values[0], 10, 64)
 			switch {
+			case key == nodeKey && role == Node && len(values) == 1:
+				i.Node = values[0]
 			case err != nil || len(values) != 1 || n == 0:
 				return bad("its rights cannot be read")
 			case key == restrictKey && n <= math.MaxUint32:
@@ -126,6 +135,9 @@ func identityOf(c *x509.Certificate) (Identity, error) {
 				return bad("it has rights that this version does not know")
 			}
 		}
+	}
+	if (role == CSI || role == Node) && i.Area == 0 || role == Node && i.Node == "" {
+		return bad("it names no folder or no node")
 	}
 	return i, nil
 }

@@ -2,12 +2,12 @@ package auth
 
 import "strings"
 
-// methods has the roles that may call each method. An admin and a gateway may call what a mount may, and a master everything. A chunk
-// server may see the state of the cluster, because root of its machine has no other certificate.
+// methods has the roles that may call each method. An admin, a gateway and a node may call what a mount may, and a master
+// everything. A chunk server may see the state of the cluster, because root of its machine has no other certificate.
 var methods = map[string][]Role{
-	"/dfs.auth.v1.Auth/Describe":    {Stranger, Mount, Chunk, Viewer, Admin},
-	"/dfs.auth.v1.Auth/Join":        {Stranger, Mount, Chunk, Viewer, Admin},
-	"/dfs.auth.v1.Auth/Renew":       {Mount, Chunk, Viewer, Admin},
+	"/dfs.auth.v1.Auth/Describe":    {Stranger, Mount, Chunk, Viewer, Admin, CSI},
+	"/dfs.auth.v1.Auth/Join":        {Stranger, Mount, Chunk, Viewer, Admin, CSI},
+	"/dfs.auth.v1.Auth/Renew":       {Mount, Chunk, Viewer, Admin, CSI},
 	"/dfs.auth.v1.Auth/Authority":   {Stranger}, // for masters, also while they have no certificate yet
 	"/dfs.auth.v1.Auth/Hold":        {Stranger}, // likewise
 	"/dfs.auth.v1.Auth/Enable":      {Admin},
@@ -56,7 +56,21 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Objects/RemoveAccessKey": {Admin},
 	"/dfs.meta.v1.Objects/AccessKeys":      {Viewer, Admin},
 
-	"/dfs.meta.v1.Cluster/Hello":        {Mount, Chunk, Viewer, Admin},
+	"/dfs.volume.v1.Volumes/CreateVolume":   {CSI},
+	"/dfs.volume.v1.Volumes/DeleteVolume":   {CSI, Admin},
+	"/dfs.volume.v1.Volumes/ExpandVolume":   {CSI},
+	"/dfs.volume.v1.Volumes/GetVolume":      {CSI, Viewer, Admin},
+	"/dfs.volume.v1.Volumes/ListVolumes":    {CSI, Viewer, Admin},
+	"/dfs.volume.v1.Volumes/Capacity":       {CSI},
+	"/dfs.volume.v1.Volumes/CreateSnapshot": {CSI},
+	"/dfs.volume.v1.Volumes/DeleteSnapshot": {CSI, Admin},
+	"/dfs.volume.v1.Volumes/ListSnapshots":  {CSI, Viewer, Admin},
+	"/dfs.volume.v1.Volumes/SignNode":       {CSI},
+	"/dfs.volume.v1.Volumes/Admit":          {CSI},
+	"/dfs.volume.v1.Volumes/Withdraw":       {CSI},
+	"/dfs.volume.v1.Volumes/Admissions":     {CSI, Viewer, Admin},
+
+	"/dfs.meta.v1.Cluster/Hello":        {Mount, Chunk, Viewer, Admin, CSI},
 	"/dfs.meta.v1.Cluster/WatchMap":     {Mount, Chunk, Viewer, Admin},
 	"/dfs.meta.v1.Cluster/ReportServer": {Mount, Chunk, Admin},
 	"/dfs.meta.v1.Cluster/Join":         {Chunk},
@@ -142,7 +156,7 @@ func (r Role) MayCall(method string) bool {
 		return true
 	}
 	for _, allowed := range methods[method] {
-		if r == allowed || r == S3 && allowed == Mount {
+		if r == allowed || r.IsClient() && allowed == Mount {
 			return true
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	_ "dfs/proto/authpb"
 	_ "dfs/proto/chunkpb"
 	_ "dfs/proto/metapb"
+	_ "dfs/proto/volumepb"
 )
 
 // TestEveryMethodHasARow compares the table with all services of dfs. A new method needs a row with its roles.

@@ -43,6 +43,10 @@ type Config struct {
 
 	RestAfter time.Duration // an unused client returns its leases after so long, and sends few heartbeats; 0 is 2 min, negative is never
 	Gateway   bool          // the client wants a certificate of the role s3
+
+	// Volume names a volume that the node of Keys is admitted to: its id, or a path from the folder of the node's controller.
+	// The client then sees only that volume, and FS.Root is its top.
+	Volume string
 }
 
 // Defaults and limits of Config.
@@ -80,6 +84,8 @@ func (c *Config) complete() error {
 	switch {
 	case len(c.Masters) == 0:
 		return rpc.ErrNoMasters
+	case c.Volume != "" && c.Keys == nil:
+		return fmt.Errorf("volume %.100q: needs the keys of a node", c.Volume)
 	case c.OpTimeout < 0:
 		return fmt.Errorf("operation timeout %v: must be positive", c.OpTimeout)
 	case c.DirtyBytes < dirtyBytesMin:

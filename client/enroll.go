@@ -37,6 +37,9 @@ func (fs *FS) program() *enroll.Program {
 	if fs.cfg.Gateway {
 		p.Role, p.Mountpoint = auth.S3, "" // it keeps its certificate at another address
 	}
+	if fs.cfg.Volume != "" {
+		p.Role, p.Dirs = auth.Node, []string{} // the node keeps its keys itself
+	}
 	return p
 }
 

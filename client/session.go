@@ -58,14 +58,14 @@ type session struct {
 func (fs *FS) openSession(ctx context.Context) (*session, error) {
 	last := fs.session.Load()
 	writes := last != nil && last.writes.Load() // files may be open for writing
-	req := &metapb.OpenSessionRequest{Host: fs.cfg.Host, Mountpoint: fs.cfg.Mountpoint, Version: fs.cfg.Version, Nonce: nonce.New(!writes), Restrict: uint32(fs.cfg.Restrict), Understands: features}
+	req := &metapb.OpenSessionRequest{Host: fs.cfg.Host, Mountpoint: fs.cfg.Mountpoint, Version: fs.cfg.Version, Nonce: nonce.New(!writes), Restrict: uint32(fs.cfg.Restrict), Understands: features, Volume: fs.cfg.Volume}
 	var reply *metapb.OpenSessionReply
 	err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).OpenSession(ctx, req)
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return nil, notAdmitted(err)
 	}
 	over, finish := context.WithCancel(context.Background()) //nolint:tidy // of the session, not of the call
 	s := &session{

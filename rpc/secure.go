@@ -183,6 +183,14 @@ var ErrRevoked = refusal(codes.PermissionDenied, revoked, "the certificate of th
 // yet that the cluster is open.
 func IsRevoked(err error) bool { return refusedAs(err, revoked) }
 
+// ErrNotAdmitted is the refusal of a node that has no admission to a volume.
+var ErrNotAdmitted = refusal(codes.FailedPrecondition, notAdmitted, "this node is not admitted to the volume")
+
+const notAdmitted = "NOT_ADMITTED"
+
+// IsNotAdmitted reports whether err is ErrNotAdmitted.
+func IsNotAdmitted(err error) bool { return refusedAs(err, notAdmitted) }
+
 // Admit decides whether a caller with a certificate may call a method, by the map of the cluster.
 func Admit(m *dfs.ClusterMap, caller auth.Identity, method string) error {
 	switch {

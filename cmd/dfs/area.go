@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"dfs"
+	"dfs/client"
 	"dfs/internal/cli"
 	"dfs/internal/wait"
 	"dfs/proto/authpb"
@@ -56,4 +60,25 @@ func (g *global) folder(ctx context.Context, path string) (uint64, error) {
 		return 0, cli.Usagef("--path=%s: want a folder below the root of the file system", path)
 	}
 	return r.Ino, nil
+}
+
+// makeFolder makes a folder and those above it, unless it exists. Only root may enter a new one.
+func (g *global) makeFolder(ctx context.Context, path string) error {
+	const mode = 0o700
+	if _, err := g.folder(ctx, path); !errors.Is(err, dfs.ENOENT) && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if _, err := mountOf(path); err == nil {
+		return os.MkdirAll(path, mode)
+	}
+	addrs, err := g.addresses(ctx, "")
+	if err != nil {
+		return err
+	}
+	c, err := client.Dial(ctx, client.Config{Masters: addrs, Keys: g.used, OpTimeout: g.timeout})
+	if err != nil {
+		return err
+	}
+	_, err = c.MkdirAll(ctx, dfs.Cred{}, filepath.Join("/", path), mode)
+	return errors.Join(err, c.Close())
 }

@@ -61,11 +61,14 @@ addresses of the masters. Keep it secret until it ends: any program that has it 
 
 --ro, --root-squash and --path make a token for mounts, or with --role s3 for gateways.
 A gateway can read the secrets of the S3 keys within its folder. A master gets the key of the
-authority, and so all rights.`,
+authority, and so all rights.
+
+--role csi --path FOLDER makes the token of the Kubernetes driver, and the folder for its volumes.`,
 		Example: `  dfs auth token --role mount --uses 1
   dfs auth token --ro --path /home/ann                   # mounts that read this folder only
   dfs auth token --role chunk,mount --for 1h             # a new machine with disks
   dfs auth token --role master --for 10m
+  dfs auth token --role csi --path /k8s                  # the Kubernetes driver
   dfs auth token --role admin --name ann --uses 1        # dfs for a person on another machine`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -86,7 +89,12 @@ authority, and so all rights.`,
 				if err != nil {
 					return cli.Usagef("--role: %w", err)
 				}
-				if limited && !role.IsClient() {
+				switch {
+				case role == auth.Node:
+					return cli.Usagef("--role node: a node gets its certificate from its controller: use --role csi")
+				case role == auth.CSI && (path == "" || readOnly || squash || len(roles) > 1):
+					return cli.Usagef("--role csi: needs --path, the folder for its volumes, and takes no other role or limit")
+				case limited && !role.IsClient() && role != auth.CSI:
 					return cli.Usagef("--ro, --root-squash and --path limit only mounts, and the role %s would have all its rights: use --role mount", role)
 				}
 				req.Roles = append(req.Roles, uint32(role))
@@ -96,6 +104,11 @@ authority, and so all rights.`,
 			}
 			if squash {
 				req.Restrict |= uint32(dfs.SquashRoot)
+			}
+			if slices.Contains(req.Roles, uint32(auth.CSI)) {
+				if err := g.makeFolder(cmd.Context(), path); err != nil {
+					return err
+				}
 			}
 			if path != "" {
 				if req.Area, err = g.prepareArea(cmd, path); err != nil {
@@ -121,7 +134,7 @@ authority, and so all rights.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringSliceVar(&roles, "role", []string{"chunk", "mount"}, "what the token admits: master, chunk, mount, s3, admin or viewer")
+	f.StringSliceVar(&roles, "role", []string{"chunk", "mount"}, "what the token admits: master, chunk, mount, s3, csi, admin or viewer")
 	f.StringVar(&valid, "for", "24h", "how long the token is valid")
 	f.Uint32Var(&uses, "uses", 0, "how many programs it admits; 0, the default, is any number")
 	f.BoolVar(&readOnly, "ro", false, "mounts with it cannot change anything")
@@ -194,12 +207,15 @@ func (g *global) fetchAuth(ctx context.Context) (v authView, err error) {
 	}
 	for i, t := range r.Tokens {
 		var roles []string
+		limited := auth.Mount
 		for _, role := range t.Roles {
-			roles = append(roles, auth.Role(role).String())
+			if roles = append(roles, auth.Role(role).String()); auth.Role(role) == auth.CSI {
+				limited = auth.CSI
+			}
 		}
 		what := "-"
 		if t.Restrict != 0 || t.Area != 0 {
-			what = rights(auth.Mount, dfs.Restrictions(t.Restrict), string(t.Path))
+			what = rights(limited, dfs.Restrictions(t.Restrict), string(t.Path))
 		}
 		v.Tokens = append(v.Tokens, tokenOpen{Number: r.Numbers[i], Name: string(t.Name), Roles: strings.Join(roles, ","), Rights: what, Uses: t.Uses, Ends: t.Ends})
 	}
@@ -218,7 +234,12 @@ func hasEnded(c *authpb.Certificate, authorities []string) bool {
 
 // rights describes what a mount may do.
 func rights(role auth.Role, r dfs.Restrictions, path string) string {
-	if !role.IsClient() {
+	switch {
+	case role == auth.CSI:
+		return "volumes in " + path
+	case role == auth.Node:
+		return "admitted volumes in " + path
+	case !role.IsClient():
 		return "-"
 	}
 	text := "write"

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -19,13 +18,12 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/auth"
 	"dfs/client"
+	"dfs/internal/adminclient"
 	"dfs/internal/cli"
-	"dfs/internal/enroll"
 	"dfs/internal/input"
 	"dfs/internal/machine"
 	"dfs/internal/mountinfo"
@@ -96,34 +94,27 @@ func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 	return addrs, g.checkMount(ctx, addrs)
 }
 
-// pool returns connections with the admin's certificate, if the cluster has certificates.
-func (g *global) pool(ctx context.Context, addrs []string) (*rpc.Pool, error) {
-	pool := rpc.NewPool(0, nil)
-	ring, err := g.ring(ctx, addrs)
-	if err != nil {
-		return nil, errors.Join(err, pool.Close())
+// connect returns a client with the admin's certificate, if the cluster has certificates.
+func (g *global) connect(addrs []string) *adminclient.Client {
+	cfg := adminclient.Config{Masters: addrs, Token: g.token, Keys: g.keys, Timeout: g.timeout, MasterDirs: masterDirs()}
+	if settings, err := machine.ReadVariables(machine.Chunk.Settings); err == nil && g.keys == nil { // only root may read them
+		cfg.Spare, _ = chunkKeys(settings.Folders()) // without them the masters say what to do
 	}
-	pool.Secure(ring)
-	g.used = ring
-	return pool, nil
+	return adminclient.New(cfg)
+}
+
+// withExitCode gives the timeout of a call its exit code.
+func withExitCode(err error) error {
+	if late := new(adminclient.TimeoutError); errors.As(err, &late) {
+		return &cli.ExitCode{Code: cli.ExitTimeout, Err: err}
+	}
+	return err
 }
 
 // lacksRole reports whether the masters would refuse a method to the certificates of the last call. They log each refusal.
 func (g *global) lacksRole(method string) bool {
 	all := g.used.All()
 	return len(all) > 0 && !slices.ContainsFunc(all, func(k *auth.Keys) bool { return k.Role.MayCall(method) })
-}
-
-func (g *global) ring(ctx context.Context, addrs []string) (*auth.Ring, error) {
-	if g.keys != nil {
-		return g.keys, nil
-	}
-	host, _ := os.Hostname() // for people
-	p := enroll.Program{Enroll: rpc.Enroll{Masters: addrs, Token: g.token, Role: auth.Admin, Host: host, MasterDirs: masterDirs()}}
-	if settings, err := machine.ReadVariables(machine.Chunk.Settings); err == nil { // only root may read them
-		p.Spare, _ = chunkKeys(settings.Folders()) // without them the masters say what to do
-	}
-	return p.RingSoon(ctx)
 }
 
 // masterDirs returns the folder of the master that 'dfs setup' has made on this machine, if there is one.
@@ -143,25 +134,11 @@ func (g *global) leader(ctx context.Context, path string, fn func(context.Contex
 	if err != nil {
 		return err
 	}
-	bounded, cancel := context.WithTimeout(ctx, g.timeout)
-	defer cancel()
-	pool, err := g.pool(bounded, addrs)
-	if err != nil {
-		return err
-	}
-	defer pool.Close()
-	masters := rpc.NewMasters(pool, addrs, slog.New(slog.DiscardHandler))
-	defer masters.Close()
-	err = masters.Call(rpc.WithLogin(bounded, login()), fn)
-	switch {
-	case err == nil || rpc.IsVerdict(err):
-		return err
-	case ctx.Err() != nil:
-		return errors.New("interrupted while waiting for the cluster")
-	case bounded.Err() != nil:
-		return &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("no answer from the cluster within %v: %w", g.timeout, err)}
-	}
-	return ownWords(err)
+	c := g.connect(addrs)
+	defer c.Close()
+	err = c.Call(rpc.WithLogin(ctx, login()), fn)
+	g.used = c.Keys()
+	return withExitCode(err)
 }
 
 // login returns the person who has become root by sudo or su; empty if there is none.
@@ -176,42 +153,15 @@ func login() string {
 	return ""
 }
 
-// refusal is a master's refusal, without what gRPC adds to the text.
-type refusal struct{ status *status.Status }
-
-func (r refusal) Error() string { return r.status.Message() }
-
-// GRPCStatus gives status.Code the code of the refusal.
-func (r refusal) GRPCStatus() *status.Status { return r.status }
-
-// ownWords removes what gRPC adds to the text of a master's error. It leaves an error that wraps
-// such a one, because that one says more.
-func ownWords(err error) error {
-	if s, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
-		return refusal{s.GRPCStatus()}
-	}
-	return err
-}
-
 // adminStream is admin for a reply that comes as a stream, without a time limit.
 func (g *global) adminStream(ctx context.Context, path string, fn func(context.Context, adminpb.AdminClient) error) error {
 	addrs, err := g.addresses(ctx, path)
 	if err != nil {
 		return err
 	}
-	find, cancel := context.WithTimeout(ctx, g.timeout)
-	defer cancel()
-	pool, err := g.pool(find, addrs)
-	if err != nil {
-		return err
-	}
-	defer pool.Close()
-	masters := rpc.NewMasters(pool, addrs, slog.New(slog.DiscardHandler))
-	defer masters.Close()
-	if _, err := masters.Leader(find); err != nil {
-		return &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("no answer from the cluster within %v: %w", g.timeout, err)}
-	}
-	return ownWords(masters.CallStream(rpc.WithLogin(ctx, login()), func(ctx context.Context, conn *grpc.ClientConn) error {
+	c := g.connect(addrs)
+	defer c.Close()
+	return withExitCode(c.Stream(rpc.WithLogin(ctx, login()), func(ctx context.Context, conn *grpc.ClientConn) error {
 		return fn(ctx, adminpb.NewAdminClient(conn))
 	}))
 }

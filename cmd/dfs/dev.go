@@ -268,12 +268,7 @@ const healthyTimeout = 2 * time.Minute
 func (d *dev) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healthyTimeout)
 	defer cancel()
-	pool, err := (&global{}).pool(ctx, d.masters)
-	if err != nil {
-		return err
-	}
-	defer pool.Close()
-	masters := rpc.NewMasters(pool, d.masters, d.logger)
+	masters := (&global{timeout: healthyTimeout}).connect(d.masters)
 	defer masters.Close()
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -157,19 +156,9 @@ func (g *global) backup(ctx context.Context, name string, keep time.Duration) (c
 			return c, err
 		}
 	}
-	find, cancel := context.WithTimeout(ctx, g.timeout)
-	defer cancel()
-	pool, err := g.pool(find, addrs)
-	if err != nil {
-		return c, err
-	}
-	defer pool.Close()
-	masters := rpc.NewMasters(pool, addrs, slog.New(slog.DiscardHandler))
+	masters := g.connect(addrs)
 	defer masters.Close()
-	if _, err := masters.Leader(find); err != nil {
-		return c, &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("no answer from the cluster within %v: %w", g.timeout, err)}
-	}
-	err = masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	err = masters.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		if err := errors.Join(part.Truncate(0), seekStart(part)); err != nil {
 			return err
 		}
@@ -188,7 +177,7 @@ func (g *global) backup(ctx context.Context, name string, keep time.Duration) (c
 		return err
 	})
 	if err != nil {
-		return c, err
+		return c, withExitCode(err)
 	}
 	if err := part.Sync(); err != nil {
 		return c, err

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/adminclient"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -55,18 +56,19 @@ func (g *global) pageLink(ctx context.Context) (*adminpb.PageLinkReply, error) {
 	}
 	bounded, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
-	pool, err := g.pool(bounded, addrs)
+	c := g.connect(addrs)
+	defer c.Close()
+	pool, err := c.Pool(bounded)
 	if err != nil {
 		return nil, err
 	}
-	defer pool.Close()
 	errs := []error{errors.New("no master gives a link")}
 	for _, addr := range addrs {
 		r, err := linkOf(ctx, pool, addr, max(g.timeout/time.Duration(len(addrs)), time.Second))
 		if err == nil {
 			return r, nil
 		}
-		errs = append(errs, fmt.Errorf("%s: %w", addr, ownWords(err)))
+		errs = append(errs, fmt.Errorf("%s: %w", addr, adminclient.OwnWords(err)))
 	}
 	return nil, errors.Join(errs...)
 }

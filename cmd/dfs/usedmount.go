@@ -2,13 +2,13 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"dfs/internal/adminclient"
 	"dfs/internal/cli"
 	"dfs/internal/input"
 	"dfs/internal/mountinfo"
@@ -59,16 +59,17 @@ func (g *global) checkMount(ctx context.Context, addrs []string) error {
 	}
 	find, cancel := context.WithTimeout(ctx, g.timeout)
 	defer cancel()
-	pool, err := g.pool(find, addrs)
+	c := g.connect(addrs)
+	defer c.Close()
+	pool, err := c.Pool(find)
 	if err != nil {
 		return err
 	}
-	defer pool.Close()
 	if err := findLeader(find, pool, addrs); err != nil {
 		if find.Err() != nil {
-			return &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("no answer from the cluster within %v: %w", g.timeout, err)}
+			return &cli.ExitCode{Code: cli.ExitTimeout, Err: &adminclient.TimeoutError{After: g.timeout, Err: err}}
 		}
-		return ownWords(err)
+		return adminclient.OwnWords(err)
 	}
 	// The mount may know the same masters by other names. The pool refuses masters of a second cluster.
 	if len(own) == 0 || findLeader(find, pool, own) != nil {

@@ -56,7 +56,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		return nil, err
 	}
 	role := auth.Role(req.Role)
-	if req.Role < uint32(auth.Mount) || req.Role > uint32(auth.S3) || len(req.Name) > dfs.NameMax || len(req.Host) > dfs.NameMax {
+	if req.Role < uint32(auth.Mount) || req.Role > uint32(auth.CSI) || len(req.Name) > dfs.NameMax || len(req.Host) > dfs.NameMax {
 		return nil, status.Error(codes.InvalidArgument, "the request names no role, or its texts are too long")
 	}
 	if role != auth.Chunk && role != auth.Master {
@@ -70,6 +70,8 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		if err := s.itself(ctx, role, req.Id); status.Code(err) == codes.PermissionDenied {
 			return nil, err
 		}
+	case role == auth.CSI:
+		return nil, status.Error(codes.PermissionDenied, "a controller needs a token: run 'dfs auth token --role csi --path FOLDER'")
 	case rpc.Identity(ctx).Role == auth.Admin:
 		if err := s.genuine(ctx); err != nil {
 			return nil, err

@@ -81,6 +81,10 @@ func checkRoles(req *authpb.NewTokenRequest) error {
 	}
 	for _, n := range req.Roles {
 		switch {
+		case n == uint32(auth.CSI):
+			if req.Area == 0 || req.Restrict != 0 || len(req.Roles) > 1 {
+				return status.Error(codes.InvalidArgument, "the role csi needs a folder, and takes no other role or limit")
+			}
 		case n < uint32(auth.Mount) || n > uint32(auth.S3):
 			return status.Errorf(codes.InvalidArgument, "the leader knows no role %d", n)
 		case !auth.Role(n).IsClient() && (req.Restrict != 0 || req.Area != 0):
@@ -151,7 +155,7 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 		return refuse("was used already")
 	case !slices.Contains(t.Roles, uint32(role)):
 		return refuse(fmt.Sprintf("does not admit the role %s", role))
-	case !role.IsClient() && (t.Restrict != 0 || t.Area != 0): // an older leader has made it
+	case !role.IsClient() && role != auth.CSI && (t.Restrict != 0 || t.Area != 0): // an older leader has made it
 		return refuse("is limited, so it admits only mounts")
 	}
 	if t.Uses != unlimited {

@@ -1662,6 +1662,7 @@ type OpenSessionRequest struct {
 	Nonce         uint64                 `protobuf:"varint,4,opt,name=nonce,proto3" json:"nonce,omitempty"`             // random; a request with the same nonce returns the same session
 	Restrict      uint32                 `protobuf:"varint,5,opt,name=restrict,proto3" json:"restrict,omitempty"`       // changes that the session may not make; see dfs.Restrictions
 	Understands   uint32                 `protobuf:"varint,6,opt,name=understands,proto3" json:"understands,omitempty"` // features of the client
+	Volume        string                 `protobuf:"bytes,7,opt,name=volume,proto3" json:"volume,omitempty"`            // of a node: the volume that it is admitted to, as in dfs.volume.v1.AdmitRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1738,13 +1739,21 @@ func (x *OpenSessionRequest) GetUnderstands() uint32 {
 	return 0
 }
 
+func (x *OpenSessionRequest) GetVolume() string {
+	if x != nil {
+		return x.Volume
+	}
+	return ""
+}
+
 type OpenSessionReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	TtlNanos      int64                  `protobuf:"varint,2,opt,name=ttl_nanos,json=ttlNanos,proto3" json:"ttl_nanos,omitempty"`
 	Inodes        *IDRange               `protobuf:"bytes,3,opt,name=inodes,proto3" json:"inodes,omitempty"`
-	Chunks        *IDRange               `protobuf:"bytes,4,opt,name=chunks,proto3" json:"chunks,omitempty"` // sequence numbers of chunk ids
-	Area          uint64                 `protobuf:"varint,5,opt,name=area,proto3" json:"area,omitempty"`    // the session sees nothing outside this folder; 0: it sees everything
+	Chunks        *IDRange               `protobuf:"bytes,4,opt,name=chunks,proto3" json:"chunks,omitempty"`      // sequence numbers of chunk ids
+	Area          uint64                 `protobuf:"varint,5,opt,name=area,proto3" json:"area,omitempty"`         // the session sees nothing outside this folder; 0: it sees everything
+	Restrict      uint32                 `protobuf:"varint,6,opt,name=restrict,proto3" json:"restrict,omitempty"` // all that the session may not do
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1814,13 +1823,21 @@ func (x *OpenSessionReply) GetArea() uint64 {
 	return 0
 }
 
+func (x *OpenSessionReply) GetRestrict() uint32 {
+	if x != nil {
+		return x.Restrict
+	}
+	return 0
+}
+
 type MayUseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Certificate   uint64                 `protobuf:"varint,1,opt,name=certificate,proto3" json:"certificate,omitempty"` // of the mount
-	Area          uint64                 `protobuf:"varint,2,opt,name=area,proto3" json:"area,omitempty"`               // from that certificate
+	Area          uint64                 `protobuf:"varint,2,opt,name=area,proto3" json:"area,omitempty"`               // from that certificate. For a node the areas of its sessions count in its place
 	Chunk         uint64                 `protobuf:"fixed64,3,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	Ino           uint64                 `protobuf:"varint,4,opt,name=ino,proto3" json:"ino,omitempty"` // the file that the mount reads; 0: it wants to write the chunk
-	At            uint64                 `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`   // offset in that file
+	Ino           uint64                 `protobuf:"varint,4,opt,name=ino,proto3" json:"ino,omitempty"`   // the file that the mount reads; 0: it wants to write the chunk
+	At            uint64                 `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`     // offset in that file
+	Node          bool                   `protobuf:"varint,6,opt,name=node,proto3" json:"node,omitempty"` // the certificate has that role
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1888,6 +1905,13 @@ func (x *MayUseRequest) GetAt() uint64 {
 		return x.At
 	}
 	return 0
+}
+
+func (x *MayUseRequest) GetNode() bool {
+	if x != nil {
+		return x.Node
+	}
+	return false
 }
 
 type MayUseReply struct {
@@ -8985,7 +9009,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x14\n" +
 	"\x05width\x18\x03 \x01(\x04R\x05width\x12\x12\n" +
-	"\x04step\x18\x04 \x01(\x04R\x04step\"\xb6\x01\n" +
+	"\x04step\x18\x04 \x01(\x04R\x04step\"\xce\x01\n" +
 	"\x12OpenSessionRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1e\n" +
 	"\n" +
@@ -8994,19 +9018,22 @@ const file_meta_proto_rawDesc = "" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x14\n" +
 	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x1a\n" +
 	"\brestrict\x18\x05 \x01(\rR\brestrict\x12 \n" +
-	"\vunderstands\x18\x06 \x01(\rR\vunderstands\"\xb9\x01\n" +
+	"\vunderstands\x18\x06 \x01(\rR\vunderstands\x12\x16\n" +
+	"\x06volume\x18\a \x01(\tR\x06volume\"\xd5\x01\n" +
 	"\x10OpenSessionReply\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1b\n" +
 	"\tttl_nanos\x18\x02 \x01(\x03R\bttlNanos\x12,\n" +
 	"\x06inodes\x18\x03 \x01(\v2\x14.dfs.meta.v1.IDRangeR\x06inodes\x12,\n" +
 	"\x06chunks\x18\x04 \x01(\v2\x14.dfs.meta.v1.IDRangeR\x06chunks\x12\x12\n" +
-	"\x04area\x18\x05 \x01(\x04R\x04area\"}\n" +
+	"\x04area\x18\x05 \x01(\x04R\x04area\x12\x1a\n" +
+	"\brestrict\x18\x06 \x01(\rR\brestrict\"\x91\x01\n" +
 	"\rMayUseRequest\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\x04R\vcertificate\x12\x12\n" +
 	"\x04area\x18\x02 \x01(\x04R\x04area\x12\x14\n" +
 	"\x05chunk\x18\x03 \x01(\x06R\x05chunk\x12\x10\n" +
 	"\x03ino\x18\x04 \x01(\x04R\x03ino\x12\x0e\n" +
-	"\x02at\x18\x05 \x01(\x04R\x02at\"?\n" +
+	"\x02at\x18\x05 \x01(\x04R\x02at\x12\x12\n" +
+	"\x04node\x18\x06 \x01(\bR\x04node\"?\n" +
 	"\vMayUseReply\x12\x16\n" +
 	"\x06writes\x18\x01 \x01(\bR\x06writes\x12\x18\n" +
 	"\arecords\x18\x02 \x03(\rR\arecords\"\x9b\x03\n" +
