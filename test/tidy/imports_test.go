@@ -75,7 +75,7 @@ var table = []row{
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
 	{"csi/kube", "internal/wait"},
 	{"csi/plugin", ""},
-	{"csi/controller", "auth csi/kube csi/plugin rpc proto/* internal/adminclient internal/wait"},
+	{"csi/controller", "auth csi/kube csi/plugin rpc proto/* internal/adminclient internal/input internal/wait"},
 	{"csi/node", ". auth client csi/kube csi/plugin internal/disk internal/mounthost internal/mountinfo internal/wait"},
 	{"csi/cmd/*", "auth csi/* internal/*"},
 	{"fuse", ". client client/diskcache internal/activity internal/input internal/mountinfo internal/wait rpc"},

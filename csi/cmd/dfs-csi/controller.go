@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dfs/csi/controller"
+	"dfs/csi/kube"
+	"dfs/internal/admin"
+	"dfs/internal/cli"
+)
+
+func controllerCommand() *cobra.Command {
+	var (
+		flags                           driverFlags
+		cfg                             controller.Config
+		endpoint, account, healthListen string
+	)
+	cmd := daemon("controller", "Make and remove volumes, and admit nodes to them", func(ctx context.Context, logger *slog.Logger) (err error) {
+		if cfg.Identity, cfg.Token, cfg.Masters, err = flags.read(); err != nil {
+			return err
+		}
+		cfg.Socket, cfg.Logger, cfg.KeysSecret.Namespace = strings.TrimPrefix(endpoint, "unix://"), logger, os.Getenv("POD_NAMESPACE")
+		cfg.NodeAccount.Namespace, cfg.NodeAccount.Name, _ = strings.Cut(account, "/")
+		switch {
+		case cfg.KeysSecret.Namespace == "":
+			return cli.Usagef("POD_NAMESPACE must be set")
+		case cfg.NodeAccount.Namespace == "" || cfg.NodeAccount.Name == "":
+			return cli.Usagef("--node-account=%.80q: want NAMESPACE/NAME", account)
+		}
+		if cfg.Kube, err = kube.InCluster(); err != nil {
+			return err
+		}
+		if healthListen != "" {
+			// The controller is healthy without masters too: a restart would not bring them back.
+			server, err := admin.Serve(admin.Config{Addr: healthListen, Health: func() error { return nil }, Guard: strangers{}})
+			if err != nil {
+				return err
+			}
+			defer server.Close()
+		}
+		return controller.Run(ctx, cfg)
+	})
+	flags.register(cmd, "addresses of the masters. The first start needs a token of the role csi before them: TOKEN@ADDRESS,...")
+	f := cmd.Flags()
+	f.StringVar(&endpoint, "endpoint", "unix:///csi/csi.sock", "socket for the sidecars")
+	f.StringVar(&cfg.KeysSecret.Name, "keys-secret", "dfs-csi-keys", "Secret in POD_NAMESPACE that keeps the controller's certificate")
+	f.StringVar(&account, "node-account", "", "service account of the node plugins, NAMESPACE/NAME")
+	f.StringVar(&healthListen, "health-listen", "", "address of /healthz; empty: none")
+	return cmd
+}
