@@ -174,7 +174,7 @@ func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode 
 		}
 		n.serial, n.by = max(n.serial, g.Serial), at
 		if g.Exclusive && g.Contested && !n.exclusive {
-			n.turn = newTurn()
+			n.turn = n.turn.next(g.Polled)
 		}
 		n.exclusive = n.exclusive || g.Exclusive
 		if g.Exclusive {

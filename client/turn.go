@@ -14,6 +14,7 @@ import (
 const (
 	turnMax   = 40 * time.Millisecond  // from the grant, if another client waits for a turn
 	turnBrief = 5 * time.Millisecond   // the same if the other client needs the inode for one call only
+	turnPolls = 400 * time.Millisecond // the same in a polled folder, if passing the lease on takes long
 	turnWaits = 200 * time.Millisecond // so much time for requests does not count for turnMax: the servers may be far away
 	turnIdle  = time.Millisecond       // without a use, if programs seem to be done
 	turnPause = 5 * time.Millisecond   // else: a busy machine makes programs pause
@@ -28,7 +29,8 @@ const (
 // leases.mu guards it.
 type turn struct {
 	began   time.Time
-	used    time.Time // the last change, or the last use of a file that came with the folder
+	longer  time.Duration // than turnMax
+	used    time.Time     // the last change, or the last use of a file that came with the folder
 	uses    int
 	waiting int           // requests under way for the program that has the turn
 	asked   time.Time     // since then
@@ -38,9 +40,15 @@ type turn struct {
 	files   []dfs.Ino     // that were renamed or linked into the folder; one more than turnFiles at most
 }
 
-func newTurn() *turn {
+// next returns the turn after t, which may be nil. In a polled folder it lasts twice as long as the program has waited for it.
+// So the program keeps two thirds of its time, however far or busy the leader is.
+func (t *turn) next(polled bool) *turn {
 	now := time.Now()
-	return &turn{began: now, used: now}
+	next := &turn{began: now, used: now}
+	if t != nil && polled && now.Sub(t.used) < wishTime {
+		next.longer = min(max(2*now.Sub(t.used), turnMax), turnPolls) - turnMax
+	}
+	return next
 }
 
 // age returns how much of turnMax is used up.
@@ -49,7 +57,7 @@ func (t *turn) age() time.Duration {
 	if t.waiting > 0 {
 		waited += time.Since(t.asked)
 	}
-	return time.Since(t.began) - min(waited, turnWaits)
+	return time.Since(t.began) - min(waited, turnWaits) - t.longer
 }
 
 // use keeps the turn going. The turn may be nil.

@@ -241,6 +241,22 @@ func polledRate(tb testing.TB, writer *client.FS, cred dfs.Cred, cr *crowd, ever
 // writers has the credentials with which a client makes changes itself, and those with which the leader does.
 var writers = map[string]dfs.Cred{"in-memory": root, "by-the-leader": {}}
 
+// Each turn costs the writer round trips. With turns of 40 ms it would wait for most of the time.
+func TestPollersLeaveAFarWriterHalfOfItsRate(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		const lag, every, work = 15 * time.Millisecond, 200 * time.Millisecond, 2 * time.Millisecond
+		wires := lagging(lag)
+		wires["client"] = &Wire{lag: lag}
+		c := Start(t, Options{Mem: true, Crowd: true, Wires: wires})
+		writer, cr := c.Client(), newCrowd(t, c, 40)
+		alone, polled := polledRate(t, writer, root, &crowd{}, every, 2*time.Second, work), polledRate(t, writer, root, cr, every, 6*time.Second, work)
+		if t.Logf("%.0f changes a second alone, %.0f beside pollers", alone, polled); polled < alone/2 {
+			t.Error("the pollers take more than half")
+		}
+	})
+}
+
 func TestPollersLeaveAWriterHalfOfItsRate(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
