@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -84,6 +85,7 @@ func (kp *Keeper) planMap(ctx context.Context, layouts []dfs.Layout, change func
 			op.Servers, next.Servers, m = servers, servers, &next
 		}
 	}
+	used = slices.AppendSeq(used, maps.Keys(layoutsOf(m))) // a policy has homes before its first use, and a drain waits for them too
 	changed, homes := kp.placed.Next(m, slices.Concat(used, []dfs.Layout{dfs.DefaultLayout}, layouts), kp.movable(m, filled), kp.replaceable(m))
 	for _, pg := range changed[:min(len(changed), homesMax)] {
 		h := meta.Home{PG: pg, Servers: homes[pg]}

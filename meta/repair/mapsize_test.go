@@ -123,3 +123,27 @@ func TestPolicyGetsAllItsGroupsThoughItsCallerGivesUp(t *testing.T) {
 		t.Errorf("%d homes: %v, %v", len(s.theMap().Home), errno, err)
 	}
 }
+
+func TestDrainMovesTheGroupsOfAPolicyThatNoFolderHasGot(t *testing.T) {
+	s := newStored(t)
+	kp := s.keeper()
+	unused, err := dfs.EC(2, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if errno, err := kp.PrepareLayout(t.Context(), unused, false); errno != dfs.OK || err != nil {
+		t.Fatal(errno, err)
+	}
+	if _, err := kp.ChangeMap(t.Context(), func(servers []dfs.Server) ([]dfs.Server, error) {
+		servers[0].State = dfs.ServerDrain
+		return servers, nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	m := s.theMap()
+	for pg, home := range m.Home {
+		if pg.Layout() == unused && slices.Contains(home, m.Servers[0].ID) {
+			t.Fatalf("group %v is still on the drained server", pg)
+		}
+	}
+}
