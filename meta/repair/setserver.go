@@ -203,7 +203,8 @@ func removable(m *dfs.ClusterMap, x *dfs.Server, st *State, force bool) error {
 	case st.Epoch != m.Epoch:
 		return status.Errorf(codes.FailedPrecondition, "the leader is still checking what depends on chunk server %s: try again in a few seconds", x.Name)
 	case pinned > 0:
-		return status.Errorf(codes.FailedPrecondition, "chunk server %[2]s may have the only copy of some data, in %[1]d placement groups: bring it or other servers back, or lose that data with --force", pinned, x.Name)
+		return status.Errorf(codes.FailedPrecondition, "chunk server %[2]s may have the only copy of some data, in %[1]d placement groups: bring it or other servers back, or lose that data with --force. "+
+			"After a restore, --force loses nothing of a server that was drained since the backup", pinned, x.Name)
 	}
 	return nil
 }
