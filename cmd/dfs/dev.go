@@ -61,6 +61,7 @@ of that machine loses the data.`,
 	f.StringVar(&o.dir, "dir", "dfs-dev", "folder of the cluster's data")
 	f.StringVar(&o.mount, "mount", "", "folder to mount the file system on; empty: no mount")
 	f.IntVar(&o.masters, "masters", 3, "number of masters: 1, 3 or 5")
+	cli.NumberOnly(f, "masters") // for all other commands, DFS_MASTERS has addresses
 	f.IntVar(&o.chunks, "chunk-servers", 3, "number of chunk servers")
 	f.DurationVar(&o.opTimeout, "op-timeout", time.Minute, "how long calls on the mount wait for the cluster")
 	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")

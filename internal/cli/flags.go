@@ -118,12 +118,22 @@ func EmptyCounts(flags *pflag.FlagSet, names ...string) {
 	}
 }
 
+const numberOnly = "dfs-number-only"
+
+// NumberOnly makes BindEnv ignore the variable of a flag unless it has a number.
+func NumberOnly(flags *pflag.FlagSet, name string) {
+	flags.Lookup(name).Annotations = map[string][]string{numberOnly: {}}
+}
+
 // BindEnv sets each flag from its environment variable, unless the command line has set it.
 func BindEnv(flags *pflag.FlagSet) error {
 	var failed error
 	flags.VisitAll(func(f *pflag.Flag) {
 		value, ok := os.LookupEnv(EnvName(f.Name))
 		if failed != nil || !ok || value == "" && f.Annotations[emptyCounts] == nil || f.Changed || f.Hidden || DescribesProgram(f.Name) {
+			return
+		}
+		if f.Annotations[numberOnly] != nil && strings.Trim(value, " 0123456789") != "" {
 			return
 		}
 		if err := flags.Set(f.Name, value); err != nil {
