@@ -29,12 +29,6 @@ const XattrPrefix = "user.s3."
 // Registry is no inode. A lease on this number covers all keys and buckets that a gateway has cached.
 const Registry dfs.Ino = 2
 
-// Serial is the number under which the cluster map lists an access key as revoked. made is in seconds.
-func Serial(id string, made int64) uint64 {
-	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(id), uint64(made)))
-	return binary.BigEndian.Uint64(sum[:])
-}
-
 // SnapshotMark stands between the names of a bucket and of a snapshot.
 const SnapshotMark = "--"
 

@@ -7,21 +7,19 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
-	"dfs"
 	"dfs/internal/disk"
 	"dfs/internal/wait"
+	"dfs/object"
 	"dfs/proto/authpb"
 )
 
 // A chunk server remembers which certificates are revoked. So it refuses them before it has reached a master, and masters
-// that were restored from an older backup learn them again.
+// that were restored from an older backup learn them again. It does the same for the last removed access keys of S3.
 
 // revokedFile is in each data folder.
 const revokedFile = "revoked"
@@ -37,6 +35,7 @@ const (
 type revocations struct {
 	known atomic.Pointer[map[uint64]bool] // nil: none
 	kick  wait.Kick                       // wakes rememberRevoked
+	keys  object.Removed                  // after the start, only rememberRevoked uses it
 }
 
 func (r *revocations) has(id uint64) bool {
@@ -46,8 +45,9 @@ func (r *revocations) has(id uint64) bool {
 
 // revokedList is the content of the file.
 type revokedList struct {
-	Version int      `json:"version"` // 1
-	Revoked []uint64 `json:"revoked"`
+	Version int            `json:"version"` // 1
+	Revoked []uint64       `json:"revoked"`
+	Keys    object.Removed `json:"keys,omitempty"`
 }
 
 func decodeRevoked(b []byte) (*revokedList, error) {
@@ -60,7 +60,7 @@ func decodeRevoked(b []byte) (*revokedList, error) {
 }
 
 func (s *Server) openRevoked() error {
-	known := map[uint64]bool{}
+	known, keys := map[uint64]bool{}, object.Removed{}
 	for _, dir := range s.store.Dirs() {
 		l, err := disk.Load(s.disk(), filepath.Join(dir, revokedFile), decodeRevoked)
 		if err != nil {
@@ -70,19 +70,20 @@ func (s *Server) openRevoked() error {
 			for _, id := range l.Revoked {
 				known[id] = true
 			}
+			maps.Copy(keys, l.Keys)
 		}
 	}
 	s.revoked.known.Store(&known)
-	if len(known) > 0 {
-		if err := s.keepRevoked(known); err != nil {
+	if s.revoked.keys = keys; len(known)+len(keys) > 0 {
+		if err := s.keepRevoked(known, keys); err != nil {
 			s.logger.Warn("the revoked certificates cannot be copied to all data folders", "err", err)
 		}
 	}
 	return nil
 }
 
-func (s *Server) keepRevoked(known map[uint64]bool) error {
-	b, err := json.Marshal(revokedList{Version: 1, Revoked: slices.Sorted(maps.Keys(known))})
+func (s *Server) keepRevoked(known map[uint64]bool, keys object.Removed) error {
+	b, err := json.Marshal(revokedList{Version: 1, Revoked: slices.Sorted(maps.Keys(known)), Keys: keys})
 	if err != nil {
 		return err
 	}
@@ -109,26 +110,23 @@ func (s *Server) compareRevoked(ctx context.Context) error {
 	if old := s.revoked.known.Load(); old != nil {
 		known = maps.Clone(*old)
 	}
-	var lacks []uint64
-	for id := range known {
-		if !m.Revoked(id) {
-			lacks = append(lacks, id)
-		}
-	}
 	n := len(known)
-	for name := range m.Settings {
-		if text, ok := strings.CutPrefix(name, dfs.RevokedPrefix); ok {
-			if id, err := strconv.ParseUint(text, 16, 64); err == nil {
-				known[id] = true
-			}
-		}
+	certificates, keys := object.Revocations(m)
+	for _, id := range certificates {
+		known[id] = true
 	}
-	if len(known) > n {
-		if err := s.keepRevoked(known); err != nil {
+	maps.Copy(keys, s.revoked.keys)
+	for _, serial := range keys.Surplus() {
+		delete(keys, serial)
+	}
+	if len(known) > n || !maps.Equal(keys, s.revoked.keys) {
+		if err := s.keepRevoked(known, keys); err != nil {
 			return err
 		}
 		s.revoked.known.Store(&known)
+		s.revoked.keys = keys
 	}
+	lacks := slices.DeleteFunc(slices.AppendSeq(slices.Collect(maps.Keys(known)), maps.Keys(keys)), m.Revoked)
 	for part := range slices.Chunk(lacks, revokedPart) {
 		ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 		err := s.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {

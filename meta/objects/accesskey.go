@@ -137,11 +137,13 @@ func (s *Service) RemoveAccessKey(ctx context.Context, req *metapb.AccessKey) (*
 		return revised(e, nil)
 	})
 	l.term.Audit(ctx, err, "S3 key %s (%.128q): remove", k.Name, req.Id)
+	if err == nil {
+		err = l.forgetRemoved(ctx)
+	}
 	return &metapb.AccessKey{Id: req.Id}, err
 }
 
-// revoke lists a key in the cluster map, as if it were a certificate. Chunk servers remember that list, and bring it back
-// after a restore of the metadata. A key that has ended needs no place there.
+// revoke lists a key in the cluster map as removed. A key that has ended needs no place there.
 func (l *Leader) revoke(ctx context.Context, id string) error {
 	k := &metapb.AccessKey{}
 	err := l.group.Read(ctx, func(v meta.View) error {
@@ -151,7 +153,28 @@ func (l *Leader) revoke(ctx context.Context, id string) error {
 	if err != nil || k.Id != id || id == "" || k.Ends != 0 && k.Ends <= l.group.Now().Sec {
 		return err
 	}
-	return l.group.Failure(l.group.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(object.Serial(id, k.Made)), Value: "1"}))
+	return l.group.Failure(l.group.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(object.Serial(id, k.Made)), Value: object.RemovedValue(l.group.Now().Sec)}))
+}
+
+// forgetRemoved takes the oldest removals out of the cluster map. One stays while its key has an entry, which would count again.
+func (l *Leader) forgetRemoved(ctx context.Context) error {
+	_, removed := object.Revocations(l.group.Map())
+	surplus := removed.Surplus()
+	if len(surplus) == 0 {
+		return nil
+	}
+	_, err := l.eachEntry(ctx, meta.AccessKeyTable, func(e meta.Entry) error {
+		k := &metapb.AccessKey{}
+		err := proto.Unmarshal(e.Value, k)
+		delete(removed, object.Serial(k.Id, k.Made))
+		return err
+	})
+	for _, serial := range surplus {
+		if _, gone := removed[serial]; gone && err == nil {
+			err = l.group.Failure(l.group.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(serial)}))
+		}
+	}
+	return err
 }
 
 // AccessKeys lists access keys without their secrets.
