@@ -196,6 +196,11 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 			}
 		}
 	}
+	for way, named := range maps.Clone(ways) {
+		for _, path := range withAside(way.path) {
+			ways[start{way.folder, path}] = named
+		}
+	}
 	starts := slices.Collect(maps.Keys(ways))
 	having := map[uint64]bool{}
 	uploads := uploadSearch{ids: map[string]bool{}, inodes: inodes, having: having}

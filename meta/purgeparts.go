@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"strings"
 
 	"dfs"
 	"dfs/object"
@@ -20,6 +21,15 @@ type uploadsOfUser struct {
 	prefix string
 }
 
+// withAside adds the other path that the object of a path may have had: that of the file a beside the folder a.
+func withAside(path string) []string {
+	i := strings.LastIndexByte(path, '/') + 1
+	if name := path[i:]; name != "" && !object.IsEscaped(name) {
+		return []string{path, path[:i] + object.Escaped(name)}
+	}
+	return []string{path}
+}
+
 // noteObject notes the upload that has made a file, which may have had another name then.
 func (s *uploadSearch) noteObject(v View, ino dfs.Ino) error {
 	id, err := v.r.Get(xattrKey(ino, object.XattrPrefix+object.UploadXattr))
@@ -31,17 +41,18 @@ func (s *uploadSearch) noteObject(v View, ino dfs.Ino) error {
 	return err
 }
 
-// noteBucket notes the uploads to a key in a folder of a snapshot. Most folders have no uploads.
-func (s *uploadSearch) noteBucket(then View, folder dfs.Ino, key string) error {
+// noteBucket notes the uploads to a path below a folder of a snapshot. Most folders have no uploads.
+func (s *uploadSearch) noteBucket(then View, folder dfs.Ino, path string) error {
 	top, err := then.inode(folder)
 	if top == nil || !top.IsDir() {
 		return err
 	}
 	k := &Keys{keyReader: keyReader{v: then, cred: &dfs.Cred{}, uploads: true, inode: then.inode}, top: top}
+	key, whole := object.KeyOf(path)
 	return k.each(KeyQuery{Delimiter: "/"}, func(user ListedKey) error {
 		s.users = append(s.users, uploadsOfUser{k, user.Key})
-		return k.each(KeyQuery{Prefix: object.Upload{User: user.Key, Key: key}.Record()}, func(record ListedKey) error {
-			if u, ok := object.UploadOf(record.Key); ok && u.Key == key {
+		return k.each(KeyQuery{Prefix: user.Key + object.RecordPrefix + key}, func(record ListedKey) error {
+			if u, ok := object.UploadOf(record.Key); ok && (whole && u.Key == key || object.Path(u.Key) == path) {
 				s.ids[u.ID] = true
 			}
 			return nil

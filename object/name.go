@@ -63,6 +63,30 @@ func Escaped(part string) string {
 	return hashPrefix + hex.EncodeToString(sum[:])
 }
 
+// Path returns the usual path of a key's file below its bucket.
+func Path(key string) string {
+	part, rest := Cut(key)
+	if !IsFolder(part) {
+		return Name(part)
+	}
+	return Name(part) + "/" + Path(rest)
+}
+
+// KeyOf is the opposite of Path, and also takes the escaped name of a file. If a name is hashed, it returns only the parts before.
+func KeyOf(path string) (key string, whole bool) {
+	for rest := path; rest != ""; {
+		var name string
+		name, rest = Cut(rest)
+		if IsHashed(name) {
+			return key, false
+		} else if IsEscaped(name) {
+			name = name[min(len(name), len(filePrefix)):]
+		}
+		key += name
+	}
+	return key, true
+}
+
 // IsEscaped reports whether a name is not its own part.
 func IsEscaped(name string) bool { return strings.HasPrefix(name, reserved) }
 

@@ -1,14 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"dfs/internal/cli"
+	"dfs/object"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 func newPurge(g *global) *cobra.Command {
@@ -18,15 +24,16 @@ func newPurge(g *global) *cobra.Command {
 		Short: "Remove a file from all snapshots and from the trash",
 		Long: `Removes each file that was at PATH from all snapshots and from the trash, also under its
 other names. The file of today stays: remove or correct it first. Copies are other
-files. Backups of the metadata and the disks may keep old bytes for a while.`,
+files. Backups of the metadata and the disks may keep old bytes for a while.
+
+PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its file has another name.`,
 		Example: "  rm /mnt/dfs/site/passwords.txt && dfs purge /mnt/dfs/site/passwords.txt",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			target, err := g.place(cmd.Context(), args[0], fromRoot)
+			target, err := g.fileOrObject(cmd, args[0], fromRoot)
 			if err != nil {
 				return err
 			}
-			noteSymlink(cmd.ErrOrStderr(), args[0], fromRoot)
 			var reply *adminpb.PurgeReply
 			purge := func(dry bool) error {
 				return g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
@@ -57,6 +64,28 @@ files. Backups of the metadata and the disks may keep old bytes for a while.`,
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
 	rootFlag(cmd, &fromRoot)
 	return cmd
+}
+
+// fileOrObject returns the target of a path, or of s3://BUCKET/KEY.
+func (g *global) fileOrObject(cmd *cobra.Command, text string, fromRoot bool) (*adminpb.Target, error) {
+	scheme, rest, _ := strings.Cut(text, "://")
+	if !strings.EqualFold(scheme, "s3") || scheme == text {
+		target, err := g.place(cmd.Context(), text, fromRoot)
+		if err == nil {
+			noteSymlink(cmd.ErrOrStderr(), text, fromRoot)
+		}
+		return target, err
+	}
+	name, key, _ := strings.Cut(rest, "/")
+	if key == "" {
+		return nil, cli.Usagef("%q: want s3://BUCKET/KEY", text)
+	}
+	all, err := g.buckets(cmd.Context())
+	i := slices.IndexFunc(all, func(b *metapb.Bucket) bool { return b.Name == name })
+	if err != nil || i < 0 {
+		return nil, cmp.Or(err, fmt.Errorf("there is no bucket %q: see 'dfs s3 bucket list'", name))
+	}
+	return &adminpb.Target{Path: []byte(path.Join(string(all[i].Path), object.Path(key)))}, nil
 }
 
 func newFreeSpace(g *global) *cobra.Command {

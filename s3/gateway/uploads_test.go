@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"dfs"
+	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/test/s3client"
@@ -86,4 +88,34 @@ func TestPurgeTakesThePartsToo(t *testing.T) {
 			t.Errorf("the parts of %s: %s, %v", key, text, err)
 		}
 	}
+}
+
+func TestPurgeFindsKeysThatAreNoPaths(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	long := strings.Repeat("k", 300)
+	keys, ids := []string{"a", "a//b", "/lead", "d/", ".trash/x", long + "/" + long}, map[string]string{}
+	must(t, s.root.Put("box/a/b", []byte("stays")))
+	for _, key := range keys {
+		must(t, s.root.Put("box/"+key, []byte("secret")))
+		if !object.IsFolder(key) {
+			ids[key] = begin(t, s.root, key)
+		}
+	}
+	must(t, s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+		return errOf(a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: "old", Nonce: 1}))
+	}))
+	for _, key := range keys {
+		has(t, s.root, "box--old/"+key, []byte("secret"))
+		must(t, remove(s.root, "box/"+key), s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+			return errOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/box/" + object.Path(key))}}))
+		}))
+		refused(t, errOf(s.root.Get("box--old/"+key)), "NoSuchKey")
+	}
+	for key, id := range ids {
+		if text, err := s.root.Get("box--old/" + key + "?uploadId=" + id); err != nil || bytes.Contains(text, []byte("<Part>")) {
+			t.Errorf("the parts of %.20s: %s, %v", key, text, err)
+		}
+	}
+	has(t, s.root, "box--old/a/b", []byte("stays"))
 }

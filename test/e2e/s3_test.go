@@ -157,6 +157,21 @@ func TestS3LosesNoAnsweredWrite(t *testing.T) {
 	}
 }
 
+func TestS3ObjectIsPurgedByItsKey(t *testing.T) {
+	slowScenario(t, 0)
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	_, client := c.localS3(t)
+	must(t, cmp.Or(client.Put("box/a//b", []byte("secret")), client.Put("box/a/b", []byte("stays"))))
+	c.says(t, 0, "old", "snapshot", "create", "old")
+	c.says(t, 1, "no bucket", "purge", "--yes", "s3://none/a//b")
+	c.says(t, 2, "s3://BUCKET/KEY", "purge", "--yes", "s3://box")
+	c.says(t, 0, "purged", "purge", "--yes", "s3://box/a//b")
+	if text, err := client.Get("box--old?prefix=a/"); err != nil || bytes.Contains(text, []byte("a//b")) || !bytes.Contains(text, []byte("<Key>a/b<")) {
+		t.Errorf("the snapshot has %s, %v", text, err)
+	}
+}
+
 func TestS3ShowsEverywhere(t *testing.T) {
 	slowScenario(t, 0)
 	t.Parallel()
