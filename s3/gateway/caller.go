@@ -26,7 +26,7 @@ import (
 	"dfs/proto/metapb"
 )
 
-// This file finds out who has sent a request.
+// This file checks the signature of a request, and finds the access key that has signed it.
 
 // The versions of signatures.
 const (

@@ -42,7 +42,7 @@ type statement struct {
 	conditions []condition
 }
 
-// Request is what somebody wants to do.
+// Request has the caller, the action and the resource that a policy allows or denies.
 type Request struct {
 	Caller   string   // the id of a key; empty: anonymous
 	Actions  []string // all names of the action, such as s3:GetObject and s3:GetObjectVersion
