@@ -54,10 +54,12 @@ func (w *sender) wait(ctx context.Context, seq uint64) error {
 	defer w.store.activity.Wait(ctx, activity.Chunks).End()
 	ctx, cancel := w.store.link.Bound(ctx)
 	defer cancel()
-	for {
+	for full := false; ; full = true {
 		if err := w.file.Wait(ctx, seq); err == nil {
 			_, err = w.result()
 			return err
+		} else if full && errors.Is(err, context.DeadlineExceeded) { // the leader has not made room in time
+			return dfs.ENOSPC
 		} else if !errors.Is(err, dfs.ENOSPC) || !w.store.link.AwaitRoom(ctx) {
 			return err
 		}
