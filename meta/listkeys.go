@@ -138,8 +138,17 @@ func (l *lister) child(key string, c child) error {
 		l.skip(key)
 	case common != "":
 		l.add(common, 0)
-	case !folder:
+	case !folder && c.escaped == 0:
 		l.add(key, c.ino)
+	case !folder:
+		in, err := l.v.inode(c.ino)
+		if err != nil && !isVerdict(err) {
+			return err
+		} else if in != nil && in.s3.outdone {
+			l.skip(key)
+		} else {
+			l.add(key, c.ino)
+		}
 	default:
 		dir, err := l.inode(c.ino)
 		if err == nil && dir != nil {

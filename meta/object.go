@@ -23,6 +23,8 @@ type objectMarks struct {
 	implied bool          // a folder that goes with its last key
 	kept    bool          // a mount has made this folder or changed its rights, so it does not go with its last key
 	uploads bool          // the folder of a bucket's uploads, or one in it
+	aside   bool          // a folder that has had an object under an escaped name, because a folder had the usual one
+	outdone bool          // such an object, after a mount has put a file under the usual name
 	ordered uint64        // of a folder: the order index has all names with lower hashes
 }
 
@@ -36,6 +38,8 @@ const (
 	markImplied = 1 << iota
 	markUploads
 	markKept
+	markAside
+	markOutdone
 	markEnd
 )
 
@@ -50,6 +54,12 @@ func (m *objectMarks) encode(b []byte) []byte {
 	if m.kept {
 		bits |= markKept
 	}
+	if m.aside {
+		bits |= markAside
+	}
+	if m.outdone {
+		bits |= markOutdone
+	}
 	b = binary.AppendUvarint(append(b, bits), m.ordered)
 	return appendString(appendString(appendString(b, m.digest.ETag), m.digest.Checksum), m.long)
 }
@@ -58,6 +68,7 @@ func (m *objectMarks) read(d *decoder) {
 	bits := d.byte()
 	m.implied, m.uploads, m.ordered = bits&markImplied != 0, bits&markUploads != 0, d.uvarint()
 	m.digest, m.long = object.Digest{ETag: d.string(object.DigestMax), Checksum: d.string(object.DigestMax)}, d.string(object.UploadKeyMax)
+	m.aside, m.outdone = bits&markAside != 0, bits&markOutdone != 0
 	if m.kept = bits&markKept != 0; bits >= markEnd || *m == (objectMarks{}) {
 		d.fail(errors.New("impossible marks of an object"))
 	}
@@ -81,6 +92,7 @@ type Scope struct {
 	Snapshot string // its name; empty: the present
 	Uploads  bool   // the keys are those of the bucket's folder of uploads
 	Guest    bool   // a policy lets the caller act as this user, as long as the user owns the folder
+	ByACL    bool   // only an ACL of S3 lets the caller in, so a folder must let others in too
 }
 
 // Spot is a key below the deepest of its folders that exists.
@@ -112,6 +124,7 @@ type keyReader struct {
 	v       View
 	cred    *dfs.Cred
 	uploads bool
+	byACL   bool
 	inode   func(dfs.Ino) (*inode, error)
 }
 
@@ -120,8 +133,14 @@ func (r *keyReader) may(dir *inode, mask uint32) error {
 	if r.uploads && dir.s3.uploads {
 		return nil
 	}
+	if r.byACL && !dir.letsOthers(mask&^mayWrite) {
+		return dfs.EACCES
+	}
 	return r.v.may(dir, r.cred, mask)
 }
+
+// letsOthers reports whether the mode gives others these rights.
+func (in *inode) letsOthers(mask uint32) bool { return in.Mode&mask == mask }
 
 // named returns the inode of a name, or nil.
 func (r *keyReader) named(dir *inode, name string) (*inode, error) {
@@ -151,7 +170,7 @@ type occupant struct {
 // occupants is what a folder has under the names of the last part of a key.
 type occupants struct {
 	files  []occupant // the first hides the second, which needs a mount's help to exist
-	object *inode     // the first file, or the folder itself; nil: none
+	object *inode     // the first file that is not outdone, or the folder itself; nil: none
 	free   string     // the name for a new file; empty: something is in the way
 }
 
@@ -163,7 +182,9 @@ func (r *keyReader) occupants(dir *inode, part string) (o occupants, err error) 
 		case err != nil:
 			return o, err
 		case in.standsFor(name, part):
-			o.files, o.object = append(o.files, occupant{name, in}), cmp.Or(o.object, in)
+			if o.files = append(o.files, occupant{name, in}); !in.s3.outdone || name == part {
+				o.object = cmp.Or(o.object, in)
+			}
 		case in != nil:
 			blocked = blocked || !in.IsDir()
 			continue
@@ -198,7 +219,7 @@ type Keys struct {
 
 // Keys opens a bucket. It fails with ENXIO if the path leads to no folder. The result is never nil.
 func (v View) Keys(s *Scope) (*Keys, error) {
-	k := &Keys{keyReader: keyReader{v: v, cred: &s.Cred, uploads: s.Uploads}}
+	k := &Keys{keyReader: keyReader{v: v, cred: &s.Cred, uploads: s.Uploads, byACL: s.ByACL}}
 	k.inode = func(ino dfs.Ino) (*inode, error) {
 		in, err := k.v.inode(ino)
 		if k.slot == 0 || in != nil && in.IsDir() { // a folder that is closed today is closed in snapshots too
@@ -340,6 +361,7 @@ type Object struct {
 	Xattrs  []object.Xattr
 	Extents []dfs.Extent // the first ones
 	More    bool
+	Closed  bool // its mode keeps others out, or that of a folder from the bucket down
 }
 
 // Find returns an object that the user may read, with at most so many extents.
@@ -356,6 +378,7 @@ func (k *Keys) Find(key string, extents int) (o Object, err error) {
 	if err := k.v.may(in, k.cred, mayRead); err != nil {
 		return o, err
 	}
+	o.Closed = !in.letsOthers(mayRead) || slices.ContainsFunc(append(w.folders, k.top), func(dir *inode) bool { return !dir.letsOthers(mayExec) })
 	if o.Attr, o.Digest = in.Attr, in.s3.digest; k.slot != 0 {
 		o.Attr.Ino = in.Ino.In(k.slot)
 	}

@@ -46,12 +46,15 @@ func (o *Order) apply(tx *tx) (Reply, error) {
 	return Reply{More: dir.s3.ordered != orderDone}, err
 }
 
-// reorder follows a change of an entry. The command has read the folder.
+// reorder follows a change of an entry, for S3. The command has read the folder.
 func (tx *tx) reorder(b *bucket, e dentry, there bool) error {
 	if tx.memo.level < ObjectLevel {
 		return nil
 	}
 	dir, err := tx.inode(dfs.Ino(number(b.key[:], 0)))
+	if dir != nil && there {
+		err = tx.outdo(dir, e)
+	}
 	if err != nil || dir == nil || number(b.key[:], 1) >= dir.s3.ordered {
 		return err
 	}

@@ -22,6 +22,9 @@ type Publish struct {
 	Umask   uint32
 	Digest  object.Digest
 	Xattrs  []object.Xattr
+	// Keeps is Attr.Written of the file Ino, if the key keeps that file. It gets only the digest and the xattrs.
+	// The command fails with ESTALE if the key has another file or other bytes.
+	Keeps uint64
 }
 
 // publishing is what a Publish replaces.
@@ -30,6 +33,8 @@ type publishing struct {
 	aside occupant // an object that has the name of the first new folder, and gets its escaped name
 	acl   []byte   // of the replaced file
 }
+
+func (p *publishing) replaces() bool { return p.object != nil && p.object.IsFile() }
 
 // planPublish makes the checks that depend on the folder.
 func (r *keyReader) planPublish(dir *inode, s *Spot, c *object.Condition) (p publishing, err error) {
@@ -106,6 +111,9 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
+	if o.Keeps != 0 {
+		return o.relabel(tx, p.object)
+	}
 	in, err := o.file(tx, w.dir)
 	if err != nil {
 		return Reply{}, err
@@ -114,7 +122,7 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 		return Reply{StaleMap: stale}, err
 	}
 
-	if len(p.files) > 0 && p.object.Flags&dfs.FlagAccessACL != 0 {
+	if p.replaces() && p.object.Flags&dfs.FlagAccessACL != 0 {
 		if p.acl, err = tx.t.Get(xattrKey(p.object.Ino, dfs.XattrAccessACL)); err == nil {
 			p.acl, err = decodeXattr(bytes.Clone(p.acl))
 		}
@@ -143,10 +151,31 @@ func (o *Publish) apply(tx *tx) (Reply, error) {
 	} else if err := o.name(tx, in, dir, part, &p); err != nil {
 		return Reply{}, err
 	}
+	in.newBytes()
+	return o.label(tx, in)
+}
+
+// relabel replaces what S3 has said of a file. The file keeps its owner, and mounts that have it open go on writing to it.
+func (o *Publish) relabel(tx *tx, in *inode) (Reply, error) {
+	if in == nil || !in.IsFile() || in.Ino != o.Ino || in.Written != o.Keeps {
+		return Reply{}, dfs.ESTALE
+	}
+	if in.UID != tx.c.Cred.UID { // the owner could give itself that right
+		if err := tx.v.may(in, &tx.c.Cred, mayWrite); err != nil {
+			return Reply{}, err
+		}
+	}
+	if err := tx.dropObjectXattrs(in); err != nil {
+		return Reply{}, err
+	}
+	return o.label(tx, in)
+}
+
+// label gives an inode the digest, the xattrs and the time of the command.
+func (o *Publish) label(tx *tx, in *inode) (_ Reply, err error) {
 	for _, x := range o.Xattrs {
 		err = cmp.Or(err, tx.putXattr(in, object.XattrPrefix+x.Name, []byte(x.Value)))
 	}
-	in.newBytes()
 	in.s3.digest, in.Mtime = o.Digest, tx.c.Time
 	tx.change(in)
 	return tx.attr(in), err
@@ -225,7 +254,7 @@ func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err 
 	} else {
 		tx.created(in)
 	}
-	if in.Nlink, in.expired, in.Mode = 1, false, dfs.TypeFile|0o666; len(p.files) > 0 {
+	if in.Nlink, in.expired, in.Mode = 1, false, dfs.TypeFile|0o666; p.replaces() {
 		in.Mode &= p.object.Mode | 0o600 // a private file stays so
 	}
 	if o.Uploads && (o.Drafted || len(o.Extents) > 0) { // the object may go to a folder that the bucket's owner cannot read
@@ -238,7 +267,7 @@ func (o *Publish) name(tx *tx, in, dir *inode, part string, p *publishing) (err 
 // setRights gives the new file the ACL of the one that it replaces. It also keeps the old group if the mode or the ACL treats
 // that group differently from others. Else other users could read the new file.
 func (p *publishing) setRights(tx *tx, in, dir *inode, umask uint32) error {
-	if len(p.files) == 0 {
+	if !p.replaces() {
 		return tx.inheritACL(in, dir, umask)
 	}
 	if p.acl != nil || (p.object.Mode>>3^p.object.Mode)&0o7 != 0 {
@@ -257,12 +286,32 @@ func (tx *tx) putName(dir *inode, o occupant, part string) error {
 	if object.IsHashed(o.name) {
 		o.in.s3.long = part
 	}
+	if o.in.s3.outdone = false; o.in.IsFile() && o.name != object.Name(part) {
+		dir.s3.aside = true
+	}
 	b, err := tx.v.bucket(dir.Ino, o.name)
 	if err != nil {
 		return err
 	}
 	tx.changeDir(dir, 1, isDir(o.in))
 	return tx.addName(b, o.name, o.in)
+}
+
+// outdo follows a new entry of a folder. A file from a mount replaces the object that has stood aside under the escaped name.
+// Without the mark, that object would come back when the mount removes its file. Its name stays, because mounts may have cached it.
+func (tx *tx) outdo(dir *inode, e dentry) error {
+	if !dir.s3.aside || e.mode != dfs.TypeFile || object.IsEscaped(e.name) {
+		return nil
+	}
+	r := keyReader{v: tx.v, inode: tx.inode}
+	old, err := r.named(dir, object.Escaped(e.name))
+	if old != nil && old.IsFile() && old.Ino != e.ino {
+		old.s3.outdone, old.dirty = true, true
+	}
+	if isVerdict(err) { // the caller cannot see that file, which must not fail its own change
+		return nil
+	}
+	return err
 }
 
 // takeName removes a name that exists, and leaves its inode as it is.
@@ -298,14 +347,18 @@ func (tx *tx) unmark(dir *inode) error {
 	if dir.s3.digest.ETag == "" {
 		return nil
 	}
-	list, err := tx.v.objectXattrs(dir)
-	for _, x := range list {
-		name := object.XattrPrefix + x.Name
-		dir.XattrBytes -= uint32(len(name)) + 1
-		err = cmp.Or(err, tx.t.Delete(xattrKey(dir.Ino, name)))
-	}
 	dir.s3.digest, dir.s3.implied = object.Digest{}, true
 	tx.change(dir)
+	return tx.dropObjectXattrs(dir)
+}
+
+func (tx *tx) dropObjectXattrs(in *inode) error {
+	list, err := tx.v.objectXattrs(in)
+	for _, x := range list {
+		name := object.XattrPrefix + x.Name
+		in.XattrBytes -= uint32(len(name)) + 1
+		err = cmp.Or(err, tx.t.Delete(xattrKey(in.Ino, name)))
+	}
 	return err
 }
 
@@ -316,7 +369,7 @@ func (v View) chargeOfPublish(o *Publish, cred *dfs.Cred) (charge, error) {
 	if o.Unmade {
 		c.use.Files++
 	}
-	if !o.Drafted && (len(o.Extents) > 0 || o.Key != "" && !object.IsFolder(o.Key)) {
+	if !o.Drafted && o.Keeps == 0 && (len(o.Extents) > 0 || o.Key != "" && !object.IsFolder(o.Key)) {
 		c.use.Files++
 	}
 	return c, err

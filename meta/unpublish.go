@@ -23,7 +23,7 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	}
 	dir := w.dir
 	found, err := r.occupants(dir, o.Key)
-	if err != nil || found.object == nil {
+	if err != nil || found.object == nil && (len(found.files) == 0 || o.If != object.Condition{}) { // an outdone file goes too
 		return Reply{}, orVerdict(err, dfs.ENOENT)
 	}
 	if err := cmp.Or(r.may(dir, mayWrite|mayExec), r.mayRemove(dir, found.files), found.meet(&o.If)); err != nil {

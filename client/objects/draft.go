@@ -11,7 +11,6 @@ import (
 	"dfs"
 	"dfs/object"
 	"dfs/proto/metapb"
-	"dfs/rpc"
 )
 
 // Bounds of a draft.
@@ -133,11 +132,7 @@ func (d *Draft) Share(ctx context.Context, sources ...Source) error {
 func (d *Draft) Publish(ctx context.Context, digest object.Digest) (*Object, error) {
 	change := d.bucket.publishing(d.target, digest)
 	change.Ino, change.Drafted = uint64(d.ino), true
-	attr, err := d.bucket.store.changeOne(ctx, d.sender.session, change)
-	if err != nil {
-		return nil, err
-	}
-	return &Object{Attr: rpc.AttrFromProto(attr), Digest: digest}, nil
+	return d.bucket.store.publish(ctx, d.sender.session, change)
 }
 
 // Join makes an object of the bytes of files. It copies them only if they have another area or policy.

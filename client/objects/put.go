@@ -52,6 +52,22 @@ func (b Bucket) Put(ctx context.Context, t *Target, body io.Reader, digest func(
 	return b.putBlock(ctx, t, buf, digest())
 }
 
+// Relabel gives a file another digest and other xattrs. It fails with ESTALE unless the key still has that version of the file.
+func (b Bucket) Relabel(ctx context.Context, t *Target, digest object.Digest, file *Object) (*Object, error) {
+	change := b.publishing(t, digest)
+	change.Ino, change.Written = uint64(file.Attr.Ino), file.Attr.Written
+	return b.store.publish(ctx, b.store.link.Session(), change)
+}
+
+// publish sends a PUBLISH that brings no bytes.
+func (s *Store) publish(ctx context.Context, session dfs.SessionID, change *metapb.ObjectChange) (*Object, error) {
+	attr, err := s.changeOne(ctx, session, change)
+	if err != nil {
+		return nil, err
+	}
+	return &Object{Attr: rpc.AttrFromProto(attr), Digest: object.Digest{ETag: change.Etag, Checksum: change.Checksum}}, nil
+}
+
 // newBlock returns memory for so many bytes. large says that the caller has taken it from the stock.
 func (s *Store) newBlock(n int, large bool) *appender.Buffer {
 	return appender.NewBuffer(rpc.Alloc(n), func(b *appender.Buffer) {

@@ -92,7 +92,14 @@ func (s *Store) Bucket(scope *metapb.Scope) Bucket { return Bucket{s, scope, new
 
 // Uploads returns the keys in the bucket's folder of uploads.
 func (b Bucket) Uploads() Bucket {
-	b.scope = &metapb.Scope{Actor: b.scope.Actor, Path: b.scope.Path, Snapshot: b.scope.Snapshot, Guest: b.scope.Guest, Uploads: true}
+	b.scope = &metapb.Scope{Actor: b.scope.Actor, Path: b.scope.Path, Snapshot: b.scope.Snapshot, Guest: b.scope.Guest, ByAcl: b.scope.ByAcl, Uploads: true}
+	return b
+}
+
+// ByACL returns the bucket without the folders whose modes keep others out.
+func (b Bucket) ByACL() Bucket {
+	b.scope = proto.CloneOf(b.scope)
+	b.scope.ByAcl = true
 	return b
 }
 
@@ -104,6 +111,7 @@ type Object struct {
 	Attr   dfs.Attr
 	Digest object.Digest
 	Xattrs []object.Xattr
+	Closed bool // its mode keeps others out, or that of a folder from the bucket down
 
 	extents []dfs.Extent
 	known   uint64 // extents has all up to this offset
@@ -145,7 +153,7 @@ func (b Bucket) Find(ctx context.Context, key string, bytes bool) (*Object, erro
 	if err != nil {
 		return nil, err
 	}
-	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs)}
+	o := &Object{Attr: rpc.AttrFromProto(reply.Attr), Digest: object.Digest{ETag: reply.Etag, Checksum: reply.Checksum}, Xattrs: rpc.XattrsFromProto(reply.Xattrs), Closed: reply.Closed}
 	if bytes {
 		o.setExtents(reply.Extents, reply.More)
 	}

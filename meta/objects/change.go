@@ -187,7 +187,7 @@ func (b *batch) operation(v meta.View, scope *meta.Scope, c *metapb.ObjectChange
 		return &meta.Draft{Folder: w.Folder, Ino: ino, Layout: dfs.Layout(c.Layout), Size: min(c.Size, meta.Unlimited), Joins: c.Joins}, k.Seen, nil
 	case c.Kind == metapb.ObjectChange_PUBLISH:
 		return &meta.Publish{
-			Spot: w.Spot, If: conditionOf(c.Condition), Ino: ino, Drafted: c.Drafted, Layout: dfs.Layout(c.Layout), Area: dfs.Ino(c.Area),
+			Spot: w.Spot, If: conditionOf(c.Condition), Ino: ino, Drafted: c.Drafted, Layout: dfs.Layout(c.Layout), Area: dfs.Ino(c.Area), Keeps: c.Written,
 			Extents: rpc.ExtentsFromProto(c.Extents), Umask: c.Scope.GetActor().GetUmask(), Digest: object.Digest{ETag: c.Etag, Checksum: c.Checksum}, Xattrs: rpc.XattrsFromProto(c.Xattrs),
 		}, k.Seen, nil
 	case c.Kind != metapb.ObjectChange_UNPUBLISH:

@@ -47,7 +47,7 @@ func (s *Service) FindObject(ctx context.Context, req *metapb.FindObjectRequest)
 		return out, err
 	}
 	if out.Layout, out.Area = uint32(o.Attr.Layout), uint64(o.Attr.Area); !req.Place {
-		out.Attr, out.Etag, out.Checksum = rpc.AttrToProto(&o.Attr), o.Digest.ETag, o.Digest.Checksum
+		out.Attr, out.Etag, out.Checksum, out.Closed = rpc.AttrToProto(&o.Attr), o.Digest.ETag, o.Digest.Checksum, o.Closed
 		out.Extents, out.More, out.Xattrs = rpc.ExtentsToProto(o.Extents), o.More, rpc.XattrsToProto(o.Xattrs)
 	}
 	return out, nil

@@ -6022,6 +6022,7 @@ type Publish struct {
 	Etag          []byte                 `protobuf:"bytes,9,opt,name=etag,proto3" json:"etag,omitempty"`
 	Checksum      []byte                 `protobuf:"bytes,10,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	Xattrs        []*Publish_Xattr       `protobuf:"bytes,11,rep,name=xattrs,proto3" json:"xattrs,omitempty"`
+	Keeps         uint64                 `protobuf:"varint,12,opt,name=keeps,proto3" json:"keeps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6131,6 +6132,13 @@ func (x *Publish) GetXattrs() []*Publish_Xattr {
 		return x.Xattrs
 	}
 	return nil
+}
+
+func (x *Publish) GetKeeps() uint64 {
+	if x != nil {
+		return x.Keeps
+	}
+	return 0
 }
 
 type Unpublish struct {
@@ -6835,7 +6843,7 @@ const file_log_proto_rawDesc = "" +
 	"\aextents\x18\x02 \x03(\v2\x12.dfs.log.v1.ExtentR\aextents\"O\n" +
 	"\x06Splice\x12+\n" +
 	"\x05range\x18\x01 \x01(\v2\x15.dfs.log.v1.CopyRangeR\x05range\x12\x18\n" +
-	"\awritten\x18\x02 \x01(\x04R\awritten\"\x96\x03\n" +
+	"\awritten\x18\x02 \x01(\x04R\awritten\"\xac\x03\n" +
 	"\aPublish\x12$\n" +
 	"\x04spot\x18\x01 \x01(\v2\x10.dfs.log.v1.SpotR\x04spot\x123\n" +
 	"\tcondition\x18\x02 \x01(\v2\x15.dfs.log.v1.ConditionR\tcondition\x12\x10\n" +
@@ -6848,7 +6856,8 @@ const file_log_proto_rawDesc = "" +
 	"\x04etag\x18\t \x01(\fR\x04etag\x12\x1a\n" +
 	"\bchecksum\x18\n" +
 	" \x01(\fR\bchecksum\x121\n" +
-	"\x06xattrs\x18\v \x03(\v2\x19.dfs.log.v1.Publish.XattrR\x06xattrs\x1a1\n" +
+	"\x06xattrs\x18\v \x03(\v2\x19.dfs.log.v1.Publish.XattrR\x06xattrs\x12\x14\n" +
+	"\x05keeps\x18\f \x01(\x04R\x05keeps\x1a1\n" +
 	"\x05Xattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"\xaa\x01\n" +

@@ -145,9 +145,10 @@ type Scope struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Actor         *Actor                 `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
 	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	Snapshot      string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // empty: the present
-	Uploads       bool                   `protobuf:"varint,4,opt,name=uploads,proto3" json:"uploads,omitempty"`  // the keys are those of the bucket's folder of uploads
-	Guest         bool                   `protobuf:"varint,5,opt,name=guest,proto3" json:"guest,omitempty"`      // EACCES unless the actor owns the bucket's folder
+	Snapshot      string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`         // empty: the present
+	Uploads       bool                   `protobuf:"varint,4,opt,name=uploads,proto3" json:"uploads,omitempty"`          // the keys are those of the bucket's folder of uploads
+	Guest         bool                   `protobuf:"varint,5,opt,name=guest,proto3" json:"guest,omitempty"`              // EACCES unless the actor owns the bucket's folder
+	ByAcl         bool                   `protobuf:"varint,6,opt,name=by_acl,json=byAcl,proto3" json:"by_acl,omitempty"` // EACCES at a folder whose mode keeps others out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,6 +214,13 @@ func (x *Scope) GetUploads() bool {
 func (x *Scope) GetGuest() bool {
 	if x != nil {
 		return x.Guest
+	}
+	return false
+}
+
+func (x *Scope) GetByAcl() bool {
+	if x != nil {
+		return x.ByAcl
 	}
 	return false
 }
@@ -434,6 +442,7 @@ type FindObjectReply struct {
 	Layout        uint32                 `protobuf:"varint,8,opt,name=layout,proto3" json:"layout,omitempty"`
 	Area          uint64                 `protobuf:"varint,9,opt,name=area,proto3" json:"area,omitempty"`
 	Bucket        uint64                 `protobuf:"varint,10,opt,name=bucket,proto3" json:"bucket,omitempty"` // its folder
+	Closed        bool                   `protobuf:"varint,11,opt,name=closed,proto3" json:"closed,omitempty"` // the mode of the object or of one of its folders keeps others out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -536,6 +545,13 @@ func (x *FindObjectReply) GetBucket() uint64 {
 		return x.Bucket
 	}
 	return 0
+}
+
+func (x *FindObjectReply) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
 }
 
 type HoldObjectRequest struct {
@@ -944,7 +960,7 @@ type ObjectChange struct {
 	Condition     *Condition             `protobuf:"bytes,13,opt,name=condition,proto3" json:"condition,omitempty"`
 	Chunks        *Commit                `protobuf:"bytes,14,opt,name=chunks,proto3" json:"chunks,omitempty"`
 	Copy          *CopyRange             `protobuf:"bytes,15,opt,name=copy,proto3" json:"copy,omitempty"`
-	Written       uint64                 `protobuf:"varint,16,opt,name=written,proto3" json:"written,omitempty"`
+	Written       uint64                 `protobuf:"varint,16,opt,name=written,proto3" json:"written,omitempty"` // of SPLICE; and Keeps of PUBLISH
 	Joins         bool                   `protobuf:"varint,17,opt,name=joins,proto3" json:"joins,omitempty"`
 	Size          uint64                 `protobuf:"varint,18,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1706,13 +1722,14 @@ const file_objects_proto_rawDesc = "" +
 	"\x05Actor\x12%\n" +
 	"\x04cred\x18\x01 \x01(\v2\x11.dfs.meta.v1.CredR\x04cred\x12\x14\n" +
 	"\x05umask\x18\x02 \x01(\rR\x05umask\x12\x12\n" +
-	"\x04path\x18\x03 \x01(\fR\x04path\"\x91\x01\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\"\xa8\x01\n" +
 	"\x05Scope\x12(\n" +
 	"\x05actor\x18\x01 \x01(\v2\x12.dfs.meta.v1.ActorR\x05actor\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x1a\n" +
 	"\bsnapshot\x18\x03 \x01(\tR\bsnapshot\x12\x18\n" +
 	"\auploads\x18\x04 \x01(\bR\auploads\x12\x14\n" +
-	"\x05guest\x18\x05 \x01(\bR\x05guest\"7\n" +
+	"\x05guest\x18\x05 \x01(\bR\x05guest\x12\x15\n" +
+	"\x06by_acl\x18\x06 \x01(\bR\x05byAcl\"7\n" +
 	"\vObjectXattr\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"\x87\x01\n" +
@@ -1730,7 +1747,7 @@ const file_objects_proto_rawDesc = "" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12\x14\n" +
 	"\x05place\x18\x04 \x01(\bR\x05place\x124\n" +
 	"\tcondition\x18\x05 \x01(\v2\x16.dfs.meta.v1.ConditionR\tcondition\x12\x18\n" +
-	"\aextents\x18\x06 \x01(\bR\aextents\"\xb7\x02\n" +
+	"\aextents\x18\x06 \x01(\bR\aextents\"\xcf\x02\n" +
 	"\x0fFindObjectReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04attr\x18\x02 \x01(\v2\x11.dfs.meta.v1.AttrR\x04attr\x12\x12\n" +
@@ -1742,7 +1759,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x06layout\x18\b \x01(\rR\x06layout\x12\x12\n" +
 	"\x04area\x18\t \x01(\x04R\x04area\x12\x16\n" +
 	"\x06bucket\x18\n" +
-	" \x01(\x04R\x06bucket\"}\n" +
+	" \x01(\x04R\x06bucket\x12\x16\n" +
+	"\x06closed\x18\v \x01(\bR\x06closed\"}\n" +
 	"\x11HoldObjectRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x18\n" +

@@ -95,10 +95,11 @@ func (b *bucket) decodeACL(text []byte) (a acl) {
 
 func (b *bucket) acl() acl { return b.decodeACL(b.entry.Settings[aclSetting]) }
 
-// aclOf returns the ACL of an object. It counts only while the mode lets others read, because whoever may write a file may set its xattrs.
+// aclOf returns the ACL of an object. It counts only while the modes of the file and its folders let others read it.
+// So chmod closes it, and whoever may set the xattrs of a private file cannot publish that.
 func (b *bucket) aclOf(o *objects.Object, key string) acl {
 	a := b.decodeACL([]byte(o.Xattr(aclXattr)))
-	if a.Object != b.name+"/"+key || cmp.Or(a.ETag, o.Digest.ETag) != o.ETag() || o.Attr.Mode&othersRead == 0 {
+	if a.Object != b.name+"/"+key || cmp.Or(a.ETag, o.Digest.ETag) != o.ETag() || o.Closed {
 		return privateTo(b.ownerID())
 	}
 	return a
@@ -159,8 +160,8 @@ func (r *request) putObjectACL() error {
 		return err
 	case b.uid() != 0 && b.uid() != o.Attr.UID:
 		return denied("Only the user that owns the file may change its ACL.")
-	case text != "" && o.Attr.Mode&othersRead == 0:
-		return denied("The mode of the file keeps others out, so an ACL would open nothing: run 'chmod o+r' on a mount.")
+	case text != "" && o.Closed:
+		return denied("The mode of the file or of a folder keeps others out, so an ACL would open nothing. On a mount, give the file o+r and its folders o+x.")
 	}
 	return r.setXattr(o, aclXattr, text)
 }

@@ -78,7 +78,8 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 		if err != nil {
 			return err
 		}
-		if from.bucket.name == b.name && from.key == *in.Key && in.MetadataDirective != types.MetadataDirectiveReplace {
+		same := from.bucket.name == b.name && from.key == *in.Key
+		if same && in.MetadataDirective != types.MetadataDirectiveReplace {
 			return apiError(s3err.ErrInvalidCopyDest)
 		}
 		t, digest := objects.Target{Key: *in.Key, If: r.condition(), Size: from.Size()}, from.Digest
@@ -90,7 +91,13 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 			return err
 		}
 		digest.ETag = cmp.Or(digest.ETag, from.ETag()) // without one, its metadata would not count
-		o, err := b.Join(r.ctx, t, digest, from.Range(0, t.Size))
+		var o *objects.Object
+		if same && from.Attr.IsFile() {
+			t.Xattrs = withXattr(t.Xattrs, object.UploadXattr, from.Xattr(object.UploadXattr)) // a purge finds the parts by it
+			o, err = b.Relabel(r.ctx, &t, digest, from.Object)
+		} else {
+			o, err = b.Join(r.ctx, t, digest, from.Range(0, t.Size))
+		}
 		if err == nil {
 			sum := parseChecksum(digest.Checksum)
 			out.CopyObjectResult = &s3response.CopyObjectResult{ETag: quoted(o.ETag()), LastModified: new(timeOf(o.Attr.Mtime.Sec)), ChecksumType: sum.kind()}

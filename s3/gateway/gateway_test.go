@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -315,6 +316,29 @@ func TestMetadataEndsWithItsBytes(t *testing.T) {
 		if h, err := s.root.Do(io.Discard, http.MethodHead, target, nil); err != nil || h.Get("X-Amz-Meta-Mtime") != "" {
 			t.Errorf("%s: %v, %v", target, h, err)
 		}
+	}
+}
+
+func TestCopyOntoItselfKeepsTheFile(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	relabel := func(c *s3client.Client, name string) error {
+		return c.Put("box/log", nil, "X-Amz-Copy-Source", "box/log", "X-Amz-Metadata-Directive", "REPLACE", name, "set")
+	}
+	log, err := s.tree.OpenFile("box/log", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	must(t, err)
+	must(t, errOf(log.Write([]byte("one"))), s.tree.Chown("box/log", 7, 8), s.tree.Chmod("box", 0o777), relabel(s.root, "Cache-Control"), relabel(s.root, "X-Amz-Meta-A"))
+	refused(t, relabel(s.key(&metapb.AccessKey{Id: "eve"}, 1000, "."), "X-Amz-Meta-B"), "AccessDenied")
+	before, err := s.root.Do(io.Discard, http.MethodHead, "box/log", nil)
+	if must(t, err); before.Get("X-Amz-Meta-A") != "set" || before.Get("Cache-Control") != "" {
+		t.Errorf("the headers are %v", before)
+	}
+	must(t, errOf(log.Write([]byte("two"))), log.Close())
+	has(t, s.root, "box/log", []byte("onetwo"), "If-None-Match", before.Get("ETag"))
+	info, err := s.tree.Stat("box/log")
+	must(t, err)
+	if a := info.Sys().(*dfs.Attr); a.UID != 7 || a.GID != 8 {
+		t.Errorf("the file belongs to %d:%d", a.UID, a.GID)
 	}
 }
 

@@ -18,8 +18,9 @@ import (
 	"dfs/s3/policy"
 )
 
-// A key is a member of the buckets within its folder, and acts there as its own user. All others are guests: they need a policy
-// or an ACL, and act as the bucket's owner. The leader then checks the permissions of the files.
+// An access key is a member of each bucket within its folder. A member acts as the user of its key.
+// Every other caller is a guest. A guest needs a policy or an ACL, and acts as the owner of the bucket.
+// For both, the leader also checks the permissions of the files.
 
 var errDenied = apiError(s3err.ErrAccessDenied)
 
@@ -145,7 +146,10 @@ func (r *request) may(b *bucket, w wish) error {
 	case effect == policy.Deny && r.caller != nil:
 		return s3err.GetExplicitDenyAccessErr(r.caller.Id, w.action, auth.ResourceArnPrefix+w.resource(b), "a resource-based policy")
 	case effect == policy.Deny:
-	case b.member, effect == policy.Allow && !(b.block().RestrictPublicBuckets && b.policy.IsPublic()), b.grants(r.caller, &w):
+	case b.member, effect == policy.Allow && !(b.block().RestrictPublicBuckets && b.policy.IsPublic()):
+		return nil
+	case b.grants(r.caller, &w):
+		b.Bucket = b.ByACL() // the leader then stops the rest of the request at closed folders
 		return nil
 	}
 	return errDenied
@@ -165,6 +169,10 @@ func (r *request) find(b *bucket, w wish, bytes bool) (_ *objects.Object, err er
 		err = r.may(b, w)
 	case !b.member && (!errors.Is(err, dfs.ENOENT) || r.may(b, wish{action: "s3:ListBucket", grant: read, prefix: w.key}) != nil):
 		err = errDenied // only a guest that may list learns which keys are missing
+	case !b.member && b.acl().opens(b.ownerID()):
+		if _, again := b.Find(r.ctx, w.key, false); errors.Is(again, dfs.EACCES) { // an ACL lists no closed folder
+			err = errDenied
+		}
 	}
 	return nil, r.failure(err)
 }

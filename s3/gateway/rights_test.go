@@ -83,6 +83,27 @@ func TestACLOpensOnlyWhatItWasGivenTo(t *testing.T) {
 	refused(t, s.root.Put("box?policy", allowing("*", "s3:GetObject", "*")), "AccessDenied")
 }
 
+func TestACLsEndAtClosedFolders(t *testing.T) {
+	t.Parallel()
+	s, text, public := newSite(t, Config{}), []byte("text"), []string{"X-Amz-Acl", "public-read"}
+	nobody := s3client.New(s.root.URL, "", "")
+	must(t, s.root.Put("box/d/e/secret", text, public...), s.root.Put("box/open", text, public...), s.root.Put("box?acl", nil, "X-Amz-Acl", "public-read-write"))
+	for _, folder := range []string{"box/d/e", "box/d", "box"} {
+		has(t, nobody, "box/d/e/secret", text)
+		must(t, nobody.Put("box/d/e/gift", text), s.tree.Chmod(folder, 0o750))
+		for _, err := range []error{
+			errOf(nobody.Get("box/d/e/secret")), errOf(nobody.Get("box/d/e/missing")), errOf(nobody.Get("box?prefix=d/e/")),
+			nobody.Put("box/d/e/gift", text), remove(nobody, "box/d/e/gift"), s.root.Put("box/d/e/gift?acl", nil, public...),
+		} {
+			refused(t, err, "AccessDenied")
+		}
+		if list, err := nobody.Get("box"); bytes.Contains(list, []byte("secret")) || bytes.Contains(list, []byte("<Key>open")) != (folder != "box") {
+			t.Errorf("%s is closed, and the listing is %s, %v", folder, list, err)
+		}
+		must(t, s.tree.Chmod(folder, 0o755))
+	}
+}
+
 // post sends a form with a signature of version 2, for files of up to 4 bytes. A field follows the file, as a button does.
 func post(c *s3client.Client, key, text string) error {
 	const field = "--B\r\nContent-Disposition: form-data; name=%q; filename=\"f\"\r\n\r\n%s\r\n"

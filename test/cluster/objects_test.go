@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +26,7 @@ import (
 	"dfs/client"
 	"dfs/client/files"
 	"dfs/client/objects"
+	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
 	"dfs/object"
 	"dfs/proto/adminpb"
@@ -231,6 +234,32 @@ func TestNoETagOutlivesItsBytes(t *testing.T) {
 	})
 }
 
+func TestObjectThatAMountHasReplacedStaysAway(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, tree *files.FS) {
+		for _, key := range []string{"a", "b", strings.Repeat("k", dfs.NameMax)} {
+			c.ok(cmp.Or(g.put(key+"/in", ""), g.put(key, "old"), g.drop(key+"/in")))
+			if key == "b" {
+				c.ok(cmp.Or(tree.WriteFile("draft", []byte("new"), 0o644), tree.Rename("draft", key)))
+			} else {
+				c.ok(tree.WriteFile(key, []byte("new"), 0o644))
+			}
+			g.has(key, "new")
+			g.lists(objects.Query{Limit: 10}, key)
+			c.ok(tree.Remove(key))
+			g.refuses(errorOf(g.Find(t.Context(), key, false)), dfs.ENOENT)
+			g.lists(objects.Query{Limit: 10})
+			if key == "a" {
+				c.ok(g.putIf(key, "next", object.Condition{NoneMatch: object.Any}))
+				g.has(key, "next")
+			}
+			c.ok(g.drop(key))
+			if left, err := tree.ReadDir("."); len(left) > 0 || err != nil {
+				t.Errorf("without keys the folder has %v, %v", left, err)
+			}
+		}
+	})
+}
+
 func TestReaderKeepsItsVersionOfAnObject(t *testing.T) {
 	withBucket(t, func(t *testing.T, c *Cluster, g gateway, _ *files.FS) {
 		text := strings.Repeat("version", 2<<20)
@@ -273,6 +302,28 @@ func TestObjectsObeyPermissionsAndQuotas(t *testing.T) {
 		c.ok(ann.put("own/k", strings.Repeat("x", 7<<19)))
 		ann.refuses(ann.put("own/small", strings.Repeat("x", 1<<20)), dfs.EDQUOT)
 		ann.lists(objects.Query{Limit: 10}, "open/k", "own/k", "secret")
+	})
+}
+
+func TestPutIntoAFullClusterSaysSo(t *testing.T) {
+	smallDisks(t, Options{}, 4<<20, func(t *testing.T, c *Cluster) {
+		c.bucketFolder(c.Client())
+		g := gatewayOn(c.cuttable(t, "gateway"))
+		c.ok(g.put("k", "old"))
+		for _, s := range c.chunks {
+			c.leave(s, 0)
+		}
+		for _, size := range []int{8 << 20, 200 << 10} {
+			began := time.Now()
+			if g.refuses(g.put("k", strings.Repeat("x", size)), dfs.ENOSPC); time.Since(began) > 10*time.Second {
+				t.Errorf("the refusal of %d bytes took %v", size, time.Since(began))
+			}
+		}
+		g.has("k", "old")
+		for _, s := range c.chunks {
+			c.leave(s, 64<<20)
+		}
+		c.soon("room", func() error { return g.put("k", "new") })
 	})
 }
 
@@ -330,6 +381,31 @@ func TestRemovedKeyStopsAtOnce(t *testing.T) {
 				t.Error("the gateway still has the key")
 			}
 			g.wire.mend()
+		}
+	})
+}
+
+func TestClusterMapKeepsOnlyTheLastRemovedKeys(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{Masters: 1, ChunkServers: 1, Mem: true})
+		for range object.RemovedMax + 3 {
+			c.removeAccessKey(c.addAccessKey())
+		}
+		time.Sleep(2 * time.Second)
+		c.removeAccessKey(c.addAccessKey())
+		last, watcher := time.Now().Unix(), c.Client()
+		time.Sleep(2 * time.Minute) // the chunk server compares its list
+		certificates, keys := object.Revocations(watcher.ClusterMap())
+		if len(certificates) > 0 || len(keys) != object.RemovedMax || slices.Max(slices.Collect(maps.Values(keys))) < last-1 {
+			t.Errorf("the map has %d certificates and %d keys, or lacks the last one", len(certificates), len(keys))
+		}
+		kept, err := disk.Load(c.chunks[0].fs, filepath.Join(c.chunks[0].dir, "revoked"), func(b []byte) (list *struct{ Keys object.Removed }, err error) {
+			err = json.Unmarshal(b, &list)
+			return list, err
+		})
+		if c.ok(err); !maps.Equal(kept.Keys, keys) {
+			t.Errorf("the chunk server remembers %d keys, or others than the map", len(kept.Keys))
 		}
 	})
 }
