@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
@@ -76,8 +77,9 @@ func Serve(socket string, logger *slog.Logger, register func(grpc.ServiceRegistr
 // logged logs calls without their requests, which can hold secrets.
 func logged(logger *slog.Logger) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		began := time.Now()
 		reply, err := handler(ctx, req)
-		about := []any{"call", path.Base(info.FullMethod)}
+		about := []any{"call", path.Base(info.FullMethod), "took", time.Since(began)}
 		if r, has := req.(interface{ GetVolumeId() string }); has {
 			about = append(about, "volume", r.GetVolumeId())
 		}
