@@ -1,0 +1,255 @@
+groups:
+  - name: dfs
+    rules:
+      - alert: DfsMasterDown
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_DOWN"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_DOWN"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A master does not answer. The other masters are a majority, so nothing is lost and the cluster works. It may stop working if another master fails.
+          next: start dfs-master there again with its own folder; if its disk is lost, run 'dfs master remove NAME' and start a master with an empty folder
+          summary: A master does not answer
+      - alert: DfsNoLeader
+        expr: (max by (job) (dfs_master_leading) or max by (job) (last_over_time(dfs_master_leading[1d])) * 0) == 0
+        for: 60s
+        labels:
+          code: NO_LEADER
+          severity: critical
+        annotations:
+          description: No master leads, because fewer than a majority of the masters reach each other. Programs wait, and fail after op-timeout. Nothing that was acknowledged is lost.
+          next: start the masters that are down, and check the network between them; if most masters are lost for good, run 'dfs master recover' on one that is left
+          summary: No master leads, because fewer than a majority of the masters reach each other
+      - alert: DfsMasterFull
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_FULL"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_FULL"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: The disk of a master has less free space than its reserve. A leader hands over to a master that has room. If too few masters have room, programs cannot create or write files; reads and deletes work.
+          next: free space on that disk, or delete files of the cluster
+          summary: The disk of a master has less free space than its reserve
+      - alert: DfsMasterFew
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_FEW"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_FEW"}[1m]))) > 0
+        for: 900s
+        labels: {}
+        annotations:
+          description: The cluster has fewer masters than expected, so fewer of them may fail.
+          next: start the missing masters with --join
+          summary: The cluster has fewer masters than expected, so fewer of them may fail
+      - alert: DfsNoChunkServers
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="NO_CHUNK_SERVERS"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="NO_CHUNK_SERVERS"}[1m]))) > 0
+        for: 60s
+        labels: {}
+        annotations:
+          description: No chunk server has joined. Names and folders work, but programs cannot write data.
+          next: start dfs-chunk with --masters on at least as many machines as the policy has copies
+          summary: No chunk server has joined
+      - alert: DfsChunksUnreadable
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="CHUNKS_UNREADABLE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="CHUNKS_UNREADABLE"}[1m]))) > 0
+        for: 60s
+        labels: {}
+        annotations:
+          description: 'Some data has no copy on a server that is up (with erasure coding: too few fragments). Programs cannot read it until a server is back.'
+          next: start the servers that are down; dfs status names them
+          summary: 'Some data has no copy on a server that is up (with erasure coding: too few fragments)'
+      - alert: DfsRepairing
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="REPAIRING"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="REPAIRING"}[1m]))) > 0
+        for: 3600s
+        labels: {}
+        annotations:
+          description: Some data has fewer copies than its policy wants. The servers restore them, the most endangered data first.
+          next: nothing; if data waits for a server that is down, start that server, or wait until other servers take over (repair-after)
+          summary: Some data has fewer copies than its policy wants
+      - alert: DfsServerDown
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_DOWN"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_DOWN"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A chunk server does not answer, or does not find the leader. Programs use the other copies of its data.
+          next: start dfs-chunk there again with its own folders
+          summary: A chunk server does not answer, or does not find the leader
+      - alert: DfsServerMaintenance
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_MAINTENANCE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_MAINTENANCE"}[1m]))) > 0
+        for: 21600s
+        labels: {}
+        annotations:
+          description: A chunk server is down on purpose. No other server takes over its data before the announced time is over.
+          next: start dfs-chunk there again in time; 'dfs servers maintenance NAME --end' ends the maintenance
+          summary: A chunk server is down on purpose
+      - alert: DfsServerDrained
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_DRAINED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_DRAINED"}[1m]))) > 0
+        for: 3600s
+        labels: {}
+        annotations:
+          description: A chunk server was drained, and is safe to remove.
+          next: run 'dfs servers remove NAME', or 'dfs servers resume NAME' to keep it
+          summary: A chunk server was drained, and is safe to remove
+      - alert: DfsServerDraining
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_DRAINING"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_DRAINING"}[1m]))) > 0
+        for: 86400s
+        labels: {}
+        annotations:
+          description: 'A chunk server is being drained: its data moves to the other servers.'
+          next: wait; 'dfs servers resume NAME' cancels the drain
+          summary: 'A chunk server is being drained: its data moves to the other servers'
+      - alert: DfsServerSlow
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_SLOW"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_SLOW"}[1m]))) > 0
+        for: 900s
+        labels: {}
+        annotations:
+          description: The disks of a chunk server are much slower than those of other servers. Programs use the other servers where they can, and this one restores later what it missed.
+          next: check its disks, and what else uses them
+          summary: The disks of a chunk server are much slower than those of other servers
+      - alert: DfsDiskHung
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="DISK_HUNG"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="DISK_HUNG"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A disk of a chunk server does not answer. The server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.
+          next: read the kernel's log there; replace the disk, or start dfs-chunk without its folder
+          summary: A disk of a chunk server does not answer
+      - alert: DfsDiskUnreadable
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="DISK_UNREADABLE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="DISK_UNREADABLE"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: 'A disk of a chunk server fails, or is not mounted. Its data is restored from other servers: at once if the server started without this disk, else after 10 minutes (repair-after).'
+          next: read the log of dfs-chunk there; mount or replace the disk, and start dfs-chunk again
+          summary: A disk of a chunk server fails, or is not mounted
+      - alert: DfsServerFull
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SERVER_FULL"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SERVER_FULL"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A chunk server has no free space above its reserve. It takes no new data; reads and deletes work.
+          next: delete files, or add servers or disks
+          summary: A chunk server has no free space above its reserve
+      - alert: DfsWaitingForClients
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="WAITING_FOR_CLIENTS"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="WAITING_FOR_CLIENTS"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A new leader waits for the mounts of the last one. It answers programs when all mounts have reported their changes, or their leases have expired.
+          next: 'nothing: this takes a few seconds'
+          summary: A new leader waits for the mounts of the last one
+      - alert: DfsOpenToAll
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="OPEN_TO_ALL"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="OPEN_TO_ALL"}[1m]))) > 0
+        for: 3600s
+        labels: {}
+        annotations:
+          description: The cluster gives certificates to its programs, and lets in programs that have none. Any program that reaches its ports can read and change everything.
+          next: run 'dfs auth status' to see which programs have none, then 'dfs auth require'
+          summary: The cluster gives certificates to its programs, and lets in programs that have none
+      - alert: DfsOldAuthority
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="OLD_AUTHORITY"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="OLD_AUTHORITY"}[1m]))) > 0
+        for: 86400s
+        labels: {}
+        annotations:
+          description: '''dfs auth enable --new-ca'' has made a new authority. Certificates of the old one still count, also those that a thief may have made.'
+          next: run 'dfs auth status' to see which programs have no new certificate yet, then 'dfs auth require'
+          summary: '''dfs auth enable --new-ca'' has made a new authority'
+      - alert: DfsPgDegraded
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="PG_DEGRADED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="PG_DEGRADED"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Some placement groups have fewer servers than their policy wants. New data gets fewer copies.
+          next: start the servers that are down
+          summary: Some placement groups have fewer servers than their policy wants
+      - alert: DfsPgUnwritable
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="PG_UNWRITABLE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="PG_UNWRITABLE"}[1m]))) > 0
+        for: 60s
+        labels: {}
+        annotations:
+          description: Some placement groups have too few servers for writes. Programs that write there wait.
+          next: start the servers that are down
+          summary: Some placement groups have too few servers for writes
+      - alert: DfsPolicyUnsatisfied
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="POLICY_UNSATISFIED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="POLICY_UNSATISFIED"}[1m]))) > 0
+        for: 900s
+        labels: {}
+        annotations:
+          description: A policy in use needs more chunk servers than the cluster has.
+          next: add chunk servers
+          summary: A policy in use needs more chunk servers than the cluster has
+      - alert: DfsQuotaNear
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="QUOTA_NEAR"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="QUOTA_NEAR"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Some quota has a tenth or less left. At its limit, programs get "Disk quota exceeded".
+          next: run 'dfs quota list'; remove files, or raise the limit with 'dfs quota set'
+          summary: Some quota has a tenth or less left
+      - alert: DfsQuotaSoft
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="QUOTA_SOFT"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="QUOTA_SOFT"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Some use is above the soft limit of its quota. When the grace time is over, programs get "Disk quota exceeded".
+          next: run 'dfs quota list'; remove files, or raise the limit with 'dfs quota set --soft'
+          summary: Some use is above the soft limit of its quota
+      - alert: DfsHistoryShortened
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="HISTORY_SHORTENED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="HISTORY_SHORTENED"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Too many chunk servers have less than a sixteenth of their space free, or the masters' disks are full. The leader frees scheduled snapshots and trash early where that ends the shortage, and creates no snapshots meanwhile. Lost files may not come back.
+          next: delete files, remove snapshots that users have made, or add servers or disks
+          summary: Too many chunk servers have less than a sixteenth of their space free, or the masters' disks are full
+      - alert: DfsHistoryAtFloor
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="HISTORY_AT_FLOOR"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="HISTORY_AT_FLOOR"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Space is short, or the history of a folder is above its limit. The rest of that history is the floor (snapshot-floor), which the leader does not free. Writers get "No space left on device" when the servers are full. A program may have overwritten or removed many files.
+          next: look at 'dfs snapshot usage', and restore what you need; then add space, or run the 'dfs free-space' that 'dfs status' names
+          summary: Space is short, or the history of a folder is above its limit
+      - alert: DfsSnapshotOld
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SNAPSHOT_OLD"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SNAPSHOT_OLD"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Files have changed, and the schedule has missed three snapshots or more in a row. Space may be short. What programs have written since the newest snapshot cannot come back.
+          next: free some space if it is short; else read the leader's log
+          summary: Files have changed, and the schedule has missed three snapshots or more in a row
+      - alert: DfsBoundNear
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="BOUND_NEAR"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="BOUND_NEAR"}[1m]))) > 0
+        for: 900s
+        labels: {}
+        annotations:
+          description: The cluster uses four fifths or more of a fixed bound, such as that of sessions or of chunk servers. At the bound, the leader refuses the next one.
+          next: dfs status names the bound, and what to do
+          summary: The cluster uses four fifths or more of a fixed bound, such as that of sessions or of chunk servers
+      - alert: DfsScrubLate
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SCRUB_LATE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SCRUB_LATE"}[1m]))) > 0
+        for: 3600s
+        labels: {}
+        annotations:
+          description: A chunk server cannot read and check all its data within scrub-every. Damage in data that no program reads stays unnoticed for longer.
+          next: raise or unset scrub-rate, or raise scrub-every, with 'dfs config set'; 'dfs jobs list' shows how far each scrub is
+          summary: A chunk server cannot read and check all its data within scrub-every
+      - alert: DfsBackupOld
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="BACKUP_OLD"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="BACKUP_OLD"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: The masters copy the metadata to chunk servers every hour (backup-every). No copy has succeeded for three times as long. If the disks of all masters were lost now, the changes since then would be lost too.
+          next: read the reason in dfs status; 'dfs meta backup FILE' makes a copy by hand
+          summary: The masters copy the metadata to chunk servers every hour (backup-every)
+      - alert: DfsSpaceLow
+        expr: max by (job, server) (dfs_server_free_bytes / (dfs_server_bytes > 0)) < 0.15
+        for: 900s
+        labels:
+          severity: warning
+        annotations:
+          description: Chunk server {{ $labels.server }} has less than 15 % of its space free. Below a sixteenth, scheduled snapshots and trash go early.
+          next: delete files, or add servers or disks
+          summary: Chunk server {{ $labels.server }} has less than 15 % of its space free
+      - alert: DfsBadReads
+        expr: increase(dfs_chunk_bad_reads_total[1h]) > 0
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          description: A disk of the chunk server at {{ $labels.instance }} has returned wrong bytes or an error. Programs have read another copy.
+          next: run 'dfs doctor' there, and read the kernel's log
+          summary: A disk of the chunk server at {{ $labels.instance }} has returned wrong bytes or an error

@@ -1,0 +1,121 @@
+{{- /* dfs.daemon is what the pods of masters and chunk servers have in common. It takes (list $ COMPONENT FIRST-PORT). */}}
+{{- define "dfs.daemon" -}}
+{{- $ := first . }}{{ $port := last . -}}
+hostNetwork: true
+dnsPolicy: ClusterFirstWithHostNet
+terminationGracePeriodSeconds: {{ add $.Values.cluster.restartPatience 30 }}
+containers:
+  - name: {{ index . 1 }}
+    {{- include "dfs.image" $ | nindent 4 }}
+    {{- include "dfs.confined" 0 | nindent 4 }}
+    env:
+      - {name: DFS_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+      - {name: DFS_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+      - {name: DFS_NAMESPACE, value: {{ quote $.Release.Namespace }}}
+      - {name: DFS_RELEASE, value: {{ quote $.Release.Name }}}
+      - {name: DFS_PATIENCE, value: {{ int $.Values.cluster.restartPatience }}s}
+      - {name: DFS_MASTERS, value: {{ include "dfs.masters" $ }}}
+      - {name: DFS_LOG_LEVEL, value: {{ $.Values.logLevel }}}
+      - {name: DFS_ADMIN_OPEN, value: {{ and $.Values.monitoring.enabled $.Values.monitoring.open | quote }}}
+    # These ports of the node also keep two masters apart.
+    ports:
+      - {name: calls, containerPort: {{ $port }}}
+      - {name: gossip, containerPort: {{ add $port 1 }}}
+      - {name: gossip-udp, containerPort: {{ add $port 1 }}, protocol: UDP}
+      - {name: metrics, containerPort: {{ add $port 80 }}}
+      - {name: ready, containerPort: {{ add $port 81 }}}
+    readinessProbe: {httpGet: {port: ready}, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 10}
+{{- end }}
+
+{{- if include "dfs.own" . }}
+{{- $cluster := .Values.cluster }}
+{{- $disks := include "dfs.disks" . | fromJsonArray }}
+{{- $dirs := list }}{{ $mounts := list }}
+{{- range $i, $disk := $disks }}
+{{- $dirs = append $dirs (printf "--dir=%s/chunk" $disk) }}
+{{- $mounts = append $mounts (dict "name" (printf "disk-%d" $i) "mountPath" (printf "%s/chunk" $disk)) }}
+{{- end }}
+apiVersion: v1
+kind: Service
+metadata: {{- include "dfs.metadata" (list . "masters") | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # no master is ready before they have found each other
+  selector: {{- include "dfs.selector" (list . "master") | nindent 4 }}
+  ports: [{name: calls, port: 7400}, {name: page, port: 7402}]
+---
+# A master belongs to its node, and has its name. So it does not matter which pod gets which of the labelled nodes.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "dfs.metadata" (list . "master") | nindent 2 }}
+spec:
+  replicas: {{ $cluster.masters }}
+  serviceName: {{ .Release.Name }}-masters
+  podManagementPolicy: Parallel
+  {{- include "dfs.pods" (list . "master" $cluster) | nindent 2 }}
+      {{- include "dfs.daemon" (list . "master" 7400) | nindent 6 }}
+          {{- $own := list "--dir=/var/lib/dfs/master" (printf "--path=%s" $cluster.path) (printf "--policy=%s" $cluster.policy) (printf "--s3=%t" .Values.s3.enabled) }}
+          {{- $flags := list (printf "--expected=%v" $cluster.masters) (printf "--memory=%s" (include "dfs.size" $cluster.masterMemory)) }}
+          command: {{ concat (list "dfs-csi" "master") $own (list "--") $flags $cluster.masterArgs | toJson }}
+          resources: {{ toJson $cluster.masterResources }}
+          volumeMounts: [{name: master, mountPath: /var/lib/dfs/master}, {name: tmp, mountPath: /tmp}]
+      volumes:
+        - {name: master, hostPath: {path: {{ include "dfs.masterDir" . | quote }}, type: DirectoryOrCreate}}
+        - {name: tmp, emptyDir: {}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "dfs.metadata" (list . "master") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "dfs.selector" (list . "master") | nindent 6 }}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {{- include "dfs.metadata" (list . "chunk") | nindent 2 }}
+spec:
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1}}
+  {{- include "dfs.pods" (list . "chunk" $cluster) | nindent 2 }}
+      {{- include "dfs.daemon" (list . "chunk" 7500) | nindent 6 }}
+          command: {{ concat (list "dfs-csi" "chunk") $dirs (list "--") $cluster.chunkArgs | toJson }}
+          resources: {{ toJson $cluster.chunkResources }}
+          volumeMounts: {{ append $mounts (dict "name" "tmp" "mountPath" "/tmp") | toJson }}
+      # Only this container sees the master's folder, which has the key of the authority.
+      initContainers:
+        - name: survey
+          {{- include "dfs.image" . | nindent 10 }}
+          {{- include "dfs.confined" 0 | nindent 10 }}
+          command: {{ concat (list "dfs-csi" "survey" "--master-dir=/master") $dirs | toJson }}
+          volumeMounts: {{ append $mounts (dict "name" "master" "mountPath" "/master" "readOnly" true) | toJson }}
+      volumes:
+        {{- range $i, $disk := $disks }}
+        - {name: disk-{{ $i }}, hostPath: {path: {{ printf "%s/chunk" $disk | quote }}, type: DirectoryOrCreate}}
+        {{- end }}
+        - {name: master, hostPath: {path: {{ include "dfs.masterDir" . | quote }}, type: DirectoryOrCreate}}
+        - {name: tmp, emptyDir: {}}
+---
+# Kubernetes changes no Job, so each upgrade has another one. It is no hook, because helm --wait would wait for the masters first.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-found-{{ list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 6 }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "dfs.selector" (list . "found") | nindent 4 }}
+spec:
+  backoffLimit: 1000 # it goes on when the admin has mended what it reports
+  {{- include "dfs.template" (list . "found" $cluster) | nindent 2 }}
+      restartPolicy: OnFailure
+      containers:
+        - name: found
+          {{- include "dfs.image" . | nindent 10 }}
+          {{- include "dfs.confined" 65534 | nindent 10 }}
+          command:
+            - dfs-csi
+            - found
+            - --namespace={{ .Release.Namespace }}
+            - --release={{ .Release.Name }}
+            - --label={{ .Values.driver }}/master
+            - --count={{ $cluster.masters }}
+            - --has-policy={{ not (empty $cluster.policy) }}
+{{- end }}

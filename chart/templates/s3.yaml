@@ -1,0 +1,71 @@
+{{- $s3 := .Values.s3 }}
+{{- if $s3.enabled }}
+{{- $secret := printf "%s-s3-token" .Release.Name }}
+{{- if not (include "dfs.own" .) }}
+{{- $secret = printf "%s-s3" .Release.Name }}
+apiVersion: v1
+kind: Secret
+metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}
+data:
+  masters: {{ printf "%s@%s" (trim $s3.token | splitList "@" | first) (include "dfs.masters" .) | b64enc }}
+---
+{{- end }}
+apiVersion: apps/v1
+kind: Deployment
+metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}
+spec:
+  replicas: {{ $s3.replicas }}
+  {{- include "dfs.pods" (list . "s3" (omit .Values.controller "priorityClassName")) | nindent 2 }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "dfs.selector" (list . "s3") | nindent 14 }}
+      containers:
+        - name: s3
+          {{- include "dfs.image" . | nindent 10 }}
+          {{- include "dfs.confined" 65534 | nindent 10 }}
+          command:
+            - dfs-s3
+            - --listen=:7600
+            - --advertise={{ .Release.Name }}-s3.{{ .Release.Namespace }}.svc
+            - --admin-listen=:7680
+            - --admin-open={{ and .Values.monitoring.enabled .Values.monitoring.open }}
+            - --dir=/tmp/keys
+            - --log-level={{ .Values.logLevel }}
+            - {{ empty $s3.tlsSecret | ternary "--plain-http" "--tls-certificate=/tls/tls-combined.pem" }}
+            {{- range $s3.args }}
+            - {{ quote . }}
+            {{- end }}
+          env: [{name: DFS_MASTERS, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: masters}}}]
+          ports: [{name: s3, containerPort: 7600}, {name: metrics, containerPort: 7680}]
+          readinessProbe: {httpGet: {path: /healthz, port: metrics}, periodSeconds: 2, timeoutSeconds: 5}
+          resources: {{ toJson $s3.resources }}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            {{- if $s3.tlsSecret }}
+            - {name: tls, mountPath: /tls}
+            {{- end }}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        {{- with $s3.tlsSecret }}
+        - {name: tls, secret: {secretName: {{ quote . }}}}
+        {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}
+spec:
+  type: {{ $s3.serviceType }}
+  selector: {{- include "dfs.selector" (list . "s3") | nindent 4 }}
+  ports: [{name: s3, port: 7600}]
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "dfs.selector" (list . "s3") | nindent 6 }}
+{{- end }}

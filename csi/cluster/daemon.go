@@ -1,0 +1,202 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"dfs/auth"
+	"dfs/csi/kube"
+	"dfs/internal/adminclient"
+	"dfs/internal/cli"
+	"dfs/proto/adminpb"
+)
+
+// daemon runs a master or a chunk server as its child.
+//
+// Kubernetes replaces one pod of a set at a time, but the masters and the chunk servers are two sets. So SIGTERM waits
+// for the daemon's turn at the leader. The next pod ends that turn, and is then ready. It stays ready: Kubernetes would
+// replace all pods of a set at once if a fault elsewhere made them unready.
+type daemon struct {
+	release
+	program                 string
+	ports                   ports
+	node, address, zoneFile string
+	patience                time.Duration
+	keyFiles                []string // the first that can be read has the certificate for calls to the leader
+}
+
+// kubernetesTimeout bounds a question to Kubernetes that a daemon can do without.
+const kubernetesTimeout = 5 * time.Second
+
+// start runs the program until it ends. beside runs as long as the program does.
+func (d *daemon) start(ctx context.Context, args []string, variable string, beside func(context.Context)) error {
+	zone, err := d.zone(ctx)
+	if err != nil {
+		return err
+	}
+	own := []string{
+		"--host", d.node, "--zone", zone, "--admin-listen", ":" + d.ports.admin,
+		"--advertise", net.JoinHostPort(d.address, d.ports.calls), "--gossip-advertise", net.JoinHostPort(d.address, d.ports.gossip),
+	}
+	child := exec.Command(d.program, append(own, args...)...)
+	child.Env = append(os.Environ(), variable) // each user of the node could read a token among the arguments
+	child.Stderr = os.Stderr                   // without an output a founder prints no token
+	if err := child.Start(); err != nil {
+		return err
+	}
+	runs, ended := context.WithCancel(context.WithoutCancel(ctx))
+	var ready atomic.Bool
+	var work sync.WaitGroup
+	work.Go(func() { beside(runs) })
+	work.Go(func() { d.becomeReady(runs, &ready) })
+	work.Go(func() {
+		select {
+		case <-runs.Done():
+		case <-ctx.Done():
+			if ready.Load() { // else the cluster does not count on this daemon yet
+				d.awaitTurn(runs)
+			}
+			_ = child.Process.Signal(syscall.SIGTERM) // it may have ended
+		}
+	})
+	err = child.Wait()
+	ended()
+	work.Wait()
+	if err != nil {
+		return fmt.Errorf("%s: %w", d.program, err)
+	}
+	return nil
+}
+
+// zone returns the zone of the node.
+func (d *daemon) zone(ctx context.Context) (zone string, err error) {
+	err = d.until(ctx, "the zone of the node", func(ctx context.Context) error {
+		node, err := d.ownNode(ctx)
+		if err == nil {
+			zone = node.Labels[zoneLabel]
+			_ = os.WriteFile(d.zoneFile, []byte(zone), 0o600) // without it a restart needs Kubernetes
+		} else if known, failed := os.ReadFile(d.zoneFile); failed == nil {
+			zone, err = string(known), nil
+		}
+		return err
+	})
+	return zone, err
+}
+
+func (d *daemon) ownNode(ctx context.Context) (node kube.Node, err error) {
+	ctx, cancel := context.WithTimeout(ctx, kubernetesTimeout)
+	defer cancel()
+	err = d.api.Get(ctx, kube.Named(kube.Nodes, d.node), &node)
+	return node, err
+}
+
+// becomeReady opens the port for the kubelet's probe when the cluster has recovered.
+func (d *daemon) becomeReady(ctx context.Context, ready *atomic.Bool) {
+	var listener net.Listener
+	if d.until(ctx, "the cluster to be whole", func(ctx context.Context) (err error) {
+		if err = d.healthy(ctx); err == nil {
+			err = d.turn(ctx, true)
+		}
+		if err == nil {
+			listener, err = net.Listen("tcp", net.JoinHostPort(d.address, d.ports.ready))
+		}
+		return err
+	}) != nil {
+		return
+	}
+	ready.Store(true)
+	d.logger.Info("ready: another daemon may restart")
+	server := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), ReadTimeout: dialTimeout}
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	_ = server.Serve(listener) // it ends with ctx
+}
+
+// healthy asks the daemon itself. The leader may not have noticed its restart.
+func (d *daemon) healthy(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://127.0.0.1:"+d.ports.admin+"/healthz", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return fmt.Errorf("%s does not serve yet", d.program)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s is not healthy yet", d.program)
+	}
+	return nil
+}
+
+// awaitTurn returns when the daemon may end, or when the chart is gone: no daemon comes back then.
+func (d *daemon) awaitTurn(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, d.patience)
+	defer cancel()
+	err := d.until(ctx, "the turn to restart", func(ctx context.Context) error {
+		err := d.turn(ctx, false)
+		if err != nil && d.uninstalled(ctx) {
+			return nil
+		}
+		return err
+	})
+	if errors.Is(err, context.DeadlineExceeded) {
+		d.logger.Warn("ending without a turn", "after", d.patience)
+	}
+}
+
+// uninstalled reports whether the pod has lost its account or its rights, as at an uninstall.
+func (d *daemon) uninstalled(ctx context.Context) bool {
+	_, err := d.ownNode(ctx)
+	r, refused := errors.AsType[*kube.Refusal](err)
+	return refused && (r.Code == http.StatusUnauthorized || r.Code == http.StatusForbidden)
+}
+
+// turn begins or ends the daemon's turn. The error says why it has to wait.
+func (d *daemon) turn(ctx context.Context, done bool) error {
+	var reply *adminpb.RestartTurnReply
+	err := d.ask(ctx, func(ctx context.Context, leader adminpb.AdminClient) (err error) {
+		reply, err = leader.RestartTurn(ctx, &adminpb.RestartTurnRequest{Name: d.program + " on " + d.node, Done: done})
+		return err
+	})
+	if err == nil && reply.Wait != "" {
+		return errors.New(reply.Wait)
+	}
+	return err
+}
+
+// ask calls the leader. It reads the certificate each time, because the daemon may get a new one.
+func (d *daemon) ask(ctx context.Context, call func(context.Context, adminpb.AdminClient) error) error {
+	var keys *auth.Ring
+	for _, name := range d.keyFiles {
+		if text, err := os.ReadFile(name); err == nil && keys == nil {
+			keys, _ = auth.DecodeRing(text) // another disk may have a whole copy
+		}
+	}
+	if keys == nil {
+		return fmt.Errorf("%s has no certificate yet", d.program)
+	}
+	leader := adminclient.New(adminclient.Config{Masters: []string{d.join(nil)}, Keys: keys, Timeout: dialTimeout})
+	defer leader.Close()
+	return leader.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { return call(ctx, adminpb.NewAdminClient(conn)) })
+}
+
+func (d *daemon) check(folders ...string) error {
+	if d.node == "" || net.ParseIP(d.address) == nil || cmp.Or(folders...) == "" {
+		return cli.Usagef("--node, --address and --dir must be set")
+	}
+	return nil
+}
