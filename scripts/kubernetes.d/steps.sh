@@ -1,0 +1,394 @@
+# shellcheck shell=bash disable=SC2154,SC2016 # work and tools are those of scripts/kubernetes-test; lines of shell are for pods
+# What must hold. The step NAME is the function step_NAME.
+
+steps=(values install modes size snapshots folder parameters users names s3 fencing handover postgres upgrade existing reinstall clean)
+
+run_steps() {
+  local step
+  report_failures
+  for step in ${1//,/ }; do
+    say "$step"
+    "step_$step"
+  done
+}
+
+report_failures() {
+  trap 'echo "scripts/kubernetes-test: failed in ${FUNCNAME[*]}, from line ${BASH_LINENO[*]}" >&2' ERR
+  trap '(($? == 0)) || describe_failure >&2' EXIT
+}
+
+describe_failure() {
+  kubectl get pods,pvc --all-namespaces --output wide
+  kubectl get events --all-namespaces --field-selector type=Warning --sort-by .lastTimestamp | tail -n 15
+  ours logs --selector app.kubernetes.io/name=dfs --all-containers --prefix --tail 4 --max-log-requests 50 --ignore-errors | cut -c 1-400
+}
+
+step_values() {
+  local own='cluster.disks={/srv/dfs}' token
+  token=dfs1-$(printf 'a%.0s' {1..76})
+  helm lint --quiet --strict "$repository/chart" --set "$own"
+  fails 'say where the data goes' chart template dfs storage
+  fails 'only one of them' chart template dfs storage --set "$own,existing=$token@a"
+  fails 'want TOKEN@ADDRESS' chart template dfs storage --set existing=192.0.2.1
+  fails 'whole path of a folder' chart template dfs storage --set 'cluster.disks={srv}'
+  fails 'a folder twice' chart template dfs storage --set 'cluster.disks={/srv/a,/srv/a/}'
+  fails 'masters' chart template dfs storage --set "$own,cluster.masters=2"
+  fails 'disk' chart template dfs storage --set 'cluster.disk=/srv/dfs'
+  fails 'want copies=1' chart template dfs storage --set "$own,storageClass.parameters.policy=raid5"
+  fails 'size with a unit' chart template dfs storage --set "$own,node.memory=2"
+  fails 'too few' chart install dfs storage --dry-run=server --set "$own,cluster.masters=5"
+  says '--masters=a,b,c"' chart template dfs storage --set "existing={$token@a,b,c}"
+  says '--memory=2GiB' chart template dfs storage --set 'cluster.disks=/srv/dfs,node.memory=2 Gi'
+  says 'alert: DfsNoLeader' chart template dfs storage --set "$own,monitoring.enabled=true,monitoring.open=true" --api-versions monitoring.coreos.com/v1
+}
+
+step_install() {
+  local status name
+  install_own --set s3.enabled=true,s3.replicas=1,monitoring.enabled=true,monitoring.open=true
+  all_ready
+  status=$(ours exec dfs-master-0 -- dfs status --output json)
+  expect health "$(jq -r .health <<<"$status")" ok
+  expect 'the cluster in the Secret' "$(field --namespace storage secret dfs-cluster .data.id | base64 -d)" "$(jq -r .cluster <<<"$status")"
+  for name in $(node_names); do
+    expect "zone of $name" "$(jq -r --arg name "$name" '.servers[] | select(.name == $name).zone' <<<"$status")" "zone-${name#node-}"
+  done
+  kubectl get storageclass/dfs volumesnapshotclass/dfs >/dev/null
+  says DfsServerDown field --namespace storage configmap dfs-rules .data
+  says dfs-cluster.json field --namespace storage configmap dfs-boards .data
+  await 60 says dfs_master_leading curl -fsS "http://$(address_of node-1):7480/metrics"
+  for name in node chunk; do
+    fails ^no kubectl auth can-i get secret/dfs-csi-token --namespace storage --as "system:serviceaccount:storage:dfs-$name"
+  done
+  fails ^no kubectl auth can-i get secret/dfs-master-token --namespace storage --as system:serviceaccount:storage:dfs-controller
+}
+
+step_modes() {
+  { claim many ReadWriteMany 1Gi && claim once ReadWriteOnce 1Gi && claim single ReadWriteOncePod 1Gi &&
+    pod a node-1 many,once,single && pod b node-2 many && pod c node-1 once &&
+    pod reader node-3 many '.volumes[0].persistentVolumeClaim.readOnly = true'; } | apply
+  running a b c reader
+  { pod second-node node-2 once && pod second-pod node-1 single; } | apply
+  within a 'echo from a >/many/f; echo one node >/once/f; echo one pod >/single/f'
+  expect 'another node' "$(within b 'cat /many/f; echo from b >>/many/f')" 'from a'
+  expect 'a reader' "$(within reader 'cat /many/f' | xargs)" 'from a from b'
+  expect 'another pod of the node' "$(within c 'cat /once/f')" 'one node'
+  fails Read-only within reader 'echo >/many/g'
+  event second-pod ReadWriteOncePod
+  event second-node node-1
+  # A node has only the volumes of its pods.
+  expect 'mounts of node-3' "$(on node-3 grep -c 'globalmount.* fuse' /proc/mounts)" 1
+  gone pod a c
+  running second-node second-pod
+  expect 'the next node' "$(within second-node 'cat /once/f')" 'one node'
+  clear_away
+}
+
+used_by_kubelet() { kubectl get --raw /api/v1/nodes/node-1/proxy/stats/summary | jq -r '.pods[].volume[]? | select(.pvcRef.name == "small") | "\(.usedBytes) of \(.capacityBytes)"'; }
+
+step_size() {
+  local size='df -k /small | awk "END { print \$(NF - 4) }"'
+  { claim small ReadWriteOnce 10Mi && pod a node-1 small; } | apply
+  running a
+  expect df "$(within a "$size")" 10240
+  within a 'dd if=/dev/urandom of=/small/f bs=1M count=10 conv=fsync 2>/dev/null'
+  fails 'quota exceeded' within a 'echo | dd of=/small/g conv=fsync'
+  await 120 says '^10485760 of 10485760$' used_by_kubelet
+  claim small ReadWriteOnce 25Mi | apply
+  kubectl wait --for jsonpath=.status.capacity.storage=25Mi --timeout 120s pvc small >/dev/null
+  await 60 says '^25600$' within a "$size"
+  within a 'dd if=/dev/urandom of=/small/g bs=1M count=15 conv=fsync 2>/dev/null'
+  expect restarts "$(field pod a '.status.containerStatuses[0].restartCount')" 0
+  clear_away
+}
+
+step_snapshots() {
+  local sum from='.dataSource = {apiGroup: "snapshot.storage.k8s.io", kind: "VolumeSnapshot", name: "monday"}'
+  { claim source ReadWriteOnce 100Mi && pod a node-1 source; } | apply
+  running a
+  sum=$(within a 'mkdir /source/d; head -c 5000000 /dev/urandom >/source/d/big; echo monday >/source/day; md5sum </source/d/big')
+  snapshot monday source | apply
+  kubectl wait --for jsonpath=.status.readyToUse=true --timeout 120s volumesnapshot monday >/dev/null
+  within a 'echo tuesday >/source/day'
+  claim clone ReadWriteOnce 200Mi '.dataSource = {kind: "PersistentVolumeClaim", name: "source"}' | apply
+  bound clone
+  # Both outlive their source.
+  gone pod a && gone "pv/$(field pvc source .spec.volumeName)" pvc/source --wait=false
+  { claim restored ReadWriteOnce 100Mi "$from" && claim view ReadOnlyMany 100Mi "$from" && pod b node-2 clone,restored,view && pod c node-3 view; } | apply
+  running b c
+  expect days "$(within b 'cat /clone/day /restored/day /view/day' | xargs)" 'tuesday monday monday'
+  expect bytes "$(within b 'for v in clone restored view; do md5sum </$v/d/big; done' | uniq)" "$sum"
+  within b 'echo wednesday >/restored/day; echo thursday >/clone/day'
+  expect 'the snapshot after writes to its copy' "$(within c 'cat /view/day')" monday
+  fails Read-only within c 'echo >/view/day'
+  clear_away
+}
+
+step_folder() {
+  mount_root /run/dfs
+  mkdir -p /run/dfs/k8s/models && echo weights >/run/dfs/k8s/models/f
+  { jq -n '{apiVersion: "v1", kind: "PersistentVolume", metadata: {name: "models"},
+      spec: {accessModes: ["ReadWriteMany"], capacity: {storage: "1Gi"}, csi: {driver: "csi.dfs.io", volumeHandle: "/models"}}}' &&
+    claim models ReadWriteMany 1Gi '.storageClassName = "" | .volumeName = "models"' && pod a node-2 models; } | apply
+  running a
+  expect 'in the pod' "$(within a 'cat /models/f; echo more >/models/g')" weights
+  clear_away && gone pv models
+  expect 'after its volume is gone' "$(cat /run/dfs/k8s/models/g)" more
+  rm -r /run/dfs/k8s/models
+  umount /run/dfs
+}
+
+step_parameters() {
+  local folder
+  { class chosen '{"policy": "copies=2", "files": "20", "trash": "3d", "schedule": "1h"}' && class wrong '{"policy": "raid5"}' && class wide '{"policy": "ec=8+3"}' &&
+    for folder in chosen wrong wide; do claim $folder ReadWriteOnce 1Gi ".storageClassName = \"$folder\""; done && pod a node-1 chosen; } | apply
+  running a
+  folder=$(folder_of chosen)
+  says copies=2 admin policy get --root "$folder"
+  says '3 ?d' admin trash get --root "$folder"
+  says '1 ?h' admin snapshot schedule --root "$folder"
+  within a 'echo kept >/chosen/f; sync /chosen/f'
+  fails 'quota exceeded' within a 'for n in $(seq 30); do touch /chosen/$n; done'
+  event wrong 'raid5.*copies='
+  event wide 'servers'
+  clear_away && gone storageclass chosen wrong wide
+}
+
+step_users() {
+  local user='.securityContext = {runAsUser: 1000, runAsGroup: 1000, fsGroup: 2000}' changed
+  { claim group ReadWriteOnce 1Gi && claim mapped ReadWriteMany 1Gi && pod a node-1 group "$user" &&
+    pod b node-2 mapped '.hostUsers = false' && pod c node-3 mapped; } | apply
+  running a b c
+  expect 'a new file' "$(within a 'mkdir /group/d; echo >/group/d/f; stat -c %u:%g /group/d/f')" 1000:2000
+  # A walk would give this file the group again.
+  changed=$(within a 'chgrp 1000 /group/d/f; stat -c "%g %z" /group/d/f')
+  gone pod a && pod a node-2 group "$user" | apply
+  fails . within b 'grep -E "^ *0 +0 " /proc/self/uid_map || { echo mapped; false; }'
+  expect 'owners in a user namespace' "$(within b 'echo >/mapped/f; echo >/mapped/g; chown 7:8 /mapped/g; stat -c %u:%g /mapped/f /mapped/g' | xargs)" '0:0 7:8'
+  expect 'owners outside of it' "$(within c 'stat -c %u:%g /mapped/f /mapped/g' | xargs)" '0:0 7:8'
+  running a
+  expect 'the file after the next start' "$(within a 'stat -c "%g %z" /group/d/f')" "$changed"
+  clear_away
+}
+
+step_names() {
+  { claim busy ReadWriteOnce 1Gi && pod worker node-2 busy '.containers[0].command = ["sh", "-c", "while date >/busy/f; do usleep 50000; done"]'; } | apply
+  running worker
+  await 60 says 'default/busy.*node-2' admin volumes list
+  await 60 says worker admin top --for 2s
+  clear_away
+}
+
+step_s3() {
+  local s3
+  rolled_out storage deployment/dfs-s3
+  { claim site ReadWriteMany 1Gi && pod a node-1 site; } | apply
+  running a
+  eval "$(admin s3 key add test --user 0 --path "$(folder_of site)" 2>/dev/null)"
+  s3=(curl -fsS --aws-sigv4 aws:amz:us-east-1:s3 --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" --header 'x-amz-content-sha256: UNSIGNED-PAYLOAD')
+  AWS_ENDPOINT_URL=http://$(field --namespace storage pods --selector app.kubernetes.io/component=s3 '.items[0].status.podIP'):7600
+  "${s3[@]}" --request PUT "$AWS_ENDPOINT_URL/pages"
+  within a 'echo from a pod >/site/pages/index'
+  expect 'the object' "$("${s3[@]}" "$AWS_ENDPOINT_URL/pages/index")" 'from a pod'
+  admin s3 bucket remove pages >/dev/null && admin s3 key remove test >/dev/null
+  clear_away
+}
+
+# The old node's kubelet hangs, while its pod and its plugin go on. That is worse than a node that is off or cut off.
+step_fencing() {
+  local kubelet lines
+  { claim fenced ReadWriteOnce 1Gi && pod old node-3 fenced "$(with_folders /srv) |"'
+    .containers[0].command = ["sh", "-c", "while :; do echo old | dd of=/fenced/log oflag=append conv=notrunc,fsync 2>/dev/null && echo ok || echo failed; usleep 100000; done >/srv/writes"]'; } | apply
+  running old
+  await 60 grep -q ok "$work/node-3/srv/writes"
+  kubelet=$(process_of node-3 kubelet)
+  kill -STOP "$kubelet"
+  gone pod old --force --grace-period 0 2>/dev/null
+  pod new node-2 fenced '.containers[0].command = ["sh", "-c", "echo new >>/fenced/log; exec sleep 1000"]' | apply
+  running new
+  lines=$(wc -l <"$work/node-3/srv/writes")
+  await 120 says failed tail -n "+$((lines + 2))" "$work/node-3/srv/writes"
+  expect 'the last line' "$(within new 'tail -n 1 /fenced/log')" new
+  (($(within new 'grep -c old /fenced/log') >= $(grep -c ok "$work/node-3/srv/writes"))) || die "a synced line of the old node is lost"
+  kill -CONT "$kubelet"
+  await 240 fails '^0$' on node-3 grep -c globalmount /proc/mounts
+  clear_away
+}
+
+step_handover() {
+  local written
+  { claim open ReadWriteMany 1Gi && pod b node-2 open && pod a node-1 open '.restartPolicy = "Never" |
+    .containers[0].command = ["sh", "-ec", "exec 3>/open/log; n=0; until [ -e /tmp/end ]; do n=$$((n + 1)); echo $n >&3; usleep 5000; done; echo $n >/tmp/written; exec sleep 1000"]'; } | apply
+  running a b
+  echo "   longest pause at an upgrade of the plugin: $(longest_pause a /open upgrade_plugin) ms"
+  within a 'touch /tmp/end'
+  await 60 within a 'test -s /tmp/written'
+  written=$(within a 'cat /tmp/written')
+  expect 'lines that were never synced' "$(within b 'md5sum </open/log')" "$(seq "$written" | md5sum)"
+  clear_away
+}
+
+# --- PostgreSQL ---------------------------------------------------------------------
+
+start_database() { # NODE
+  pod database "$1" data "$(with_folders /usr "$tools/conda") |"'.restartPolicy = "Never" | .securityContext = {runAsUser: 1000, fsGroup: 1000} | .containers[0] += {
+    env: [{name: "PATH", value: "/bin:'"$tools"'/conda/bin"}, {name: "PGDATA", value: "/data/db"}, {name: "PGHOST", value: "/tmp"}, {name: "PGDATABASE", value: "postgres"}],
+    command: ["sh", "-ec", "[ -d $PGDATA ] || initdb --data-checksums >/dev/null; chmod 700 $PGDATA; rm -f $PGDATA/postmaster.pid; postgres -c shared_buffers=1MB -c checkpoint_timeout=30s & wait $!"]}' | apply
+  running database
+  await 300 within database pg_isready
+}
+
+# under_load COMMAND... runs a command while PostgreSQL commits on node-1. Then it kills the database, and starts it on node-2.
+under_load() {
+  local commits load
+  claim data ReadWriteOnce 2Gi | apply
+  start_database node-1
+  within database 'pgbench --initialize --quiet 2>/dev/null'
+  kubectl exec database -- sh -c 'echo $$ >/tmp/load; exec pgbench --client 2 --rate 40 --time 3600' >"$work/load" 2>&1 &
+  load=$!
+  await 60 within database 'test -s /tmp/load'
+  "$@"
+  within database 'kill -ALRM $(cat /tmp/load)' # as when its time is over
+  wait $load || die "pgbench has failed: $(cat "$work/load")"
+  commits=$(sed -n 's/^number of transactions actually processed: //p' "$work/load")
+  ((commits > 0)) || die "no commits: $(cat "$work/load")"
+  kubectl logs database >"$work/database.log"
+  if grep -E 'WARNING|ERROR|PANIC|FATAL' "$work/database.log" | grep -v 'is starting up'; then die "PostgreSQL has seen errors"; fi
+  kill -KILL "$(pgrep --oldest --exact postgres)"
+  gone pod database
+  start_database node-2
+  expect 'commits after a crash' "$(within database 'psql -Atc "select count(*) from pgbench_history"')" "$commits"
+  expect 'the balance' "$(within database 'psql -Atc "select sum(abalance) = (select sum(delta) from pgbench_history) from pgbench_accounts"')" t
+  echo "   $commits commits, no error, none lost"
+  clear_away
+}
+
+replaced() { [[ $(process_of node-1 "$1") != "$2" ]] && holds_mounts node-1 "$1"; } # COMMAND PID
+
+twenty_blows() {
+  local round blow part command pid
+  for round in 1 2 3 4; do
+    for blow in upgrade:node kill:node delete:keeper delete:node kill:keeper; do
+      part=${blow#*:} command="dfs-csi ${blow#*:}"
+      pid=$(process_of node-1 "$command")
+      case $blow in
+        upgrade:*) upgrade_plugin ;;
+        kill:*) kill -KILL "$pid" ;;
+        delete:*) ours delete pod --wait=false "$(pod_of "$part" node-1)" >/dev/null ;;
+      esac
+      await 300 replaced "$command" "$pid"
+      within database "psql -qc 'create table round_${round}_${blow/:/_} as select 1'"
+    done
+  done
+}
+
+step_postgres() { under_load twenty_blows; }
+
+# count_daemons prints the number of masters and chunk servers again and again.
+count_daemons() { while sleep 0.2; do pgrep --count --exact 'dfs-master|dfs-chunk' || true; done; }
+
+upgrade_chart() {
+  local counting before
+  before=$(pgrep --exact 'dfs-master|dfs-chunk')
+  count_daemons >"$work/daemons" &
+  counting=$!
+  chart upgrade dfs storage --reuse-values --set-string "image.tag=$((3 - $(helm get values dfs --namespace storage --output json | jq -r .image.tag)))" >/dev/null
+  all_ready
+  kill $counting
+  expect 'the fewest of six daemons' "$(sort -n "$work/daemons" | sed -n 1p)" 5
+  if pgrep --exact 'dfs-master|dfs-chunk' | grep -xF "$before"; then die "these daemons have not restarted"; fi
+}
+
+evict() { jq -n --arg name "$1" '{apiVersion: "policy/v1", kind: "Eviction", metadata: {name: $name}}' | kubectl create --raw "/api/v1/namespaces/storage/pods/$1/eviction" --filename -; }
+
+step_upgrade() {
+  under_load upgrade_chart
+  evict dfs-master-0 >/dev/null
+  fails 'disruption budget' evict dfs-master-1
+  await 400 says '^1$' field --namespace storage poddisruptionbudget dfs-master .status.disruptionsAllowed
+}
+
+# --- A cluster that exists ----------------------------------------------------------
+
+other() { DFS_CERTIFICATE=/run/other/master/admin.pem dfs --masters "$control" "$@"; }
+
+step_existing() {
+  local master chunk class='.storageClassName = "other"'
+  mkdir -p /run/other/chunk && mount -t tmpfs -o size=300m tmpfs /run/other/chunk
+  dfs-master --name other --dir /run/other/master --listen "$control:7400" --bootstrap --secure >/dev/null 2>"$work/log/other-master.log" &
+  master=$!
+  await 60 other auth status
+  dfs-chunk --name other --dir /run/other/chunk --listen "$control:7500" --masters "$(other auth token --role chunk 2>/dev/null)" 2>"$work/log/other-chunk.log" &
+  chunk=$!
+  await 60 other policy set --root / copies=1
+  chart install other other --set "driver=other.dfs.io,existing=$(other auth token --role csi --path /k8s 2>/dev/null)" --wait --timeout 300s >/dev/null
+  { claim first ReadWriteMany 1Gi "$class" && claim later ReadWriteMany 1Gi "$class" && pod a node-1 first; } | apply
+  running a && bound later
+  within a 'echo here >/first/f; sync /first/f'
+  says default/first other volumes list
+
+  fails 'No space' within a 'dd if=/dev/zero of=/first/all bs=1M count=400 conv=fsync'
+  await 120 says FULL other status
+  claim full ReadWriteMany 1Gi "$class" | apply
+  event full 'full'
+  within a 'rm /first/all'
+
+  kill -STOP $master
+  { claim silent ReadWriteMany 1Gi "$class" && pod b node-2 later; } | apply
+  event silent 'answer'
+  event b 'answer'
+  kill -CONT $master
+  running b && bound silent full
+  expect 'after the silence' "$(within a 'cat /first/f')" here
+
+  clear_away
+  await 300 no_volumes
+  helm uninstall other --namespace other --wait >/dev/null
+  gone secrets --all --namespace other
+  kill $chunk $master && wait $chunk $master
+  umount /run/other/chunk && rm -r /run/other
+}
+
+no_volumes() { [[ -z $(kubectl get pv,volumesnapshotcontents --output name) ]]; }
+
+# --- The end of a release -----------------------------------------------------------
+
+no_pods() { [[ -z $(ours get pods --output name) ]]; }
+uninstall() { helm uninstall dfs --namespace storage >/dev/null && await 120 no_pods; }
+cluster_id() { admin status --output json | jq -r .cluster; }
+
+step_reinstall() {
+  local id sum
+  { claim kept ReadWriteOnce 1Gi && pod a node-1 kept; } | apply
+  running a
+  id=$(cluster_id) sum=$(within a 'head -c 3000000 /dev/urandom | tee /kept/f | md5sum')
+  gone pod a
+  uninstall
+
+  # With the wrong disks it makes no second cluster.
+  install_own --set 'cluster.disks={/srv/typo}'
+  await 120 says "no node has the folder of a master of cluster $id" ours logs --selector app.kubernetes.io/component=found
+  uninstall
+  expect 'files on the wrong disks' "$(find "$work"/node-*/srv/typo -type f)" ''
+
+  # The disks are enough, as after the loss of Kubernetes itself.
+  gone secrets --all --namespace storage
+  kubectl label nodes --all csi.dfs.io/master- >/dev/null
+  install_own
+  pod a node-2 kept | apply
+  all_ready && running a
+  expect 'the cluster' "$(cluster_id)" "$id"
+  expect 'the data' "$(within a 'md5sum </kept/f')" "$sum"
+  clear_away
+}
+
+left_behind() { { admin volumes list --output name && admin quota list --output name && admin jobs list --output json | jq -r '.jobs[]? | select(.kind | test("clone|remov")).kind' && ls -A /run/dfs/k8s; } | grep .; }
+
+step_clean() {
+  local name
+  await 300 no_volumes
+  mount_root /run/dfs
+  await 120 fails '^$' left_behind
+  umount /run/dfs
+  for name in $(node_names); do await 120 fails '^0$' on "$name" grep -c 'fuse\.dfs' /proc/mounts; done
+  admin check | sed 's/^/   /'
+}
