@@ -75,6 +75,7 @@ var table = []row{
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
 	{"csi/kube", "internal/wait"},
 	{"csi/plugin", ""},
+	{"csi/test/*", "csi/kube internal/wait"},
 	{"csi/controller", "auth csi/kube csi/plugin rpc proto/* internal/adminclient internal/input internal/wait"},
 	{"csi/node", ". auth client csi/kube csi/plugin internal/disk internal/mounthost internal/mountinfo internal/wait"},
 	{"csi/cluster", ". auth csi/kube proto/adminpb internal/adminclient internal/cli internal/wait"},
