@@ -56,7 +56,7 @@ const DefaultSnapshotFloor = 7 * 24 * time.Hour
 const RestoredSetting = "restored-at"
 
 // FormatLevel is the highest format level of the metadata that this version knows. A new cluster has it.
-const FormatLevel = 11
+const FormatLevel = 12
 
 const keepMax = int64(20 * 365 * 24 * time.Hour)
 

@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"dfs"
 )
@@ -57,6 +59,14 @@ type Identity struct {
 	Restrict dfs.Restrictions // what a mount may not do
 	Area     dfs.Ino          // a mount sees nothing outside this folder; 0: it sees everything
 	Node     string           // the name of a node. Its Area is the folder of its controller, and opens nothing
+}
+
+// CheckNode refuses a text that cannot name a node.
+func CheckNode(name string) error {
+	if name == "" || len(name) > dfs.NameMax || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+		return fmt.Errorf("%.300q cannot name a node: want up to %d bytes of text", name, dfs.NameMax)
+	}
+	return nil
 }
 
 // Limited reports whether a mount lacks some rights of a mount.

@@ -101,6 +101,7 @@ var methods = map[string][]Role{
 	"/dfs.chunk.v1.Chunk/Disks":     {},
 	"/dfs.chunk.v1.Chunk/Verify":    {},
 	"/dfs.chunk.v1.Chunk/Leave":     {},
+	"/dfs.chunk.v1.Chunk/Forget":    {},
 	"/dfs.chunk.v1.Chunk/PutBackup": {},
 	"/dfs.chunk.v1.Chunk/PutPieces": {},
 	"/dfs.chunk.v1.Chunk/Backups":   {Admin},

@@ -12,10 +12,24 @@ import (
 // matches the errors of calls, and so does dfs.EACCES.
 var ErrNotAdmitted = errors.New("this node is not admitted to the volume")
 
-// notAdmitted gives the leader's refusal of a node its names.
-func notAdmitted(err error) error {
-	if rpc.IsNotAdmitted(err) {
-		return fmt.Errorf("%w: %w", ErrNotAdmitted, dfs.EACCES)
+var errWithdrawn = fmt.Errorf("%w: %w", ErrNotAdmitted, dfs.EACCES)
+
+// notAdmitted gives the leader's refusal of a node its names. From then on all calls fail at once, until the leader opens
+// a session again.
+func notAdmitted(fs *FS, err error) error {
+	if !rpc.IsNotAdmitted(err) {
+		return err
 	}
-	return err
+	if fs.session.Load() == nil {
+		return errWithdrawn
+	}
+	if fs.revoked.Swap(&errWithdrawn) == nil {
+		fs.cfg.Logger.Warn("this node is not admitted to the volume any more, so all calls fail until it is", "volume", fs.cfg.Volume)
+		fs.loseAllLocks()
+	}
+	loseAllWrites(fs) // another node may have the volume by now
+	return errWithdrawn
 }
+
+// isWithdrawn reports whether the leader has refused the last session, because the node has no admission.
+func isWithdrawn(fs *FS) bool { return errors.Is(fs.revocation(), ErrNotAdmitted) }

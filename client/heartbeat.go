@@ -34,7 +34,7 @@ func (fs *FS) beatLoop() {
 		s := fs.session.Load()
 		next := min(s.ttl/8, leaseBeat)
 		reply, err := fs.beat(fs.ctx, s, b)
-		if err == nil {
+		if err == nil && !isWithdrawn(fs) {
 			fs.revoked.Store(nil)
 		}
 		switch {
@@ -55,9 +55,10 @@ func (fs *FS) beatLoop() {
 				continue
 			case fs.ctx.Err() != nil, errors.Is(err, rpc.ErrClosed):
 				return
+			case !errors.Is(err, ErrNotAdmitted):
+				fs.cfg.Logger.Error("the session is over", "err", err)
+				next = beatPause
 			}
-			fs.cfg.Logger.Error("the session is over", "err", err)
-			next = beatPause
 		case reply.WantOpen || !fs.leases.attachedTo(reply.LeaderTerm):
 			// A new leader knows no open files and no leases until each session has attached.
 			again := !b.complete || b.term != reply.LeaderTerm

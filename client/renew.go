@@ -59,7 +59,9 @@ func (fs *FS) renew(ctx context.Context, old *session) (*session, error) {
 // replace opens a session in place of an expired one. Files stay open: a heartbeat lists them for
 // the leader before any other request uses the session.
 func (fs *FS) replace() error {
-	fs.cfg.Logger.Warn("the session has expired, opening another one")
+	if !isWithdrawn(fs) {
+		fs.cfg.Logger.Warn("the session has expired, opening another one")
+	}
 	// All leases ended with the session.
 	fs.leases.detach()
 	fs.leases.wasValidUntil.Store(0)

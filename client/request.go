@@ -73,7 +73,12 @@ func callLeader(ctx context.Context, fs *FS, t *throttle, try func(context.Conte
 		return err
 	}
 	defer fs.rest.leave()
-	return t.call(ctx, fs.masters, true, try)
+	return t.call(ctx, fs.masters, true, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
+		if isWithdrawn(fs) { // the leader would have it wait for the next session
+			return nil, errWithdrawn
+		}
+		return try(ctx, conn)
+	})
 }
 
 // cacheReply caches the leases and the attributes of a reply, if it is not stale.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"time"
 
 	"dfs"
@@ -38,6 +39,11 @@ func (fs *FS) giveUp(err error) {
 			})
 		}
 	}
+	loseAllWrites(fs)
+}
+
+// loseAllWrites discards the uncommitted bytes of a client that the servers refuse.
+func loseAllWrites(fs *FS) {
 	lost := 0
 	for _, in := range fs.snapshot() {
 		if in.loseLateWrites(dfs.EIO) {
@@ -45,13 +51,13 @@ func (fs *FS) giveUp(err error) {
 		}
 	}
 	if lost > 0 {
-		fs.cfg.Logger.Error("writes are lost, because the certificate was revoked before they were on the servers", "files", lost)
+		fs.cfg.Logger.Error("writes are lost, because the client lost its rights before they were on the servers", "files", lost)
 	}
 }
 
 // retryAfter waits until a loop that works for ever tries again after err. d is the usual pause.
 func (fs *FS) retryAfter(err error, d time.Duration) {
-	if IsRevoked(err) {
+	if IsRevoked(err) || errors.Is(err, ErrNotAdmitted) {
 		d = max(d, leaseBeat)
 	}
 	fs.sleep(d)

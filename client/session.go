@@ -65,7 +65,7 @@ func (fs *FS) openSession(ctx context.Context) (*session, error) {
 		return err
 	})
 	if err != nil {
-		return nil, notAdmitted(err)
+		return nil, notAdmitted(fs, err)
 	}
 	over, finish := context.WithCancel(context.Background()) //nolint:tidy // of the session, not of the call
 	s := &session{
@@ -74,6 +74,12 @@ func (fs *FS) openSession(ctx context.Context) (*session, error) {
 	}
 	s.reader.Store(!writes)
 	s.writes.Store(writes)
+	if last == nil {
+		fs.cfg.Restrict |= dfs.Restrictions(reply.Restrict) // an admission may allow less than the certificate
+	}
+	if isWithdrawn(fs) {
+		fs.revoked.Store(nil)
+	}
 	if reply.Area != 0 {
 		fs.root.Store(reply.Area)
 	}

@@ -15,13 +15,13 @@ func (fs *FS) StatFS(ctx context.Context) (dfs.StatFS, error) { return fs.StatFS
 // writes nothing back: what programs have changed in memory counts within a second.
 func (fs *FS) StatFSOf(ctx context.Context, ino dfs.Ino) (dfs.StatFS, error) {
 	// The leader may not have the inode yet. It has the folder of the inode's area, which has the same quotas.
-	if fs.Rules()&dfs.RuleQuotas == 0 {
+	if fs.Rules()&dfs.RuleQuotas == 0 || fs.Root().IsHidden() {
 		ino = fs.Root()
 	} else if attr, ok := fs.leases.attr(ino); ok {
 		ino = cmp.Or(attr.Area, fs.Root())
 	}
-	reply, err := ask(ctx, fs, metapb.MetaClient.StatFS, func(uint64) *metapb.StatFSRequest {
-		return &metapb.StatFSRequest{Ino: uint64(ino)}
+	reply, err := ask(ctx, fs, metapb.MetaClient.StatFS, func(session uint64) *metapb.StatFSRequest {
+		return &metapb.StatFSRequest{Ino: uint64(ino), OfSession: session}
 	})
 	if err != nil {
 		return dfs.StatFS{}, err

@@ -298,7 +298,8 @@ func (v View) Inside(area dfs.Ino, attr *dfs.Attr) (bool, error) {
 	}
 }
 
-// Within returns a view that refuses every inode outside an area with EACCES. Paths begin at the area's folder.
+// Within returns a view that refuses every inode outside an area with EACCES. Paths begin at the area's folder. With the
+// number of that folder in a snapshot, the view has only that snapshot.
 func (v View) Within(area dfs.Ino) View {
 	v.within = area
 	return v
@@ -317,7 +318,10 @@ func (v View) visible(in *inode) error {
 	if v.within == 0 || in == nil {
 		return nil
 	}
-	inside, err := v.Inside(v.within, &in.Attr)
+	if v.within.IsHidden() && v.snapshot == 0 {
+		return dfs.EACCES
+	}
+	inside, err := v.Inside(v.within.Real(), &in.Attr)
 	if err == nil && !inside {
 		err = dfs.EACCES
 	}

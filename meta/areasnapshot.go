@@ -109,17 +109,25 @@ func (tx *tx) takeBand(area dfs.Ino) (band, error) {
 	if err != nil || b.own != 0 {
 		return b, err
 	}
-	used := b.below
-	err = tx.v.eachAbove(area, func(at dfs.Ino) (bool, error) {
-		other, err := tx.v.band(at)
-		used |= other.own
-		return true, err
-	})
-	if b.own = (used + 1) &^ used; err != nil || b.own >= 1<<AreasNestedMax {
-		return b, orVerdict(err, dfs.ELOOP)
+	if b.own, err = tx.v.freeBand(area, b.below); err != nil {
+		return b, err
 	}
 	above, err := tx.v.areaAbove(area)
 	return b, cmp.Or(err, tx.noteBelow(above, b.own), tx.putBand(area, b))
+}
+
+// freeBand returns a band that is not among those used, and that neither an area nor one above it has. It fails with ELOOP.
+func (v View) freeBand(area dfs.Ino, used byte) (byte, error) {
+	err := v.eachAbove(area, func(at dfs.Ino) (bool, error) {
+		other, err := v.band(at)
+		used |= other.own
+		return true, err
+	})
+	free := (used + 1) &^ used
+	if err != nil || free >= 1<<AreasNestedMax {
+		return 0, orVerdict(err, dfs.ELOOP)
+	}
+	return free, nil
 }
 
 // takeSlot gives a new snapshot a slot. It fails with EMLINK when none is left.

@@ -270,6 +270,7 @@ func (c *checker) rest() {
 	c.readOrder()
 	c.readChunks()
 	c.readTreeJobs()
+	c.readVolumes()
 	c.readMap()
 	c.judgeCounters()
 }

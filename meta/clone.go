@@ -56,6 +56,7 @@ type copied struct {
 type cloner struct {
 	tx     *tx
 	job    *TreeJob
+	volume *Volume // that the clone becomes; nil: none
 	old    View
 	left   int // rows
 	copies []*copied
@@ -75,7 +76,9 @@ type clonedName struct {
 
 func (tx *tx) cloner(j *TreeJob) (*cloner, *inode, error) {
 	old, top, err := j.sourceIn(tx.v, j.Snapshot)
-	return &cloner{tx: tx, job: j, old: old, left: cloneRows, byIno: map[dfs.Ino]*copied{}, links: map[dfs.Ino]dfs.Ino{}}, top, err
+	volume, failure := tx.v.volumeOf(j)
+	err = cmp.Or(failure, err)
+	return &cloner{tx: tx, job: j, volume: volume, old: old, left: cloneRows, byIno: map[dfs.Ino]*copied{}, links: map[dfs.Ino]dfs.Ino{}}, top, err
 }
 
 // BeginClone takes the numbers of a clone's inodes, and makes its top. The leader has checked the rights: see PlanClone.
@@ -104,9 +107,15 @@ func (o *BeginClone) apply(tx *tx) (Reply, error) {
 	}
 	j.settle(dir)
 	j.Top, j.Snapshot, j.Total, j.Foreign = dfs.Ino(counters.nextIno), o.Snapshot, o.Total, o.Foreign
+	if j.Volume != 0 {
+		j.Area = j.Top
+	}
 	c, top, err := tx.cloner(j)
 	if err == nil {
 		_, err = c.create(top, j.Folder)
+	}
+	if err == nil && c.volume != nil {
+		err = tx.beginVolume(c.volume, j.Top)
 	}
 	if err != nil {
 		return Reply{}, err
@@ -239,6 +248,9 @@ func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
 		Ino: j.Top + dfs.Ino(j.Done.Files), Mode: mode, Nlink: 1, UID: a.UID, GID: a.GID, Area: a.Area, Rdev: from.Rdev, Layout: from.Layout,
 		Size: from.Size, Atime: from.Atime, Mtime: from.Mtime, Ctime: now, Btime: now, Change: 1,
 	}}
+	if c.volume != nil && (in.IsDir() || in.IsFile()) {
+		in.Layout = cmp.Or(c.volume.Layout, in.Layout)
+	}
 	if in.IsDir() {
 		in.Nlink, in.Size, in.parent = 2, 0, parent
 	}

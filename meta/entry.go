@@ -21,10 +21,15 @@ const (
 	TokenTable       = 2
 	AuditTable       = 3
 	RefusalTable     = 4
-	OwnerTable       = 5 // by session: the id of its certificate, 8 bytes
+	OwnerTable       = 5 // by session: the id of its certificate, 8 bytes; of a node, then the key of its admission
 	UserJobTable     = 6 // events of the jobs that users of mounts start and cancel
 	AccessKeyTable   = 7 // of S3, by the hash of the id
 	BucketTable      = 8 // by the hash of the name
+
+	VolumeTable         = 9  // by Volume.Key. The state writes it itself
+	RemovedVolumeTable  = 10 // by Volume.Top: a marker, until ForgetVolume
+	VolumeSnapshotTable = 11 // by the hash of folder and name
+	AdmissionTable      = 12 // by the hash of folder, volume and node
 )
 
 // Bounds of entries.
@@ -57,17 +62,19 @@ func (o *PutEntries) apply(tx *tx) (Reply, error) {
 		}
 	}
 	for i := range o.Entries {
-		e := &o.Entries[i]
-		k := key2(kindEntry, uint64(e.Table), e.Key)
-		err := tx.t.Delete(k)
-		if len(e.Value) > 0 {
-			err = tx.t.Set(k, append(binary.AppendUvarint([]byte{rowVersion}, e.Revision), e.Value...))
-		}
-		if err != nil {
+		if err := tx.putEntry(&o.Entries[i]); err != nil {
 			return Reply{}, err
 		}
 	}
 	return Reply{}, nil
+}
+
+func (tx *tx) putEntry(e *Entry) error {
+	k := key2(kindEntry, uint64(e.Table), e.Key)
+	if len(e.Value) == 0 {
+		return tx.t.Delete(k)
+	}
+	return tx.t.Set(k, append(binary.AppendUvarint([]byte{rowVersion}, e.Revision), e.Value...))
 }
 
 func decodeEntry(k, b []byte) (Entry, error) {
@@ -98,10 +105,20 @@ func (v View) LastEntry(table uint32) (key uint64, err error) {
 
 // Entries lists a table in the order of its keys, from one key on.
 func (v View) Entries(table uint32, from uint64, limit int) (list []Entry, err error) {
-	err = v.r.Scan(key2(kindEntry, uint64(table), from), after(kindEntry, uint64(table)), func(k, b []byte) (bool, error) {
-		e, err := decodeEntry(k, b)
+	err = v.EachEntry(table, from, func(e Entry) (bool, error) {
 		list = append(list, e)
-		return len(list) < limit, err
+		return len(list) < limit, nil
 	})
 	return list, err
+}
+
+// EachEntry calls fn for the entries of a table from one key on, until it returns false.
+func (v View) EachEntry(table uint32, from uint64, fn func(Entry) (bool, error)) error {
+	return v.r.Scan(key2(kindEntry, uint64(table), from), after(kindEntry, uint64(table)), func(k, b []byte) (bool, error) {
+		e, err := decodeEntry(k, b)
+		if err != nil {
+			return false, err
+		}
+		return fn(e)
+	})
 }

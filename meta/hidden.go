@@ -16,6 +16,9 @@ func isVerdict(err error) bool {
 
 // behind reads the inode that a number shows, and returns the view that has its rows. It fails with ESTALE.
 func (v View) behind(ino dfs.Ino) (View, *inode, error) {
+	if v.within.IsHidden() && ino.IsHidden() && (ino.Slot() != v.within.Slot() || isLink(ino)) {
+		return v, nil, dfs.EACCES
+	}
 	if ino.InSnapshot() {
 		s, err := v.showing(ino)
 		if err != nil || s.Number == 0 || s.removed {

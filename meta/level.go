@@ -17,6 +17,7 @@ import (
 // OpenSession.Area. 7: snapshots, trash and quotas. 8: Attr.Written in the rows of files; a move joins rows under
 // snapshots; Recover copies StepMax extents; a truncation to a small size sheds. 9: the history of areas, tree jobs and
 // soft limits. 10: splits of placement groups, series of records, sessions that rest, and heirs of folders. 11: S3.
+// 12: volumes.
 const Level = dfs.FormatLevel
 
 // ScaleLevel is the level of the rows and commands that large clusters need.
@@ -40,6 +41,8 @@ func LevelOf(op Op) uint32 {
 		return 5
 	case *Draft, *Fill, *Splice, *Publish, *Unpublish, *Order:
 		return ObjectLevel
+	case *MakeVolume, *RemoveVolume, *ForgetVolume:
+		return VolumeLevel
 	case *SetPhase:
 		return ScaleLevel
 	case *PutEntries, *PutArea:
@@ -83,6 +86,9 @@ func LevelOf(op Op) uint32 {
 	case *CopyRange:
 		return hiddenLevel(op.From)
 	case *OpenSession:
+		if op.Area.IsHidden() {
+			return VolumeLevel
+		}
 		if op.Area != 0 {
 			return 6
 		}

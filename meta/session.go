@@ -134,7 +134,11 @@ func (o *OpenSession) apply(tx *tx) (Reply, error) {
 	if b != nil {
 		return o.again(tx, b)
 	}
-	if o.Area != 0 {
+	if o.Area.InSnapshot() {
+		if _, err := tx.v.GetAttr(o.Area); err != nil || o.Restrict&dfs.ReadOnly == 0 {
+			return Reply{}, orVerdict(err, dfs.EROFS)
+		}
+	} else if o.Area != 0 {
 		switch is, numbered, err := tx.v.Area(o.Area); {
 		case err != nil:
 			return Reply{}, err

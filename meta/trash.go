@@ -55,12 +55,19 @@ func (o *PutTrashRule) apply(tx *tx) (Reply, error) {
 	case o.Inherit:
 		return Reply{}, tx.dropTrashRule(o.Ino)
 	}
-	rules := dfs.RuleTrash
-	if o.Rule.All {
-		rules |= dfs.RuleTrashAll
+	return Reply{}, tx.putTrashRule(o.Ino, o.Rule, true)
+}
+
+// putTrashRule writes a rule. Without announce, mounts need not ask for rules because of it.
+func (tx *tx) putTrashRule(folder dfs.Ino, rule TrashRule, announce bool) (err error) {
+	if rules := dfs.RuleTrash; announce {
+		if rule.All {
+			rules |= dfs.RuleTrashAll
+		}
+		err = tx.use(rules)
 	}
-	tx.memo.trashRules[o.Ino] = o.Rule
-	return Reply{}, cmp.Or(tx.use(rules), tx.t.Set(key1(kindTrashRule, uint64(o.Ino)), o.Rule.encode(nil)))
+	tx.memo.trashRules[folder] = rule
+	return cmp.Or(err, tx.t.Set(key1(kindTrashRule, uint64(folder)), rule.encode(nil)))
 }
 
 func (tx *tx) dropTrashRule(folder dfs.Ino) error {

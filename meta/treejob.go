@@ -56,6 +56,7 @@ type TreeJob struct {
 	Area     dfs.Ino // of the tree
 	Foreign  bool    // its records may have bytes that mounts of its area must not read
 	Copied   bool    // it has all its rows
+	Volume   uint64  // the key of the volume that the clone becomes; 0: none
 
 	group  uint32 // of the files whose group the user cannot give
 	next   uint64 // no row of kindCloning is before this inode
@@ -82,6 +83,7 @@ func (j *TreeJob) Rights() dfs.Cred {
 const (
 	treeForeign = 1 << iota
 	treeCopied
+	treeVolume
 )
 
 func (j *TreeJob) encode(b []byte) []byte {
@@ -91,6 +93,9 @@ func (j *TreeJob) encode(b []byte) []byte {
 	}
 	if j.Copied {
 		flags |= treeCopied
+	}
+	if j.Volume != 0 {
+		flags |= treeVolume
 	}
 	b = append(b, rowVersion, byte(j.Kind), byte(j.State), byte(j.Stop), flags)
 	for _, n := range [...]uint64{
@@ -104,7 +109,10 @@ func (j *TreeJob) encode(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(gid))
 	}
 	b = appendTime(appendTime(b, j.Started), j.Ended)
-	return appendString(appendString(appendString(b, j.Name), j.Path), j.Error)
+	if b = appendString(appendString(appendString(b, j.Name), j.Path), j.Error); j.Volume != 0 {
+		b = binary.AppendUvarint(b, j.Volume)
+	}
+	return b
 }
 
 func decodeTreeJob(k, b []byte) (*TreeJob, error) {
@@ -116,7 +124,7 @@ func decodeTreeJob(k, b []byte) (*TreeJob, error) {
 	use := func() dfs.Use { return dfs.Use{Bytes: int64(d.uvarint()), Files: int64(d.uvarint())} }
 	j := &TreeJob{ID: number(k, 0), Kind: JobKind(d.byte()), State: JobState(d.byte()), Stop: JobState(d.byte())}
 	flags := d.byte()
-	if flags&^(treeForeign|treeCopied) != 0 {
+	if flags&^(treeForeign|treeCopied|treeVolume) != 0 {
 		d.fail(fmt.Errorf("unknown flags %#x", flags))
 	}
 	j.Foreign, j.Copied = flags&treeForeign != 0, flags&treeCopied != 0
@@ -129,6 +137,9 @@ func decodeTreeJob(k, b []byte) (*TreeJob, error) {
 	}
 	j.Started, j.Ended = d.time(), d.time()
 	j.Name, j.Path, j.Error = d.string(dfs.NameMax), d.string(dfs.PathMax), d.string(errorMax)
+	if flags&treeVolume != 0 {
+		j.Volume = d.uvarint()
+	}
 	return j, d.done()
 }
 
@@ -209,7 +220,9 @@ func (o *StartTreeJob) Check(v View, cred dfs.Cred) (dfs.Ino, error) {
 	return in.Ino, err
 }
 
-func (o *StartTreeJob) apply(tx *tx) (Reply, error) {
+func (o *StartTreeJob) apply(tx *tx) (Reply, error) { return o.start(tx, 0) }
+
+func (o *StartTreeJob) start(tx *tx, volume uint64) (Reply, error) {
 	if err := tx.needOwn(); err != nil {
 		return Reply{}, err
 	}
@@ -218,7 +231,7 @@ func (o *StartTreeJob) apply(tx *tx) (Reply, error) {
 		return Reply{}, orVerdict(err, dfs.EINVAL)
 	}
 	cred := tx.c.Cred
-	j := &TreeJob{ID: 1, Kind: o.Kind, State: JobRuns, Nonce: o.Nonce, Cred: cred, Within: o.Within, Folder: o.Folder, Name: o.Name, Path: o.Path, Started: tx.c.Time}
+	j := &TreeJob{ID: 1, Kind: o.Kind, State: JobRuns, Nonce: o.Nonce, Cred: cred, Within: o.Within, Folder: o.Folder, Name: o.Name, Path: o.Path, Started: tx.c.Time, Volume: volume}
 	for _, x := range all {
 		if x.Nonce == o.Nonce && x.Cred.UID == cred.UID {
 			return Reply{Token: x.ID}, nil
@@ -329,7 +342,7 @@ func (o *EndTreeJob) apply(tx *tx) (Reply, error) {
 			return Reply{}, err
 		}
 	}
-	return Reply{}, tx.putTreeJob(j.ended(tx.c.Time))
+	return Reply{}, cmp.Or(tx.endVolumeJob(j), tx.putTreeJob(j.ended(tx.c.Time)))
 }
 
 // ended drops what only a running job needs.

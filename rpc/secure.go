@@ -155,8 +155,18 @@ func infoOf(ctx context.Context) (info callerInfo, ok bool) {
 	return info, true
 }
 
-// Identity returns the identity in the certificate of the caller. It is empty for a caller without one.
+// Identity returns the identity in the certificate of the caller. It is empty for a caller without one. A node has
+// the area of the call's session.
 func Identity(ctx context.Context) auth.Identity {
+	i := Certified(ctx)
+	if i.Role == auth.Node {
+		i.Area = areaOf(ctx)
+	}
+	return i
+}
+
+// Certified is Identity with the area that the certificate names.
+func Certified(ctx context.Context) auth.Identity {
 	info, _ := infoOf(ctx)
 	return info.Identity
 }

@@ -161,10 +161,14 @@ func (s *Server) admit(ctx context.Context, method string, req any) error {
 	if !remote || info.Role == auth.Stranger && s.guard.Open() && (!auth.Lasting(method) || len(s.ring.All()) == 0) {
 		return nil
 	}
+	if info.Role == auth.Node {
+		info.Area = narrow(ctx, s.guard, info.Identity, req)
+	}
 	return s.guard.Admit(info.Identity, method, req)
 }
 
 func (s *Server) admitUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (reply any, err error) {
+	ctx = withArea(ctx)
 	defer func() { s.refusals.note(ctx, err) }()
 	if err := s.admit(ctx, info.FullMethod, req); err != nil {
 		return nil, err
@@ -481,7 +485,7 @@ func (s *Server) unary(ctx context.Context, l *line, name string, m method) (mor
 	if err != nil || kind != frameMessage {
 		return false
 	}
-	broken := false
+	ctx, broken := withArea(ctx), false
 	decode := func(req any) error {
 		if err := l.decode(n, req); err != nil {
 			broken = true

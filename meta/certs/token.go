@@ -46,6 +46,11 @@ func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*a
 	if err := checkRoles(req); err != nil {
 		return nil, err
 	}
+	if slices.Contains(req.Roles, uint32(auth.CSI)) { // an older master would not know its certificate
+		if err := l.term.Need(ctx, meta.VolumeLevel); err != nil {
+			return nil, s.group.Failure(err)
+		}
+	}
 	path, err := s.readyArea(ctx, req)
 	if err != nil {
 		return nil, err

@@ -101,7 +101,12 @@ func (t *Term) KeepAll(ops []meta.Op) ([]meta.Reply, error) {
 	if err := t.Leases.Snapshots.Recall(t.Context(), t.Leases, ops); err != nil {
 		return replies, err
 	}
-	return replies, t.Group().Failure(t.Group().Node().LocalRead(func(v meta.View) error {
+	return replies, t.ReadRules()
+}
+
+// ReadRules takes over the rules of the state, after a command that may have added one.
+func (t *Term) ReadRules() error {
+	return t.Group().Failure(t.Group().Node().LocalRead(func(v meta.View) error {
 		rules, err := v.Rules()
 		t.NoteRules(rules)
 		return err

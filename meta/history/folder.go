@@ -135,9 +135,14 @@ func (k *Keeper) putSchedule(ctx context.Context, op *meta.PutSchedule) error {
 		return nil
 	}
 	_, err := k.term.Keep(ctx, op)
+	k.Reschedule()
+	return refusedForFolder(err)
+}
+
+// Reschedule notes that the schedule of a folder has changed.
+func (k *Keeper) Reschedule() {
 	k.current.Store(false)
 	k.rescheduled.Store(true)
-	return refusedForFolder(err)
 }
 
 func scheduleToProto(s *meta.AreaSchedule, path string) *adminpb.Schedule {

@@ -26,9 +26,10 @@ const (
 	sweepEvery = time.Minute      // between looks for old rows to free, without a wake-up
 )
 
-// Create has the mounts flush, and creates a snapshot. The schedule does without mounts that take too long.
-func (k *Keeper) Create(ctx context.Context, op *meta.PutSnapshot) (meta.Snapshot, error) {
-	return snapshotter{k: k, patience: FlushMax, withoutLate: op.By == ""}.one(ctx, op)
+// Create has the mounts flush, and creates a snapshot. The schedule does without mounts that take too long. likely are
+// names that the path of the area may have.
+func (k *Keeper) Create(ctx context.Context, op *meta.PutSnapshot, likely ...string) (meta.Snapshot, error) {
+	return snapshotter{k: k, patience: FlushMax, withoutLate: op.By == "", likely: likely}.one(ctx, op)
 }
 
 // Remove hides a snapshot, and has its old rows freed.

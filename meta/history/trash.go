@@ -76,6 +76,17 @@ func (k *Keeper) emptyTrash(ctx context.Context, v meta.View, wanted func(*meta.
 	return n, cmp.Or(readErr, err, k.freeTrash(ctx, page))
 }
 
+// EmptyTrash frees all entries of an area.
+func (k *Keeper) EmptyTrash(ctx context.Context, area dfs.Ino) error {
+	return k.group.ReadLong(ctx, func(v meta.View) error {
+		_, err := k.emptyTrash(ctx, v, func(t *meta.Trashed) bool {
+			_, outside := v.Within(area).GetAttr(t.Ino)
+			return outside == nil
+		}, false)
+		return err
+	})
+}
+
 // expireTrash frees the entries that are due.
 func (k *Keeper) expireTrash() {
 	for wait.For(k.ctx, trashEvery) {

@@ -46,7 +46,7 @@ func Footprint(commands []meta.Command) (names, victims []Name, inos []dfs.Ino) 
 		case *meta.Untrash:
 			names = append(names, Name{op.Folder, op.Name})
 			inos = append(inos, op.Folder, op.Ino)
-		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob:
+		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob, *meta.MakeVolume, *meta.RemoveVolume:
 			n, v, i := treeFootprint(op)
 			names, victims, inos = append(names, n...), append(victims, v...), append(inos, i...)
 		case *meta.Fill, *meta.Splice, *meta.Publish, *meta.Unpublish:
@@ -68,11 +68,17 @@ func Footprint(commands []meta.Command) (names, victims []Name, inos []dfs.Ino) 
 	return append(names, victims...), victims, slices.Compact(inos)
 }
 
-// treeFootprint is footprint for the commands of tree jobs.
+// treeFootprint is footprint for the commands of tree jobs and volumes.
 func treeFootprint(op meta.Op) (names, victims []Name, inos []dfs.Ino) {
 	switch op := op.(type) {
 	case *meta.StartTreeJob:
 		if op.Kind == meta.JobRemove {
+			return nil, []Name{{op.Folder, op.Name}}, []dfs.Ino{op.Folder}
+		}
+	case *meta.MakeVolume:
+		return []Name{{op.Volume.Folder, op.Volume.Name}}, nil, []dfs.Ino{op.Volume.Folder}
+	case *meta.RemoveVolume:
+		if op.Folder != 0 {
 			return nil, []Name{{op.Folder, op.Name}}, []dfs.Ino{op.Folder}
 		}
 	case *meta.Prune:

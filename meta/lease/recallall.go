@@ -199,7 +199,10 @@ const unusedEvery = 10 * time.Second
 // each other, so a silent mount delays only the snapshots of what it sees.
 type Cut struct {
 	Blind map[dfs.Ino]bool // the tops of the mounts that see none of the folders
+	Only  []dfs.SessionID  // if there are any, no other session takes part
 }
 
 // sees reports whether a session takes part. The cut may be nil, which stands for all sessions.
-func (c *Cut) sees(s *session) bool { return c == nil || !c.Blind[s.top] }
+func (c *Cut) sees(s *session) bool {
+	return c == nil || !c.Blind[s.top] && (len(c.Only) == 0 || slices.Contains(c.Only, s.id))
+}

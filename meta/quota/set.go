@@ -127,8 +127,8 @@ func limitsFor(req *adminpb.SetQuotaRequest, q *meta.Quota) (*meta.PutQuota, err
 // putQuota changes limits. It reports false while the folder is being numbered.
 func (k *Keeper) putQuota(ctx context.Context, op *meta.PutQuota) (ready bool, err error) {
 	rules := k.term.Rules()
-	if old := k.term.Leases.WithoutQuotas(); len(old) > 0 && rules&dfs.RuleQuotas == 0 {
-		return false, status.Errorf(codes.FailedPrecondition, "no quota was set: %s runs a version of dfs that would exceed it; update dfs-mount there", k.term.MountsText(old))
+	if err := k.checkMounts(); err != nil {
+		return false, err
 	}
 	if err := k.term.Need(ctx, meta.LevelOf(op)); err != nil {
 		return false, k.group.Failure(err)
@@ -151,6 +151,33 @@ func (k *Keeper) putQuota(ctx context.Context, op *meta.PutQuota) (ready bool, e
 		return true, k.settle(ctx, nil, true)
 	}
 	return err == nil, duty.RefusedFor(err)
+}
+
+// checkMounts refuses the first quota while an older mount runs.
+func (k *Keeper) checkMounts() error {
+	if k.term.Rules()&dfs.RuleQuotas != 0 {
+		return nil
+	}
+	if old := k.term.Leases.WithoutQuotas(); len(old) > 0 {
+		return status.Errorf(codes.FailedPrecondition, "no quota was set: %s runs a version of dfs that would exceed it; update dfs-mount there", k.term.MountsText(old))
+	}
+	return nil
+}
+
+// Introduce calls put, which commits a quota that is counted, of a folder that no grant concerns. Mounts hear of it only if it
+// brings a new rule.
+func (k *Keeper) Introduce(ctx context.Context, put func() error) error {
+	before := k.term.Rules()
+	if err := k.checkMounts(); err != nil {
+		return err
+	}
+	if err := put(); err != nil {
+		return err
+	}
+	if err := k.term.ReadRules(); err != nil || (k.term.Rules()&^before)&(dfs.RuleQuotas|dfs.RuleTrash|dfs.RuleTrashAll) == 0 {
+		return err
+	}
+	return k.settle(ctx, nil, true)
 }
 
 func quotaToProto(q *meta.Quota) *adminpb.Quota {

@@ -297,7 +297,7 @@ func commandToProto(c *meta.Command) (*logpb.Command, error) {
 		}
 		p.Op = &logpb.Command_VoidLeases{VoidLeases: v}
 	default:
-		if !keepingToProto(p, op) && !treeToProto(p, op) && !objectToProto(p, op) {
+		if !keepingToProto(p, op) && !treeToProto(p, op) && !objectToProto(p, op) && !volumeToProto(p, op) {
 			return nil, fmt.Errorf("the log has no form for %T", c.Op)
 		}
 	}
@@ -396,7 +396,7 @@ func commandFromProto(p *logpb.Command) (meta.Command, error) {
 		}
 		c.Op = v
 	default:
-		if c.Op = cmp.Or(keepingFromProto(p), treeFromProto(p), objectFromProto(p)); c.Op == nil {
+		if c.Op = cmp.Or(keepingFromProto(p), treeFromProto(p), objectFromProto(p), volumeFromProto(p)); c.Op == nil {
 			return meta.Command{}, fmt.Errorf("the log holds an operation that this program does not know: a newer version of dfs wrote it")
 		}
 	}

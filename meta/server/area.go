@@ -65,11 +65,15 @@ func (s *Server) MayUse(_ context.Context, req *metapb.MayUseRequest) (*metapb.M
 	l.mu.Lock()
 	var sessions []dfs.SessionID
 	for id, f := range l.open {
-		if f.caller.Role.IsClient() && f.caller.ID == req.Certificate {
+		if req.Node && f.certificate() == req.Certificate || f.caller.Role.IsClient() && f.caller.ID == req.Certificate {
 			sessions = append(sessions, id)
 		}
 	}
 	l.mu.Unlock()
+	areas := []dfs.Ino{dfs.Ino(req.Area)}
+	if req.Node {
+		areas, sessions = admittedAreas(l, sessions)
+	}
 	out := &metapb.MayUseReply{}
 	chunk := dfs.ChunkID(req.Chunk)
 	err := s.node.LocalRead(func(v meta.View) error {
@@ -84,7 +88,11 @@ func (s *Server) MayUse(_ context.Context, req *metapb.MayUseRequest) (*metapb.M
 		if unfinished, err := v.Unfinished(dfs.Ino(req.Ino)); err != nil || unfinished || req.Ino == 0 {
 			return err
 		}
-		list, _, err := v.Within(dfs.Ino(req.Area)).Extents(dfs.Ino(req.Ino), req.At, extentsMax)
+		area, err := areaWith(v, areas, dfs.Ino(req.Ino))
+		if err != nil {
+			return err
+		}
+		list, _, err := v.Within(area).Extents(dfs.Ino(req.Ino), req.At, extentsMax)
 		if _, err := verdict(err); err != nil {
 			return err
 		}

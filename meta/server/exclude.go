@@ -123,7 +123,7 @@ func sameBytes(commands []meta.Command, inos []dfs.Ino) []dfs.Ino {
 	for i := range commands {
 		switch op := commands[i].Op.(type) {
 		case *meta.Create, *meta.Link, *meta.Unlink, *meta.Rmdir, *meta.Rename, *meta.SetXattr, *meta.RemoveXattr, *meta.SetPolicy, *meta.Untrash:
-		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob:
+		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob, *meta.MakeVolume, *meta.RemoveVolume:
 		case *meta.SetAttr:
 			if op.Size != nil {
 				written[lease.Present(op.Ino)] = true

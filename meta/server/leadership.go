@@ -24,6 +24,7 @@ import (
 	"dfs/meta/repair"
 	"dfs/meta/rewrite"
 	"dfs/meta/trees"
+	"dfs/meta/volumes"
 	"dfs/proto/adminpb"
 )
 
@@ -50,6 +51,7 @@ type leadership struct {
 	stepper stepper
 	certs   *certs.Leader
 	objects *objects.Leader
+	volumes *volumes.Leader
 
 	history  *history.Keeper
 	quotas   *quota.Keeper
@@ -102,6 +104,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.quotas.Run()
 	l.history.Run()
 	l.trees.Run()
+	l.volumes.Run()
 	for _, run := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.copies.Run,
 		l.defrag.Run, l.jobs.Run,
@@ -175,6 +178,9 @@ func (l *leadership) takeOver() error {
 		if err := s.carry(l.ctx, &meta.PutMaster{ID: self.ID, Name: self.Name, Addr: self.Addr}); err != nil {
 			return err
 		}
+	}
+	if err := l.volumes.Load(); err != nil {
+		return err
 	}
 	s.group.Refresh()
 	l.locks.Load(uses)

@@ -30,6 +30,7 @@ type openFiles struct {
 	caller    auth.Identity // whose certificate that heartbeat had
 	authority string        // that has signed that certificate
 	owner     uint64        // id of the certificate that it belongs to, as the replicated state says; 0: none
+	admission uint64        // under which a node has opened it; 0: none
 	work      *metapb.Work  // as of its last heartbeat; nil: none has come yet
 }
 

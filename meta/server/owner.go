@@ -32,6 +32,10 @@ func (l *leadership) noteCaller(ctx context.Context, id dfs.SessionID) error {
 		f.host, f.caller, f.authority = host, caller, authority
 	}
 	first := f != nil && f.owner == 0 && caller.Role != auth.Stranger
+	value := binary.BigEndian.AppendUint64(nil, caller.ID)
+	if first && f.admission != 0 {
+		value = binary.BigEndian.AppendUint64(value, f.admission)
+	}
 	l.mu.Unlock()
 	if !first || l.s.node.Level() < meta.LevelOf(&meta.PutEntries{}) { // a later heartbeat finds the level raised
 		return nil
@@ -41,7 +45,7 @@ func (l *leadership) noteCaller(ctx context.Context, id dfs.SessionID) error {
 		if owner, err = v.Entry(meta.OwnerTable, uint64(id)); err != nil || owner.Revision != 0 {
 			return nil, err
 		}
-		owner.Revision, owner.Value = 1, binary.BigEndian.AppendUint64(nil, caller.ID)
+		owner.Revision, owner.Value = 1, value
 		return []meta.Entry{owner}, nil
 	})
 	if err == nil {
@@ -55,8 +59,10 @@ func (l *leadership) setOwners(owners ...meta.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range owners {
-		if f := l.open[dfs.SessionID(e.Key)]; f != nil && len(e.Value) == 8 {
-			f.owner = binary.BigEndian.Uint64(e.Value)
+		if f := l.open[dfs.SessionID(e.Key)]; f != nil && len(e.Value) >= 8 {
+			if f.owner = binary.BigEndian.Uint64(e.Value); len(e.Value) == 16 {
+				f.admission = binary.BigEndian.Uint64(e.Value[8:])
+			}
 		}
 	}
 }

@@ -43,7 +43,7 @@ func (l *leadership) addParts() {
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
 		Reseal: func(ctx context.Context, to ...*auth.Authority) error { return l.objects.Reseal(ctx, to...) },
 	})
-	l.objects = leadObjects(l)
+	l.objects, l.volumes = leadObjects(l), leadVolumes(l)
 }
 
 // force is change whatever the quotas say.

@@ -9,6 +9,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta/certs"
 	"dfs/proto/authpb"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -42,6 +43,9 @@ func (g guard) Admit(caller auth.Identity, method string, req any) error {
 		if err := g.s.owns(caller, session); err != nil && !g.s.reportsEnd(req, session) {
 			return err
 		}
+	}
+	if _, statFS := req.(*metapb.StatFSRequest); statFS && caller.Area == rpc.NoArea {
+		return rpc.Unavailable("the session has ended")
 	}
 	if caller.Area != 0 {
 		return g.s.confine(caller.Area, req)

@@ -33,6 +33,7 @@ import (
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 	"dfs/proto/metapb"
+	"dfs/proto/volumepb"
 	"dfs/rpc"
 )
 
@@ -257,6 +258,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	metapb.RegisterMetaServer(s.grpc, s)
 	metapb.RegisterClusterServer(s.grpc, s)
 	metapb.RegisterObjectsServer(s.grpc, objectsService(s))
+	volumepb.RegisterVolumesServer(s.grpc, volumesService(s))
 	metapb.RegisterRaftServer(s.grpc, s.group)
 	s.errands = newErrands(s)
 	metapb.RegisterErrandServer(s.grpc, s.errands)

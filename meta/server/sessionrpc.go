@@ -38,14 +38,21 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 	if l.rules()&meta.RuleAreaHistory != 0 && req.Understands&uint32(metapb.Feature_FEATURE_QUOTAS) == 0 {
 		return nil, status.Error(codes.FailedPrecondition, "this cluster has folders with a history of their own, which this version of the client does not know: update dfs-mount")
 	}
-	restrict := dfs.Restrictions(req.Restrict) | rpc.Identity(ctx).Restrict // a mount can only do without more
-	area := rpc.Identity(ctx).Area
+	rights, done, err := rightsToOpen(ctx, l, req)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	area, restrict := rights.Area, dfs.Restrictions(req.Restrict)|rights.Restrict // a mount can only do without more
 	// Messages hold valid UTF-8 only, so a character must not be cut in two.
 	cut := func(t string) string { return strings.ToValidUTF8(t[:min(len(t), dfs.NameMax)], "") }
-	r, err := s.propose(ctx, &meta.OpenSession{Nonce: req.Nonce, Host: cut(req.Host), Mountpoint: cut(req.Mountpoint), Version: cut(req.Version),
+	r, err := s.propose(ctx, &meta.OpenSession{Nonce: req.Nonce, Host: cut(cmp.Or(rpc.Identity(ctx).Node, req.Host)), Mountpoint: cut(req.Mountpoint), Version: cut(req.Version),
 		Restrict: restrict, Area: area})
 	if err != nil {
 		return nil, s.failure(err)
+	}
+	if r.Errno != dfs.OK && rights.Key != 0 {
+		return nil, status.Errorf(codes.FailedPrecondition, "the folder or the snapshot of this volume was removed (%v): see 'dfs volumes list'", r.Errno)
 	}
 	if r.Errno != dfs.OK && area != 0 {
 		return nil, openArea(r.Errno)
@@ -54,12 +61,19 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 		return nil, status.Errorf(codes.InvalidArgument, "open a session: %v", r.Errno)
 	}
 	l.addSession(r.Session, restrict)
+	if rights.Key != 0 {
+		if err := bindSession(l, r.Session, rights); err != nil {
+			return nil, err
+		}
+		l.leases.NoteTop(r.Session, area)
+	}
 	l.leases.NoteFeatures(r.Session, req.Understands)
 	if err := l.noteCaller(ctx, r.Session); err != nil {
 		return nil, err
 	}
 	return &metapb.OpenSessionReply{
 		Session: uint64(r.Session), TtlNanos: int64(s.cfg.SessionTTL), Inodes: rangeToProto(r.Inodes), Chunks: rangeToProto(r.Chunks), Area: uint64(area),
+		Restrict: uint32(restrict),
 	}, nil
 }
 
@@ -91,7 +105,7 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		l.removeSession(id)
 		return out, nil
 	}
-	if l.leases.IsAbandoned(id) {
+	if l.leases.IsAbandoned(id) || rpc.Identity(ctx).Area == rpc.NoArea {
 		out.Expired = true
 		return out, nil
 	}

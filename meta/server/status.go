@@ -155,6 +155,7 @@ func (l *leadership) addSessions(out *adminpb.StatusReply, snap *overview) {
 		x := &adminpb.Session{
 			Id: uint64(s.ID), Host: s.Host, Mountpoint: s.Mountpoint, Version: s.Version, IdleNanos: int64(l.leases.Idle(s.ID)), Open: uint32(l.openCount(s.ID)),
 		}
+		nameClaim(l, x)
 		out.Sessions = append(out.Sessions, x)
 	}
 }

@@ -210,3 +210,10 @@ func (t *Jobs) change(ctx context.Context, cred dfs.Cred, op meta.Op) (meta.Repl
 	}
 	return t.cfg.Change(ctx, command)
 }
+
+// Order carries out a command of the masters that may start a job. A refusal is a dfs.Errno.
+func (t *Jobs) Order(ctx context.Context, op meta.Op) error {
+	defer t.kick.Wake()
+	_, err := t.change(ctx, dfs.Cred{}, op)
+	return err
+}

@@ -2221,7 +2221,9 @@ type Session struct {
 	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	IdleNanos     int64                  `protobuf:"varint,5,opt,name=idle_nanos,json=idleNanos,proto3" json:"idle_nanos,omitempty"`
 	Open          uint32                 `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`
-	Work          *Work                  `protobuf:"bytes,7,opt,name=work,proto3" json:"work,omitempty"` // since the start of its process
+	Work          *Work                  `protobuf:"bytes,7,opt,name=work,proto3" json:"work,omitempty"`   // since the start of its process
+	Claim         string                 `protobuf:"bytes,8,opt,name=claim,proto3" json:"claim,omitempty"` // of the volume that it is admitted to
+	Pods          []string               `protobuf:"bytes,9,rep,name=pods,proto3" json:"pods,omitempty"`   // that use it on this node
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2301,6 +2303,20 @@ func (x *Session) GetOpen() uint32 {
 func (x *Session) GetWork() *Work {
 	if x != nil {
 		return x.Work
+	}
+	return nil
+}
+
+func (x *Session) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
+func (x *Session) GetPods() []string {
+	if x != nil {
+		return x.Pods
 	}
 	return nil
 }
@@ -7991,7 +8007,7 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"unwritable\x18\x05 \x01(\rR\n" +
 	"unwritable\x12\x1c\n" +
-	"\tmisplaced\x18\x06 \x01(\rR\tmisplaced\"\xc2\x01\n" +
+	"\tmisplaced\x18\x06 \x01(\rR\tmisplaced\"\xec\x01\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1e\n" +
@@ -8002,7 +8018,9 @@ const file_admin_proto_rawDesc = "" +
 	"\n" +
 	"idle_nanos\x18\x05 \x01(\x03R\tidleNanos\x12\x12\n" +
 	"\x04open\x18\x06 \x01(\rR\x04open\x12&\n" +
-	"\x04work\x18\a \x01(\v2\x12.dfs.admin.v1.WorkR\x04work\"\\\n" +
+	"\x04work\x18\a \x01(\v2\x12.dfs.admin.v1.WorkR\x04work\x12\x14\n" +
+	"\x05claim\x18\b \x01(\tR\x05claim\x12\x12\n" +
+	"\x04pods\x18\t \x03(\tR\x04pods\"\\\n" +
 	"\fWhereRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x10\n" +

@@ -2116,6 +2116,86 @@ func (*LeaveReply) Descriptor() ([]byte, []int) {
 	return file_chunk_proto_rawDescGZIP(), []int{32}
 }
 
+type ForgetRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the name in its certificate
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetRequest) Reset() {
+	*x = ForgetRequest{}
+	mi := &file_chunk_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetRequest) ProtoMessage() {}
+
+func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
+func (*ForgetRequest) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *ForgetRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+type ForgetReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetReply) Reset() {
+	*x = ForgetReply{}
+	mi := &file_chunk_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetReply) ProtoMessage() {}
+
+func (x *ForgetReply) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetReply.ProtoReflect.Descriptor instead.
+func (*ForgetReply) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{34}
+}
+
 type IntentsReply_Record struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Record        uint32                 `protobuf:"varint,1,opt,name=record,proto3" json:"record,omitempty"`                        // where it begins in the fragment file
@@ -2128,7 +2208,7 @@ type IntentsReply_Record struct {
 
 func (x *IntentsReply_Record) Reset() {
 	*x = IntentsReply_Record{}
-	mi := &file_chunk_proto_msgTypes[33]
+	mi := &file_chunk_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2220,7 @@ func (x *IntentsReply_Record) String() string {
 func (*IntentsReply_Record) ProtoMessage() {}
 
 func (x *IntentsReply_Record) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[33]
+	mi := &file_chunk_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2276,7 @@ type DisksReply_Disk struct {
 
 func (x *DisksReply_Disk) Reset() {
 	*x = DisksReply_Disk{}
-	mi := &file_chunk_proto_msgTypes[34]
+	mi := &file_chunk_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2288,7 @@ func (x *DisksReply_Disk) String() string {
 func (*DisksReply_Disk) ProtoMessage() {}
 
 func (x *DisksReply_Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[34]
+	mi := &file_chunk_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2428,7 +2508,10 @@ const file_chunk_proto_rawDesc = "" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x14\n" +
 	"\x05nanos\x18\x02 \x01(\x03R\x05nanos\"\f\n" +
 	"\n" +
-	"LeaveReply2\xe4\a\n" +
+	"LeaveReply\"#\n" +
+	"\rForgetRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"\r\n" +
+	"\vForgetReply2\xa6\b\n" +
 	"\x05Chunk\x12D\n" +
 	"\x06Append\x12\x1b.dfs.chunk.v1.AppendRequest\x1a\x19.dfs.chunk.v1.AppendReply(\x010\x01\x12:\n" +
 	"\x04Read\x12\x19.dfs.chunk.v1.ReadRequest\x1a\x17.dfs.chunk.v1.ReadReply\x12:\n" +
@@ -2440,7 +2523,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\x04Ping\x12\x19.dfs.chunk.v1.PingRequest\x1a\x17.dfs.chunk.v1.PingReply\x12=\n" +
 	"\x05Disks\x12\x1a.dfs.chunk.v1.DisksRequest\x1a\x18.dfs.chunk.v1.DisksReply\x12B\n" +
 	"\x06Verify\x12\x1b.dfs.chunk.v1.VerifyRequest\x1a\x19.dfs.chunk.v1.VerifyReply0\x01\x12=\n" +
-	"\x05Leave\x12\x1a.dfs.chunk.v1.LeaveRequest\x1a\x18.dfs.chunk.v1.LeaveReply\x12H\n" +
+	"\x05Leave\x12\x1a.dfs.chunk.v1.LeaveRequest\x1a\x18.dfs.chunk.v1.LeaveReply\x12@\n" +
+	"\x06Forget\x12\x1b.dfs.chunk.v1.ForgetRequest\x1a\x19.dfs.chunk.v1.ForgetReply\x12H\n" +
 	"\tPutBackup\x12\x1b.dfs.chunk.v1.PutBackupPart\x1a\x1c.dfs.chunk.v1.PutBackupReply(\x01\x12G\n" +
 	"\tPutPieces\x12\x1b.dfs.chunk.v1.PutBackupPart\x1a\x19.dfs.chunk.v1.PieceWanted(\x010\x01\x12C\n" +
 	"\aBackups\x12\x1c.dfs.chunk.v1.BackupsRequest\x1a\x1a.dfs.chunk.v1.BackupsReply\x12G\n" +
@@ -2458,7 +2542,7 @@ func file_chunk_proto_rawDescGZIP() []byte {
 	return file_chunk_proto_rawDescData
 }
 
-var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_chunk_proto_goTypes = []any{
 	(*Hop)(nil),                 // 0: dfs.chunk.v1.Hop
 	(*AppendRequest)(nil),       // 1: dfs.chunk.v1.AppendRequest
@@ -2493,15 +2577,17 @@ var file_chunk_proto_goTypes = []any{
 	(*BackupData)(nil),          // 30: dfs.chunk.v1.BackupData
 	(*LeaveRequest)(nil),        // 31: dfs.chunk.v1.LeaveRequest
 	(*LeaveReply)(nil),          // 32: dfs.chunk.v1.LeaveReply
-	(*IntentsReply_Record)(nil), // 33: dfs.chunk.v1.IntentsReply.Record
-	(*DisksReply_Disk)(nil),     // 34: dfs.chunk.v1.DisksReply.Disk
+	(*ForgetRequest)(nil),       // 33: dfs.chunk.v1.ForgetRequest
+	(*ForgetReply)(nil),         // 34: dfs.chunk.v1.ForgetReply
+	(*IntentsReply_Record)(nil), // 35: dfs.chunk.v1.IntentsReply.Record
+	(*DisksReply_Disk)(nil),     // 36: dfs.chunk.v1.DisksReply.Disk
 }
 var file_chunk_proto_depIdxs = []int32{
 	0,  // 0: dfs.chunk.v1.AppendRequest.forward:type_name -> dfs.chunk.v1.Hop
-	33, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
+	35, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
 	11, // 2: dfs.chunk.v1.StatReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
 	11, // 3: dfs.chunk.v1.ListReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
-	34, // 4: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
+	36, // 4: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
 	21, // 5: dfs.chunk.v1.VerifyRequest.fragments:type_name -> dfs.chunk.v1.VerifyFragment
 	23, // 6: dfs.chunk.v1.PutBackupPart.info:type_name -> dfs.chunk.v1.BackupInfo
 	23, // 7: dfs.chunk.v1.BackupsReply.backups:type_name -> dfs.chunk.v1.BackupInfo
@@ -2516,27 +2602,29 @@ var file_chunk_proto_depIdxs = []int32{
 	18, // 16: dfs.chunk.v1.Chunk.Disks:input_type -> dfs.chunk.v1.DisksRequest
 	20, // 17: dfs.chunk.v1.Chunk.Verify:input_type -> dfs.chunk.v1.VerifyRequest
 	31, // 18: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
-	24, // 19: dfs.chunk.v1.Chunk.PutBackup:input_type -> dfs.chunk.v1.PutBackupPart
-	24, // 20: dfs.chunk.v1.Chunk.PutPieces:input_type -> dfs.chunk.v1.PutBackupPart
-	27, // 21: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
-	29, // 22: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
-	2,  // 23: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
-	4,  // 24: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
-	6,  // 25: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
-	8,  // 26: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
-	10, // 27: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
-	13, // 28: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
-	15, // 29: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
-	17, // 30: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
-	19, // 31: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
-	22, // 32: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
-	32, // 33: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
-	25, // 34: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
-	26, // 35: dfs.chunk.v1.Chunk.PutPieces:output_type -> dfs.chunk.v1.PieceWanted
-	28, // 36: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
-	30, // 37: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
-	23, // [23:38] is the sub-list for method output_type
-	8,  // [8:23] is the sub-list for method input_type
+	33, // 19: dfs.chunk.v1.Chunk.Forget:input_type -> dfs.chunk.v1.ForgetRequest
+	24, // 20: dfs.chunk.v1.Chunk.PutBackup:input_type -> dfs.chunk.v1.PutBackupPart
+	24, // 21: dfs.chunk.v1.Chunk.PutPieces:input_type -> dfs.chunk.v1.PutBackupPart
+	27, // 22: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
+	29, // 23: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
+	2,  // 24: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
+	4,  // 25: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
+	6,  // 26: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
+	8,  // 27: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
+	10, // 28: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
+	13, // 29: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
+	15, // 30: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
+	17, // 31: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
+	19, // 32: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
+	22, // 33: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
+	32, // 34: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
+	34, // 35: dfs.chunk.v1.Chunk.Forget:output_type -> dfs.chunk.v1.ForgetReply
+	25, // 36: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
+	26, // 37: dfs.chunk.v1.Chunk.PutPieces:output_type -> dfs.chunk.v1.PieceWanted
+	28, // 38: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
+	30, // 39: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
+	24, // [24:40] is the sub-list for method output_type
+	8,  // [8:24] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name
 	8,  // [8:8] is the sub-list for extension extendee
 	0,  // [0:8] is the sub-list for field type_name
@@ -2554,7 +2642,7 @@ func file_chunk_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_chunk_proto_rawDesc), len(file_chunk_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -33,6 +33,7 @@ const (
 	Chunk_Disks_FullMethodName     = "/dfs.chunk.v1.Chunk/Disks"
 	Chunk_Verify_FullMethodName    = "/dfs.chunk.v1.Chunk/Verify"
 	Chunk_Leave_FullMethodName     = "/dfs.chunk.v1.Chunk/Leave"
+	Chunk_Forget_FullMethodName    = "/dfs.chunk.v1.Chunk/Forget"
 	Chunk_PutBackup_FullMethodName = "/dfs.chunk.v1.Chunk/PutBackup"
 	Chunk_PutPieces_FullMethodName = "/dfs.chunk.v1.Chunk/PutPieces"
 	Chunk_Backups_FullMethodName   = "/dfs.chunk.v1.Chunk/Backups"
@@ -67,6 +68,8 @@ type ChunkClient interface {
 	Verify(ctx context.Context, in *VerifyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VerifyReply], error)
 	// Leave makes the server refuse all other requests for a while: a drill.
 	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveReply, error)
+	// Forget makes the server ask the masters again what a node may use.
+	Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetReply, error)
 	// PutBackup stores a copy of the masters' state. The first part describes the copy, the last
 	// part says that it is whole.
 	PutBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PutBackupPart, PutBackupReply], error)
@@ -226,6 +229,16 @@ func (c *chunkClient) Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *chunkClient) Forget(ctx context.Context, in *ForgetRequest, opts ...grpc.CallOption) (*ForgetReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ForgetReply)
+	err := c.cc.Invoke(ctx, Chunk_Forget_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *chunkClient) PutBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PutBackupPart, PutBackupReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Chunk_ServiceDesc.Streams[4], Chunk_PutBackup_FullMethodName, cOpts...)
@@ -309,6 +322,8 @@ type ChunkServer interface {
 	Verify(*VerifyRequest, grpc.ServerStreamingServer[VerifyReply]) error
 	// Leave makes the server refuse all other requests for a while: a drill.
 	Leave(context.Context, *LeaveRequest) (*LeaveReply, error)
+	// Forget makes the server ask the masters again what a node may use.
+	Forget(context.Context, *ForgetRequest) (*ForgetReply, error)
 	// PutBackup stores a copy of the masters' state. The first part describes the copy, the last
 	// part says that it is whole.
 	PutBackup(grpc.ClientStreamingServer[PutBackupPart, PutBackupReply]) error
@@ -360,6 +375,9 @@ func (UnimplementedChunkServer) Verify(*VerifyRequest, grpc.ServerStreamingServe
 }
 func (UnimplementedChunkServer) Leave(context.Context, *LeaveRequest) (*LeaveReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Leave not implemented")
+}
+func (UnimplementedChunkServer) Forget(context.Context, *ForgetRequest) (*ForgetReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Forget not implemented")
 }
 func (UnimplementedChunkServer) PutBackup(grpc.ClientStreamingServer[PutBackupPart, PutBackupReply]) error {
 	return status.Error(codes.Unimplemented, "method PutBackup not implemented")
@@ -560,6 +578,24 @@ func _Chunk_Leave_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Chunk_Forget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ForgetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChunkServer).Forget(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Chunk_Forget_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChunkServer).Forget(ctx, req.(*ForgetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Chunk_PutBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(ChunkServer).PutBackup(&grpc.GenericServerStream[PutBackupPart, PutBackupReply]{ServerStream: stream})
 }
@@ -637,6 +673,10 @@ var Chunk_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Leave",
 			Handler:    _Chunk_Leave_Handler,
+		},
+		{
+			MethodName: "Forget",
+			Handler:    _Chunk_Forget_Handler,
 		},
 		{
 			MethodName: "Backups",

@@ -361,6 +361,9 @@ type Command struct {
 	//	*Command_Publish
 	//	*Command_Unpublish
 	//	*Command_Order
+	//	*Command_MakeVolume
+	//	*Command_RemoveVolume
+	//	*Command_ForgetVolume
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1005,6 +1008,33 @@ func (x *Command) GetOrder() *Order {
 	return nil
 }
 
+func (x *Command) GetMakeVolume() *MakeVolume {
+	if x != nil {
+		if x, ok := x.Op.(*Command_MakeVolume); ok {
+			return x.MakeVolume
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveVolume() *RemoveVolume {
+	if x != nil {
+		if x, ok := x.Op.(*Command_RemoveVolume); ok {
+			return x.RemoveVolume
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetForgetVolume() *ForgetVolume {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ForgetVolume); ok {
+			return x.ForgetVolume
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1261,6 +1291,18 @@ type Command_Order struct {
 	Order *Order `protobuf:"bytes,105,opt,name=order,proto3,oneof"`
 }
 
+type Command_MakeVolume struct {
+	MakeVolume *MakeVolume `protobuf:"bytes,110,opt,name=make_volume,json=makeVolume,proto3,oneof"`
+}
+
+type Command_RemoveVolume struct {
+	RemoveVolume *RemoveVolume `protobuf:"bytes,111,opt,name=remove_volume,json=removeVolume,proto3,oneof"`
+}
+
+type Command_ForgetVolume struct {
+	ForgetVolume *ForgetVolume `protobuf:"bytes,112,opt,name=forget_volume,json=forgetVolume,proto3,oneof"`
+}
+
 func (*Command_Create) isCommand_Op() {}
 
 func (*Command_Link) isCommand_Op() {}
@@ -1386,6 +1428,12 @@ func (*Command_Publish) isCommand_Op() {}
 func (*Command_Unpublish) isCommand_Op() {}
 
 func (*Command_Order) isCommand_Op() {}
+
+func (*Command_MakeVolume) isCommand_Op() {}
+
+func (*Command_RemoveVolume) isCommand_Op() {}
+
+func (*Command_ForgetVolume) isCommand_Op() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6253,6 +6301,187 @@ func (x *Order) GetFolder() uint64 {
 	return 0
 }
 
+// Volumes are of level 12.
+type MakeVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Volume        []byte                 `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"` // as in its row
+	Source        uint64                 `protobuf:"fixed64,2,opt,name=source,proto3" json:"source,omitempty"`
+	Path          []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MakeVolume) Reset() {
+	*x = MakeVolume{}
+	mi := &file_log_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MakeVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MakeVolume) ProtoMessage() {}
+
+func (x *MakeVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MakeVolume.ProtoReflect.Descriptor instead.
+func (*MakeVolume) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *MakeVolume) GetVolume() []byte {
+	if x != nil {
+		return x.Volume
+	}
+	return nil
+}
+
+func (x *MakeVolume) GetSource() uint64 {
+	if x != nil {
+		return x.Source
+	}
+	return 0
+}
+
+func (x *MakeVolume) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+type RemoveVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           uint64                 `protobuf:"fixed64,1,opt,name=key,proto3" json:"key,omitempty"`
+	Serial        uint64                 `protobuf:"fixed64,2,opt,name=serial,proto3" json:"serial,omitempty"`
+	Folder        uint64                 `protobuf:"varint,3,opt,name=folder,proto3" json:"folder,omitempty"`
+	Name          []byte                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	Path          []byte                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveVolume) Reset() {
+	*x = RemoveVolume{}
+	mi := &file_log_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveVolume) ProtoMessage() {}
+
+func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveVolume.ProtoReflect.Descriptor instead.
+func (*RemoveVolume) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *RemoveVolume) GetKey() uint64 {
+	if x != nil {
+		return x.Key
+	}
+	return 0
+}
+
+func (x *RemoveVolume) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *RemoveVolume) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *RemoveVolume) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *RemoveVolume) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+type ForgetVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Top           uint64                 `protobuf:"varint,1,opt,name=top,proto3" json:"top,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForgetVolume) Reset() {
+	*x = ForgetVolume{}
+	mi := &file_log_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForgetVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForgetVolume) ProtoMessage() {}
+
+func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForgetVolume.ProtoReflect.Descriptor instead.
+func (*ForgetVolume) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *ForgetVolume) GetTop() uint64 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
+}
+
 type Repoint_Row struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Body          uint64                 `protobuf:"varint,1,opt,name=body,proto3" json:"body,omitempty"`
@@ -6265,7 +6494,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6277,7 +6506,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6331,7 +6560,7 @@ type Publish_Xattr struct {
 
 func (x *Publish_Xattr) Reset() {
 	*x = Publish_Xattr{}
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6343,7 +6572,7 @@ func (x *Publish_Xattr) String() string {
 func (*Publish_Xattr) ProtoMessage() {}
 
 func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6398,7 +6627,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xf2\x1b\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xaf\x1d\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -6480,7 +6709,11 @@ const file_log_proto_rawDesc = "" +
 	"\x06splice\x18f \x01(\v2\x12.dfs.log.v1.SpliceH\x00R\x06splice\x12/\n" +
 	"\apublish\x18g \x01(\v2\x13.dfs.log.v1.PublishH\x00R\apublish\x125\n" +
 	"\tunpublish\x18h \x01(\v2\x15.dfs.log.v1.UnpublishH\x00R\tunpublish\x12)\n" +
-	"\x05order\x18i \x01(\v2\x11.dfs.log.v1.OrderH\x00R\x05orderB\x04\n" +
+	"\x05order\x18i \x01(\v2\x11.dfs.log.v1.OrderH\x00R\x05order\x129\n" +
+	"\vmake_volume\x18n \x01(\v2\x16.dfs.log.v1.MakeVolumeH\x00R\n" +
+	"makeVolume\x12?\n" +
+	"\rremove_volume\x18o \x01(\v2\x18.dfs.log.v1.RemoveVolumeH\x00R\fremoveVolume\x12?\n" +
+	"\rforget_volume\x18p \x01(\v2\x18.dfs.log.v1.ForgetVolumeH\x00R\fforgetVolumeB\x04\n" +
 	"\x02op\"\xca\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -6867,7 +7100,20 @@ const file_log_proto_rawDesc = "" +
 	"\x06bucket\x18\x03 \x01(\x04R\x06bucket\x12*\n" +
 	"\x05above\x18\x04 \x03(\v2\x14.dfs.log.v1.EntranceR\x05above\"\x1f\n" +
 	"\x05Order\x12\x16\n" +
-	"\x06folder\x18\x01 \x01(\x04R\x06folderB\x11Z\x0fdfs/proto/logpbb\x06proto3"
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\"P\n" +
+	"\n" +
+	"MakeVolume\x12\x16\n" +
+	"\x06volume\x18\x01 \x01(\fR\x06volume\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\x06R\x06source\x12\x12\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\"x\n" +
+	"\fRemoveVolume\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x16\n" +
+	"\x06serial\x18\x02 \x01(\x06R\x06serial\x12\x16\n" +
+	"\x06folder\x18\x03 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\fR\x04name\x12\x12\n" +
+	"\x04path\x18\x05 \x01(\fR\x04path\" \n" +
+	"\fForgetVolume\x12\x10\n" +
+	"\x03top\x18\x01 \x01(\x04R\x03topB\x11Z\x0fdfs/proto/logpbb\x06proto3"
 
 var (
 	file_log_proto_rawDescOnce sync.Once
@@ -6881,7 +7127,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),           // 0: dfs.log.v1.Batch
 	(*Time)(nil),            // 1: dfs.log.v1.Time
@@ -6962,8 +7208,11 @@ var file_log_proto_goTypes = []any{
 	(*Publish)(nil),         // 76: dfs.log.v1.Publish
 	(*Unpublish)(nil),       // 77: dfs.log.v1.Unpublish
 	(*Order)(nil),           // 78: dfs.log.v1.Order
-	(*Repoint_Row)(nil),     // 79: dfs.log.v1.Repoint.Row
-	(*Publish_Xattr)(nil),   // 80: dfs.log.v1.Publish.Xattr
+	(*MakeVolume)(nil),      // 79: dfs.log.v1.MakeVolume
+	(*RemoveVolume)(nil),    // 80: dfs.log.v1.RemoveVolume
+	(*ForgetVolume)(nil),    // 81: dfs.log.v1.ForgetVolume
+	(*Repoint_Row)(nil),     // 82: dfs.log.v1.Repoint.Row
+	(*Publish_Xattr)(nil),   // 83: dfs.log.v1.Publish.Xattr
 }
 var file_log_proto_depIdxs = []int32{
 	4,   // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -7032,45 +7281,48 @@ var file_log_proto_depIdxs = []int32{
 	76,  // 63: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
 	77,  // 64: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
 	78,  // 65: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
-	1,   // 66: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,   // 67: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15,  // 68: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16,  // 69: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13,  // 70: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,   // 71: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,   // 72: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,   // 73: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,   // 74: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17,  // 75: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17,  // 76: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,   // 77: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31,  // 78: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32,  // 79: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	44,  // 80: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	43,  // 81: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,   // 82: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,   // 83: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	46,  // 84: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	43,  // 85: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	79,  // 86: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	66,  // 87: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	66,  // 88: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,   // 89: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,   // 90: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
-	21,  // 91: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
-	71,  // 92: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
-	72,  // 93: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
-	3,   // 94: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
-	80,  // 95: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
-	71,  // 96: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
-	72,  // 97: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
-	43,  // 98: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
-	3,   // 99: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	100, // [100:100] is the sub-list for method output_type
-	100, // [100:100] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	79,  // 66: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
+	80,  // 67: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
+	81,  // 68: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
+	1,   // 69: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,   // 70: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15,  // 71: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16,  // 72: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13,  // 73: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,   // 74: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,   // 75: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,   // 76: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,   // 77: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17,  // 78: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17,  // 79: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,   // 80: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31,  // 81: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32,  // 82: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	44,  // 83: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	43,  // 84: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,   // 85: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,   // 86: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	46,  // 87: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	43,  // 88: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	82,  // 89: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	66,  // 90: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	66,  // 91: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,   // 92: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,   // 93: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
+	21,  // 94: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
+	71,  // 95: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
+	72,  // 96: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
+	3,   // 97: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
+	83,  // 98: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
+	71,  // 99: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	72,  // 100: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	43,  // 101: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	3,   // 102: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	103, // [103:103] is the sub-list for method output_type
+	103, // [103:103] is the sub-list for method input_type
+	103, // [103:103] is the sub-list for extension type_name
+	103, // [103:103] is the sub-list for extension extendee
+	0,   // [0:103] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -7142,6 +7394,9 @@ func file_log_proto_init() {
 		(*Command_Publish)(nil),
 		(*Command_Unpublish)(nil),
 		(*Command_Order)(nil),
+		(*Command_MakeVolume)(nil),
+		(*Command_RemoveVolume)(nil),
+		(*Command_ForgetVolume)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
 	file_log_proto_msgTypes[72].OneofWrappers = []any{}
@@ -7151,7 +7406,7 @@ func file_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   81,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -6573,6 +6573,7 @@ func (x *GetLockReply) GetSession() uint64 {
 type StatFSRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	OfSession     uint64                 `protobuf:"varint,2,opt,name=of_session,json=ofSession,proto3" json:"of_session,omitempty"` // gives a node its area. Other clients need none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6610,6 +6611,13 @@ func (*StatFSRequest) Descriptor() ([]byte, []int) {
 func (x *StatFSRequest) GetIno() uint64 {
 	if x != nil {
 		return x.Ino
+	}
+	return 0
+}
+
+func (x *StatFSRequest) GetOfSession() uint64 {
+	if x != nil {
+		return x.OfSession
 	}
 	return 0
 }
@@ -9443,9 +9451,11 @@ const file_meta_proto_rawDesc = "" +
 	"\fGetLockReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12%\n" +
 	"\x04lock\x18\x02 \x01(\v2\x11.dfs.meta.v1.LockR\x04lock\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x04R\asession\"!\n" +
+	"\asession\x18\x03 \x01(\x04R\asession\"@\n" +
 	"\rStatFSRequest\x12\x10\n" +
-	"\x03ino\x18\x01 \x01(\x04R\x03ino\"\x80\x01\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x1d\n" +
+	"\n" +
+	"of_session\x18\x02 \x01(\x04R\tofSession\"\x80\x01\n" +
 	"\vStatFSReply\x12\x1f\n" +
 	"\vtotal_bytes\x18\x01 \x01(\x04R\n" +
 	"totalBytes\x12\x1d\n" +

@@ -1464,6 +1464,182 @@ func (x *AdmissionsReply) GetNext() string {
 	return ""
 }
 
+type SnapshotRow struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"` // of the controller
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Serial        uint64                 `protobuf:"fixed64,3,opt,name=serial,proto3" json:"serial,omitempty"` // random; also the nonce of the snapshot
+	Volume        string                 `protobuf:"bytes,4,opt,name=volume,proto3" json:"volume,omitempty"`   // id
+	Area          uint64                 `protobuf:"varint,5,opt,name=area,proto3" json:"area,omitempty"`      // the top of that volume
+	Bytes         uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Files         uint64                 `protobuf:"varint,7,opt,name=files,proto3" json:"files,omitempty"`     // that it had, about
+	Deleted       bool                   `protobuf:"varint,8,opt,name=deleted,proto3" json:"deleted,omitempty"` // it goes when no view shows it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotRow) Reset() {
+	*x = SnapshotRow{}
+	mi := &file_volume_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotRow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotRow) ProtoMessage() {}
+
+func (x *SnapshotRow) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotRow.ProtoReflect.Descriptor instead.
+func (*SnapshotRow) Descriptor() ([]byte, []int) {
+	return file_volume_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *SnapshotRow) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *SnapshotRow) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SnapshotRow) GetSerial() uint64 {
+	if x != nil {
+		return x.Serial
+	}
+	return 0
+}
+
+func (x *SnapshotRow) GetVolume() string {
+	if x != nil {
+		return x.Volume
+	}
+	return ""
+}
+
+func (x *SnapshotRow) GetArea() uint64 {
+	if x != nil {
+		return x.Area
+	}
+	return 0
+}
+
+func (x *SnapshotRow) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SnapshotRow) GetFiles() uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *SnapshotRow) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
+type AdmissionRow struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"` // of the controller
+	Admission     *Admission             `protobuf:"bytes,2,opt,name=admission,proto3" json:"admission,omitempty"`
+	Top           uint64                 `protobuf:"fixed64,3,opt,name=top,proto3" json:"top,omitempty"`         // the area of its sessions
+	Subject       uint64                 `protobuf:"fixed64,4,opt,name=subject,proto3" json:"subject,omitempty"` // the same for all admissions to the same files: the top, or the serial of a view
+	Ending        bool                   `protobuf:"varint,5,opt,name=ending,proto3" json:"ending,omitempty"`    // it is being withdrawn, and opens no session
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdmissionRow) Reset() {
+	*x = AdmissionRow{}
+	mi := &file_volume_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdmissionRow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdmissionRow) ProtoMessage() {}
+
+func (x *AdmissionRow) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdmissionRow.ProtoReflect.Descriptor instead.
+func (*AdmissionRow) Descriptor() ([]byte, []int) {
+	return file_volume_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *AdmissionRow) GetFolder() uint64 {
+	if x != nil {
+		return x.Folder
+	}
+	return 0
+}
+
+func (x *AdmissionRow) GetAdmission() *Admission {
+	if x != nil {
+		return x.Admission
+	}
+	return nil
+}
+
+func (x *AdmissionRow) GetTop() uint64 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
+}
+
+func (x *AdmissionRow) GetSubject() uint64 {
+	if x != nil {
+		return x.Subject
+	}
+	return 0
+}
+
+func (x *AdmissionRow) GetEnding() bool {
+	if x != nil {
+		return x.Ending
+	}
+	return false
+}
+
 var File_volume_proto protoreflect.FileDescriptor
 
 const file_volume_proto_rawDesc = "" +
@@ -1573,7 +1749,22 @@ const file_volume_proto_rawDesc = "" +
 	"\n" +
 	"admissions\x18\x01 \x03(\v2\x18.dfs.volume.v1.AdmissionR\n" +
 	"admissions\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\tR\x04next2\x81\b\n" +
+	"\x04next\x18\x02 \x01(\tR\x04next\"\xc3\x01\n" +
+	"\vSnapshotRow\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06serial\x18\x03 \x01(\x06R\x06serial\x12\x16\n" +
+	"\x06volume\x18\x04 \x01(\tR\x06volume\x12\x12\n" +
+	"\x04area\x18\x05 \x01(\x04R\x04area\x12\x14\n" +
+	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\x12\x14\n" +
+	"\x05files\x18\a \x01(\x04R\x05files\x12\x18\n" +
+	"\adeleted\x18\b \x01(\bR\adeleted\"\xa2\x01\n" +
+	"\fAdmissionRow\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\x04R\x06folder\x126\n" +
+	"\tadmission\x18\x02 \x01(\v2\x18.dfs.volume.v1.AdmissionR\tadmission\x12\x10\n" +
+	"\x03top\x18\x03 \x01(\x06R\x03top\x12\x18\n" +
+	"\asubject\x18\x04 \x01(\x06R\asubject\x12\x16\n" +
+	"\x06ending\x18\x05 \x01(\bR\x06ending2\x81\b\n" +
 	"\aVolumes\x12I\n" +
 	"\fCreateVolume\x12\".dfs.volume.v1.CreateVolumeRequest\x1a\x15.dfs.volume.v1.Volume\x12T\n" +
 	"\fDeleteVolume\x12\".dfs.volume.v1.DeleteVolumeRequest\x1a .dfs.volume.v1.DeleteVolumeReply\x12I\n" +
@@ -1602,7 +1793,7 @@ func file_volume_proto_rawDescGZIP() []byte {
 	return file_volume_proto_rawDescData
 }
 
-var file_volume_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_volume_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_volume_proto_goTypes = []any{
 	(*Volume)(nil),                // 0: dfs.volume.v1.Volume
 	(*CreateVolumeRequest)(nil),   // 1: dfs.volume.v1.CreateVolumeRequest
@@ -1628,43 +1819,46 @@ var file_volume_proto_goTypes = []any{
 	(*WithdrawReply)(nil),         // 21: dfs.volume.v1.WithdrawReply
 	(*AdmissionsRequest)(nil),     // 22: dfs.volume.v1.AdmissionsRequest
 	(*AdmissionsReply)(nil),       // 23: dfs.volume.v1.AdmissionsReply
+	(*SnapshotRow)(nil),           // 24: dfs.volume.v1.SnapshotRow
+	(*AdmissionRow)(nil),          // 25: dfs.volume.v1.AdmissionRow
 }
 var file_volume_proto_depIdxs = []int32{
 	18, // 0: dfs.volume.v1.Volume.admissions:type_name -> dfs.volume.v1.Admission
 	0,  // 1: dfs.volume.v1.ListVolumesReply.volumes:type_name -> dfs.volume.v1.Volume
 	10, // 2: dfs.volume.v1.ListSnapshotsReply.snapshots:type_name -> dfs.volume.v1.Snapshot
 	18, // 3: dfs.volume.v1.AdmissionsReply.admissions:type_name -> dfs.volume.v1.Admission
-	1,  // 4: dfs.volume.v1.Volumes.CreateVolume:input_type -> dfs.volume.v1.CreateVolumeRequest
-	2,  // 5: dfs.volume.v1.Volumes.DeleteVolume:input_type -> dfs.volume.v1.DeleteVolumeRequest
-	4,  // 6: dfs.volume.v1.Volumes.ExpandVolume:input_type -> dfs.volume.v1.ExpandVolumeRequest
-	5,  // 7: dfs.volume.v1.Volumes.GetVolume:input_type -> dfs.volume.v1.GetVolumeRequest
-	6,  // 8: dfs.volume.v1.Volumes.ListVolumes:input_type -> dfs.volume.v1.ListVolumesRequest
-	8,  // 9: dfs.volume.v1.Volumes.Capacity:input_type -> dfs.volume.v1.CapacityRequest
-	11, // 10: dfs.volume.v1.Volumes.CreateSnapshot:input_type -> dfs.volume.v1.CreateSnapshotRequest
-	12, // 11: dfs.volume.v1.Volumes.DeleteSnapshot:input_type -> dfs.volume.v1.DeleteSnapshotRequest
-	14, // 12: dfs.volume.v1.Volumes.ListSnapshots:input_type -> dfs.volume.v1.ListSnapshotsRequest
-	16, // 13: dfs.volume.v1.Volumes.SignNode:input_type -> dfs.volume.v1.SignNodeRequest
-	19, // 14: dfs.volume.v1.Volumes.Admit:input_type -> dfs.volume.v1.AdmitRequest
-	20, // 15: dfs.volume.v1.Volumes.Withdraw:input_type -> dfs.volume.v1.WithdrawRequest
-	22, // 16: dfs.volume.v1.Volumes.Admissions:input_type -> dfs.volume.v1.AdmissionsRequest
-	0,  // 17: dfs.volume.v1.Volumes.CreateVolume:output_type -> dfs.volume.v1.Volume
-	3,  // 18: dfs.volume.v1.Volumes.DeleteVolume:output_type -> dfs.volume.v1.DeleteVolumeReply
-	0,  // 19: dfs.volume.v1.Volumes.ExpandVolume:output_type -> dfs.volume.v1.Volume
-	0,  // 20: dfs.volume.v1.Volumes.GetVolume:output_type -> dfs.volume.v1.Volume
-	7,  // 21: dfs.volume.v1.Volumes.ListVolumes:output_type -> dfs.volume.v1.ListVolumesReply
-	9,  // 22: dfs.volume.v1.Volumes.Capacity:output_type -> dfs.volume.v1.CapacityReply
-	10, // 23: dfs.volume.v1.Volumes.CreateSnapshot:output_type -> dfs.volume.v1.Snapshot
-	13, // 24: dfs.volume.v1.Volumes.DeleteSnapshot:output_type -> dfs.volume.v1.DeleteSnapshotReply
-	15, // 25: dfs.volume.v1.Volumes.ListSnapshots:output_type -> dfs.volume.v1.ListSnapshotsReply
-	17, // 26: dfs.volume.v1.Volumes.SignNode:output_type -> dfs.volume.v1.SignNodeReply
-	18, // 27: dfs.volume.v1.Volumes.Admit:output_type -> dfs.volume.v1.Admission
-	21, // 28: dfs.volume.v1.Volumes.Withdraw:output_type -> dfs.volume.v1.WithdrawReply
-	23, // 29: dfs.volume.v1.Volumes.Admissions:output_type -> dfs.volume.v1.AdmissionsReply
-	17, // [17:30] is the sub-list for method output_type
-	4,  // [4:17] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	18, // 4: dfs.volume.v1.AdmissionRow.admission:type_name -> dfs.volume.v1.Admission
+	1,  // 5: dfs.volume.v1.Volumes.CreateVolume:input_type -> dfs.volume.v1.CreateVolumeRequest
+	2,  // 6: dfs.volume.v1.Volumes.DeleteVolume:input_type -> dfs.volume.v1.DeleteVolumeRequest
+	4,  // 7: dfs.volume.v1.Volumes.ExpandVolume:input_type -> dfs.volume.v1.ExpandVolumeRequest
+	5,  // 8: dfs.volume.v1.Volumes.GetVolume:input_type -> dfs.volume.v1.GetVolumeRequest
+	6,  // 9: dfs.volume.v1.Volumes.ListVolumes:input_type -> dfs.volume.v1.ListVolumesRequest
+	8,  // 10: dfs.volume.v1.Volumes.Capacity:input_type -> dfs.volume.v1.CapacityRequest
+	11, // 11: dfs.volume.v1.Volumes.CreateSnapshot:input_type -> dfs.volume.v1.CreateSnapshotRequest
+	12, // 12: dfs.volume.v1.Volumes.DeleteSnapshot:input_type -> dfs.volume.v1.DeleteSnapshotRequest
+	14, // 13: dfs.volume.v1.Volumes.ListSnapshots:input_type -> dfs.volume.v1.ListSnapshotsRequest
+	16, // 14: dfs.volume.v1.Volumes.SignNode:input_type -> dfs.volume.v1.SignNodeRequest
+	19, // 15: dfs.volume.v1.Volumes.Admit:input_type -> dfs.volume.v1.AdmitRequest
+	20, // 16: dfs.volume.v1.Volumes.Withdraw:input_type -> dfs.volume.v1.WithdrawRequest
+	22, // 17: dfs.volume.v1.Volumes.Admissions:input_type -> dfs.volume.v1.AdmissionsRequest
+	0,  // 18: dfs.volume.v1.Volumes.CreateVolume:output_type -> dfs.volume.v1.Volume
+	3,  // 19: dfs.volume.v1.Volumes.DeleteVolume:output_type -> dfs.volume.v1.DeleteVolumeReply
+	0,  // 20: dfs.volume.v1.Volumes.ExpandVolume:output_type -> dfs.volume.v1.Volume
+	0,  // 21: dfs.volume.v1.Volumes.GetVolume:output_type -> dfs.volume.v1.Volume
+	7,  // 22: dfs.volume.v1.Volumes.ListVolumes:output_type -> dfs.volume.v1.ListVolumesReply
+	9,  // 23: dfs.volume.v1.Volumes.Capacity:output_type -> dfs.volume.v1.CapacityReply
+	10, // 24: dfs.volume.v1.Volumes.CreateSnapshot:output_type -> dfs.volume.v1.Snapshot
+	13, // 25: dfs.volume.v1.Volumes.DeleteSnapshot:output_type -> dfs.volume.v1.DeleteSnapshotReply
+	15, // 26: dfs.volume.v1.Volumes.ListSnapshots:output_type -> dfs.volume.v1.ListSnapshotsReply
+	17, // 27: dfs.volume.v1.Volumes.SignNode:output_type -> dfs.volume.v1.SignNodeReply
+	18, // 28: dfs.volume.v1.Volumes.Admit:output_type -> dfs.volume.v1.Admission
+	21, // 29: dfs.volume.v1.Volumes.Withdraw:output_type -> dfs.volume.v1.WithdrawReply
+	23, // 30: dfs.volume.v1.Volumes.Admissions:output_type -> dfs.volume.v1.AdmissionsReply
+	18, // [18:31] is the sub-list for method output_type
+	5,  // [5:18] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_volume_proto_init() }
@@ -1678,7 +1872,7 @@ func file_volume_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_volume_proto_rawDesc), len(file_volume_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

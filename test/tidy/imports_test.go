@@ -52,6 +52,7 @@ var table = []row{
 	{"meta/rewrite", ". meta meta/duty meta/group meta/repair proto/adminpb internal/wait"},
 	{"meta/certs", ". auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
 	{"meta/objects", ". auth object meta meta/certs meta/duty meta/group meta/quota rpc proto/metapb internal/turn"},
+	{"meta/volumes", ". auth meta meta/area meta/certs meta/duty meta/group meta/history meta/lease meta/quota meta/repair meta/trees rpc proto/chunkpb proto/metapb proto/volumepb internal/input internal/wait"},
 	{"meta/intake", ". rpc proto/metapb"},
 	{"meta/backup", ". meta"},
 	{"meta/errand", ". meta meta/group meta/replica meta/store proto/metapb internal/wait"},
@@ -60,7 +61,7 @@ var table = []row{
 	{"meta/masterdir", ". auth meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
-	{"meta/server", ". auth proto/authpb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
+	{"meta/server", ". auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
 	{"chunk", ". chunk/record internal/disk internal/invariant internal/turn"},
 	{"chunk/scrub", ". chunk"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
@@ -98,7 +99,7 @@ var importers = map[string]string{
 	"google.golang.org/protobuf":             "csi/plugin csi/controller rpc meta/volumes meta/objects client/objects s3/gateway meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
 	"go.yaml.in/yaml":                        "cmd/dfs",
-	"golang.org/x/sync":                      "s3/gateway rpc meta/copies cmd/dfs meta/repair meta/rewrite meta/server chunk/server chunk client client/append",
+	"golang.org/x/sync":                      "s3/gateway rpc meta/volumes meta/copies cmd/dfs meta/repair meta/rewrite meta/server chunk/server chunk client client/append",
 	"golang.org/x/net":                       "internal/page s3/gateway",
 	"golang.org/x/sys":                       "csi/node internal/clock internal/disk internal/machine internal/mounthost internal/mountinfo internal/supervisor rpc client/fetch fuse cmd/*",
 	"github.com/container-storage-interface": "csi/plugin csi/controller csi/node",
