@@ -19,6 +19,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/machine"
 	"dfs/internal/mountinfo"
+	"dfs/internal/supervisor"
 )
 
 // readyFD names the variable with the descriptor on which the parent waits until the mount is ready.
@@ -102,8 +103,8 @@ func startBackground(ctx context.Context, opts *options) error {
 
 // work serves as a worker. ready is the pipe to the process that started the mount; nil for one that
 // takes it over, and in the foreground.
-func work(ctx context.Context, opts *options, w *worker, ready *os.File) error {
-	opts.mountpoint, opts.logFile, opts.pidFile, opts.diskCache = w.state.Mountpoint, w.state.LogFile, w.state.PidFile, w.state.DiskCache
+func work(ctx context.Context, opts *options, w *supervisor.Worker, ready *os.File) error {
+	opts.mountpoint, opts.logFile, opts.pidFile, opts.diskCache = w.State.Mountpoint, w.State.LogFile, w.State.PidFile, w.State.DiskCache
 	if opts.foreground {
 		return serve(ctx, opts, w, os.Stderr, func() {})
 	}

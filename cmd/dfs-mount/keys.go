@@ -2,34 +2,22 @@ package main
 
 import (
 	"io"
-	"os"
-
-	"golang.org/x/sys/unix"
 
 	"dfs/auth"
 	"dfs/client"
+	"dfs/internal/supervisor"
 	"dfs/rpc"
 )
 
 // keysMax bounds the certificates of a mount, in bytes.
 const keysMax = 1 << 20
 
-// keysFile makes a file in memory for the certificates of the mount. So the next worker needs neither the token again nor
-// a master that answers.
-func keysFile() (*os.File, error) {
-	fd, err := unix.MemfdCreate("keys", unix.MFD_CLOEXEC)
-	if err != nil {
-		return nil, err
-	}
-	return os.NewFile(uintptr(fd), "keys"), nil
-}
-
 // readKeys returns the certificates of the worker before; nil if there are none.
-func (w *worker) readKeys() *auth.Ring {
-	if w.keys == nil {
+func readKeys(w *supervisor.Worker) *auth.Ring {
+	if w.Keys == nil {
 		return nil
 	}
-	b, err := io.ReadAll(io.NewSectionReader(w.keys, 0, keysMax))
+	b, err := io.ReadAll(io.NewSectionReader(w.Keys, 0, keysMax))
 	if err != nil || len(b) == 0 {
 		return nil
 	}
@@ -41,16 +29,16 @@ func (w *worker) readKeys() *auth.Ring {
 }
 
 // keepKeys leaves the certificates to the next worker.
-func (w *worker) keepKeys(fs *client.FS) error {
-	if w.keys == nil {
+func keepKeys(w *supervisor.Worker, fs *client.FS) error {
+	if w.Keys == nil {
 		return nil
 	}
 	b, err := fs.Keys().Encode()
 	if err == nil {
-		err = w.keys.Truncate(0)
+		err = w.Keys.Truncate(0)
 	}
 	if err == nil {
-		_, err = w.keys.WriteAt(b, 0)
+		_, err = w.Keys.WriteAt(b, 0)
 	}
 	return err
 }

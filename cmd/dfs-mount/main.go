@@ -15,6 +15,7 @@ import (
 
 	"dfs/fuse"
 	"dfs/internal/cli"
+	"dfs/internal/supervisor"
 
 	"github.com/spf13/cobra"
 )
@@ -23,10 +24,10 @@ func main() {
 	cli.HideTokens()
 	err := run(context.Background(), os.Args)
 	if errors.Is(err, errReplace) {
-		os.Exit(replaceCode) // the supervisor starts another
+		os.Exit(supervisor.ReplaceCode) // the supervisor starts another
 	}
 	if errors.Is(err, fuse.ErrTakeover) {
-		os.Exit(remountCode)
+		os.Exit(supervisor.RemountCode)
 	}
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
@@ -116,7 +117,7 @@ func newCommand() *cobra.Command {
 			if opts.remount {
 				return remount(opts)
 			}
-			w, err := asWorker()
+			w, err := supervisor.AsWorker()
 			if err != nil {
 				return err
 			}

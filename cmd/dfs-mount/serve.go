@@ -23,6 +23,7 @@ import (
 	"dfs/internal/admin"
 	"dfs/internal/cli"
 	"dfs/internal/clock"
+	"dfs/internal/supervisor"
 )
 
 // checkMountpoint reports why a folder cannot be a mountpoint, before any process starts.
@@ -54,7 +55,7 @@ func dead(err error) bool {
 }
 
 // serve mounts, calls ready, and serves until the mount is gone or a signal arrives.
-func serve(ctx context.Context, opts *options, w *worker, stderr io.Writer, ready func()) error {
+func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.Writer, ready func()) error {
 	logger, closeLog, err := openLog(opts, stderr)
 	if err != nil {
 		return err
@@ -96,14 +97,14 @@ func serve(ctx context.Context, opts *options, w *worker, stderr io.Writer, read
 	cfg := mountConfig(opts, w, fs, root, logger, registry)
 	alone := make(chan struct{})
 	go func() { // ends with the supervisor
-		w.listen()
+		w.Listen()
 		close(alone)
 	}()
 	if cfg.Device == nil {
 		if cfg.Device, err = fuse.Connect(cfg); err != nil {
 			return err
 		}
-		if err := w.say(sayMounted, cfg.Device); err != nil {
+		if err := w.Mounted(cfg.Device); err != nil {
 			return err
 		}
 	}
@@ -125,7 +126,7 @@ func serve(ctx context.Context, opts *options, w *worker, stderr io.Writer, read
 	}
 	logger.Info("mounted", "mountpoint", opts.mountpoint, "path", opts.path)
 	ready()
-	if err := w.say(sayReady, nil); err != nil {
+	if err := w.Ready(); err != nil {
 		logger.Warn("the supervisor does not answer: if this process dies, the mount ends", "err", err)
 	}
 	if goesOn = untilUnmounted(mount, fs, opts, logger, signals, alone); goesOn {
@@ -142,7 +143,7 @@ func serve(ctx context.Context, opts *options, w *worker, stderr io.Writer, read
 }
 
 // mountConfig says how the file system is mounted, with what the supervisor keeps for this process.
-func mountConfig(opts *options, w *worker, fs *client.FS, root dfs.Ino, logger *slog.Logger, registry *prometheus.Registry) fuse.Config {
+func mountConfig(opts *options, w *supervisor.Worker, fs *client.FS, root dfs.Ino, logger *slog.Logger, registry *prometheus.Registry) fuse.Config {
 	cfg := fuse.Config{
 		FS:         fs,
 		Root:       root,
@@ -157,15 +158,8 @@ func mountConfig(opts *options, w *worker, fs *client.FS, root dfs.Ino, logger *
 		Debug:      opts.debug,
 		Logger:     logger,
 		Registerer: registry,
-		State:      w.takeover,
-		Device:     w.device,
 	}
-	if w.state.Notifies {
-		cfg.Notify, cfg.NotifyMax = w.notify, w.state.NotifyMax
-	}
-	if w.state.Ustat {
-		cfg.Ustat = w.ustat
-	}
+	w.Attach(&cfg)
 	return cfg
 }
 
@@ -208,7 +202,7 @@ func replace(ctx context.Context, mount *fuse.Server, logger *slog.Logger) error
 const noWait = 3 * time.Second
 
 // dial connects to the cluster, and waits until it answers. A signal ends the wait.
-func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, signals <-chan os.Signal) (*client.FS, error) {
+func dial(ctx context.Context, opts *options, w *supervisor.Worker, logger *slog.Logger, signals <-chan os.Signal) (*client.FS, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})
@@ -236,12 +230,12 @@ func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, si
 		MetadataBytes: int64(opts.metadata),
 		Clock:         clock.Cheap(),
 		Logger:        logger,
-		OnSession:     w.takeover.Session,
-		OnPending:     w.takeover.Pending,
+		OnSession:     w.Takeover.Session,
+		OnPending:     w.Takeover.Pending,
 		Atime:         opts.atime,
 		NoDirAtime:    opts.noDirAtime,
 		NoShortNames:  !opts.shortNames,
-		Keys:          w.readKeys(),
+		Keys:          readKeys(w),
 		Token:         opts.token,
 
 		DiskCache:      opts.diskCache,
@@ -250,7 +244,7 @@ func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, si
 	var mounted atomic.Pointer[client.FS]
 	keep := func() {
 		if fs := mounted.Load(); fs != nil {
-			if err := w.keepKeys(fs); err != nil {
+			if err := keepKeys(w, fs); err != nil {
 				logger.Warn("the certificate cannot be kept: if this process dies, the next one needs a master", "err", err)
 			}
 		}
@@ -273,13 +267,13 @@ func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, si
 			return fs, nil
 		case ctx.Err() != nil:
 			return nil, fmt.Errorf("masters %s: interrupted while waiting for them", opts.source)
-		case opts.noWait && w.device == nil || !errors.Is(err, context.DeadlineExceeded):
+		case opts.noWait && w.Device == nil || !errors.Is(err, context.DeadlineExceeded):
 			return nil, fmt.Errorf("masters %s: %w", opts.source, err)
 		}
 		if !warned {
 			const text = "waiting for the masters (Ctrl-C ends this, --no-wait fails instead)"
 			logger.Warn(text, "masters", opts.source, "err", err)
-			if !opts.foreground && w.device == nil {
+			if !opts.foreground && w.Device == nil {
 				fmt.Fprintf(os.Stderr, "dfs-mount: %s (%s)\n", text, opts.source)
 			}
 		}
@@ -287,9 +281,9 @@ func dial(ctx context.Context, opts *options, w *worker, logger *slog.Logger, si
 }
 
 // resolve finds the folder that is to be the mount's root.
-func resolve(ctx context.Context, fs *client.FS, opts *options, w *worker) (dfs.Ino, error) {
-	if w.takeover.Mounted() {
-		return w.takeover.Root(), nil
+func resolve(ctx context.Context, fs *client.FS, opts *options, w *supervisor.Worker) (dfs.Ino, error) {
+	if w.Takeover.Mounted() {
+		return w.Takeover.Root(), nil
 	}
 	stat := fs.Stat
 	if opts.at != "" {
