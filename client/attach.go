@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/journal"
 	"dfs/proto/metapb"
 )
 
@@ -130,7 +131,9 @@ func (l *leases) noteAcquired(ino dfs.Ino, granted []*metapb.Lease) {
 func (l *leases) attach(term uint64, until int64, at requestTime, kept []*metapb.Lease) {
 	l.replace(func(old map[dfs.Ino]*cachedInode) {
 		l.term = term
-		l.lastTerm.Store(term)
+		if l.lastTerm.Store(term); l.fs.journaled.Load() {
+			l.fs.cfg.Journal.Set(journal.LeaseTerm, term)
+		}
 		l.since, l.revoked = l.clock.next(), false
 		for _, g := range kept {
 			if n := old[dfs.Ino(g.Ino)]; n != nil && g.Exclusive {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/journal"
 	"dfs/internal/activity"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
@@ -68,6 +69,7 @@ type change struct {
 	attr     *dfs.Attr      // what the client expects the inode to be afterwards; nil: not checked
 	bytes    int
 	seq      uint64
+	entry    *journal.Entry                   // nil: the journal does not have it
 	answered func(*metapb.MutateReply, error) // gets the reply, or why there is none; nil: no caller waits
 }
 
@@ -88,6 +90,7 @@ func (l *changeQueue) add(c *change) {
 	if len(l.queue) == 0 {
 		l.since = time.Now()
 	}
+	c.note(l.fs.cfg.Journal)
 	l.queue = append(l.queue, c)
 	l.added++
 	if !c.commit {
@@ -169,6 +172,7 @@ func (l *changeQueue) reportLost(context.Context) error {
 	err := l.lost
 	l.lost = nil
 	if err != nil {
+		l.fs.cfg.Journal.Set(journal.Lost, 0)
 		l.reportIdle()
 	}
 	return err
@@ -285,7 +289,7 @@ func (l *changeQueue) rest() []*change {
 }
 
 // send sends a batch until it is answered.
-func (l *changeQueue) send(batch []*change) (*metapb.MutateReply, error) {
+func (l *changeQueue) send(batch []*change) (answer *metapb.MutateReply, _ error) {
 	fs, s := l.fs, batch[0].session
 	if fs.session.Load() != s {
 		return nil, errExpired
@@ -297,9 +301,11 @@ func (l *changeQueue) send(batch []*change) (*metapb.MutateReply, error) {
 			return nil, err
 		}
 		c.seq, c.mutation.Seq = seq, seq
+		c.entry.Set(changeSeq, seq)
 		req.Mutations[i] = c.mutation
 	}
 	defer func() {
+		forgetChanges(fs.cfg.Journal, batch, answer)
 		for _, c := range batch {
 			s.end(c.seq)
 		}
@@ -345,6 +351,7 @@ func (l *changeQueue) finish(n int, lost error) {
 	}
 	if lost != nil {
 		l.lost = lost
+		l.fs.cfg.Journal.Set(journal.Lost, 1)
 	}
 	if l.lastName != 0 && l.done >= l.lastName {
 		l.lastName = 0

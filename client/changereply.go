@@ -137,6 +137,7 @@ func (l *changeQueue) fail(batch []*change, err error) {
 		return
 	}
 	fs, ls := l.fs, l.fs.leases
+	forgetChanges(fs.cfg.Journal, batch, nil)
 	var lost error
 	silent := 0
 	for _, c := range batch {

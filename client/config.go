@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/auth"
+	"dfs/client/journal"
 	"dfs/internal/clock"
 	"dfs/internal/disk"
 	"dfs/rpc"
@@ -41,6 +42,10 @@ type Config struct {
 	DiskCacheBytes int64   // its bound; 0 is half of the free space
 	Disk           disk.FS // nil: the machine's; for tests
 
+	// Shared has the caches of bytes, in place of CacheBytes and DiskCache. It bounds the sums of DirtyBytes and MetadataBytes.
+	Shared  *Shared
+	Journal *journal.Journal // keeps what the cluster does not have yet for the next process: see Estate; nil: none
+
 	RestAfter time.Duration // an unused client returns its leases after so long, and sends few heartbeats; 0 is 2 min, negative is never
 	Gateway   bool          // the client wants a certificate of the role s3
 
@@ -65,6 +70,9 @@ func (c *Config) complete() error {
 	}
 	if c.DirtyBytes == 0 {
 		c.DirtyBytes = dirtyBytesDefault
+	}
+	if c.Shared != nil {
+		c.CacheBytes, c.DiskCache = min(c.Shared.cfg.CacheBytes, cacheBytesDefault), "" // which bounds read-ahead
 	}
 	if c.CacheBytes == 0 {
 		c.CacheBytes = cacheBytesDefault

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/journal"
 )
 
 // segment is a run of dirty bytes: the first n of buf, at off in the file. It grows in place while
@@ -100,6 +101,7 @@ func (d *dirtyList) cut(size int64) {
 			n := int(size - s.off)
 			d.bytes -= int64(s.n - n)
 			s.n = n
+			s.buf.Entry.Publish(journal.Written, n)
 			break
 		}
 		d.bytes -= int64(s.n)

@@ -32,12 +32,20 @@ func DiskCacheOf(fs *FS) *DiskCache {
 }
 
 // startDiskCache gives a client its disk cache, once it knows its cluster.
-func startDiskCache(fs *FS) {
+func startDiskCache(fs *FS) error {
+	if s := fs.cfg.Shared; s != nil {
+		c, err := s.join(fs.ctx, fs.pool.Cluster())
+		if c != nil {
+			fs.fetcher.UseDisk(c)
+		}
+		return err
+	}
 	if cfg := &fs.cfg; cfg.DiskCache != "" {
 		fs.fetcher.UseDisk(diskcache.Start(fs.ctx, diskcache.Config{
 			FS: cmp.Or(cfg.Disk, disk.OS()), Dir: cfg.DiskCache, Cluster: fs.pool.Cluster(), Bytes: cfg.DiskCacheBytes, Logger: cfg.Logger,
 		}))
 	}
+	return nil
 }
 
 // Stats returns the state of the cache.

@@ -20,7 +20,7 @@ const (
 // bounds returns how many inodes and names the client caches. It leaves room for as many leases again:
 // the leader counts them until it hears of the eviction.
 func (l *leases) bounds() (inodes, names int) {
-	inodes = int((cmp.Or(l.fs.cfg.MetadataBytes, metadataBytesDefault) - l.fs.extents.used.Load()) / inodeBytes)
+	inodes = int(max(l.fs.metadata.Load()-l.fs.extents.used.Load(), 0) / inodeBytes)
 	return min(inodes, int(cmp.Or(l.granted.Load(), grantedOld)/2)), inodes * inodeNames
 }
 
@@ -42,7 +42,11 @@ func (n *cachedInode) idle() bool {
 // evictLoop evicts the least recently used leases when there are too many, and those of inodes
 // without a name.
 func (fs *FS) evictLoop() {
-	for fs.leases.evicting.Wait(fs.ctx, evictEvery) {
+	for trimmed := time.Now(); fs.leases.evicting.Wait(fs.ctx, evictEvery); {
+		if shareMetadata(fs); fs.journaled.Load() && time.Since(trimmed) > trimEvery {
+			fs.cfg.Journal.Trim()
+			trimmed = time.Now()
+		}
 		fs.returnLeases(slices.Concat(fs.evict(fs.leases.leastUsed()), fs.leases.takeEvicted(), trimPageLeases(fs))...)
 	}
 }
@@ -167,4 +171,7 @@ func (l *leases) removeLocked(n *cachedInode) {
 	n.closed.reset()
 }
 
-const evictEvery = time.Second
+const (
+	evictEvery = time.Second
+	trimEvery  = 3 * time.Second // of the journal
+)

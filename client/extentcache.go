@@ -22,10 +22,10 @@ const (
 // extentCache bounds the extents of all files. It evicts the least recently used ranges. No call relies on it: a
 // caller keeps what it has requested for as long as it needs it.
 type extentCache struct {
-	max  int64        // bytes
 	used atomic.Int64 // bytes
 
 	mu    sync.Mutex
+	max   int64     // bytes
 	order list.List // of *extentRange, the least recently used first
 }
 
@@ -166,8 +166,21 @@ func (f *fileExtents) load(from, to int64, list []dfs.Extent) {
 		f.split(i)
 		from = end
 	}
-	for f.cache.used.Load() > f.cache.max {
-		f.cache.drop(f.cache.order.Front().Value.(*extentRange))
+	f.cache.evictLocked()
+}
+
+// bound changes the most bytes.
+func (c *extentCache) bound(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.max = bytes
+	c.evictLocked()
+}
+
+// +checklocks:c.mu
+func (c *extentCache) evictLocked() {
+	for c.used.Load() > c.max {
+		c.drop(c.order.Front().Value.(*extentRange))
 	}
 }
 

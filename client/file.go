@@ -56,6 +56,9 @@ func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	return f
 }
 
+// SetHandle gives the File the number by which all processes of a mount know it: see Adopted.Handle. It comes before any lock.
+func (f *File) SetHandle(handle uint64) { f.id = handle | 1<<63 }
+
 // Ino returns the inode number.
 func (f *File) Ino() dfs.Ino { return f.in.ino }
 
@@ -86,6 +89,7 @@ func (f *File) failure(closing bool) error {
 		return err
 	}
 	f.reported = seq
+	f.in.noteReported(seq)
 	f.in.fs.mu.Lock()
 	delete(f.in.fs.lostWrites, f.in.ino)
 	f.in.fs.mu.Unlock()
@@ -100,6 +104,7 @@ func (f *File) Release() {
 	if f.flags&flagAccess != flagRead {
 		f.EndWrite()
 	}
+	f.fence(false)
 	f.unlockFile()
 	f.in.closed(f.flags)
 	f.in.release()

@@ -28,6 +28,7 @@ func (in *inode) cacheAttr(attr *dfs.Attr) {
 func (in *inode) setBase() {
 	if !in.data.shown() || in.fs.leases.valid() {
 		in.data.base = in.attr.Change
+		in.noteFile(false)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/journal"
 )
 
 // fileLocks is the locks that programs of this client have on one file or name. Under an exclusive
@@ -17,9 +18,10 @@ type fileLocks struct {
 
 	// The rest is guarded by leases.mu.
 	held   dfs.Locks
-	unsent bool // the leader does not have held
-	waits  int  // calls that wait at the leader, which must learn then of each lock that goes
-	users  int  // calls
+	unsent bool           // the leader does not have held
+	waits  int            // calls that wait at the leader, which must learn then of each lock that goes
+	users  int            // calls
+	entry  *journal.Entry // has held; nil: none does
 
 	closing map[uint64]time.Time // files that are being closed, and until when their locks may end by that
 }
@@ -88,6 +90,7 @@ func (fs *FS) setLockHere(fl *fileLocks, s *lockChange) (done bool, err error) {
 		return true, dfs.ENOLCK
 	}
 	fl.held, fl.unsent, n.locksUnsent = next, true, true
+	fl.note(fs.cfg.Journal, s.ino)
 	l.news.Wake()
 	return true, nil
 }

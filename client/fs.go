@@ -46,6 +46,8 @@ type FS struct {
 	session     atomic.Pointer[session]
 	root        atomic.Uint64 // see Root; 0: the root of the file system
 	top         atomic.Uint64 // see ServeOnly
+	metadata    atomic.Int64  // the present bound of Config.MetadataBytes: see shareMetadata
+	journaled   atomic.Bool   // Config.Journal is this client's: see Estate
 	topSnapshot atomic.Uint64 // the number of the snapshot that top is in; 0: not known yet
 	leases      *leases
 	changes     *changeQueue
@@ -92,20 +94,24 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	}
 	fs := &FS{
 		cfg: cfg, pool: rpc.NewPool(0, cfg.Dialer),
-		extents:  extentCache{max: extentShare(cfg.MetadataBytes)},
 		memory:   newBudget(cfg.DirtyBytes),
 		flushing: wait.NewKick(), beating: wait.NewKick(), mapSecures: wait.NewKick(), watched: wait.NewKick(),
 		inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{}, released: map[dfs.Ino]bool{}, unnamed: map[dfs.Ino]struct{}{},
 	}
 	fs.atimes.wake, fs.atimes.times = wait.NewKick(), map[dfs.Ino]dfs.Time{}
 	fs.leases, fs.changes = newLeases(fs), newChangeQueue(fs)
+	var sharedCache *cache.Cache
+	if cfg.Shared != nil {
+		fs.memory.all, sharedCache = cfg.Shared.dirty, cfg.Shared.cache
+	}
+	shareMetadata(fs)
 	fs.masters = rpc.NewMasters(fs.pool, cfg.Masters, cfg.Logger)
 	fs.masters.Shun(func(id dfs.NodeID) bool { return fs.cluster.Load().Revoked(uint64(id)) })
 	fs.ctx, fs.cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
 	fs.rest.beating = fs.beating
 	fs.rest.end(fs.ctx)
 	fs.fetcher = fetch.New(fs.ctx, fetch.Config{
-		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Pool: fs.pool, Activity: &fs.activity, Logger: cfg.Logger,
+		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Cache: sharedCache, Pool: fs.pool, Activity: &fs.activity, Logger: cfg.Logger,
 		Map: fs.waitMap, Root: fs.Root, Revocation: fs.revocation,
 	})
 	fs.app = appender.New(appender.Config{Masters: masters{fs}, Pool: fs.pool, Logger: cfg.Logger, Host: cfg.Host})
@@ -125,8 +131,12 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	if k := fs.cfg.Keys.Of(fs.pool.Cluster()); k != nil {
 		fs.cfg.Restrict |= k.Restrict // the leader does so too
 	}
-	startDiskCache(fs)
 	fs.session.Store(s)
+	if err := startDiskCache(fs); err != nil {
+		_ = fs.closeSession(ctx) // else it expires
+		fs.stop()
+		return nil, err
+	}
 	fs.beatAt.Store(fs.cfg.Clock())
 	fs.app.Reset(s.id)
 	fs.wg.Go(fs.watchLoop)
@@ -176,6 +186,9 @@ func (fs *FS) stop() {
 	fs.fetcher.Wait()
 	fs.wg.Wait()
 	fs.fetcher.Close()
+	if s := fs.cfg.Shared; s != nil {
+		s.leave(fs)
+	}
 	if err := fs.pool.Close(); err != nil {
 		fs.cfg.Logger.Debug("closing connections", "err", err)
 	}

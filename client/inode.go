@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/journal"
 )
 
 // inode is the state that all Files of one inode share. FS.inodes has it while the inode is open or
@@ -37,9 +38,12 @@ type inode struct {
 	extentsTime requestTime // request time of extents
 	overwritten requested   // by a write that has to know its holes, because a quota is nearly full
 	data        uncommitted
-	lostLocks   dfs.Locks // lost locks, whose programs have not noticed
-	syncs       int       // how often it was synced
-	parent      dfs.Ino   // a name of it, if it is cached: for rename
+	lostLocks   dfs.Locks      // lost locks, whose programs have not noticed
+	entry       *journal.Entry // nil: the journal has nothing of the file
+	unreported  bool           // no fsync has reported the last lost write
+	fenced      int            // Files that have lost locks of an earlier process
+	syncs       int            // how often it was synced
+	parent      dfs.Ino        // a name of it, if it is cached: for rename
 	name        string
 
 	// The lease under which the last commit was made. While the client has the same one, no other
@@ -190,6 +194,8 @@ func (fs *FS) forget(in *inode) {
 	defer in.mu.Unlock()
 	if in.data.empty() && fs.inodes[in.ino] == in {
 		in.keepExtentsLocked()
+		in.entry.Free()
+		in.entry = nil
 		delete(fs.inodes, in.ino)
 	}
 }

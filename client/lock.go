@@ -65,7 +65,7 @@ func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt 
 	fs := f.in.fs
 	s := lockChange{ino: f.in.ino, lock: lock, waits: wait && lock.Type != dfs.Unlocked, interrupt: interrupt}
 	if s.unlocks() {
-		f.fenced.Store(false)
+		f.fence(false)
 		f.in.forgetLostLocks(&s)
 	} else if err := f.checkLocks(); err != nil {
 		return err

@@ -165,6 +165,7 @@ func (fs *FS) setLockAtLeader(ctx context.Context, fl *fileLocks, s *lockChange)
 	l := fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	defer fl.note(fs.cfg.Journal, s.ino)
 	switch {
 	case err == nil && fs.session.Load() != under:
 		return 0, fmt.Errorf("the session has ended: %w", dfs.EIO)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/client/journal"
 )
 
 // locksLost is the line of the log.
@@ -17,10 +18,29 @@ func (fs *FS) loseLocksOf(ino dfs.Ino, held dfs.Locks) {
 	if in := fs.find(ino); in != nil {
 		in.mu.Lock()
 		in.lostLocks = append(in.lostLocks, held...)
+		in.noteFile(true)
 		in.mu.Unlock()
 		in.loseWrites(dfs.EIO)
 		in.release()
 	}
+}
+
+// fence says whether the File has lost locks of an earlier process.
+func (f *File) fence(lost bool) {
+	if f.fenced.Swap(lost) == lost {
+		return
+	}
+	if lost {
+		f.in.fs.cfg.Logger.Error(locksLost, "inode", uint64(f.in.ino))
+	}
+	f.in.mu.Lock()
+	defer f.in.mu.Unlock()
+	if lost {
+		f.in.fenced++
+	} else {
+		f.in.fenced--
+	}
+	f.in.noteFile(true)
 }
 
 // checkLocks returns EIO if this File had lost locks, and its program has not noticed.
@@ -44,6 +64,7 @@ func (in *inode) forgetLostLocks(s *lockChange) {
 	defer in.mu.Unlock()
 	if len(in.lostLocks) > 0 {
 		in.lostLocks = s.of(in.lostLocks)
+		in.noteFile(false)
 	}
 }
 
@@ -52,11 +73,13 @@ func (fs *FS) loseAllLocks() {
 	l := fs.leases
 	l.mu.Lock()
 	lost := map[dfs.Ino]dfs.Locks{}
+	var entries []*journal.Entry
 	for ino, fl := range l.locks {
 		if len(fl.held) > 0 && !ino.IsLockName() {
 			lost[ino] = fl.held
 		}
 		fl.held, fl.unsent = nil, false
+		entries, fl.entry = append(entries, fl.entry), nil
 		if fl.users == 0 {
 			delete(l.locks, ino)
 		}
@@ -65,5 +88,8 @@ func (fs *FS) loseAllLocks() {
 	for ino, held := range lost {
 		fs.cfg.Logger.Error(locksLost, "inode", uint64(ino))
 		fs.loseLocksOf(ino, held)
+	}
+	for _, e := range entries { // now the journal has the loss
+		e.Free()
 	}
 }

@@ -248,6 +248,7 @@ func (in *inode) store(ctx context.Context, s stored) error {
 	fs.use(in.ino)
 	in.mu.Lock()
 	in.data.stores = append(in.data.stores, s)
+	in.noteFile(true)
 	first := len(in.data.stores) == 1
 	in.mu.Unlock()
 	if !first {
@@ -373,6 +374,7 @@ func (in *inode) applyStores(ctx context.Context) error {
 		}
 		in.mu.Lock()
 		in.data.stores = in.data.stores[1:]
+		in.noteFile(false)
 		in.mu.Unlock()
 		fs.memory.give(len(s.data) + len(s.base))
 	}

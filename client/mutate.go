@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/journal"
 	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -26,6 +27,7 @@ func (s *session) begin(ctx context.Context) (uint64, error) {
 	}
 	seq := s.next
 	s.next++
+	s.journal.Set(journal.NextSeq, s.next)
 	s.pending[seq] = struct{}{}
 	return seq, nil
 }

@@ -90,6 +90,7 @@ func (fs *FS) replace() error {
 	for _, a := range *fs.appenders.Load() {
 		a.Reset(s.id)
 	}
+	noteSession(fs, s)
 	old := fs.session.Swap(s)
 	old.finish()
 	fs.cfg.Logger.Info("session opened", "session", s.id.String())

@@ -17,15 +17,11 @@ func (fs *FS) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error {
 	if !unsent {
 		return nil
 	}
-	put := &metapb.PutLocks{Ino: uint64(ino)}
-	for _, h := range held {
-		put.Locks = append(put.Locks, rpc.LockToProto(h))
-	}
 	s := fs.session.Load()
 	done := make(chan error, 1)
 	l.mu.Lock()
 	fs.changes.add(&change{
-		session: s, mutation: &metapb.Mutation{Op: &metapb.Mutation_PutLocks{PutLocks: put}}, bytes: 64 * (1 + len(held)), urgent: true,
+		session: s, mutation: putLocks(ino, held), bytes: 64 * (1 + len(held)), urgent: true,
 		answered: func(reply *metapb.MutateReply, err error) {
 			if err == nil {
 				err = rpc.Errno(reply.Replies[0].Errno)
@@ -46,6 +42,7 @@ func (fs *FS) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	fl.unsent = false
+	fl.entry.Set(locksUnsent, 0)
 	if n := l.inodes[ino]; n != nil {
 		n.locksUnsent = false
 	}
@@ -57,6 +54,7 @@ func (fs *FS) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error {
 	fs.cfg.Logger.Error("another client has locks that this client had set under a lease; please report this", "inode", uint64(ino), "err", err)
 	fs.mismatches.Add(1)
 	fl.held = nil
+	fl.note(fs.cfg.Journal, ino)
 	fs.wg.Go(func() { fs.loseLocksOf(ino, held) })
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/journal"
 	"dfs/internal/nonce"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
@@ -43,8 +44,9 @@ type session struct {
 	throttle throttle
 
 	mu       sync.Mutex
-	next     uint64 // sequence number of the next change, from 1
-	low      uint64 // every reply below this has arrived, or no caller waits for it
+	next     uint64           // sequence number of the next change, from 1
+	low      uint64           // every reply below this has arrived, or no caller waits for it
+	journal  *journal.Journal // has next; nil: it is not of this session
 	pending  map[uint64]struct{}
 	room     wait.News // low moves
 	inodes   []idRange // unused inode numbers

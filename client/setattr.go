@@ -103,6 +103,7 @@ func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
 	attr, ok = in.fs.setLocal(cred, in.ino, set, set.toProto(in.ino), func() bool { return !set.mtime() || in.file.KeepMtime() })
 	if ok && set.mtime() {
 		in.data.mtime = dfs.Time{} // the dirty bytes must not change the time that is set now
+		in.noteFile(false)
 	}
 	return attr, ok
 }

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -97,7 +96,7 @@ func (c *snapshotCache) put(fs *FS, lease uint64, at nameIn, attr dfs.Attr, exte
 		c.lease, c.names, c.files = lease, map[nameIn]dfs.Ino{}, map[dfs.Ino]*snapshotFile{}
 	}
 	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
-	most := int(cmp.Or(fs.cfg.MetadataBytes, metadataBytesDefault) / snapshotFileBytes)
+	most := int(fs.metadata.Load() / snapshotFileBytes)
 	for name, ino := range c.names {
 		if len(c.names) < most {
 			break

@@ -60,6 +60,7 @@ func (in *inode) Committed(pieces []*appender.Piece, extents []dfs.Extent, attr 
 		}
 	}
 	in.data.submitBase, in.data.base = in.attr.Change, in.attr.Change
+	in.noteFile(false)
 	in.data.forget(pieces)
 	in.data.reportedFull = false
 	if attr != nil {
@@ -99,6 +100,9 @@ func (in *inode) discardDirty() {
 
 // loseWrites discards all uncommitted bytes after an error. The next fsync or close reports it.
 func (in *inode) loseWrites(err error) {
+	in.mu.Lock()
+	in.noteLoss() // before the bytes leave the journal
+	in.mu.Unlock()
 	in.discardAll()
 	in.reportLoss(err)
 }
@@ -128,6 +132,7 @@ func (in *inode) discardAll() (lost bool) {
 func (in *inode) reportLoss(err error) {
 	in.mu.Lock()
 	in.data.lost(err)
+	in.noteLoss()
 	in.mu.Unlock()
 	in.fs.mu.Lock()
 	in.fs.lostWrites[in.ino] = err

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/journal"
 	"dfs/proto/metapb"
 )
 
@@ -23,6 +24,8 @@ type Adopted struct {
 	Lost   bool // it had uncommitted bytes
 	Locked bool // it had locks: reads and writes fail until the program unlocks or closes it
 	Synced bool // with Lost: it has lost only its locks, and no bytes
+
+	Handle uint64 // see File.SetHandle; 0: none
 }
 
 // Adopt takes over open files, in their order. A heartbeat lists them for the leader, so that files
@@ -31,8 +34,11 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 	files := make([]*File, len(opens))
 	for i, o := range opens {
 		files[i] = newFile(fs.use(o.Ino), o.Cred, o.Flags, false)
-		if files[i].fenced.Store(o.Locked); o.Locked {
-			fs.cfg.Logger.Error(locksLost, "inode", uint64(o.Ino))
+		if o.Handle != 0 {
+			files[i].SetHandle(o.Handle)
+		}
+		if fs.cfg.Journal == nil { // else the locks may stay
+			files[i].fence(o.Locked)
 		}
 	}
 	ctx, cancel := fs.bound(ctx)
@@ -105,6 +111,12 @@ func (fs *FS) EndSession(ctx context.Context, id dfs.SessionID) error {
 // them. names lists them by folder. nil: they are unknown, and another client that changes such a
 // folder waits until the kernel has forgotten them.
 func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino][]string) error {
+	_, err := inherit(ctx, fs, id, names, false)
+	return err
+}
+
+// inherit is TakeOver. With locks it returns the term of the leader that keeps the session's locks for this client; 0 if none does.
+func inherit(ctx context.Context, fs *FS, id dfs.SessionID, names map[dfs.Ino][]string, locks bool) (term uint64, _ error) {
 	now := fs.cfg.Clock()
 	until := now + int64(nameTime+nameSlack)
 	if names == nil {
@@ -118,14 +130,14 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	for {
-		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.leases.session()}
+		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.leases.session(), InheritsLocks: locks}
 		wait := time.Duration(until - fs.cfg.Clock())
 		if wait <= 0 || fs.leases.noLeases.Load() {
-			return fs.EndSession(ctx, id)
+			return 0, fs.EndSession(ctx, id)
 		}
 		if !fs.leases.valid() || !fs.keepsNamed.Load() {
 			if err := fs.leases.pauseFor(ctx, min(wait, takeOverPoll)); err != nil { // the client is not attached yet, or the leader does not know heirs
-				return err
+				return 0, err
 			}
 			continue
 		}
@@ -135,10 +147,10 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 			return err
 		})
 		if err != nil || !reply.NoHeir {
-			return err
+			return reply.GetLocksTerm(), err
 		}
 		if err := fs.leases.pauseFor(ctx, min(wait, takeOverPoll)); err != nil {
-			return err
+			return 0, err
 		}
 	}
 }
@@ -153,6 +165,7 @@ func (fs *FS) LostChanges() {
 	fs.changes.mu.Lock()
 	defer fs.changes.mu.Unlock()
 	fs.changes.lost = errLost
+	fs.cfg.Journal.Set(journal.Lost, 1)
 }
 
 // Clean reports whether all bytes that this client has written to the file are durable.

@@ -132,6 +132,7 @@ func (u *uncommitted) submit(attr *dfs.Attr, which func(i int) bool) (pieces []*
 		pieces = append(pieces, &appender.Piece{
 			Off: s.off, Data: s.bytes(), Buffer: s.buf, Layout: attr.Layout, Area: attr.Area, Mtime: u.mtime, Ctime: u.ctime, KillSuid: u.killSuid,
 		})
+		noteSubmitted(pieces[len(pieces)-1])
 		u.dirty.bytes -= int64(s.n)
 		u.bytes += int64(s.n)
 	}
@@ -153,6 +154,7 @@ func (u *uncommitted) forget(pieces []*appender.Piece) {
 	u.discarded = max(0, u.discarded-len(pieces))
 	for _, p := range pieces {
 		u.bytes -= int64(len(p.Data))
+		p.Buffer.Entry.Withdraw()
 	}
 	if len(u.submitted) == 0 {
 		u.submitted = nil
@@ -181,6 +183,9 @@ func (u *uncommitted) discardDirty() {
 func (u *uncommitted) discard() (dirty bool) {
 	dirty = u.isDirty()
 	u.dirty.cut(0)
+	for _, p := range u.submitted {
+		p.Buffer.Entry.Withdraw()
+	}
 	u.discards++
 	u.end, u.discarded = 0, len(u.submitted)
 	return dirty

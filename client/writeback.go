@@ -113,6 +113,9 @@ func (fs *FS) allocOver(n int) *appender.Buffer {
 }
 
 func (fs *FS) buffer(n int) *appender.Buffer {
+	if j := fs.cfg.Journal; j != nil {
+		return journalBuffer(j, fs.memory, n)
+	}
 	return appender.NewBuffer(rpc.Alloc(n), func(b *appender.Buffer) {
 		rpc.Free(b.Bytes)
 		fs.memory.give(n)

@@ -14,7 +14,7 @@ import (
 )
 
 // orderCache carries out a diskcache.Order. The cache serves all users of the mount, so only root and the mount's own user
-// pin and drop.
+// pin and drop. They do not if it serves other mounts too.
 func (fs *fileSystem) orderCache(ctx context.Context, header *gofuse.InHeader, text string) ([]byte, error) {
 	var order diskcache.Order
 	var answer diskcache.Answer
@@ -25,7 +25,7 @@ func (fs *fileSystem) orderCache(ctx context.Context, header *gofuse.InHeader, t
 		return nil, dfs.EINVAL
 	case cache == nil:
 		return json.Marshal(answer)
-	case (order.Drop || order.Pin) && uid != 0 && uid != uint32(os.Geteuid()):
+	case (order.Drop || order.Pin) && (uid != 0 && uid != uint32(os.Geteuid()) || client.HasSharedCaches(fs.client)):
 		return nil, dfs.EPERM
 	case order.Drop:
 		err = cache.Drop(ctx)

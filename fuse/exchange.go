@@ -3,6 +3,7 @@ package fuse
 import (
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -15,6 +16,8 @@ import (
 // exchange is the memory for one request of the kernel and its reply.
 type exchange struct {
 	buffers *requestBuffers
+	inbox   *inbox       // has the request in place of large and small; nil: there is none
+	muted   *atomic.Bool // the request is left to the next process
 	request []byte
 	large   *requestBuffer // has the request, unless small has it
 	small   [2 * dfs.PageBytes]byte
@@ -59,28 +62,44 @@ func (p *requestBuffers) put(b *requestBuffer) {
 	}
 }
 
-// newRequestBuffer touches the memory. A thread that is being killed may still take a request. If the kernel cannot copy the
-// request, because a page is missing, it fails with EIO. Else the kernel sends it again to the next process.
 func newRequestBuffer() *requestBuffer {
 	b := new(requestBuffer)
-	for at := 0; at < len(b); at += dfs.PageBytes {
-		b[at] = 1
-	}
+	touch(b[:])
 	return b
 }
 
-// receive waits for a request.
-func (x *exchange) receive(device int) error {
-	b := x.buffers.get()
-	n, err := unix.Read(device, b[:])
-	for err == unix.EINTR || err == unix.ENOENT { // ENOENT: its caller has given the request up
-		n, err = unix.Read(device, b[:])
+// touch gives a buffer its pages. A thread that is being killed may still take a request. If the kernel cannot copy the
+// request, because a page is missing, it fails with EIO. Else the next process gets it.
+func touch(b []byte) {
+	for at := dfs.PageBytes - 1; at < len(b); at += dfs.PageBytes {
+		b[at] = 1
 	}
+}
+
+// readRequest waits for a request, and returns its length.
+func readRequest(device int, b []byte) (int, error) {
+	n, err := unix.Read(device, b)
+	for err == unix.EINTR || err == unix.ENOENT { // ENOENT: its caller has given the request up
+		n, err = unix.Read(device, b)
+	}
+	if err == nil && n < inHeaderLen {
+		return 0, unix.EBADMSG
+	}
+	return n, err
+}
+
+// receive waits for a request.
+func (x *exchange) receive(device int) (err error) {
+	if x.inbox != nil {
+		x.request, err = x.inbox.receive(device)
+		return err
+	}
+	b := x.buffers.get()
+	n, err := readRequest(device, b[:])
 	switch {
 	case err != nil:
+		x.buffers.put(b)
 		return err
-	case n < inHeaderLen:
-		return unix.EBADMSG
 	case n > len(x.small):
 		x.request, x.large = b[:n], b
 	default: // thousands of small requests may wait for the cluster
@@ -123,6 +142,13 @@ func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
 	if n == 0 {
 		return nil // the kernel wants no reply
 	}
+	if x.muted.Load() {
+		x.inbox = nil // the request stays there
+		return nil
+	}
+	if x.inbox != nil {
+		binary.NativeEndian.PutUint64(x.reply[uniqueAt:], x.header().Unique&^resent) // the kernel knows no such mark
+	}
 	x.out[1] = body[:n-outHeaderLen]
 	for {
 		if _, err := unix.Writev(device, x.out[:]); err != unix.EINTR {
@@ -132,6 +158,9 @@ func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
 }
 
 func (x *exchange) free() {
+	if x.inbox != nil {
+		x.inbox.free(x.request)
+	}
 	if x.large != nil {
 		x.buffers.put(x.large)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/wait"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -33,7 +34,9 @@ type fileSystem struct {
 	dirSync   bool   // changes of names are durable before the reply
 	attrSync  bool   // so are changes of attributes
 	openFlags uint32 // O_DSYNC: so are writes past the page cache; the kernel takes care of all others
-	metrics   [opCount]opMetrics
+	metrics   *[opCount]opMetrics
+	crowd     *Crowd
+	oldKernel bool // see Config.OldKernel
 
 	base     context.Context // ends when the mount is gone
 	stop     context.CancelFunc
@@ -52,6 +55,7 @@ type fileSystem struct {
 	kernel   kernelCache
 	listings listings
 	state    *TakeoverState // nil: the mount ends with the process
+	cleaning wait.Kick      // wakes cleanLoop
 	notify   func(ctx context.Context, msg []byte)
 
 	notifyMax int // most bytes of a message for notify; 0: one notification of up to 256 bytes
@@ -81,7 +85,9 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 		root:          cfg.Root,
 		restrict:      cfg.Restrict,
 		logger:        cfg.Logger.With("mountpoint", cfg.Mountpoint),
-		metrics:       newMetrics(cfg.Registerer),
+		crowd:         cfg.Crowd,
+		oldKernel:     cfg.OldKernel,
+		cleaning:      wait.NewKick(),
 		files:         map[uint64]*fileHandle{},
 		listings:      listings{of: map[dfs.Ino]*listing{}},
 		openedBy:      map[uint64]uint64{},
@@ -90,6 +96,11 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 		notifyMax:     cfg.NotifyMax,
 		complained:    map[string]time.Time{},
 		known:         lastKnown{root: root},
+	}
+	if cfg.Crowd != nil {
+		fs.metrics = cfg.Crowd.metrics
+	} else {
+		fs.metrics = newMetrics(cfg.Registerer)
 	}
 	flags, _ := cfg.flags()
 	fs.showsSetID = flags&unix.MS_NOSUID != 0 || cfg.Root.InSnapshot()
@@ -115,6 +126,9 @@ func (fs *fileSystem) close() {
 	fs.stop()
 	fs.watchers.Wait()
 	fs.waiting.timers.Wait()
+	if fs.readers.hasLeft() {
+		return // the files stay open, and the client has stopped
+	}
 	fs.unopened.trim(0)
 	fs.mu.Lock()
 	files := fs.files
@@ -182,6 +196,7 @@ func (fs *fileSystem) addFile(f *client.File, in *gofuse.InHeader, flags uint32)
 	fs.mu.Lock()
 	fs.nextHandle++
 	handle := fs.nextHandle
+	f.SetHandle(handle)
 	fs.files[handle] = h
 	fs.mu.Unlock()
 	if fs.state != nil {

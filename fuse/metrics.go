@@ -72,7 +72,7 @@ func (m *opMetrics) observe(took time.Duration, status gofuse.Status) {
 }
 
 // newMetrics makes the counters, and registers them if there is a registry.
-func newMetrics(registry prometheus.Registerer) [opCount]opMetrics {
+func newMetrics(registry prometheus.Registerer) *[opCount]opMetrics {
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "dfs_fuse_request_seconds",
 		Help:    "Time from the kernel's request to our answer.",
@@ -89,5 +89,5 @@ func newMetrics(registry prometheus.Registerer) [opCount]opMetrics {
 	for i := range m {
 		m[i] = opMetrics{name: opNames[i], seconds: seconds.WithLabelValues(opNames[i]), errors: failed.WithLabelValues(opNames[i])}
 	}
-	return m
+	return &m
 }

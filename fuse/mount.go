@@ -17,6 +17,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/client/journal"
 	"dfs/internal/mountinfo"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -52,6 +53,8 @@ type Config struct {
 	Debug      bool     // log each request
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // for the counters of requests; may be nil
+	Crowd      *Crowd                // for one of many mounts in this process, with Device and State; else nil
+	OldKernel  bool                  // do without what Linux 6.9 offers to a takeover; for tests
 
 	// For a mount that outlives its process.
 	Device *os.File // from Connect; Mountpoint is then the same as for Connect, without symlinks
@@ -109,6 +112,13 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	fs := newFileSystem(ctx, cfg, attr)
 	srv, err := begin(ctx, fs, mountpoint, cfg)
 	if err != nil {
+		if again && cfg.State.journal != nil {
+			client.Abandon(cfg.FS) // the next attempt needs the journal as it is, and the open files
+			fs.readers.left = true
+		}
+		if fs.readers.protocol != nil {
+			fs.readers.release()
+		}
 		fs.close()
 		return nil, err
 	}
@@ -122,7 +132,11 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	go func() { // owned by the mount: it ends with it, and Wait waits for it
 		defer close(s.done)
 		fs.readers.serve()
-		srv.Serve() // after the readers it finds the connection ended, and closes it
+		if fs.readers.hasLeft() {
+			fs.readers.release()
+		} else {
+			srv.Serve() // after the readers it finds the connection ended, and closes it
+		}
 		fs.detached()
 		fs.close()
 	}()
@@ -167,7 +181,19 @@ func begin(ctx context.Context, fs *fileSystem, mountpoint string, cfg Config) (
 	again := cfg.State.Mounted()
 	var adopted []client.Adopted
 	var files []*client.File
+	var estate *client.Estate
 	var err error
+	if cfg.State.journal != nil {
+		if estate, err = client.OpenEstate(ctx, cfg.FS); err == nil && !again {
+			err = estate.Settle(ctx, nil, nil)
+		}
+		if errors.Is(err, journal.ErrVersion) {
+			err = fmt.Errorf("%w: %w", ErrTakeover, err)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("mount on %s: %w", mountpoint, err)
+		}
+	}
 	if again {
 		if adopted, files, err = fs.adopt(ctx); err != nil {
 			return nil, err
@@ -180,7 +206,7 @@ func begin(ctx context.Context, fs *fileSystem, mountpoint string, cfg Config) (
 	fs.attached(srv, cfg.Device)
 	fs.noteProtocol(srv.KernelSettings())
 	if again {
-		if err := fs.takeOver(ctx, adopted, files); err != nil {
+		if err := fs.takeOver(ctx, adopted, files, estate); err != nil {
 			return nil, fmt.Errorf("mount on %s: %w", mountpoint, err)
 		}
 		attr, err := cfg.FS.GetAttr(ctx, cfg.Root)
@@ -358,6 +384,9 @@ func Abort(mountpoint string) error {
 	return errors.Join(err, Detach(mountpoint))
 }
 
+// Unmount unmounts without waiting for the server. It fails with ErrBusy if a program uses the mount.
+func Unmount(mountpoint string) error { return umount(mountpoint, 0) }
+
 // Detach unmounts a mount that no process serves.
 func Detach(mountpoint string) error { return umount(mountpoint, unix.MNT_DETACH) }
 
@@ -382,11 +411,7 @@ func (s *Server) Yield(ctx context.Context) error {
 	if s.fs.forgetNames(ctx) && s.fs.state != nil {
 		s.fs.state.word(headNames).Store(namesNone)
 	}
-	s.fs.mu.RLock()
-	defer s.fs.mu.RUnlock()
-	for _, h := range s.fs.files {
-		s.fs.markClean(h)
-	}
+	s.fs.markAllClean()
 	return err
 }
 

@@ -23,8 +23,9 @@ import (
 // client), the folder (8), the length of the name (2), and the name. If a process dies while it
 // writes one, the end of the log stays where it was.
 type namesLog struct {
-	mem []byte
-	mu  sync.Mutex
+	file *os.File
+	mem  []byte
+	mu   sync.Mutex
 }
 
 const (
@@ -59,7 +60,7 @@ func (t *TakeoverState) KeepNames(f *os.File) error {
 	if err != nil {
 		return fmt.Errorf("the mount's state: %w", err)
 	}
-	t.names = &namesLog{mem: mem}
+	t.names = &namesLog{file: f, mem: mem}
 	return nil
 }
 

@@ -2,12 +2,16 @@ package fuse
 
 import (
 	"log/slog"
+	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"dfs/internal/wait"
 )
 
 // readers is the goroutines that read the kernel's requests and answer them.
@@ -21,6 +25,10 @@ type readers struct {
 	ended    func() // called when the connection has ended
 	spare    int    // the most readers that wait for a request
 	buffers  *requestBuffers
+	inbox    *inbox      // nil: the kernel can send requests again
+	backlog  [][]byte    // requests of earlier processes in the inbox
+	crowd    *Crowd      // nil: the readers never doze
+	muted    atomic.Bool // the kernel gets no reply any more
 	all      sync.WaitGroup
 
 	mu       sync.Mutex
@@ -31,7 +39,17 @@ type readers struct {
 	seen     uint64 // taken at the watchdog's last look
 	watchdog *time.Timer
 	watching bool
-	over     bool
+	over     bool // no reader takes another request
+
+	idle     *time.Timer // calls lookIdle
+	idleSeen uint64      // taken at its last call
+	dozing   bool        // reads do not wait
+	polled   *os.File    // for which the last reader waits; nil: it does not
+
+	left      bool      // see hasLeft
+	running   int       // readers
+	lingering int       // those whose handler may wait for any time
+	fewer     wait.News // running shrinks, or lingering grows
 }
 
 // Bounds of a reader that works alone.
@@ -51,6 +69,7 @@ const (
 	codeGetXAttr    = 22
 	codeListXAttr   = 23
 	codeReadDir     = 28
+	codeInterrupt   = 36
 	codeIoctl       = 39
 	codeBatchForget = 42
 	codeReadDirPlus = 44
@@ -58,13 +77,31 @@ const (
 
 // prepare comes before the first request.
 func (s *readers) prepare() {
-	s.spare = min(max(runtime.GOMAXPROCS(0), fewProcessors), 16)
-	s.buffers = newRequestBuffers(s.spare + 2)
+	s.spare = spareReaders()
+	switch {
+	case s.crowd != nil:
+		s.buffers = s.crowd.buffers
+	case s.inbox == nil:
+		s.buffers = newRequestBuffers(s.spare + 2)
+	}
 }
+
+func spareReaders() int { return min(max(runtime.GOMAXPROCS(0), fewProcessors), 16) }
 
 // serve returns when the connection has ended, and all handlers have returned. Without a protocol it returns at once.
 func (s *readers) serve() {
-	s.waits()
+	s.mu.Lock()
+	for _, request := range s.backlog {
+		s.startLocked(func(x *exchange) {
+			x.request = request
+			s.answer(x)
+		})
+	}
+	if s.backlog = nil; s.crowd != nil {
+		s.idle = time.AfterFunc(dozeAfter, s.lookIdle)
+	}
+	s.relieveLocked()
+	s.mu.Unlock()
 	s.all.Wait()
 }
 
@@ -82,8 +119,24 @@ func (s *readers) waits() {
 func (s *readers) relieveLocked() {
 	if s.reading == 0 && !s.over && s.protocol != nil {
 		s.reading++
-		s.all.Go(s.read)
+		s.startLocked(s.read)
 	}
+}
+
+// +checklocks:s.mu
+func (s *readers) startLocked(fn func(*exchange)) {
+	s.running++
+	s.all.Go(func() {
+		x := exchanges.Get().(*exchange)
+		x.buffers, x.inbox, x.muted = s.buffers, s.inbox, &s.muted
+		fn(x)
+		x.buffers, x.inbox, x.muted = nil, nil, nil
+		exchanges.Put(x)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.running--
+		s.fewer.Wake()
+	})
 }
 
 // took notes that a reader has a request.
@@ -91,7 +144,9 @@ func (s *readers) took(h *gofuse.InHeader, bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reading--
-	s.taken++
+	if s.taken++; s.dozing && s.polled == nil && !s.over {
+		s.wakeLocked()
+	}
 	forgets := h.Opcode == codeForget || h.Opcode == codeBatchForget // the kernel sends any number of them without waiting
 	switch {
 	case forgets || h.Opcode == codeRelease: // they name no thread
@@ -126,7 +181,7 @@ func (s *readers) answered() (again, alone bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	alone = s.run == aloneAfter
-	if s.reading > s.spare || alone && s.reading > 0 {
+	if s.over || s.reading > s.spare || alone && s.reading > 0 {
 		return false, false
 	}
 	s.reading++
@@ -134,24 +189,31 @@ func (s *readers) answered() (again, alone bool) {
 }
 
 // read is one reader.
-func (s *readers) read() {
-	x := exchanges.Get().(*exchange)
-	defer exchanges.Put(x)
-	x.buffers = s.buffers
+func (s *readers) read(x *exchange) {
 	yielded := time.Now()
 	for again, alone := true, false; again; again, alone = s.answered() {
 		if alone && time.Since(yielded) > yieldEvery {
 			runtime.Gosched()
 			yielded = time.Now()
 		}
-		if err := x.receive(s.device); err != nil {
+		err := x.receive(s.device)
+		for ; err == unix.EAGAIN; err = x.receive(s.device) {
+			if !s.doze() {
+				return
+			}
+		}
+		if err != nil {
 			s.end(err)
 			return
 		}
 		s.took(x.header(), max(len(x.request), x.replyBytes()))
-		if err := x.answer(s.device, s.protocol); err != nil && err != unix.ENOENT && err != unix.ENODEV {
-			s.logger.Warn("the kernel refuses a reply", "err", err)
-		}
+		s.answer(x)
+	}
+}
+
+func (s *readers) answer(x *exchange) {
+	if err := x.answer(s.device, s.protocol); err != nil && err != unix.ENOENT && err != unix.ENODEV {
+		s.logger.Warn("the kernel refuses a reply", "err", err)
 	}
 }
 

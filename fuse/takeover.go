@@ -6,13 +6,16 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"time"
 	"unsafe"
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/wait"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -29,7 +32,7 @@ import (
 //     change what the kernel has cached. The kernel forgets names by itself within seconds, and until
 //     then the new session has leases on their folders.
 //  4. It has the kernel send all requests again that have no reply (FUSE_NOTIFY_RESEND, Linux 6.9), and
-//     serves.
+//     serves. With an older kernel it finds them in the inbox.
 //
 // The kernel sends INIT once in the life of a connection, and go-fuse needs it to begin. So the
 // takeover state keeps INIT, and go-fuse reads it from a socket, which the connection then
@@ -46,7 +49,7 @@ var ErrTakeover = errors.New("the mount cannot be taken over")
 
 var (
 	errOther = fmt.Errorf("%w: another version has agreed on other features with the kernel", ErrTakeover)
-	errOld   = fmt.Errorf("%w: the kernel does not send requests again (Linux 6.9 does)", ErrTakeover)
+	errOld   = fmt.Errorf("%w: the kernel does not send requests again (Linux 6.9 does), and the last process has not kept them", ErrTakeover)
 )
 
 // Lengths of INIT and its reply. Before Linux 5.17 the body of INIT ends behind its first flags.
@@ -59,6 +62,9 @@ const (
 // attachTo makes go-fuse serve the connection device.
 func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.MountOptions) (*gofuse.Server, error) {
 	first := !l.Mounted()
+	if err := unix.SetNonblock(int(device.Fd()), false); err != nil { // the last process may have dozed
+		return nil, err
+	}
 	if first {
 		buf := make([]byte, writeBytes+8192)
 		n, err := unix.Read(int(device.Fd()), buf)
@@ -114,9 +120,23 @@ func attachTo(fs *fileSystem, device *os.File, l *TakeoverState, opts *gofuse.Mo
 	if _, status := protocol.HandleRequest([][]byte{init}, [][]byte{make([]byte, stateTextMax)}); !status.Ok() {
 		return nil, fmt.Errorf("the kernel's first message: %w", unix.Errno(status))
 	}
-	fs.readers = readers{device: pair[0], protocol: protocol, logger: fs.logger, ended: fs.stop}
+	fs.readers = readers{device: pair[0], protocol: protocol, logger: fs.logger, ended: fs.stop, crowd: fs.crowd}
+	if first && l.names != nil && !fs.resends(srv) {
+		l.word(headInbox).Store(1)
+	}
+	if l.word(headInbox).Load() != 0 {
+		if l.inbox, err = l.annex(inboxAt, inboxBytes); err != nil {
+			return nil, err
+		}
+		fs.readers.inbox, fs.readers.backlog = openInbox(l.inbox)
+	}
 	fs.readers.prepare()
 	return srv, unix.Dup3(int(device.Fd()), pair[0], unix.O_CLOEXEC)
+}
+
+// resends reports whether the kernel can send requests again.
+func (fs *fileSystem) resends(srv *gofuse.Server) bool {
+	return !fs.oldKernel && srv.KernelSettings().SupportsVersion(7, resendMinor)
 }
 
 // agreeOn removes the flags from the kernel's INIT that the first process has not agreed on.
@@ -159,10 +179,10 @@ func (fs *fileSystem) adopt(ctx context.Context) ([]client.Adopted, []*client.Fi
 }
 
 // takeOver takes over the connection of a process that has died or yielded. Its open files have
-// been adopted.
-func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, files []*client.File) error {
+// been adopted. estate is nil without a journal.
+func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, files []*client.File, estate *client.Estate) error {
 	srv := fs.kernel.server
-	if !srv.KernelSettings().SupportsVersion(7, resendMinor) {
+	if fs.readers.inbox == nil && !fs.resends(srv) {
 		return errOld
 	}
 	fs.newRoot.known.Store(true)
@@ -183,7 +203,11 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 		if fs.state.names != nil {
 			names = fs.state.names.all(fs.client.Clock())
 		}
-		end = func(ctx context.Context, id dfs.SessionID) error { return fs.client.TakeOver(ctx, id, names) }
+		inherit := fs.client.TakeOver
+		if estate != nil {
+			inherit = estate.EndSession
+		}
+		end = func(ctx context.Context, id dfs.SessionID) error { return inherit(ctx, id, names) }
 	}
 	for _, id := range fs.state.otherSessions(fs.client.Stats().Session) {
 		if err := end(ctx, id); err != nil {
@@ -191,10 +215,25 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 		}
 		fs.state.ended(id)
 	}
-	if fs.state.pending() {
-		fs.client.LostChanges()
+	if estate == nil {
+		if fs.state.pending() {
+			fs.client.LostChanges()
+		}
+		fs.client.Reopen(ctx, adopted, files)
+	} else if err := estate.Settle(ctx, adopted, files); err != nil {
+		return err
 	}
-	fs.client.Reopen(ctx, adopted, files)
+	for _, o := range adopted {
+		h := fs.file(o.Handle)
+		h.dirtyMu.Lock()
+		h.unreported = o.Lost // the journal may have saved the bytes
+		h.dirtyMu.Unlock()
+	}
+	fs.cleaning.Wake()
+	if in := fs.readers.inbox; in != nil {
+		fs.readers.backlog = in.unanswered(fs.readers.device, fs.readers.backlog)
+		return nil
+	}
 	return fs.resend()
 }
 
@@ -268,6 +307,7 @@ func (fs *fileSystem) markDirty(h *fileHandle) {
 	if !h.dirty {
 		h.dirty = true
 		fs.state.mark(h.slot, fileDirty, true)
+		fs.cleaning.Wake()
 	}
 }
 
@@ -294,10 +334,10 @@ func (fs *fileSystem) noteReported(h *fileHandle, err error) {
 	h.dirtyMu.Unlock()
 }
 
-// markClean notes that no write through a handle can be lost silently any more, if that is so.
-func (fs *fileSystem) markClean(h *fileHandle) {
+// markClean notes that no write through a handle can be lost silently any more, if that is so. It reports whether that is so.
+func (fs *fileSystem) markClean(h *fileHandle) bool {
 	if fs.state == nil {
-		return
+		return true
 	}
 	h.dirtyMu.Lock()
 	defer h.dirtyMu.Unlock()
@@ -306,31 +346,31 @@ func (fs *fileSystem) markClean(h *fileHandle) {
 		fs.state.mark(h.slot, fileDirty, false)
 		fs.state.mark(h.slot, fileLocked, h.HoldsLocks()) // the mark may be for locks that an earlier process has lost
 	}
+	return !h.dirty
 }
 
 // cleanEvery is the time between two checks for files that were written back without an fsync.
 const cleanEvery = 200 * time.Millisecond
 
-// cleanLoop calls markClean for all handles from time to time.
+// cleanLoop calls markAllClean from time to time, while there are dirty handles.
 func (fs *fileSystem) cleanLoop() {
-	ticker := time.NewTicker(cleanEvery)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-fs.base.Done():
 			return
-		case <-ticker.C:
+		case <-fs.cleaning:
 		}
-		fs.mu.RLock()
-		all := make([]*fileHandle, 0, len(fs.files))
-		for _, h := range fs.files {
-			all = append(all, h)
-		}
-		fs.mu.RUnlock()
-		for _, h := range all {
-			fs.markClean(h)
+		for wait.For(fs.base, cleanEvery) && !fs.markAllClean() {
 		}
 	}
+}
+
+// markAllClean calls markClean for all handles, and reports whether all are clean.
+func (fs *fileSystem) markAllClean() bool {
+	fs.mu.RLock()
+	all := slices.Collect(maps.Values(fs.files))
+	fs.mu.RUnlock()
+	return len(slices.DeleteFunc(all, fs.markClean)) == 0
 }
 
 // dropResent closes the file that the dead process has opened for the same request, if the kernel
@@ -372,4 +412,23 @@ func (fs *fileSystem) made(r *request, h *gofuse.InHeader, name string, mode uin
 func gone(h *gofuse.InHeader, err error) bool {
 	_, again := uniqueOf(h.Unique)
 	return again && errors.Is(err, dfs.ENOENT)
+}
+
+// appended returns how many bytes of an append the dead process has written. The kernel must have sent the request twice,
+// and the file must have these bytes where the kernel takes its end to be.
+func (fs *fileSystem) appended(r *request, h *fileHandle, input *gofuse.WriteIn, data []byte) int {
+	if _, again := uniqueOf(input.Unique); !again || input.Flags&unix.O_APPEND == 0 {
+		return 0
+	}
+	f, err := fs.client.Open(r, dfs.Cred{Checked: true}, h.Ino(), unix.O_RDONLY|unix.O_NOATIME)
+	if err != nil {
+		return 0
+	}
+	defer f.Release()
+	there := make([]byte, len(data))
+	n, err := f.Read(r, there, int64(input.Offset))
+	if err != nil || !bytes.Equal(there[:n], data[:n]) {
+		return 0
+	}
+	return n
 }

@@ -124,7 +124,7 @@ func TestEveryKernelsFirstMessageIsAnswered(t *testing.T) {
 			}
 			fs.kernel.server = again
 			if k.minor < resendMinor {
-				if err := fs.takeOver(t.Context(), nil, nil); !errors.Is(err, ErrTakeover) {
+				if err := fs.takeOver(t.Context(), nil, nil, nil); !errors.Is(err, ErrTakeover) {
 					t.Errorf("requests without a reply are lost, and the mount goes on: %v", err)
 				}
 			}

@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/client/journal"
 
 	"golang.org/x/sys/unix"
 )
@@ -19,8 +20,11 @@ import (
 // the open files, which of them have uncommitted bytes, and the nodes whose attributes or listings
 // the kernel may have. All of it is stored before the kernel gets a reply, without waiting.
 type TakeoverState struct {
-	mem   []byte
-	names *namesLog // nil: the next process does not learn which names the kernel has
+	file    *os.File
+	mem     []byte
+	inbox   []byte           // nil: the kernel needs none
+	journal *journal.Journal // nil: the client has none
+	names   *namesLog        // nil: the next process does not learn which names the kernel has
 
 	mu    sync.Mutex
 	free  []int // unused slots of files
@@ -53,6 +57,7 @@ const (
 	headRoot    = 24 // the inode that the mount shows as its root
 	headPending = 32 // this process has queued changes of names and attributes
 	headNames   = 40 // namesNone: the kernel has no names; else it may have some
+	headInbox   = 48 // the processes read requests into the inbox
 )
 
 // namesNone says that the last process has made the kernel forget all names.
@@ -68,7 +73,7 @@ const (
 // NewTakeoverState makes the memory. The file must stay open as long as the mount exists.
 func NewTakeoverState() (*os.File, error) { return newMemory("takeover-state", stateBytes) }
 
-// OpenTakeoverState maps the memory. Only one process at a time may do so.
+// OpenTakeoverState maps the memory. Only one process at a time may use it for a mount. The file stays open until Close.
 func OpenTakeoverState(f *os.File) (*TakeoverState, error) {
 	st, err := f.Stat()
 	if err != nil {
@@ -81,13 +86,12 @@ func OpenTakeoverState(f *os.File) (*TakeoverState, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the mount's state: %w", err)
 	}
-	t := &TakeoverState{mem: mem}
+	t := &TakeoverState{file: f, mem: mem}
 	if magic := t.word(headMagic); magic.Load() == 0 {
 		magic.Store(stateMagic)
 	} else if magic.Load() != stateMagic {
 		return nil, fmt.Errorf("%w: its state is of another version", ErrTakeover)
 	}
-	t.word(headTurn).Add(1)
 	return t, nil
 }
 
@@ -133,8 +137,8 @@ func (t *TakeoverState) Pending(is bool) {
 // of it.
 func (t *TakeoverState) pending() bool { return t.word(headPending).Load() != 0 }
 
-// firstHandle returns where this process begins to count handles: earlier processes have others.
-func (t *TakeoverState) firstHandle() uint64 { return t.word(headTurn).Load() << 40 }
+// firstHandle returns where this process begins to count handles: earlier processes have others. Call it once.
+func (t *TakeoverState) firstHandle() uint64 { return t.word(headTurn).Add(1) << 40 }
 
 func (t *TakeoverState) text(off int) []byte {
 	n := min(t.word(off).Load(), stateTextMax-8)
@@ -241,20 +245,24 @@ func (t *TakeoverState) files() []openFile {
 	var all []openFile
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.free, t.slots = nil, filesKept
-	for slot := filesKept - 1; slot >= 0; slot-- {
+	t.free, t.slots = nil, 0
+	t.written(stateFiles, filesKept, fileRecord, func(slot int) {
 		at := stateFiles + slot*fileRecord
 		state := t.half(at + 36).Load()
 		if state == 0 {
-			t.free = append(t.free, slot)
-			continue
+			return
 		}
+		for ; t.slots < slot; t.slots++ {
+			t.free = append(t.free, t.slots)
+		}
+		t.slots++
 		all = append(all, openFile{slot: slot, handle: t.word(at).Load(), unique: t.word(at + 16).Load(), Adopted: client.Adopted{
 			Ino: dfs.Ino(t.word(at + 8).Load()), Flags: t.half(at + 24).Load(), Lost: state&(fileDirty|fileLocked) != 0, Locked: state&fileLocked != 0,
 			Synced: state&(fileDirty|fileLocked) == fileLocked,
 			Cred:   dfs.Cred{UID: t.half(at + 28).Load(), GID: t.half(at + 32).Load(), Checked: true},
+			Handle: t.word(at).Load(),
 		}})
-	}
+	})
 	return all
 }
 
@@ -281,11 +289,12 @@ func (t *TakeoverState) remember(node uint64) (evicted uint64) {
 
 // takeRemembered calls fn for each node, and removes it.
 func (t *TakeoverState) takeRemembered(fn func(node uint64)) {
-	for i := range nodesKept {
+	t.written(stateNodes, nodesKept, 8, func(i int) {
 		if w := t.word(stateNodes + 8*i); w.Load() != 0 {
 			fn(w.Swap(0))
 		}
-	}
+	})
+	discard(t.mem[stateNodes:])
 }
 
 // uniqueOf returns the number of a request without the mark that the kernel has sent it before.

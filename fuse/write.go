@@ -29,11 +29,14 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 	var err error
 	if input.WriteFlags&gofuse.WRITE_CACHE != 0 {
 		n, err = h.WriteMapped(r, data, int64(input.Offset))
+	} else if done := fs.appended(r, h, input, data); done > 0 {
+		n, err = fs.writeRest(r, h, *input, data, done)
 	} else {
 		n, err = fs.writePart(r, h, input, data)
 	}
 	if errors.Is(err, errYields) {
 		fs.gate.RUnlock()
+		defer fs.readers.linger()()
 		<-fs.base.Done() // the kernel sends the request again to the next process
 		fs.gate.RLock()
 	}
@@ -43,6 +46,19 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 		return uint32(n), gofuse.OK // a short write: the next write reports the error
 	}
 	return 0, r.status(err)
+}
+
+// writeRest writes a request of which an earlier process has written some bytes. They may not be durable yet.
+func (fs *fileSystem) writeRest(r *request, h *fileHandle, input gofuse.WriteIn, data []byte, done int) (n int, err error) {
+	if input.Offset += uint64(done); done < len(data) {
+		n, err = fs.writePart(r, h, &input, data[done:])
+	} else if (input.Flags|fs.openFlags)&unix.O_DSYNC != 0 {
+		err = h.Fsync(r, true)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return done + n, nil
 }
 
 // writePart writes one request of a system call. The flags are those of the request, because fcntl(2) changes them

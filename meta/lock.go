@@ -196,6 +196,11 @@ func (v View) Holds(session dfs.SessionID, ino dfs.Ino, kind dfs.LockKind, owner
 	return len(ls) > 0, ls.Holds(kind, owner), err
 }
 
+// LocksOf lists the locks that a session has of a file.
+func (v View) LocksOf(session dfs.SessionID, ino dfs.Ino) (dfs.Locks, error) {
+	return v.locksOf(ino, session)
+}
+
 // Locks lists locks by inode, after the inode after. It lists all locks of an inode, and stops after limit locks.
 func (v View) Locks(after dfs.Ino, limit int) ([]Held, error) {
 	var out []Held

@@ -1,11 +1,16 @@
 package append
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"dfs/client/journal"
+)
 
 // Buffer is memory with several holders, for instance a file that shows it to readers and a record
 // that gRPC is sending. It is recycled when the last holder has dropped it.
 type Buffer struct {
 	Bytes []byte
+	Entry *journal.Entry // has Bytes; nil: they end with this process
 	refs  atomic.Int32
 	free  func(*Buffer)
 }

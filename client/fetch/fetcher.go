@@ -37,6 +37,7 @@ type Config struct {
 	Host       string // the nearest copy is on this host
 	OpTimeout  time.Duration
 	CacheBytes int64
+	Cache      *cache.Cache // of several Fetchers, whose owner also closes the disk cache; nil: this one has its own
 
 	Pool     *rpc.Pool
 	Activity *activity.Recorder
@@ -67,7 +68,10 @@ type Fetcher struct {
 
 // New returns a Fetcher whose work in the background ends with ctx.
 func New(ctx context.Context, cfg Config) *Fetcher {
-	fr := &Fetcher{cfg: cfg, ctx: ctx, cache: cache.New(cfg.CacheBytes, rpc.Free), health: newHealth(), ahead: make(chan struct{}, aheadMax)}
+	fr := &Fetcher{cfg: cfg, ctx: ctx, cache: cfg.Cache, health: newHealth(), ahead: make(chan struct{}, aheadMax)}
+	if fr.cache == nil {
+		fr.cache = cache.New(cfg.CacheBytes, rpc.Free)
+	}
 	fr.direct = newDirect(&fr.cfg)
 	return fr
 }
@@ -78,7 +82,7 @@ func (fr *Fetcher) Wait() { fr.wg.Wait() }
 // Close closes the files, after Wait.
 func (fr *Fetcher) Close() {
 	fr.direct.close()
-	if fr.disk != nil {
+	if fr.disk != nil && fr.cfg.Cache == nil {
 		fr.disk.Close()
 	}
 }

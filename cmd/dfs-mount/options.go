@@ -148,7 +148,7 @@ var kernelOptions = map[string]bool{
 // word said anything, then the arguments.
 func (o *options) complete(f *pflag.FlagSet, words, args []string) error {
 	for _, list := range words {
-		for _, word := range splitOptions(list) {
+		for _, word := range input.Options(list) {
 			if err := o.apply(f, strings.TrimSpace(word)); err != nil {
 				return err
 			}
@@ -279,17 +279,6 @@ func (o *options) label(word string) error {
 	}
 	o.kernel = append(o.kernel, word)
 	return nil
-}
-
-// splitOptions splits a list at its commas, except those within quotes: a label can have some.
-func splitOptions(list string) []string {
-	quoted := false
-	return strings.FieldsFunc(list, func(r rune) bool {
-		if r == '"' {
-			quoted = !quoted
-		}
-		return r == ',' && !quoted
-	})
 }
 
 // parseMasters reads the addresses of the masters.

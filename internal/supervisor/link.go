@@ -9,8 +9,11 @@ import (
 	"math"
 	"os"
 	"runtime"
+	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -40,7 +43,8 @@ var errEnded = errors.New("the other process has ended")
 // link is one end of the socket between a worker and its supervisor. One goroutine receives, and any may send.
 type link struct {
 	socket int
-	busy   atomic.Int64 // calls that this end makes for the other one
+	done   chan struct{} // closed when serve has ended
+	busy   atomic.Int64  // calls that this end makes for the other one
 
 	sending sync.RWMutex
 	closed  bool // +checklocks:sending
@@ -50,7 +54,9 @@ type link struct {
 	last  uint64                // +checklocks:mu — number of a message
 }
 
-func newLink(socket int) *link { return &link{socket: socket, asked: map[uint64]chan error{}} }
+func newLink(socket int) *link {
+	return &link{socket: socket, done: make(chan struct{}), asked: map[uint64]chan error{}}
+}
 
 // hangUp ends the calls of receive at both ends.
 func (l *link) hangUp() {
@@ -119,6 +125,19 @@ func (l *link) receive(fn func(msg []byte, fds []int)) {
 	}
 }
 
+// serve is receive and close in the background. The result hangs up, and waits for that.
+func (l *link) serve(fn func(msg []byte, fds []int)) (end func()) {
+	go func() {
+		defer close(l.done)
+		defer l.close()
+		l.receive(fn)
+	}()
+	return func() {
+		l.hangUp()
+		<-l.done
+	}
+}
+
 func closeAll(fds []int) {
 	for _, fd := range fds {
 		unix.Close(fd)
@@ -152,6 +171,9 @@ func (l *link) ask(ctx context.Context, what byte, body []byte, fds ...int) erro
 func numbered(what byte, number uint64, body []byte) []byte {
 	return append(binary.NativeEndian.AppendUint64([]byte{what}, number), body...)
 }
+
+// isNews reports whether a message wants no answer, and is none.
+func isNews(msg []byte) bool { return len(msg) >= sayHead && binary.NativeEndian.Uint64(msg[1:]) == 0 }
 
 // answered ends the call of ask that a message answers.
 func (l *link) answered(msg []byte) {
@@ -189,12 +211,14 @@ func (l *link) notify(msg []byte, device int, done func()) {
 	})
 }
 
-// apart calls fn on a thread that has no descriptor but keep; -1: none. No signal reaches the thread meanwhile: Go's
+// apart calls fn on a thread that has no descriptor but keep and the runtime's; -1: none. No signal reaches the thread meanwhile: Go's
 // runtime sends them to threads that run for long, and one would end a call of ustat(2), and with it the hold on unmounts.
 //
 // fn may wait for the worker, and cannot be killed then. Without descriptors the thread holds no connection and no lock,
 // so the death of its process still ends them.
 func apart(keep int, fn func()) {
+	kept := append(slices.Clone(pollerFiles()), keep)
+	slices.Sort(kept)
 	done := make(chan struct{})
 	go func() { // ends when the worker has answered the kernel, or the connection is ended
 		defer close(done)
@@ -210,15 +234,32 @@ func apart(keep int, fn func()) {
 		}
 		_ = unix.PthreadSigmask(unix.SIG_SETMASK, &all, nil)
 		if unix.Unshare(unix.CLONE_FILES) == nil {
-			if keep > 0 {
-				_ = unix.CloseRange(0, uint(keep-1), 0)
+			from := 0
+			for _, fd := range kept {
+				if fd > from {
+					_ = unix.CloseRange(uint(from), uint(fd-1), 0)
+				}
+				from = fd + 1
 			}
-			_ = unix.CloseRange(uint(keep+1), math.MaxUint32, 0)
+			_ = unix.CloseRange(uint(from), math.MaxUint32, 0)
 		}
 		fn()
 	}()
 	<-done
 }
+
+// pollerFiles lists the descriptors of Go's poller. Any thread may have to wake it, and a failure ends the process.
+var pollerFiles = sync.OnceValue(func() (fds []int) {
+	time.Sleep(time.Nanosecond) // the first timer starts the poller
+	entries, _ := os.ReadDir("/proc/self/fd")
+	for _, e := range entries {
+		to, _ := os.Readlink("/proc/self/fd/" + e.Name())
+		if fd, err := strconv.Atoi(e.Name()); err == nil && (to == "anon_inode:[eventpoll]" || to == "anon_inode:[eventfd]") {
+			fds = append(fds, fd)
+		}
+	}
+	return fds
+})
 
 // ended reports whether the mount of a connection is gone.
 func ended(device int) bool {

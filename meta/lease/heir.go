@@ -3,8 +3,10 @@ package lease
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"dfs"
+	"dfs/meta"
 )
 
 // Inherit gives the heir of a session shared leases on those folders that the session has leases on. A change by
@@ -43,4 +45,30 @@ func (t *Table) bequeathingLocked(id dfs.SessionID) *session {
 		return s
 	}
 	return t.attachedLocked(id)
+}
+
+// Inherit keeps the locks of a session, which is about to end, free for its heir. That lasts for dfs.LockInherited, or until
+// the heir has sent its locks of the file. It reports whether it has found all locks.
+func (q *Locks) Inherit(from, heir dfs.SessionID) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	until := time.Now().Add(dfs.LockInherited + leaseSlackMax)
+	for ino, f := range q.files {
+		if f.users[from] == nil || ino.IsLockName() {
+			continue
+		}
+		var held []dfs.Lock
+		err := q.term.Group().Node().LocalRead(func(v meta.View) (err error) {
+			held, err = v.LocksOf(from, ino)
+			return err
+		})
+		if err != nil {
+			return false
+		}
+		for _, l := range held {
+			q.userLocked(heir, ino).held = true // so no other session sets locks in memory
+			f.turns = append(f.turns, lockTurn{lockOwner: lockOwner{heir, l.Owner}, want: l, until: until, inherited: true})
+		}
+	}
+	return true
 }

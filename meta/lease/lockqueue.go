@@ -66,6 +66,8 @@ type lockTurn struct {
 	lockOwner
 	want  dfs.Lock
 	until time.Time
+
+	inherited bool // see Inherit
 }
 
 // NewLocks returns the empty queue of a term.
@@ -138,6 +140,7 @@ func (q *Locks) Leave(session dfs.SessionID, ino dfs.Ino) {
 	}
 	if u := f.users[session]; u != nil {
 		u.asking--
+		f.turns = slices.DeleteFunc(f.turns, func(t lockTurn) bool { return t.inherited && t.session == session })
 		err := q.term.Group().Node().LocalRead(func(v meta.View) (err error) {
 			u.held, _, err = v.Holds(session, ino, 0, 0)
 			return err
@@ -335,7 +338,7 @@ func (q *Locks) Wait(ctx context.Context, session dfs.SessionID, ino dfs.Ino, wa
 			return err
 		}
 		if free {
-			f.turns = append(f.turns, lockTurn{w.lockOwner, want, time.Now().Add(turnTime)})
+			f.turns = append(f.turns, lockTurn{lockOwner: w.lockOwner, want: want, until: time.Now().Add(turnTime)})
 			return nil
 		}
 		if err := q.pause(ctx, w.wake, until); err != nil {

@@ -161,16 +161,20 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 			return nil, err
 		}
 	}
+	reply := &metapb.CloseSessionReply{}
 	if heir != 0 && l.leases.Knows(id) {
 		if ok, err := l.inherit(id, heir); err != nil || !ok {
 			return &metapb.CloseSessionReply{NoHeir: true}, err
+		}
+		if req.InheritsLocks && l.locks.Inherit(id, heir) {
+			reply.LocksTerm = l.term
 		}
 	}
 	end := l.closeSession
 	if req.Clean {
 		end = l.dropSession
 	}
-	return &metapb.CloseSessionReply{}, s.failure(end(ctx, id))
+	return reply, s.failure(end(ctx, id))
 }
 
 // inherit gives the session of the process that took a mount over leases on the folders of the session before. The

@@ -2539,8 +2539,9 @@ func (*ReportActivityReply) Descriptor() ([]byte, []int) {
 type CloseSessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Clean         bool                   `protobuf:"varint,2,opt,name=clean,proto3" json:"clean,omitempty"` // every acknowledged change is committed
-	Heir          uint64                 `protobuf:"varint,3,opt,name=heir,proto3" json:"heir,omitempty"`   // the session of the process that took the mount over: it gets shared leases on the folders
+	Clean         bool                   `protobuf:"varint,2,opt,name=clean,proto3" json:"clean,omitempty"`                                      // every acknowledged change is committed
+	Heir          uint64                 `protobuf:"varint,3,opt,name=heir,proto3" json:"heir,omitempty"`                                        // the session of the process that took the mount over: it gets shared leases on the folders
+	InheritsLocks bool                   `protobuf:"varint,4,opt,name=inherits_locks,json=inheritsLocks,proto3" json:"inherits_locks,omitempty"` // the heir is about to set the locks of the session
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2596,9 +2597,17 @@ func (x *CloseSessionRequest) GetHeir() uint64 {
 	return 0
 }
 
+func (x *CloseSessionRequest) GetInheritsLocks() bool {
+	if x != nil {
+		return x.InheritsLocks
+	}
+	return false
+}
+
 type CloseSessionReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NoHeir        bool                   `protobuf:"varint,1,opt,name=no_heir,json=noHeir,proto3" json:"no_heir,omitempty"` // one of the two sessions is not attached to this leader: nothing has changed
+	NoHeir        bool                   `protobuf:"varint,1,opt,name=no_heir,json=noHeir,proto3" json:"no_heir,omitempty"`          // one of the two sessions is not attached to this leader: nothing has changed
+	LocksTerm     uint64                 `protobuf:"varint,2,opt,name=locks_term,json=locksTerm,proto3" json:"locks_term,omitempty"` // the leader of this term keeps the locks free for the heir, for dfs.LockInherited; 0: none does
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2638,6 +2647,13 @@ func (x *CloseSessionReply) GetNoHeir() bool {
 		return x.NoHeir
 	}
 	return false
+}
+
+func (x *CloseSessionReply) GetLocksTerm() uint64 {
+	if x != nil {
+		return x.LocksTerm
+	}
+	return 0
 }
 
 type MutateRequest struct {
@@ -9134,13 +9150,16 @@ const file_meta_proto_rawDesc = "" +
 	"\n" +
 	"access_key\x18\r \x01(\tR\taccessKeyB\x06\n" +
 	"\x04_uid\"\x15\n" +
-	"\x13ReportActivityReply\"Y\n" +
+	"\x13ReportActivityReply\"\x80\x01\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05clean\x18\x02 \x01(\bR\x05clean\x12\x12\n" +
-	"\x04heir\x18\x03 \x01(\x04R\x04heir\",\n" +
+	"\x04heir\x18\x03 \x01(\x04R\x04heir\x12%\n" +
+	"\x0einherits_locks\x18\x04 \x01(\bR\rinheritsLocks\"K\n" +
 	"\x11CloseSessionReply\x12\x17\n" +
-	"\ano_heir\x18\x01 \x01(\bR\x06noHeir\"\xab\x01\n" +
+	"\ano_heir\x18\x01 \x01(\bR\x06noHeir\x12\x1d\n" +
+	"\n" +
+	"locks_term\x18\x02 \x01(\x04R\tlocksTerm\"\xab\x01\n" +
 	"\rMutateRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +

@@ -27,7 +27,7 @@ var table = []row{
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
 	{"internal/mapchange", ". rpc proto/metapb"},
 	{"internal/supervisor", "fuse internal/wait"},
-	{"internal/mounthost", ". client client/diskcache fuse internal/clock internal/disk internal/mountinfo internal/supervisor internal/wait"},
+	{"internal/mounthost", ". client client/diskcache client/journal fuse internal/garbage internal/input internal/clock internal/disk internal/mountinfo internal/supervisor internal/wait"},
 	{"internal/access object", "."},
 	{"internal/*", ""},
 	{"proto/* scripts/package.d/image scripts/kubernetes.d/names", ""},
@@ -37,7 +37,8 @@ var table = []row{
 	{"rpc", ". object auth proto/* internal/input internal/wait"},
 	{"client/diskcache", ". rpc internal/disk internal/wait"},
 	{"client/fetch", ". client/cache client/diskcache chunk/code chunk/record rpc proto/chunkpb internal/activity internal/wait"},
-	{"client/append", ". placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
+	{"client/journal", ""},
+	{"client/append", ". client/journal placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
 	{"meta", ". object internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
 	{"meta/replica", ". object meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
@@ -81,7 +82,7 @@ var table = []row{
 	{"csi/node", ". auth client csi/kube csi/plugin internal/disk internal/mounthost internal/mountinfo internal/wait"},
 	{"csi/cluster", ". auth csi/kube proto/adminpb internal/adminclient internal/cli internal/wait"},
 	{"csi/cmd/*", "auth csi/* internal/*"},
-	{"fuse", ". client client/diskcache internal/activity internal/input internal/mountinfo internal/wait rpc"},
+	{"fuse", ". client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
 	{"cmd/*", ". object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 

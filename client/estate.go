@@ -1,0 +1,405 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"dfs"
+	"dfs/client/journal"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// Estate is what the last process of a mount has left in Config.Journal. A client with a journal calls, in this order and
+// before programs use it: OpenEstate, FS.Adopt, Estate.EndSession for each earlier session, Estate.Settle.
+//
+// What cannot be saved is reported as it is without a journal.
+type Estate struct {
+	fs      *FS
+	session dfs.SessionID // of the last process; 0: there was none
+	entries []*journal.Entry
+	whole   bool
+	files   map[dfs.Ino]*leftFile
+	lost    bool // changes are lost
+
+	// The leader keeps the old session's locks for this one, in this term and until this time by Config.Clock.
+	locksTerm  uint64
+	locksUntil int64
+}
+
+// leftFile is what the journal has of one file.
+type leftFile struct {
+	versions []*journal.Entry // of kind File: one of each process
+	flags    uint64
+	written  []*journal.Entry // oldest first
+	locks    *journal.Entry   // nil: it has none
+	held     dfs.Locks
+}
+
+// OpenEstate makes this client the user of its journal, and sends the changes that the last process had queued.
+func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) {
+	j := fs.cfg.Journal
+	entries, whole, err := j.Begin()
+	if err != nil {
+		return nil, err
+	}
+	e := &Estate{fs: fs, session: dfs.SessionID(j.Get(journal.Session)), entries: entries, whole: whole, files: map[dfs.Ino]*leftFile{}}
+	e.lost = !whole || j.Get(journal.Lost) != 0
+	var changes []*journal.Entry
+	for _, x := range entries {
+		switch {
+		case x.Kind() != journal.Change:
+			e.add(x)
+		case x.Get(changeSession) != uint64(e.session):
+			e.lost = true
+		case whole: // else a change might lack the one before
+			changes = append(changes, x)
+		}
+	}
+	ctx, cancel := fs.bound(ctx)
+	defer cancel()
+	if err := fs.rest.enter(ctx); err != nil { // the client may have waited for long
+		return nil, err
+	}
+	defer fs.rest.leave()
+	for batch := range slices.Chunk(changes, queueBatch) {
+		if err := e.resend(ctx, batch); err != nil {
+			return nil, err
+		}
+	}
+	return e, e.sendLocks(ctx)
+}
+
+func (e *Estate) add(x *journal.Entry) {
+	ino := dfs.Ino(x.Get(fieldIno))
+	f := e.files[ino]
+	if f == nil {
+		f = &leftFile{}
+		e.files[ino] = f
+	}
+	switch x.Kind() {
+	case journal.Written:
+		f.written = append(f.written, x)
+	case journal.File:
+		f.versions = append(f.versions, x)
+		f.flags |= x.Get(fileFlags)
+	case journal.Locks:
+		f.locks = x
+	}
+}
+
+func mutationOf(x *journal.Entry) (*metapb.Mutation, error) {
+	m := &metapb.Mutation{}
+	if err := proto.Unmarshal(x.Bytes(), m); err != nil {
+		return nil, fmt.Errorf("the journal is damaged: %w", err)
+	}
+	return m, nil
+}
+
+func (e *Estate) nextSeq() uint64 {
+	j := e.fs.cfg.Journal
+	seq := max(j.Get(journal.NextSeq), 1)
+	j.Set(journal.NextSeq, seq+1)
+	return seq
+}
+
+// send sends changes under the old session, whose leases have kept other clients away. It reports whether the leader has
+// made them all.
+func (e *Estate) send(ctx context.Context, all []*metapb.Mutation) (made bool, err error) {
+	req := &metapb.MutateRequest{Session: uint64(e.session), Leased: true, LeaseTerm: e.fs.cfg.Journal.Get(journal.LeaseTerm), Acked: all[0].Seq, Mutations: all}
+	var reply *metapb.MutateReply
+	err = e.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req)
+		return err
+	})
+	if err != nil && ctx.Err() != nil {
+		return false, err
+	}
+	if err != nil {
+		e.fs.cfg.Logger.Error("the leader refuses changes of the last process", "err", err)
+		return false, nil
+	}
+	return !reply.Expired && !slices.ContainsFunc(reply.Replies, func(r *metapb.MutationReply) bool { return r.Errno != 0 }), nil
+}
+
+// resend sends queued changes. One that was sent before has the same number, so it takes effect once.
+func (e *Estate) resend(ctx context.Context, batch []*journal.Entry) (err error) {
+	all := make([]*metapb.Mutation, len(batch))
+	for i, x := range batch {
+		if all[i], err = mutationOf(x); err != nil {
+			return err
+		}
+		if x.Get(changeSeq) == 0 {
+			x.Set(changeSeq, e.nextSeq())
+		}
+		all[i].Seq = x.Get(changeSeq)
+	}
+	made, err := e.send(ctx, all)
+	if err != nil {
+		return err
+	}
+	if !made {
+		e.lost = true
+		e.fs.cfg.Journal.Set(journal.Lost, 1)
+	}
+	for _, x := range batch {
+		x.Withdraw()
+	}
+	return nil
+}
+
+// sendLocks sends the locks that were set in memory, so that the leader can keep them.
+func (e *Estate) sendLocks(ctx context.Context) error {
+	var unsent []*metapb.Mutation
+	for _, f := range e.files {
+		if f.locks == nil {
+			continue
+		}
+		m, err := mutationOf(f.locks)
+		if err != nil {
+			return err
+		}
+		for _, l := range m.GetPutLocks().GetLocks() {
+			f.held = append(f.held, rpc.LockFromProto(l))
+		}
+		if f.locks.Get(locksUnsent) != 0 {
+			m.Seq = e.nextSeq()
+			unsent = append(unsent, m)
+		}
+	}
+	for batch := range slices.Chunk(unsent, queueMany) {
+		made, err := e.send(ctx, batch)
+		if err != nil {
+			return err
+		}
+		for _, m := range batch {
+			if !made {
+				e.files[dfs.Ino(m.GetPutLocks().Ino)].flags |= fileLostLocks
+			}
+		}
+	}
+	return nil
+}
+
+// EndSession is FS.TakeOver. The leader keeps the session's locks for this client.
+func (e *Estate) EndSession(ctx context.Context, id dfs.SessionID, names map[dfs.Ino][]string) error {
+	began := e.fs.cfg.Clock()
+	term, err := inherit(ctx, e.fs, id, names, id == e.session)
+	if id == e.session {
+		e.locksTerm, e.locksUntil = term, began+int64(dfs.LockInherited)
+	}
+	return err
+}
+
+// Settle sets the locks again, writes the bytes again, and ends with FS.Reopen. opens and files are those of FS.Adopt.
+func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) error {
+	fs, j := e.fs, e.fs.cfg.Journal
+	open := map[uint64]bool{}
+	for _, f := range files {
+		open[f.id] = true
+	}
+	var mu sync.Mutex
+	gone := map[dfs.Ino]bool{}
+	var group errgroup.Group
+	group.SetLimit(adoptMany)
+	for ino, f := range e.files {
+		f.held = slices.DeleteFunc(f.held, func(l dfs.Lock) bool { return !open[l.File] })
+		group.Go(func() error {
+			if len(f.held) > 0 && (f.flags&fileLostLocks != 0 || !e.relock(ctx, ino, f.held)) {
+				f.flags |= fileLostLocks
+			}
+			return nil
+		})
+	}
+	_ = group.Wait() // first the locks, for which the leader does not wait long
+	for ino, f := range e.files {
+		group.Go(func() error {
+			err := e.rewrite(ctx, ino, f)
+			switch {
+			case err == nil:
+			case errors.Is(err, dfs.ENOENT) || errors.Is(err, dfs.ESTALE):
+				mu.Lock()
+				defer mu.Unlock()
+				gone[ino] = true
+			case !rpc.IsVerdict(err):
+				return fmt.Errorf("cannot write the bytes of the last process: %w", err)
+			default:
+				fs.cfg.Logger.Error("unsynced writes of the last process are lost", "inode", uint64(ino), "err", err)
+				f.flags |= fileLostBytes
+			}
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	e.judge(opens, files, gone)
+	fs.Reopen(ctx, opens, files)
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	if e.lost {
+		fs.LostChanges()
+	}
+	for _, x := range e.entries {
+		x.Free()
+	}
+	j.Mended()
+	fs.journaled.Store(true)
+	noteSession(fs, fs.session.Load())
+	return nil
+}
+
+// judge corrects what the takeover state says of open files: it takes all unsynced bytes and all locks for lost.
+func (e *Estate) judge(opens []Adopted, files []*File, gone map[dfs.Ino]bool) {
+	told := map[dfs.Ino]bool{}
+	for i := range opens {
+		o, flags := &opens[i], uint64(0)
+		if f := e.files[o.Ino]; f != nil {
+			flags = f.flags
+		}
+		if e.whole {
+			bytes := flags&(fileLostBytes|fileStores) != 0
+			o.Locked = o.Locked && flags&fileLostLocks != 0
+			o.Lost, o.Synced = bytes || o.Locked, !bytes
+		}
+		told[o.Ino] = true
+		files[i].fence(o.Locked)
+	}
+	// A database may write through one descriptor, and open another one for fsync.
+	for ino, f := range e.files {
+		e.lost = e.lost || !told[ino] && !gone[ino] && f.flags&(fileLostBytes|fileStores) != 0
+	}
+}
+
+// relock sets the locks of a file under this client's session. It reports whether no other client can have had them.
+func (e *Estate) relock(ctx context.Context, ino dfs.Ino, held dfs.Locks) bool {
+	fs, l := e.fs, e.fs.leases
+	kept := func() bool { return e.whole && l.attachedTo(e.locksTerm) && fs.cfg.Clock() < e.locksUntil }
+	if !kept() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(e.locksUntil-fs.cfg.Clock()))
+	defer cancel()
+	fl := l.enterLocks(ino)
+	defer l.leaveLocks(ino, fl)
+	if fl.lock(ctx) != nil {
+		return false
+	}
+	defer fl.unlock()
+	reply, err := fs.mutate(ctx, fs.session.Load(), putLocks(ino, held))
+	ok := err == nil && reply.Replies[0].Errno == 0 && kept()
+	l.mu.Lock()
+	if fl.unsent = !ok; ok {
+		fl.held = held
+		fl.note(fs.cfg.Journal, ino)
+	}
+	l.mu.Unlock()
+	if !ok {
+		fs.wg.Go(func() { fs.sendLocksOf(ino) }) // the leader may have set them
+	}
+	return ok
+}
+
+// errOvertaken says that uncommitted bytes come too late.
+var errOvertaken = fmt.Errorf("another client has changed the file since: %w", dfs.EIO)
+
+// rewrite makes the bytes of a file dirty again. The old session has ended, so the leader has all that was synced.
+func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *leftFile) error {
+	if len(left.written) == 0 {
+		return nil
+	}
+	if !e.whole || left.flags&fileLostLocks != 0 { // another program may have the locks
+		return dfs.EIO
+	}
+	ctx, cancel := e.fs.bound(ctx)
+	defer cancel()
+	cred := dfs.Cred{Checked: true}
+	f, err := e.fs.Open(ctx, cred, ino, flagWrite)
+	if err != nil {
+		return err
+	}
+	defer f.Release()
+	attr, err := left.writeTo(ctx, f)
+	if err == nil && left.versions[len(left.versions)-1].Get(fileFlags)&fileTimeSet != 0 {
+		_, err = e.fs.SetAttr(ctx, cred, ino, SetAttr{Mtime: &attr.Mtime})
+	}
+	return err
+}
+
+// writeTo writes the bytes under one exclusive lease. It returns what the file was before.
+func (left *leftFile) writeTo(ctx context.Context, f *File) (attr dfs.Attr, err error) {
+	in := f.in
+	if err := in.lockWriting(ctx); err != nil {
+		return attr, err
+	}
+	defer in.unlockWriting()
+	held, err := in.fs.leases.pin(ctx, in)
+	if err != nil {
+		return attr, err
+	}
+	defer in.fs.leases.unpin(held, nil)
+	in.mu.Lock()
+	attr = in.attr
+	in.mu.Unlock()
+	if !left.follows(&attr) {
+		return attr, errOvertaken
+	}
+	for _, x := range left.written {
+		if _, _, err := f.write(ctx, held, x.Bytes(), int64(x.Get(writtenOff)), false); err != nil {
+			return attr, err
+		}
+	}
+	return attr, nil
+}
+
+// follows reports whether the last change of a file's bytes is the mount's own. The reply to a commit may have been lost: see
+// inode.changedSince.
+func (left *leftFile) follows(attr *dfs.Attr) bool {
+	written, mtime := cmp.Or(attr.Written, attr.Change), nanos(attr.Mtime)
+	submitted := slices.ContainsFunc(left.written, (*journal.Entry).Placed)
+	return slices.ContainsFunc(left.versions, func(v *journal.Entry) bool {
+		base := v.Get(fileBase)
+		return written <= base || submitted && written == base+1 && mtime == v.Get(fileMtime)
+	}) || len(left.versions) > 0 && mtime != 0 && slices.ContainsFunc(left.written, func(x *journal.Entry) bool { return x.Get(writtenMtime) == mtime })
+}
+
+// noteSession makes a session that of the journal, if this client uses that by now.
+func noteSession(fs *FS, s *session) {
+	if !fs.journaled.Load() {
+		return
+	}
+	j, old := fs.cfg.Journal, fs.session.Load()
+	old.mu.Lock()
+	old.journal = nil
+	old.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.journal = j
+	j.Set(journal.NextSeq, max(s.next, j.Get(journal.NextSeq))) // first: a number that is too high harms neither session
+	j.Set(journal.Session, uint64(s.id))
+	j.Set(journal.NextSeq, s.next)
+	j.Set(journal.LeaseTerm, fs.leases.lastTerm.Load())
+}
+
+// Abandon stops a client without ending its session. The next process of the mount does that, when the kernel has
+// forgotten what the leases cover.
+func Abandon(fs *FS) {
+	fs.mu.Lock()
+	closed := fs.closed
+	fs.closed = true
+	fs.mu.Unlock()
+	if !closed {
+		fs.cfg.Journal.Freeze()
+		fs.stop()
+	}
+}

@@ -1,0 +1,91 @@
+package fuse
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"dfs/client/journal"
+)
+
+// Behind the log of names, the same file has further memory. So a supervisor of an older version keeps that too. The file is sparse.
+const (
+	inboxAt   = namesBytes
+	journalAt = 2 << 30
+)
+
+// annex maps a part of that memory.
+func (t *TakeoverState) annex(at int64, bytes int) ([]byte, error) {
+	if t.names == nil {
+		return nil, errors.New("the supervisor keeps no memory for it")
+	}
+	f := t.names.file
+	st, err := f.Stat()
+	if end := at + int64(bytes); err == nil && st.Size() < end {
+		err = f.Truncate(end)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the mount's state: %w", err)
+	}
+	mem, err := unix.Mmap(int(f.Fd()), at, bytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_NORESERVE)
+	if err != nil {
+		return nil, fmt.Errorf("the mount's state: %w", err)
+	}
+	_ = unix.Madvise(mem, unix.MADV_DONTDUMP) // a core dump would fill the holes
+	return mem, nil
+}
+
+// discard turns the whole pages in shared memory into zeros that take no memory.
+func discard(mem []byte) {
+	page := os.Getpagesize()
+	from := int(-uintptr(unsafe.Pointer(unsafe.SliceData(mem))) % uintptr(page))
+	if n := (len(mem) - from) / page * page; n > 0 {
+		_ = unix.Madvise(mem[from:from+n], unix.MADV_REMOVE)
+	}
+}
+
+// Journal returns the memory for client.Config.Journal. With it, a takeover loses no unsynced write and no lock. All
+// processes of a mount use it, or none. It comes after KeepNames.
+func (t *TakeoverState) Journal() (*journal.Journal, error) {
+	if t.journal == nil {
+		mem, err := t.annex(journalAt, journal.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		t.journal = journal.New(mem, discard)
+		// Connections may still send from its buffers when the mount has ended.
+		runtime.AddCleanup(t.journal, func(mem []byte) { _ = unix.Munmap(mem) }, mem)
+	}
+	return t.journal, nil
+}
+
+// Close unmaps the memory, after the mount and its client have ended in this process.
+func (t *TakeoverState) Close() {
+	for _, mem := range [][]byte{t.mem, t.inbox} {
+		_ = unix.Munmap(mem)
+	}
+	if t.names != nil {
+		_ = unix.Munmap(t.names.mem)
+	}
+}
+
+// written calls fn with the number of each record of a table that may not be all zeros. To read a hole would fill it.
+func (t *TakeoverState) written(table, records, size int, fn func(record int)) {
+	for next := 0; next < records; {
+		end := records
+		from, err := unix.Seek(int(t.file.Fd()), int64(table+next*size), unix.SEEK_DATA)
+		if err == unix.ENXIO {
+			return
+		}
+		if to, herr := unix.Seek(int(t.file.Fd()), from, unix.SEEK_HOLE); err == nil && herr == nil {
+			next, end = (int(from)-table)/size, min(records, (int(to)-table+size-1)/size)
+		}
+		for ; next < end; next++ {
+			fn(next)
+		}
+	}
+}

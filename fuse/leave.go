@@ -1,0 +1,84 @@
+package fuse
+
+import (
+	"context"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dfs/client"
+)
+
+// Bounds of Leave. Other programs of the mount wait meanwhile. The next process gets the requests that take longer.
+const (
+	leaveWrites   = 100 * time.Millisecond // for system calls that write in several parts
+	leaveRequests = 300 * time.Millisecond
+)
+
+// Leave is Yield for a process that goes on. It writes back, stops the client, and returns when nothing of this mount is left
+// in the process. The error says what it could not write back before ctx ended, which stays in the journal if there is one.
+// Config.State must not be nil.
+func (s *Server) Leave(ctx context.Context) error {
+	fs := s.fs
+	fs.finishWrites(leaveWrites)
+	fs.readers.stop(leaveRequests)
+	err := fs.client.WriteBack(ctx)
+	fs.readers.muted.Store(true) // what ends from here on has not failed
+	fs.markAllClean()
+	fs.stop()
+	client.Abandon(fs.client)
+	<-s.done
+	return err
+}
+
+// End stops serving a mount that is unmounted here, and lives on in another namespace. Its programs get errors as soon as
+// no process has the connection. The client goes on.
+func (s *Server) End() {
+	s.fs.readers.stop(leaveRequests)
+	s.fs.stop()
+	<-s.done
+}
+
+// stop lets no reader take another request. It waits a while for the replies to those that do not wait for another program.
+func (s *readers) stop(patience time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.over {
+		return
+	}
+	s.over, s.left = true, true
+	if s.polled != nil {
+		_ = s.polled.SetReadDeadline(time.Now())
+	}
+	callBack(s.device)
+	s.fewer.Until(&s.mu, patience, func() bool { return s.running == s.lingering })
+}
+
+// linger tells that a handler may wait for any time, until it calls the result.
+func (s *readers) linger() (done func()) {
+	count := func(n int) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.lingering += n
+		s.fewer.Wake()
+	}
+	count(1)
+	return func() { count(-1) }
+}
+
+// hasLeft reports whether the connection goes on without this process.
+func (s *readers) hasLeft() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.left
+}
+
+// release replaces go-fuse's descriptor of the connection by one that holds nothing. go-fuse closes it when it is collected.
+func (s *readers) release() {
+	_ = unix.SetNonblock(s.device, false)
+	if null, err := unix.Open(os.DevNull, unix.O_RDWR|unix.O_CLOEXEC, 0); err == nil {
+		_ = unix.Dup3(null, s.device, unix.O_CLOEXEC)
+		unix.Close(null)
+	}
+}
