@@ -61,6 +61,7 @@ spec:
   {{- include "dfs.pods" (list . "keeper" $node) | nindent 2 }}
       hostNetwork: true
       hostPID: true
+      terminationGracePeriodSeconds: 60 # it waits for a plugin that restarts
       containers:
         - name: keeper
           {{- include "dfs.image" . | nindent 10 }}

@@ -106,10 +106,10 @@ func (d *daemon) ownNode(ctx context.Context) (node kube.Node, err error) {
 func (d *daemon) becomeReady(ctx context.Context, ready *atomic.Bool) {
 	var listener net.Listener
 	if d.until(ctx, "the cluster to be whole", func(ctx context.Context) (err error) {
-		if err = d.healthy(ctx); err == nil {
-			err = d.turn(ctx, true)
+		if !healthy(ctx, "127.0.0.1", d.ports) { // the leader may not have noticed the restart
+			return fmt.Errorf("%s does not serve yet", d.program)
 		}
-		if err == nil {
+		if err = d.turn(ctx, true); err == nil {
 			listener, err = net.Listen("tcp", net.JoinHostPort(d.address, d.ports.ready))
 		}
 		return err
@@ -123,23 +123,20 @@ func (d *daemon) becomeReady(ctx context.Context, ready *atomic.Bool) {
 	_ = server.Serve(listener) // it ends with ctx
 }
 
-// healthy asks the daemon itself. The leader may not have noticed its restart.
-func (d *daemon) healthy(ctx context.Context) error {
+// healthy asks a daemon itself. A master is healthy while it knows a leader.
+func healthy(ctx context.Context, host string, p ports) bool {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://127.0.0.1:"+d.ports.admin+"/healthz", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(host, p.admin)+"/healthz", nil)
 	if err != nil {
-		return err
+		return false
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req) // by no proxy
 	if err != nil {
-		return fmt.Errorf("%s does not serve yet", d.program)
+		return false
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s is not healthy yet", d.program)
-	}
-	return nil
+	return resp.StatusCode == http.StatusOK
 }
 
 // awaitTurn returns when the daemon may end, or when the chart is gone: no daemon comes back then.

@@ -32,7 +32,7 @@ func (f *founding) run(ctx context.Context) error {
 		if record, err = f.secret(ctx, recordSecret); err != nil {
 			return err
 		}
-		s = site{id: string(record.Data[idKey]), founder: string(record.Data[founderKey]), runs: f.masterAnswers(ctx)}
+		s = site{id: string(record.Data[idKey]), founder: string(record.Data[founderKey]), runs: healthy(ctx, f.masters, masterPorts)}
 		return f.look(ctx, &s)
 	})
 	if err != nil {
@@ -131,7 +131,7 @@ func (f *founding) chunkPods(ctx context.Context) ([]chunkPod, error) {
 
 const dialTimeout = 3 * time.Second
 
-// masterAnswers reports whether a master of the release runs.
+// masterAnswers reports whether a master of the release runs, also one that only tries to join.
 func (r *release) masterAnswers(ctx context.Context) bool {
 	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", r.join(nil))
 	if err == nil {

@@ -10,7 +10,7 @@ import (
 // site is all that the Job has found.
 type site struct {
 	id, founder string   // of the record
-	runs        bool     // a master answers
+	runs        bool     // a master knows a leader
 	labelled    []string // nodes of masters
 	nodes       []storageNode
 }

@@ -17,9 +17,9 @@ on() { nsenter --target "$(pgrep --parent "$(cat "$work/$1/pid")")" --all --wd="
 
 # await SECONDS COMMAND... waits until the command succeeds.
 await() {
-  local end=$((SECONDS + $1))
-  until "${@:2}" >"$work/awaited-$BASHPID" 2>&1; do
-    ((SECONDS < end)) || die "not within $1 s: ${*:2}"$'\n'"$(tail -n 20 "$work/awaited-$BASHPID")"
+  local end=$((SECONDS + $1)) said
+  until said=$("${@:2}" 2>&1); do
+    ((SECONDS < end)) || die "not within $1 s: ${*:2}"$'\n'"$(tail -n 20 <<<"$said")"
     sleep 0.5
   done
 }

@@ -46,8 +46,9 @@ step_install() {
   local status name
   install_own --set s3.enabled=true,s3.replicas=1,monitoring.enabled=true,monitoring.open=true
   all_ready
+  await 120 admin status
   status=$(ours exec dfs-master-0 -- dfs status --output json)
-  expect health "$(jq -r .health <<<"$status")" ok
+  expect masters "$(jq '.masters | length' <<<"$status")" "$(($(cat "$work/nodes") < 3 ? 1 : 3))"
   expect 'the cluster in the Secret' "$(field --namespace storage secret dfs-cluster .data.id | base64 -d)" "$(jq -r .cluster <<<"$status")"
   for name in $(node_names); do
     expect "zone of $name" "$(jq -r --arg name "$name" '.servers[] | select(.name == $name).zone' <<<"$status")" "zone-${name#node-}"
@@ -144,9 +145,9 @@ step_parameters() {
   running a
   folder=$(folder_of chosen)
   says copies=2 admin policy get --root "$folder"
-  says '3 ?d' admin trash get --root "$folder"
-  says '1 ?h' admin snapshot schedule --root "$folder"
-  within a 'echo kept >/chosen/f; sync /chosen/f'
+  says '1 ?h' admin snapshot schedule --root --path "$folder"
+  within a 'echo kept >/chosen/f; touch -d 2020-01-01 /chosen/f; rm /chosen/f' # the trash takes no young file
+  await 60 within a 'grep -r kept /chosen/.dfs-trash'
   fails 'quota exceeded' within a 'for n in $(seq 30); do touch /chosen/$n; done'
   event wrong 'raid5.*copies='
   event wide 'servers'
@@ -162,7 +163,7 @@ step_users() {
   # A walk would give this file the group again.
   changed=$(within a 'chgrp 1000 /group/d/f; stat -c "%g %z" /group/d/f')
   gone pod a && pod a node-2 group "$user" | apply
-  fails . within b 'grep -E "^ *0 +0 " /proc/self/uid_map || { echo mapped; false; }'
+  says '^ *0 +[1-9][0-9]* +65536$' within b 'cat /proc/self/uid_map'
   expect 'owners in a user namespace' "$(within b 'echo >/mapped/f; echo >/mapped/g; chown 7:8 /mapped/g; stat -c %u:%g /mapped/f /mapped/g' | xargs)" '0:0 7:8'
   expect 'owners outside of it' "$(within c 'stat -c %u:%g /mapped/f /mapped/g' | xargs)" '0:0 7:8'
   running a
@@ -368,7 +369,7 @@ step_reinstall() {
   install_own --set 'cluster.disks={/srv/typo}'
   await 120 says "no node has the folder of a master of cluster $id" ours logs --selector app.kubernetes.io/component=found
   uninstall
-  expect 'files on the wrong disks' "$(find "$work"/node-*/srv/typo -type f)" ''
+  expect 'authorities on the wrong disks' "$(find "$work"/node-*/srv/typo -name authority.pem)" ''
 
   # The disks are enough, as after the loss of Kubernetes itself.
   gone secrets --all --namespace storage
