@@ -81,7 +81,11 @@ func (s *service) explain(err error) error {
 	switch {
 	case err == nil || coded:
 		return err
-	case noKeys:
+	case errors.Is(err, mounthost.ErrSpec):
+		return plugin.Invalid("%v", err)
+	case errors.Is(err, mounthost.ErrConflict):
+		return status.Error(codes.AlreadyExists, err.Error())
+	case noKeys, errors.Is(err, mounthost.ErrLeaving):
 		return status.Error(codes.Unavailable, err.Error())
 	case errors.Is(err, client.ErrNotAdmitted):
 		return status.Errorf(codes.FailedPrecondition,

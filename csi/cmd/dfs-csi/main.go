@@ -2,10 +2,8 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
-	"net"
 	"os"
 	"regexp"
 	"time"
@@ -101,18 +99,17 @@ func probeCommand() *cobra.Command {
 	var file, socket string
 	cmd := &cobra.Command{
 		Use: "probe --file FILE | --socket SOCKET", Short: "Succeed if a pod of the driver is ready", Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if (file == "") == (socket == "") {
 				return cli.Usagef("give either --file or --socket")
 			}
-			if _, err := os.Stat(cmp.Or(file, socket)); err != nil || socket == "" {
+			if file != "" {
+				_, err := os.Stat(file)
 				return err
 			}
-			conn, err := net.DialTimeout("unixpacket", socket, probeTimeout)
-			if err != nil {
-				return err
-			}
-			return conn.Close()
+			ctx, cancel := context.WithTimeout(cmd.Context(), probeTimeout)
+			defer cancel()
+			return supervisor.Probe(ctx, socket)
 		},
 	}
 	cmd.Flags().StringVar(&file, "file", "", "the node plugin's --ready-file")
