@@ -66,7 +66,7 @@ func (m *Memo) ring(servers []dfs.Server, takes func(dfs.ServerState) bool) *Rin
 func (m *Memo) findLocked(servers []dfs.Server, takes func(dfs.ServerState) bool) *placed {
 	facts := make([]fact, len(servers))
 	for i, s := range servers {
-		facts[i] = fact{s.ID, s.Weight, s.Zone, s.Host, takes(s.State), s.State == dfs.ServerGone}
+		facts[i] = fact{s.ID, s.Weight, s.Zone, s.Host, takes(ringState(s)), s.State == dfs.ServerGone}
 	}
 	var p *placed
 	if i := slices.IndexFunc(m.known, func(p *placed) bool { return slices.Equal(p.facts, facts) }); i >= 0 {

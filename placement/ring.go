@@ -50,6 +50,14 @@ func NewRing(servers []dfs.Server) *Ring {
 
 func upOrDown(s dfs.ServerState) bool { return s == dfs.ServerUp || s == dfs.ServerDown }
 
+// ringState returns the state by which a server gets data. One that goes down during or after its drain gets none.
+func ringState(s dfs.Server) dfs.ServerState {
+	if s.Leaving && s.State == dfs.ServerDown {
+		return dfs.ServerDrain
+	}
+	return s.State
+}
+
 func newRing(servers []dfs.Server, takes func(dfs.ServerState) bool) *Ring {
 	r := &Ring{}
 	for _, s := range servers {
@@ -61,7 +69,7 @@ func newRing(servers []dfs.Server, takes func(dfs.ServerState) bool) *Ring {
 	slices.SortFunc(r.servers, func(a, b dfs.Server) int { return cmp.Compare(a.ID, b.ID) })
 	r.number()
 	for _, s := range r.servers {
-		r.takes = append(r.takes, takes(s.State))
+		r.takes = append(r.takes, takes(ringState(s)))
 	}
 	shift := r.shift()
 	for i, s := range r.servers {
