@@ -64,7 +64,8 @@ checksums. The masters check that the metadata agrees with itself, and that all 
 data belongs to a file. With PATH, checks only that file or folder.
 
 Changes nothing without --repair. With it, the servers restore damaged copies from whole
-ones, and the command waits for that.
+ones, and the command waits for that. Only then does 'dfs status' know of the damage, and
+show data that has no whole copy left.
 
 The servers read at the rate of repair, and slower while programs use them, so a check
 may take days. It continues when another master takes the lead. An interrupted check

@@ -26,10 +26,11 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o m
 	}
 	var all []copyAt
 	var errs []error
+	var silent []string
 	for _, answer := range askAround(ctx, pool, addrs) {
 		addr, list, err := answer.addr, answer.list, answer.err
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+			errs, silent = append(errs, fmt.Errorf("%s: %w", addr, err)), append(silent, addr)
 			report(fmt.Sprintf("%s: %v", addr, err))
 		}
 		o.Restores = max(o.Restores, list.GetRestores())
@@ -47,15 +48,37 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o m
 	}
 	slices.SortStableFunc(all, func(a, b copyAt) int { return strings.Compare(b.info.Name, a.info.Name) })
 	for _, c := range all {
-		report(fmt.Sprintf("restoring the copy of %v from %s", time.Unix(int64(c.info.MadeUnix), 0).UTC(), c.addr))
+		report(fmt.Sprintf("restoring the copy of %v from %s", madeAt(c.info), c.addr))
 		checked, err := restoreCopy(ctx, pool, c.addr, c.info, o)
 		if err == nil {
+			for _, doubt := range doubts(c.info, all[0].info, silent) {
+				report(doubt)
+			}
 			return checked, nil
 		}
 		report(fmt.Sprintf("%s: %s: %v", c.addr, c.info.Name, err))
 		errs = append(errs, err)
 	}
 	return masterdir.Checked{}, fmt.Errorf("no copy could be restored: %w", errors.Join(errs...))
+}
+
+func madeAt(b *chunkpb.BackupInfo) time.Time { return time.Unix(int64(b.MadeUnix), 0).UTC() }
+
+// silentNamed is how many servers a warning names.
+const silentNamed = 10
+
+// doubts says why the restored copy may not be the newest. A server that once held the copies keeps its last ones for good.
+func doubts(restored, newest *chunkpb.BackupInfo, silent []string) (all []string) {
+	if restored.Name != newest.Name {
+		all = append(all, fmt.Sprintf("WARNING: the newest copy, of %v, is not usable. The changes since %v are lost, unless you restore a newer backup file",
+			madeAt(newest), madeAt(restored)))
+	}
+	if len(silent) > 0 {
+		all = append(all, fmt.Sprintf("WARNING: %d chunk servers have not answered (%s), and may have a newer copy than that of %v. "+
+			"If they can come back, do not start the master: empty its folder, and restore again",
+			len(silent), strings.Join(silent[:min(len(silent), silentNamed)], ", "), madeAt(restored)))
+	}
+	return all
 }
 
 // listed is a server's list of copies.
