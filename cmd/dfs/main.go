@@ -82,6 +82,7 @@ func newCommand() *cobra.Command {
 		newConfig(g),
 		newAuth(g),
 		newS3(g),
+		newVolumes(g),
 		newMeta(g),
 		newClients(g),
 		newLock(g),

@@ -152,12 +152,14 @@ type repairView struct {
 }
 
 type sessionView struct {
-	ID         string  `json:"id"`
-	Host       string  `json:"host"`
-	Mountpoint string  `json:"mountpoint"`
-	Version    string  `json:"version"`
-	Idle       float64 `json:"idle_seconds"`
-	Open       uint32  `json:"open_files"`
+	ID         string   `json:"id"`
+	Host       string   `json:"host"`
+	Mountpoint string   `json:"mountpoint"`
+	Version    string   `json:"version"`
+	Idle       float64  `json:"idle_seconds"`
+	Open       uint32   `json:"open_files"`
+	Claim      string   `json:"claim,omitempty"` // of a node's session
+	Pods       []string `json:"pods,omitempty"`
 }
 
 func newStatus(g *global) *cobra.Command {
@@ -260,7 +262,7 @@ func viewOf(r *adminpb.StatusReply) statusView {
 	v.Backlog = backlogView{Files: r.Orphans, Chunks: r.Backlog.GetChunks(), Bytes: r.Backlog.GetBytes(), DeadBytes: r.Backlog.GetDeadBytes()}
 	for _, x := range r.Sessions {
 		v.Sessions = append(v.Sessions, sessionView{ID: dfs.SessionID(x.Id).String(), Host: x.Host, Mountpoint: x.Mountpoint, Version: x.Version,
-			Idle: time.Duration(x.IdleNanos).Seconds(), Open: x.Open})
+			Idle: time.Duration(x.IdleNanos).Seconds(), Open: x.Open, Claim: x.Claim, Pods: x.Pods})
 	}
 	return v
 }

@@ -66,7 +66,8 @@ func newTop(g *global) *cobra.Command {
 		Use:   "top [PATH | CLIENT]",
 		Short: "Show which clients, folders, users or files keep the cluster busy",
 		Long: `Shows the work that programs give to all mounts, or to one client, or below a path.
-CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list'.
+CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list', or a claim or a pod of
+'dfs volumes list'.
 
 BUSY is the time of all operations: 200 % means that two wait all the time. RECALLS are leases
 that a client had to return. Many of them on one file mean that machines take turns on it.
@@ -152,7 +153,7 @@ func (t *top) add(r *adminpb.WatchReply) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, row := range r.Rows {
-		name := clientText(r.Session)
+		name := claimText(r.Session)
 		switch {
 		case t.by == "user":
 			name = withKey(t.users.of(row.Uid), row.AccessKey)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,17 @@ func (s *subject) register(cmd *cobra.Command) {
 // clientText names a client for people.
 func clientText(s *adminpb.Session) string { return s.GetHost() + ":" + s.GetMountpoint() }
 
+// claimText is clientText with the claim and the pods of a node's session, whose mount point tells people nothing.
+func claimText(s *adminpb.Session) string {
+	switch {
+	case s.GetClaim() == "":
+		return clientText(s)
+	case len(s.Pods) == 0:
+		return s.Host + ":" + s.Claim
+	}
+	return s.Host + ":" + s.Claim + " (" + fewOf(s.Pods) + ")"
+}
+
 // request finds the clients or the path that an argument means. Only a path begins with a slash or a dot.
 func (s *subject) request(ctx context.Context, g *global, args []string) (req *adminpb.WatchRequest, err error) {
 	req = &adminpb.WatchRequest{}
@@ -46,7 +58,8 @@ func (s *subject) request(ctx context.Context, g *global, args []string) (req *a
 		err := g.admin(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
 			st, err := c.Status(ctx, &adminpb.StatusRequest{})
 			for _, x := range st.GetSessions() {
-				if name := strings.TrimSpace(arg); name == dfs.SessionID(x.Id).String() || strings.EqualFold(name, x.Host) || strings.TrimSuffix(name, "/") == clientText(x) {
+				if name := strings.TrimSpace(arg); name == dfs.SessionID(x.Id).String() || strings.EqualFold(name, x.Host) || strings.TrimSuffix(name, "/") == clientText(x) ||
+					x.Claim != "" && (name == x.Claim || slices.Contains(x.Pods, name)) {
 					req.Sessions = append(req.Sessions, x.Id)
 				}
 			}

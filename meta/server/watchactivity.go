@@ -66,6 +66,7 @@ func (s *Server) Watch(req *adminpb.WatchRequest, out adminpb.Admin_WatchServer)
 			if err := s.node.Frozen(func(v meta.View) (err error) { reply, err = n.reply(v, report, req.Operations); return err }); err != nil {
 				return s.failure(err)
 			}
+			nameClaim(l, reply.Session)
 			reply.LeftOut += w.leftOut.Swap(0)
 		case <-l.ctx.Done():
 			return s.notReady()

@@ -278,7 +278,11 @@ func (c *Cluster) startMaster(m *master) {
 	cfg := metaserver.Config{
 		Name: m.name, Dir: m.dir, FS: m.fs, Listen: m.addr, Listener: l, Dialer: c.dialer(m.name), Clock: c.clock(),
 		Mover: func(ctx context.Context, masters []string) (metaserver.Mover, error) {
-			fs, err := client.Dial(ctx, client.Config{Masters: masters, Host: m.name, Dialer: c.dialer(m.name), Clock: c.clock(), Logger: c.logger.With("node", m.name)})
+			var keys *auth.Ring
+			if m.fs != nil { // a client finds the files of its master only on the machine's disk
+				keys, _ = disk.Load(m.fs, filepath.Join(m.dir, rpc.AdminFile), auth.DecodeRing) // nil without certificates
+			}
+			fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: keys, Host: m.name, Dialer: c.dialer(m.name), Clock: c.clock(), Logger: c.logger.With("node", m.name)})
 			return mover{client.Packer{FS: fs}, c.o.Moving, c.o.Gathering}, err
 		},
 		Security: c.o.Security, ReadFile: os.ReadFile, Now: func() time.Time { return time.Now().Add(c.o.Clocks[m.name]) },

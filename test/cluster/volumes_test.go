@@ -6,7 +6,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"strings"
 	"sync"
@@ -23,10 +22,7 @@ import (
 	"dfs/internal/adminclient"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
-	"dfs/meta/backup"
-	"dfs/meta/copies"
 	metaserver "dfs/meta/server"
-	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 	"dfs/proto/volumepb"
 )
@@ -195,17 +191,8 @@ func refuses(t *testing.T, err error, code codes.Code, part string) {
 func (c *Cluster) fileRows() map[string]int {
 	c.t.Helper()
 	counts := map[string]int{}
-	c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-		clear(counts)
-		in, err := adminpb.NewAdminClient(conn).Backup(ctx, &adminpb.BackupRequest{})
-		if err != nil {
-			return err
-		}
-		parts := &copies.PartReader{Next: func() ([]byte, error) {
-			p, err := in.Recv()
-			return p.GetData(), err
-		}}
-		_, err = backup.Read(parts, func(backup.Head) error { return nil }, func(k, _ []byte) error {
+	c.inspectRows(func(v meta.View) error {
+		return v.EachRow(func(k, _ []byte) error {
 			switch {
 			case k[0] == 'F' && k[8] >= meta.VolumeTable, k[0] == 'c':
 				counts[fmt.Sprintf("%c%d", k[0], k[8])]++
@@ -214,11 +201,7 @@ func (c *Cluster) fileRows() map[string]int {
 			}
 			return nil
 		})
-		if parts.Err != nil && !errors.Is(parts.Err, io.EOF) {
-			return parts.Err
-		}
-		return err
-	}))
+	})
 	return counts
 }
 
@@ -448,4 +431,25 @@ func (k *controller) startClone(job uint64, req *volumepb.CreateVolumeRequest) {
 		return cmp.Or(err, errors.New("the clone has ended already"))
 	}))
 	k.c.underWay(job)
+}
+
+func TestSpaceOfSharedBytesComesBack(t *testing.T) {
+	volumesTest(t, Options{Masters: 1, DropWait: time.Second, ReclaimEvery: time.Second}, func(t *testing.T, c *Cluster, k *controller) {
+		const files, size = 64, 128 << 10
+		before, source := c.taken(), k.plain("source")
+		a := k.pod(t, source, "a")
+		for i := range files {
+			a.writeFile(fmt.Sprint("/", i), content(uint64(i), size))
+		}
+		a.ok("close", a.fs.Close())
+		clone := k.create(&volumepb.CreateVolumeRequest{Name: "clone", Bytes: 1 << 30, SourceVolume: source}).Id
+		b := k.pod(t, clone, "a")
+		for i := 1; i < files; i++ {
+			b.unlink(b.fs.Root(), fmt.Sprint(i))
+		}
+		k.delete(source)
+		c.takesAtMost(before, files*size/4)
+		b.reads("/0", content(0, size))
+		c.sound()
+	})
 }
