@@ -71,6 +71,7 @@ own_settings() {
     echo "${pair#*=}" >"/run/${pair//\//-}"
     mount --bind "/run/${pair//\//-}" "/proc/sys/${pair%=*}"
   done
+  mkdir /run/proc && mount -t proc proc /run/proc # a pod in a user namespace gets /proc only if the node has a whole one
 }
 
 # own_groups mounts the control groups again, with the node's group as their root.

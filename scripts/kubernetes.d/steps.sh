@@ -145,7 +145,7 @@ step_parameters() {
   running a
   folder=$(folder_of chosen)
   says copies=2 admin policy get --root "$folder"
-  says '1 ?h' admin snapshot schedule --root --path "$folder"
+  says 'own schedule: a snapshot every hour' admin snapshot schedule --root --path "$folder"
   within a 'echo kept >/chosen/f; touch -d 2020-01-01 /chosen/f; rm /chosen/f' # the trash takes no young file
   await 60 within a 'grep -r kept /chosen/.dfs-trash'
   fails 'quota exceeded' within a 'for n in $(seq 30); do touch /chosen/$n; done'
