@@ -191,7 +191,8 @@ func refuses(t *testing.T, err error, code codes.Code, part string) {
 func (c *Cluster) fileRows() map[string]int {
 	c.t.Helper()
 	counts := map[string]int{}
-	c.inspectRows(func(v meta.View) error {
+	count := func(v meta.View) error {
+		clear(counts)
 		return v.EachRow(func(k, _ []byte) error {
 			switch {
 			case k[0] == 'F' && k[8] >= meta.VolumeTable, k[0] == 'c':
@@ -201,7 +202,8 @@ func (c *Cluster) fileRows() map[string]int {
 			}
 			return nil
 		})
-	})
+	}
+	c.Eventually("rows that rest", func() error { return errorOf(c.Master(c.Leader()).Inspect(count)) })
 	return counts
 }
 

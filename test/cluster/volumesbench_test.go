@@ -3,12 +3,14 @@ package cluster
 import (
 	"flag"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"dfs"
 	"dfs/meta"
 	metaserver "dfs/meta/server"
+	"dfs/proto/adminpb"
 	"dfs/proto/volumepb"
 )
 
@@ -29,12 +31,15 @@ func BenchmarkVolumes(b *testing.B) {
 		b.ReportMetric(time.Since(began).Seconds()*1000/float64(times), unit)
 	}
 	written := func() (bytes uint64) {
-		c.inspectRows(func(v meta.View) error {
-			chunks, err := v.Chunks(0, 1<<20)
-			for _, x := range chunks {
-				bytes += uint64(x.Committed)
-			}
-			return err
+		c.Eventually("rows that rest", func() error {
+			return errorOf(c.Master(c.Leader()).Inspect(func(v meta.View) error {
+				chunks, err := v.Chunks(0, 1<<20)
+				bytes = 0
+				for _, x := range chunks {
+					bytes += uint64(x.Committed)
+				}
+				return err
+			}))
 		})
 		return bytes
 	}
@@ -69,12 +74,8 @@ func BenchmarkVolumes(b *testing.B) {
 	timed("ms/create-beside-many", 20, func(i int) { k.plain(fmt.Sprint("late-", i)) })
 	timed("ms/delete-call", 1, func(int) { k.delete(first) })
 	timed("ms/delete-job", 1, func(int) {
-		for running := true; running; time.Sleep(pollInterval) {
-			c.inspectRows(func(v meta.View) error {
-				jobs, err := v.TreeJobs()
-				running = !jobs[len(jobs)-1].State.Ended()
-				return err
-			})
+		for slices.ContainsFunc(c.jobs(), func(j *adminpb.Job) bool { return j.Kind == "remove" && j.State != "done" }) {
+			time.Sleep(pollInterval)
 		}
 	})
 }

@@ -38,16 +38,17 @@ type run struct {
 	faults   []fault
 	began    time.Time
 
-	model   *model
-	writers []*writer
-	keeper  *keeper // nil: the run has no snapshots, trash and quotas
-	cloner  *cloner // nil: the run has no clones and removals
-	cluster *cluster
-	over    atomic.Bool
-	skewed  atomic.Bool    // the wall clock of a master was wrong
-	full    atomic.Int32   // disks that are full now
-	chores  sync.WaitGroup // tasks that an admin has begun
-	dying   sync.WaitGroup // clients that were killed
+	model      *model
+	writers    []*writer
+	keeper     *keeper     // nil: the run has no snapshots, trash and quotas
+	controller *controller // nil: the run has no volumes
+	cloner     *cloner     // nil: the run has no clones and removals
+	cluster    *cluster
+	over       atomic.Bool
+	skewed     atomic.Bool    // the wall clock of a master was wrong
+	full       atomic.Int32   // disks that are full now
+	chores     sync.WaitGroup // tasks that an admin has begun
+	dying      sync.WaitGroup // clients that were killed
 
 	mu       turn       // held while daemons and clients are started and ended
 	programs []*program // by writer; nil: killed, and not back yet
@@ -220,6 +221,7 @@ func (r *run) do(t *testing.T) {
 	if !r.switches && r.seed%2 == 1 {
 		r.keeper, r.cloner = r.newKeeper(), r.newCloner()
 	}
+	r.controller = r.newController()
 	r.faults = r.plan(rng)
 	if r.fills {
 		r.faults = r.withFullDisks(r.faults)
@@ -232,6 +234,10 @@ func (r *run) do(t *testing.T) {
 		wg.Go(func() { r.keeper.work(r.began.Add(r.length)) })
 	}
 	if k := r.cloner; k != nil {
+		defer r.endKeeper()
+		wg.Go(func() { k.work(r.began.Add(r.length)) })
+	}
+	if k := r.controller; k != nil {
 		defer r.endKeeper()
 		wg.Go(func() { k.work(r.began.Add(r.length)) })
 	}
@@ -340,6 +346,10 @@ func (r *run) endKeeper() {
 	}
 	if k := r.keeper; k != nil {
 		r.keeper = nil
+		k.end()
+	}
+	if k := r.controller; k != nil {
+		r.controller = nil
 		k.end()
 	}
 }
