@@ -49,7 +49,7 @@ func TestReleasedDataAndCommands(t *testing.T) {
 			}
 			c, admins := openReleased(t, archive)
 			m := c.mount(t, "suid", "dev")
-			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotaLines(t, c)), true)
+			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotaLines(t, c), volumeLines(t, c)), true)
 			line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "check"})
 			command(t, "/", line[0], line[1:]...)
 			if onlyFormat {
@@ -308,6 +308,22 @@ func quotaLines(t *testing.T, c *cluster) (lines []string) {
 		if q.BytesSoft > 0 || q.FilesSoft > 0 {
 			lines = append(lines, fmt.Sprintf("soft limits of %s %s bytes=%d files=%d grace=%d", q.Kind, whose, q.BytesSoft, q.FilesSoft, q.Grace))
 		}
+	}
+	return lines
+}
+
+// volumeLines has a line for each volume, with its admissions.
+func volumeLines(t *testing.T, c *cluster) (lines []string) {
+	t.Helper()
+	var list struct {
+		Volumes []struct {
+			Name, ID, Claim, Path, State string
+			Nodes                        []struct{ Node, Pods any }
+		}
+	}
+	must(t, json.Unmarshal([]byte(c.do(t, "volumes", "list", "-o", "json")), &list))
+	for _, v := range list.Volumes {
+		lines = append(lines, fmt.Sprintf("volume %v", v))
 	}
 	return lines
 }
