@@ -45,6 +45,9 @@ type leftFile struct {
 	held     dfs.Locks
 }
 
+// PrepareEstate does what OpenEstate and Settle would wait for, while the last process still serves. It may fail: they do it then.
+func PrepareEstate(ctx context.Context, fs *FS) { _ = announce(ctx, fs) }
+
 // OpenEstate makes this client the user of its journal, and sends the changes that the last process had queued.
 func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) {
 	j := fs.cfg.Journal

@@ -42,7 +42,10 @@ func (n *cachedInode) idle() bool {
 // evictLoop evicts the least recently used leases when there are too many, and those of inodes
 // without a name.
 func (fs *FS) evictLoop() {
-	for trimmed := time.Now(); fs.leases.evicting.Wait(fs.ctx, evictEvery); {
+	for trimmed, next := time.Now(), evictEvery; fs.leases.evicting.Wait(fs.ctx, next); {
+		if next = evictEvery; fs.rest.asleep.Load() {
+			next = restBeat // it has no leases
+		}
 		if shareMetadata(fs); fs.journaled.Load() && time.Since(trimmed) > trimEvery {
 			fs.cfg.Journal.Trim()
 			trimmed = time.Now()

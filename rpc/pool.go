@@ -209,6 +209,11 @@ func (p *Pool) sweep() {
 			return
 		case now := <-t.C:
 			p.renew()
+			if p.resting.Load() { // a process may have hundreds of such pools
+				t.Reset(poolAgain)
+			} else {
+				t.Reset(poolRenew)
+			}
 			if now.Sub(swept) < poolSweep {
 				continue
 			}

@@ -70,7 +70,6 @@ used, and serves it in the background. To end the mount, use umount, fusermount3
 SIGTERM. If the serving process dies, another one takes over.
 
 To upgrade without unmounting, put the new program at the same path and send SIGHUP.
-Before Linux 6.9, open files fail then.
 
 Each long flag is also an option of -o and a variable of the environment:
 --op-timeout=10s is -o op-timeout=10s is DFS_OP_TIMEOUT=10s. -o also accepts the options

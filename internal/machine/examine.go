@@ -114,11 +114,9 @@ func (f *Findings) kernel(release string) {
 	case before(5, 14):
 		f.Add("kernel", health.Warning, "mount on Linux 5.14 or later", "Linux %s runs servers, and is too old for a mount", release)
 	case before(6, 2):
-		f.Add("kernel", health.Note, "use Linux 6.9 or later where you can", "Linux %s caches no names of a mount, and open files fail when the mount's process is replaced", release)
-	case before(6, 9):
-		f.Add("kernel", health.Note, "use Linux 6.9 or later where you can", "on Linux %s open files fail when the mount's process is replaced", release)
+		f.Add("kernel", health.Note, "use Linux 6.2 or later where you can", "Linux %s caches no names of a mount", release)
 	default:
-		f.Add("kernel", Fine, "", "Linux %s has all that dfs uses", release)
+		f.Add("kernel", Fine, "", "Linux %s has all that a mount needs", release)
 	}
 }
 

@@ -112,7 +112,7 @@ func TestExamineKernelAndFolders(t *testing.T) {
 	for _, f := range found {
 		got = append(got, f.Result)
 	}
-	if want := "warning note note ok ok critical ok warning"; strings.Join(got, " ") != want {
+	if want := "warning note ok ok ok critical ok warning"; strings.Join(got, " ") != want {
 		t.Errorf("got %+v, want %s", found, want)
 	}
 }

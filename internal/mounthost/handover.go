@@ -101,9 +101,11 @@ func (v *volume) handOver(ctx context.Context, turns chan struct{}, heir bool) e
 	}
 	bounded, stop := context.WithTimeout(ctx, writeBackMax)
 	defer stop()
+	began := time.Now()
 	err := m.server.Leave(bounded)
 	m.close()
 	v.h.folder.disown(v.ID)
+	v.h.cfg.Logger.Info("left to the next process", "mountpoint", v.Mountpoint, "took", time.Since(began))
 	for heir && !v.h.folder.taken(owning(v.ID)+1) && wait.For(turn, lockPoll/2) {
 	}
 	if err != nil {

@@ -28,7 +28,7 @@ type node struct {
 
 // process is a keeper or a host.
 type process struct {
-	t    testing.TB
+	*node
 	pid  int
 	conn net.Conn
 	in   *json.Decoder
@@ -60,10 +60,7 @@ func startNode(t testing.TB, o cluster.Options, r role) *node {
 	check(t, starter.Start())
 	n.starter = json.NewEncoder(orders)
 	t.Cleanup(func() {
-		points, _ := filepath.Glob(filepath.Join(dir, "mnt", "*"))
-		for _, p := range points {
-			_ = fuse.Abort(p)
-		}
+		n.abort()
 		if text, _ := os.ReadFile(log.Name()); t.Failed() {
 			t.Logf("the processes said:\n%s", text[max(0, len(text)-16<<10):])
 		}
@@ -88,7 +85,7 @@ func (n *node) start(name string) *process {
 	check(n.t, n.starter.Encode(r))
 	conn, err := n.listener.Accept()
 	check(n.t, err)
-	p := &process{t: n.t, conn: conn, in: json.NewDecoder(conn)}
+	p := &process{node: n, conn: conn, in: json.NewDecoder(conn)}
 	var hello answer
 	check(n.t, p.in.Decode(&hello))
 	p.pid = hello.Pid
@@ -103,7 +100,7 @@ func (n *node) startKeeper() {
 
 func (p *process) ask(verb string, spec Spec) (a answer) {
 	p.t.Helper()
-	check(p.t, p.conn.SetDeadline(time.Now().Add(2*time.Minute)))
+	check(p.t, p.conn.SetDeadline(time.Now().Add(patience)))
 	check(p.t, json.NewEncoder(p.conn).Encode(order{verb, spec}))
 	check(p.t, p.in.Decode(&a))
 	check(p.t, p.conn.SetDeadline(time.Time{}))
@@ -123,9 +120,29 @@ func (p *process) do(verb string, spec Spec) answer {
 func (p *process) end(signal syscall.Signal) {
 	p.t.Helper()
 	check(p.t, syscall.Kill(p.pid, signal))
-	check(p.t, p.conn.SetDeadline(time.Now().Add(2*time.Minute)))
-	_, err := io.Copy(io.Discard, p.conn)
-	check(p.t, err)
+	check(p.t, p.conn.SetDeadline(time.Now().Add(patience)))
+	if _, err := io.Copy(io.Discard, p.conn); err != nil {
+		p.giveUp("it does not end")
+	}
+}
+
+// patience is how long a test waits for a process, on a machine that runs other tests too.
+const patience = 2 * time.Minute
+
+// giveUp fails with the stacks of a process. It ends the mounts, because the test's own files would keep it from ending.
+func (p *process) giveUp(why string) {
+	_ = syscall.Kill(p.pid, syscall.SIGQUIT)
+	_ = p.conn.SetDeadline(time.Now().Add(patience))
+	_, _ = io.Copy(io.Discard, p.conn)
+	p.node.abort()
+	p.t.Fatalf("process %d: %s", p.pid, why)
+}
+
+func (n *node) abort() {
+	points, _ := filepath.Glob(filepath.Join(n.role.Dir, "mnt", "*"))
+	for _, p := range points {
+		_ = fuse.Abort(p)
+	}
 }
 
 func (n *node) spec(id string) Spec {

@@ -23,7 +23,7 @@ var rounds = flag.Int("rounds", 1, "how often a test under load ends the process
 
 // load runs programs on a mount. Each checks its own results, and the test fails with the first error.
 type load struct {
-	t     testing.TB
+	*node
 	stop  atomic.Bool
 	all   sync.WaitGroup
 	steps []*atomic.Int64
@@ -46,7 +46,11 @@ func (l *load) run(name string, step func(i int) error) {
 // goesOn waits until each program has made some more steps.
 func (l *load) goesOn() {
 	for _, count := range l.steps {
-		for want := count.Load() + 3; count.Load() < want && !l.stop.Load(); {
+		for want, began := count.Load()+3, time.Now(); count.Load() < want && !l.stop.Load(); {
+			if time.Since(began) > patience {
+				l.stop.Store(true)
+				l.host.giveUp("a program hangs")
+			}
 			time.Sleep(time.Millisecond)
 		}
 	}
@@ -84,7 +88,7 @@ func TestProgramsNoticeNoEndOfHostOrKeeper(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := startNode(t, cluster.Options{}, role{OldKernel: old})
 			a, b := n.mount("a"), n.mount("b")
-			l := &load{t: t}
+			l := &load{node: n}
 			var lines []byte
 			log := open(t, a+"/log", os.O_APPEND)
 			l.run("appends", func(i int) error {

@@ -242,6 +242,9 @@ func (v *volume) takeOver(ctx context.Context, ready func()) error {
 			_ = m.close() // nothing was written
 		}
 	}()
+	if m != nil {
+		client.PrepareEstate(ctx, m.client)
+	}
 	ready()
 	select {
 	case <-h.leads:
@@ -251,6 +254,7 @@ func (v *volume) takeOver(ctx context.Context, ready func()) error {
 	if err := v.own(ctx); err != nil {
 		return err
 	}
+	began := time.Now()
 	if m != nil {
 		if files, err = h.ward.Open(r.Key, true); err == nil {
 			m.files.Device, files.Device = files.Device, nil
@@ -261,6 +265,7 @@ func (v *volume) takeOver(ctx context.Context, ready func()) error {
 	switch {
 	case err == nil:
 		v.serves(m, r)
+		h.cfg.Logger.Info("taken over", "mountpoint", v.Mountpoint, "took", time.Since(began))
 		m = nil
 		return nil
 	case errors.Is(err, fuse.ErrTakeover):

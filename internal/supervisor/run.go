@@ -87,6 +87,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	// Threads that write into the connection may block. Other goroutines must not wait until the
 	// runtime notices.
 	runtime.GOMAXPROCS(writersMax)
+	pollerFiles() // now, because a worker waits only a moment for its first call of ustat(2)
 	s := &supervisor{cfg: cfg, logger: logger, ready: cfg.Ready, signals: make(chan os.Signal, 4)}
 	if err := s.remember(); err != nil {
 		return err

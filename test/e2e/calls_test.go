@@ -224,9 +224,6 @@ func TestSizeIsCurrentAfterADirectRead(t *testing.T) {
 }
 
 func TestAppendsAreWholeWhileAMountIsReplaced(t *testing.T) {
-	if !kernelAtLeast(6, 9) {
-		t.Skip("open files survive the process from Linux 6.9 on")
-	}
 	t.Parallel()
 	c := shared.get(t)
 	a, b := c.mount(t), c.mount(t)
