@@ -102,7 +102,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.leases, fs.changes = newLeases(fs), newChangeQueue(fs)
 	var sharedCache *cache.Cache
 	if cfg.Shared != nil {
-		fs.memory.all, sharedCache = cfg.Shared.dirty, cfg.Shared.cache
+		fs.memory, sharedCache = &budget{max: cfg.DirtyBytes, all: cfg.Shared.dirty}, cfg.Shared.cache
 	}
 	shareMetadata(fs)
 	fs.masters = rpc.NewMasters(fs.pool, cfg.Masters, cfg.Logger)

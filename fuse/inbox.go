@@ -71,9 +71,9 @@ func lengthOf(slot []byte) *atomic.Uint32 { return (*atomic.Uint32)(unsafe.Point
 
 // take returns a free slot. It waits for a large one, and returns nil if there is no small one.
 func (in *inbox) take(size int) []byte {
-	t := &in.trays[size]
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	t := &in.trays[size]
 	for len(t.warm)+len(t.cold) == 0 {
 		if n := int(t.used.Load()); n < t.slots {
 			t.used.Add(1)
@@ -98,13 +98,13 @@ func (in *inbox) take(size int) []byte {
 // free ends the use of a slot.
 func (in *inbox) free(slot []byte) {
 	lengthOf(slot).Store(0)
+	in.mu.Lock()
+	defer in.mu.Unlock()
 	t := &in.trays[small]
 	if cap(slot) == largeBytes {
 		t = &in.trays[large]
 	}
 	at := int(uintptr(unsafe.Pointer(&slot[0])) - uintptr(unsafe.Pointer(&in.mem[0])))
-	in.mu.Lock()
-	defer in.mu.Unlock()
 	t.warm = append(t.warm, (at-t.at)/t.size)
 	in.freed.Signal()
 }

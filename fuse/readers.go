@@ -92,10 +92,8 @@ func spareReaders() int { return min(max(runtime.GOMAXPROCS(0), fewProcessors), 
 func (s *readers) serve() {
 	s.mu.Lock()
 	for _, request := range s.backlog {
-		s.startLocked(func(x *exchange) {
-			x.request = request
-			s.answer(x)
-		})
+		s.running++
+		s.all.Go(func() { s.work(request) })
 	}
 	if s.backlog = nil; s.crowd != nil {
 		s.idle = time.AfterFunc(dozeAfter, s.lookIdle)
@@ -119,24 +117,26 @@ func (s *readers) waits() {
 func (s *readers) relieveLocked() {
 	if s.reading == 0 && !s.over && s.protocol != nil {
 		s.reading++
-		s.startLocked(s.read)
+		s.running++
+		s.all.Go(func() { s.work(nil) })
 	}
 }
 
-// +checklocks:s.mu
-func (s *readers) startLocked(fn func(*exchange)) {
-	s.running++
-	s.all.Go(func() {
-		x := exchanges.Get().(*exchange)
-		x.buffers, x.inbox, x.muted = s.buffers, s.inbox, &s.muted
-		fn(x)
-		x.buffers, x.inbox, x.muted = nil, nil, nil
-		exchanges.Put(x)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.running--
-		s.fewer.Wake()
-	})
+// work answers a request of the backlog. With nil it is a reader.
+func (s *readers) work(request []byte) {
+	x := exchanges.Get().(*exchange)
+	x.buffers, x.inbox, x.muted = s.buffers, s.inbox, &s.muted
+	if x.request = request; request != nil {
+		s.answer(x)
+	} else {
+		s.read(x)
+	}
+	x.buffers, x.inbox, x.muted = nil, nil, nil
+	exchanges.Put(x)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running--
+	s.fewer.Wake()
 }
 
 // took notes that a reader has a request.
