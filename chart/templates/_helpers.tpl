@@ -72,7 +72,14 @@ template:
     {{- range $key, $value := $values.nodeSelector }}{{ $_ := set $nodes $key (toString $value) }}{{ end }}
     {{- if eq $component "master" }}{{ $_ := set $nodes (printf "%s/master" $.Values.driver) "true" }}{{ end }}
     nodeSelector: {{ toJson $nodes }}
-    {{- with $values.tolerations }}
+    {{- $tolerations := $values.tolerations }}
+    {{- if eq $component "controller" }}
+    {{- /* No pod can move while the controller is on a dead node, and Kubernetes would leave it there for five minutes. */}}
+    {{- range list "unreachable" "not-ready" }}
+    {{- $tolerations = append ($tolerations | default list) (dict "key" (printf "node.kubernetes.io/%s" .) "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 10) }}
+    {{- end }}
+    {{- end }}
+    {{- with $tolerations }}
     tolerations: {{ toJson . }}
     {{- end }}
     {{- with $values.priorityClassName }}

@@ -33,6 +33,7 @@ spec:
           env:
             - {name: DFS_MASTERS, valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: masters}}}
             - {name: POD_NAMESPACE, value: {{ quote .Release.Namespace }}}
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             {{- with .Values.existing }}
             - {name: TOKEN_CHECKSUM, value: {{ toJson . | sha256sum | trunc 8 | quote }}} # a new token restarts the pod
             {{- end }}

@@ -24,6 +24,7 @@ here:
 {{- define "dfs.rights.node" }}
 everywhere:
   - {apiGroups: [certificates.k8s.io], resources: [certificatesigningrequests], verbs: [create, get]}
+  - {apiGroups: [""], resources: [events], verbs: [create]}
 {{- end }}
 
 {{- define "dfs.rights.found" }}

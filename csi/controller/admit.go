@@ -27,6 +27,7 @@ const (
 // admitter makes the masters' admissions equal to the pods of Kubernetes. One goroutine owns its state.
 type admitter struct {
 	masters *masters
+	office  office
 	warner  *warner
 	logger  *slog.Logger
 
@@ -55,14 +56,23 @@ func (a *admitter) run(ctx context.Context, changed wait.Kick, wanted func(time.
 		}
 		a.reload(ctx)
 		now := time.Now()
-		for volume, w := range a.plans(wanted(now), now) {
+		plans := a.plans(wanted(now), now)
+		pause = max(planPause, 4*time.Since(now)) // a large Kubernetes changes all the time
+		if len(plans) == 0 {
+			continue
+		}
+		if err := a.office.held(ctx); err != nil {
+			a.logger.Warn("the controller admits and withdraws no node until Kubernetes confirms its pod", "err", err)
+			pause = failedPause
+			continue
+		}
+		for volume, w := range plans {
 			a.busy[volume] = true
 			all.Go(func() {
 				outcomes <- a.carryOut(ctx, volume, w)
 				changed.Wake()
 			})
 		}
-		pause = max(planPause, 4*time.Since(now)) // a large Kubernetes changes all the time
 	}
 }
 

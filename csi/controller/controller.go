@@ -24,6 +24,7 @@ type Config struct {
 	Masters     []string
 	Token       *auth.Token // nil: the Secret has the keys
 	Kube        *kube.Client
+	Pod         kube.Reference // of this controller
 	KeysSecret  kube.Reference
 	NodeAccount kube.Reference // the service account of the node plugins
 	Logger      *slog.Logger
@@ -38,7 +39,7 @@ func Run(ctx context.Context, cfg Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	w := newWarner(cfg.Kube, cfg.Logger)
-	u, a := newUses(&cfg, wait.NewKick()), &admitter{masters: m, warner: w, logger: cfg.Logger}
+	u, a := newUses(&cfg, wait.NewKick()), &admitter{masters: m, office: office{cfg.Kube, cfg.Pod}, warner: w, logger: cfg.Logger}
 	sweep := &sweeper{masters: m, kube: cfg.Kube, uses: u, warner: w, logger: cfg.Logger}
 	for _, part := range []func(context.Context){m.keepKeys, w.run, u.pods.Run, u.claims.Run, u.volumes.Run, sweep.run, newSigner(&cfg, m).run} {
 		all.Go(func() { part(ctx) })

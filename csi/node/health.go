@@ -86,7 +86,7 @@ func (s *service) NodeGetVolumeHealth(ctx context.Context, req *csi.NodeGetVolum
 	}
 	if m.Trouble != "" {
 		health.HealthStatuses = append(health.HealthStatuses,
-			&csi.VolumeHealth_VolumeHealthEntry{Status: csi.VolumeHealthErrorType_DEGRADED, Reason: "MountWasLost", Message: m.Trouble})
+			&csi.VolumeHealth_VolumeHealthEntry{Status: csi.VolumeHealthErrorType_DEGRADED, Reason: lostReason, Message: m.Trouble})
 	}
 	return &csi.NodeGetVolumeHealthResponse{VolumeHealth: health}, nil
 }

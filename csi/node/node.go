@@ -1,6 +1,6 @@
 // Package node is the plugin on each node of Kubernetes. It mounts the volumes of that node's pods, all in one process.
 //
-// It keeps no list of its own: internal/mounthost knows the staged volumes, and the kernel knows where they are published.
+// internal/mounthost knows the staged volumes, and the kernel knows where they are published.
 package node
 
 import (
@@ -19,6 +19,7 @@ import (
 	"dfs/csi/kube"
 	"dfs/csi/plugin"
 	"dfs/internal/mounthost"
+	"dfs/internal/mountinfo"
 )
 
 // handOverTimeout is how long the plugin writes back at its end. The pod's grace period must be longer.
@@ -56,6 +57,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	all.Go(func() { keys.run(ctx) })
 	s := &service{cfg: &cfg, keys: keys, logger: cfg.Host.Logger}
+	s.pods = podNames{dir: filepath.Join(cfg.StateDir, "pods"), kube: cfg.Kube}
 	s.groups = groups{base: ctx, all: &all, dial: s.dialAside, logger: s.logger}
 	cfg.Host.Keeper, cfg.Host.Dir = KeeperSocket(cfg.StateDir), filepath.Join(cfg.StateDir, "mounts")
 	cfg.Host.Dial = func(ctx context.Context, spec mounthost.Spec, c client.Config) (*client.FS, error) {
@@ -66,7 +68,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	err = cmp.Or(cfg.Ready(), ctx.Err())
 	if err == nil {
-		err = s.serve(ctx)
+		err = s.serve(ctx, &all)
 	}
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), handOverTimeout)
 	defer stop()
@@ -77,13 +79,18 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 // serve takes the kubelet's calls from when this process has the mounts, until ctx ends.
-func (s *service) serve(ctx context.Context) error {
+func (s *service) serve(ctx context.Context, all *sync.WaitGroup) error {
 	select {
 	case <-s.host.Serving():
 	case <-ctx.Done():
 		return nil
 	}
-	s.republish()
+	table, err := mountinfo.Read()
+	if err != nil {
+		return err
+	}
+	s.pods.prune(table)
+	all.Go(func() { s.republish(ctx, table) })
 	defer s.cfg.Serving()()
 	stop, err := plugin.Serve(s.cfg.Socket(), s.logger, func(r grpc.ServiceRegistrar) {
 		csi.RegisterIdentityServer(r, s.cfg.Identity)

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
@@ -39,6 +38,9 @@ func (s *service) NodePublishVolume(ctx context.Context, req *csi.NodePublishVol
 			if err := s.groups.give(ctx, m, group, req.VolumeContext[plugin.GroupKey]); err != nil {
 				return err
 			}
+		}
+		if err := s.pods.note(resolved(req.TargetPath), req.VolumeContext); err != nil {
+			s.logger.Warn("a pod will get no event if it loses its mount", "folder", req.TargetPath, "err", err)
 		}
 		single := req.VolumeCapability.AccessMode.Mode == csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER
 		return publish(m.Mountpoint, req.TargetPath, req.Readonly, single)
@@ -125,31 +127,10 @@ func (s *service) NodeUnpublishVolume(ctx context.Context, req *csi.NodeUnpublis
 		if err := unbind(req.TargetPath); err != nil {
 			return err
 		}
+		s.pods.forget(resolved(req.TargetPath))
 		if err := os.Remove(req.TargetPath); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	})
-}
-
-// republish replaces the dead mounts in the folders of pods, after plugin and keeper have died together.
-// A container then gets its volume back at its next start. The kubelet would not publish it again.
-func (s *service) republish() {
-	table, err := mountinfo.Read()
-	if err != nil {
-		s.logger.Warn("cannot look for dead mounts of pods", "err", err)
-	}
-	pods := mountinfo.Resolve(filepath.Join(s.cfg.KubeletDir, "pods")) + "/"
-	for _, old := range table {
-		m, staged := s.host.Get(old.Source)
-		if old.Type != mountType || !staged || !strings.HasPrefix(old.Point, pods) || !strings.Contains(old.Point, "/volumes/kubernetes.io~csi/") {
-			continue
-		}
-		if now := top(table, resolved(m.Mountpoint)); now == nil || now.Device == old.Device {
-			continue
-		}
-		if err := publish(m.Mountpoint, old.Point, isReadOnly(&old), false); err != nil {
-			s.logger.Warn("a pod keeps a dead mount: delete the pod", "folder", old.Point, "err", err)
-		}
-	}
 }

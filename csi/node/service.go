@@ -34,6 +34,7 @@ type service struct {
 	host   *mounthost.Host
 	keys   *keys
 	groups groups
+	pods   podNames
 	busy   busy
 }
 

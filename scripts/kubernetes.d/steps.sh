@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154,SC2016 # work and tools are those of scripts/kubernetes-test; lines of shell are for pods
 # What must hold. The step NAME is the function step_NAME.
 
-steps=(values install modes size snapshots folder parameters users names s3 fencing handover postgres upgrade existing reinstall clean)
+steps=(values install manual modes size snapshots folder parameters users names s3 fencing handover both dead postgres upgrade existing reinstall clean)
 
 run_steps() {
   local step
@@ -61,6 +61,20 @@ step_install() {
     fails ^no kubectl auth can-i get secret/dfs-csi-token --namespace storage --as "system:serviceaccount:storage:dfs-$name"
   done
   fails ^no kubectl auth can-i get secret/dfs-master-token --namespace storage --as system:serviceaccount:storage:dfs-controller
+}
+
+# example NUMBER prints a block of YAML from the manual.
+example() { awk -v n="$1" '/^```/ { shown = /yaml/ && ++seen == n; next } shown' "$repository/docs/manual/kubernetes.md" | sed 's/busybox/shell:test/'; }
+
+step_manual() {
+  example 1 | apply
+  running writer
+  await 60 within writer 'test -s /notes/first'
+  example 2 | apply && example 3 | apply
+  { claim home ReadWriteOnce 1Gi '.storageClassName = "dfs-home"' && pod a node-1 restored,clone,home; } | apply
+  running a
+  expect 'both copies' "$(within a 'cat /restored/first /clone/first' | xargs)" 'hello hello'
+  clear_away && gone storageclass dfs-home
 }
 
 step_modes() {
@@ -127,9 +141,8 @@ step_snapshots() {
 step_folder() {
   mount_root /run/dfs
   mkdir -p /run/dfs/k8s/models && echo weights >/run/dfs/k8s/models/f
-  { jq -n '{apiVersion: "v1", kind: "PersistentVolume", metadata: {name: "models"},
-      spec: {accessModes: ["ReadWriteMany"], capacity: {storage: "1Gi"}, csi: {driver: "csi.dfs.io", volumeHandle: "/models"}}}' &&
-    claim models ReadWriteMany 1Gi '.storageClassName = "" | .volumeName = "models"' && pod a node-2 models; } | apply
+  example 4 | apply
+  { claim models ReadWriteMany 1Gi '.storageClassName = "" | .volumeName = "models"' && pod a node-2 models; } | apply
   running a
   expect 'in the pod' "$(within a 'cat /models/f; echo more >/models/g')" weights
   clear_away && gone pv models
@@ -225,6 +238,42 @@ step_handover() {
   await 60 within a 'test -s /tmp/written'
   written=$(within a 'cat /tmp/written')
   expect 'lines that were never synced' "$(within b 'md5sum </open/log')" "$(seq "$written" | md5sum)"
+  clear_away
+}
+
+# Plugin and keeper die at once. No process has the mount then.
+step_both() {
+  local pids
+  { claim lost ReadWriteOnce 1Gi && pod bereft node-2 lost '.containers[0].livenessProbe = {exec: {command: ["stat", "-f", "/lost"]}, periodSeconds: 2, timeoutSeconds: 60}'; } | apply
+  running bereft
+  within bereft 'echo synced >/lost/f; sync /lost/f /lost'
+  pids=("$(process_of node-2 'dfs-csi node')" "$(process_of node-2 'dfs-csi keeper')")
+  kill -STOP "${pids[@]}" && kill -KILL "${pids[@]}"
+  event bereft 'mounted again'
+  await 120 says '^[1-9]' field pod bereft '.status.containerStatuses[0].restartCount'
+  await 120 says '^synced$' within bereft 'cat /lost/f'
+  clear_away
+}
+
+# A node loses its network, with the controller, a master, a chunk server and a writer on it.
+step_dead() {
+  local dead next=node-1 began
+  dead=$(field --namespace storage pods --selector app.kubernetes.io/component=controller '.items[0].spec.nodeName')
+  [[ $dead != "$next" ]] || next=node-2
+  { claim moved ReadWriteOnce 1Gi && pod old "$dead" moved; } | apply
+  running old
+  within old 'echo old >/moved/log; sync /moved/log /moved'
+  ip link set "$dead" nomaster && began=$SECONDS
+  gone pod old --force --grace-period 0 2>/dev/null
+  pod new $next moved | apply
+  running new
+  echo "   the pod runs on another node after $((SECONDS - began)) s"
+  within new 'echo new >>/moved/log; sync /moved/log'
+  ip link set "$dead" master nodes
+  await 300 fails '^0$' on "$dead" grep -c globalmount /proc/mounts
+  await 300 admin status
+  all_ready
+  expect 'after the node is back' "$(within new 'echo later >>/moved/log; sync /moved/log; cat /moved/log' | xargs)" 'old new later'
   clear_away
 }
 

@@ -24,11 +24,12 @@ func controllerCommand() *cobra.Command {
 		if cfg.Identity, cfg.Token, cfg.Masters, err = flags.read(); err != nil {
 			return err
 		}
-		cfg.Socket, cfg.Logger, cfg.KeysSecret.Namespace = strings.TrimPrefix(endpoint, "unix://"), logger, os.Getenv("POD_NAMESPACE")
+		cfg.Pod = kube.Reference{Namespace: os.Getenv("POD_NAMESPACE"), Name: os.Getenv("POD_NAME")}
+		cfg.Socket, cfg.Logger, cfg.KeysSecret.Namespace = strings.TrimPrefix(endpoint, "unix://"), logger, cfg.Pod.Namespace
 		cfg.NodeAccount.Namespace, cfg.NodeAccount.Name, _ = strings.Cut(account, "/")
 		switch {
-		case cfg.KeysSecret.Namespace == "":
-			return cli.Usagef("POD_NAMESPACE must be set")
+		case cfg.Pod.Namespace == "" || cfg.Pod.Name == "":
+			return cli.Usagef("POD_NAMESPACE and POD_NAME must be set")
 		case cfg.NodeAccount.Namespace == "" || cfg.NodeAccount.Name == "":
 			return cli.Usagef("--node-account=%.80q: want NAMESPACE/NAME", account)
 		}

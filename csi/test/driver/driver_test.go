@@ -64,6 +64,8 @@ func newRig(t *testing.T) *rig {
 		Masters: r.cluster.Masters(), Token: r.token(), Kube: r.server.Client("dfs:controller", ""), Logger: r.logger,
 		KeysSecret: kube.Reference{Namespace: "dfs", Name: "keys"}, NodeAccount: kube.Reference{Namespace: "dfs", Name: "node"},
 	}
+	r.cfg.Pod = kube.Reference{Namespace: namespace, Name: "controller"}
+	r.ok(r.schedule("controller", "", ""))
 	r.startController()
 	r.ControllerClient = csi.NewControllerClient(r.connect(r.cfg.Socket))
 	return r

@@ -175,3 +175,19 @@ func TestOnlyTheNodePluginGetsACertificate(t *testing.T) {
 		})
 	}
 }
+
+func TestReplacedControllerFencesNobody(t *testing.T) {
+	r := newRig(t)
+	a, b := r.node("a"), r.node("b")
+	v := r.claim(request("data", 1<<20, nil), "ReadWriteOnce")
+	dir := a.start("old", "data", v, "")
+	r.ok(errors.Join(r.deletePod("controller"), r.deletePod("old"), r.schedule("new", "data", "b")))
+	_, err := b.mount(r.within(5*time.Second), v, "new", "", false)
+	r.refused(err, codes.FailedPrecondition, "has not admitted the node b")
+	r.prints(dir, "echo still mine >f; sync f", "")
+
+	r.ok(r.schedule("controller", "", ""))
+	dir, err = b.mount(r.ctx(), v, "new", "", false)
+	r.ok(err)
+	r.prints(dir, "cat f", "still mine")
+}
