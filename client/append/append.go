@@ -174,7 +174,7 @@ type File struct {
 	stamp   uint64        // +checklocks:a.mu — of the piece submitted last
 	mark    uint64        // +checklocks:a.mu — stamp of the last piece that the leader has committed; 0: it has none
 	marked  dfs.SessionID // +checklocks:a.mu — the session of mark
-	hurry   int           // +checklocks:a.mu — callers that wait for a commit of it
+	awaited []uint64      // +checklocks:a.mu — for each caller that waits for a commit, its last piece
 	paused  int           // +checklocks:a.mu — callers that let no Commit of it begin
 	doomed  uint64        // +checklocks:a.mu — pieces up to this fail
 	doom    error         // +checklocks:a.mu — with this
@@ -355,8 +355,7 @@ func (f *File) Last() uint64 {
 // Wait waits until all pieces up to seq are committed, or have failed and the Owner knows. ENOSPC:
 // the servers have no room now, and the appender keeps the pieces and tries again.
 func (f *File) Wait(ctx context.Context, seq uint64) error {
-	f.hasten(1)
-	defer f.hasten(-1)
+	defer f.hasten(seq)()
 	_, err := f.wait(ctx, seq, false)
 	return err
 }

@@ -145,8 +145,8 @@ func TestCommitOfAStreamWaitsForItsLastPiece(t *testing.T) {
 		due := func(states ...pieceState) bool {
 			a.mu.Lock()
 			f.pieces = nil
-			for _, s := range states {
-				f.pieces = append(f.pieces, &Piece{file: f, state: s})
+			for i, s := range states {
+				f.pieces = append(f.pieces, &Piece{file: f, state: s, seq: uint64(i + 1)})
 			}
 			a.readyLocked(f)
 			a.mu.Unlock()
@@ -166,6 +166,10 @@ func TestCommitOfAStreamWaitsForItsLastPiece(t *testing.T) {
 		}
 		if !due(ready, ready) {
 			t.Error("no Commit begins after the last piece")
+		}
+		due(ready, sent)
+		if f.hasten(2); due(ready, sent) {
+			t.Error("a Commit begins that ends no caller's wait")
 		}
 		if f.hasten(1); !due(ready, sent) {
 			t.Error("no Commit begins for a caller that waits")

@@ -109,7 +109,7 @@ func (g *gathered) add(f *File, pieces []*Piece) {
 	g.files, g.pieces, g.batch.Files = append(g.files, f), append(g.pieces, pieces), append(g.batch.Files, fc)
 	for _, p := range pieces {
 		p.state = committing
-		g.batch.Lazy = g.batch.Lazy && p.acked && f.hurry == 0
+		g.batch.Lazy = g.batch.Lazy && p.acked && len(f.awaited) == 0
 		c := p.rec.chunk
 		if g.taken[c] == 0 {
 			g.chunks = append(g.chunks, c)

@@ -108,18 +108,24 @@ func (f *File) writtenLocked(seq uint64) bool {
 	return true
 }
 
-// hasten counts callers that wait for the file's pieces to be committed.
-func (f *File) hasten(n int) {
+// hasten notes that a caller waits for the commit of the pieces up to seq, until done.
+func (f *File) hasten(seq uint64) (done func()) {
 	f.a.mu.Lock()
 	defer f.a.mu.Unlock()
-	f.hurry += n
-	if n > 0 && f.listed {
+	if f.awaited = append(f.awaited, seq); f.listed && f.writtenLocked(seq) {
 		f.a.commit.Wake()
+	}
+	return func() {
+		f.a.mu.Lock()
+		defer f.a.mu.Unlock()
+		i := slices.Index(f.awaited, seq)
+		f.awaited = slices.Delete(f.awaited, i, i+1)
 	}
 }
 
 // dueLocked starts a Commit of a file's ready pieces. It waits for lazyDelay if they are durable without, or if
-// more pieces of a stream are on their way: each Commit costs each master a sync.
+// more pieces of a stream are on their way: each Commit costs each master a sync. A caller that waits gains nothing
+// by a Commit before its last piece is on disk.
 //
 // +checklocks:a.mu
 func (a *Appender) dueLocked(f *File) {
@@ -128,7 +134,7 @@ func (a *Appender) dueLocked(f *File) {
 	if f.tracked {
 		mayWait = a.durableLocked(f, f.pieces[0].seq)
 	}
-	if f.hurry > 0 || !mayWait {
+	if !mayWait || len(f.awaited) > 0 && f.writtenLocked(slices.Min(f.awaited)) {
 		a.commit.Wake()
 		return
 	}
