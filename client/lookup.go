@@ -37,7 +37,11 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		lease = fs.NameLease(parent) // before the lookup: if it is the same afterwards, nothing was recalled meanwhile
 		at := fs.leases.now()
 		attr, err, known := fs.leases.lookup(parent, name)
-		if !known && (lease == 0 && fs.awaitTurn(ctx, parent) || fs.askMissed(ctx, parent)) {
+		lacking := parent
+		if !known && lease != 0 { // a path leads to the folder of a turn, and a plain read would cut another client's turn short
+			lacking = fs.leases.child(parent, name)
+		}
+		if !known && (lacking != 0 && fs.awaitTurn(ctx, lacking) || fs.askMissed(ctx, parent)) {
 			lease = fs.NameLease(parent)
 			attr, err, known = fs.leases.lookup(parent, name)
 		}

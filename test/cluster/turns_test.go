@@ -69,6 +69,7 @@ func handOver(t *testing.T, lag time.Duration, most float64) {
 					attr, there := u.walk(dir, fmt.Sprint(n))
 					for ; !there && !t.Failed(); attr, there = u.walk(dir, fmt.Sprint(n)) {
 						time.Sleep(timesLag / 4)
+						u.walk(dfs.RootIno, "dir") // a kernel that has not kept the folder's name
 					}
 					u.contents(attr.Ino, content(uint64(n), 3000))
 					u.save(dir, "new", content(uint64(n+1), 3000), false)
