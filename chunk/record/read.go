@@ -47,8 +47,12 @@ func Read(file io.ReaderAt, cache *Cache, p Piece, buf []byte) (Pages, error) {
 	if !ok {
 		block := blocks.Get().(*[]byte)
 		defer blocks.Put(block)
-		var err error
-		if h, err = ReadHeader(file, p.Record, *block); err != nil {
+		n, err := file.ReadAt(*block, int64(p.Record))
+		if err != nil && err != io.EOF { // the block has the bytes of an earlier read
+			return Pages{}, fmt.Errorf("%w: %w", dfs.EIO, err)
+		}
+		clear((*block)[n:])
+		if h, err = Decode((*block)[:n], p.Record); err != nil {
 			if _, hole := DecodeHole(*block, p.Record); hole || insideHole(file, p.Record, *block) {
 				return Pages{}, fmt.Errorf("record at %d is gone: %w", p.Record, dfs.ENOENT)
 			}

@@ -45,8 +45,5 @@ func (m inMemory) ReadAt(p []byte, off int64) (int, error) {
 	if err == nil && n == len(p) {
 		return n, nil
 	}
-	if len(p) > 0 {
-		p[0] = 1 // package record takes zeros for a hole, and would search for its beginning
-	}
 	return 0, io.ErrUnexpectedEOF
 }
