@@ -162,3 +162,18 @@ func TestReadAheadFollowsSequentialReadersOnly(t *testing.T) {
 		}
 	}
 }
+
+func TestReadAheadEndsWhereAnotherThreadHasBegun(t *testing.T) {
+	const each, step = 16 << 20, 1 << 20
+	var ra readAhead
+	for off := int64(0); off < each; off += step {
+		ra.advise(each+off, step, 4*aheadBytes)
+		if from, to := ra.advise(off, step, 4*aheadBytes); from < to && to > each {
+			t.Fatalf("at %d: [%d,%d)", off, from, to)
+		}
+	}
+	ra = readAhead{places: []aheadPlace{{start: each, next: 2 * each, window: step}, {next: each, upto: each, window: step}}}
+	if from, to := ra.advise(each, step, 4*aheadBytes); from >= to {
+		t.Error("a thread that reads on gets no read-ahead")
+	}
+}

@@ -13,9 +13,10 @@ import (
 
 // Bounds of reading.
 const (
-	readRestarts = 3        // a read goes in parts when the file has changed so often while the client requested its extents
-	readExtents  = 64 << 10 // a read goes in parts when it has requested so many
-	staleTries   = 3        // reads that request extents again, because their chunks are gone
+	readRestarts = 3         // a read goes in parts when the file has changed so often while the client requested its extents
+	readExtents  = 64 << 10  // a read goes in parts when it has requested so many
+	staleTries   = 3         // reads that request extents again, because their chunks are gone
+	streamBytes  = 128 << 10 // from this size on, only the kernel keeps the bytes of a read
 	serverPause  = 100 * time.Millisecond
 )
 
@@ -39,6 +40,7 @@ func (f *File) Read(ctx context.Context, p []byte, off int64) (int, error) {
 		if in.ino.InSnapshot() && f.version != 0 && attr.Change != f.version {
 			return 0, dfs.ESTALE // another snapshot has the slot of the removed one
 		}
+		f.readAhead(off, len(p)) // first, or it would fetch what later reads have got meanwhile
 		n, err := in.read(ctx, p, off, viewNow)
 		if errors.Is(err, errUncertain) {
 			continue
@@ -49,7 +51,6 @@ func (f *File) Read(ctx context.Context, p []byte, off int64) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		f.readAhead(off, n)
 		f.accessed(&attr)
 		return n, nil
 	}
@@ -130,7 +131,7 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 			continue
 		}
 		for i := range parts {
-			parts[i].Doubts, parts[i].Kept = doubts, in.fs.invalidator.Load() != nil
+			parts[i].Doubts, parts[i].Kept = doubts, n >= streamBytes && !parts[i].Packed && in.fs.invalidator.Load() != nil
 		}
 		done := func() {}
 		if len(parts) > 0 && parts[0].Packed {

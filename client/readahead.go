@@ -25,6 +25,7 @@ type readAhead struct {
 }
 
 type aheadPlace struct {
+	start  int64 // of the first read
 	next   int64 // where the next read should begin
 	window int64 // 0: the program has only jumped here
 	upto   int64 // end of what is fetched or being fetched
@@ -46,7 +47,7 @@ func (ra *readAhead) advise(off int64, n int, limit int64) (from, to int64) {
 	end := off + int64(n)
 	i := slices.IndexFunc(ra.places, func(p aheadPlace) bool { return p.continues(off) })
 	if i < 0 {
-		ra.places = slices.Insert(ra.places[:min(len(ra.places), aheadPlaces-1)], 0, aheadPlace{next: end, upto: end})
+		ra.places = slices.Insert(ra.places[:min(len(ra.places), aheadPlaces-1)], 0, aheadPlace{start: off, next: end, upto: end})
 		return 0, 0
 	}
 	p, turns := ra.places[i], int64(1)
@@ -58,6 +59,11 @@ func (ra *readAhead) advise(off int64, n int, limit int64) (from, to int64) {
 	p.next = max(p.next, end)
 	p.window = min(max(2*p.window, aheadMin, int64(n)), aheadBytes, limit/turns)
 	if from, to = max(p.upto, p.next), p.next+p.window; to-from >= p.window/2 {
+		for _, other := range ra.places { // another thread has read on from there
+			if other.window > 0 && other.start > off {
+				to = min(to, max(other.start, from))
+			}
+		}
 		p.upto = to
 	} else {
 		from, to = 0, 0 // far enough ahead

@@ -87,7 +87,13 @@ func (c *Cache) shard(k Key) *shard {
 
 // Copy copies bytes of a record from off on to dst, as many as are cached without a gap. It returns
 // how many; 0 is a miss.
-func (c *Cache) Copy(dst []byte, k Key, off int) int {
+func (c *Cache) Copy(dst []byte, k Key, off int) int { return c.read(dst, k, off, false) }
+
+// Take is Copy for a reader that keeps the bytes itself. A span goes when as many bytes are read as it has. So a stream
+// reuses a few buffers, and evicts nothing else.
+func (c *Cache) Take(dst []byte, k Key, off int) int { return c.read(dst, k, off, true) }
+
+func (c *Cache) read(dst []byte, k Key, off int, takes bool) int {
 	n := 0
 	for n < len(dst) {
 		s := c.find(k, off+n)
@@ -96,7 +102,9 @@ func (c *Cache) Copy(dst []byte, k Key, off int) int {
 		}
 		copied := copy(dst[n:], s.data[off+n-s.off:])
 		n += copied
-		s.read.Add(int64(copied))
+		if s.read.Add(int64(copied)) >= int64(len(s.data)) && takes {
+			c.evict(s)
+		}
 		c.drop(s)
 	}
 	if n > 0 {
@@ -105,6 +113,18 @@ func (c *Cache) Copy(dst []byte, k Key, off int) int {
 		c.misses.Add(1)
 	}
 	return n
+}
+
+// evict removes a span, unless another call has done so.
+func (c *Cache) evict(s *span) {
+	sh := c.shard(s.key)
+	sh.mu.Lock()
+	had := sh.remove(s)
+	sh.mu.Unlock()
+	if had {
+		c.judge(s)
+		c.drop(s)
+	}
 }
 
 // find returns a span that has the byte at off. The caller must drop it.
@@ -243,16 +263,27 @@ func (sh *shard) put(r *record, k Key, off int, data []byte) (out []*span) {
 	r.spans = slices.Insert(r.spans, i, s)
 	sh.list(s)
 	for sh.used > sh.max && sh.oldest != nil {
-		o := sh.oldest
-		sh.unlist(o)
-		ro := sh.records[o.key]
-		if i := slices.Index(ro.spans, o); i >= 0 {
-			ro.spans = slices.Delete(ro.spans, i, i+1)
-		}
-		sh.tidy(o.key)
-		out = append(out, o)
+		out = append(out, sh.oldest)
+		sh.remove(sh.oldest)
 	}
 	return out
+}
+
+// remove reports whether the shard had the span.
+//
+// +checklocks:sh.mu
+func (sh *shard) remove(s *span) bool {
+	r := sh.records[s.key]
+	if r == nil {
+		return false
+	}
+	i := slices.Index(r.spans, s)
+	if i >= 0 {
+		r.spans = slices.Delete(r.spans, i, i+1)
+		sh.unlist(s)
+		sh.tidy(s.key)
+	}
+	return i >= 0
 }
 
 // tidy removes a record without spans and flights.

@@ -136,3 +136,19 @@ func TestFetchAroundLeavesOutWhatIsThere(t *testing.T) {
 		c.End(f, 0, nil)
 	}
 }
+
+func TestSpanGoesWhenAllOfItIsTaken(t *testing.T) {
+	const half = 4096
+	freed, k, dst := 0, Key{Chunk: 1}, make([]byte, half)
+	c := New(1<<20, func([]byte) { freed++ })
+	f, _ := c.Begin(k, 0, 2*half)
+	c.End(f, 0, content(k, 0, 2*half))
+	for i, off := range []int{half, 0} {
+		if n := c.Take(dst, k, off); !bytes.Equal(dst[:n], content(k, off, half)) || freed != i {
+			t.Errorf("at %d: %d bytes, and %d buffers are free", off, n, freed)
+		}
+	}
+	if n := c.Copy(dst, k, 0); n != 0 || c.Stats().Bytes != 0 {
+		t.Errorf("the cache still has %d bytes", c.Stats().Bytes)
+	}
+}

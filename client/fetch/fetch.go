@@ -21,6 +21,7 @@ import (
 const (
 	readTimeout  = 5 * time.Second // of one server
 	smallestRead = 16 << 10        // a request to a server for fewer bytes costs the same
+	turnBytes    = 4 << 20         // of a chunk come from one copy. Its disk reads ahead, in vain at the end of each turn
 
 	thriftMost   = 4 << 20 // bytes of surplus that hits can earn
 	thriftProbes = 32      // without hits the surplus is this part of the bytes, which shows when programs use it again
@@ -74,7 +75,11 @@ func keyOf(e dfs.Extent) cache.Key { return cache.Key{Chunk: e.Chunk, Record: e.
 
 // fromCache fills the head of a part from the cache, and returns the rest.
 func (fr *Fetcher) fromCache(pt Part) Part {
-	n := fr.cache.Copy(pt.Dst, keyOf(pt.Extent.Extent), int(pt.Extent.Start))
+	read := fr.cache.Copy
+	if pt.Kept {
+		read = fr.cache.Take
+	}
+	n := read(pt.Dst, keyOf(pt.Extent.Extent), int(pt.Extent.Start))
 	fr.thrift.Earn(int64(n+n/2), thriftMost)
 	pt.Extent.Off += uint64(n)
 	pt.Extent.Start += uint32(n)
@@ -104,7 +109,7 @@ func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
 				return err
 			}
 			copy(pt.Dst, data[from-off:])
-			if pt.Kept && to-from >= keptBytes && hi-lo == to-from { // the next read finds the buffer in the processor's cache
+			if pt.Kept && hi-lo == to-from { // the next read finds the buffer in the processor's cache
 				rpc.Free(data)
 				data = nil
 			}
@@ -173,7 +178,7 @@ func (fr *Fetcher) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to i
 // fetchCopy reads from one of the copies. If the first server takes long, it also tries the others,
 // one after the other, and takes the first answer.
 func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, from, to int) (int, []byte, error) {
-	all := fr.sources(m, e.Chunk, e.Record>>20)
+	all := fr.sources(m, e.Chunk, e.Record/turnBytes)
 	if len(all) == 0 {
 		return 0, nil, fmt.Errorf("the map has no servers for chunk %s", e.Chunk)
 	}

@@ -28,8 +28,6 @@ const (
 	packedFirst = 64 << 10 // bytes of the first fetch; later ones have twice as many
 	packedMost  = 256 << 10
 	packedAhead = 4 << 20 // bytes of one PrefetchPacked
-
-	keptBytes = 128 << 10 // from this size on, the cache takes no part that the caller keeps
 )
 
 // Config is what a Fetcher needs of its client.
@@ -113,7 +111,7 @@ type Part struct {
 	Dst    []byte
 	Doubts bool // the extent may be old, so the client requests it again before it waits for a server
 	Packed bool // of a small file
-	Kept   bool // the caller has a cache of its own
+	Kept   bool // the caller has a cache of its own, so this one lets the bytes go
 	upTo   int  // the end of later parts in the same record, which are worth fetching with this one; 0: none
 }
 

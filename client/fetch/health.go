@@ -10,7 +10,7 @@ import (
 
 // Bounds for judging chunk servers.
 const (
-	hedgeMin     = 5 * time.Millisecond // a read that takes longer may also try another server
+	hedgeMin     = 5 * time.Millisecond // a read that takes longer may also try another server; twice that for each class of size
 	hedgeMax     = 500 * time.Millisecond
 	hedgeUnknown = 50 * time.Millisecond // the same as long as no server has answered
 	hedgeFactor  = 4                     // times the usual time of the fastest server
@@ -153,7 +153,7 @@ func (h *health) hedge(all []source, bytes int, now time.Time) time.Duration {
 			bound = d
 		}
 	}
-	return min(max(bound, hedgeMin), hedgeMax)
+	return min(max(bound, hedgeMin<<class), hedgeMax)
 }
 
 // mayHedge takes one of the allowed hedges, if there is one.
