@@ -33,6 +33,7 @@ type Config struct {
 	NoDirAtime bool                // reads of folders never do
 	Clock      clock.Clock         // for leases; nil: the machine's; for tests
 	Now        func() time.Time    // wall clock; nil: the machine's; for tests
+	OnLoss     func()              // called when a takeover finds writes, locks or open files lost; may be nil
 	OnSession  func(dfs.SessionID) // called with each session before it is used; may be nil
 
 	MetadataBytes int64 // bound of the cache of names, attributes and extents, about; 0 is 64 MiB
@@ -106,4 +107,10 @@ func (c *Config) complete() error {
 		return fmt.Errorf("%d bytes of cache: must not be negative", c.CacheBytes)
 	}
 	return nil
+}
+
+func (c *Config) reportLoss() {
+	if c.OnLoss != nil {
+		c.OnLoss()
+	}
 }

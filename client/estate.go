@@ -29,6 +29,7 @@ type Estate struct {
 	entries []*journal.Entry
 	whole   bool
 	files   map[dfs.Ino]*leftFile
+	settled chan struct{}
 	lost    bool // changes are lost
 
 	// The leader keeps the old session's locks for this one, in this term and until this time by Config.Clock.
@@ -56,6 +57,8 @@ func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) {
 		return nil, err
 	}
 	e := &Estate{fs: fs, session: dfs.SessionID(j.Get(journal.Session)), entries: entries, whole: whole, files: map[dfs.Ino]*leftFile{}}
+	e.settled = make(chan struct{})
+	fs.estate.Store(e)
 	e.lost = !whole || j.Get(journal.Lost) != 0
 	var changes []*journal.Entry
 	for _, x := range entries {
@@ -259,7 +262,22 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	j.Mended()
 	fs.journaled.Store(true)
 	noteSession(fs, fs.session.Load())
+	fs.estate.Store(nil)
+	close(e.settled)
 	return nil
+}
+
+// await waits until the client has the bytes of the last process, or has stopped. The estate may be nil.
+func (e *Estate) await() error {
+	if e == nil {
+		return nil
+	}
+	select {
+	case <-e.settled:
+		return nil
+	case <-e.fs.ctx.Done():
+		return context.Cause(e.fs.ctx)
+	}
 }
 
 // judge corrects what the takeover state says of open files: it takes all unsynced bytes and all locks for lost.

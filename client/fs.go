@@ -44,11 +44,12 @@ type FS struct {
 
 	cluster     atomic.Pointer[dfs.ClusterMap] // nil before the first
 	session     atomic.Pointer[session]
-	root        atomic.Uint64 // see Root; 0: the root of the file system
-	top         atomic.Uint64 // see ServeOnly
-	metadata    atomic.Int64  // the present bound of Config.MetadataBytes: see shareMetadata
-	journaled   atomic.Bool   // Config.Journal is this client's: see Estate
-	topSnapshot atomic.Uint64 // the number of the snapshot that top is in; 0: not known yet
+	root        atomic.Uint64          // see Root; 0: the root of the file system
+	top         atomic.Uint64          // see ServeOnly
+	metadata    atomic.Int64           // the present bound of Config.MetadataBytes: see shareMetadata
+	estate      atomic.Pointer[Estate] // that is not settled yet
+	journaled   atomic.Bool            // Config.Journal is this client's: see Estate
+	topSnapshot atomic.Uint64          // the number of the snapshot that top is in; 0: not known yet
 	leases      *leases
 	changes     *changeQueue
 	atimes      atimes

@@ -26,6 +26,9 @@ func (fs *FS) Rules() dfs.Rules { return dfs.Rules(fs.ruleBits.Load()) }
 
 // answerFlushAll sends the leader all changes and bytes, and says so. It does not answer if that fails.
 func (fs *FS) answerFlushAll(number uint64) {
+	if fs.estate.Load().await() != nil {
+		return
+	}
 	if err := fs.WriteBack(fs.ctx); err != nil {
 		if fs.ctx.Err() == nil {
 			fs.cfg.Logger.Warn("cannot write everything back for the leader", "err", err)

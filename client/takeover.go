@@ -91,6 +91,7 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 		}
 		if lost {
 			in.loseWrites(dfs.EIO)
+			fs.cfg.reportLoss()
 		}
 	}
 }
@@ -161,6 +162,7 @@ const takeOverPoll = 5 * time.Millisecond
 // does the next change, as after the end of a session.
 func (fs *FS) LostChanges() {
 	fs.cfg.Logger.Error("unsynced changes of names and attributes are lost: the next fsync fails, and so does the next change")
+	fs.cfg.reportLoss()
 	fs.changes.noteLoss(0)
 	fs.changes.mu.Lock()
 	defer fs.changes.mu.Unlock()

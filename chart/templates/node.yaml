@@ -17,6 +17,9 @@ spec:
           securityContext: {privileged: true}
           command:
             - dfs-csi
+            - respawn
+            - --
+            - dfs-csi
             - node
             - --driver={{ .Values.driver }}
             - {{ printf "--masters=%s" (include "dfs.masters" .) | quote }}

@@ -68,11 +68,3 @@ func size(r *csi.CapacityRange) (uint64, error) {
 	}
 	return uint64(cmp.Or(least, most, bytesDefault)), nil
 }
-
-// onlyRead reports whether no pod will write to a volume.
-func onlyRead(all []*csi.VolumeCapability) bool {
-	return !slices.ContainsFunc(all, func(c *csi.VolumeCapability) bool {
-		mode := c.AccessMode.Mode
-		return mode != csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY && mode != csi.VolumeCapability_AccessMode_SINGLE_NODE_READER_ONLY
-	})
-}

@@ -53,7 +53,7 @@ func (s *service) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest
 	}
 	create.Name = req.Name
 	create.SourceVolume, create.SourceSnapshot = req.VolumeContentSource.GetVolume().GetVolumeId(), req.VolumeContentSource.GetSnapshot().GetSnapshotId()
-	create.View = create.SourceSnapshot != "" && onlyRead(req.VolumeCapabilities)
+	create.View = create.SourceSnapshot != "" && plugin.OnlyRead(req.VolumeCapabilities...)
 	if req.VolumeContentSource != nil && create.SourceVolume == "" && create.SourceSnapshot == "" {
 		return nil, plugin.Invalid("the source names neither a volume nor a snapshot")
 	}
@@ -126,7 +126,7 @@ func (s *service) ValidateVolumeCapabilities(ctx context.Context, req *csi.Valid
 	if err := plugin.CheckCapabilities(req.VolumeCapabilities...); err != nil {
 		return &csi.ValidateVolumeCapabilitiesResponse{Message: status.Convert(err).Message()}, nil
 	}
-	if v.View && !onlyRead(req.VolumeCapabilities) {
+	if v.View && !plugin.OnlyRead(req.VolumeCapabilities...) {
 		return &csi.ValidateVolumeCapabilitiesResponse{Message: "the volume shows a snapshot, so it is read-only"}, nil
 	}
 	return &csi.ValidateVolumeCapabilitiesResponse{Confirmed: &csi.ValidateVolumeCapabilitiesResponse_Confirmed{

@@ -157,10 +157,13 @@ func groupMode(a dfs.Attr) uint32 {
 func hasGroup(a dfs.Attr, gid uint32) bool { return a.GID == gid && a.Mode == groupMode(a) }
 
 func setGroup(ctx context.Context, fs *client.FS, a dfs.Attr, gid uint32) error {
-	if hasGroup(a, gid) || a.Type() == unix.S_IFLNK {
+	if hasGroup(a, gid) {
 		return nil
 	}
-	mode := groupMode(a) &^ unix.S_IFMT
-	_, err := fs.SetAttr(ctx, dfs.Cred{}, a.Ino, client.SetAttr{GID: &gid, Mode: &mode})
+	set := client.SetAttr{GID: &gid}
+	if a.Type() != unix.S_IFLNK {
+		set.Mode = new(groupMode(a) &^ unix.S_IFMT)
+	}
+	_, err := fs.SetAttr(ctx, dfs.Cred{}, a.Ino, set)
 	return err
 }

@@ -12,10 +12,7 @@ import (
 	"dfs/internal/mountinfo"
 )
 
-const (
-	podInfo    = "csi.storage.k8s.io/pod." // the kubelet adds such attributes
-	lostReason = "MountWasLost"
-)
+const podInfo = "csi.storage.k8s.io/pod." // the kubelet adds such attributes
 
 // podNames remembers whose folders the plugin has mounted, so that a later plugin can put events on those pods.
 // The path of such a folder has no name, and the plugin may not list pods.

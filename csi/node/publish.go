@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
@@ -34,7 +35,9 @@ func (s *service) NodePublishVolume(ctx context.Context, req *csi.NodePublishVol
 		if err != nil {
 			return err
 		}
-		if group := req.VolumeCapability.GetMount().GetVolumeMountGroup(); group != "" && !req.Readonly {
+		// The admission lets a node write if one of its PersistentVolumes with this handle does.
+		readOnly := req.Readonly || strings.HasPrefix(req.VolumeId, "/") && plugin.OnlyRead(req.VolumeCapability)
+		if group := req.VolumeCapability.GetMount().GetVolumeMountGroup(); group != "" && !readOnly {
 			if err := s.groups.give(ctx, m, group, req.VolumeContext[plugin.GroupKey]); err != nil {
 				return err
 			}
@@ -43,7 +46,7 @@ func (s *service) NodePublishVolume(ctx context.Context, req *csi.NodePublishVol
 			s.logger.Warn("a pod will get no event if it loses its mount", "folder", req.TargetPath, "err", err)
 		}
 		single := req.VolumeCapability.AccessMode.Mode == csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER
-		return publish(m.Mountpoint, req.TargetPath, req.Readonly, single)
+		return publish(m.Mountpoint, req.TargetPath, readOnly, single)
 	})
 }
 

@@ -13,9 +13,17 @@ import (
 
 const republishAgain = time.Second
 
+// Events on pods.
+const (
+	lostReason  = "MountWasLost"
+	lateReason  = "LateTakeover"
+	lateMessage = "the plugin of this node was away for too long, so a volume has lost locks, unsynced writes or open files without a name. " +
+		"The programs that had them get errors: restart them. Synced data is safe"
+)
+
 // republish replaces the dead mounts in the folders of pods, after plugin and keeper have died together.
 // A container then gets its volume back at its next start. The kubelet would not publish it again.
-// The host mounts a volume only when the masters answer, so republish waits for each.
+// The host mounts a volume only when the masters answer, so republish waits for each. It also reports losses of a takeover.
 func (s *service) republish(ctx context.Context, found []mountinfo.Mount) {
 	pods := mountinfo.Resolve(filepath.Join(s.cfg.KubeletDir, "pods")) + "/"
 	found = slices.DeleteFunc(found, func(m mountinfo.Mount) bool {
@@ -29,6 +37,9 @@ func (s *service) republish(ctx context.Context, found []mountinfo.Mount) {
 			}
 			if staged && m.Trouble != "" {
 				s.replace(ctx, old, m.Mountpoint, m.Trouble)
+			}
+			if m.Lossy {
+				s.tell(ctx, old, lateReason, lateMessage)
 			}
 			return true
 		})
@@ -50,8 +61,12 @@ func (s *service) replace(ctx context.Context, old mountinfo.Mount, staged, why 
 		s.logger.Warn("a pod keeps a dead mount: delete the pod", "folder", old.Point, "err", err)
 	}
 	if dead {
-		if err := s.pods.warn(ctx, old.Point, lostReason, why); err != nil {
-			s.logger.Warn("cannot tell a pod that it has lost its mount", "folder", old.Point, "err", err)
-		}
+		s.tell(ctx, old, lostReason, why)
+	}
+}
+
+func (s *service) tell(ctx context.Context, at mountinfo.Mount, reason, message string) {
+	if err := s.pods.warn(ctx, at.Point, reason, message); err != nil {
+		s.logger.Warn("cannot put an event on a pod", "folder", at.Point, "reason", reason, "err", err)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -141,6 +142,10 @@ func (s *service) stage(ctx context.Context, volume, path string, c *csi.VolumeC
 
 func (s *service) mount(ctx context.Context, spec mounthost.Spec) (mounthost.Mounted, error) {
 	if m, is := s.host.Get(spec.ID); is && m.FS != nil {
+		if !slices.Equal(m.Options, spec.Options) { // the kubelet stages all PersistentVolumes with one handle once
+			return m, status.Errorf(codes.AlreadyExists, "this node has the volume with the mountOptions %q, not %q: end its pods here first. "+
+				"Give each PersistentVolume of one folder its own volumeHandle, such as /models#team-a", m.Options, spec.Options)
+		}
 		return m, s.admitted(ctx, spec.ID)
 	}
 	if err := os.MkdirAll(spec.Mountpoint, 0o750); err != nil {

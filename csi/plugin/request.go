@@ -3,10 +3,13 @@ package plugin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
+
+	"dfs/internal/mounthost"
 )
 
 // Need returns an error if a field of a request is empty.
@@ -28,6 +31,9 @@ func CheckCapabilities(all ...*csi.VolumeCapability) error {
 			return Invalid("dfs is a file system, and has no block devices: set volumeMode to Filesystem")
 		case c.GetMount() == nil || c.GetAccessMode().GetMode() == csi.VolumeCapability_AccessMode_UNKNOWN:
 			return Invalid("the request lacks an access type or an access mode")
+		}
+		if err := (mounthost.Spec{Options: c.GetMount().MountFlags}).Check(); err != nil {
+			return Invalid("mountOptions: %v", err)
 		}
 	}
 	return nil
@@ -54,4 +60,12 @@ func Bound(ctx context.Context, most time.Duration) (context.Context, context.Ca
 		most = min(most, time.Until(deadline)*4/5)
 	}
 	return context.WithTimeout(ctx, most)
+}
+
+// OnlyRead reports whether no pod may write to a volume in any of these ways to use it.
+func OnlyRead(all ...*csi.VolumeCapability) bool {
+	return !slices.ContainsFunc(all, func(c *csi.VolumeCapability) bool {
+		mode := c.AccessMode.Mode
+		return mode != csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY && mode != csi.VolumeCapability_AccessMode_SINGLE_NODE_READER_ONLY
+	})
 }

@@ -43,6 +43,7 @@ type Mounted struct {
 	Spec
 	FS      *client.FS // nil while the host cannot take the mount over: Trouble says why
 	Trouble string     // empty: there is none
+	Lossy   bool       // this host took it over too late to save all unsynced writes, locks and open files
 }
 
 // Errors of Mount and Unmount.

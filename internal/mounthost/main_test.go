@@ -41,7 +41,7 @@ type (
 	answer struct {
 		Pid          int
 		Err, Trouble string
-		Has          bool
+		Has, Lossy   bool
 	}
 )
 
@@ -143,6 +143,6 @@ func (o order) carryOut(ctx context.Context, h *Host) (a answer) {
 		a.Err = strings.TrimSpace(err.Error())
 	}
 	m, has := h.Get(o.Spec.ID)
-	a.Has, a.Trouble = has, m.Trouble
+	a.Has, a.Trouble, a.Lossy = has, m.Trouble, m.Lossy
 	return a
 }

@@ -21,6 +21,7 @@ type mount struct {
 	client *client.FS
 	server *fuse.Server // nil: another process serves, or none
 	owned  atomic.Bool  // this process may write the state
+	lossy  atomic.Bool  // see Mounted.Lossy
 }
 
 // restAfter is shorter than for a single mount: most mounts of a host are idle, and each has its heartbeats and connections.
@@ -49,6 +50,7 @@ func (h *Host) dial(ctx context.Context, spec Spec, files supervisor.Files) (_ *
 	}
 	cfg.Host, cfg.Clock, cfg.Logger = h.machine, clock.Cheap(), h.cfg.Logger.With("mountpoint", spec.Mountpoint)
 	cfg.Shared, cfg.DirtyBytes, cfg.MetadataBytes, cfg.RestAfter = h.shared, journal.DirtyMax, h.cfg.Memory, restAfter
+	cfg.OnLoss = func() { m.lossy.Store(true) }
 	cfg.OnSession = func(id dfs.SessionID) {
 		if m.owned.Load() {
 			m.state.Session(id)

@@ -2,6 +2,7 @@ package mounthost
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -15,7 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"dfs"
+	"dfs/proto/adminpb"
 	"dfs/test/cluster"
 )
 
@@ -189,6 +193,9 @@ func TestHostThatComesLateSavesWhatNobodyHasOverwritten(t *testing.T) {
 		n.overwrite("/overtaken", "ours")
 	})
 	check(t, errors.Join(saved.Sync(), holds(a+"/saved", []byte("mine")), holds(a+"/overtaken", []byte("ours"))))
+	if !n.host.do("get", n.spec("a")).Lossy {
+		t.Error("the host reports no loss")
+	}
 	n.upgrade(syscall.SIGTERM) // the next process must report it too
 	if err := overtaken.Sync(); !committed && !errors.Is(err, syscall.EIO) {
 		t.Errorf("fsync hides lost bytes: %v", err)
@@ -196,6 +203,29 @@ func TestHostThatComesLateSavesWhatNobodyHasOverwritten(t *testing.T) {
 	check(t, overtaken.Sync())
 	if _, err := locked.WriteString("x"); !errors.Is(err, syscall.EIO) {
 		t.Errorf("a write under a lock that ended with its session: %v", err)
+	}
+}
+
+func TestSnapshotWaitsForTheBytesOfAKilledHost(t *testing.T) {
+	n := startNode(t, cluster.Options{}, role{})
+	a := n.mount("a")
+	f := open(t, a+"/f", 0)
+	check(t, f.Sync())
+	_, err := f.WriteString("unsynced")
+	check(t, err)
+	made := make(chan error, 1)
+	n.restart(syscall.SIGKILL, func() {
+		go func() {
+			made <- n.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := adminpb.NewAdminClient(conn).CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: "s"})
+				return err
+			})
+		}()
+		time.Sleep(200 * time.Millisecond) // a snapshot that begins later must have the bytes too
+	})
+	check(t, errors.Join(<-made, holds(a+"/.dfs-snapshots/s/f", []byte("unsynced"))))
+	if n.host.do("get", n.spec("a")).Lossy {
+		t.Error("the host reports a loss")
 	}
 }
 

@@ -73,7 +73,7 @@ func (v *volume) mounted() (Mounted, bool) {
 	m := Mounted{Spec: v.Spec, Trouble: v.rec.Trouble}
 	switch {
 	case v.serving != nil:
-		m.FS = v.serving.client
+		m.FS, m.Lossy = v.serving.client, v.serving.lossy.Load()
 	case v.failure != nil:
 		m.Trouble = "programs wait, because the mount cannot be taken over yet: " + v.failure.Error()
 	default:

@@ -18,6 +18,7 @@ func (t *Table) Inherit(from, heir dfs.SessionID, folders []dfs.Ino) bool {
 	if old == nil || s == nil {
 		return false
 	}
+	old.heir = heir
 	for _, ino := range folders {
 		if old.leases[ino] != nil {
 			t.grantSharedLocked(s, ino)

@@ -68,17 +68,23 @@ func (t *Table) Flush(ctx context.Context, c *Cut) (late []dfs.SessionID) {
 	var asked []flushing
 	for _, s := range t.sessions {
 		if s.state == sessionAttached && c.sees(s) {
-			asked = append(asked, flushing{s, t.askFlushLocked(s, number)})
+			asked = append(asked, flushing{s, number, t.askFlushLocked(s, number)})
 		}
 	}
 	// All must answer, so it is enough to watch one at a time.
-	for _, f := range asked {
-		for t.looks++; !f.done(number); t.looks++ {
+	for ; len(asked) > 0; asked = asked[1:] {
+		f := asked[0]
+		for t.looks++; !f.done(); t.looks++ {
 			if ctx.Err() != nil {
 				late = append(late, f.id)
 				break
 			}
 			_ = t.returned.Wait(ctx, &t.mu)
+		}
+		// The heir may have the bytes of a session that has ended without an answer.
+		if heir := t.attachedLocked(f.heir); heir != nil && f.state != sessionAttached && f.all.flushed < f.number {
+			t.flushes++
+			asked = append(asked, flushing{heir, t.flushes, t.askFlushLocked(heir, t.flushes)})
 		}
 	}
 	return late
@@ -87,18 +93,19 @@ func (t *Table) Flush(ctx context.Context, c *Cut) (late []dfs.SessionID) {
 // flushing is a session that was asked to flush.
 type flushing struct {
 	*session
+	number   uint64
 	recalled map[dfs.Ino]*lease // of an older client
 }
 
 // done reports whether the session has answered, or has ended. The caller holds Table.mu.
-func (f flushing) done(number uint64) bool {
+func (f flushing) done() bool {
 	for ino, h := range f.recalled {
 		if f.leases[ino] == h && !h.recalled.IsZero() {
 			break
 		}
 		delete(f.recalled, ino)
 	}
-	return f.state != sessionAttached || len(f.recalled) == 0 && f.all.flushed >= number
+	return f.state != sessionAttached || len(f.recalled) == 0 && f.all.flushed >= f.number
 }
 
 // askFlushLocked asks one session to flush. It returns the leases that it has recalled for that.

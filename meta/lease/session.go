@@ -48,8 +48,9 @@ type session struct {
 	wake        wait.Kick          // there are recalls to send
 	all         sessionRecalls
 	grants      map[dfs.Account]*grant
-	features    uint32  // of its client: see metapb.Feature
-	top         dfs.Ino // its programs reach only what is below this folder; 0: all
+	features    uint32        // of its client: see metapb.Feature
+	heir        dfs.SessionID // of the process that has taken its mount over
+	top         dfs.Ino       // its programs reach only what is below this folder; 0: all
 
 	reader  bool   // it has changed nothing in memory under the leases of the last leader
 	intents bool   // it may have acknowledged an fsync that only chunk servers know of: see meta.Session

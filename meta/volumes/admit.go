@@ -130,10 +130,19 @@ func (l *Leader) holdSubject(ctx context.Context, volume string) (top dfs.Ino, s
 	return top, uint64(top), unlock, err
 }
 
-// areaAt finds a folder below that of the caller, and makes it an area.
+// areaAt finds a folder below that of the caller, and makes it an area. The last "#" begins a label, so that one node can
+// have several admissions to a folder.
 func (l *Leader) areaAt(ctx context.Context, text string) (dfs.Ino, error) {
+	if i := strings.LastIndexByte(text, '#'); i >= 0 {
+		text = text[:i]
+	}
 	if slices.Contains(strings.Split(text, "/"), "..") {
 		return 0, invalid(`%.200q: a path cannot have "..": it begins at the folder of the driver`, text)
+	}
+	if first, _, deeper := strings.Cut(path.Clean(text)[1:], "/"); deeper { // it would pass the fence of that volume
+		if x, err := l.volume(ctx, keyOf(folderOf(ctx), first)); err != nil || x != nil {
+			return 0, cmp.Or(err, invalid("%.200q lies in the volume of a claim: use that claim, with subPath", text))
+		}
 	}
 	at := dfs.Attr{Ino: folderOf(ctx)}
 	for name := range strings.FieldsFuncSeq(path.Clean(text), func(r rune) bool { return r == '/' }) {

@@ -75,7 +75,7 @@ figure_memory() {
   for n in "$dir"/mnt*; do echo >"$n/${n##*/}"; done
   sleep 60
   mapfile -t mounts < <(pgrep --full '^weed -logtostderr mount')
-  ours=$(kib Rss "$(process_of node-1 'dfs-csi node')" "$(process_of node-1 'dfs-csi keeper')") theirs=$(($(kib Pss "${mounts[@]}") * 10))
+  ours=$(kib Rss "$(process_of node-1 'dfs-csi node')" "$(process_of node-1 'dfs-csi keeper')" "$(process_of node-1 'dfs-csi respawn')") theirs=$(($(kib Pss "${mounts[@]}") * 10))
   echo "100 idle volumes: $((ours / 1024)) MiB in plugin and keeper (Rss); 100 of weed mount $(seaweedfs_version): $((theirs / 1024)) MiB (10 times the Pss of 10); ratio $(ratio "$ours" "$theirs")"
   echo "pause at an upgrade with 100 volumes: $(longest_pause idle /idle-100 upgrade_plugin) ms"
   umount "$dir"/mnt*

@@ -3,6 +3,7 @@
 # machine. Each node has its own again, within these. So the end of one process ends everything, and all mounts.
 
 control=192.0.2.1 services=198.51.100 pods=203.0.113
+export CONTAINERD_SUPPRESS_DEPRECATION_WARNINGS=1
 address_of() { echo "192.0.2.1${1#node-}"; }
 node_names() { seq -f 'node-%g' "$(cat "$work/nodes")"; }
 

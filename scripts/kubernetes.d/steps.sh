@@ -322,6 +322,8 @@ twenty_blows() {
       pid=$(process_of node-1 "$command")
       case $blow in
         upgrade:*) upgrade_plugin ;;
+        kill:node) # in turn the process, and its whole container
+          if ((round % 2)); then kill -KILL "$pid"; else kill -KILL "$pid" "$(process_of node-1 'dfs-csi respawn')"; fi ;;
         kill:*) kill -KILL "$pid" ;;
         delete:*) ours delete pod --wait=false "$(pod_of "$part" node-1)" >/dev/null ;;
       esac

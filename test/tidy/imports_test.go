@@ -76,7 +76,7 @@ var table = []row{
 	{"s3/gateway", ". s3/policy object client client/files client/objects rpc proto/metapb internal/activity internal/wait"},
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
 	{"csi/kube", "internal/wait"},
-	{"csi/plugin", ""},
+	{"csi/plugin", "internal/mounthost"},
 	{"csi/test/*", "csi/kube internal/wait"},
 	{"csi/controller", "auth csi/kube csi/plugin rpc proto/* internal/adminclient internal/input internal/wait"},
 	{"csi/node", ". auth client csi/kube csi/plugin internal/disk internal/mounthost internal/mountinfo internal/wait"},

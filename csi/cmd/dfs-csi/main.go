@@ -36,7 +36,7 @@ Each flag is also a variable of the environment: --state-dir is DFS_STATE_DIR.`
 
 func newCommand() *cobra.Command {
 	root := &cobra.Command{Use: "dfs-csi", Short: "Run the driver for Kubernetes", Long: long, Version: cli.Version()}
-	return cli.Documented(cli.Group(root, append(cluster.Commands(), controllerCommand(), nodeCommand(), keeperCommand(), probeCommand())...))
+	return cli.Documented(cli.Group(root, append(cluster.Commands(), controllerCommand(), nodeCommand(), keeperCommand(), respawnCommand(), probeCommand())...))
 }
 
 // daemon returns a command that runs until a signal ends it.

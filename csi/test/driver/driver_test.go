@@ -154,12 +154,16 @@ type machine struct {
 	csi.NodeClient
 	*rig
 	cfg node.Config
+
+	// Of the next mounts.
+	mode    csi.VolumeCapability_AccessMode_Mode
+	options []string
 }
 
 func (r *rig) node(name string) *machine {
 	dir := filepath.Join(r.dir, name)
 	r.ok(os.Mkdir(dir, 0o700))
-	m := &machine{rig: r, cfg: node.Config{
+	m := &machine{rig: r, mode: csi.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER, cfg: node.Config{
 		Identity: r.cfg.Identity, Node: name, Masters: r.cluster.Masters(), KubeletDir: dir, StateDir: dir,
 		Kube: r.server.Client("dfs:node", name), Host: mounthost.Config{Logger: r.logger.With("node", name)},
 		Ready: func() error { return nil }, Serving: func() func() { return func() {} },
@@ -231,7 +235,8 @@ func (r *rig) claim(req *csi.CreateVolumeRequest, mode string) *csi.Volume {
 // mount does what the kubelet does for a pod, and returns the pod's folder. The volume is unmounted at the end of the test.
 func (m *machine) mount(ctx context.Context, v *csi.Volume, pod, group string, readOnly bool) (string, error) {
 	staged, target := filepath.Join(m.cfg.KubeletDir, "staged", fmt.Sprintf("%x", v.VolumeId)), filepath.Join(m.cfg.KubeletDir, "pods", pod)
-	c := capability(csi.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER, group)
+	c := capability(m.mode, group)
+	c.GetMount().MountFlags = m.options
 	if _, err := m.NodeStageVolume(ctx, &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: staged, VolumeCapability: c}); err != nil {
 		return "", err
 	}

@@ -110,12 +110,12 @@ func TestOldNodeIsFencedBeforeTheNewOneWrites(t *testing.T) {
 func TestGroupOfAPodChangesOnlyTheTopUnlessTheClassAsks(t *testing.T) {
 	r := newRig(t)
 	a := r.node("a")
-	for scope, want := range map[string]string{"top": "2000 0 700 0 600", " Tree": "2000 2000 2770 2000 660"} {
+	for scope, want := range map[string]string{"top": "2000 0 700 0 600 0 777", " Tree": "2000 2000 2770 2000 660 2000 777"} {
 		name := strings.TrimSpace(scope)
 		v := r.claim(request(name, 1<<20, map[string]string{"FSGroup": scope}), "ReadWriteMany")
 		r.prints(a.start("root-"+name, name, v, ""), "umask 77; mkdir d; touch d/f; ln -s /etc/passwd d/link", "")
 		dir := a.start("user-"+name, name, v, "2000")
-		r.prints(dir, "stat -c %g .; stat -c '%g %a' d d/f", want)
+		r.prints(dir, "stat -c %g .; stat -c '%g %a' d d/f d/link", want)
 		r.prints(dir, "setpriv --reuid 1000 --regid 1000 --groups 2000 touch mine; stat -c '%u %g' mine", "1000 2000")
 	}
 }
@@ -144,9 +144,13 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 		_, err := r.CreateVolume(r.ctx(), request("wrong", 1<<20, map[string]string{key: value}))
 		r.refused(err, codes.InvalidArgument, key)
 	}
+	nfs := request("nfs", 1<<20, nil)
+	nfs.VolumeCapabilities[0].GetMount().MountFlags = []string{"nfsvers=4"}
+	_, err := r.CreateVolume(r.ctx(), nfs)
+	r.refused(err, codes.InvalidArgument, "mountOptions")
 	block := request("block", 1<<20, nil)
 	block.VolumeCapabilities[0].AccessType = &csi.VolumeCapability_Block{Block: &csi.VolumeCapability_BlockVolume{}}
-	_, err := r.CreateVolume(r.ctx(), block)
+	_, err = r.CreateVolume(r.ctx(), block)
 	r.refused(err, codes.InvalidArgument, "volumeMode")
 	if left, err := r.ListVolumes(r.ctx(), &csi.ListVolumesRequest{}); err != nil || len(left.Entries) > 0 {
 		t.Errorf("refused claims have left %v (%v)", left, err)
@@ -190,4 +194,27 @@ func TestReplacedControllerFencesNobody(t *testing.T) {
 	dir, err = b.mount(r.ctx(), v, "new", "", false)
 	r.ok(err)
 	r.prints(dir, "cat f", "still mine")
+}
+
+func TestVolumesOfOneFolderKeepTheirOwnRights(t *testing.T) {
+	r := newRig(t)
+	a, fs, v := r.node("a"), r.cluster.Client(), &csi.Volume{VolumeId: "/models"}
+	_, err := fs.MkdirAll(t.Context(), dfs.Cred{}, "/k8s/models", 0o755)
+	r.ok(errors.Join(err, r.bind("write", "/models", "ReadWriteMany"), r.bind("read", "/models#team", "ReadOnlyMany")))
+	r.prints(a.start("writer", "write", v, ""), "echo weights >f", "")
+	labelled := a.start("reader", "read", &csi.Volume{VolumeId: "/models#team"}, "")
+	r.prints(labelled, "cat f", "weights")
+	r.fails(labelled, "touch g", "Read-only")
+
+	a.mode = csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
+	same, err := a.mount(r.ctx(), v, "same-handle", "", false)
+	r.ok(err)
+	r.fails(same, "touch g", "Read-only")
+	a.options = []string{"root-squash"}
+	_, err = a.mount(r.ctx(), v, "squashed", "", false)
+	r.refused(err, codes.AlreadyExists, "its own volumeHandle")
+
+	r.claim(request("data", 1<<20, nil), "ReadWriteOnce")
+	r.ok(errors.Join(r.bind("inner", "/data/x", "ReadWriteMany"), r.schedule("inner", "inner", "a")))
+	r.awaitEvent("inner", "lies in the volume of a claim")
 }
