@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -38,6 +39,7 @@ const (
 type backups struct {
 	mu       turn.Mutex           // held while one is written
 	verified map[string]time.Time // when each piece of the last copy was written or read, by its hash
+	damaged  atomic.Bool          // a read has found damage since the last copy
 }
 
 // backupName returns the name of a backup's file. Names sort by time.
@@ -122,6 +124,8 @@ func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
 		return err
 	}
 	s.sweepPieces(shelf, nil)
+	s.backups.verified = nil
+	s.backups.damaged.Store(false)
 	return in.SendAndClose(&chunkpb.PutBackupReply{})
 }
 
@@ -206,6 +210,9 @@ func (s *Server) Backups(_ context.Context, req *chunkpb.BackupsRequest) (*chunk
 					continue // it was removed meanwhile
 				}
 				b.Bytes = uint64(info.Size)
+				if name == names[len(names)-1] { // the leader asks only whether the newest one is whole
+					b.Damaged = s.backups.damaged.Load() || pieces.Shelf{FS: d, Dir: filepath.Join(dir, backupsDir)}.Lacks(name)
+				}
 				out.Backups = append(out.Backups, b)
 			}
 		}
@@ -240,6 +247,10 @@ func (s *Server) GetBackup(req *chunkpb.GetBackupRequest, out chunkpb.Chunk_GetB
 			return err
 		}
 		err = pieces.Shelf{FS: d, Dir: filepath.Join(dir, backupsDir)}.Stream(partsOut{out}, req.Name)
+		if errors.Is(err, pieces.ErrDamaged) {
+			s.logger.Warn("a copy of the metadata is damaged: the next copy mends its pieces", "copy", req.Name, "err", err)
+			s.backups.damaged.Store(true)
+		}
 		if errors.Is(err, pieces.ErrNoList) {
 			_, err = io.CopyBuffer(partsOut{out}, io.NewSectionReader(f, 0, math.MaxInt64), make([]byte, backupPartBytes))
 		}

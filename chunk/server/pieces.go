@@ -46,6 +46,9 @@ func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
 	}
 	s.sweepPieces(shelf, list.Pieces)
 	known, trusted := s.backups.verified, trustOf(list.Pieces)
+	if s.backups.damaged.Load() {
+		known = nil
+	}
 	s.backups.verified = map[string]time.Time{}
 	_, room := s.store.Usage()
 	for i, p := range list.Pieces {
@@ -72,6 +75,7 @@ func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
 	if err := shelf.PutList(backupName(first.Info), list); err != nil {
 		return err
 	}
+	s.backups.damaged.Store(false)
 	defer s.sweepPieces(shelf, nil)
 	return s.pruneBackups(shelf.FS, shelf.Dir, backupSuffix, int(first.Keep))
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math"
 	"path/filepath"
+	"slices"
 
 	"dfs/internal/disk"
 )
@@ -58,6 +59,15 @@ func (s Shelf) list(name string) (*List, error) {
 	}
 	defer f.Close()
 	return ReadList(io.NewSectionReader(f, 0, math.MaxInt64))
+}
+
+// Lacks reports whether a stored list, or one of its pieces, is missing or cut short. It reads no piece.
+func (s Shelf) Lacks(name string) bool {
+	l, err := s.list(name)
+	if err != nil {
+		return !errors.Is(err, ErrNoList)
+	}
+	return slices.ContainsFunc(l.Pieces, func(p Piece) bool { return !s.Has(p) })
 }
 
 // Sweep removes all pieces but those of some stored lists, and those that are about to get one.

@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -171,11 +172,12 @@ func copiesOn(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, server *df
 // cluster copies nothing.
 func copiesAreCurrent(ctx context.Context, pool *rpc.Pool, m *dfs.ClusterMap, at store.Position) bool {
 	current := func(b *chunkpb.BackupInfo) bool {
-		return b.Index == at.Index && b.Term == at.Term && time.Since(time.Unix(int64(b.MadeUnix), 0)) < backupRenew
+		return !b.Damaged && b.Index == at.Index && b.Term == at.Term && time.Since(time.Unix(int64(b.MadeUnix), 0)) < backupRenew
 	}
+	byName := func(a, b *chunkpb.BackupInfo) int { return cmp.Compare(a.Name, b.Name) }
 	servers := copyServers(m)
 	for i := range min(backupCopies, len(servers)) {
-		if list, err := copiesOn(ctx, pool, m, &servers[i]); err != nil || !slices.ContainsFunc(list, current) {
+		if list, err := copiesOn(ctx, pool, m, &servers[i]); err != nil || len(list) == 0 || !current(slices.MaxFunc(list, byName)) {
 			return false
 		}
 	}

@@ -1596,6 +1596,7 @@ type BackupInfo struct {
 	MadeUnix      uint64                 `protobuf:"varint,4,opt,name=made_unix,json=madeUnix,proto3" json:"made_unix,omitempty"` // seconds
 	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Name          string                 `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
+	Damaged       bool                   `protobuf:"varint,7,opt,name=damaged,proto3" json:"damaged,omitempty"` // a piece is missing, or a read has found one damaged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1670,6 +1671,13 @@ func (x *BackupInfo) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *BackupInfo) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
 }
 
 type PutBackupPart struct {
@@ -2474,7 +2482,7 @@ const file_chunk_proto_rawDesc = "" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x14\n" +
 	"\x05errno\x18\x02 \x01(\rR\x05errno\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x14\n" +
-	"\x05holes\x18\x04 \x03(\rR\x05holes\"\x97\x01\n" +
+	"\x05holes\x18\x04 \x03(\rR\x05holes\"\xb1\x01\n" +
 	"\n" +
 	"BackupInfo\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x12\n" +
@@ -2482,7 +2490,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1b\n" +
 	"\tmade_unix\x18\x04 \x01(\x04R\bmadeUnix\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x12\n" +
-	"\x04name\x18\x06 \x01(\tR\x04name\"\x8b\x01\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\x12\x18\n" +
+	"\adamaged\x18\a \x01(\bR\adamaged\"\x8b\x01\n" +
 	"\rPutBackupPart\x12,\n" +
 	"\x04info\x18\x01 \x01(\v2\x18.dfs.chunk.v1.BackupInfoR\x04info\x12\x12\n" +
 	"\x04keep\x18\x02 \x01(\rR\x04keep\x12\x12\n" +

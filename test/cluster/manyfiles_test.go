@@ -117,6 +117,17 @@ func TestFollowerCopiesOnlyWhatIsNew(t *testing.T) {
 		c.newestCopy(s)
 		is(u, "the server has found the damage", c.hasLogged("a piece of the copies of the metadata is damaged"), true)
 
+		// An idle cluster notices that pieces are gone.
+		time.Sleep(20 * time.Second)
+		stored, err = s.fs.ReadDir(dir)
+		c.ok(err)
+		for _, e := range stored {
+			c.ok(s.fs.Remove(filepath.Join(dir, e.Name)))
+		}
+		writes.Store(0)
+		time.Sleep(5 * time.Second)
+		is(u, "the server has got pieces again", writes.Load() > 1, true)
+
 		// Other masters step in for each follower.
 		for _, m := range c.masters {
 			if m != leader {
