@@ -212,7 +212,7 @@ func (d *diagnosis) servers() {
 			d.say("SERVER_DOWN", warning, "start dfs-chunk there again with its own folders", "chunk server %s at %s does not answer", x.Name, x.Addr)
 		case !x.Alive && l != nil && l.silent.TooLong(dfs.NodeID(x.Id), time.Now()):
 			d.say("SERVER_DOWN", warning, "give it the addresses of the masters with 'dfs setup addresses', or restart it with --masters; open the port of gossip", "chunk server %s at %s runs, and has not found the leader", x.Name, x.Addr)
-		case x.Alive && x.TotalBytes > 0 && x.FreeBytes == 0 && !x.DiskHung:
+		case x.Alive && x.TotalBytes > 0 && x.FreeBytes < uint64(dfs.RecordSpace(dfs.RecordBytes)) && !x.DiskHung: // a stream leaves less than a record
 			d.say("SERVER_FULL", warning, "delete files, or add servers or disks", "chunk server %s has no free space above its reserve", x.Name)
 		}
 	}
