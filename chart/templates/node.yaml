@@ -59,8 +59,9 @@ apiVersion: apps/v1
 kind: DaemonSet
 metadata: {{- include "dfs.metadata" (list . "keeper") | nindent 2 }}
 spec:
-  # An upgrade must not end a keeper together with its plugin.
-  updateStrategy: {type: OnDelete}
+  # A keeper ends only while a plugin has the mounts, and a plugin only when the next one has them.
+  # With OnDelete, helm upgrade --wait would never end.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1}}
   {{- include "dfs.pods" (list . "keeper" $node) | nindent 2 }}
       hostNetwork: true
       hostPID: true

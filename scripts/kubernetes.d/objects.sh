@@ -79,8 +79,7 @@ chart() {
 rolled_out() { kubectl --namespace "$1" rollout status --timeout 900s "${@:2}" >/dev/null; }
 
 all_ready() {
-  rolled_out storage statefulset/dfs-master daemonset/dfs-chunk deployment/dfs-controller daemonset/dfs-node
-  ours wait --for condition=Ready --timeout 300s pods --selector app.kubernetes.io/component=keeper >/dev/null
+  rolled_out storage statefulset/dfs-master daemonset/dfs-chunk deployment/dfs-controller daemonset/dfs-{node,keeper}
 }
 
 # install_own FLAGS... installs the chart with a cluster on the nodes' disks.
@@ -112,8 +111,8 @@ process_of() {
   done | grep .
 }
 
-# holds_mounts NODE COMMAND succeeds if that process has a descriptor of FUSE.
-holds_mounts() { [[ -n $(find "/proc/$(process_of "$@")/fd" -lname /dev/fuse) ]]; }
+# holds_mounts NODE COMMAND succeeds if that process has a descriptor of FUSE. Its path is gone with the pod that has opened it.
+holds_mounts() { says "^$(stat -c %t:%T /dev/fuse)$" stat -L -c %t:%T "/proc/$(process_of "$@")"/fd/*; }
 
 # upgrade_plugin replaces the node plugins, as a new image does.
 upgrade_plugin() {

@@ -343,7 +343,7 @@ upgrade_chart() {
   before=$(pgrep --exact 'dfs-master|dfs-chunk')
   count_daemons >"$work/daemons" &
   counting=$!
-  chart upgrade dfs storage --reuse-values --set-string "image.tag=$((3 - $(helm get values dfs --namespace storage --output json | jq -r .image.tag)))" >/dev/null
+  chart upgrade dfs storage --reuse-values --wait --timeout 900s --set-string "image.tag=$((3 - $(helm get values dfs --namespace storage --output json | jq -r .image.tag)))" >/dev/null
   all_ready
   kill $counting
   expect 'the fewest of six daemons' "$(sort -n "$work/daemons" | sed -n 1p)" 5
