@@ -149,9 +149,6 @@ func (ls Locks) Closed(file uint64) Locks {
 // the lock.
 const LockClosing = 500 * time.Millisecond
 
-// LockInherited is how long the leader keeps the locks of a mount free for its next process.
-const LockInherited = 5 * time.Second
-
 // lockNames is the range of inode numbers for named locks. No shard has such a number.
 const lockNames = Ino(0xffff) << 48
 

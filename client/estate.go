@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -20,7 +19,7 @@ import (
 )
 
 // Estate is what the last process of a mount has left in Config.Journal. A client with a journal calls, in this order and
-// before programs use it: OpenEstate, FS.Adopt, Estate.EndSession for each earlier session, Estate.Settle.
+// before programs use it: OpenEstate, FS.Adopt, FS.TakeOver for each earlier session, Estate.Settle.
 //
 // What cannot be saved is reported as it is without a journal.
 type Estate struct {
@@ -31,10 +30,6 @@ type Estate struct {
 	files   map[dfs.Ino]*leftFile
 	settled chan struct{}
 	lost    bool // changes are lost
-
-	// The leader keeps the old session's locks for this one, in this term and until this time by Config.Clock.
-	locksTerm  uint64
-	locksUntil int64
 }
 
 // leftFile is what the journal has of one file.
@@ -44,12 +39,13 @@ type leftFile struct {
 	written  []*journal.Entry // oldest first
 	locks    *journal.Entry   // nil: it has none
 	held     dfs.Locks
+	heir     *session // that has got the locks from the old one; nil: none has
 }
 
 // PrepareEstate does what OpenEstate and Settle would wait for, while the last process still serves. It may fail: they do it then.
 func PrepareEstate(ctx context.Context, fs *FS) { _ = announce(ctx, fs) }
 
-// OpenEstate makes this client the user of its journal, and sends the changes that the last process had queued.
+// OpenEstate makes this client the user of its journal, and sends the changes that the last process had queued. It also gets the locks.
 func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) {
 	j := fs.cfg.Journal
 	entries, whole, err := j.Begin()
@@ -82,7 +78,21 @@ func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) {
 			return nil, err
 		}
 	}
-	return e, e.sendLocks(ctx)
+	if err := e.sendLocks(ctx); err != nil {
+		return nil, err
+	}
+	var locked []dfs.Ino
+	for ino, f := range e.files {
+		if whole && len(f.held) > 0 && f.flags&fileLostLocks == 0 {
+			locked = append(locked, ino)
+		}
+	}
+	for batch := range slices.Chunk(locked, lockMoves) {
+		if err := e.moveLocks(ctx, batch); err != nil {
+			return nil, err
+		}
+	}
+	return e, nil
 }
 
 func (e *Estate) add(x *journal.Entry) {
@@ -196,14 +206,30 @@ func (e *Estate) sendLocks(ctx context.Context) error {
 	return nil
 }
 
-// EndSession is FS.TakeOver. The leader keeps the session's locks for this client.
-func (e *Estate) EndSession(ctx context.Context, id dfs.SessionID, names map[dfs.Ino][]string) error {
-	began := e.fs.cfg.Clock()
-	term, err := inherit(ctx, e.fs, id, names, id == e.session)
-	if id == e.session {
-		e.locksTerm, e.locksUntil = term, began+int64(dfs.LockInherited)
+// lockMoves is how many files one request of moveLocks has. The leader takes no more.
+const lockMoves = 8
+
+// moveLocks has the leader give the old session's locks of some files to this client.
+func (e *Estate) moveLocks(ctx context.Context, inos []dfs.Ino) error {
+	s := e.fs.session.Load()
+	req := &metapb.CloseSessionRequest{Session: uint64(e.session), Heir: uint64(s.id), HeirAcked: s.acked()}
+	for _, ino := range inos {
+		seq, err := s.begin(ctx)
+		if err != nil {
+			return err
+		}
+		defer s.end(seq)
+		req.Locks = append(req.Locks, &metapb.LockMove{Ino: uint64(ino), Seq: e.nextSeq(), HeirSeq: seq})
 	}
-	return err
+	return e.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		reply, err := metapb.NewMetaClient(conn).CloseSession(ctx, req)
+		if reply.GetMoved() {
+			for _, ino := range inos {
+				e.files[ino].heir = s
+			}
+		}
+		return err
+	})
 }
 
 // Settle sets the locks again, writes the bytes again, and ends with FS.Reopen. opens and files are those of FS.Adopt.
@@ -218,15 +244,18 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	var group errgroup.Group
 	group.SetLimit(adoptMany)
 	for ino, f := range e.files {
+		if len(f.held) == 0 {
+			continue
+		}
 		f.held = slices.DeleteFunc(f.held, func(l dfs.Lock) bool { return !open[l.File] })
 		group.Go(func() error {
-			if len(f.held) > 0 && (f.flags&fileLostLocks != 0 || !e.relock(ctx, ino, f.held)) {
+			if !e.relock(ctx, ino, f) && len(f.held) > 0 {
 				f.flags |= fileLostLocks
 			}
 			return nil
 		})
 	}
-	_ = group.Wait() // first the locks, for which the leader does not wait long
+	_ = group.Wait() // first the locks, without which the bytes are lost
 	for ino, f := range e.files {
 		group.Go(func() error {
 			err := e.rewrite(ctx, ino, f)
@@ -302,14 +331,11 @@ func (e *Estate) judge(opens []Adopted, files []*File, gone map[dfs.Ino]bool) {
 	}
 }
 
-// relock sets the locks of a file under this client's session. It reports whether no other client can have had them.
-func (e *Estate) relock(ctx context.Context, ino dfs.Ino, held dfs.Locks) bool {
-	fs, l := e.fs, e.fs.leases
-	kept := func() bool { return e.whole && l.attachedTo(e.locksTerm) && fs.cfg.Clock() < e.locksUntil }
-	if !kept() {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(e.locksUntil-fs.cfg.Clock()))
+// relock takes over the locks of a file, and ends those that no program has any more. It reports whether no other client
+// can have had them.
+func (e *Estate) relock(ctx context.Context, ino dfs.Ino, left *leftFile) bool {
+	fs, l, held := e.fs, e.fs.leases, left.held
+	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	fl := l.enterLocks(ino)
 	defer l.leaveLocks(ino, fl)
@@ -317,8 +343,11 @@ func (e *Estate) relock(ctx context.Context, ino dfs.Ino, held dfs.Locks) bool {
 		return false
 	}
 	defer fl.unlock()
-	reply, err := fs.mutate(ctx, fs.session.Load(), putLocks(ino, held))
-	ok := err == nil && reply.Replies[0].Errno == 0 && kept()
+	ok := left.heir == fs.session.Load()
+	if ok {
+		reply, err := fs.mutate(ctx, left.heir, putLocks(ino, held))
+		ok = err == nil && reply.Replies[0].Errno == 0
+	}
 	l.mu.Lock()
 	if fl.unsent = !ok; ok {
 		fl.held = held
@@ -410,6 +439,19 @@ func noteSession(fs *FS, s *session) {
 	j.Set(journal.Session, uint64(s.id))
 	j.Set(journal.NextSeq, s.next)
 	j.Set(journal.LeaseTerm, fs.leases.lastTerm.Load())
+}
+
+// SendLocks sends the locks that were set in memory, before Abandon. A new leader may not take them from the next process.
+func SendLocks(ctx context.Context, fs *FS) {
+	sent := make(chan struct{})
+	fs.wg.Go(func() {
+		defer close(sent)
+		fs.sendAllLocks()
+	})
+	select {
+	case <-sent:
+	case <-ctx.Done():
+	}
 }
 
 // Abandon stops a client without ending its session. The next process of the mount does that, when the kernel has

@@ -112,12 +112,6 @@ func (fs *FS) EndSession(ctx context.Context, id dfs.SessionID) error {
 // them. names lists them by folder. nil: they are unknown, and another client that changes such a
 // folder waits until the kernel has forgotten them.
 func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino][]string) error {
-	_, err := inherit(ctx, fs, id, names, false)
-	return err
-}
-
-// inherit is TakeOver. With locks it returns the term of the leader that keeps the session's locks for this client; 0 if none does.
-func inherit(ctx context.Context, fs *FS, id dfs.SessionID, names map[dfs.Ino][]string, locks bool) (term uint64, _ error) {
 	now := fs.cfg.Clock()
 	until := now + int64(nameTime+nameSlack)
 	if names == nil {
@@ -131,14 +125,14 @@ func inherit(ctx context.Context, fs *FS, id dfs.SessionID, names map[dfs.Ino][]
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
 	for {
-		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.leases.session(), InheritsLocks: locks}
+		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.leases.session()}
 		wait := time.Duration(until - fs.cfg.Clock())
 		if wait <= 0 || fs.leases.noLeases.Load() {
-			return 0, fs.EndSession(ctx, id)
+			return fs.EndSession(ctx, id)
 		}
 		if !fs.leases.valid() || !fs.keepsNamed.Load() {
 			if err := fs.leases.pauseFor(ctx, min(wait, takeOverPoll)); err != nil { // the client is not attached yet, or the leader does not know heirs
-				return 0, err
+				return err
 			}
 			continue
 		}
@@ -148,10 +142,10 @@ func inherit(ctx context.Context, fs *FS, id dfs.SessionID, names map[dfs.Ino][]
 			return err
 		})
 		if err != nil || !reply.NoHeir {
-			return reply.GetLocksTerm(), err
+			return err
 		}
 		if err := fs.leases.pauseFor(ctx, min(wait, takeOverPoll)); err != nil {
-			return 0, err
+			return err
 		}
 	}
 }

@@ -203,11 +203,7 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 		if fs.state.names != nil {
 			names = fs.state.names.all(fs.client.Clock())
 		}
-		inherit := fs.client.TakeOver
-		if estate != nil {
-			inherit = estate.EndSession
-		}
-		end = func(ctx context.Context, id dfs.SessionID) error { return inherit(ctx, id, names) }
+		end = func(ctx context.Context, id dfs.SessionID) error { return fs.client.TakeOver(ctx, id, names) }
 	}
 	for _, id := range fs.state.otherSessions(fs.client.Stats().Session) {
 		if err := end(ctx, id); err != nil {

@@ -92,6 +92,7 @@ func (v *volume) handOver(ctx context.Context, turns chan struct{}, heir bool) e
 		return nil
 	}
 	_ = m.writeBack(ctx) // while programs go on, so that little is left for the pause
+	m.sendLocks(ctx)
 	turn, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if heir {

@@ -95,6 +95,12 @@ func (m *mount) writeBack(ctx context.Context) error {
 	return m.client.WriteBack(ctx)
 }
 
+func (m *mount) sendLocks(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, writeBackMax)
+	defer cancel()
+	client.SendLocks(ctx, m.client)
+}
+
 // close ends the session, unless the mount was left to another process. The server must have ended.
 func (m *mount) close() (err error) {
 	if m.client != nil {

@@ -229,6 +229,26 @@ func TestSnapshotWaitsForTheBytesOfAKilledHost(t *testing.T) {
 	}
 }
 
+func TestLocksOutliveAnElectionDuringATakeover(t *testing.T) {
+	n := startNode(t, cluster.Options{Masters: 3}, role{})
+	a := n.mount("a")
+	var files []*os.File
+	for i := range 20 { // more than one request moves
+		files = append(files, open(t, fmt.Sprint(a, "/", i), 0))
+		check(t, flock(files[i], syscall.LOCK_EX))
+	}
+	n.restart(syscall.SIGTERM, func() { n.cluster.Kill(n.cluster.Leader()) })
+	b := n.mount("b")
+	for i, f := range files {
+		_, err := f.WriteString("x")
+		rival := open(t, fmt.Sprint(b, "/", i), 0)
+		if check(t, err); flock(rival, syscall.LOCK_EX|syscall.LOCK_NB) != syscall.EWOULDBLOCK {
+			t.Fatal("another mount has got a held lock")
+		}
+		check(t, errors.Join(f.Close(), flock(rival, syscall.LOCK_EX)))
+	}
+}
+
 func TestMountsStayCoherentWithoutAKeeper(t *testing.T) {
 	n := startNode(t, cluster.Options{}, role{})
 	a, b := n.mount("a"), n.mount("b")

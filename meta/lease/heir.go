@@ -3,10 +3,11 @@ package lease
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/group"
+	"dfs/proto/metapb"
 )
 
 // Inherit gives the heir of a session shared leases on those folders that the session has leases on. A change by
@@ -48,28 +49,41 @@ func (t *Table) bequeathingLocked(id dfs.SessionID) *session {
 	return t.attachedLocked(id)
 }
 
-// Inherit keeps the locks of a session, which is about to end, free for its heir. That lasts for dfs.LockInherited, or until
-// the heir has sent its locks of the file. It reports whether it has found all locks.
-func (q *Locks) Inherit(from, heir dfs.SessionID) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	until := time.Now().Add(dfs.LockInherited + leaseSlackMax)
-	for ino, f := range q.files {
-		if f.users[from] == nil || ino.IsLockName() {
-			continue
-		}
-		var held []dfs.Lock
-		err := q.term.Group().Node().LocalRead(func(v meta.View) (err error) {
-			held, err = v.LocksOf(from, ino)
-			return err
-		})
-		if err != nil {
-			return false
-		}
-		for _, l := range held {
-			q.userLocked(heir, ino).held = true // so no other session sets locks in memory
-			f.turns = append(f.turns, lockTurn{lockOwner: lockOwner{heir, l.Owner}, want: l, until: until, inherited: true})
-		}
+// lockMovesMax bounds the files of one Move, so that their locks fit in an entry of the log.
+const lockMovesMax = 8
+
+// Move gives locks of a session to its heir. One entry of the log takes and gives them, so they are free under no leader.
+// It reports false if one of the sessions has ended.
+func (q *Locks) Move(req *metapb.CloseSessionRequest) (moved bool, err error) {
+	if err := group.Bound("locks", len(req.Locks), lockMovesMax); err != nil {
+		return false, err
 	}
-	return true
+	g, from, heir := q.term.Group(), dfs.SessionID(req.Session), dfs.SessionID(req.Heir)
+	for _, m := range req.Locks {
+		q.Enter(heir, dfs.Ino(m.Ino))
+		defer q.Leave(heir, dfs.Ino(m.Ino))
+	}
+	var commands []meta.Command
+	err = q.term.Read(func(v meta.View) (err error) {
+		commands = nil
+		for _, m := range req.Locks {
+			ino := dfs.Ino(m.Ino)
+			held, err := v.LocksOf(from, ino)
+			if err != nil {
+				return err
+			}
+			if len(held) > 0 { // else this is a repetition, or the last process was just unlocking
+				commands = append(commands,
+					meta.Command{Time: g.Now(), Session: from, Seq: m.Seq, Acked: req.Locks[0].Seq, Op: &meta.PutLocks{Ino: ino}},
+					meta.Command{Time: g.Now(), Session: heir, Seq: m.HeirSeq, Acked: req.HeirAcked, Op: &meta.PutLocks{Ino: ino, Locks: held}})
+			}
+		}
+		_, moved, err = v.Session(from)
+		return err
+	})
+	if err != nil || !moved {
+		return false, err
+	}
+	replies, err := g.Node().ProposeIn(q.term.Context(), q.term.Number(), commands)
+	return !slices.ContainsFunc(replies, func(r meta.Reply) bool { return r.Expired || r.Duplicate || r.Errno != dfs.OK }), g.Failure(err)
 }

@@ -66,8 +66,6 @@ type lockTurn struct {
 	lockOwner
 	want  dfs.Lock
 	until time.Time
-
-	inherited bool // see Inherit
 }
 
 // NewLocks returns the empty queue of a term.
@@ -140,7 +138,6 @@ func (q *Locks) Leave(session dfs.SessionID, ino dfs.Ino) {
 	}
 	if u := f.users[session]; u != nil {
 		u.asking--
-		f.turns = slices.DeleteFunc(f.turns, func(t lockTurn) bool { return t.inherited && t.session == session })
 		err := q.term.Group().Node().LocalRead(func(v meta.View) (err error) {
 			u.held, _, err = v.Holds(session, ino, 0, 0)
 			return err

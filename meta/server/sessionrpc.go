@@ -161,20 +161,23 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 			return nil, err
 		}
 	}
-	reply := &metapb.CloseSessionReply{}
+	if len(req.Locks) > 0 {
+		if !l.leases.Knows(id) || !l.leases.Knows(heir) {
+			return &metapb.CloseSessionReply{}, nil
+		}
+		moved, err := l.locks.Move(req)
+		return &metapb.CloseSessionReply{Moved: moved}, err
+	}
 	if heir != 0 && l.leases.Knows(id) {
 		if ok, err := l.inherit(id, heir); err != nil || !ok {
 			return &metapb.CloseSessionReply{NoHeir: true}, err
-		}
-		if req.InheritsLocks && l.locks.Inherit(id, heir) {
-			reply.LocksTerm = l.term
 		}
 	}
 	end := l.closeSession
 	if req.Clean {
 		end = l.dropSession
 	}
-	return reply, s.failure(end(ctx, id))
+	return &metapb.CloseSessionReply{}, s.failure(end(ctx, id))
 }
 
 // inherit gives the session of the process that took a mount over leases on the folders of the session before. The
