@@ -35,7 +35,8 @@ type Config struct {
 	// host serves. Both must have the same identity, because one ends the sessions of the other.
 	Dial func(ctx context.Context, spec Spec, cfg client.Config) (*client.FS, error)
 
-	oldKernel bool // see fuse.Config.OldKernel
+	oldKernel bool          // see fuse.Config.OldKernel
+	fencedFor time.Duration // 0 is the constant
 }
 
 // Mounted is a mount of the host.

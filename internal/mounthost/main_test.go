@@ -105,10 +105,13 @@ func (r role) play() error {
 		return supervisor.Keep(ctx, socket, logger)
 	}
 	h, err := Start(ctx, Config{
-		Keeper: socket, Dir: r.Dir, Logger: logger, Memory: r.Memory, oldKernel: r.OldKernel,
+		Keeper: socket, Dir: r.Dir, Logger: logger, Memory: r.Memory, oldKernel: r.OldKernel, fencedFor: time.Second,
 		Dial: func(ctx context.Context, spec Spec, cfg client.Config) (*client.FS, error) {
 			if _, err := os.Stat(filepath.Join(r.Dir, "stuck-"+spec.ID)); err == nil {
 				return nil, errors.New("the test keeps the masters away")
+			}
+			if _, err := os.Stat(filepath.Join(r.Dir, "fenced-"+spec.ID)); err == nil {
+				return nil, client.ErrNotAdmitted
 			}
 			cfg.Masters = r.Masters
 			return client.Dial(ctx, cfg)

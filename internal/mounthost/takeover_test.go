@@ -309,3 +309,20 @@ func TestStuckVolumeHoldsUpNoOther(t *testing.T) {
 	}
 	check(t, errors.Join(os.Remove(mark), f.Sync(), holds(a+"/f", []byte("unsynced"))))
 }
+
+func TestMountThatWasFencedWithoutAHostHangsNoProgram(t *testing.T) {
+	n := startNode(t, cluster.Options{}, role{})
+	f, mark := open(t, n.mount("a")+"/f", 0), filepath.Join(n.role.Dir, "fenced-a")
+	n.restart(syscall.SIGTERM, func() { check(t, os.WriteFile(mark, nil, 0o644)) })
+	n.cluster.Eventually("the host gives the mount up", func() error {
+		if got := n.host.do("get", n.spec("a")); got.Has {
+			return errors.New(got.Trouble)
+		}
+		return nil
+	})
+	if _, err := f.WriteString("late"); !errors.Is(err, syscall.ENOTCONN) {
+		t.Errorf("a write on the fenced mount: %v", err)
+	}
+	check(t, os.Remove(mark))
+	check(t, holds(n.mount("a")+"/f", nil))
+}

@@ -1,6 +1,7 @@
 package mounthost
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -208,8 +209,13 @@ func (v *volume) inherit() {
 	defer close(v.settled)
 	tried := sync.OnceFunc(func() { close(v.tried) })
 	defer tried()
-	for pause := retryMin; ; pause = min(2*pause, retryMax) {
+	for pause, admitted := retryMin, time.Now(); ; pause = min(2*pause, retryMax) {
 		err := v.takeOver(v.ctx, tried)
+		if !errors.Is(err, client.ErrNotAdmitted) {
+			admitted = time.Now()
+		} else if time.Since(admitted) > cmp.Or(v.h.cfg.fencedFor, fencedFor) {
+			err = v.giveUp(v.ctx, err)
+		}
 		if tried(); err == nil || v.ctx.Err() != nil {
 			return
 		}
@@ -224,6 +230,34 @@ func (v *volume) inherit() {
 			return
 		}
 	}
+}
+
+// fencedFor is how long a host waits for an admission to a mount of an earlier host.
+const fencedFor = 20 * time.Second
+
+// giveUp ends a mount that no process can serve. Each program that looks at it would hang, also the one that is to unmount it.
+// While another host leads, it returns why.
+func (v *volume) giveUp(ctx context.Context, why error) error {
+	select {
+	case <-v.h.leads:
+	default:
+		return why
+	}
+	if err := v.own(ctx); err != nil {
+		return err
+	}
+	v.h.cfg.Logger.Warn("ending a mount, with its unsynced writes", "mountpoint", v.Mountpoint, "why", why)
+	return v.abort(ctx)
+}
+
+// abort removes a mount that no process serves.
+func (v *volume) abort(ctx context.Context) error {
+	if v.listed() {
+		if err := fuse.Abort(v.Mountpoint); err != nil && v.listed() {
+			return err
+		}
+	}
+	return v.remove(ctx)
 }
 
 // takeOver is one attempt. It calls ready when only the other host is in the way.
@@ -311,12 +345,7 @@ func (v *volume) unmount(ctx context.Context) error {
 		m = v.current()
 	}
 	if m == nil {
-		if v.listed() {
-			if err := fuse.Abort(v.Mountpoint); err != nil && v.listed() {
-				return err
-			}
-		}
-		return v.remove(ctx)
+		return v.abort(ctx)
 	}
 	if err := m.client.WriteBack(ctx); err != nil && m.client.Unwritten() && !refuses(err) {
 		return fmt.Errorf("%s stays mounted until its files are written back: %w", v.Mountpoint, err)

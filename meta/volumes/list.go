@@ -131,6 +131,9 @@ func (l *Leader) describe(s state) *volumepb.Volume {
 	}
 	for _, a := range l.admitted.to(subjectOf(s.Volume)) {
 		out.Admissions = append(out.Admissions, a.Admission)
+		if a.Admission.Volume == out.Id && a.Admission.Claim != "" { // a retained volume can get another claim
+			out.Claim = a.Admission.Claim
+		}
 	}
 	q := s.quota
 	if q != nil {

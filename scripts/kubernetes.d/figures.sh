@@ -85,7 +85,7 @@ figure_memory() {
 
 stored() { admin status --output json | jq .capacity.stored_bytes; }
 make_claims() { apply && bound "$@"; }
-no_removal() { admin jobs list --output json | jq -e 'all(.jobs[]?; .kind | test("remov") | not)'; }
+no_removal() { admin jobs list --output json | jq -e 'all(.jobs[]?; .state == "done" or .kind != "remove")'; }
 remove_claim() {
   local volume
   volume=$(field pvc "$1" .spec.volumeName)

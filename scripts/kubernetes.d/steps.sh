@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154,SC2016 # work and tools are those of scripts/kubernetes-test; lines of shell are for pods
 # What must hold. The step NAME is the function step_NAME.
 
-steps=(values install manual modes size snapshots folder parameters users names s3 fencing handover both dead postgres upgrade existing reinstall clean)
+steps=(values install manual modes size snapshots folder retained parameters users names s3 fencing handover both dead postgres upgrade existing reinstall clean)
 
 run_steps() {
   local step
@@ -149,6 +149,23 @@ step_folder() {
   expect 'after its volume is gone' "$(cat /run/dfs/k8s/models/g)" more
   rm -r /run/dfs/k8s/models
   umount /run/dfs
+}
+
+step_retained() {
+  local volume id
+  { claim first ReadWriteOnce 1Gi && pod a node-1 first; } | apply
+  running a
+  within a 'echo kept >/first/f'
+  volume=$(field pvc first .spec.volumeName) && id=$(field pv "$volume" .spec.csi.volumeHandle)
+  kubectl patch pv "$volume" --patch '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}' >/dev/null
+  gone pod a && gone pvc first && gone pv "$volume"
+  { jq -n --arg id "$id" '{apiVersion: "v1", kind: "PersistentVolume", metadata: {name: "again", annotations: {"pv.kubernetes.io/provisioned-by": "csi.dfs.io"}},
+      spec: {accessModes: ["ReadWriteOnce"], capacity: {storage: "1Gi"}, persistentVolumeReclaimPolicy: "Delete", csi: {driver: "csi.dfs.io", volumeHandle: $id}}}' &&
+    claim second ReadWriteOnce 1Gi '.storageClassName = "" | .volumeName = "again"' && pod a node-2 second; } | apply
+  running a
+  expect 'the next claim' "$(within a 'cat /second/f')" kept
+  says "$volume +default/second" admin volumes list
+  clear_away # the step clean sees that the volume goes
 }
 
 step_parameters() {
@@ -433,7 +450,7 @@ step_reinstall() {
   clear_away
 }
 
-left_behind() { { admin volumes list --output name && admin quota list --output name && admin jobs list --output json | jq -r '.jobs[]? | select(.kind | test("clone|remov")).kind' && ls -A /run/dfs/k8s; } | grep .; }
+left_behind() { { admin volumes list --output name && admin quota list --output name && admin jobs list --output json | jq -r '.jobs[]? | select(.state != "done" and (.kind | test("clone|remov"))).kind' && ls -A /run/dfs/k8s; } | grep .; }
 
 step_clean() {
   local name
