@@ -319,7 +319,7 @@ under_load() {
   commits=$(sed -n 's/^number of transactions actually processed: //p' "$work/load")
   ((commits > 0)) || die "no commits: $(cat "$work/load")"
   kubectl logs database >"$work/database.log"
-  if grep -E 'WARNING|ERROR|PANIC|FATAL' "$work/database.log" | grep -v 'is starting up'; then die "PostgreSQL has seen errors"; fi
+  if grep -E 'WARNING|ERROR|PANIC|FATAL' "$work/database.log" | grep -Ev 'is starting up|no usable system locales'; then die "PostgreSQL has seen errors"; fi
   kill -KILL "$(pgrep --oldest --exact postgres)"
   gone pod database
   start_database node-2
@@ -398,7 +398,7 @@ step_existing() {
   fails 'No space' within a 'dd if=/dev/zero of=/first/all bs=1M count=400 conv=fsync'
   await 120 says FULL other status
   claim full ReadWriteMany 1Gi "$class" | apply
-  event full 'full'
+  event full 'servers are full'
   within a 'rm /first/all'
 
   kill -STOP $master
@@ -458,6 +458,6 @@ step_clean() {
   mount_root /run/dfs
   await 120 fails '^$' left_behind
   umount /run/dfs
-  for name in $(node_names); do await 120 fails '^0$' on "$name" grep -c 'fuse\.dfs' /proc/mounts; done
+  for name in $(node_names); do await 120 fails '^0$' on "$name" grep -c ' /var/lib/kubelet/.* fuse\.dfs' /proc/mounts; done
   admin check | sed 's/^/   /'
 }
