@@ -79,7 +79,7 @@ figure_memory() {
   echo "100 idle volumes: $((ours / 1024)) MiB in plugin and keeper (Rss); 100 of weed mount $(seaweedfs_version): $((theirs / 1024)) MiB (10 times the Pss of 10); ratio $(ratio "$ours" "$theirs")"
   echo "pause at an upgrade with 100 volumes: $(longest_pause idle /idle-100 upgrade_plugin) ms"
   umount "$dir"/mnt*
-  pgrep --exact weed | xargs -r kill -KILL
+  pgrep --exact weed | xargs -r kill -KILL 2>/dev/null || true # the mounts end by themselves
   clear_away
 }
 
