@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/chunk/record"
+	"dfs/internal/disk"
 )
 
 // partSuffix ends the name of a fragment file that is being restored. The next start removes such a file.
@@ -212,14 +213,11 @@ func (s *Store) Verify(id dfs.ChunkID, end uint32, pace func(bytes int) error) e
 	if synced < end {
 		return fmt.Errorf("chunk %s ends at %d here, before %d: %w", id, synced, end, dfs.EIO)
 	}
-	file, err := s.files.acquire(c)
+	file, err := c.openByName()
 	if err != nil {
-		if isNotExist(err) {
-			err = fmt.Errorf("its file is gone: %w", dfs.EIO)
-		}
-		return fmt.Errorf("chunk %s: %w", id, verdict(err))
+		return err
 	}
-	defer s.files.release(c)
+	defer file.Close()
 	block := make([]byte, dfs.PageBytes)
 	if _, err := file.ReadAt(block, 0); err != nil && err != io.EOF {
 		return fmt.Errorf("chunk %s: %w", id, verdict(err))
@@ -250,16 +248,29 @@ func (s *Store) Look(id dfs.ChunkID, end uint32) error {
 	if c == nil {
 		return fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
 	}
-	file, err := s.files.acquire(c)
+	file, err := c.openByName()
 	if err != nil {
-		return fmt.Errorf("chunk %s: %w", id, verdict(err))
+		return err
 	}
-	defer s.files.release(c)
+	defer file.Close()
 	// The payload of the last record may end within its last page.
 	if size, err := file.Size(); err != nil || size+dfs.PageBytes <= int64(end) {
 		return fmt.Errorf("chunk %s: its file has %d bytes of %d: %w", id, size, end, errors.Join(dfs.EIO, err))
 	}
 	return nil
+}
+
+// openByName opens the file that the next start would find. The one that the store has open may have been deleted or
+// replaced. That one stays open, because repair can still save its records.
+func (c *fragment) openByName() (disk.File, error) {
+	file, err := c.volume.fs.Open(c.path())
+	if isNotExist(err) {
+		err = fmt.Errorf("its file is gone: %w", dfs.EIO)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("chunk %s: %w", c.id, verdict(err))
+	}
+	return file, nil
 }
 
 // verify reads a fragment once.

@@ -246,3 +246,26 @@ func TestReserveOfTheDiskAndOfTheServerIsKnown(t *testing.T) {
 		t.Errorf("%d bytes are in reserve, want %d", got, 2*(kept+reserve))
 	}
 }
+
+func TestOpenFileThatLostItsNameIsFoundAndSaved(t *testing.T) {
+	for _, replaced := range []bool{false, true} {
+		mem := disk.NewMem()
+		s := open(t, mem, chunk.Config{Node: 1, Cluster: 9})
+		records, end := fill(t, s, 5)
+		r := records[0]
+		name, err := s.Path(r.Chunk, r.Fragment)
+		if err = errors.Join(err, mem.Remove(name)); err == nil && replaced {
+			err = disk.WriteFile(mem, name, []byte("something else"))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if full, quick := s.Verify(r.Chunk, end, noPace), s.Look(r.Chunk, end); !errors.Is(full, dfs.EIO) || !errors.Is(quick, dfs.EIO) {
+			t.Errorf("replaced %v: Verify says %v, and Look %v, want EIO", replaced, full, quick)
+		}
+		err = s.Restore(chunk.Lost{Chunk: r.Chunk, Fragment: r.Fragment, Session: r.Session, End: end}, copyOf(t, s, r.Chunk, end))
+		if err = errors.Join(err, s.Verify(r.Chunk, end, noPace)); err != nil {
+			t.Errorf("replaced %v: restored from the open file: %v", replaced, err)
+		}
+	}
+}
