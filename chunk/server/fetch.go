@@ -1,6 +1,8 @@
 package server
 
 import (
+	"fmt"
+
 	"google.golang.org/grpc"
 
 	"dfs"
@@ -13,6 +15,10 @@ const fetchFrame = 512 << 10 // bytes in one message of Fetch
 func (s *Server) Fetch(req *chunkpb.FetchRequest, out grpc.ServerStreamingServer[chunkpb.FetchReply]) error {
 	if err := s.check(req.Cluster); err != nil {
 		return err
+	}
+	if s.repairs.exchanges.has(dfs.ChunkID(req.Chunk)) {
+		errno, text := verdict(fmt.Errorf("it is being replaced by another fragment: %w", dfs.EAGAIN))
+		return out.Send(&chunkpb.FetchReply{Errno: errno, Error: text})
 	}
 	for off := req.From; off < min(req.To, dfs.ChunkBytes); {
 		buf := make([]byte, min(fetchFrame, req.To-off)) // gRPC may still read the previous one

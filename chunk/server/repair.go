@@ -35,8 +35,9 @@ const (
 // repairs is the state of repair: what the server has to report of its fragments, and which ones could not be
 // restored.
 type repairs struct {
-	kick wait.Kick
-	pace throttle
+	kick      wait.Kick
+	pace      throttle
+	exchanges exchanges
 
 	mu       sync.Mutex
 	restored []dfs.ChunkID // restored, and not reported yet

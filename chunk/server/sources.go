@@ -33,6 +33,10 @@ type sources struct {
 
 // rebuild restores a fragment from the others of its chunk.
 func (s *Server) rebuild(ctx context.Context, r *metapb.RepairsReply_Repair, pace func(dir string, bytes int) error) error {
+	id := dfs.ChunkID(r.Fragment.Chunk)
+	if info, ok := s.store.Peek(id); ok && info.Fragment != r.Fragment.Fragment && id.Layout().Data() > 1 {
+		defer s.repairs.exchanges.begin(ctx, id)()
+	}
 	in := &sources{s: s, lost: r.Fragment, off: dfs.FirstRecord, stop: func() {}}
 	defer func() { in.stop() }()
 	for _, src := range slices.Concat(r.Sources, r.Partial) {
@@ -41,7 +45,7 @@ func (s *Server) rebuild(ctx context.Context, r *metapb.RepairsReply_Repair, pac
 	if err := in.choose(ctx); err != nil {
 		return err
 	}
-	l := chunk.Lost{Chunk: dfs.ChunkID(r.Fragment.Chunk), Fragment: r.Fragment.Fragment, Session: in.chosen[0].session, End: r.Fragment.End, Pace: pace}
+	l := chunk.Lost{Chunk: id, Fragment: r.Fragment.Fragment, Session: in.chosen[0].session, End: r.Fragment.End, Pace: pace}
 	return s.store.Restore(l, func() (record.Header, []byte, error) { return in.next(ctx) })
 }
 
@@ -62,7 +66,7 @@ func (in *sources) choose(ctx context.Context) error {
 				whole = append(whole, src)
 			}
 		}
-		list := slices.Concat(whole, rest)
+		list := distinct(slices.Concat(whole, rest))
 		if len(list) < need {
 			return fmt.Errorf("%d fragments can be read at %d, and %d are needed: %w", len(list), in.off, need, errors.Join(append(errs, dfs.EIO)...))
 		}
@@ -73,12 +77,26 @@ func (in *sources) choose(ctx context.Context) error {
 			src.err = src.open(reading, in)
 			return src.err != nil
 		})
-		if bad < 0 {
+		switch {
+		case bad >= 0:
+			in.reject(bad, in.chosen[bad].err)
+		case len(distinct(in.chosen)) == need:
 			return nil
+		default: // a source has just named its fragment, and another one has the same
+			in.stop()
 		}
-		in.reject(bad, in.chosen[bad].err)
 	}
 	return ctx.Err()
+}
+
+// distinct leaves out the sources that are known to have the same fragment as an earlier one.
+func distinct(all []*source) (list []*source) {
+	for _, src := range all {
+		if !src.named || !slices.ContainsFunc(list, func(o *source) bool { return o.named && o.position == src.position }) {
+			list = append(list, src)
+		}
+	}
+	return list
 }
 
 // reject reads the next record from other sources.
@@ -178,6 +196,7 @@ func dead(in []*source, end uint32) (h record.Header, data []byte, bad int, err 
 type source struct {
 	addr     string
 	position int
+	named    bool   // the server has said which fragment it has; until then position is what the leader expects
 	failed   uint32 // offset of the last record that could not be used; 0: none so far
 	gone     bool   // the server has nothing more of it
 	err      error  // the last error
@@ -185,6 +204,7 @@ type source struct {
 	stream  grpc.ServerStreamingClient[chunkpb.FetchReply]
 	stop    context.CancelFunc // ends this stream, and those that are read with it
 	session dfs.SessionID
+	sends   uint32 // the fragment of the last bytes
 	rest    []byte
 	records *record.Stream
 	head    record.Header // of the last record, or the last hole
@@ -208,7 +228,13 @@ func (src *source) open(ctx context.Context, in *sources) error {
 		return err
 	}
 	src.rest, src.records = nil, record.NewStream(src, in.off)
-	return src.receive()
+	if err := src.receive(); err != nil {
+		return err
+	}
+	if layout := dfs.ChunkID(in.lost.Chunk).Layout(); layout.Data() > 1 && !src.named && src.sends < uint32(layout.Width()) {
+		src.position, src.named = int(src.sends), true
+	}
+	return nil
 }
 
 // next reads the next record.
@@ -250,6 +276,6 @@ func (src *source) receive() error {
 		src.gone = !errors.Is(err, dfs.EIO) // after EIO, the records behind may be readable
 		return fmt.Errorf("%s: %w", m.Error, err)
 	}
-	src.rest, src.session = m.Data, dfs.SessionID(m.Session)
+	src.rest, src.session, src.sends = m.Data, dfs.SessionID(m.Session), m.Fragment
 	return nil
 }

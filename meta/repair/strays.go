@@ -78,8 +78,14 @@ func (kp *Keeper) addStrays(ctx context.Context, repairs []*metapb.RepairsReply_
 		for i, reply := range replies {
 			for _, c := range reply.GetChunks() {
 				twin := func(s *metapb.RepairsReply_Source) bool { return s.Fragment == c.Fragment }
-				if c.Chunk == r.Fragment.Chunk && !c.Missing && c.End >= r.Fragment.End && !slices.ContainsFunc(found, twin) {
-					found = append(found, &metapb.RepairsReply_Source{Fragment: c.Fragment, Addr: m.Server(servers[i]).Addr})
+				if c.Chunk != r.Fragment.Chunk || c.Missing || c.End < r.Fragment.End {
+					continue
+				}
+				src := &metapb.RepairsReply_Source{Fragment: c.Fragment, Addr: m.Server(servers[i]).Addr}
+				if slices.ContainsFunc(found, twin) {
+					r.Partial = append(r.Partial, src) // last, because older servers cannot tell twins apart
+				} else {
+					found = append(found, src)
 				}
 			}
 		}
