@@ -114,7 +114,13 @@ func TestEndangeredChunksDoNotYield(t *testing.T) {
 			}
 			other := repair(dfs.DefaultLayout, 2)
 			first := s.nextWork([]*metapb.RepairsReply_Repair{r, other, other, other}, 1, time.Now())
-			if c.urgent && len(first) != 1 || !c.urgent && len(first) != repairWorkers {
+			part := repairWorkers
+			if c.sources == 0 {
+				part++ // it may fail for ever, so the others do not wait
+			} else if c.urgent {
+				part = 1
+			}
+			if len(first) != part || first[0] != r {
 				t.Errorf("%v with %d left: %d of 4 are made first", c.layout, c.sources, len(first))
 			}
 			if all := s.nextWork([]*metapb.RepairsReply_Repair{r, other, other, other}, 1, time.Now().Add(time.Minute)); len(all) != 4 {

@@ -11,7 +11,8 @@ import (
 
 const fetchFrame = 512 << 10 // bytes in one message of Fetch
 
-// Fetch streams a part of a fragment's file.
+// Fetch streams a part of a fragment's file. An empty part says that the caller could not use the record there, and
+// has the fragment verified. Older servers ignore that.
 func (s *Server) Fetch(req *chunkpb.FetchRequest, out grpc.ServerStreamingServer[chunkpb.FetchReply]) error {
 	if err := s.check(req.Cluster); err != nil {
 		return err
@@ -19,6 +20,9 @@ func (s *Server) Fetch(req *chunkpb.FetchRequest, out grpc.ServerStreamingServer
 	if s.repairs.exchanges.has(dfs.ChunkID(req.Chunk)) {
 		errno, text := verdict(fmt.Errorf("it is being replaced by another fragment: %w", dfs.EAGAIN))
 		return out.Send(&chunkpb.FetchReply{Errno: errno, Error: text})
+	}
+	if req.From == req.To {
+		s.suspect(dfs.ChunkID(req.Chunk))
 	}
 	for off := req.From; off < min(req.To, dfs.ChunkBytes); {
 		buf := make([]byte, min(fetchFrame, req.To-off)) // gRPC may still read the previous one

@@ -28,6 +28,7 @@ const (
 	repairDisksMax = 32               // more disks add no workers, because each worker has buffers
 	repairTimeout  = 30 * time.Second // one request to the masters
 	sourceTimeout  = 20 * time.Second // for the next bytes of a source, whose disk may hang
+	doubtTimeout   = time.Second      // to tell a source that it has failed
 	stuckAfter     = 2 * time.Minute  // without progress, while a disk here hangs: some sources may take longer than sourceTimeout
 	reportMax      = 4096             // chunks in one report
 )
@@ -98,10 +99,17 @@ func (s *Server) nextWork(work []*metapb.RepairsReply_Repair, disks int, at time
 		return work
 	}
 	urgent := slices.DeleteFunc(slices.Clone(work), func(r *metapb.RepairsReply_Repair) bool { return !endangered(r) })
-	if len(urgent) > 0 {
+	if slices.ContainsFunc(urgent, readable) {
 		return urgent
 	}
-	return work[:min(len(work), repairWorkers*disks)]
+	// Unreadable chunks may fail for ever, so other work does not wait for them.
+	rest := slices.DeleteFunc(slices.Clone(work), endangered)
+	return append(urgent, rest[:min(len(rest), repairWorkers*disks)]...)
+}
+
+// readable reports whether the leader knows enough whole fragments for a repair.
+func readable(r *metapb.RepairsReply_Repair) bool {
+	return len(r.Sources) >= dfs.ChunkID(r.Fragment.Chunk).Layout().Data()
 }
 
 // askRepairs reports what was restored and what is missing, and asks the leader for work.

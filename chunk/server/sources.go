@@ -32,13 +32,20 @@ type sources struct {
 }
 
 // rebuild restores a fragment from the others of its chunk.
-func (s *Server) rebuild(ctx context.Context, r *metapb.RepairsReply_Repair, pace func(dir string, bytes int) error) error {
+func (s *Server) rebuild(ctx context.Context, r *metapb.RepairsReply_Repair, pace func(dir string, bytes int) error) (err error) {
 	id := dfs.ChunkID(r.Fragment.Chunk)
 	if info, ok := s.store.Peek(id); ok && info.Fragment != r.Fragment.Fragment && id.Layout().Data() > 1 {
 		defer s.repairs.exchanges.begin(ctx, id)()
 	}
 	in := &sources{s: s, lost: r.Fragment, off: dfs.FirstRecord, stop: func() {}}
-	defer func() { in.stop() }()
+	defer func() {
+		in.stop()
+		for _, src := range in.all[:len(r.Sources)] {
+			if err != nil && src.failed > 0 {
+				src.doubt(ctx, in)
+			}
+		}
+	}()
 	for _, src := range slices.Concat(r.Sources, r.Partial) {
 		in.all = append(in.all, &source{addr: src.Addr, position: int(src.Fragment)})
 	}
@@ -235,6 +242,22 @@ func (src *source) open(ctx context.Context, in *sources) error {
 		src.position, src.named = int(src.sends), true
 	}
 	return nil
+}
+
+// doubt has a source verify its fragment, which the leader takes for whole. Otherwise the leader would wait for this
+// repair until a scrub finds the damage. If the request is lost, the next try repeats it.
+func (src *source) doubt(ctx context.Context, in *sources) {
+	ctx, cancel := context.WithTimeout(ctx, doubtTimeout)
+	defer cancel()
+	id, _ := in.s.serverAt(ctx, src.addr, 0)
+	conn, err := in.s.pool.ConnTo(src.addr, id)
+	if err != nil {
+		return
+	}
+	req := &chunkpb.FetchRequest{Chunk: in.lost.Chunk, Cluster: uint64(in.s.store.Cluster()), From: src.failed, To: src.failed}
+	if stream, err := chunkpb.NewChunkClient(conn).Fetch(ctx, req); err == nil {
+		_, _ = stream.Recv() // waits until the server has the request
+	}
 }
 
 // next reads the next record.

@@ -83,7 +83,13 @@ func (g *global) awaitDrained(cmd *cobra.Command, name string) error {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s is safe to remove\n", name)
 			return nil
 		}
-		if text := fmt.Sprintf("%s: %d placement groups to go", name, status.Servers[i].Groups); text != last {
+		text := fmt.Sprintf("%s: %d placement groups to go", name, status.Servers[i].Groups)
+		for _, r := range status.Reasons {
+			if _, why, waits := strings.Cut(r.Message, "; "); waits && r.Code == "SERVER_DRAINING" && strings.HasPrefix(r.Message, "chunk server "+status.Servers[i].Name+" ") {
+				text += "; " + why
+			}
+		}
+		if text != last {
 			fmt.Fprintln(cmd.ErrOrStderr(), text)
 			last = text
 		}

@@ -39,6 +39,7 @@ type chunkIndex struct {
 	strays      map[dfs.ChunkID][]dfs.NodeID          // of unreadable chunks: servers outside their homes that have reported them
 	repairs     map[dfs.NodeID][]map[dfs.ChunkID]bool // fragments to restore, by server and by rank
 	pins        map[dfs.PG]int                        // the number of a group's chunks of which an absent server may have the only copy
+	lost        map[dfs.PG]int                        // the number of a group's chunks that cannot be read
 	reclaimable map[dfs.ChunkID]struct{}              // chunks with enough dead bytes to reclaim
 	reread      map[dfs.ChunkID]struct{}              // for the next update
 	losses      uint64                                // how often a server has reported a loss
@@ -114,7 +115,7 @@ func (x *chunkIndex) close() { x.feed.Close() }
 func (x *chunkIndex) clearLocked() {
 	x.m, x.state, x.notices = nil, State{}, map[dfs.NodeID]*notices{}
 	x.groups, x.missing = map[dfs.PG]*chunkGroup{}, map[dfs.ChunkID]missingPart{}
-	x.repairs, x.pins = map[dfs.NodeID][]map[dfs.ChunkID]bool{}, map[dfs.PG]int{}
+	x.repairs, x.pins, x.lost = map[dfs.NodeID][]map[dfs.ChunkID]bool{}, map[dfs.PG]int{}, map[dfs.PG]int{}
 	x.reclaimable, x.reread, x.small = map[dfs.ChunkID]struct{}{}, map[dfs.ChunkID]struct{}{}, smallChunks{}
 }
 

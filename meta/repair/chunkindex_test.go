@@ -260,11 +260,14 @@ func (s *stored) full() full {
 			case id == 0 || !Serves(m, id):
 				st.Waiting++
 			case c.Sealed:
-				st.Bytes += uint64(c.Committed)
 				if out.tasks[id] == nil {
 					out.tasks[id] = map[dfs.ChunkID]int{}
 				}
-				out.tasks[id][c.ID] = max(have-layout.Data(), 0)
+				out.tasks[id][c.ID] = lostRank
+				if have >= layout.Data() {
+					st.Bytes += uint64(c.Committed)
+					out.tasks[id][c.ID] = have - layout.Data()
+				}
 			}
 		}
 	}

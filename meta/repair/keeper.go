@@ -69,6 +69,7 @@ type Keeper struct {
 	damages  damages
 	changes  serverChanges
 	census   atomic.Pointer[Census] // of the last map that a status has asked for
+	waits    atomic.Pointer[Waits]  // of the last round of rebalance
 	placed   placement.Memo
 	rowsRead atomic.Uint64      // chunks that reports have had looked up in the rows
 	probes   singleflight.Group // of servers that clients have reported

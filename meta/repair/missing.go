@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"maps"
 	"math/bits"
 	"slices"
 
@@ -25,7 +26,7 @@ type State struct {
 	Critical uint64    // of these, chunks that the next loss makes unreadable
 	Lost     uint64    // of these, chunks that cannot be read now
 	Waiting  uint64    // missing fragments whose position has no server that is up
-	Bytes    uint64    // to restore now
+	Bytes    uint64    // to restore now; without unreadable chunks, because other work waits for these bytes
 	Dead     uint64    // chunks without live bytes
 	DeadRaw  uint64    // bytes that they take on all servers
 	DyingRaw uint64    // reclaimable bytes of the rest
@@ -33,8 +34,11 @@ type State struct {
 	pinned   map[dfs.PG]bool
 }
 
-// ranksMax is the number of ranks: a layout has at most 7 parity fragments.
-const ranksMax = 8
+// Ranks of repairs. A layout has at most 7 parity fragments.
+const (
+	lostRank = 8
+	ranksMax = lostRank + 1
+)
 
 // judgeLocked finds out what a chunk lacks.
 //
@@ -67,9 +71,13 @@ func (x *chunkIndex) judgeLocked(m *dfs.ClusterMap, g *chunkGroup, pg dfs.PG, id
 	x.setMissingLocked(pg, id, l)
 }
 
-// rank orders a server's repairs by the fragments that the chunk can still lose. An unreadable chunk counts as one
-// that can lose none.
-func (l *missingPart) rank() int { return int(max(l.spare, 0)) }
+// rank orders a server's repairs by the fragments that the chunk can still lose. Unreadable chunks have their own rank.
+func (l *missingPart) rank() int {
+	if l.spare < 0 {
+		return lostRank
+	}
+	return int(l.spare)
+}
 
 // setMissingLocked replaces what a chunk lacks.
 //
@@ -108,11 +116,16 @@ func (x *chunkIndex) countLocked(pg dfs.PG, l *missingPart, n int) {
 	switch {
 	case l.spare < 0:
 		st.Lost += uint64(n)
+		if x.lost[pg] += n; x.lost[pg] == 0 {
+			delete(x.lost, pg)
+		}
 	case l.spare == 0:
 		st.Critical += uint64(n)
 	}
 	st.Waiting += uint64(n * int(l.waiting))
-	st.Bytes += uint64(n * bits.OnesCount32(l.repairs) * int(l.bytes))
+	if l.spare >= 0 {
+		st.Bytes += uint64(n * bits.OnesCount32(l.repairs) * int(l.bytes))
+	}
 }
 
 // eachRepairLocked calls fn with the list of each server that has to restore a fragment of a chunk.
@@ -136,10 +149,30 @@ func (x *chunkIndex) eachRepairLocked(id dfs.ChunkID, l *missingPart, fn func(ta
 }
 
 // nextRepairs returns what a server should restore, the most endangered chunks first.
-func (x *chunkIndex) nextRepairs(server dfs.NodeID, most int) (list []dfs.ChunkID) {
+func (x *chunkIndex) nextRepairs(server dfs.NodeID, most int) []dfs.ChunkID {
+	return x.ofRanks(server, 0, lostRank, most)
+}
+
+// nextLost returns unreadable chunks that a server should try to restore. They may fail for ever, so they must not
+// take the place of other work.
+func (x *chunkIndex) nextLost(server dfs.NodeID, most int) []dfs.ChunkID {
+	return x.ofRanks(server, lostRank, ranksMax, most)
+}
+
+// lostGroups returns the number of unreadable chunks, by group.
+func (x *chunkIndex) lostGroups() map[dfs.PG]int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for _, tasks := range x.repairs[server] {
+	return maps.Clone(x.lost)
+}
+
+func (x *chunkIndex) ofRanks(server dfs.NodeID, from, to, most int) (list []dfs.ChunkID) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.repairs[server] == nil {
+		return nil
+	}
+	for _, tasks := range x.repairs[server][from:to] {
 		for id := range tasks {
 			if len(list) == most {
 				return list
@@ -201,7 +234,9 @@ func (x *chunkIndex) repairBytes(full map[dfs.NodeID]bool) (epoch dfs.Epoch, byt
 	for server := range full {
 		for _, tasks := range x.repairs[server] {
 			for id := range tasks {
-				bytes -= uint64(x.missing[id].bytes)
+				if l := x.missing[id]; l.spare >= 0 {
+					bytes -= uint64(l.bytes)
+				}
 			}
 		}
 	}

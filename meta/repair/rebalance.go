@@ -69,6 +69,13 @@ func (v *moves) cancel() {
 	clear(v.groups)
 }
 
+// cancelLost ends the moves of groups with unreadable chunks. They cannot finish, and would keep others from beginning.
+func (v *moves) cancelLost(lost map[dfs.PG]int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	maps.DeleteFunc(v.groups, func(pg dfs.PG, _ *move) bool { return lost[pg] > 0 })
+}
+
 // movesAtOnce returns how many groups of a map move at once: one or two for each server of a large cluster.
 func movesAtOnce(buckets uint32) int { return movesMax * int(max(buckets/smallMap, 1)) }
 
@@ -248,10 +255,22 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 	}
 	full := kp.fullServers()
 	repairing := kp.repairing(m, full)
+	lost := kp.chunks.lostGroups()
+	kp.moves.cancelLost(lost)
 	active := kp.moves.keep(m)
+	waits := &Waits{}
+	defer kp.waits.Store(waits)
 	due, asked := splitDue(m)
+	if repairing && kp.State().Bytes > 0 { // else the index only lags behind the map
+		waits.Split = due && (asked || kp.node.Level() >= meta.ScaleLevel)
+		if active == 0 {
+			fresh, _ := wantedMoves(&kp.placed, m, filled, late)
+			waits.note(m, fresh, func(*move) string { return WaitsForRepair })
+		}
+	}
 	if due && !repairing && kp.maySplit(asked) {
-		return kp.split(m) // before moves, because half of the chunks belong elsewhere afterwards
+		kp.waits.Store(nil) // a split may take long
+		return kp.split(m)  // before moves, because half of the chunks belong elsewhere afterwards
 	}
 	if !repairing && active < movesAtOnce(m.Buckets) {
 		fresh, empty := wantedMoves(&kp.placed, m, filled, late)
@@ -261,6 +280,8 @@ func (kp *Keeper) rebalanceOnce(quiet *dfs.Epoch) error {
 			}
 			return nil
 		}
+		waits.note(m, fresh, func(mv *move) string { return obstacle(m, mv, lost, full) })
+		fresh = slices.DeleteFunc(fresh, func(mv *move) bool { return lost[mv.pg] > 0 })
 		var added []*move
 		added, active = kp.moves.begin(fresh, full)
 		for _, mv := range added {

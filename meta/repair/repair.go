@@ -175,6 +175,7 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 	most := asked(req)
 	wanted := kp.chunks.nextRepairs(server, most)
 	moving := kp.moves.next(server, most-len(wanted))
+	wanted = append(wanted, kp.chunks.nextLost(server, most)...)
 	if len(wanted)+len(moving)+len(req.Reclaimed) == 0 && kp.reclaims.none() {
 		return out, nil
 	}
@@ -209,6 +210,11 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 		}
 		return nil
 	})
+	// A busy server takes only the first few.
+	lost := func(r *metapb.RepairsReply_Repair) int {
+		return max(dfs.ChunkID(r.Fragment.Chunk).Layout().Data()-len(r.Sources), 0)
+	}
+	slices.SortStableFunc(out.Repairs, func(a, b *metapb.RepairsReply_Repair) int { return lost(a) - lost(b) })
 	kp.noteRestored(server, moot)
 	kp.addStrays(ctx, out.Repairs)
 	return out, err

@@ -40,7 +40,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m), l.scrubJobs(m), l.spaceJobs(m), l.defrag.Jobs())}
+	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m, l.keeper.Waits()), l.scrubJobs(m), l.spaceJobs(m), l.defrag.Jobs())}
 	if unswept > 0 {
 		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "sweep", Kind: "sweep", State: "runs", Text: "frees what removed snapshots and purged files had"})
 	}
@@ -66,6 +66,9 @@ func (l *leadership) repairJobs() []*adminpb.Job {
 	if st.Waiting > 0 {
 		j.Text += fmt.Sprintf(", %d of these wait for a server", st.Waiting)
 	}
+	if st.Lost > 0 {
+		j.Text += fmt.Sprintf("; %d chunks cannot be read", st.Lost)
+	}
 	if st.Bytes == 0 {
 		j.State = "waits"
 	}
@@ -73,7 +76,7 @@ func (l *leadership) repairJobs() []*adminpb.Job {
 }
 
 // drainJobs describes the drain of each server that still has placement groups.
-func drainJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
+func drainJobs(m *dfs.ClusterMap, waits repair.Waits) (list []*adminpb.Job) {
 	groups := map[dfs.NodeID]uint64{}
 	for _, home := range m.Home {
 		for _, id := range home {
@@ -89,6 +92,8 @@ func drainJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
 		j := &adminpb.Job{Id: "drain:" + x.Name, Kind: "drain", Target: x.Name, State: "runs", Left: n, Unit: "groups", Text: fmt.Sprintf("%d placement groups are still on it", n)}
 		if x.State == dfs.ServerDown {
 			j.State, j.Text = "waits", "the server is down; "+j.Text
+		} else if why := waits.Drains[x.ID].Why; why != "" {
+			j.State, j.Text = "waits", j.Text+": "+why
 		}
 		list = append(list, j)
 	}
@@ -111,7 +116,14 @@ func (l *leadership) scrubJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
 
 // spaceJobs describes the moves between servers, and the reclaiming of dead bytes.
 func (l *leadership) spaceJobs(m *dfs.ClusterMap) (list []*adminpb.Job) {
-	if moves, chunks := l.keeper.MovesLeft(m); moves > 0 {
+	waits := l.keeper.Waits()
+	if waits.Split {
+		list = append(list, &adminpb.Job{Id: "rebalance:split", Kind: "rebalance", State: "waits", Text: "the placement groups are to be split: " + repair.WaitsForRepair})
+	}
+	if w := waits.Rebalance; w.Why != "" {
+		text := fmt.Sprintf("%d placement groups are to move: %s", w.Groups, w.Why)
+		list = append(list, &adminpb.Job{Id: "rebalance", Kind: "rebalance", State: "waits", Left: uint64(w.Groups), Unit: "groups", Text: text})
+	} else if moves, chunks := l.keeper.MovesLeft(m); moves > 0 {
 		text := fmt.Sprintf("%d placement groups move now, with %d chunks to copy", moves, chunks)
 		list = append(list, &adminpb.Job{Id: "rebalance", Kind: "rebalance", State: "runs", Left: uint64(moves), Unit: "groups", Text: text})
 	}

@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/internal/health"
 	"dfs/meta"
+	"dfs/meta/repair"
 	"dfs/placement"
 	"dfs/proto/adminpb"
 )
@@ -196,13 +197,28 @@ func (d *diagnosis) repair(restored bool) {
 	}
 }
 
+// draining says how far a drain is, and why it waits.
+func (d *diagnosis) draining(l *leadership, x *adminpb.Server) {
+	next, why := "wait", ""
+	if l != nil {
+		why = l.keeper.Waits().Drains[dfs.NodeID(x.Id)].Why
+	}
+	if why == repair.WaitsForChunks {
+		next = "bring back or purge the files that dfs check --quick names"
+	}
+	if why != "" {
+		why = "; they wait, because " + why
+	}
+	d.say("SERVER_DRAINING", warning, next+", then dfs servers remove "+x.Name, "chunk server %s is drained: %d placement groups are still to be moved off it%s", x.Name, x.Groups, why)
+}
+
 // servers looks at the state and the space of the chunk servers.
 func (d *diagnosis) servers() {
 	l := d.s.leading.Load()
 	for _, x := range d.Servers {
 		switch {
 		case x.State == dfs.ServerDrain.String() && x.Groups > 0:
-			d.say("SERVER_DRAINING", warning, "wait, then dfs servers remove "+x.Name, "chunk server %s is drained: %d placement groups are still to be moved off it", x.Name, x.Groups)
+			d.draining(l, x)
 		case x.State == dfs.ServerDrain.String():
 			d.say("SERVER_DRAINED", warning, "dfs servers remove "+x.Name, "chunk server %s has no data that is needed: it is safe to remove", x.Name)
 		case x.State == dfs.ServerDown.String() && x.Until > d.s.cfg.Now().Unix():

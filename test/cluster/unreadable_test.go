@@ -3,13 +3,17 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
+	"dfs/proto/adminpb"
 )
 
 // writeChunks writes files into a new folder with a policy, each into a chunk of its own.
@@ -78,4 +82,52 @@ func TestFragmentsAtOtherPositionsAreSortedOut(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUnreadableChunksHoldBackOnlyTheirGroups(t *testing.T) {
+	for _, noticed := range []bool{true, false} {
+		t.Run(fmt.Sprint("noticed=", noticed), func(t *testing.T) {
+			virtualtime.Test(t, func(t *testing.T) { drainBesideUnreadableChunks(t, noticed) })
+		})
+	}
+}
+
+// drainBesideUnreadableChunks damages more chunks than a server restores at once, in more groups than move at once.
+func drainBesideUnreadableChunks(t *testing.T, noticed bool) {
+	c := Start(t, Options{Masters: 1, ChunkServers: 1, Mem: true})
+	s := c.chunks[0]
+	c.writeChunks(t, "lost", "copies=1", 12)
+	lost := c.fragmentFiles(s)
+	files := c.writeChunks(t, "kept", "copies=1", 8)
+	c.Kill(s.name)
+	for _, name := range lost {
+		f, err := s.fs.OpenFile(name, os.O_RDWR)
+		c.ok(err)
+		c.ok(errors.Join(errorOf(f.WriteAt([]byte("damage"), 50_000)), f.Close()))
+		if noticed {
+			c.ok(s.fs.Remove(name))
+		}
+	}
+	c.Restart(s.name)
+	others := []string{c.AddChunkServer(), c.AddChunkServer(), c.AddChunkServer(), c.AddChunkServer()}
+	c.setSetting("placement-groups", "512")
+	for _, name := range []string{s.name, others[0]} {
+		c.Eventually("a drain", func() error { return c.setServer(name, adminpb.SetServerRequest_DRAIN) })
+	}
+	c.awaitServer(others[0], "to be drained", func(s *adminpb.Server) bool { return s.Groups == 0 })
+	c.awaitServer(s.name, "to have only unreadable groups", func(s *adminpb.Server) bool { return int(s.Groups) <= len(lost) })
+	c.Eventually("a drain that says why it waits", func() error {
+		const why = "they have chunks that cannot be read"
+		says := func(j *adminpb.Job) bool {
+			return j.Kind == "drain" && j.State == "waits" && strings.Contains(j.Text, why)
+		}
+		if jobs, st := c.jobs(), c.statusNow(); !slices.ContainsFunc(jobs, says) || !strings.Contains(fmt.Sprint(st.Reasons), why) {
+			return fmt.Errorf("%v, %v", jobs, st.Reasons)
+		}
+		return nil
+	})
+	if n := s.server.Map().Buckets; n != 512 {
+		t.Errorf("%d groups, want 512", n)
+	}
+	c.readAll(files)
 }
