@@ -22,7 +22,7 @@ func TestDataLeavesAServerThatOtherProgramsFill(t *testing.T) {
 		more := func(prefix string) {
 			for i := range 12 { // each in chunks of its own
 				fs, name := c.dialNow(), fmt.Sprint("/", prefix, "-", i)
-				files[name] = content(uint64(len(files)), 100_000)
+				files[name] = content(uint64(len(files)), 400_000) // what leaves must make room for a whole record
 				c.ok(fs.WriteFile(context.Background(), root, name, files[name], 0o644))
 				c.ok(fs.Close())
 			}
