@@ -14,9 +14,9 @@ import (
 
 // A handover pauses few mounts at a time. So the pause of each does not grow with their number.
 const (
-	pausedMax    = 4
-	turnMax      = 250 * time.Millisecond // then a mount counts no more, and holds up no other
-	writeBackMax = 8 * time.Second        // before the pause, and again in it; the journal has the rest
+	pausedMax    = 2
+	turnMax      = time.Second     // then a mount counts no more, and holds up no other
+	writeBackMax = 8 * time.Second // before the pause, and again in it; the journal has the rest
 )
 
 // HandOver writes back, and leaves the mounts to the next process. The host is of no use afterwards.

@@ -120,5 +120,8 @@ func resolve(path string) (string, error) {
 
 // unescape decodes the octal escapes that the kernel makes.
 func unescape(s string) string {
+	if !strings.Contains(s, `\`) { // a host of many mounts reads the table for each
+		return s
+	}
 	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\043`, "#", `\134`, `\`).Replace(s)
 }
