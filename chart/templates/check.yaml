@@ -44,6 +44,13 @@
   {{- end }}
 {{- end }}
 
+{{- $state := printf "%s/%s" .Values.node.stateDir .Values.driver | clean }}
+{{- range lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-keeper" .Release.Name) | dig "spec" "template" "spec" "volumes" list }}
+  {{- if and (eq .name "state") (ne .hostPath.path $state) }}
+    {{- fail (printf "node.stateDir and driver cannot change, because the nodes find their mounts by %s: end all pods with volumes, uninstall, and install again" .hostPath.path) }}
+  {{- end }}
+{{- end }}
+
 {{- /* Without a connection to Kubernetes, as in helm template, lookup finds nothing. The Job then reports too few nodes. */}}
 {{- if $own }}
   {{- $nodes := (lookup "v1" "Node" "" "").items | default list }}

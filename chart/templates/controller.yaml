@@ -34,6 +34,7 @@ spec:
             - {name: DFS_MASTERS, valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: masters}}}
             - {name: POD_NAMESPACE, value: {{ quote .Release.Namespace }}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
             {{- with .Values.existing }}
             - {name: TOKEN_CHECKSUM, value: {{ toJson . | sha256sum | trunc 8 | quote }}} # a new token restarts the pod
             {{- end }}

@@ -54,13 +54,9 @@ A folder that a PersistentVolume names is listed while a pod uses it: 'dfs quota
 		Example: "  dfs volumes list\n  dfs volumes list -o wide",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var v volumesView
-			err := g.leader(cmd.Context(), "", func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-				v, err = fetchVolumes(ctx, volumepb.NewVolumesClient(conn))
-				return err
-			})
+			v, err := g.volumes(cmd.Context())
 			if err != nil {
-				return needsNewLeader(err)
+				return err
 			}
 			if err := g.emit(cmd, v, v.table(), nil); err != nil {
 				return err
@@ -73,7 +69,51 @@ A folder that a PersistentVolume names is listed while a pod uses it: 'dfs quota
 			return nil
 		},
 	}
-	return cli.Group(&cobra.Command{Use: "volumes", Short: "Show the volumes of Kubernetes"}, list)
+	return cli.Group(&cobra.Command{Use: "volumes", Short: "Show and remove the volumes of Kubernetes"}, list, newVolumesRemove(g))
+}
+
+func newVolumesRemove(g *global) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "remove VOLUME",
+		Short: "Remove a volume that has no PersistentVolume any more",
+		Long: `Removes a volume with all its files, by its name or ID. Its snapshots stay.
+The masters refuse while a node uses it. They do not ask Kubernetes: look at 'kubectl get pv' first.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			v, err := g.volumes(cmd.Context())
+			if err != nil {
+				return err
+			}
+			found := slices.DeleteFunc(v.Volumes, func(x volumeView) bool { return x.State == "folder" || x.Name != args[0] && x.ID != args[0] })
+			if len(found) != 1 {
+				return fmt.Errorf("%d volumes have the name %q: give an ID of 'dfs volumes list -o wide'", len(found), args[0])
+			}
+			x := found[0]
+			fmt.Fprintf(cmd.ErrOrStderr(), "This removes the volume of the claim %q for good, with %s.\n", x.Claim, text.Bytes(x.Bytes))
+			if err := confirm(cmd, yes); err != nil {
+				return err
+			}
+			err = g.leader(cmd.Context(), "", func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := volumepb.NewVolumesClient(conn).DeleteVolume(ctx, &volumepb.DeleteVolumeRequest{Id: x.ID})
+				return err
+			})
+			if err == nil {
+				fmt.Fprintln(cmd.OutOrStdout(), "removed volume", cli.Printable(x.Name))
+			}
+			return err
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	return cmd
+}
+
+func (g *global) volumes(ctx context.Context) (v volumesView, err error) {
+	err = g.leader(ctx, "", func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		v, err = fetchVolumes(ctx, volumepb.NewVolumesClient(conn))
+		return err
+	})
+	return v, needsNewLeader(err)
 }
 
 func fetchVolumes(ctx context.Context, c volumepb.VolumesClient) (volumesView, error) {

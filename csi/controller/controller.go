@@ -40,7 +40,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer cancel()
 	w := newWarner(cfg.Kube, cfg.Logger)
 	u, a := newUses(&cfg, wait.NewKick()), &admitter{masters: m, office: office{cfg.Kube, cfg.Pod}, warner: w, logger: cfg.Logger}
-	sweep := &sweeper{masters: m, kube: cfg.Kube, uses: u, warner: w, logger: cfg.Logger}
+	sweep := &sweeper{masters: m, kube: cfg.Kube, self: cfg.Pod, uses: u, warner: w, logger: cfg.Logger}
 	for _, part := range []func(context.Context){m.keepKeys, w.run, u.pods.Run, u.claims.Run, u.volumes.Run, sweep.run, newSigner(&cfg, m).run} {
 		all.Go(func() { part(ctx) })
 	}

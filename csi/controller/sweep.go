@@ -15,7 +15,9 @@ import (
 )
 
 const (
-	sweepEvery = 30 * time.Second
+	sweepEvery   = 30 * time.Second
+	orphanAfter  = 10 * time.Minute
+	orphansNamed = 20
 
 	troubleReason = "VolumeUnhealthy"
 )
@@ -24,6 +26,7 @@ const (
 type sweeper struct {
 	masters *masters
 	kube    *kube.Client
+	self    kube.Reference // the controller's pod
 	uses    *uses
 	warner  *warner
 	logger  *slog.Logger
@@ -37,6 +40,10 @@ func (s *sweeper) run(ctx context.Context) {
 
 func (s *sweeper) sweep(ctx context.Context) {
 	claims, volumes := map[string]kube.Reference{}, s.uses.volumes.All()
+	known, orphans := map[string]bool{}, []string{} // handles of PersistentVolumes; volumes without one
+	for _, v := range volumes {
+		known[v.Spec.CSI.Handle] = true
+	}
 	for _, c := range s.uses.claims.All() {
 		if v := bound(c, volumes); v != nil {
 			claims[v.Spec.CSI.Handle] = c.As("PersistentVolumeClaim")
@@ -55,11 +62,18 @@ func (s *sweeper) sweep(ctx context.Context) {
 				s.warner.warn(claim, troubleReason, v.Trouble)
 			} else if !has && !v.Ready {
 				s.cancel(ctx, v.Name, v.Claim)
+			} else if volumes != nil && !known[v.Id] && time.Since(time.Unix(v.Made, 0)) > orphanAfter {
+				orphans = append(orphans, v.Name)
 			}
 		}
 		if req.After = page.Next; req.After == "" {
-			return
+			break
 		}
+	}
+	// A provisioner that gives up after a lost reply leaves such a volume. It looks like one that an admin has retained.
+	if len(orphans) > 0 {
+		s.warner.warn(s.self, "OrphanedVolumes", "these volumes have no PersistentVolume; 'dfs volumes remove' frees those that you do not need: "+
+			strings.Join(orphans[:min(len(orphans), orphansNamed)], " "))
 	}
 }
 

@@ -126,12 +126,15 @@ small_things() {
 }
 
 figure_crowd() {
-  local empty full n what=('a new volume (ms)' 'its deletion (ms)' 'the start of a pod with fsGroup (s)')
+  local empty full folder n what=('a new volume (ms)' 'its deletion (ms)' 'the start of a pod with fsGroup (s)')
   claim many ReadWriteOnce 1Ti | make_claims many
   read -ra empty <<<"$(small_things empty)"
   bench_pod filler many | start_pod filler
-  kubectl exec filler -- sh -ec "dfs-bench fill /many --files $((files * 10)) --mib $((files / 10000 + 1)); sync -f /many"
+  kubectl exec filler -- sh -ec "dfs-bench fill /many/0 --files $((files / 10)) --mib $((files / 100000 + 1)); sync -f /many"
   gone pod filler
+  folder=$(folder_of many)
+  for n in {1..99}; do admin clone --root "$folder/0" "$folder/$n" >/dev/null; done # far quicker than a pod
+  sleep 30                                                                          # the masters' stores compact
   read -ra full <<<"$(small_things full)"
   for n in 0 1 2; do echo "${what[n]}: ${empty[n]} without files, ${full[n]} with $((files * 10)); ratio $(ratio "${full[n]}" "${empty[n]}")"; done
   clear_away

@@ -53,6 +53,7 @@ step_install() {
   for name in $(node_names); do
     expect "zone of $name" "$(jq -r --arg name "$name" '.servers[] | select(.name == $name).zone' <<<"$status")" "zone-${name#node-}"
   done
+  fails 'cannot change' chart upgrade dfs storage --reuse-values --dry-run=server --set node.stateDir=/var/lib/other
   kubectl get storageclass/dfs volumesnapshotclass/dfs >/dev/null
   says DfsServerDown field --namespace storage configmap dfs-rules .data
   says dfs-cluster.json field --namespace storage configmap dfs-boards .data
@@ -159,13 +160,15 @@ step_retained() {
   volume=$(field pvc first .spec.volumeName) && id=$(field pv "$volume" .spec.csi.volumeHandle)
   kubectl patch pv "$volume" --patch '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}' >/dev/null
   gone pod a && gone pvc first && gone pv "$volume"
-  { jq -n --arg id "$id" '{apiVersion: "v1", kind: "PersistentVolume", metadata: {name: "again", annotations: {"pv.kubernetes.io/provisioned-by": "csi.dfs.io"}},
-      spec: {accessModes: ["ReadWriteOnce"], capacity: {storage: "1Gi"}, persistentVolumeReclaimPolicy: "Delete", csi: {driver: "csi.dfs.io", volumeHandle: $id}}}' &&
+  { jq -n --arg id "$id" '{apiVersion: "v1", kind: "PersistentVolume", metadata: {name: "again"},
+      spec: {accessModes: ["ReadWriteOnce"], capacity: {storage: "1Gi"}, csi: {driver: "csi.dfs.io", volumeHandle: $id}}}' &&
     claim second ReadWriteOnce 1Gi '.storageClassName = "" | .volumeName = "again"' && pod a node-2 second; } | apply
   running a
   expect 'the next claim' "$(within a 'cat /second/f')" kept
   says "$volume +default/second" admin volumes list
-  clear_away # the step clean sees that the volume goes
+  fails 'end its pods' admin volumes remove "$volume" --yes
+  clear_away && gone pv again
+  await 120 admin volumes remove "$volume" --yes
 }
 
 step_parameters() {

@@ -24,7 +24,7 @@ func controllerCommand() *cobra.Command {
 		if cfg.Identity, cfg.Token, cfg.Masters, err = flags.read(); err != nil {
 			return err
 		}
-		cfg.Pod = kube.Reference{Namespace: os.Getenv("POD_NAMESPACE"), Name: os.Getenv("POD_NAME")}
+		cfg.Pod = kube.Reference{APIVersion: "v1", Kind: "Pod", UID: os.Getenv("POD_UID"), Namespace: os.Getenv("POD_NAMESPACE"), Name: os.Getenv("POD_NAME")}
 		cfg.Socket, cfg.Logger, cfg.KeysSecret.Namespace = strings.TrimPrefix(endpoint, "unix://"), logger, cfg.Pod.Namespace
 		cfg.NodeAccount.Namespace, cfg.NodeAccount.Name, _ = strings.Cut(account, "/")
 		switch {
