@@ -16,6 +16,7 @@ import (
 const (
 	prunePasses = 16 // through a tree in which programs go on creating files
 	prunePage   = 64 // entries of each folder that a pass has in memory
+	pruneAhead  = 32 // steps between two waits for the reaper, which works meanwhile
 	pruneNames  = 64 // that are tried for a rest
 )
 
@@ -23,6 +24,7 @@ const (
 type pruning struct {
 	t       *Jobs
 	job     *meta.TreeJob
+	steps   int
 	removed uint64 // names, in this pass
 	stay    int    // likewise
 	example string // the first name that stays
@@ -47,6 +49,7 @@ func (p *pruning) run(ctx context.Context) error {
 		}
 		removes = p.removed > 0
 	}
+	p.t.term.Reap() // so that the quotas have their room when the job ends
 	return p.end(ctx)
 }
 
@@ -116,7 +119,9 @@ func (p *pruning) prune(ctx context.Context, batch []*pruned) error {
 		}
 	}
 	p.removed, p.stay = p.removed+r.Copied, p.stay+len(r.Skipped)
-	p.t.term.Reap() // so that the quotas have their room when the job ends
+	if p.steps++; p.steps%pruneAhead == 0 {
+		p.t.term.Reap()
+	}
 	return err
 }
 
