@@ -14,6 +14,7 @@ kubernetes() {
   trap 'exit 130' INT TERM
   "$test" up "$nodes" >&2
   install -D -t "$nodes/figures" "$repository/bin/dfs-bench"
+  ln -s "$(go env GOROOT)" "$nodes/figures/goroot" # the trees are of its source
   echo "dfs $(dfs_version), three nodes with a master and a chunk server each, on one machine with $(nproc) cores, Linux $(uname -r)."
   "$test" exec "$nodes" -- "$test" run-figures "$nodes" "$only" "$rounds" "$files" "$gib" "$weed" "${size_options[@]}"
 }

@@ -4,6 +4,7 @@
 run_figures() { # PARTS ROUNDS FILES GIB WEED [--quick]
   local part
   rounds=$2 files=$3 gib=$4 weed=$5 size=("${@:6}")
+  PATH=$PATH:$work/figures/goroot/bin
   report_failures
   # A snapshot of the whole cluster would keep the bytes of removed volumes.
   install_own --set 'logLevel=debug,cluster.masterArgs={--log-level=info,--snapshot-every=0},cluster.chunkArgs={--log-level=info}'
@@ -32,7 +33,7 @@ last_calls() {
 
 # bench_pod NAME CLAIM,... prints a pod with the machine's programs. It may empty the kernel's caches.
 bench_pod() {
-  pod "$1" node-1 "$2" "$(with_folders /usr "$work/figures") |"'.containers[0] += {securityContext: {privileged: true}, env: [{name: "PATH", value: "/usr/bin:/bin:'"$work"'/figures"}]}'
+  pod "$1" node-1 "$2" "$(with_folders /usr "$work/figures" "$(readlink "$work/figures/goroot")") |"'.containers[0] += {securityContext: {privileged: true}, env: [{name: "PATH", value: "/usr/bin:/bin:'"$work"'/figures:'"$work"'/figures/goroot/bin"}]}'
 }
 
 figure_speed() {
@@ -44,6 +45,7 @@ figure_speed() {
   mapfile -t parts < <("$work/figures/dfs-bench" list --one-mount | cut -d ' ' -f 1)
   for ((round = 1; round <= rounds; round++)); do
     for part in "${parts[@]}"; do
+      [[ $part != past ]] || ((${#size[@]} == 0)) || continue # its files rest for too long for a quick look
       for side in $((round % 2)) $((1 - round % 2)); do # each round begins with the other one
         set -- --json "$work/figures/$side-$round-$part.json" --only "$part" "${size[@]}"
         if ((side)); then kubectl exec fast -- dfs-bench run /fast "$@"; else on node-1 "$work/figures/dfs-bench" run /run/host "$@"; fi >"$work/log/bench.log" 2>&1 ||
