@@ -58,7 +58,7 @@ node:
   nodeSelector: {}
   tolerations: [{operator: Exists}]
   priorityClassName: system-node-critical
-  resources: {requests: {cpu: 50m, memory: 128Mi}}
+  resources: {requests: {cpu: 250m, memory: 128Mi}}
 
 s3:
   enabled: false

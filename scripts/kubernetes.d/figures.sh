@@ -31,32 +31,39 @@ last_calls() {
     awk '{ sub(/took=/, ""); print $0 * (/ms$/ ? 1 : /µs$/ ? 0.001 : 1000) }'
 }
 
-# bench_pod NAME CLAIM,... prints a pod with the machine's programs. It may empty the kernel's caches.
+# bench_pod NAME CLAIM,... prints a pod with the machine's programs. It may empty the kernel's caches, and has the weight of a program on the node.
 bench_pod() {
-  pod "$1" node-1 "$2" "$(with_folders /usr "$work/figures" "$(readlink "$work/figures/goroot")") |"'.containers[0] += {securityContext: {privileged: true}, env: [{name: "PATH", value: "/usr/bin:/bin:'"$work"'/figures:'"$work"'/figures/goroot/bin"}]}'
+  pod "$1" node-1 "$2" "$(with_folders /usr "$work/figures" "$(readlink "$work/figures/goroot")") |"'.containers[0] += {securityContext: {privileged: true}, resources: {requests: {cpu: 1}}, env: [{name: "PATH", value: "/usr/bin:/bin:'"$work"'/figures:'"$work"'/figures/goroot/bin"}]}'
 }
 
+# The mount "volume" has the rights and the quota of a pod. The mount "root" has all, and reads the files of its node's chunk server.
 figure_speed() {
-  local round part side results=() parts
-  { claim fast ReadWriteOnce 1Ti && bench_pod fast fast; } | apply
-  running fast
-  on node-1 mkdir -p /run/host
-  on node-1 dfs-mount "$(admin auth token --role mount --uses 1 2>/dev/null)" /run/host >>"$work/log/mount.log" 2>&1
+  local round part n side sides=(pod volume root) results=() parts
+  { claim fast ReadWriteOnce 1Ti && claim plain ReadWriteOnce 1Ti && bench_pod fast fast; } | apply
+  running fast && bound plain
+  host_mount /run/volume --path "$(folder_of plain)"
+  host_mount /run/root
   mapfile -t parts < <("$work/figures/dfs-bench" list --one-mount | cut -d ' ' -f 1)
   for ((round = 1; round <= rounds; round++)); do
     for part in "${parts[@]}"; do
       [[ $part != past ]] || ((${#size[@]} == 0)) || continue # its files rest for too long for a quick look
-      for side in $((round % 2)) $((1 - round % 2)); do # each round begins with the other one
+      for n in 0 1 2; do
+        side=${sides[(n + round) % 3]} # each round begins with another one
         set -- --json "$work/figures/$side-$round-$part.json" --only "$part" "${size[@]}"
-        if ((side)); then kubectl exec fast -- dfs-bench run /fast "$@"; else on node-1 "$work/figures/dfs-bench" run /run/host "$@"; fi >"$work/log/bench.log" 2>&1 ||
+        if [[ $side == pod ]]; then kubectl exec fast -- dfs-bench run /fast "$@"; else on node-1 "$work/figures/dfs-bench" run "/run/$side" "$@"; fi >"$work/log/bench.log" 2>&1 ||
           die "$part: $(tail -n 3 "$work/log/bench.log")"
       done
-      results+=("pod=$work/figures/1-$round-$part.json" "host=$work/figures/0-$round-$part.json")
+      for side in "${sides[@]}"; do results+=("$side=$work/figures/$side-$round-$part.json"); done
     done
   done
   "$work/figures/dfs-bench" table --pairs "${results[@]}"
-  on node-1 umount /run/host
+  on node-1 umount /run/volume /run/root
   clear_away
+}
+
+host_mount() { # FOLDER FLAGS-OF-THE-TOKEN...
+  on node-1 mkdir -p "$1"
+  on node-1 dfs-mount "$(admin auth token --role mount --uses 1 "${@:2}" 2>/dev/null)" "$1" >>"$work/log/mount.log" 2>&1
 }
 
 # kib FIELD PID... sums up Rss or Pss. Pss divides the pages that processes share among them.

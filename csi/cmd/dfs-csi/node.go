@@ -18,7 +18,7 @@ import (
 	"dfs/internal/input"
 )
 
-const memoryMin = 64 << 20
+const memoryMin = 128 << 20
 
 type nodeOptions struct {
 	driverFlags
@@ -50,7 +50,7 @@ func (o *nodeOptions) complete() (err error) {
 		return err
 	}
 	if c.Host.Memory, err = input.Size(o.memory); err != nil || c.Host.Memory < memoryMin {
-		return cli.Usagef("--memory=%.40q: want 64MiB or more, for example 1GiB", o.memory)
+		return cli.Usagef("--memory=%.40q: want 128MiB or more, for example 1GiB", o.memory)
 	}
 	if c.Host.DiskCacheBytes, err = input.Size(cmp.Or(o.diskBytes, "0")); err != nil {
 		return cli.Usagef("--disk-cache-size=%.40q: want a size, for example 100GiB", o.diskBytes)
