@@ -279,7 +279,7 @@ step_both() {
 step_dead() {
   local dead next=node-1 began
   dead=$(field --namespace storage pods --selector app.kubernetes.io/component=controller '.items[0].spec.nodeName')
-  [[ $dead != "$next" ]] || next=node-2
+  [[ $dead != "$next" ]] || next="node-2"
   { claim moved ReadWriteOnce 1Gi && pod old "$dead" moved; } | apply
   running old
   within old 'echo old >/moved/log; sync /moved/log /moved'
