@@ -82,6 +82,25 @@ func (l *changeQueue) open() bool {
 	return len(l.queue) < queueMax && !l.refusing()
 }
 
+// crowded reports whether the queue is full, or will be within one batch.
+func (l *changeQueue) crowded() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.added-l.done >= queueMax
+}
+
+// awaitRoom waits while the queue is crowded.
+func (l *changeQueue) awaitRoom(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.added-l.done >= queueMax {
+		if err := l.progress.Wait(ctx, &l.mu); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // add queues a change. The caller holds leases.mu, so that the order is that of the changes in
 // memory.
 func (l *changeQueue) add(c *change) {

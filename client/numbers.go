@@ -101,6 +101,16 @@ func (fs *FS) tryIno(s *session) (dfs.Ino, bool) {
 	return fs.tryInoLocked(s)
 }
 
+// awaitedInos returns the end of the request for inode numbers, if the session has none left; else nil.
+func (s *session) awaitedInos() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.inodes) > 0 || !s.granting {
+		return nil
+	}
+	return s.granted
+}
+
 // grantLocked requests more inode numbers in the background.
 //
 // +checklocks:s.mu

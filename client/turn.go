@@ -172,6 +172,18 @@ func (l *leases) holdTurn(ino dfs.Ino) (done func()) {
 	}
 }
 
+// turnLacks reports whether the client has a turn on a polled folder, and does not know whether a name is in it.
+func (l *leases) turnLacks(folder dfs.Ino, name string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := l.inodes[folder]
+	if n == nil || !n.polled || !n.changeable() || !nameable(name) {
+		return false
+	}
+	_, known := n.find(name)
+	return !known
+}
+
 // joinTurn notes that a file has come with the lease on a folder.
 func (l *leases) joinTurn(file, folder dfs.Ino) {
 	l.mu.Lock()

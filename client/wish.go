@@ -95,7 +95,30 @@ func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
 
 // inTurn tries to change names of a folder in memory. If that fails, it may wait for a turn and try again.
 func (fs *FS) inTurn(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool, try func() bool) bool {
-	return try() || fs.awaitTurnToChange(ctx, cred, folder, opens) && try()
+	return keepPace(ctx, fs, folder) && (try() || fs.awaitTurnToChange(ctx, cred, folder, opens) && try())
+}
+
+// keepPace waits for room in the change queue and for inode numbers, in a folder with turns. Else the leader would make the next change.
+// The end of the turn could then cost the client one cached name, and without all names it can make no new one in memory.
+// It reports false if the leader takes too long.
+func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
+	s := fs.session.Load()
+	inos := s.awaitedInos()
+	if inos == nil && !fs.changes.crowded() {
+		return true
+	}
+	l := fs.leases
+	l.mu.Lock()
+	turns := l.inodes[folder] != nil && l.inodes[folder].turn != nil
+	l.mu.Unlock()
+	if !turns {
+		return true
+	}
+	defer l.holdTurn(folder)()
+	defer fs.activity.Wait(ctx, activity.Leader).End()
+	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
+	defer cancel()
+	return (inos == nil || s.awaitGrant(ctx, fs, inos) == nil) && fs.changes.awaitRoom(ctx) == nil
 }
 
 // awaitTurnToChange is awaitTurn before a change of names. A turn pays if more changes follow: in a streak, and when a

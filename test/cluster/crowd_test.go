@@ -257,6 +257,22 @@ func TestPollersLeaveAFarWriterHalfOfItsRate(t *testing.T) {
 	})
 }
 
+// The writer is faster than the leader, so it fills its change queue and uses up its inode numbers.
+func TestPollersLeaveAFastWriterHalfOfItsRate(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		const lag, every, work = 15 * time.Millisecond, 200 * time.Millisecond, 20 * time.Microsecond
+		wires := lagging(lag)
+		wires["client"] = &Wire{lag: lag}
+		c := Start(t, Options{Masters: 1, Mem: true, Crowd: true, Wires: wires})
+		writer, cr := c.Client(), newCrowd(t, c, 40)
+		alone, polled := polledRate(t, writer, root, &crowd{}, every, time.Second, work), polledRate(t, writer, root, cr, every, 3*time.Second, work)
+		if t.Logf("%.0f changes a second alone, %.0f beside pollers", alone, polled); polled < alone/2 {
+			t.Error("the pollers take more than half")
+		}
+	})
+}
+
 func TestPollersLeaveAWriterHalfOfItsRate(t *testing.T) {
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
