@@ -89,7 +89,7 @@ func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (at
 	fs.inTurn(ctx, cred, dfs.Ino(c.Parent), c.Open, func() bool {
 		var ungranted bool
 		attr, ok, ungranted = fs.makeLocal(cred, c)
-		if !ok && fs.mayChangeHere(cred) && fs.leases.turnLacks(dfs.Ino(c.Parent), string(c.Name)) {
+		if !ok && fs.mayChangeHere(cred) && turnLacks(fs.leases, dfs.Ino(c.Parent), string(c.Name)) {
 			brief, cancel := context.WithTimeout(ctx, prefetchWait)
 			defer cancel()
 			// A kernel looks the name up first too. After a few lookups the client lists the folder, and has all names again.

@@ -173,7 +173,7 @@ func (l *leases) holdTurn(ino dfs.Ino) (done func()) {
 }
 
 // turnLacks reports whether the client has a turn on a polled folder, and does not know whether a name is in it.
-func (l *leases) turnLacks(folder dfs.Ino, name string) bool {
+func turnLacks(l *leases, folder dfs.Ino, name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[folder]
