@@ -45,6 +45,7 @@ func Read(file io.ReaderAt, cache *Cache, p Piece, buf []byte) (Pages, error) {
 	}
 	h, ok := cache.get(p.Chunk, p.Record)
 	if !ok {
+		prefetch(file, p)
 		block := blocks.Get().(*[]byte)
 		defer blocks.Put(block)
 		n, err := file.ReadAt(*block, int64(p.Record))
@@ -68,6 +69,14 @@ func Read(file io.ReaderAt, cache *Cache, p Piece, buf []byte) (Pages, error) {
 		return Pages{}, fmt.Errorf("record at %d has %d bytes, not %d: %w", p.Record, h.Len, p.Off, dfs.EINVAL)
 	}
 	return readPages(file, h, p, buf)
+}
+
+// prefetch lets the disk read a piece of a large record while it reads the header. Whole records are parts of a stream, which
+// the kernel reads ahead by itself.
+func prefetch(file io.ReaderAt, p Piece) {
+	if f, can := file.(interface{ Prefetch(off, n int64) }); can && p.Off+p.Len > dfs.PageBytes && p.Len < dfs.FragmentBytes {
+		f.Prefetch(int64(p.Record)+dfs.PageBytes+int64(p.Off), int64(p.Len))
+	}
 }
 
 // insideHole reports whether an offset lies behind the first block of a hole. block has the page at that offset, and is scratch

@@ -75,6 +75,8 @@ type File interface {
 	// Allocate reserves space for [off, off+n), and keeps the size. It is a hint: a disk that does not
 	// support it returns nil. A full disk returns ENOSPC.
 	Allocate(off, n int64) error
+	// Prefetch begins to read [off, off+n) into the kernel's cache. It is a hint.
+	Prefetch(off, n int64)
 	// Punch frees the space of [off, off+n), which reads as zeros afterwards. The size stays. It fails
 	// with EOPNOTSUPP if the disk does not support it.
 	Punch(off, n int64) error

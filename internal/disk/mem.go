@@ -755,6 +755,9 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
+// Prefetch implements File.
+func (f *memFile) Prefetch(off, n int64) {}
+
 // WriteDirect implements File.
 func (f *memFile) WriteDirect(off int64, parts ...[]byte) error { return writeParts(f, off, parts) }
 

@@ -52,6 +52,10 @@ func (f *osFile) Allocate(off, n int64) error {
 	return err
 }
 
+func (f *osFile) Prefetch(off, n int64) {
+	_ = f.control("prefetch", func(fd int) error { return unix.Fadvise(fd, off, n, unix.FADV_WILLNEED) }) // the read reports errors
+}
+
 func (f *osFile) Evict() (gone bool, err error) {
 	size, err := f.Size()
 	if err != nil || size == 0 {

@@ -13,6 +13,8 @@ func (f *osFile) WriteDirect(off int64, parts ...[]byte) error { return writePar
 
 func (f *osFile) Allocate(off, n int64) error { return nil }
 
+func (f *osFile) Prefetch(off, n int64) {}
+
 func (f *osFile) Evict() (bool, error) { return false, nil }
 
 func (f *osFile) Punch(off, n int64) error { return syscall.EOPNOTSUPP }

@@ -215,6 +215,11 @@ func (f *watchedFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.File.ReadAt(p, off)
 }
 
+func (f *watchedFile) Prefetch(off, n int64) {
+	defer f.w.end(f.w.begin(OpRead, f.name))
+	f.File.Prefetch(off, n)
+}
+
 func (f *watchedFile) WriteAt(p []byte, off int64) (int, error) {
 	defer f.w.end(f.w.begin(OpWrite, f.name))
 	return f.File.WriteAt(p, off)
