@@ -11,6 +11,9 @@ const (
 	bufferBitsMax = 23 // 8 MiB: MessageBytesMax
 )
 
+// hugeBitsMin is for 128 KiB. From there on, buffers carry streams.
+const hugeBitsMin = 17
+
 // buffers has one pool for each capacity. It is package state without effect: a recycled buffer is as
 // good as a new one.
 var buffers [bufferBitsMax - bufferBitsMin + 1]sync.Pool
@@ -31,7 +34,11 @@ func Alloc(n int) []byte {
 		headers.Put(h)
 		return b[:n]
 	}
-	return make([]byte, n, 1<<class)
+	b := make([]byte, n, 1<<class)
+	if class >= hugeBitsMin {
+		adviseHuge(b)
+	}
+	return b
 }
 
 // Free recycles a buffer from Alloc, or the data of a message that this package has decoded. The slice
