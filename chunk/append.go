@@ -37,6 +37,10 @@ type Record struct {
 	Data      []byte    // the payload in this fragment
 	Intents   []byte    // what the payload is part of, see dfs.Intent; at most dfs.IntentRoom
 	Key       uint64    // the writer's, see Store.Key; 0: none
+
+	// Release lends Data to the store, which calls it once when it needs Data no more. Submit then need not wait for the disk.
+	// It may be nil.
+	Release func()
 }
 
 // Append writes a record and waits until it is on disk. It returns the offset of the next record.
@@ -57,8 +61,8 @@ func (s *Store) Append(r Record) (end uint32, err error) {
 
 // Submit writes a record, and calls done when the record is on disk or has failed. It calls done
 // before it returns, or later on another goroutine, where a slow done delays the chunk's next sync.
-// The caller submits the records of a chunk in order, and may reuse a record's memory afterwards. A
-// record that is submitted again is acknowledged when it is on disk.
+// The caller submits the records of a chunk in order, and may reuse a record's memory afterwards, unless it has a Release.
+// A record that is submitted again is acknowledged when it is on disk.
 func (s *Store) Submit(r Record, done func(end uint32, err error)) {
 	if loop := s.submit(r, done); loop != nil {
 		// A goroutine that is started just before the caller waits for its next
@@ -77,6 +81,11 @@ func (s *Store) Carry(r Record, done func(end uint32, err error)) {
 
 // submit writes a record. If a sync has to follow, it returns the function that runs it.
 func (s *Store) submit(r Record, done func(end uint32, err error)) (loop func()) {
+	defer func() {
+		if r.Release != nil { // the backlog has not taken it
+			r.Release()
+		}
+	}()
 	if err := check(r); err != nil {
 		done(0, err)
 		return nil
@@ -91,12 +100,12 @@ func (s *Store) submit(r Record, done func(end uint32, err error)) (loop func())
 		return nil
 	}
 	c.writeMu.Lock()
-	end, pending, err := s.put(c, r)
-	if pending {
+	end, state, err := s.put(c, &r, done)
+	if state == written {
 		loop = s.enqueue(c, waiter{end: end, done: done})
 	}
 	c.writeMu.Unlock()
-	if !pending {
+	if state == ended {
 		done(end, err)
 	}
 	return loop
@@ -182,14 +191,22 @@ func (s *Store) begin(r Record) (*fragment, error) {
 	return c, nil
 }
 
-// put writes a record to its fragment. If the result is pending, a sync has to follow before the
-// record is acknowledged.
+// progress is how far put has brought a record.
+type progress int
+
+const (
+	ended     progress = iota // it is on disk, or has failed
+	written                   // a sync has to follow
+	postponed                 // the backlog has it, and sees to the answer
+)
+
+// put adds a record to its fragment.
 //
 // +checklocks:c.writeMu
-func (s *Store) put(c *fragment, r Record) (end uint32, pending bool, err error) {
-	at, err := s.admit(c, r)
+func (s *Store) put(c *fragment, r *Record, done func(uint32, error)) (end uint32, state progress, err error) {
+	at, err := s.admit(c, *r)
 	if err != nil {
-		return 0, false, err
+		return 0, ended, err
 	}
 	h := record.Header{
 		Chunk: r.Chunk, Session: r.Session, Offset: r.Offset, Fragment: r.Fragment,
@@ -198,25 +215,23 @@ func (s *Store) put(c *fragment, r Record) (end uint32, pending bool, err error)
 	end = r.Offset + h.Space()
 	file, err := s.files.acquire(c)
 	if err != nil {
-		return 0, false, fmt.Errorf("chunk %s: %w", c.id, verdict(err))
+		return 0, ended, fmt.Errorf("chunk %s: %w", c.id, verdict(err))
 	}
 	defer s.files.release(c)
 	if r.Offset < at {
-		pending, err := c.duplicate(file, h)
-		return end, pending, err
+		state, err := c.duplicate(file, h)
+		return end, state, err
 	}
 	if err := c.volume.take(int64(h.Space())); err != nil {
-		return 0, false, err
-	}
-	if err := c.markSynced(file, markEvery); err != nil {
-		c.volume.suspectAfter(err)
-		return 0, false, fmt.Errorf("write chunk %s: %w", c.id, verdict(err))
+		return 0, ended, err
 	}
 	c.small = h.Space() <= zeroFor
-	if err := c.write(file, h, r.Data); err != nil {
+	if state = written; s.postpone(c, h, r, done) {
+		state = postponed
+	} else if err := c.writeNow(file, h, r.Data); err != nil {
 		// The end stays where it is, so that a part of the record that was written does not count.
 		c.volume.suspectAfter(err)
-		return 0, false, fmt.Errorf("write chunk %s: %w", c.id, verdict(err))
+		return 0, ended, fmt.Errorf("write chunk %s: %w", c.id, verdict(err))
 	}
 	if c.key.Load() == 0 {
 		c.key.Store(r.Key)
@@ -227,7 +242,21 @@ func (s *Store) put(c *fragment, r Record) (end uint32, pending bool, err error)
 	c.mu.Lock()
 	c.end = end
 	c.mu.Unlock()
-	return end, true, nil
+	return end, state, nil
+}
+
+// writeNow writes the next record behind the backlog.
+//
+// +checklocks:c.writeMu
+func (c *fragment) writeNow(file disk.File, h record.Header, data []byte) error {
+	c.backlog.await()
+	if err := c.failure(); err != nil {
+		return err
+	}
+	if err := c.markSynced(file, markEvery); err != nil {
+		return err
+	}
+	return c.write(file, h, data)
 }
 
 // admit refuses a record that does not fit the fragment's state. It returns the fragment's end.
@@ -266,16 +295,20 @@ func (s *Store) admit(c *fragment, r Record) (end uint32, err error) {
 // has sent it again because the reply was lost.
 //
 // +checklocks:c.writeMu
-func (c *fragment) duplicate(file disk.File, h record.Header) (pending bool, err error) {
+func (c *fragment) duplicate(file disk.File, h record.Header) (progress, error) {
+	c.backlog.await()
 	block := pages.Get().(*[]byte)
 	defer pages.Put(block)
 	old, err := record.ReadHeader(file, h.Offset, *block)
 	if err != nil || old.Session != h.Session || old.RecordLen != h.RecordLen || !slices.Equal(old.CRCs, h.CRCs) {
-		return false, fmt.Errorf("chunk %s has another record at %d: %w", c.id, h.Offset, dfs.EINVAL)
+		return ended, fmt.Errorf("chunk %s has another record at %d: %w", c.id, h.Offset, dfs.EINVAL)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return h.Offset+h.Space() > c.synced, nil
+	if h.Offset+h.Space() > c.synced {
+		return written, nil
+	}
+	return ended, nil
 }
 
 // pages recycles buffers of one page. buffers recycles those of a small record with its header.
@@ -301,12 +334,10 @@ func (c *fragment) write(file disk.File, h record.Header, data []byte) error {
 		_, err := file.WriteAt(b, int64(h.Offset))
 		return err
 	}
-	block := pages.Get().(*[]byte)
+	block := headPage(h)
 	defer pages.Put(block)
-	clear(*block)
-	h.Encode(*block)
-	if began := time.Now(); h.RecordLen == dfs.RecordBytes && len(data)%dfs.PageBytes == 0 && c.volume.direct.pay(began) {
-		err := file.WriteDirect(int64(h.Offset), *block, data) // the head of a large record is one page
+	if began := time.Now(); isFull(h) && c.volume.direct.pay(began) {
+		err := file.WriteDirect(int64(h.Offset), *block, data)
 		c.volume.direct.note(began, time.Now())
 		return err
 	}
@@ -315,6 +346,14 @@ func (c *fragment) write(file disk.File, h record.Header, data []byte) error {
 	}
 	_, err := file.WriteAt(data, int64(h.Offset+head))
 	return err
+}
+
+// headPage returns the head of a large record, which is one page. It is from pages.
+func headPage(h record.Header) *[]byte {
+	block := pages.Get().(*[]byte)
+	clear(*block)
+	h.Encode(*block)
+	return block
 }
 
 // zeroAhead writes zeros where the next small records will be, while no append waits. The sync of such

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"dfs"
@@ -157,7 +158,11 @@ func submit(s *chunk.Store, h *history, id dfs.ChunkID, rng *rand.Rand, wg *sync
 	if skip {
 		return
 	}
-	r := testRecord(rng.Uint64(), id.Seq(), off, 1+rng.IntN([]int{100, 5000, 40000, 200000}[rng.IntN(4)]))
+	size := 1 + rng.IntN([]int{100, 5000, 40000, 200000}[rng.IntN(4)])
+	if rng.IntN(8) == 0 {
+		size = dfs.RecordBytes // it goes through the backlog
+	}
+	r := testRecord(rng.Uint64(), id.Seq(), off, size)
 	if rng.IntN(2) == 0 {
 		r.Intents = make([]byte, rng.IntN(min(300, dfs.IntentRoom(len(r.Data)))+1))
 		for i := range r.Intents {
@@ -172,7 +177,7 @@ func submit(s *chunk.Store, h *history, id dfs.ChunkID, rng *rand.Rand, wg *sync
 	h.end[id] = off + uint32(dfs.RecordSpace(len(r.Data)))
 	h.mu.Unlock()
 	wg.Add(1)
-	s.Submit(r, func(_ uint32, err error) {
+	s.Submit(lend(r, new(atomic.Int32)), func(_ uint32, err error) {
 		defer wg.Done()
 		h.mu.Lock()
 		defer h.mu.Unlock()

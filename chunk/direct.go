@@ -6,7 +6,8 @@ import (
 )
 
 // A full record is a part of a stream. It passes by the kernel's cache, which would cost a copy and would push out
-// what clients read. But the server then waits for each record by itself, so a slow disk does better with the cache.
+// what clients read. But without room in the backlog the server waits for each record by itself. A slow disk then does
+// better with the cache.
 const (
 	directRound = 32                   // direct writes that are judged together
 	directSlow  = 8 * time.Millisecond // a slow disk takes longer for half of them

@@ -16,9 +16,10 @@
 // Lock order:
 //
 //	fragment.writeMu > fragment.mu
+//	fragment.writeMu > backlog.mu
 //	fragment.writeMu > directWrites.mu
 //	fragment.writeMu > Store.mu > files.mu
 //
-// fragment.writeMu is held during writes to the file, because they must come in order.
+// fragment.writeMu is held during writes to the file, because they must come in order. The backlog has its own order.
 // No other lock is held during I/O.
 package chunk

@@ -11,7 +11,6 @@ import (
 
 	"dfs"
 	"dfs/internal/disk"
-	"dfs/internal/invariant"
 	"dfs/internal/turn"
 )
 
@@ -37,7 +36,9 @@ type fragment struct {
 	key    atomic.Uint64 // of the writer; 0: none, or not known since the start
 	holed  atomic.Uint64 // odd while holes are being made: Reclaim adds one before and one after
 
-	// writeMu orders the writes to the file. It is held during each write, because the next record
+	backlog backlog
+
+	// writeMu orders the writes to the file. It is held during each write outside the backlog, because the next record
 	// begins at the end of the previous one.
 	writeMu turn.Mutex
 	closed  bool
@@ -46,13 +47,13 @@ type fragment struct {
 	marked  uint32 // the scan mark says that the records below are on disk
 
 	mu          sync.Mutex
-	end         uint32 // of the last record written: the next one begins here
+	end         uint32 // of the last record accepted: the next one begins here
 	synced      uint32 // the records below are on disk
 	named       bool   // the file's name is on disk
 	sealed      bool
 	sealDurable bool // the seal mark is on disk
 	deleted     bool
-	failed      error    // a sync failed
+	failed      error    // a sync failed, or a write of the backlog
 	waiting     []waiter // written, and not synced
 	spare       []waiter // an empty list for the next waiting
 	syncing     bool     // a sync loop runs, or is about to
@@ -80,12 +81,12 @@ func (c *fragment) close() {
 	c.closed = true
 }
 
-// enqueue calls w.done after the next sync. The caller holds writeMu, and the store is open. If no sync
+// enqueue calls w.done after the next sync. The caller holds writeMu in an open store, or writes the backlog. If no sync
 // loop runs, enqueue returns one, which the caller runs without writeMu. Close waits for it.
-func (s *Store) enqueue(c *fragment, w waiter) (loop func()) {
+func (s *Store) enqueue(c *fragment, w ...waiter) (loop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.waiting = append(c.waiting, w)
+	c.waiting = append(c.waiting, w...)
 	if c.syncing {
 		return nil
 	}
@@ -118,9 +119,8 @@ func (s *Store) syncLoop(c *fragment) {
 			return
 		}
 		c.waiting, c.spare = c.spare[:0], nil
-		end, named, failed := c.end, c.named, c.failed
+		named, failed := c.named, c.failed
 		c.mu.Unlock()
-		zeroed = false
 		batch, err = s.failRecords(c, batch, failed)
 		if file != nil && (failed == nil || len(batch) > 0) {
 			if err = s.sync(c, file, named); err != nil {
@@ -128,10 +128,7 @@ func (s *Store) syncLoop(c *fragment) {
 			}
 		}
 		if failed == nil && err == nil {
-			c.mu.Lock()
-			invariant.Check(end >= c.synced, "chunk %s: synced to %d, then to %d", c.id, c.synced, end)
-			c.synced, c.named = end, true
-			c.mu.Unlock()
+			err = c.noteSynced(batch)
 		}
 		if err == nil && slices.ContainsFunc(batch, func(w waiter) bool { return w.seal }) {
 			c.mu.Lock()
@@ -144,6 +141,26 @@ func (s *Store) syncLoop(c *fragment) {
 		c.mu.Unlock()
 		zeroed = file != nil && err == nil && s.zeroAhead(c, file)
 	}
+}
+
+// noteSynced notes that the records of a batch are on disk. It refuses if the backlog has failed during the sync: a seal
+// may have cut these records off by now.
+func (c *fragment) noteSynced(batch []waiter) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failed == nil {
+		for _, w := range batch {
+			c.synced = max(c.synced, w.end)
+		}
+		c.named = true
+	}
+	return c.failed
+}
+
+func (c *fragment) failure() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failed
 }
 
 // failRecords answers the records that wait on a failed chunk: no later sync can prove that they are
@@ -180,7 +197,7 @@ func (s *Store) answer(c *fragment, batch []waiter, err error) {
 	}
 }
 
-// fail ends a chunk whose file could not be synced.
+// fail ends a chunk whose file could not be written or synced.
 func (s *Store) fail(c *fragment, err error) {
 	c.volume.suspectAfter(err)
 	c.mu.Lock()
@@ -191,7 +208,7 @@ func (s *Store) fail(c *fragment, err error) {
 	c.mu.Unlock()
 	if first {
 		s.stats.failed.Add(1)
-		s.logger.Error("chunk failed: a sync failed; the client goes on in a new chunk", "chunk", c.id, "file", c.path(), "err", err)
+		s.logger.Error("chunk failed: a write or a sync failed; the client goes on in a new chunk", "chunk", c.id, "file", c.path(), "err", err)
 	}
 }
 

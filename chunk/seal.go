@@ -54,6 +54,7 @@ func (s *Store) mark(c *fragment) (end uint32, pending bool, err error) {
 	if c.damaged || c.unread {
 		return 0, false, fmt.Errorf("chunk %s is damaged here: %w", c.id, dfs.EIO)
 	}
+	c.backlog.await()
 	c.mu.Lock()
 	end = c.end
 	if c.failed != nil {
@@ -90,17 +91,32 @@ func (s *Store) mark(c *fragment) (end uint32, pending bool, err error) {
 //
 // +checklocks:c.writeMu
 func (c *fragment) markSynced(file disk.File, least uint32) error {
-	c.mu.Lock()
-	synced := c.synced
-	c.mu.Unlock()
-	if synced <= c.marked+least {
-		return nil
-	}
-	if _, err := file.WriteAt(encodeMark(scanMagic, c.id, synced), scanOff); err != nil {
+	mark := c.dueMark(least)
+	if err := writeMark(file, c.id, mark); err != nil {
 		return err
 	}
-	c.marked = synced
+	c.marked = max(c.marked, mark)
 	return nil
+}
+
+// dueMark returns where markSynced would put the scan mark; 0: it stays.
+//
+// +checklocks:c.writeMu
+func (c *fragment) dueMark(least uint32) uint32 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.synced <= c.marked+least {
+		return 0
+	}
+	return c.synced
+}
+
+// writeMark writes a scan mark, unless it is 0.
+func writeMark(file disk.File, id dfs.ChunkID, mark uint32) (err error) {
+	if mark != 0 {
+		_, err = file.WriteAt(encodeMark(scanMagic, id, mark), scanOff)
+	}
+	return err
 }
 
 // cut removes what a file has after its last record: zeros, torn records and free space.

@@ -39,7 +39,9 @@ type volume struct {
 	suspect atomic.Bool   // a write failed, and the next look tries another one
 	since   atomic.Int64  // Unix nanoseconds when the disk stopped to work; 0: it works
 	broken  atomic.Bool   // it could not be read at Open, or GiveUp gave it up: it stays out of use until the next Open
-	direct  directWrites
+
+	direct   directWrites
+	backlogs atomic.Int64 // bytes in the backlogs of its fragments
 }
 
 // openVolume locks a folder and reads its identity. ok is false if the folder is new. It changes nothing

@@ -148,11 +148,11 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 		if len(req.Data) <= carryMax && rpc.Idle(ctx) {
 			submit = s.store.Carry
 		}
+		r.Release = free
 		submit(r, func(end uint32, err error) {
 			errno, text := verdict(err)
 			st.reply(&chunkpb.AppendReply{Id: req.Id, Errno: errno, Error: text, End: end, DiskNanos: int64(time.Since(began))})
 		})
-		free()
 		return
 	}
 	// The own write and the next hop end in any order: the second one replies. The same two use the data: the
@@ -171,6 +171,7 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 			}
 		}, req.Id, st.reply)
 	})
+	r.Release = freeOnce
 	s.store.Submit(r, func(end uint32, err error) {
 		both.set(func(r *chunkpb.AppendReply) {
 			r.End, r.DiskNanos = end, int64(time.Since(began))
@@ -180,7 +181,6 @@ func (st *stream) handle(ctx context.Context, req *chunkpb.AppendRequest, releas
 			}
 		}, req.Id, st.reply)
 	})
-	freeOnce()
 }
 
 // pair joins the results of the own write and of the next hop.
