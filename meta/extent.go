@@ -236,7 +236,7 @@ func (tx *tx) write(in *inode, e dfs.Extent) error {
 		return err
 	}
 	e, err := tx.extend(in, e)
-	if err == nil && !IsSeries(e) && e.Record < tx.chunks[e.Chunk].before {
+	if err == nil && in.Size > 0 && !IsSeries(e) && e.Record < tx.chunks[e.Chunk].before {
 		e, err = tx.join(in, e)
 	}
 	if err != nil {

@@ -48,13 +48,12 @@ func (r *reader) stored(key []byte) ([]byte, error) {
 	r.close()
 	r.key = prefixed(r.key, key)
 	v, closer, err := r.src.Get(r.key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, pebble.ErrNotFound) {
 		return nil, err
 	}
-	r.held = closer
+	if r.held = closer; r.recent != nil {
+		r.recent.read.put(key, v)
+	}
 	return v, nil
 }
 

@@ -13,6 +13,7 @@ const (
 // There are two generations. When the younger one is full, the older one is forgotten.
 type recent struct {
 	young, old map[string][]byte // nil: there is no row. No value changes in place
+	read       lastRead
 }
 
 // get returns the value of a key, if it is known. A nil recent knows none.
@@ -23,11 +24,15 @@ func (r *recent) get(key []byte) (value []byte, known bool) {
 	if value, known = r.young[string(key)]; !known {
 		value, known = r.old[string(key)]
 	}
-	return value, known
+	if !known {
+		return r.read.get(key)
+	}
+	return value, true
 }
 
 // put notes what was committed for a key.
 func (r *recent) put(key string, value []byte) {
+	r.read.forget(key)
 	if len(key)+len(value) > recentRowBytes {
 		delete(r.young, key)
 		delete(r.old, key)
