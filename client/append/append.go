@@ -187,6 +187,10 @@ type Config struct {
 	Pool    *rpc.Pool
 	Logger  *slog.Logger
 	Host    string // this machine's name in the cluster
+
+	// Crowded is for many callers near the servers that each wait for a few bytes. They share fewer, larger records and
+	// Commits. That costs a caller up to a round trip, and saves the servers syncs.
+	Crowded bool
 }
 
 // Appender writes for one session after another. It is safe for concurrent use.
@@ -201,6 +205,8 @@ type Appender struct {
 	kick   wait.Kick // wakes pumpLoop
 	commit wait.Kick // wakes commitLoop
 	timed  wait.Kick // wakes tickLoop
+
+	commitTurn chan struct{} // has an element during a Commit for which the next one waits
 
 	mu       sync.Mutex
 	closed   bool
@@ -248,7 +254,7 @@ func New(cfg Config) *Appender {
 	ctx, cancel := context.WithCancel(context.Background())
 	a := &Appender{
 		cfg: cfg, ctx: ctx, cancel: cancel, key: rand.Uint64() | 1,
-		kick: wait.NewKick(), commit: wait.NewKick(), timed: wait.NewKick(),
+		kick: wait.NewKick(), commit: wait.NewKick(), timed: wait.NewKick(), commitTurn: make(chan struct{}, 1),
 		queues: map[dfs.Layout]*layoutQueue{}, links: map[linkKey]*link{},
 		files: map[*File]struct{}{}, suspects: map[dfs.NodeID]*suspect{}, full: map[dfs.NodeID]time.Time{},
 		paces: map[dfs.NodeID]*pace{},

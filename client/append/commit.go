@@ -18,14 +18,28 @@ func (a *Appender) commitLoop() {
 		case <-a.ctx.Done():
 			return
 		}
-		for a.ctx.Err() == nil {
-			g := a.collect()
-			if g == nil {
-				break
-			}
-			a.conclude(g)
+		for a.ctx.Err() == nil && a.commitNext() {
 		}
 	}
+}
+
+// commitPatience bounds how long a Commit of a crowded appender waits for the one before. That one may wait for a recall.
+const commitPatience = 5 * time.Millisecond
+
+// commitNext commits the next Batch, and reports whether there was one.
+func (a *Appender) commitNext() bool {
+	if a.cfg.Crowded {
+		select {
+		case a.commitTurn <- struct{}{}:
+			defer func() { <-a.commitTurn }()
+		case <-time.After(commitPatience):
+		}
+	}
+	g := a.collect()
+	if g != nil {
+		a.conclude(g)
+	}
+	return g != nil
 }
 
 // gathered is a Batch with what it is made of.

@@ -146,7 +146,7 @@ func (a *Appender) pump(l *layoutQueue) {
 // +checklocks:a.mu
 func (a *Appender) nextLocked(l *layoutQueue) *record {
 	if len(l.queue) == 0 || !l.due || a.closed || l.bytes >= windowBytes || l.records >= windowRecords ||
-		l.records >= gatherRecords && l.queuedBytes < gatherBelow {
+		(l.records >= gatherRecords || a.cfg.Crowded && l.records > 0) && l.queuedBytes < gatherBelow {
 		return nil
 	}
 	if l.chunk == nil && !a.openLocked(l) {

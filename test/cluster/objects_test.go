@@ -260,6 +260,24 @@ func TestObjectThatAMountHasReplacedStaysAway(t *testing.T) {
 	})
 }
 
+func TestPutThatWaitsForARecallHoldsUpNoOther(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, _ *files.FS) {
+		c.ok(cmp.Or(g.put("held/k", "old"), g.put("free/k", "old")))
+		mount, wire := c.cuttable(t, "mount")
+		c.ok(errorOf(files.As(t.Context(), mount.fs, root).ReadFile("b/held/k")))
+		wire.cut(true)
+		held := make(chan error, 1)
+		go func() { held <- g.put("held/k", "new") }()
+		time.Sleep(100 * time.Millisecond)
+		began := time.Now()
+		if c.ok(g.put("free/k", "new")); len(held) > 0 || time.Since(began) > 20*time.Millisecond {
+			t.Errorf("the second PUT took %v, and %d have ended before it", time.Since(began), len(held))
+		}
+		wire.mend()
+		c.ok(<-held)
+	})
+}
+
 func TestReaderKeepsItsVersionOfAnObject(t *testing.T) {
 	withBucket(t, func(t *testing.T, c *Cluster, g gateway, _ *files.FS) {
 		text := strings.Repeat("version", 2<<20)
