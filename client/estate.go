@@ -14,6 +14,7 @@ import (
 
 	"dfs"
 	"dfs/client/journal"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -443,15 +444,7 @@ func noteSession(fs *FS, s *session) {
 
 // SendLocks sends the locks that were set in memory, before Abandon. A new leader may not take them from the next process.
 func SendLocks(ctx context.Context, fs *FS) {
-	sent := make(chan struct{})
-	fs.wg.Go(func() {
-		defer close(sent)
-		fs.sendAllLocks()
-	})
-	select {
-	case <-sent:
-	case <-ctx.Done():
-	}
+	_ = wait.Run(ctx, &fs.wg, fs.sendAllLocks) // the next process tries again
 }
 
 // Abandon stops a client without ending its session. The next process of the mount does that, when the kernel has

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
 
@@ -362,17 +363,7 @@ const expireMany = 32 // folders whose names are expired at the same time
 
 // ForgetNames makes the kernel forget all names. It returns when that is done, or when ctx ends.
 func (fs *FS) ForgetNames(ctx context.Context) error {
-	done := make(chan struct{})
-	fs.wg.Go(func() {
-		defer close(done)
-		fs.expireAllNames()
-	})
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.Run(ctx, &fs.wg, fs.expireAllNames)
 }
 
 // expireUncovered makes the kernel forget the names of folders that the new leader has not leased

@@ -12,6 +12,21 @@ func For(ctx context.Context, d time.Duration) bool {
 	return Kick(nil).Wait(ctx, d)
 }
 
+// Run starts fn in wg, and waits for it. It fails when ctx ends first, and fn goes on then.
+func Run(ctx context.Context, wg *sync.WaitGroup, fn func()) error {
+	done := make(chan struct{})
+	wg.Go(func() {
+		defer close(done)
+		fn()
+	})
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // Kick wakes one loop. A wake-up that comes while the loop is at work ends its next wait. Several of them
 // count as one.
 type Kick chan struct{}
