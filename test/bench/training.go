@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -84,10 +85,12 @@ func readRanges(ctx context.Context, b *bench, _ any) (float64, error) {
 	defer f.Close()
 	order := rand.New(newRand()).Perm(int(b.streamBytes() / rangeBytes))
 	n := len(order) / 4
+	buffers := sync.Pool{New: func() any { return new([rangeBytes]byte) }}
 	return float64(n) * rangeBytes / 1e6, byLoaders(ctx, n, func(i int) error {
-		buf, off := make([]byte, rangeBytes), int64(order[i])*rangeBytes
-		_, err := f.ReadAt(buf, off)
-		return cmp.Or(err, checkPages(buf, off))
+		buf, off := buffers.Get().(*[rangeBytes]byte), int64(order[i])*rangeBytes
+		defer buffers.Put(buf)
+		_, err := f.ReadAt(buf[:], off)
+		return cmp.Or(err, checkPages(buf[:], off))
 	})
 }
 
