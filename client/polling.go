@@ -51,16 +51,17 @@ func (p *polling) lookedUp(at nameIn, absent bool) {
 // end notes that a program does something else in a folder.
 func (p *polling) end(folder dfs.Ino) { p.folder.CompareAndSwap(uint64(folder), 0) }
 
-// awaited returns the name that programs poll for in a folder; nil if there is none.
-func (p *polling) awaited(folder dfs.Ino) []byte {
+// awaited returns the name that programs poll for in a folder; nil if there is none. expects says that they have just
+// found the one before.
+func (p *polling) awaited(folder dfs.Ino) (name []byte, expects bool) {
 	if p.folder.Load() != uint64(folder) {
-		return nil
+		return nil, false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	again := p.foundIn == folder && time.Since(p.found) < pollPause
 	if p.at.parent != folder || p.times < pollsMin && !again || time.Since(p.last) > pollPause {
-		return nil
+		return nil, false
 	}
-	return []byte(p.at.name)
+	return []byte(p.at.name), again
 }

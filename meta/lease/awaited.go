@@ -9,22 +9,27 @@ import (
 
 // Bounds of held requests.
 const (
-	awaitMax      = 20 * time.Millisecond // a request is held so long; its program may have other work
-	awaitersMin   = 3                     // with fewer sessions that poll a folder, recalls cost less than that wait
+	awaitMax      = 20 * time.Millisecond  // a request is held so long; its program may have other work
+	expectMax     = 100 * time.Millisecond // the same if names come for its program: a round of many mounts takes that long
+	awaitersMin   = 3                      // with fewer sessions that poll a folder, recalls cost less than that wait
 	awaiterMemory = time.Second
 )
 
 // AwaitName holds the request of a session that polls for an absent name, until that name changes. Else each change of the
 // folder would recall all such sessions, and each would ask again. serial is as in MissedSince. It reports whether it has
 // waited in vain.
-func (t *Table) AwaitName(ctx context.Context, session dfs.SessionID, serial uint64, name Name) (inVain bool) {
+func (t *Table) AwaitName(ctx context.Context, session dfs.SessionID, serial uint64, name Name, expects bool) (inVain bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	folder := name.Parent
 	if t.polls.has(folder) || !t.missed.unchanged(name, session, serial) || t.missed.awaiters(folder, session) < awaitersMin {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, awaitMax)
+	most := awaitMax
+	if expects {
+		most = expectMax
+	}
+	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	le := t.entryLocked(folder)
 	le.awaiters++

@@ -14,7 +14,7 @@ import (
 // awaitName is lease.Table.AwaitName for a request that names one. l may be nil.
 func awaitName(ctx context.Context, l *leadership, req *metapb.GetAttrRequest) (inVain bool) {
 	return l != nil && len(req.Awaits) > 0 &&
-		l.leases.AwaitName(ctx, dfs.SessionID(req.Session), req.NamesOf, lease.Name{Parent: dfs.Ino(req.Ino), Name: string(req.Awaits)})
+		l.leases.AwaitName(ctx, dfs.SessionID(req.Session), req.NamesOf, lease.Name{Parent: dfs.Ino(req.Ino), Name: string(req.Awaits)}, req.Expects)
 }
 
 // addMissed adds to a reply with a lease on a folder what the session has missed there.
@@ -25,10 +25,10 @@ func (l *leadership) addMissed(ctx context.Context, req *metapb.GetAttrRequest, 
 		return nil
 	}
 	missed := &metapb.MissedNames{}
-	var inos []dfs.Ino
+	var inos, awaited []dfs.Ino
 	cred := l.s.credOf(req.Session, &metapb.Cred{Checked: true})
 	err := l.s.read(ctx, func(v meta.View) error {
-		missed.Names, inos = nil, nil
+		missed.Names, inos, awaited = nil, nil, nil
 		for _, name := range names {
 			attr, err := v.Lookup(cred, folder, name)
 			if err != nil && !errors.Is(err, dfs.ENOENT) {
@@ -37,6 +37,9 @@ func (l *leadership) addMissed(ctx context.Context, req *metapb.GetAttrRequest, 
 			missed.Names = append(missed.Names, &metapb.MissedNames_Name{Name: []byte(name), Ino: uint64(attr.Ino)})
 			if attr.IsFile() {
 				inos = append(inos, attr.Ino)
+				if name == string(req.Awaits) {
+					awaited = []dfs.Ino{attr.Ino}
+				}
 			}
 		}
 		return nil
@@ -46,7 +49,10 @@ func (l *leadership) addMissed(ctx context.Context, req *metapb.GetAttrRequest, 
 		return failure
 	}
 	out.Missed = missed
-	if len(inos) == 0 || len(inos) > missedFilesMax {
+	if len(inos) > missedFilesMax {
+		inos = awaited
+	}
+	if len(inos) == 0 {
 		return nil
 	}
 	// A file that one mount hands to another is read next.

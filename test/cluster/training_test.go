@@ -173,15 +173,15 @@ func TestListingShowsChangesThatAreQueuedElsewhere(t *testing.T) {
 
 func TestHandOverAmongManyRecallsFew(t *testing.T) {
 	t.Parallel()
-	recalls := map[int]float64{}
+	recalls, calls := map[int]float64{}, map[int]float64{}
 	for _, mounts := range []int{2, 8} {
 		virtualtime.Test(t, func(t *testing.T) {
-			const files = 96
+			const files = 192
 			c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true})
 			dir := c.dataSet(t, 1, 1)[0]
 			users := make([]user, mounts)
 			for i := range users {
-				users[i], _ = c.awayBy(t, 250*time.Microsecond, fmt.Sprint(i))
+				users[i], _ = c.awayBy(t, 500*time.Microsecond, fmt.Sprint(i))
 			}
 			var wg sync.WaitGroup
 			for i, u := range users {
@@ -197,17 +197,17 @@ func TestHandOverAmongManyRecallsFew(t *testing.T) {
 					}
 				})
 			}
-			began, calls := time.Now(), 0.0
+			began := time.Now()
 			wg.Wait()
 			for _, u := range users {
 				recalls[mounts] += float64(u.fs.Stats().Recalls) / files
-				calls += float64(u.fs.Stats().Asked) / files
+				calls[mounts] += float64(u.fs.Stats().Asked) / files
 			}
-			t.Logf("%d mounts: %.1f recalls, %.1f calls and %v for each file", mounts, recalls[mounts], calls, time.Since(began)/files)
+			t.Logf("%d mounts: %.1f recalls, %.1f calls and %v for each file", mounts, recalls[mounts], calls[mounts], time.Since(began)/files)
 		})
 	}
-	if recalls[8] > 1.5*recalls[2] {
-		t.Error("want 1.5 times the recalls at most")
+	if recalls[8] > 1.5*recalls[2] || calls[8] > 2*calls[2] {
+		t.Error("want 1.5 times the recalls at most, and twice the calls")
 	}
 }
 
