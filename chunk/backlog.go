@@ -1,13 +1,11 @@
 package chunk
 
 import (
-	"context"
 	"sync"
 
 	"dfs"
 	"dfs/chunk/record"
 	"dfs/internal/disk"
-	"dfs/internal/wait"
 )
 
 // Bounds of backlogs.
@@ -20,8 +18,8 @@ const (
 // the records of a stream at the same time. Other writers of the file wait until it is empty, so the file grows in order.
 type backlog struct {
 	mu      sync.Mutex
-	records []lentRecord // a goroutine writes them while there are any
-	emptied wait.News
+	records []lentRecord  // a goroutine writes them while there are any
+	emptied chan struct{} // is closed when that goroutine ends; nil: none runs
 }
 
 // lentRecord is a record whose memory belongs to the store until release.
@@ -38,8 +36,11 @@ type lentRecord struct {
 func (b *backlog) add(r lentRecord) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.records = append(b.records, r)
-	return len(b.records) == 1
+	if b.records = append(b.records, r); b.emptied != nil {
+		return false
+	}
+	b.emptied = make(chan struct{})
+	return true
 }
 
 // next removes so many written records, and returns those of the next write.
@@ -48,8 +49,8 @@ func (b *backlog) next(written int) []lentRecord {
 	defer b.mu.Unlock()
 	clear(b.records[:written])
 	if b.records = b.records[written:]; len(b.records) == 0 {
-		b.records = nil
-		b.emptied.Wake()
+		close(b.emptied)
+		b.records, b.emptied = nil, nil
 	}
 	return b.records[:min(len(b.records), backlogRecords)]
 }
@@ -57,9 +58,10 @@ func (b *backlog) next(written int) []lentRecord {
 // await waits until the backlog is empty.
 func (b *backlog) await() {
 	b.mu.Lock()
-	defer b.mu.Unlock()
-	for len(b.records) > 0 {
-		_ = b.emptied.Wait(context.Background(), &b.mu) // only a context could fail it
+	emptied := b.emptied
+	b.mu.Unlock()
+	if emptied != nil {
+		<-emptied
 	}
 }
 

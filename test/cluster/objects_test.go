@@ -264,7 +264,10 @@ func TestPutThatWaitsForARecallHoldsUpNoOther(t *testing.T) {
 	withBucket(t, func(t *testing.T, c *Cluster, g gateway, _ *files.FS) {
 		c.ok(cmp.Or(g.put("held/k", "old"), g.put("free/k", "old")))
 		mount, wire := c.cuttable(t, "mount")
-		c.ok(errorOf(files.As(t.Context(), mount.fs, root).ReadFile("b/held/k")))
+		o, err := g.Find(t.Context(), "held/k", false)
+		c.ok(err)
+		time.Sleep(time.Second)                                  // the mount attaches
+		c.ok(errorOf(mount.fs.GetAttr(t.Context(), o.Attr.Ino))) // a path would bring leases on more
 		wire.cut(true)
 		held := make(chan error, 1)
 		go func() { held <- g.put("held/k", "new") }()
