@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -224,6 +225,7 @@ func (h *umountHold) replaced(mine uint64) bool {
 func (fs *fileSystem) holdUmount(interrupt <-chan struct{}) {
 	h := &fs.hold
 	mine := h.arrive()
+	runtime.Gosched() // the program's request goes first: poll(2) may keep Go's last free processor for 20 ms
 	table, err := os.Open("/proc/self/mountinfo")
 	if err != nil {
 		return
