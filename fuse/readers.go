@@ -86,7 +86,19 @@ func (s *readers) prepare() {
 	}
 }
 
-func spareReaders() int { return min(max(runtime.GOMAXPROCS(0), fewProcessors), 16) }
+// cores is how many processors Go had before AddProcessors.
+var cores = runtime.GOMAXPROCS(0)
+
+func spareReaders() int { return min(max(cores, fewProcessors), 16) }
+
+// AddProcessors is for a process that serves one mount. It raises GOMAXPROCS, unless the environment sets that. A reader
+// that waits for the kernel keeps one of Go's processors for up to 20 ms, and so does the hold on unmounts. Without more of
+// them, replies of the cluster would wait that long.
+func AddProcessors() {
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(cores + spareReaders() + 2)
+	}
+}
 
 // serve returns when the connection has ended, and all handlers have returned. Without a protocol it returns at once.
 func (s *readers) serve() {

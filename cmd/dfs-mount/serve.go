@@ -62,6 +62,7 @@ func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.W
 	}
 	defer closeLog()
 	limitMemory(opts)
+	fuse.AddProcessors()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
