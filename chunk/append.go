@@ -225,6 +225,7 @@ func (s *Store) put(c *fragment, r *Record, done func(uint32, error)) (end uint3
 	if err := c.volume.take(int64(h.Space())); err != nil {
 		return 0, ended, err
 	}
+	c.key.CompareAndSwap(0, r.Key) // before the backlog can answer
 	c.small = h.Space() <= zeroFor
 	if state = written; s.postpone(c, h, r, done) {
 		state = postponed
@@ -232,9 +233,6 @@ func (s *Store) put(c *fragment, r *Record, done func(uint32, error)) (end uint3
 		// The end stays where it is, so that a part of the record that was written does not count.
 		c.volume.suspectAfter(err)
 		return 0, ended, fmt.Errorf("write chunk %s: %w", c.id, verdict(err))
-	}
-	if c.key.Load() == 0 {
-		c.key.Store(r.Key)
 	}
 	s.stats.appends.Add(1)
 	s.stats.appendedBytes.Add(uint64(len(r.Data)))
