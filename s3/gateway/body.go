@@ -77,7 +77,10 @@ func (r *request) readLargeDocument() error {
 	if r.operation.has(objectBody) || !r.streams() {
 		return nil
 	}
-	return r.readDocument(documentMax)
+	if err := r.readDocument(documentMax); err != nil {
+		return err
+	}
+	return r.reauthorize()
 }
 
 // readDocument reads a body that is no object. The library would read any size into memory.

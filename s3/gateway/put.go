@@ -33,6 +33,8 @@ func (u *upload) Read(p []byte) (int, error) {
 	case err == nil, errors.As(err, new(s3err.S3Error)):
 	case err != io.EOF, u.left > 0 && u.r.http.IsPut(): // the file of a form ends with a boundary
 		err = apiError(s3err.ErrIncompleteBody)
+	default:
+		err = cmp.Or(u.r.reauthorize(), err)
 	}
 	return n, err
 }

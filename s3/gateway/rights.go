@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -118,6 +119,26 @@ func (r *request) authorize() (err error) {
 		r.http.Response.Header.Set("X-Amz-Bucket-Region", r.cfg.Region) // SDKs ask for it without a key
 	}
 	return err
+}
+
+// reauthorize checks the key and the bucket again at the end of a body. A client can hold that back for days.
+func (r *request) reauthorize() error {
+	if r.caller != nil {
+		if k, err := r.accessKey(r.caller.Id); k == nil || k.Made != r.caller.Made || k.Secret != r.caller.Secret {
+			return cmp.Or(err, denied("The key has ended during this request."))
+		}
+	}
+	if r.bucket == nil {
+		return nil
+	}
+	entry, _, err := r.lookUp(r.bucket.name)
+	switch {
+	case err != nil || entry == r.bucket.entry:
+		return err
+	case !bytes.Equal(entry.Path, r.bucket.entry.Path):
+		return denied("Another bucket has got this name during this request.")
+	}
+	return r.authorize()
 }
 
 // wish is something that a request wants to do in a bucket.

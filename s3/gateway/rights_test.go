@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"context"
 	"crypto/md5"
 	"encoding/base64"
 	"fmt"
@@ -11,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"dfs/proto/metapb"
 	"dfs/test/s3client"
@@ -139,4 +142,57 @@ func TestGuestsUseFormsAndOlderSignatures(t *testing.T) {
 		}
 	}
 	has(t, eve, "box/in/f", []byte("text"))
+}
+
+// interrupted sends a request, and calls meanwhile when the gateway has read a part of the body. It returns the status.
+func interrupted(t *testing.T, c *s3client.Client, method, target string, body []byte, meanwhile func() error) int {
+	t.Helper()
+	sum := md5.Sum(body)
+	req, err := c.Request(method, target, body, "Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
+	must(t, err)
+	from, to := io.Pipe()
+	req.Body = from
+	go func() {
+		_, _ = to.Write(body[:len(body)-1]) // the status shows a failure
+		time.Sleep(200 * time.Millisecond)  // on a slower machine the first check gives the same answer
+		err := meanwhile()
+		if err == nil {
+			_, err = to.Write(body[len(body)-1:])
+		}
+		to.CloseWithError(err)
+	}()
+	reply, err := c.HTTP.Do(req)
+	must(t, err)
+	must(t, reply.Body.Close())
+	return reply.StatusCode
+}
+
+func TestRightsCountUntilTheLastByte(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, Config{}), []byte("stays")
+	must(t, s.root.Put("box/k", text))
+	removal := append(bytes.Repeat([]byte(" "), 2*documentSmall), "<Delete><Object><Key>k</Key></Object></Delete>"...)
+	for i, c := range []struct {
+		method, target string
+		body           []byte
+	}{{http.MethodPut, "box/k", make([]byte, 100_000)}, {http.MethodPut, "box/k", make([]byte, 2<<20)}, {http.MethodPost, "box?delete", removal}} {
+		key := &metapb.AccessKey{Id: fmt.Sprint("key", i)}
+		status := interrupted(t, s.key(key, 0, "."), c.method, c.target, c.body, func() error {
+			return s.cluster.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				return errOf(metapb.NewObjectsClient(conn).RemoveAccessKey(ctx, key))
+			})
+		})
+		if status != http.StatusForbidden {
+			t.Errorf("%s of %d bytes by a removed key: status %d", c.method, len(c.body), status)
+		}
+	}
+	eve := s.key(&metapb.AccessKey{Id: "eve"}, 1000, "eve")
+	for key, want := range map[string]int{"k": http.StatusForbidden, "in/k": http.StatusOK} {
+		must(t, s.root.Put("box?policy", allowing("eve", "s3:PutObject", "*")))
+		narrow := func() error { return s.root.Put("box?policy", allowing("eve", "s3:PutObject", "in/*")) }
+		if status := interrupted(t, eve, http.MethodPut, "box/"+key, make([]byte, 100_000), narrow); status != want {
+			t.Errorf("PUT of %s under a new policy: status %d, want %d", key, status, want)
+		}
+	}
+	has(t, s.root, "box/k", text)
 }
