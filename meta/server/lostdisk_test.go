@@ -34,3 +34,12 @@ func TestServerThatHasNotFoundTheLeaderIsDown(t *testing.T) {
 		t.Errorf("got %v", d.Reasons)
 	}
 }
+
+func TestRepairBesideAFullServerAsksForRoom(t *testing.T) {
+	for free, want := range map[uint64]string{0: "make room", 1 << 29: "nothing"} {
+		d := diagnosis{StatusReply: &adminpb.StatusReply{Servers: []*adminpb.Server{{Alive: true, TotalBytes: 1 << 30, FreeBytes: free}}, Repair: &adminpb.Repair{Chunks: 2}}}
+		if d.repair(false); len(d.Reasons) != 1 || !strings.HasPrefix(d.Reasons[0].Next, want) {
+			t.Errorf("got %v, want %q", d.Reasons, want)
+		}
+	}
+}

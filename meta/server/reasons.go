@@ -192,6 +192,8 @@ func (d *diagnosis) repair(restored bool) {
 			next = "put the missing disk back: only the chunks that can be read are restored by themselves"
 		} else if r.Waiting > 0 || r.Lost > 0 {
 			next = "bring the servers that are down back"
+		} else if slices.ContainsFunc(d.Servers, isFull) {
+			next = "make room on the full servers: what they lack waits for that"
 		}
 		d.say("REPAIRING", warning, next, "%s", repairText(r))
 	}
@@ -228,10 +230,15 @@ func (d *diagnosis) servers() {
 			d.say("SERVER_DOWN", warning, "start dfs-chunk there again with its own folders", "chunk server %s at %s does not answer", x.Name, x.Addr)
 		case !x.Alive && l != nil && l.silent.TooLong(dfs.NodeID(x.Id), time.Now()):
 			d.say("SERVER_DOWN", warning, "give it the addresses of the masters with 'dfs setup addresses', or restart it with --masters; open the port of gossip", "chunk server %s at %s runs, and has not found the leader", x.Name, x.Addr)
-		case x.Alive && x.TotalBytes > 0 && x.FreeBytes < uint64(dfs.RecordSpace(dfs.RecordBytes)) && !x.DiskHung: // a stream leaves less than a record
+		case isFull(x):
 			d.say("SERVER_FULL", warning, "delete files, or add servers or disks", "chunk server %s has no free space above its reserve", x.Name)
 		}
 	}
+}
+
+// isFull reports whether a chunk server has room for less than a record, which is what a stream leaves.
+func isFull(x *adminpb.Server) bool {
+	return x.Alive && x.TotalBytes > 0 && x.FreeBytes < uint64(dfs.RecordSpace(dfs.RecordBytes)) && !x.DiskHung
 }
 
 // disks looks for disks that fail or are slow.
