@@ -93,9 +93,10 @@ func (d delegate) accept(peer *memberlist.Node) error {
 	return nil
 }
 
-// NotifyConflict is called if two daemons run with the same data folder, or with a copy of it.
+// NotifyConflict is called if two daemons run with the same data folder, or with a copy of it. A daemon that comes back
+// quickly at another address looks the same for a moment.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
-	d.n.logger.Error("gossip: two daemons have the same id; was a data folder copied?",
+	d.n.logger.Error("gossip: two daemons have the same id; unless one has just restarted at another address, a data folder was copied",
 		"id", existing.Name, "addr", existing.Address(), "other", other.Address())
 }
 
