@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -36,19 +35,7 @@ func readProc(thread uint32, name string) ([]byte, error) {
 	if thread == 0 || !procIsOurs() {
 		return nil, errUnseen
 	}
-	// os.ReadFile would make twice as many system calls, and a writer of stripes comes here with each write.
-	fd, err := unix.Open(fmt.Sprintf("/proc/%d/task/%[1]d/%s", thread, name), unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer unix.Close(fd)
-	for text := make([]byte, 0, 512); ; text = slices.Grow(text, 1) {
-		n, err := unix.Read(fd, text[len(text):cap(text)])
-		if n <= 0 {
-			return text, err
-		}
-		text = text[:len(text)+n]
-	}
+	return os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/%s", thread, name))
 }
 
 // writeCallsOf returns how many system calls that write a thread has finished. AIO and io_uring do not count.
