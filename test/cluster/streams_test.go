@@ -71,6 +71,7 @@ func TestReadAheadFollowsSeveralPlacesOfOneFile(t *testing.T) {
 		data := content(1, places*each)
 		user{t, "A", c.Client()}.stream("model", data, func() {})
 		u := user{t, "B", c.Client()}
+		time.Sleep(time.Second) // the answer to a client's first heartbeat drops the extents that it has cached
 		f, p := u.open(u.find(dfs.RootIno, "model"), 0), make([]byte, step)
 		for off := 0; off < each; off += step {
 			for at := off; at < len(data); at += each {
