@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"dfs/internal/socket"
 )
 
 // A line is a connection for one call at a time. The caller's goroutine writes and reads it directly, and
@@ -36,8 +38,8 @@ const (
 	frameHeader  = 8
 
 	openBytesMax  = 64 << 10
-	lineBuffer    = 32 << 10 // bytes read at once; a larger message is decoded in place
-	gatherMessage = 16 << 10 // a message up to this is copied behind its header, for one write
+	lineBuffer    = 32 << 10           // bytes read at once; a larger message is decoded in place
+	gatherMessage = lineBuffer - 1<<10 // a message up to this is copied behind its header, for one write
 )
 
 // preface begins a line. It is as long as that of HTTP/2, so each end notices at once if the other one
@@ -54,12 +56,13 @@ type line struct {
 	idleSince time.Time  // on the caller's side; lines.mu guards it
 
 	mu   sync.Mutex
-	out  []byte // scratch
-	rest []byte // the part of out that the kernel did not take in now
+	out  []byte    // scratch
+	to   io.Writer // conn
+	rest []byte    // the part of out that the kernel did not take in now
 }
 
 func newLine(conn net.Conn, in io.Reader) *line {
-	return &line{conn: conn, from: in, in: bufio.NewReaderSize(in, lineBuffer)}
+	return &line{conn: conn, from: in, to: socket.Brief(conn), in: bufio.NewReaderSize(in, lineBuffer)}
 }
 
 func putHeader(b []byte, kind byte, n int) {
@@ -112,7 +115,7 @@ func (l *line) message(open []byte, m any) error {
 			b = append(b, part.ReadOnlyData()...)
 		}
 		l.out = b
-		_, err = l.conn.Write(b)
+		_, err = l.to.Write(b)
 		return err
 	}
 	l.out = b

@@ -19,6 +19,7 @@ const (
 type joined struct {
 	net.Conn
 	from io.Reader
+	to   io.Writer // mu guards it
 
 	// TLS lets one goroutine read at a time.
 	in     []byte // from Alloc, or nil
@@ -67,7 +68,7 @@ func (j *joined) Write(p []byte) (int, error) {
 		}
 	}
 	if len(p) > cap(j.out) {
-		return j.Conn.Write(p)
+		return j.to.Write(p)
 	}
 	j.out = append(j.out, p...)
 	return len(p), nil
@@ -88,7 +89,7 @@ func (j *joined) flushLocked() error {
 	if len(j.out) == 0 {
 		return nil
 	}
-	_, err := j.Conn.Write(j.out)
+	_, err := j.to.Write(j.out)
 	j.out = j.out[:0]
 	return err
 }

@@ -23,7 +23,7 @@ func TestRecordsOfALargeMessageAreJoined(t *testing.T) {
 	want := make([]byte, 60*record)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(want) // it never fails
 	conn := &tape{}
-	j := &joined{Conn: conn, from: conn}
+	j := &joined{Conn: conn, from: conn, to: conn}
 	j.begin(len(want))
 	for rest := want; len(rest) > 0; rest = rest[record:] {
 		if _, err := j.Write(rest[:record]); err != nil {

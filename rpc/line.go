@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"dfs/internal/socket"
 	"dfs/proto/chunkpb"
 	"dfs/proto/metapb"
 )
@@ -143,7 +144,7 @@ func (ls *lines) connect(ctx context.Context) (*line, error) {
 	defer cancel()
 	setUserTimeout(conn)
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	l := newLine(conn, conn)
+	l := newLine(conn, socket.Brief(conn))
 	_, err = conn.Write([]byte(preface))
 	var b []byte
 	if err == nil {

@@ -16,6 +16,7 @@ import (
 
 	"dfs"
 	"dfs/auth"
+	"dfs/internal/socket"
 )
 
 // sealed is a connection that TLS encrypts. TLS makes a system call for each 16 KiB, so a buffer below it joins them.
@@ -74,7 +75,7 @@ func sealClient(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, 
 	defer cancel()
 	setUserTimeout(conn)
 	cfg.DynamicRecordSizingDisabled = true
-	j := &joined{Conn: conn, from: conn}
+	j := &joined{Conn: conn, from: socket.Brief(conn), to: socket.Brief(conn)}
 	s := &sealed{Conn: tls.Client(j, cfg), under: j}
 	if err := s.HandshakeContext(ctx); err != nil {
 		conn.Close()
@@ -87,7 +88,7 @@ func sealClient(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, 
 func sealServer(conn net.Conn, head []byte, cfg *tls.Config, t turns) (*sealed, error) {
 	cfg.DynamicRecordSizingDisabled = true
 	in := &patient{Conn: &begun{Conn: conn, head: head}, turns: t}
-	j := &joined{Conn: conn, from: in}
+	j := &joined{Conn: conn, from: in, to: socket.Brief(conn)}
 	s := &sealed{Conn: tls.Server(j, cfg), under: j}
 	return s, in.handshake(s.Conn)
 }

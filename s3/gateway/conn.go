@@ -5,12 +5,14 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"time"
 
 	"github.com/versity/versitygw/s3err"
 
+	"dfs/internal/socket"
 	"dfs/internal/wait"
 )
 
@@ -39,12 +41,13 @@ func (l pacedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &paced{Conn: c, left: patience, stop: context.AfterFunc(l.ctx, func() { _ = c.Close() })}, nil
+	return &paced{Conn: c, socket: socket.Brief(c), left: patience, stop: context.AfterFunc(l.ctx, func() { _ = c.Close() })}, nil
 }
 
 // paced is a connection that ends slow bodies in both directions. One goroutine reads and writes it.
 type paced struct {
 	net.Conn
+	socket  io.ReadWriter
 	stop    func() bool
 	left    time.Duration
 	inBody  bool
@@ -75,7 +78,7 @@ func (c *paced) SetReadDeadline(t time.Time) error {
 
 func (c *paced) Read(p []byte) (int, error) {
 	if !c.inBody {
-		return c.Conn.Read(p)
+		return c.socket.Read(p)
 	}
 	if c.broken == nil && c.allowed <= 0 {
 		c.broken = s3err.GetMaxMessageLengthExceeded(framingBytes)
@@ -89,7 +92,7 @@ func (c *paced) Read(p []byte) (int, error) {
 	if err := cmp.Or(c.broken, c.Conn.SetReadDeadline(end)); err != nil {
 		return 0, err
 	}
-	n, err := c.Conn.Read(p)
+	n, err := c.socket.Read(p)
 	c.allowed -= int64(n)
 	if c.spend(began, n); own && errors.Is(err, os.ErrDeadlineExceeded) {
 		c.broken = errTimeout
@@ -103,7 +106,7 @@ func (c *paced) Write(p []byte) (sum int, err error) {
 		if err := c.SetWriteDeadline(began.Add(c.left)); err != nil {
 			return sum, err
 		}
-		n, err := c.Conn.Write(p[sum:])
+		n, err := c.socket.Write(p[sum:])
 		sum += n
 		if c.spend(began, n); c.left <= 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return sum, err

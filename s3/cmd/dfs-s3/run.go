@@ -18,6 +18,7 @@ import (
 	"dfs/client"
 	"dfs/internal/admin"
 	"dfs/internal/cli"
+	"dfs/internal/clock"
 	"dfs/internal/disk"
 	"dfs/internal/enroll"
 	"dfs/internal/page"
@@ -39,6 +40,7 @@ const certificateValid = 20 * 365 * 24 * time.Hour
 
 // run serves until ctx ends.
 func (o *options) run(ctx context.Context) (err error) {
+	o.client.Clock = clock.Cheap()
 	logger := o.client.Logger
 	defer context.AfterFunc(ctx, func() { cli.MustEnd(logger, os.Exit) })()
 	if os.Getenv("GOMEMLIMIT")+os.Getenv("GOGC") == "" {
