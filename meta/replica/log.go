@@ -425,13 +425,17 @@ func (w *wal) freeNameLocked() string {
 	return path.Join(w.dir, fmt.Sprintf("%016x%s", w.made, freeSuffix))
 }
 
+// zeroBlock is small, because Linux caches the bytes of one write as one unit. Each append and each sync walk through
+// all pages of their unit.
+const zeroBlock = 32 << 10
+
 // zero writes a file of zeros, and syncs it.
 func (w *wal) zero(name string, size int64) error {
 	f, err := w.fs.OpenFile(name, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return err
 	}
-	block := make([]byte, min(size, 1<<20))
+	block := make([]byte, min(size, zeroBlock))
 	for off := int64(0); off < size && err == nil; off += int64(len(block)) {
 		_, err = f.WriteAt(block[:min(int64(len(block)), size-off)], off)
 	}
