@@ -28,18 +28,35 @@ const commitPatience = 5 * time.Millisecond
 
 // commitNext commits the next Batch, and reports whether there was one.
 func (a *Appender) commitNext() bool {
-	if a.cfg.Crowded {
-		select {
-		case a.commitTurn <- struct{}{}:
-			defer func() { <-a.commitTurn }()
-		case <-time.After(commitPatience):
-		}
+	if a.cfg.Crowded && a.awaitTurn() {
+		defer func() { <-a.commitTurn }()
 	}
 	g := a.collect()
 	if g != nil {
 		a.conclude(g)
 	}
 	return g != nil
+}
+
+// awaitTurn takes commitTurn, and reports whether it has. It waits for commitPatience at most.
+func (a *Appender) awaitTurn() bool {
+	select {
+	case a.commitTurn <- struct{}{}:
+		return true
+	default:
+	}
+	a.mu.Lock()
+	idle := len(a.ready) == 0
+	a.mu.Unlock()
+	if idle { // the other loop has taken the files, and a timer would wake a thread for nothing
+		return false
+	}
+	select {
+	case a.commitTurn <- struct{}{}:
+		return true
+	case <-time.After(commitPatience):
+		return false
+	}
 }
 
 // gathered is a Batch with what it is made of.

@@ -134,7 +134,13 @@ func (s *Store) publishBlock(ctx context.Context, place Place, change *metapb.Ob
 	w := s.newSender(place, 0, change)
 	defer w.close()
 	buf.Hold()
-	if err := w.wait(ctx, w.send(0, buf, false)); err != nil {
+	seq := w.submit(0, buf, false)
+	if len(buf.Bytes) <= convoyBytes {
+		defer s.convoys.leave(s.convoys.join())
+	} else {
+		s.app.Push()
+	}
+	if err := w.wait(ctx, seq); err != nil {
 		return nil, err
 	}
 	return w.result()

@@ -46,6 +46,11 @@ func (w *sender) close() {
 // send takes one hold of a buffer, and returns the sequence of its piece. With more, its commit waits for further ones.
 func (w *sender) send(off int64, buf *appender.Buffer, more bool) uint64 {
 	defer w.store.app.Push()
+	return w.submit(off, buf, more)
+}
+
+// submit is send for a caller that sees to the push.
+func (w *sender) submit(off int64, buf *appender.Buffer, more bool) uint64 {
 	return w.file.Submit(&appender.Piece{Off: off, Data: buf.Bytes, Buffer: buf, Layout: w.place.Layout, Area: w.place.Area, More: more})
 }
 

@@ -46,6 +46,7 @@ type Store struct {
 	cluster  func() *dfs.ClusterMap
 	activity *activity.Recorder
 	app      *appender.Appender
+	convoys  convoys
 	stock    chan struct{} // has an element for each large block in use
 	removing chan struct{} // has an element for each request with many removals
 	senders  sync.Map      // by the number that the appender knows them by
@@ -58,6 +59,7 @@ type Store struct {
 func Start(fs *client.FS) *Store {
 	s := &Store{link: client.GatewayOf(fs), cluster: fs.ClusterMap, activity: fs.Activity(), stock: make(chan struct{}, largeBlocks), removing: make(chan struct{}, 8)}
 	s.app = s.link.StartAppender(s.commit)
+	s.convoys.push = s.app.Push
 	return s
 }
 

@@ -199,7 +199,9 @@ func main() {
 	rounds := flag.Int("rounds", 3, "turns of each server with each workload")
 	span := flag.Duration("for", 2*time.Second, "time of a turn")
 	only := flag.String("only", "", "run the workloads whose names have this text")
+	callers := flag.Int("callers", workloads[0].callers, "callers of the small PUT")
 	flag.Parse()
+	workloads[0].name, workloads[0].callers = fmt.Sprintf("PUT of 4 KiB, %d callers (1/s)", *callers), max(*callers, 1)
 	workloads = slices.DeleteFunc(workloads, func(w workload) bool { return !strings.Contains(w.name, *only) })
 	rand.Read(data)
 	if err := run(flag.Args(), max(*rounds, 1), *span); err != nil {
