@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -22,40 +20,20 @@ import (
 	"dfs/proto/metapb"
 )
 
-// A completion first claims its upload, by a new ETag of the record. So no abort and no part succeeds beside it. The claim of a
-// gateway that has died ends after claimFor, and another completion can take it over at once.
-const claimFor = time.Minute
-
-var errCompleting = refusal(http.StatusConflict, "OperationAborted", "Another request is completing this upload.")
-
-func isClaimed(record *objects.Object) bool {
-	return record.ETag() != object.EmptyETag && time.Since(record.Attr.Mtime.Time()) < claimFor
-}
-
-// mark gives the record an ETag. It fails with ESTALE if another request has changed the record.
-func (u *multipart) mark(ctx context.Context, etag string) error {
-	t := objects.Target{Key: u.Record(), If: object.Condition{Match: u.record.ETag()}, Layout: u.record.Attr.Layout, Xattrs: u.record.Xattrs}
-	u.record.Digest.ETag = etag
-	_, err := u.Uploads().Join(ctx, t, u.record.Digest)
-	if errors.Is(err, object.Unmet) || errors.Is(err, dfs.ENOENT) {
-		return dfs.ESTALE
-	}
-	return err
-}
-
 func (*calls) CompleteMultipartUpload(ctx context.Context, in *s3.CompleteMultipartUploadInput) (out s3response.CompleteMultipartUploadResult, version string, _ error) {
 	r := requestOf(ctx)
 	var o *objects.Object
 	err := r.whileStale(func() error {
 		u, err := r.multipart(*in.UploadId)
-		if err == nil {
-			err = u.mark(r.ctx, newUploadID())
+		if err != nil {
+			return err
 		}
+		release, err := u.claim(r.ctx, in.MultipartUpload.Parts)
 		if err != nil {
 			return err
 		}
 		if o, err = u.complete(r, in); err != nil {
-			_ = u.mark(r.ctx, object.EmptyETag) // else the claim runs out
+			release()
 		}
 		return err
 	})

@@ -110,7 +110,7 @@ func (*calls) CopyObject(ctx context.Context, in s3response.CopyObjectInput) (ou
 
 func (*calls) UploadPartCopy(ctx context.Context, in *s3.UploadPartCopyInput) (out s3response.CopyPartResult, _ error) {
 	r := requestOf(ctx)
-	u, err := r.multipart(*in.UploadId)
+	u, err := r.unclaimed(*in.UploadId)
 	if err != nil {
 		return out, err
 	}

@@ -21,6 +21,7 @@ import (
 
 	"dfs"
 	"dfs/client/objects"
+	"dfs/internal/wait"
 	"dfs/object"
 )
 
@@ -90,15 +91,31 @@ func (u *multipart) part(number int32, size int64) *objects.Target {
 	return &objects.Target{Key: u.partKey(number), Size: size, Layout: u.record.Attr.Layout}
 }
 
-// checkAlive refuses a part that may have come too late for the object. It removes the parts of an upload that has ended.
-func (u *multipart) checkAlive(ctx context.Context) error {
-	record, err := u.Uploads().Find(ctx, u.Record(), false)
-	if errors.Is(err, dfs.ENOENT) {
-		return cmp.Or(removeAll(ctx, u.Uploads(), u.Parts()), error(s3err.GetNoSuchUploadErr(u.ID)))
-	} else if err == nil && isClaimed(record) {
-		return errCompleting
+// unclaimed finds an upload that no request is completing.
+func (r *request) unclaimed(id string) (*multipart, error) {
+	u, err := r.multipart(id)
+	if err == nil && isClaimed(u.record) {
+		return nil, errCompleting
 	}
-	return err
+	return u, err
+}
+
+// outcomePause is the longest pause of a part that waits for a completion. All pauses take twice as long.
+const outcomePause = 4 * time.Second
+
+// checkAlive decides the answer to a part that is stored. If a completion has begun meanwhile, the part counts only if that
+// one fails. It removes the parts of an upload that has ended.
+func (u *multipart) checkAlive(ctx context.Context) error {
+	for pause := outcomePause >> 10; ; pause *= 2 {
+		switch record, err := u.Uploads().Find(ctx, u.Record(), false); {
+		case errors.Is(err, dfs.ENOENT):
+			return cmp.Or(removeAll(ctx, u.Uploads(), u.Parts()), error(s3err.GetNoSuchUploadErr(u.ID)))
+		case err != nil || !isClaimed(record):
+			return err
+		case pause > outcomePause || !wait.For(ctx, pause):
+			return refusal(http.StatusServiceUnavailable, "ServiceUnavailable", "Another request is completing this upload. The part counts if that one fails.")
+		}
+	}
 }
 
 // removeUpload removes the record first, so that no upload is seen with only some of its parts.
@@ -130,7 +147,7 @@ func (*calls) CreateMultipartUpload(ctx context.Context, in s3response.CreateMul
 
 func (*calls) UploadPart(ctx context.Context, in *s3.UploadPartInput) (*s3.UploadPartOutput, error) {
 	r := requestOf(ctx)
-	u, err := r.multipart(*in.UploadId)
+	u, err := r.unclaimed(*in.UploadId)
 	if err != nil {
 		return nil, err
 	}
@@ -153,15 +170,12 @@ func (*calls) UploadPart(ctx context.Context, in *s3.UploadPartInput) (*s3.Uploa
 
 func (*calls) AbortMultipartUpload(ctx context.Context, in *s3.AbortMultipartUploadInput) error {
 	r := requestOf(ctx)
-	u, err := r.multipart(*in.UploadId)
+	u, err := r.unclaimed(*in.UploadId)
 	if err != nil {
 		return err
 	}
 	if began := in.IfMatchInitiatedTime; began != nil && began.Unix() != startOf(u.ID) {
 		return apiError(s3err.ErrPreconditionFailed)
-	}
-	if isClaimed(u.record) {
-		return errCompleting
 	}
 	switch err = removeUpload(r.ctx, u.Uploads(), u.Upload, u.record.ETag()); {
 	case errors.Is(err, object.Unmet):

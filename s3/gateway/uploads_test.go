@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
@@ -29,7 +30,11 @@ func begin(t *testing.T, c *s3client.Client, key string) string {
 
 // complete sends a document that counts as large.
 func complete(c *s3client.Client, key, id, part string) error {
-	list := fmt.Appendf(nil, "<CompleteMultipartUpload>%*s<Part><PartNumber>1</PartNumber><ETag>%x</ETag></Part></CompleteMultipartUpload>", documentSmall, "", md5.Sum([]byte(part)))
+	return completeWith(c, key, id, 1, part)
+}
+
+func completeWith(c *s3client.Client, key, id string, number int, part string) error {
+	list := fmt.Appendf(nil, "<CompleteMultipartUpload>%*s<Part><PartNumber>%d</PartNumber><ETag>%x</ETag></Part></CompleteMultipartUpload>", documentSmall, "", number, md5.Sum([]byte(part)))
 	return errOf(c.Do(io.Discard, http.MethodPost, "box/"+key+"?uploadId="+id, list))
 }
 
@@ -48,6 +53,34 @@ func TestUploadEndsOnce(t *testing.T) {
 	id := begin(t, s.root, "k")
 	refused(t, complete(s.root, "k", id, "other"), "InvalidPart")
 	must(t, remove(s.root, "box/k?uploadId="+id))
+}
+
+func TestOneListOfPartsWins(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	for i := range 8 {
+		key := fmt.Sprint(i)
+		id, other := begin(t, s.root, key), make(chan error)
+		must(t, s.root.Put("box/"+key+"?partNumber=2&uploadId="+id, []byte("second")))
+		go func() { other <- completeWith(s.root, key, id, 2, "second") }()
+		first, second := complete(s.root, key, id, "part"), <-other
+		if text, err := s.root.Get("box/" + key); err != nil || first == nil != (string(text) == "part") || second == nil != (string(text) == "second") {
+			t.Errorf("the completions: %v and %v\nthe object: %q, %v", first, second, text, err)
+		}
+	}
+}
+
+func TestRefusedPartSpoilsNoCompletion(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	for i := range 16 {
+		key := fmt.Sprint(i)
+		id, replaced := begin(t, s.root, key), make(chan error)
+		time.AfterFunc(time.Duration(i)*time.Millisecond/2, func() { replaced <- s.root.Put("box/"+key+"?partNumber=1&uploadId="+id, []byte("new")) })
+		if completion, part := complete(s.root, key, id, "part"), <-replaced; completion == nil == (part == nil) {
+			t.Errorf("the completion: %v\nthe part: %v", completion, part)
+		}
+	}
 }
 
 func TestUploadsAreClosedToTheBucketsOwner(t *testing.T) {
