@@ -103,7 +103,8 @@ func (c *paced) Read(p []byte) (int, error) {
 func (c *paced) Write(p []byte) (sum int, err error) {
 	for c.left = max(c.left, time.Second); ; {
 		began := time.Now()
-		if err := c.SetWriteDeadline(began.Add(c.left)); err != nil {
+		// Linux wakes a writer only when a third of its buffer is free. A new try also finds less room.
+		if err := c.SetWriteDeadline(began.Add(min(c.left, patience/4))); err != nil {
 			return sum, err
 		}
 		n, err := c.socket.Write(p[sum:])
