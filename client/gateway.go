@@ -78,7 +78,16 @@ func (g Gateway) NewIno(ctx context.Context, id dfs.SessionID) (dfs.Ino, error) 
 }
 
 // Change has the leader make changes under a session. Each takes effect once at most. After an error it may have.
-func (g Gateway) Change(ctx context.Context, id dfs.SessionID, changes ...*metapb.ObjectChange) (_ []*metapb.MutationReply, err error) {
+func (g Gateway) Change(ctx context.Context, id dfs.SessionID, changes ...*metapb.ObjectChange) ([]*metapb.MutationReply, error) {
+	return g.change(ctx, id, changes, false)
+}
+
+// ChangeShared is Change for the changes of many callers. A PUBLISH may get object.Waits.
+func (g Gateway) ChangeShared(ctx context.Context, id dfs.SessionID, changes ...*metapb.ObjectChange) ([]*metapb.MutationReply, error) {
+	return g.change(ctx, id, changes, true)
+}
+
+func (g Gateway) change(ctx context.Context, id dfs.SessionID, changes []*metapb.ObjectChange, shared bool) (_ []*metapb.MutationReply, err error) {
 	s := g.fs.session.Load()
 	if s.id != id {
 		return nil, appender.ErrExpired
@@ -93,7 +102,7 @@ func (g Gateway) Change(ctx context.Context, id dfs.SessionID, changes ...*metap
 	}
 	var reply *metapb.MutateReply
 	err = callLeader(ctx, g.fs, &s.throttle, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
-		reply, err = metapb.NewObjectsClient(conn).ChangeObjects(ctx, &metapb.ChangeObjectsRequest{Session: uint64(id), Acked: s.acked(), Changes: changes})
+		reply, err = metapb.NewObjectsClient(conn).ChangeObjects(ctx, &metapb.ChangeObjectsRequest{Session: uint64(id), Acked: s.acked(), Changes: changes, Shared: shared})
 		return reply, err
 	})
 	switch {

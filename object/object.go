@@ -34,11 +34,12 @@ const SnapshotMark = "--"
 
 // Verdicts with a meaning of their own.
 const (
-	Unmet    = dfs.ERANGE // a condition does not hold
-	InTheWay = dfs.EEXIST // something from a mount has a name that the key needs
-	Stays    = dfs.EBUSY  // the key is a folder whose settings would be lost
-	Moved    = dfs.EAGAIN // the folders have changed since the leader looked: send the change again
-	Foreign  = dfs.EXDEV  // the bytes belong to another area or policy than their new place
+	Unmet    = dfs.ERANGE  // a condition does not hold
+	InTheWay = dfs.EEXIST  // something from a mount has a name that the key needs
+	Stays    = dfs.EBUSY   // the key is a folder whose settings would be lost
+	Moved    = dfs.EAGAIN  // the folders have changed since the leader looked: send the change again
+	Foreign  = dfs.EXDEV   // the bytes belong to another area or policy than their new place
+	Waits    = dfs.EDEADLK // some change of a shared request has to wait: send this one alone
 )
 
 // Digest is what S3 has said of some bytes. Each change of the bytes drops it.

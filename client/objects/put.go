@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -34,22 +35,31 @@ func (b Bucket) publishing(t *Target, d object.Digest) *metapb.ObjectChange {
 func (b Bucket) Put(ctx context.Context, t *Target, body io.Reader, digest func() object.Digest) (*Object, error) {
 	large := t.Size > smallBlock
 	if t.Size > largeBlock || large && !b.store.takeLarge() {
-		d, err := b.Draft(ctx, t)
-		if err != nil {
-			return nil, err
-		}
-		defer d.Close()
-		if err := d.Append(ctx, body, t.Size); err != nil {
-			return nil, err
-		}
-		return d.Publish(ctx, digest())
+		return b.putDraft(ctx, t, body, digest)
 	}
 	buf := b.store.newBlock(int(t.Size), large)
 	defer buf.Drop()
 	if _, err := readBlock(body, buf, true); err != nil {
 		return nil, err
 	}
-	return b.putBlock(ctx, t, buf, digest())
+	d := digest()
+	if o, err := b.putBlock(ctx, t, buf, d); !errors.Is(err, object.Waits) {
+		return o, err
+	}
+	return b.putDraft(ctx, t, bytes.NewReader(buf.Bytes), func() object.Digest { return d })
+}
+
+// putDraft gives the object its key in a request of its own.
+func (b Bucket) putDraft(ctx context.Context, t *Target, body io.Reader, digest func() object.Digest) (*Object, error) {
+	d, err := b.Draft(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	if err := d.Append(ctx, body, t.Size); err != nil {
+		return nil, err
+	}
+	return d.Publish(ctx, digest())
 }
 
 // Relabel gives a file another digest and other xattrs. It fails with ESTALE unless the key still has that version of the file.

@@ -108,7 +108,7 @@ func (s *Store) commit(ctx context.Context, b *appender.Batch, chunks *metapb.Co
 		for i, c := range chunks.Chunks { // the leader frees the bytes of a sealed chunk that no file has
 			c.Sealed = b.Chunks[i].Sealed && n == len(senders)
 		}
-		replies, err := s.link.Change(ctx, b.Session, changes...)
+		replies, err := s.link.ChangeShared(ctx, b.Session, changes...)
 		if err != nil { // the leader may have made the changes, so sending them again could replace a newer object
 			for _, w := range senders {
 				w.end(nil, err)

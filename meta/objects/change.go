@@ -5,12 +5,14 @@ import (
 	"context"
 	"path"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/quota"
@@ -33,6 +35,7 @@ type batch struct {
 	commands []meta.Command
 	root     string          // of the caller, if it removes keys
 	staying  map[string]bool // the paths of buckets and access keys, likewise
+	late     bool            // sharedPatience is over
 	ends     []func()        // undo what is locked and reserved
 }
 
@@ -64,11 +67,13 @@ func (s *Service) ChangeObjects(ctx context.Context, req *metapb.ChangeObjectsRe
 		}
 	}
 	defer b.end()
-	for ready := false; !ready; {
-		b.end()
-		if ready, err = b.prepare(ctx); err != nil {
-			return nil, err
-		}
+	if req.Shared {
+		err = b.prepareShared(ctx)
+	} else {
+		err = b.prepareWhole(ctx)
+	}
+	if err != nil {
+		return nil, err
 	}
 	session, now := dfs.SessionID(req.Session), l.group.Now()
 	for i := range b.commands {
@@ -93,6 +98,29 @@ func (b *batch) end() {
 		end()
 	}
 	b.ends = nil
+}
+
+// sharedPatience is how long the PUTs of a gateway wait for each other. One may need a lease or a quota from a dead mount.
+const sharedPatience = 100 * time.Millisecond
+
+// prepareShared is prepareWhole, but after sharedPatience it refuses the objects.
+func (b *batch) prepareShared(ctx context.Context) error {
+	short, cancel := wait.Bound(ctx, sharedPatience)
+	defer cancel()
+	if err := b.prepareWhole(short); err == nil || short.Err() == nil || ctx.Err() != nil {
+		return err
+	}
+	b.late = true
+	return b.prepareWhole(ctx)
+}
+
+// prepareWhole repeats prepare until it is ready.
+func (b *batch) prepareWhole(ctx context.Context) (err error) {
+	for ready := false; !ready && err == nil; {
+		b.end()
+		ready, err = b.prepare(ctx)
+	}
+	return err
 }
 
 // prepare makes the commands, reserves room for them, and locks what they change. It reports false if a missing folder
@@ -141,6 +169,8 @@ func (b *batch) plan(v meta.View) (seen []dfs.Ino, err error) {
 			err = dfs.ENOSPC
 		case scope.Snapshot != "":
 			err = dfs.EROFS
+		case b.late && c.Kind == metapb.ObjectChange_PUBLISH:
+			err = object.Waits
 		default:
 			var more []dfs.Ino
 			op, more, err = b.operation(v, scope, c)

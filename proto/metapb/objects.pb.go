@@ -887,6 +887,7 @@ type ChangeObjectsRequest struct {
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	Acked         uint64                 `protobuf:"varint,2,opt,name=acked,proto3" json:"acked,omitempty"`
 	Changes       []*ObjectChange        `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
+	Shared        bool                   `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"` // the changes are of many callers. If one has to wait long, each PUBLISH gets object.Waits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -940,6 +941,13 @@ func (x *ChangeObjectsRequest) GetChanges() []*ObjectChange {
 		return x.Changes
 	}
 	return nil
+}
+
+func (x *ChangeObjectsRequest) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
 }
 
 // ObjectChange has the fields of the command of package meta that its kind names.
@@ -1787,11 +1795,12 @@ const file_objects_proto_rawDesc = "" +
 	"\x04etag\x18\x05 \x01(\tR\x04etag\x12\x1a\n" +
 	"\bchecksum\x18\x06 \x01(\tR\bchecksum\x12\x18\n" +
 	"\awritten\x18\a \x01(\x04R\awritten\x12\x10\n" +
-	"\x03uid\x18\b \x01(\rR\x03uid\"{\n" +
+	"\x03uid\x18\b \x01(\rR\x03uid\"\x93\x01\n" +
 	"\x14ChangeObjectsRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +
-	"\achanges\x18\x03 \x03(\v2\x19.dfs.meta.v1.ObjectChangeR\achanges\"\x9d\x05\n" +
+	"\achanges\x18\x03 \x03(\v2\x19.dfs.meta.v1.ObjectChangeR\achanges\x12\x16\n" +
+	"\x06shared\x18\x04 \x01(\bR\x06shared\"\x9d\x05\n" +
 	"\fObjectChange\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.dfs.meta.v1.ObjectChange.KindR\x04kind\x12(\n" +
