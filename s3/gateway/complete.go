@@ -24,7 +24,7 @@ func (*calls) CompleteMultipartUpload(ctx context.Context, in *s3.CompleteMultip
 	r := requestOf(ctx)
 	var o *objects.Object
 	err := r.whileStale(func() error {
-		u, err := r.multipart(*in.UploadId)
+		u, err := r.unfinished(*in.UploadId)
 		if err != nil {
 			return err
 		}

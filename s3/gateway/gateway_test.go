@@ -422,7 +422,7 @@ func TestSlowBodiesEnd(t *testing.T) {
 					time.Sleep(time.Second)
 				}
 			})
-			c := &paced{Conn: near}
+			c := &paced{Conn: near, socket: near}
 			c.beginBody()
 			if _, err := io.CopyN(io.Discard, c, 100<<10); c.broken != want {
 				t.Errorf("%d bytes a second: %v, %v", perSecond, err, c.broken)

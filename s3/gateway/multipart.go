@@ -23,6 +23,7 @@ import (
 	"dfs/client/objects"
 	"dfs/internal/wait"
 	"dfs/object"
+	"dfs/rpc"
 )
 
 const partsMax = 10_000
@@ -91,9 +92,29 @@ func (u *multipart) part(number int32, size int64) *objects.Target {
 	return &objects.Target{Key: u.partKey(number), Size: size, Layout: u.record.Attr.Layout}
 }
 
+// unfinished is multipart for a request that changes the upload. A gateway may have died after it made the object, or after it
+// removed the record. unfinished removes what is left then.
+func (r *request) unfinished(id string) (*multipart, error) {
+	u, err := r.multipart(id)
+	if !object.IsUploadID(id) || err == nil && u.record.ETag() == object.EmptyETag {
+		return u, err
+	}
+	switch o, findErr := r.bucket.Find(r.ctx, r.key, false); {
+	case findErr != nil && !rpc.IsVerdict(findErr):
+		return nil, r.failure(findErr)
+	case findErr != nil || o.Xattr(object.UploadXattr) != id: // the parts may be those of another key
+		return u, err
+	}
+	uploads, done := r.bucket.Uploads(), r.bucket.upload(r.key, id)
+	if errors.Is(removeUpload(r.ctx, uploads, done, object.Any), dfs.ENOENT) {
+		_ = removeAll(r.ctx, uploads, done.Parts()) // else they expire
+	}
+	return nil, s3err.GetNoSuchUploadErr(id)
+}
+
 // unclaimed finds an upload that no request is completing.
 func (r *request) unclaimed(id string) (*multipart, error) {
-	u, err := r.multipart(id)
+	u, err := r.unfinished(id)
 	if err == nil && isClaimed(u.record) {
 		return nil, errCompleting
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"dfs"
+	"dfs/client/objects"
 	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -79,6 +80,29 @@ func TestRefusedPartSpoilsNoCompletion(t *testing.T) {
 		time.AfterFunc(time.Duration(i)*time.Millisecond/2, func() { replaced <- s.root.Put("box/"+key+"?partNumber=1&uploadId="+id, []byte("new")) })
 		if completion, part := complete(s.root, key, id, "part"), <-replaced; completion == nil == (part == nil) {
 			t.Errorf("the completion: %v\nthe part: %v", completion, part)
+		}
+	}
+}
+
+func TestNextRequestEndsTheCompletionOfADeadGateway(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, Config{})
+	uploads := s.store.Bucket(&metapb.Scope{Actor: &metapb.Actor{Cred: &metapb.Cred{}, Path: []byte("/")}, Path: []byte("/box"), Uploads: true})
+	u := object.Upload{User: object.UploadsOf(0), Key: "k", ID: begin(t, s.root, "k")}
+	refused(t, remove(s.root, "box/other?uploadId="+u.ID), "NoSuchUpload")
+	repeat := func() { must(t, complete(s.root, "k", u.ID, "part")) }
+	abort := func() { refused(t, remove(s.root, "box/k?uploadId="+u.ID), "NoSuchUpload") }
+	repeat()
+	for _, left := range [][]string{{u.Parts() + "00001", u.Record()}, {u.Parts() + "00001"}} {
+		for _, next := range []func(){repeat, abort} {
+			for _, key := range left {
+				must(t, errOf(uploads.Join(t.Context(), objects.Target{Key: key}, object.Digest{ETag: "claim"})))
+			}
+			next()
+			if page, err := uploads.List(t.Context(), objects.Query{Limit: 10}); err != nil || len(page.Keys) > 0 {
+				t.Errorf("of %q, there are still %v: %v", left, page, err)
+			}
+			has(t, s.root, "box/k", []byte("part"))
 		}
 	}
 }
