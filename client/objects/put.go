@@ -22,11 +22,13 @@ type Target struct {
 	Xattrs []object.Xattr
 	Layout dfs.Layout // of a part; 0: that of the folder
 	Joins  bool       // the bytes are those of parts, which count for quotas already
+	Part   dfs.Ino    // the change fails with ESTALE once this part is removed; 0: none
 }
 
 func (b Bucket) publishing(t *Target, d object.Digest) *metapb.ObjectChange {
 	return &metapb.ObjectChange{
 		Kind: metapb.ObjectChange_PUBLISH, Scope: b.scope, Key: []byte(t.Key), Condition: conditionToProto(t.If), Etag: d.ETag, Checksum: d.Checksum, Xattrs: rpc.XattrsToProto(t.Xattrs),
+		Part: uint64(t.Part),
 	}
 }
 

@@ -153,9 +153,26 @@ func (b *batch) prepare(ctx context.Context) (ready bool, err error) {
 				}
 			}
 		}
-		return nil
+		return b.refuseEnded(v)
 	})
 	return ready, err
+}
+
+// refuseEnded refuses the completions of uploads that have ended. Else a delayed one would undo what the client did after its
+// repetition. The names are locked by now, so no later change of the key overtakes one that passes.
+func (b *batch) refuseEnded(v meta.View) error {
+	for i, c := range b.req.Changes {
+		if c.Part == 0 {
+			continue
+		}
+		switch attr, err := v.GetAttr(dfs.Ino(c.Part)); {
+		case err != nil && !rpc.IsVerdict(err):
+			return err
+		case err != nil || attr.Nlink == 0:
+			b.commands[i].Op = &meta.Refuse{Errno: dfs.ESTALE}
+		}
+	}
+	return nil
 }
 
 // plan makes a command of each change.

@@ -971,6 +971,7 @@ type ObjectChange struct {
 	Written       uint64                 `protobuf:"varint,16,opt,name=written,proto3" json:"written,omitempty"` // of SPLICE; and Keeps of PUBLISH
 	Joins         bool                   `protobuf:"varint,17,opt,name=joins,proto3" json:"joins,omitempty"`
 	Size          uint64                 `protobuf:"varint,18,opt,name=size,proto3" json:"size,omitempty"`
+	Part          uint64                 `protobuf:"varint,19,opt,name=part,proto3" json:"part,omitempty"` // a PUBLISH gets ESTALE if this file has no name any more; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1127,6 +1128,13 @@ func (x *ObjectChange) GetJoins() bool {
 func (x *ObjectChange) GetSize() uint64 {
 	if x != nil {
 		return x.Size
+	}
+	return 0
+}
+
+func (x *ObjectChange) GetPart() uint64 {
+	if x != nil {
+		return x.Part
 	}
 	return 0
 }
@@ -1800,7 +1808,7 @@ const file_objects_proto_rawDesc = "" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +
 	"\achanges\x18\x03 \x03(\v2\x19.dfs.meta.v1.ObjectChangeR\achanges\x12\x16\n" +
-	"\x06shared\x18\x04 \x01(\bR\x06shared\"\x9d\x05\n" +
+	"\x06shared\x18\x04 \x01(\bR\x06shared\"\xb1\x05\n" +
 	"\fObjectChange\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.dfs.meta.v1.ObjectChange.KindR\x04kind\x12(\n" +
@@ -1820,7 +1828,8 @@ const file_objects_proto_rawDesc = "" +
 	"\x04copy\x18\x0f \x01(\v2\x16.dfs.meta.v1.CopyRangeR\x04copy\x12\x18\n" +
 	"\awritten\x18\x10 \x01(\x04R\awritten\x12\x14\n" +
 	"\x05joins\x18\x11 \x01(\bR\x05joins\x12\x12\n" +
-	"\x04size\x18\x12 \x01(\x04R\x04size\"O\n" +
+	"\x04size\x18\x12 \x01(\x04R\x04size\x12\x12\n" +
+	"\x04part\x18\x13 \x01(\x04R\x04part\"O\n" +
 	"\x04Kind\x12\n" +
 	"\n" +
 	"\x06CHUNKS\x10\x00\x12\t\n" +

@@ -3,7 +3,6 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -60,7 +59,7 @@ func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*
 	if err != nil {
 		return nil, err
 	}
-	t, sources := objects.Target{Key: u.Key, If: r.condition(), Joins: true}, make([]objects.Source, len(parts))
+	t, sources := objects.Target{Key: u.Key, If: r.condition(), Joins: true, Part: dfs.Ino(parts[0].Ino)}, make([]objects.Source, len(parts))
 	for i, p := range parts {
 		sources[i], t.Size = objects.Source{Ino: dfs.Ino(p.Ino), Written: p.Written, Len: int64(p.Size)}, t.Size+int64(p.Size)
 	}
@@ -78,9 +77,7 @@ func (u *multipart) complete(r *request, in *s3.CompleteMultipartUploadInput) (*
 	}
 	o, err := u.Join(r.ctx, t, object.Digest{ETag: unquoted(etag), Checksum: sum.String()}, sources...)
 	if err == nil {
-		if err := removeUpload(r.ctx, u.Uploads(), u.Upload, object.Any); err != nil && !errors.Is(err, dfs.ENOENT) {
-			r.cfg.Logger.Warn("the parts of a completed upload stay until it expires", "bucket", u.name, "upload", u.ID, "err", err)
-		}
+		r.removeCompleted(u.ID)
 	}
 	return o, err
 }

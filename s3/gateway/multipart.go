@@ -105,11 +105,20 @@ func (r *request) unfinished(id string) (*multipart, error) {
 	case findErr != nil || o.Xattr(object.UploadXattr) != id: // the parts may be those of another key
 		return u, err
 	}
-	uploads, done := r.bucket.Uploads(), r.bucket.upload(r.key, id)
-	if errors.Is(removeUpload(r.ctx, uploads, done, object.Any), dfs.ENOENT) {
-		_ = removeAll(r.ctx, uploads, done.Parts()) // else they expire
-	}
+	r.removeCompleted(id)
 	return nil, s3err.GetNoSuchUploadErr(id)
+}
+
+// removeCompleted removes an upload whose object is there. Another request may have begun to do so.
+func (r *request) removeCompleted(id string) {
+	uploads, u := r.bucket.Uploads(), r.bucket.upload(r.key, id)
+	err := removeUpload(r.ctx, uploads, u, object.Any)
+	if errors.Is(err, dfs.ENOENT) {
+		err = removeAll(r.ctx, uploads, u.Parts())
+	}
+	if err != nil {
+		r.cfg.Logger.Warn("the parts of a completed upload stay until it expires", "bucket", r.bucket.name, "upload", id, "err", err)
+	}
 }
 
 // unclaimed finds an upload that no request is completing.

@@ -281,6 +281,25 @@ func TestPutThatWaitsForARecallHoldsUpNoOther(t *testing.T) {
 	})
 }
 
+func TestDelayedCompletionUndoesNoLaterChange(t *testing.T) {
+	withBucket(t, func(t *testing.T, c *Cluster, g gateway, _ *files.FS) {
+		parts, key := g, object.Upload{User: object.UploadsOf(0), ID: "id"}.Parts()+"1"
+		parts.Bucket = g.Uploads()
+		c.ok(parts.put(key, "old"))
+		part, err := parts.Find(t.Context(), key, false)
+		c.ok(err)
+		target := objects.Target{Key: "k", Size: 3, Joins: true, Part: part.Attr.Ino}
+		delayed, err := g.Draft(t.Context(), &target)
+		c.ok(err)
+		defer delayed.Close()
+		c.ok(delayed.Share(t.Context(), part.Range(0, 3)))
+		c.snapshot("with-the-part")
+		c.ok(cmp.Or(errorOf(g.Join(t.Context(), target, part.Digest, part.Range(0, 3))), parts.drop(key), g.put("k", "new")))
+		g.refuses(errorOf(delayed.Publish(t.Context(), part.Digest)), dfs.ESTALE)
+		g.has("k", "new")
+	})
+}
+
 func TestReaderKeepsItsVersionOfAnObject(t *testing.T) {
 	withBucket(t, func(t *testing.T, c *Cluster, g gateway, _ *files.FS) {
 		text := strings.Repeat("version", 2<<20)
