@@ -2,7 +2,9 @@ package gateway
 
 import (
 	"cmp"
+	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"dfs"
@@ -78,4 +80,23 @@ func (g *Gateway) expire(uploads objects.Bucket, user string, since int64) error
 		}
 		return ifIdle(folder.Key, func() error { return removeAll(g.ctx, uploads, folder.Key) })
 	})
+}
+
+// removeOrphans removes the parts that a gateway has left when it died during an abort.
+func removeOrphans(ctx context.Context, uploads objects.Bucket, u object.Upload) error {
+	if !object.IsUploadID(u.ID) {
+		return nil
+	}
+	if page, err := uploads.List(ctx, objects.Query{Prefix: u.Parts(), Limit: 1}); err != nil || len(page.Keys) == 0 {
+		return err
+	}
+	inUse := false // the client may have named the id with another key
+	err := uploads.Pages(ctx, objects.Query{Prefix: u.User + object.RecordPrefix}, func(records []*metapb.ListedKey) error {
+		inUse = inUse || slices.ContainsFunc(records, func(k *metapb.ListedKey) bool { return strings.HasSuffix(k.Key, u.ID) })
+		return nil
+	})
+	if err != nil || inUse {
+		return err
+	}
+	return removeAll(ctx, uploads, u.Parts())
 }

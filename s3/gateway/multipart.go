@@ -202,6 +202,7 @@ func (*calls) AbortMultipartUpload(ctx context.Context, in *s3.AbortMultipartUpl
 	r := requestOf(ctx)
 	u, err := r.unclaimed(*in.UploadId)
 	if err != nil {
+		_ = removeOrphans(r.ctx, r.bucket.Uploads(), r.bucket.upload(r.key, *in.UploadId)) // else they expire
 		return err
 	}
 	if began := in.IfMatchInitiatedTime; began != nil && began.Unix() != startOf(u.ID) {

@@ -84,7 +84,7 @@ func TestRefusedPartSpoilsNoCompletion(t *testing.T) {
 	}
 }
 
-func TestNextRequestEndsTheCompletionOfADeadGateway(t *testing.T) {
+func TestNextRequestEndsTheWorkOfADeadGateway(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Config{})
 	uploads := s.store.Bucket(&metapb.Scope{Actor: &metapb.Actor{Cred: &metapb.Cred{}, Path: []byte("/")}, Path: []byte("/box"), Uploads: true})
@@ -104,6 +104,12 @@ func TestNextRequestEndsTheCompletionOfADeadGateway(t *testing.T) {
 			}
 			has(t, s.root, "box/k", []byte("part"))
 		}
+	}
+	u.ID = begin(t, s.root, "k")
+	must(t, uploads.Remove(t.Context(), objects.Removal{Key: u.Record()})...)
+	abort()
+	if page, err := uploads.List(t.Context(), objects.Query{Limit: 10}); err != nil || len(page.Keys) > 0 {
+		t.Errorf("a repeated abort has left %v: %v", page, err)
 	}
 }
 
