@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dfs/internal/format"
 	"dfs/internal/input"
 )
 
@@ -55,7 +56,8 @@ const DefaultSnapshotFloor = 7 * 24 * time.Hour
 // the same numbers, so a cache that outlives its mount needs it.
 const RestoredSetting = "restored-at"
 
-// FormatLevel is the highest format level of the metadata that this version knows. A new cluster has it.
+// FormatLevel is the highest format level of the metadata that release 0.3.0 knows. The highest level of this version
+// is the upper bound of the setting "format-level".
 const FormatLevel = 12
 
 const keepMax = int64(20 * 365 * 24 * time.Hour)
@@ -65,7 +67,7 @@ var Settings = []Setting{
 	{"backup-every", SettingDuration, "1h", int64(time.Second), int64(30 * 24 * time.Hour), "how often the masters copy the metadata to chunk servers"},
 	{"backup-keep", SettingNumber, "3", 1, 100, "how many copies of the metadata a chunk server keeps"},
 	{"defrag-rate", SettingBytes, "16MiB", 0, 1 << 40, "bytes a second at which the leader rewrites scattered ranges of files; 0: never"},
-	{"format-level", SettingNumber, "5", 5, FormatLevel, "the format level of the metadata; it never falls, and masters that do not know it cannot run any more"},
+	{"format-level", SettingNumber, "5", 5, format.Level, "the format level of the metadata; it never falls, and masters that do not know it cannot run any more"},
 	{"keep-dead-until", SettingTime, "", 0, 0, "until then removed, overwritten and moved bytes stay, unless space is short (set by dfs meta backup --keep)"},
 	{"keep-unknown-until", SettingTime, "", 0, 0, "until then no chunk is deleted from servers (set by dfs meta restore)"},
 	{"placement-groups", SettingNumber, "0", 0, 1 << 16, "the leader doubles the placement groups of each policy up to this number, which moves data and cannot be undone; 0: as servers join"},

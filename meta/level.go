@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/internal/format"
 )
 
 // Level is the format level that this program understands: all commands and rows of that level and below. The state
@@ -17,8 +18,11 @@ import (
 // OpenSession.Area. 7: snapshots, trash and quotas. 8: Attr.Written in the rows of files; a move joins rows under
 // snapshots; Recover copies StepMax extents; a truncation to a small size sheds. 9: the history of areas, tree jobs and
 // soft limits. 10: splits of placement groups, series of records, sessions that rest, and heirs of folders. 11: S3.
-// 12: volumes.
-const Level = dfs.FormatLevel
+// 12: volumes. 13: see TrustLevel.
+const Level = format.Level
+
+// TrustLevel is the level of the rows and commands that guard data against failures that are no clean kill.
+const TrustLevel = 13
 
 // ScaleLevel is the level of the rows and commands that large clusters need.
 const ScaleLevel = 10

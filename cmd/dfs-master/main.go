@@ -140,7 +140,7 @@ func newCommand() *cobra.Command {
 	f.DurationVar(&cfg.SessionTTL, "session-ttl", server.DefaultSessionTTL, "end the session of a client that is silent this long")
 	f.DurationVar(&cfg.BackupEvery, "backup-every", server.DefaultBackupEvery, "how often to copy the metadata to chunk servers, for the loss of all masters")
 	f.DurationVar(&cfg.SnapshotEvery, "snapshot-every", dfs.DefaultSnapshotEvery, "with --bootstrap: how often the new cluster creates a snapshot; 0: never")
-	f.Uint32Var(&cfg.FormatLevel, "format-level", dfs.FormatLevel, "with --bootstrap: format level of the new cluster; a lower one lets masters of older versions join")
+	f.Uint32Var(&cfg.FormatLevel, "format-level", meta.Level, "with --bootstrap: format level of the new cluster; a lower one lets masters of older versions join")
 	f.DurationVar(&cfg.RepairAfter, "repair-after", dfs.DefaultRepairAfter, "restore a chunk server's data on other servers after it has been down this long")
 	f.StringVar(&reserve, "reserve", "", "free space to keep on the disk, such as 2GiB; below it a master with room takes the lead (default: a twentieth, at most 1GiB)")
 	f.StringVar(&memory, "memory", "1GiB", "memory that this master may use for caches, leases and its own work; give 1GiB for each 10 million files")

@@ -22,6 +22,7 @@ import (
 	"dfs/internal/cli"
 	"dfs/internal/loopback"
 	"dfs/internal/mountinfo"
+	"dfs/meta"
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
@@ -189,7 +190,7 @@ func (d *dev) startServers(ctx context.Context) error {
 		if i > 0 {
 			cfg.Join = addrs[:1]
 		} else {
-			cfg.Bootstrap, cfg.SnapshotEvery, cfg.FormatLevel = fresh, dfs.DefaultSnapshotEvery, dfs.FormatLevel
+			cfg.Bootstrap, cfg.SnapshotEvery, cfg.FormatLevel = fresh, dfs.DefaultSnapshotEvery, meta.Level
 		}
 		s, err := metaserver.Start(ctx, cfg)
 		if err != nil {

@@ -91,7 +91,7 @@ func randomRead(b *testing.B, s *Server, extents int) time.Duration {
 func BenchmarkScaleChunks(b *testing.B) {
 	for _, size := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL, c.FormatLevel = 0, time.Hour, dfs.FormatLevel })
+			s := startMaster(b, func(c *Config) { c.Tick, c.SessionTTL, c.FormatLevel = 0, time.Hour, meta.Level })
 			l := leads(b, s)
 			l.copies.Note(time.Now()) // these servers take no copy of the metadata
 			for id := uint64(1); id <= 3; id++ {

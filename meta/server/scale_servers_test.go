@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"dfs"
+	"dfs/meta"
 	"dfs/placement"
 	"dfs/proto/adminpb"
 )
@@ -17,7 +17,7 @@ import (
 func BenchmarkScaleServers(b *testing.B) {
 	for _, size := range []uint64{100, 1000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
-			s := startMaster(b, func(c *Config) { c.Tick, c.FormatLevel = 0, dfs.FormatLevel })
+			s := startMaster(b, func(c *Config) { c.Tick, c.FormatLevel = 0, meta.Level })
 			leads(b, s)
 			status := func() *adminpb.StatusReply {
 				st, err := s.Status(b.Context(), &adminpb.StatusRequest{})

@@ -28,6 +28,7 @@ import (
 	"dfs/internal/clock"
 	"dfs/internal/disk"
 	"dfs/internal/loopback"
+	"dfs/meta"
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
@@ -296,7 +297,7 @@ func (c *Cluster) startMaster(m *master) {
 		cfg.Segment = memSegment
 	}
 	if _, err := fs.Stat(m.dir); m == c.masters[0] && errors.Is(err, os.ErrNotExist) {
-		cfg.Bootstrap, cfg.FormatLevel = true, cmp.Or(c.o.Level, dfs.FormatLevel)
+		cfg.Bootstrap, cfg.FormatLevel = true, cmp.Or(c.o.Level, meta.Level)
 	} else if m != c.masters[0] {
 		cfg.Join = []string{c.masters[0].addr, c.masters[min(1, len(c.masters)-1)].addr}
 	}

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dfs"
+	"dfs/meta"
 )
 
 // mapToRead opens and maps a file as a program does with a model. end closes it.
@@ -161,7 +161,7 @@ func TestPagesOutliveEvictedLeases(t *testing.T) {
 		if n := b.readsOf(t, epoch); n > 1 {
 			t.Errorf("%d reads in the second epoch, want 1", n)
 		}
-		c.do(t, "config", "set", fmt.Sprint("format-level=", dfs.FormatLevel))
+		c.do(t, "config", "set", fmt.Sprint("format-level=", meta.Level))
 		for i := range 100 {
 			must(t, os.Chmod(name(a, i), 0o600))
 		}

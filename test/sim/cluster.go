@@ -23,6 +23,7 @@ import (
 	"dfs/client"
 	"dfs/gossip"
 	"dfs/internal/disk"
+	"dfs/meta"
 	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
 	"dfs/rpc"
@@ -209,7 +210,7 @@ func (c *cluster) startMaster(d *daemon, l net.Listener, t memberlist.Transport)
 		cfg.ReclaimEvery = 0
 	}
 	if _, err := d.disk.Stat("/data"); err != nil && !d.joins {
-		cfg.Bootstrap, cfg.FormatLevel = true, dfs.FormatLevel
+		cfg.Bootstrap, cfg.FormatLevel = true, meta.Level
 	}
 	for _, o := range c.masters {
 		if o != d && !cfg.Bootstrap {

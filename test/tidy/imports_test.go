@@ -15,7 +15,7 @@ type row struct {
 // table lists the imports that each package may have. A package without a row fails.
 var table = []row{
 	{"internal/input", ""},
-	{".", "internal/input"},
+	{".", "internal/format internal/input"},
 	{"internal/address internal/cli", "internal/input"},
 	{"internal/enroll", "auth rpc internal/disk internal/mountinfo"},
 	{"internal/adminclient", "auth rpc internal/enroll"},
@@ -39,7 +39,7 @@ var table = []row{
 	{"client/fetch", ". client/cache client/diskcache chunk/code chunk/record rpc proto/chunkpb internal/activity internal/wait"},
 	{"client/journal", ""},
 	{"client/append", ". client/journal placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
-	{"meta", ". object internal/access placement internal/invariant"},
+	{"meta", ". object internal/format internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
 	{"meta/replica", ". object meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
 	{"meta/group", ". meta meta/replica meta/store rpc proto/metapb internal/disk internal/mapchange internal/turn internal/wait"},
