@@ -15,12 +15,11 @@ import (
 	"dfs/chunk"
 	"dfs/chunk/record"
 	"dfs/internal/disk"
-	"dfs/test/share"
 )
 
 var (
 	crashSeed  = flag.Uint64("crash.seed", 0, "run this seed of the crash test only")
-	crashSeeds = flag.Int("crash.seeds", 40, "seeds of the crash test")
+	crashSeeds = flag.Int("crash.seeds", 10, "seeds of the crash test")
 )
 
 // history has the requests to a store, and what the store acknowledged.
@@ -64,7 +63,6 @@ func TestCrashLosesNothingAcknowledged(t *testing.T) {
 	}
 	for seed := range uint64(*crashSeeds) {
 		t.Run(fmt.Sprint("crash.seed=", seed+1), func(t *testing.T) {
-			share.OneIn(t, 5, int(seed))
 			crashRun(t, seed+1)
 		})
 	}

@@ -17,7 +17,6 @@ import (
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
 	"dfs/test/madeup"
-	"dfs/test/share"
 )
 
 func heap() float64 {
@@ -36,7 +35,6 @@ func folders(n int) (dirs []string) {
 
 // A start opens a fixed number of files. A fragment takes little memory, also after it was used.
 func TestStartDoesNotOpenEachFragment(t *testing.T) {
-	share.OneIn(t, 3, 0)
 	var opens []int64
 	var started, used []float64
 	sizes := []int{4_000, 40_000}

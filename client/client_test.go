@@ -15,7 +15,6 @@ import (
 	"dfs/client"
 	"dfs/meta"
 	"dfs/proto/metapb"
-	"dfs/test/share"
 )
 
 const (
@@ -609,9 +608,8 @@ func TestErasureCoding(t *testing.T) {
 }
 
 func TestChunkServerDiesInTheMiddleOfAStream(t *testing.T) {
-	for i, at := range []int64{1, 7, 30} {
+	for _, at := range []int64{1, 7, 30} {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			share.OneIn(t, 3, i)
 			c := newCluster(t, clusterOptions{})
 			fs := c.dial(func(cfg *client.Config) { cfg.OpTimeout = 2 * time.Minute }) // for a busy machine
 			c.chunks[1].dieAt.Store(at)

@@ -15,7 +15,6 @@ import (
 	"dfs/meta"
 	"dfs/meta/group"
 	"dfs/meta/replica"
-	"dfs/test/share"
 )
 
 // stored is a master by itself, with chunks that a test makes.
@@ -300,7 +299,6 @@ func indexed(g *chunkIndex) full {
 
 // The index has what a read of all records finds, after any changes, and from whatever point it begins.
 func TestChunkIndexHasWhatAFullReadFinds(t *testing.T) {
-	share.OneIn(t, 3, 1)
 	s := newStored(t)
 	s.write(40, true)
 	s.write(10, false)

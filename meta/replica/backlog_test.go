@@ -16,7 +16,6 @@ import (
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
-	"dfs/test/share"
 )
 
 // countingPort counts snapshots. Each waits until free is closed.
@@ -123,7 +122,6 @@ func (x *lag) end(snapshots int32) {
 
 // The changes during a snapshot do not fit the log in memory. The master needs no second snapshot.
 func TestMasterCatchesUpFromTheLogOnDisk(t *testing.T) {
-	share.OneIn(t, 3, 2)
 	for _, changes := range []int{20, 200} {
 		t.Run(fmt.Sprint(changes), func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
@@ -169,7 +167,6 @@ func BenchmarkScaleCatchUp(b *testing.B) {
 
 // A master that was away gets the log, unless the leader cannot keep it or a snapshot is smaller.
 func TestMasterThatWasAwayGetsTheLogOrASnapshot(t *testing.T) {
-	share.OneIn(t, 3, 1)
 	mem := func(x *lag) *disk.Mem { return x.l.cfg.FS.(*disk.Mem) }
 	for _, c := range []struct {
 		name          string

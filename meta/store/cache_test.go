@@ -9,7 +9,6 @@ import (
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/meta"
-	"dfs/test/share"
 )
 
 // tree is a store with files in folders of a thousand, on a disk that counts its reads.
@@ -90,7 +89,6 @@ func (x *tree) readsOfALookup(t testing.TB, cacheBytes int64, lookups int) float
 }
 
 func TestLargerCacheSavesReads(t *testing.T) {
-	share.OneIn(t, 3, 0)
 	x := newTree(t, 10_000)
 	if small, large := x.readsOfALookup(t, 800<<10, 1000), x.readsOfALookup(t, 8000<<10, 1000); small < 0.5 || large > 0.2 {
 		t.Errorf("a lookup reads %.2f times, and %.2f times with ten times the cache", small, large)

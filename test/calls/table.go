@@ -11,8 +11,6 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"dfs/test/share"
 )
 
 // extent is where a call writes.
@@ -123,7 +121,6 @@ func TwoWriters(t *testing.T, f Folders, s Share) {
 	f = f.below(t, "two writers")
 	judges, tested := newWriters(t, f.Judge, f.Judge), newWriters(t, f.A, f.B)
 	eachCell(t, s, func(t *testing.T, w way, m mode, large bool) {
-		share.OneIn(t, 2, slices.IndexFunc(ways, func(x way) bool { return x.name == w.name }))
 		r := race{way: w, mode: m, size: 3000, rounds: 12}
 		if m.has(unix.O_DIRECT) {
 			r.size = 2 * page

@@ -27,7 +27,6 @@ const enableLag = 3 * time.Millisecond
 // TestSecurityIsSwitchedInVirtualTime gives a cluster certificates, requires them, replaces the authority, and opens the
 // cluster again, while programs work. In each of these steps the leader dies at some moment.
 func TestSecurityIsSwitchedInVirtualTime(t *testing.T) {
-	slowScenario(t, 6)
 	for _, after := range []int{0, 17, 40} {
 		t.Run(fmt.Sprintf("%d ms", after), func(t *testing.T) {
 			t.Parallel()

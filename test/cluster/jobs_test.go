@@ -139,7 +139,6 @@ func (c *Cluster) jobIs(id, state string) (job *adminpb.Job) {
 // TestConversionOutlivesItsLeader kills the leader in the middle of a job, after its client has gone. The next
 // leader continues the job, while a program writes. It examines each file once.
 func TestConversionOutlivesItsLeader(t *testing.T) {
-	slowScenario(t, 14)
 	t.Parallel()
 	g := newGate(15)
 	c := Start(t, Options{ChunkServers: 6, Moving: g.pass})

@@ -234,7 +234,6 @@ func (k *nameCache) rename(ctx context.Context, name, newName string) error {
 // TestNamesCountAtOnceInVirtualTime creates, renames and removes one name on several mounts in turn, while
 // programs on all of them look it up. A lookup that begins after a change returned must see that change.
 func TestNamesCountAtOnceInVirtualTime(t *testing.T) {
-	slowScenario(t, 0)
 	for _, c := range []struct {
 		mounts int
 		lag    time.Duration

@@ -16,7 +16,6 @@ import (
 // TestNearlyDeadChunksAreRewritten removes most of many small files, hundreds of which are in one record. The
 // rest takes about its own space in the end. Writers and new leaders do not disturb that, and no byte changes.
 func TestNearlyDeadChunksAreRewritten(t *testing.T) {
-	slowScenario(t, 12)
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 3, ReclaimEvery: 500 * time.Millisecond, DropWait: 300 * time.Millisecond, ReportInterval: 300 * time.Millisecond})
 	ctx := context.Background()

@@ -193,7 +193,6 @@ func TestScrubFindsAndRepairsWhatIsDamaged(t *testing.T) {
 // TestWhatIsDamagedEverywhereIsMadeOfWhatIsLeft damages every fragment of a chunk, but leaves enough of each
 // record somewhere.
 func TestWhatIsDamagedEverywhereIsMadeOfWhatIsLeft(t *testing.T) {
-	slowScenario(t, 13)
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 6, ScrubEvery: time.Second})
 	ctx := context.Background()
@@ -287,7 +286,6 @@ func flipAt(t *testing.T, name string, off int64) {
 // TestServerThatIsAwayForLongIsReplaced: other servers take over the data of an absent server. When it is back
 // it may delete its copies. When all the first servers are gone, the data is still there.
 func TestServerThatIsAwayForLongIsReplaced(t *testing.T) {
-	slowScenario(t, 10)
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 4, RepairAfter: 2 * time.Second, ReportInterval: 500 * time.Millisecond})
 	files := map[string][]byte{}
@@ -366,7 +364,6 @@ func (c *Cluster) setServer(name string, change adminpb.SetServerRequest_Change)
 // TestServersJoinAndAreDrained: a server that joins gets its share of the data, and a drained one gives up
 // everything, while programs read and write. No byte is lost, and no server keeps data that it need not have.
 func TestServersJoinAndAreDrained(t *testing.T) {
-	slowScenario(t, 2)
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 3, ReportInterval: 300 * time.Millisecond, DropWait: 300 * time.Millisecond})
 	files := map[string][]byte{}
@@ -427,7 +424,6 @@ func TestServersJoinAndAreDrained(t *testing.T) {
 // TestMoveOutlivesKills kills servers and leaders while placement groups move. No data is lost, and all groups
 // are in place in the end.
 func TestMoveOutlivesKills(t *testing.T) {
-	slowScenario(t, 3)
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 3, ReportInterval: 300 * time.Millisecond})
 	files := map[string][]byte{}
@@ -469,7 +465,6 @@ func (c *Cluster) bytesOnDisk() (sum int64) {
 // TestDeadRecordsAreReclaimed overwrites a file again and again in small pieces. In the end it takes about its
 // own space. The rest of the chunks can be read, checked and restored.
 func TestDeadRecordsAreReclaimed(t *testing.T) {
-	slowScenario(t, 11)
 	t.Parallel()
 	for policy, spare := range map[string][]string{"copies=3": {"chunk-2", "chunk-3"}, "ec=2+1": {"chunk-2"}} {
 		t.Run(policy, func(t *testing.T) {

@@ -117,7 +117,6 @@ func TestRevokedChunkServerComesBackEmpty(t *testing.T) {
 // TestRevocationOutlivesARestore restores all masters from a backup. An old one does not know the revocations, but the chunk
 // servers do.
 func TestRevocationOutlivesARestore(t *testing.T) {
-	slowScenario(t, 4)
 	t.Parallel()
 	for _, age := range []string{"old", "new"} {
 		t.Run(age, func(t *testing.T) {

@@ -72,7 +72,6 @@ func slowReads(t *testing.T, layout dfs.Layout, servers int) {
 // A server whose disk is slow, or does not answer, holds writers for a moment. They continue in new chunks on
 // the other servers. When the disk is well again, the server gets what it missed.
 func TestSlowServerDoesNotHoldWriters(t *testing.T) {
-	slowScenario(t, 5)
 	ec, err := dfs.EC(4, 2)
 	if err != nil {
 		t.Fatal(err)
@@ -210,7 +209,6 @@ func TestRepairPassesOverADiskThatDoesNotAnswer(t *testing.T) {
 // A disk fails or stops answering while its server runs. After a while its data is restored on another disk of
 // that server, or on other servers if it has none.
 func TestWhatWasOnADeadDiskIsRestored(t *testing.T) {
-	slowScenario(t, 1)
 	for _, f := range []struct {
 		name  string
 		disks int

@@ -18,7 +18,6 @@ import (
 // covers. Half of them lose the file, half have flipped bits. All bytes can be read meanwhile, and are restored
 // exactly.
 func TestEverySubsetOfLossesIsRebuilt(t *testing.T) {
-	slowScenario(t, 7)
 	t.Parallel()
 	c := Start(t, Options{ChunkServers: 6})
 	ctx := context.Background()

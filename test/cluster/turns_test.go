@@ -212,7 +212,6 @@ func large(t *testing.T, folders, files int) (u user, dirs []dfs.Ino) {
 }
 
 func TestLargeFolderIsListedAndLookedUpInBulk(t *testing.T) {
-	slowScenario(t, 9)
 	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		const files = 17_000

@@ -15,7 +15,6 @@ import (
 // TestDataLeavesAServerThatOtherProgramsFill: something else fills the disk of a chunk server. Its data moves to the
 // other servers by itself, once, until it has room again. A restart changes nothing.
 func TestDataLeavesAServerThatOtherProgramsFill(t *testing.T) {
-	slowScenario(t, 8)
 	virtualtime.Test(t, func(t *testing.T) {
 		c := Start(t, Options{Masters: 1, ChunkServers: 4, Mem: true, Sized: true, UnevenAfter: 30 * time.Second})
 		files := map[string][]byte{}

@@ -282,7 +282,6 @@ func TestTmpfileIsSeenOnceItHasAName(t *testing.T) {
 // TestModeOfAnotherMountIsNotOverwritten: after some of its own changes, the kernel takes over the attributes
 // in the reply, although it has newer ones.
 func TestModeOfAnotherMountIsNotOverwritten(t *testing.T) {
-	slowScenario(t, 42)
 	c := shared.get(t)
 	a, b := c.mount(t), c.mount(t)
 	for name, change := range map[string]func(path string, worker, i int) error{

@@ -72,7 +72,6 @@ func (c *cluster) asJSON(t *testing.T, schema string, into any, args ...string) 
 // TestAdminCommands manages servers, settings, policies and jobs, with the real tool on a real cluster. It
 // reads the output for people and the one for programs.
 func TestAdminCommands(t *testing.T) {
-	slowScenario(t, 28)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{chunks: 5, chunkArgs: []string{"--zone=z1"}})
 	m := c.mount(t)

@@ -62,7 +62,6 @@ func packedTree(t *testing.T, root string, exact bool) {
 // TestArchivesAreUnpackedExactly unpacks and copies trees with tar, rsync and unzip, and compares every
 // byte, time, mode, owner and link: on the mount, on another one, and copied back to the local disk.
 func TestArchivesAreUnpackedExactly(t *testing.T) {
-	slowProgram(t, 4)
 	t.Parallel() // it mostly waits
 	tool(t, "tar", "tar")
 	tool(t, "rsync", "rsync")

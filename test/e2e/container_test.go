@@ -192,7 +192,6 @@ func (all containers) check(t *testing.T, after string) {
 // mount. They keep /proc, /dev, their volume, their open files and their working folder, whatever
 // other mounts and the cluster do.
 func TestContainersKeepTheirMountsAndFiles(t *testing.T) {
-	slowScenario(t, 16)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{})
 	m, other := c.mount(t, "suid", "dev"), c.mount(t)

@@ -12,7 +12,6 @@ import (
 
 // TestClusterGetsCertificatesUnderLoad switches a cluster that was made without certificates.
 func TestClusterGetsCertificatesUnderLoad(t *testing.T) {
-	slowScenario(t, 5)
 	c := newCluster(t, options{masterArgs: []string{"--insecure"}, noToken: true})
 	c.secure(t, "")
 }

@@ -201,7 +201,6 @@ func TestPausedLeaderIsReplaced(t *testing.T) {
 }
 
 func TestKillOfChunkServerWithinAWrite(t *testing.T) {
-	slowScenario(t, 20)
 	size := int64(384 << 20)
 	if *full {
 		size = 2 << 30
@@ -266,7 +265,6 @@ func TestKillOfChunkServerWithinAWrite(t *testing.T) {
 }
 
 func TestKillOfEverythingKeepsWhatWasSynced(t *testing.T) {
-	slowScenario(t, 9)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{})
 	type state struct{ synced, written int } // versions of a file
@@ -353,7 +351,6 @@ func TestKillOfEverythingKeepsWhatWasSynced(t *testing.T) {
 }
 
 func TestNoQuorumIsBoundedAndInterruptible(t *testing.T) {
-	slowScenario(t, 14)
 	t.Parallel() // it mostly waits
 	const opTimeout = 4 * time.Second
 	c := newCluster(t, options{})
@@ -526,7 +523,6 @@ func TestProgramStartsWhileTheClusterIsSilent(t *testing.T) {
 }
 
 func TestUnmountWithAllServersDead(t *testing.T) {
-	slowScenario(t, 11)
 	t.Parallel() // it mostly waits
 	const opTimeout = 3 * time.Second
 	c := newCluster(t, options{masters: 1})
@@ -785,7 +781,6 @@ func TestTwoMountsSeeEachOther(t *testing.T) {
 }
 
 func TestDiskFullIsENOSPCAndDeletesGoOn(t *testing.T) {
-	slowScenario(t, 10)
 	t.Parallel() // it mostly waits
 	// Chunk servers on small file systems of their own.
 	c := newCluster(t, options{masters: 1, chunkDir: func(i int) string { return smallDisk(t, fmt.Sprint("chunk-", i+1), 192<<20) },

@@ -31,7 +31,6 @@ func inSnapshot(t *testing.T, m *mount, path string) (name string) {
 }
 
 func TestOneCommandUndoesTheEncryptionOfAFullCluster(t *testing.T) {
-	slowScenario(t, 31)
 	t.Parallel() // it mostly waits
 	const files, size, disk = 42, 1 << 20, (60 + 16) << 20
 	c := newCluster(t, options{masters: 1, chunkDir: func(i int) string { return smallDisk(t, fmt.Sprint("chunk-", i+1), disk) }, chunkArgs: smallReserve()})

@@ -3,7 +3,6 @@ package e2e
 import "testing"
 
 func TestHistoryOfAFolder(t *testing.T) {
-	slowScenario(t, 37)
 	h := newHistory(t)
 	h.run(0, `mkdir -p site/sub scratch home/project; echo one >site/sub/f; echo x >scratch/f; chmod 700 home; echo secret >home/project/env
 		dfs snapshot create daily; echo two >site/sub/f
@@ -31,7 +30,6 @@ func TestHistoryOfAFolder(t *testing.T) {
 }
 
 func TestOldPathsWhoseFoldersHaveMoved(t *testing.T) {
-	slowScenario(t, 46)
 	h := newHistory(t)
 	h.run(0, `mkdir -p site/img other/img d; echo a >site/img/a; echo V1 >d/pw; ln -s other same; dfs snapshot create one
 		echo V2 >d/t; mv d/t d/pw; dfs snapshot create two; mv d e; dfs snapshot create three; rm -r e site; ln -s other site; echo new >other/img/new`,
@@ -44,7 +42,6 @@ func TestOldPathsWhoseFoldersHaveMoved(t *testing.T) {
 }
 
 func TestCommandsSayWhatTheHistoryOfAFolderLacks(t *testing.T) {
-	slowScenario(t, 33)
 	h := newHistory(t)
 	h.run(0, `mkdir -p z/in y/own g/x g/y k/own; echo ancient >y/own/f; echo precious >g/x/f; ln g/x/f g/y/f; dfs snapshot create 2h 2>&1 | grep -q 'also a time'
 		dfs snapshot create z1 --path z/in; echo one >z/in/f; dfs snapshot create z2 --path z/in; rm z/in/f; dfs snapshot create z3 --path z/in; rm -r z/in`,

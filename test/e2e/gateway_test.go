@@ -52,7 +52,6 @@ func (g *gateway) ask(args ...string) (string, error) {
 // TestSambaServesAMount offers a mount by SMB, as docs/manual/share.md says. All mounts see what a client of Samba writes, and that client
 // reads what another mount changes.
 func TestSambaServesAMount(t *testing.T) {
-	slowProgram(t, 3)
 	t.Parallel() // it mostly waits
 	c := shared.get(t)
 	m, other := c.mount(t), c.mount(t)
@@ -114,7 +113,6 @@ func TestSambaServesAMount(t *testing.T) {
 // TestNFSServesAMount offers a mount by NFS 4, with nfs-ganesha, which opens files by their handles. That
 // server caches attributes and listings for a minute, unless an option turns that off.
 func TestNFSServesAMount(t *testing.T) {
-	slowProgram(t, 6)
 	t.Parallel() // it mostly waits
 	c := shared.get(t)
 	m, other := c.mount(t), c.mount(t)

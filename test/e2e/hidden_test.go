@@ -40,7 +40,6 @@ func (h history) run(user uint32, lines ...string) {
 }
 
 func TestHiddenFoldersGiveWay(t *testing.T) {
-	slowScenario(t, 40)
 	h := newHistory(t)
 	tool(t, "rsync", "rsync")
 	tool(t, "git", "git")
@@ -116,7 +115,6 @@ func TestPastGivesNoRight(t *testing.T) {
 }
 
 func TestCommandsTakeThePathOfThen(t *testing.T) {
-	slowScenario(t, 44)
 	h := newHistory(t)
 	h.run(0, `mkdir site site.new app app/work; echo good >site/index; echo broken >site.new/index; echo file >x; echo old >app/key; echo w >app/work/f
 		echo one >same; touch -d 2020-01-01 same; dfs snapshot create s
@@ -135,7 +133,6 @@ func TestCommandsTakeThePathOfThen(t *testing.T) {
 }
 
 func TestTrashRestoreUndoesOneRemoval(t *testing.T) {
-	slowScenario(t, 47)
 	h := newHistory(t)
 	tool(t, "sqlite3", "sqlite3")
 	h.run(0, `mkdir -p app/sub tree; touch app/notes app/sent app/sub/a app/sub/b tree/sent tree/kept; rm app/sent; sleep 2.1

@@ -72,7 +72,6 @@ func contains(t *testing.T, out string, parts ...string) {
 
 // A program rewrites all files with noise, and one command brings the tree back.
 func TestTreeComesBackFromASnapshot(t *testing.T) {
-	slowScenario(t, 15)
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})
@@ -137,7 +136,6 @@ func TestTreeComesBackFromASnapshot(t *testing.T) {
 
 // The snapshots come while a program moves money between rows. SQLite recovers a copy as after a power cut.
 func TestSQLiteIsWholeInASnapshot(t *testing.T) {
-	slowProgram(t, 12)
 	t.Parallel()
 	c := newCluster(t, options{masters: 1})
 	a, b := c.mount(t), c.mount(t)
@@ -173,7 +171,6 @@ func TestSQLiteIsWholeInASnapshot(t *testing.T) {
 }
 
 func TestUserGetsATreeBackFromTheTrash(t *testing.T) {
-	slowScenario(t, 35)
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})

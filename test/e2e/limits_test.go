@@ -48,7 +48,6 @@ func TestQuotaHoldsAgainstMappingsAndRemovedFiles(t *testing.T) {
 }
 
 func TestSoftAndDefaultQuotasFromTheCommand(t *testing.T) {
-	slowScenario(t, 48)
 	h := newHistory(t)
 	h.run(0, "chmod 777 .; dfs quota set --each-user 1M --soft 100K --grace 3d", "! dfs quota set --each-user --soft 2M", "! dfs quota set . --grace 1d",
 		"mkdir one two; echo x >one/f; ln one/f two/g; dfs quota set one 1M 2>&1 | grep -q one/f; dfs quota set two 1M 2>&1 | grep -q '1 count for another'",
@@ -61,7 +60,6 @@ func TestSoftAndDefaultQuotasFromTheCommand(t *testing.T) {
 }
 
 func TestNoCopyOfATreeFreesTrash(t *testing.T) {
-	slowScenario(t, 32)
 	h := newHistory(t)
 	tool(t, "rsync", "rsync")
 	tool(t, "git", "git")
@@ -110,7 +108,6 @@ func TestShortNamesGiveWayToCallsThatProcDoesNotExplain(t *testing.T) {
 
 // The test runs the commands of the manual, with its own folders.
 func TestResticBacksASnapshotUp(t *testing.T) {
-	slowScenario(t, 45)
 	h := newHistory(t)
 	tool(t, "restic", "restic")
 	page, err := os.ReadFile("../../docs/manual/get-files-back.md")

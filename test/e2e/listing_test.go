@@ -44,7 +44,6 @@ func TestKernelKeepsListings(t *testing.T) {
 
 // Two mounts change one folder, and after each change both list it.
 func TestListingsOfTwoMounts(t *testing.T) {
-	slowScenario(t, 41)
 	c := shared.get(t)
 	mounts := []*mount{c.mount(t), c.mount(t)}
 	rng := rand.New(rand.NewPCG(11, uint64(os.Getpid())))

@@ -34,7 +34,6 @@ func TestLocksOfTwoMounts(t *testing.T) {
 // TestLocksExcludeOverMounts has programs of two mounts count in one file, under a lock. Each number must be
 // there once.
 func TestLocksExcludeOverMounts(t *testing.T) {
-	slowScenario(t, 38)
 	c := shared.get(t)
 	mounts := []*mount{c.mount(t), c.mount(t)}
 	const programs, rounds = 2, 100
@@ -102,7 +101,6 @@ func count(f *os.File, lock func(f *os.File, on bool) error) error {
 }
 
 func TestLocksSurviveTheLeadingMaster(t *testing.T) {
-	slowScenario(t, 21)
 	t.Parallel()                                                          // it mostly waits
 	c := newCluster(t, options{masterArgs: []string{"--session-ttl=8s"}}) // lostName waits for its end
 	a, b := c.mount(t), c.mount(t)
@@ -172,7 +170,6 @@ func lostName(t *testing.T, c *cluster) {
 }
 
 func TestLocksOfAKilledMountAreReleased(t *testing.T) {
-	slowScenario(t, 13)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{masters: 1})
 	a, b := c.mount(t), c.mount(t)

@@ -14,7 +14,6 @@ import (
 // TestDaemonsFindTheirAddresses: daemons that listen on all addresses advertise one that other hosts can reach,
 // also after a restart.
 func TestDaemonsFindTheirAddresses(t *testing.T) {
-	slowScenario(t, 27)
 	t.Parallel() // it mostly waits
 	for _, n := range []struct {
 		name   string

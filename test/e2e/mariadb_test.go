@@ -61,7 +61,6 @@ func (db *mariadb) ask(t *testing.T, statements string) string {
 // TestMariaDBRecoversOnAMount kills a database server under load. After its recovery each acknowledged
 // transaction is there, and no transaction is there by half, also when another mount starts the server.
 func TestMariaDBRecoversOnAMount(t *testing.T) {
-	slowProgram(t, 2)
 	t.Parallel() // it mostly waits
 	tool(t, "mariadb-install-db", "mariadb-server-core")
 	tool(t, "mariadb", "mariadb-client-core")

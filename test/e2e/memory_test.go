@@ -39,7 +39,6 @@ func peakOf(t *testing.T, pid int) int {
 }
 
 func TestStreamsStayWithinMemory(t *testing.T) {
-	slowScenario(t, 2)
 	size := 512 << 20
 	if *full {
 		size = 4 << 30

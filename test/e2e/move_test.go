@@ -54,7 +54,6 @@ func mountedIn(p *process, dir string) (root string, err error) {
 // TestMastersMove gives all masters other addresses, one after the other. One mount knows them by their first addresses,
 // and another one by a name for all of them.
 func TestMastersMove(t *testing.T) {
-	slowScenario(t, 6)
 	t.Parallel()
 	h := newHosts(t)
 	c := newCluster(t, options{hosts: h, masterArgs: []string{"--listen", ":7400", "--gossip-listen", ":7401"}})
@@ -108,7 +107,6 @@ func TestMastersMove(t *testing.T) {
 
 // TestMastersWithNamesMoveAtOnce starts masters that advertise names, all with other addresses.
 func TestMastersWithNamesMoveAtOnce(t *testing.T) {
-	slowScenario(t, 7)
 	t.Parallel()
 	h := newHosts(t)
 	dir := t.TempDir()

@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"dfs/test/share"
-
 	"golang.org/x/sys/unix"
 )
 
@@ -24,7 +22,6 @@ import (
 func TestNamesCountAtOnceOnAllMounts(t *testing.T) {
 	for _, n := range []int{2, 4} {
 		t.Run(fmt.Sprint(n, " mounts"), func(t *testing.T) {
-			share.OneIn(t, 2, n/2)
 			c := shared.get(t)
 			mounts := make([]*mount, n)
 			for i := range mounts {

@@ -274,7 +274,6 @@ func TestOverlappingWritesAreWhole(t *testing.T) {
 // TestOverlappingWritesAreWholeWithoutPtrace: mounts of ordinary users, and those in containers, may not look
 // into the writing programs.
 func TestOverlappingWritesAreWholeWithoutPtrace(t *testing.T) {
-	slowScenario(t, 49)
 	tool(t, "setpriv", "util-linux")
 	c := shared.get(t)
 	var dirs [2]string

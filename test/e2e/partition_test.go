@@ -12,8 +12,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"dfs/test/share"
 )
 
 // Time limits while hosts are cut off.
@@ -198,9 +196,8 @@ func TestPartitions(t *testing.T) {
 		boards = append(boards, ws.add(m.name, m.dir).board)
 	}
 	progress(t, 3, boards...)
-	for i, p := range partings {
+	for _, p := range partings {
 		well := t.Run(p.name, func(t *testing.T) {
-			share.OneIn(t, len(partings), i)
 			p.do(t, c)
 			progress(t, 5, boards...)
 			must(t, c.waitHealthy(2*healthyTimeout))
@@ -222,7 +219,6 @@ func TestPartitions(t *testing.T) {
 
 // TestKillsOfEveryDaemonInTurn kills one daemon after the other under load.
 func TestKillsOfEveryDaemonInTurn(t *testing.T) {
-	slowScenario(t, 3)
 	c := newCluster(t, options{})
 	ws := &witnesses{synced: map[string]uint64{}}
 	var boards []*worker

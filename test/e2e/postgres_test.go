@@ -14,7 +14,6 @@ import (
 // TestPostgres runs PostgreSQL with its data on a mount. It kills the leading master and a chunk server
 // meanwhile, and checks the data from another mount. It also starts from a snapshot that it has taken under load.
 func TestPostgres(t *testing.T) {
-	slowProgram(t, 1)
 	tool(t, "pg_ctlcluster", "postgresql")
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/pg_amcheck")
 	must(t, err)

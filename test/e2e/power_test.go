@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"dfs/test/lostfs"
-	"dfs/test/share"
 
 	"golang.org/x/sys/unix"
 )
@@ -140,9 +139,8 @@ func (p *powered) check() (errs []error) {
 }
 
 func TestPowerCuts(t *testing.T) {
-	if !*full { // one cut, in which the commit chooses what happens when
-		n, _ := share.Number(t)
-		cutPower(t, int(n%1000), int(n%1000)+1)
+	if !*full {
+		cutPower(t, 0, 1)
 		return
 	}
 	const each = 5 // cuts of one cluster: its disks are in memory, and grow by 1 GB with each

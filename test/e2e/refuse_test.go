@@ -51,7 +51,6 @@ func untouched(t *testing.T, what, dir string, before map[string][sha256.Size]by
 func (c *cluster) data(name string) string { return filepath.Join(c.dir, name) }
 
 func TestDaemonsRefuseWhatIsNotTheirs(t *testing.T) {
-	slowScenario(t, 26)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{})
 	other := newCluster(t, options{masters: 1, chunks: 3})
@@ -108,7 +107,6 @@ func TestDaemonsRefuseWhatIsNotTheirs(t *testing.T) {
 
 // TestDamagedRaftLogIsRefused: a master must not take acknowledged entries for a torn end, and cut them off.
 func TestDamagedRaftLogIsRefused(t *testing.T) {
-	slowScenario(t, 22)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{masters: 1})
 	m := c.mount(t)

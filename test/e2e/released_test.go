@@ -39,14 +39,11 @@ func TestReleasedDataAndCommands(t *testing.T) {
 	if len(archives) == 0 {
 		t.Fatal("no data of a release")
 	}
-	for i, archive := range archives {
+	for _, archive := range archives {
 		release := filepath.Dir(archive)
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			_, err := os.Stat(filepath.Join(release, "surface"))
 			onlyFormat := errors.Is(err, fs.ErrNotExist) // no release, but the first version with a format
-			if onlyFormat {
-				slowScenario(t, i)
-			}
 			c, admins := openReleased(t, archive)
 			m := c.mount(t, "suid", "dev")
 			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotaLines(t, c), volumeLines(t, c)), true)

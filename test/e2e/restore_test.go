@@ -13,7 +13,6 @@ import (
 // TestSecuredClusterIsRestored loses the folder of the only master twice, and restores it as docs/manual/backup.md says: with
 // a copy of the authority, and without one.
 func TestSecuredClusterIsRestored(t *testing.T) {
-	slowScenario(t, 23)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})
 	c.masters[0].args = slices.DeleteFunc(c.masters[0].args, func(a string) bool { return a == "--secure" }) // for the first start only

@@ -85,7 +85,6 @@ func (c *cluster) renew(t *testing.T, p *process, programs string) {
 
 // TestRollingRestartIsNoError stops and starts every daemon in turn, as an admin would, while programs work.
 func TestRollingRestartIsNoError(t *testing.T) {
-	slowScenario(t, 4)
 	c := newCluster(t, options{})
 	m := c.mount(t)
 	l := startWork(t, m.dir)

@@ -99,7 +99,6 @@ bucket.delete()'`},
 
 // The programs are on a host that reaches only the cluster, and speak HTTPS.
 func TestS3Programs(t *testing.T) {
-	slowScenario(t, 1)
 	t.Parallel()
 	c := newCluster(t, options{masters: 1, hosts: newHosts(t)})
 	h, err := c.hosts.add("s3")
@@ -118,7 +117,6 @@ func TestS3Programs(t *testing.T) {
 }
 
 func TestS3LosesNoAnsweredWrite(t *testing.T) {
-	slowScenario(t, 2)
 	t.Parallel()
 	c := newCluster(t, options{})
 	p, client := c.localS3(t)
@@ -158,7 +156,6 @@ func TestS3LosesNoAnsweredWrite(t *testing.T) {
 }
 
 func TestS3ObjectIsPurgedByItsKey(t *testing.T) {
-	slowScenario(t, 0)
 	t.Parallel()
 	c := newCluster(t, options{masters: 1})
 	_, client := c.localS3(t)
@@ -173,7 +170,6 @@ func TestS3ObjectIsPurgedByItsKey(t *testing.T) {
 }
 
 func TestS3ShowsEverywhere(t *testing.T) {
-	slowScenario(t, 0)
 	t.Parallel()
 	c, watcher := newWatchedCluster(t, options{masters: 1})
 	_, client := c.localS3(t, "--"+watcher.mount, "--host=gateway")

@@ -65,7 +65,6 @@ func TestScriptsPrintTheirUsage(t *testing.T) {
 }
 
 func TestScriptsCluster(t *testing.T) {
-	slowScenario(t, 1)
 	t.Parallel() // it mostly waits
 	dir := filepath.Join(t.TempDir(), "c")
 	point, other := filepath.Join(t.TempDir(), "a b"), filepath.Join(t.TempDir(), "m2")
@@ -140,7 +139,6 @@ func TestScriptsCluster(t *testing.T) {
 }
 
 func TestQuickstart(t *testing.T) {
-	slowScenario(t, 0)
 	dir := filepath.Join(t.TempDir(), "q")
 	t.Cleanup(func() {
 		if out, code := script(t, "quickstart", "stop", "--dir", dir); code != 0 {
@@ -165,7 +163,6 @@ func TestQuickstart(t *testing.T) {
 }
 
 func TestBenchRunsOnAMount(t *testing.T) {
-	slowProgram(t, 11)
 	result := filepath.Join(t.TempDir(), "out.json")
 	scriptOK(t, "bench", "run", folder(t), "--quick", "--only", "stream,sync,durable-8,sqlite", "--json", result)
 	data, err := os.ReadFile(result)
@@ -191,7 +188,6 @@ func TestBenchRunsOnAMount(t *testing.T) {
 
 // TestInstalledClusterTakesTheShortCuts has daemons of an ordinary user, and mounts of root by tokens.
 func TestInstalledClusterTakesTheShortCuts(t *testing.T) {
-	slowScenario(t, 36)
 	dir, err := os.MkdirTemp("", "dfs-e2e-")
 	must(t, errors.Join(err, os.Chmod(dir, 0o755)))
 	t.Cleanup(func() { script(t, "cluster", "down", "--dir", dir); os.RemoveAll(dir) })

@@ -17,7 +17,6 @@ import (
 
 // TestManualOfSecurity sets up three machines and a mount on a fourth, as docs/manual/security.md says.
 func TestManualOfSecurity(t *testing.T) {
-	slowScenario(t, 39)
 	t.Parallel() // it mostly waits
 	h := newHosts(t)
 	dir := t.TempDir()

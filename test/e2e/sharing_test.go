@@ -246,7 +246,6 @@ func TestAppendFromThreeMounts(t *testing.T) {
 
 // Two small writes overlap. One of them is there as a whole, also within a page and across pages.
 func TestSmallOverlappingWritesAreWhole(t *testing.T) {
-	slowScenario(t, 50)
 	c := shared.get(t)
 	mounts := []*mount{c.mount(t), c.mount(t)}
 	rng := rand.New(rand.NewPCG(13, uint64(os.Getpid())))
@@ -328,7 +327,6 @@ func TestRevokedAccessIsRefusedAtOnce(t *testing.T) {
 
 // Two mounts use git in one folder, in turn. Each sees the tree as the other left it.
 func TestGitFromTwoMountsInTurn(t *testing.T) {
-	slowProgram(t, 15)
 	tool(t, "git", "git")
 	c := shared.get(t)
 	mounts := []*mount{c.mount(t), c.mount(t)}

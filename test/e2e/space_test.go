@@ -14,7 +14,6 @@ import (
 
 // TestSpaceMutesAndEvictions looks at a cluster as its admin does, on disks that other programs use too.
 func TestSpaceMutesAndEvictions(t *testing.T) {
-	slowScenario(t, 18)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{masters: 1, chunks: 4})
 	m := c.mount(t)

@@ -14,7 +14,6 @@ import (
 
 // TestOneOfThreeMastersIsLeft follows the manual, with a mount that stays.
 func TestOneOfThreeMastersIsLeft(t *testing.T) {
-	slowScenario(t, 29)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{})
 	m, want := c.mount(t), random(1<<20, 1)

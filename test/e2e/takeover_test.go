@@ -247,7 +247,6 @@ func answers(dir string) (err error) {
 }
 
 func TestMountComesBackWhenItsProcessIsKilled(t *testing.T) {
-	slowScenario(t, 25)
 	c := shared.get(t)
 	m, other := c.mount(t), c.mount(t)
 	dir := filepath.Join(m.dir, "takeover")
@@ -614,7 +613,6 @@ func TestNewerProgramGoesOnWithTheMount(t *testing.T) {
 // TestCrashAgainAndAgainEndsTheMount: the supervisor gives up a worker that crashes at once each time, and
 // leaves no dead mount behind.
 func TestCrashAgainAndAgainEndsTheMount(t *testing.T) {
-	slowScenario(t, 34)
 	t.Parallel() // it mostly waits
 	c := newCluster(t, options{masters: 1})
 	m := c.mount(t)

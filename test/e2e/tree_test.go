@@ -104,7 +104,6 @@ func dropCaches(t *testing.T) {
 }
 
 func TestUntarRemountAndCompareEveryByte(t *testing.T) {
-	slowProgram(t, 8)
 	tool(t, "tar", "tar")
 	c := shared.get(t)
 	m := c.mount(t)
@@ -136,7 +135,6 @@ func TestUntarRemountAndCompareEveryByte(t *testing.T) {
 }
 
 func TestGitCloneFsckStatus(t *testing.T) {
-	slowProgram(t, 7)
 	tool(t, "git", "git")
 	// A repository of its own, so that the test does not need this one's history.
 	src := filepath.Join(t.TempDir(), "src")
@@ -179,7 +177,6 @@ func TestGitCloneFsckStatus(t *testing.T) {
 }
 
 func TestGoBuildOfDfsItself(t *testing.T) {
-	slowProgram(t, 0)
 	dir := folder(t)
 	must(t, os.CopyFS(dir, goFiles{os.DirFS(repository())}))
 	what := "./cmd/dfs"
@@ -214,7 +211,6 @@ func (g goFiles) ReadDir(name string) ([]fs.DirEntry, error) {
 }
 
 func TestRsyncTwiceCopiesNothing(t *testing.T) {
-	slowProgram(t, 9)
 	tool(t, "rsync", "rsync")
 	dir := folder(t)
 	src := filepath.Join(goroot(t), "src", "net") + "/"
@@ -264,7 +260,6 @@ func TestSQLiteWritersTakeTurns(t *testing.T) {
 }
 
 func TestSQLiteWritersOfTwoMountsTakeTurns(t *testing.T) {
-	slowScenario(t, 19)
 	t.Parallel() // it mostly waits
 	c := shared.get(t)
 	a, b := c.mount(t), c.mount(t)
@@ -277,7 +272,6 @@ func TestSQLiteWritersOfTwoMountsTakeTurns(t *testing.T) {
 // TestWALIsForOneMountAtATime: the index of the log is shared memory, which mounts do not share. While one
 // mount uses the database, it is busy on the others.
 func TestWALIsForOneMountAtATime(t *testing.T) {
-	slowScenario(t, 24)
 	t.Parallel() // it mostly waits
 	tool(t, "sqlite3", "sqlite3")
 	c := shared.get(t)
@@ -353,7 +347,6 @@ func sqliteTurns(t *testing.T, here, there, mode string) {
 }
 
 func TestFioVerify(t *testing.T) {
-	slowProgram(t, 5)
 	tool(t, "fio", "fio")
 	dir := folder(t)
 	size := "48m"
@@ -377,7 +370,6 @@ func TestFioVerify(t *testing.T) {
 // TestManySubfoldersAndManyLinks goes beyond the limits of ext4, which has at most 65,000 links, and counts no more
 // subfolders in st_nlink.
 func TestManySubfoldersAndManyLinks(t *testing.T) {
-	slowScenario(t, 43)
 	folders, links := 3_000, 5_000
 	if *full {
 		folders, links = 70_000, 100_000
@@ -409,7 +401,6 @@ func TestManySubfoldersAndManyLinks(t *testing.T) {
 }
 
 func TestHugeFolderStreams(t *testing.T) {
-	slowScenario(t, 8)
 	n := 10_000
 	if *full {
 		n = 1_000_000

@@ -37,7 +37,6 @@ func (c *cluster) as(t *testing.T, uid uint32, dir string, code int, text string
 const teamGroup = 2000
 
 func TestUsersCloneRemoveAndSumUpTrees(t *testing.T) {
-	slowScenario(t, 30)
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})

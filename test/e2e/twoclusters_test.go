@@ -10,7 +10,6 @@ import (
 // TestCommandsStayWithTheClusterOfTheMount runs dfs on a mount of one cluster, with and without the masters of another one.
 // Both clusters have a folder with the same inode number.
 func TestCommandsStayWithTheClusterOfTheMount(t *testing.T) {
-	slowScenario(t, 51)
 	t.Parallel() // it mostly waits
 	a, b := newCluster(t, options{masters: 1}), newCluster(t, options{masters: 1})
 	dir := filepath.Join(a.mount(t).dir, "folder")

@@ -15,7 +15,6 @@ import (
 // TestUnmountReturnsWhenTheDataIsSafe: after the unmount, the machine may be switched off. All servers are
 // paused meanwhile, so that no byte is written back by chance.
 func TestUnmountReturnsWhenTheDataIsSafe(t *testing.T) {
-	slowScenario(t, 54)
 	tool(t, "fusermount3", "fuse3")
 	c := newCluster(t, options{})
 	after := c.mount(t)

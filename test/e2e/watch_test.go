@@ -38,7 +38,6 @@ func repeat(t *testing.T, fn func() error) (stop func()) {
 
 // An admin finds a busy file, its client and its user, and sees where the time of an operation goes.
 func TestTopAndTraceFindTheBusyFile(t *testing.T) {
-	slowScenario(t, 12)
 	t.Parallel()
 	c := newCluster(t, options{})
 	writer, reader := c.mount(t), c.mount(t)
@@ -179,7 +178,6 @@ func pageShows(t *testing.T, load func() string, parts ...string) {
 
 // The page of a master that does not lead shows the cluster, its faults, and at last that no master leads.
 func TestPageShowsTheClusterAndItsFaults(t *testing.T) {
-	slowScenario(t, 17)
 	t.Parallel()
 	c := newCluster(t, options{})
 	m := c.mount(t)

@@ -14,7 +14,6 @@ import (
 // TestGitWorktreesOfTwoMountsCommitAtOnce: two mounts commit in worktrees of one repository at the same time.
 // The worktrees share its objects and references.
 func TestGitWorktreesOfTwoMountsCommitAtOnce(t *testing.T) {
-	slowProgram(t, 10)
 	t.Parallel() // it mostly waits
 	tool(t, "git", "git")
 	c := shared.get(t)

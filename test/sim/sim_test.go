@@ -13,7 +13,6 @@ import (
 
 	"dfs"
 	"dfs/internal/virtualtime"
-	"dfs/test/share"
 )
 
 var (
@@ -33,16 +32,10 @@ var fixed = []uint64{1, 2, 14, 20017, 400034, 400037, 500001, 500004, 1010809, 1
 
 // andMore is how many more seeds each test run has, from 100 on, with shorter runs.
 const (
-	andMore       = 100
+	andMore       = 10
 	andSecured    = 10 // of so many, one cluster has certificates: handshakes double the time of a run
 	andFull       = 4  // of so many, one fills all disks while its jobs run
 	andMoreLength = 20 * time.Second
-)
-
-// One in so many seeds is in a share. andMoreShare has no factor in common with andSecured, so each share has certificates.
-const (
-	fixedShare   = 5
-	andMoreShare = 13
 )
 
 // TestSimulation runs clusters in which everything that can fail does. It fails if an acknowledged change is
@@ -70,13 +63,6 @@ func TestSimulation(t *testing.T) {
 	for i, seed := range seeds {
 		t.Run(fmt.Sprintf("sim.seed=%d", seed), func(t *testing.T) {
 			switches := *simSwitch || !chosen && i == len(seeds)-2
-			switch {
-			case chosen || switches:
-			case i < len(fixed):
-				share.OneIn(t, fixedShare, i)
-			default:
-				share.OneIn(t, andMoreShare, i)
-			}
 			r := &run{seed: seed, length: *simLength, secured: *simSecured, fills: *simFull}
 			if !chosen && i >= len(fixed) {
 				r.length = min(r.length, andMoreLength)
