@@ -61,6 +61,17 @@ type daemon struct {
 
 func (d *daemon) runs() bool { return d.master != nil || d.chunk != nil }
 
+func (d *daemon) isMaster() bool { return strings.HasPrefix(d.name, "master") }
+
+// dirsOf lists the data folders of a daemon. Each stands for a disk.
+func (c *cluster) dirsOf(d *daemon) []string {
+	dirs := []string{"/data"}
+	for i := 1; i < c.disks && !d.isMaster(); i++ {
+		dirs = append(dirs, fmt.Sprint("/data", i))
+	}
+	return dirs
+}
+
 // cluster is all daemons.
 type cluster struct {
 	*run
@@ -158,25 +169,32 @@ func (c *cluster) addrs() (addrs []string) {
 
 // start starts a daemon on its disk, if it has one.
 func (c *cluster) start(d *daemon) {
+	if err := c.tryStart(d); err != nil {
+		c.failf("%s does not start: %v", d.name, err)
+	}
+}
+
+// tryStart is start for a daemon that may have a reason to refuse.
+func (c *cluster) tryStart(d *daemon) error {
 	if d.lost || d.gone {
-		return
+		return nil
 	}
 	c.net.up(d.name)
 	l, err := c.net.listen(d.addr)
 	if err != nil {
-		c.failf("%s: %v", d.name, err)
-		return
+		return err
 	}
 	transport := c.gossip.Transport()
 	d.talks = gossipAddr(transport)
-	if d.name[:len("chunk")] == "chunk" {
+	if !d.isMaster() {
 		d.chunk, err = c.startChunk(d, l, transport)
 	} else {
 		d.master, err = c.startMaster(d, l, transport)
 	}
 	if err != nil {
-		c.failf("%s does not start: %v", d.name, err)
+		c.net.down(d.name, false)
 	}
+	return err
 }
 
 func gossipAddr(t memberlist.Transport) string {
@@ -226,7 +244,7 @@ func (c *cluster) startChunk(d *daemon, l net.Listener, t memberlist.Transport) 
 		files = 1
 	}
 	return chunkserver.Start(context.Background(), chunkserver.Config{
-		Name: d.name, Dirs: []string{"/data"}, FS: d.disk, Listen: d.addr, Listener: l, Dialer: c.net.dialer(d.name),
+		Name: d.name, Dirs: c.dirsOf(d), FS: d.disk, Listen: d.addr, Listener: l, Dialer: c.net.dialer(d.name),
 		GossipListen: "127.0.0.1:0", GossipTransport: t, Masters: c.addrs(), Host: d.name, Zone: d.zone, Weight: 1, FilesMax: files,
 		ReserveBytes: 1 << 20, ScrubEvery: scrubEvery, Version: "test", Token: c.security.token, Logger: c.logger.With("node", d.name),
 	})

@@ -4,6 +4,8 @@
 //
 //	go test ./test/sim -sim.seed 7 -sim.seeds 100
 //
+// TestBadDays brings failures that are no clean kill, and checks also how soon programs go on and what the status says.
+//
 // Lock order:
 //
 //	model.mu > run.failMu

@@ -144,17 +144,22 @@ func (k *keeper) compare() (failure error) {
 // end reads all snapshots of the healed cluster, and removes them with the trash. So nothing may be left of them.
 func (k *keeper) end() {
 	if !k.failed() && k.cluster.until("readable snapshots", healTimeout, askEvery, k.compare) {
-		k.cluster.until("removal of all snapshots", healTimeout, askEvery, func() error {
-			return k.cluster.ask(func(ctx context.Context, a adminpb.AdminClient) error {
-				list, err := a.Snapshots(ctx, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: uint64(k.folder)}})
-				for _, s := range list.GetSnapshots() {
-					_, rerr := a.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: s.Number})
-					err = errors.Join(err, rerr)
-				}
-				_, ferr := a.FreeSpace(ctx, &adminpb.FreeSpaceRequest{})
-				return errors.Join(err, ferr)
-			})
-		})
+		k.cluster.removeHistory(k.folder)
 	}
 	_ = k.fs.Close() // it may report writes that a fault has lost
+}
+
+// removeHistory removes all snapshots that have a folder, and empties the trash.
+func (c *cluster) removeHistory(folder dfs.Ino) {
+	c.until("removal of all snapshots", healTimeout, askEvery, func() error {
+		return c.ask(func(ctx context.Context, a adminpb.AdminClient) error {
+			list, err := a.Snapshots(ctx, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: uint64(folder)}})
+			for _, s := range list.GetSnapshots() {
+				_, rerr := a.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: s.Number})
+				err = errors.Join(err, rerr)
+			}
+			_, ferr := a.FreeSpace(ctx, &adminpb.FreeSpaceRequest{})
+			return errors.Join(err, ferr)
+		})
+	})
 }

@@ -25,21 +25,22 @@ const resend = 250 * time.Millisecond
 // it arrives, as by TCP.
 type network struct {
 	mu        sync.Mutex
-	rng       *rand.Rand           // +checklocks:mu
-	lag       time.Duration        // +checklocks:mu — most time that bytes take
-	loss      int                  // +checklocks:mu — parts in a thousand
-	listeners map[string]*listener // +checklocks:mu — by address
-	held      map[[2]string]bool   // +checklocks:mu — from, to: nothing comes through
-	dark      map[string]bool      // +checklocks:mu — hosts without power
-	paused    map[string]bool      // +checklocks:mu — hosts that stand still
-	conns     map[*conn]struct{}   // +checklocks:mu
-	changed   chan struct{}        // +checklocks:mu — closed when held or dark change
+	rng       *rand.Rand              // +checklocks:mu
+	lag       time.Duration           // +checklocks:mu — most time that bytes take
+	loss      int                     // +checklocks:mu — parts in a thousand
+	listeners map[string]*listener    // +checklocks:mu — by address
+	held      map[[2]string]bool      // +checklocks:mu — from, to: nothing comes through
+	broken    map[[2]string]linkFault // +checklocks:mu — from, to
+	dark      map[string]bool         // +checklocks:mu — hosts without power
+	paused    map[string]bool         // +checklocks:mu — hosts that stand still
+	conns     map[*conn]struct{}      // +checklocks:mu
+	changed   chan struct{}           // +checklocks:mu — closed when held or dark change
 }
 
 func newNetwork(rng *rand.Rand) *network {
 	return &network{
 		rng: rng, listeners: map[string]*listener{}, held: map[[2]string]bool{}, dark: map[string]bool{}, paused: map[string]bool{},
-		conns: map[*conn]struct{}{}, changed: make(chan struct{}),
+		broken: map[[2]string]linkFault{}, conns: map[*conn]struct{}{}, changed: make(chan struct{}),
 	}
 }
 
@@ -212,7 +213,7 @@ func (n *network) dialer(host string) rpc.Dialer {
 		defer n.mu.Unlock()
 		l := n.listeners[addr]
 		refused := &net.OpError{Op: "dial", Net: "sim", Addr: simAddr(addr), Err: syscall.ECONNREFUSED}
-		if l == nil {
+		if l == nil || n.broken[[2]string{host, hostOf(addr)}] == rejects {
 			return nil, refused
 		}
 		out, in := newStream(n, host, hostOf(addr)), newStream(n, hostOf(addr), host)
@@ -393,6 +394,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if over {
 		return 0, errReset
 	}
+	c.dropIfLarge(len(p))
 	if err := c.out.put(p); err != nil {
 		return 0, err
 	}

@@ -212,6 +212,7 @@ func (p *program) work() {
 	for !p.over.Load() && !p.dead.Load() && !p.failed() {
 		p.awake()
 		p.step(ctx)
+		time.Sleep(p.pace)
 		switch p.rng.IntN(12) {
 		case 0:
 			time.Sleep(time.Duration(p.rng.Int64N(int64(2 * time.Second))))

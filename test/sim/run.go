@@ -33,6 +33,8 @@ type run struct {
 	groups   uint32        // placement groups at the start, which are split while the programs work; 0: the default
 	zones    int           // of the chunk servers; 0: none
 	rests    bool          // the leader packs small chunks as seldom as by default, so many of them stay
+	disks    int           // of each chunk server; 0: one
+	pace     time.Duration // programs pause so long after each call
 	log      lines
 	logger   *slog.Logger
 	faults   []fault
@@ -43,6 +45,7 @@ type run struct {
 	keeper     *keeper     // nil: the run has no snapshots, trash and quotas
 	controller *controller // nil: the run has no volumes
 	cloner     *cloner     // nil: the run has no clones and removals
+	witness    *witness    // nil: the run is no bad day
 	cluster    *cluster
 	over       atomic.Bool
 	skewed     atomic.Bool    // the wall clock of a master was wrong
@@ -202,20 +205,7 @@ func (r *run) do(t *testing.T) {
 	r.cluster = r.newCluster(masters, chunks, ttl)
 	r.cluster.net.weather(r.lag, 0)
 	defer r.cluster.close()
-	if r.failed() || !r.cluster.until("healthy cluster", bootTimeout, pollInterval, r.cluster.healthy) {
-		return
-	}
-	clients := 2 + rng.IntN(2)
-	for i := range clients {
-		r.writers = append(r.writers, &writer{id: i, name: fmt.Sprint("client-", i)})
-	}
-	r.programs, r.lives = make([]*program, clients), make([]int, clients)
-	first, err := r.cluster.dial("setup", func() {})
-	if err == nil {
-		err = errors.Join(r.setup(first, clients), first.Close())
-	}
-	if err != nil {
-		r.failf("setup: %v", err)
+	if !r.prepare(2 + rng.IntN(2)) {
 		return
 	}
 	if !r.switches && r.seed%2 == 1 {
@@ -262,6 +252,26 @@ func (r *run) do(t *testing.T) {
 		r.cluster.until("token", healTimeout, askEvery, r.cluster.makeToken)
 	}
 	r.end(rng)
+}
+
+// prepare waits for the new cluster, and makes what the programs of so many clients work on.
+func (r *run) prepare(clients int) bool {
+	if r.failed() || !r.cluster.until("healthy cluster", bootTimeout, pollInterval, r.cluster.healthy) {
+		return false
+	}
+	for i := range clients {
+		r.writers = append(r.writers, &writer{id: i, name: fmt.Sprint("client-", i)})
+	}
+	r.programs, r.lives = make([]*program, clients), make([]int, clients)
+	first, err := r.cluster.dial("setup", func() {})
+	if err == nil {
+		err = errors.Join(r.setup(first, clients), first.Close())
+	}
+	if err != nil {
+		r.failf("setup: %v", err)
+		return false
+	}
+	return true
 }
 
 // end lets the programs end, takes all power, and checks what is left.
@@ -340,6 +350,10 @@ func (r *run) end(rng *rand.Rand) {
 }
 
 func (r *run) endKeeper() {
+	if w := r.witness; w != nil {
+		r.witness = nil
+		w.end()
+	}
 	if k := r.cloner; k != nil {
 		r.cloner = nil
 		k.end()
