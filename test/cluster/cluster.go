@@ -99,7 +99,7 @@ type Cluster struct {
 	dir     string
 	logger  *slog.Logger
 	said    bytes.Buffer    // the log, with Options.Mem: the test that judges prints it
-	saying  *lines          // writes to said
+	saying  *lines          // writes to said, or to a file
 	network *rpc.MemNetwork // with Options.Mem
 	gossip  *gossip.Network
 	finder  *rpc.Masters
@@ -210,18 +210,34 @@ func (c *Cluster) log() *slog.Logger {
 		}
 		f.Close()
 	})
-	return slog.New(slog.NewTextHandler(&lines{w: f}, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	c.saying = &lines{w: f}
+	return slog.New(slog.NewTextHandler(c.saying, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
 // lines is a file for many writers.
 type lines struct {
-	mu sync.Mutex
-	w  io.Writer // +checklocks:mu
+	mu  sync.Mutex
+	w   io.Writer // +checklocks:mu
+	bug string    // +checklocks:mu
+}
+
+// bugMark is in the line that a client logs whenever it adds to Stats.Surprises. The log, unlike the counter, also
+// covers clients that are closed by the end of the test, and those that the masters run.
+const bugMark = "please report this"
+
+// firstBug returns the first line with bugMark.
+func (l *lines) firstBug() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.bug
 }
 
 func (l *lines) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.bug == "" && bytes.Contains(p, []byte(bugMark)) {
+		l.bug = string(p)
+	}
 	return l.w.Write(p)
 }
 
@@ -390,6 +406,9 @@ func (c *Cluster) close() {
 	}
 	if err := errors.Join(append(errs, c.Pool.Close())...); err != nil {
 		c.t.Errorf("end of the cluster: %v", err)
+	}
+	if line := c.saying.firstBug(); line != "" {
+		c.t.Errorf("a program has found a bug in dfs: %s", line)
 	}
 	if c.o.Mem {
 		time.Sleep(healthyTimeout) // memberlist's goroutines end with their timers; time is virtual
@@ -596,6 +615,9 @@ func (c *Cluster) Client() *client.FS {
 	c.t.Cleanup(func() {
 		if err := fs.Close(); err != nil {
 			c.t.Errorf("close of the client: %v", err)
+		}
+		if n := fs.Stats().Surprises; n > 0 {
+			c.t.Errorf("the masters disagreed with the client %d times", n)
 		}
 	})
 	return fs

@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	historySeed = flag.Uint64("history.seed", 0, "seed of the random histories; 0: another one each time")
+	historySeed = flag.Uint64("history.seed", 1, "seed of the random histories; 0: another one each time")
 	historyTime = flag.Duration("history.time", 2*time.Second, "how long each random history is")
 )
 

@@ -63,13 +63,11 @@ func TestShortSessionsLeaveFewChunks(t *testing.T) {
 	}
 }
 
-var shortOnes = flag.Int("short.sessions", 0, "how many sessions TestHourOfShortSessions has, such as 10000")
+var shortOnes = flag.Int("short.sessions", 150, "how many sessions TestHourOfShortSessions has, such as 10000")
 
 // The sessions come within 45 minutes. The cluster has the default times.
 func TestHourOfShortSessions(t *testing.T) {
-	if *shortOnes == 0 {
-		t.Skip("it takes minutes: give -short.sessions")
-	}
+	t.Parallel()
 	virtualtime.Test(t, func(t *testing.T) {
 		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true, Crowd: true})
 		const size = 33 << 10 // behind smaller records, the disks in memory would keep gigabytes of zeros
