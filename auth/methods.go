@@ -89,6 +89,9 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Errand/SearchRows":    {},
 	"/dfs.meta.v1.Raft/Messages":        {},
 	"/dfs.meta.v1.Raft/Snapshot":        {},
+	"/dfs.meta.v1.Integrity/Condition":  {},
+	"/dfs.meta.v1.Integrity/HashRows":   {},
+	"/dfs.meta.v1.Integrity/Refill":     {},
 
 	"/dfs.chunk.v1.Chunk/Append":    {Mount, Chunk, Admin},
 	"/dfs.chunk.v1.Chunk/Read":      {Mount, Chunk, Admin},
