@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/meta"
+	"dfs/meta/guard"
 	"dfs/meta/replica"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -43,11 +44,12 @@ type Group struct {
 	node      *replica.Node
 	transport *transport
 	maps      mapWatch
+	guard     *guard.Guard
 }
 
 // New returns a group that ends with ctx. It has no state until Start.
 func New(ctx context.Context, cfg Config) *Group {
-	g := &Group{cfg: cfg, ctx: ctx}
+	g := &Group{cfg: cfg, ctx: ctx, guard: guard.New(cfg.Now)}
 	g.transport = newTransport(g)
 	return g
 }
@@ -67,6 +69,9 @@ func (g *Group) Mute() { g.transport.cancel() }
 
 // Close sends no more messages, and waits for the streams to end.
 func (g *Group) Close() { g.transport.close() }
+
+// Guard returns the guard that stands before all deletions of this master.
+func (g *Group) Guard() *guard.Guard { return g.guard }
 
 // Node returns the replica.
 func (g *Group) Node() *replica.Node { return g.node }
