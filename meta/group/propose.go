@@ -16,7 +16,7 @@ import (
 )
 
 // Now returns the time for a change. The replica makes sure that no change is earlier than the one before it.
-func (g *Group) Now() dfs.Time { return dfs.TimeOf(g.cfg.Now()) }
+func (g *Group) Now() dfs.Time { return dfs.TimeOf(g.guard.Now()) }
 
 // Propose makes a change that comes from the masters themselves.
 func (g *Group) Propose(ctx context.Context, op meta.Op) (meta.Reply, error) {

@@ -1168,16 +1168,87 @@ func (x *FetchReply) GetData() []byte {
 	return nil
 }
 
-type PingRequest struct {
+// Mark says how far the history of the metadata has come. A leader that is behind a mark runs on old metadata.
+type Mark struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Restores      uint64                 `protobuf:"varint,1,opt,name=restores,proto3" json:"restores,omitempty"`                          // the epoch, divided by dfs.RestoreJump
+	RestoredAt    int64                  `protobuf:"varint,2,opt,name=restored_at,json=restoredAt,proto3" json:"restored_at,omitempty"`    // the setting restored-at
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`                                // of the last change in the Raft log
+	TimeSeconds   int64                  `protobuf:"varint,4,opt,name=time_seconds,json=timeSeconds,proto3" json:"time_seconds,omitempty"` // when the leader has sent it, since 1970
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *Mark) Reset() {
+	*x = Mark{}
+	mi := &file_chunk_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mark) ProtoMessage() {}
+
+func (x *Mark) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mark.ProtoReflect.Descriptor instead.
+func (*Mark) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Mark) GetRestores() uint64 {
+	if x != nil {
+		return x.Restores
+	}
+	return 0
+}
+
+func (x *Mark) GetRestoredAt() int64 {
+	if x != nil {
+		return x.RestoredAt
+	}
+	return 0
+}
+
+func (x *Mark) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Mark) GetTimeSeconds() int64 {
+	if x != nil {
+		return x.TimeSeconds
+	}
+	return 0
+}
+
+type PingRequest struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Cluster          uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Mark             *Mark                  `protobuf:"bytes,2,opt,name=mark,proto3" json:"mark,omitempty"`                                                  // from the leader: the server keeps it
+	DeletionsStopped bool                   `protobuf:"varint,3,opt,name=deletions_stopped,json=deletionsStopped,proto3" json:"deletions_stopped,omitempty"` // with a mark
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_chunk_proto_msgTypes[16]
+	mi := &file_chunk_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1260,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[16]
+	mi := &file_chunk_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1273,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{16}
+	return file_chunk_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PingRequest) GetCluster() uint64 {
@@ -1212,21 +1283,38 @@ func (x *PingRequest) GetCluster() uint64 {
 	return 0
 }
 
+func (x *PingRequest) GetMark() *Mark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+func (x *PingRequest) GetDeletionsStopped() bool {
+	if x != nil {
+		return x.DeletionsStopped
+	}
+	return false
+}
+
 type PingReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        uint64                 `protobuf:"fixed64,1,opt,name=server,proto3" json:"server,omitempty"`
 	TotalBytes    uint64                 `protobuf:"varint,2,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	FreeBytes     uint64                 `protobuf:"varint,3,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // above the reserve
 	Version       string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	Files         []byte                 `protobuf:"bytes,5,opt,name=files,proto3" json:"files,omitempty"`            // a client on this machine sends it with each request for a fragment's file; empty: the caller may not read all files
-	Trouble       *uint32                `protobuf:"varint,6,opt,name=trouble,proto3,oneof" json:"trouble,omitempty"` // gossip.Trouble
+	Files         []byte                 `protobuf:"bytes,5,opt,name=files,proto3" json:"files,omitempty"`                                 // a client on this machine sends it with each request for a fragment's file; empty: the caller may not read all files
+	Trouble       *uint32                `protobuf:"varint,6,opt,name=trouble,proto3,oneof" json:"trouble,omitempty"`                      // gossip.Trouble
+	TimeSeconds   int64                  `protobuf:"varint,7,opt,name=time_seconds,json=timeSeconds,proto3" json:"time_seconds,omitempty"` // of the server's clock, since 1970; 0: an older version
+	Mark          *Mark                  `protobuf:"bytes,8,opt,name=mark,proto3" json:"mark,omitempty"`                                   // as it was before this request
+	NewestChunk   uint64                 `protobuf:"varint,9,opt,name=newest_chunk,json=newestChunk,proto3" json:"newest_chunk,omitempty"` // the highest sequence number of a chunk here, if it has risen since that mark
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PingReply) Reset() {
 	*x = PingReply{}
-	mi := &file_chunk_proto_msgTypes[17]
+	mi := &file_chunk_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1238,7 +1326,7 @@ func (x *PingReply) String() string {
 func (*PingReply) ProtoMessage() {}
 
 func (x *PingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[17]
+	mi := &file_chunk_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1251,7 +1339,7 @@ func (x *PingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingReply.ProtoReflect.Descriptor instead.
 func (*PingReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{17}
+	return file_chunk_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PingReply) GetServer() uint64 {
@@ -1296,6 +1384,27 @@ func (x *PingReply) GetTrouble() uint32 {
 	return 0
 }
 
+func (x *PingReply) GetTimeSeconds() int64 {
+	if x != nil {
+		return x.TimeSeconds
+	}
+	return 0
+}
+
+func (x *PingReply) GetMark() *Mark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+func (x *PingReply) GetNewestChunk() uint64 {
+	if x != nil {
+		return x.NewestChunk
+	}
+	return 0
+}
+
 type DisksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -1305,7 +1414,7 @@ type DisksRequest struct {
 
 func (x *DisksRequest) Reset() {
 	*x = DisksRequest{}
-	mi := &file_chunk_proto_msgTypes[18]
+	mi := &file_chunk_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1426,7 @@ func (x *DisksRequest) String() string {
 func (*DisksRequest) ProtoMessage() {}
 
 func (x *DisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[18]
+	mi := &file_chunk_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1439,7 @@ func (x *DisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisksRequest.ProtoReflect.Descriptor instead.
 func (*DisksRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{18}
+	return file_chunk_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DisksRequest) GetCluster() uint64 {
@@ -1349,7 +1458,7 @@ type DisksReply struct {
 
 func (x *DisksReply) Reset() {
 	*x = DisksReply{}
-	mi := &file_chunk_proto_msgTypes[19]
+	mi := &file_chunk_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1470,7 @@ func (x *DisksReply) String() string {
 func (*DisksReply) ProtoMessage() {}
 
 func (x *DisksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[19]
+	mi := &file_chunk_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1483,7 @@ func (x *DisksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisksReply.ProtoReflect.Descriptor instead.
 func (*DisksReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{19}
+	return file_chunk_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DisksReply) GetDisks() []*DisksReply_Disk {
@@ -1396,7 +1505,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_chunk_proto_msgTypes[20]
+	mi := &file_chunk_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1517,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[20]
+	mi := &file_chunk_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1530,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{20}
+	return file_chunk_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VerifyRequest) GetCluster() uint64 {
@@ -1464,7 +1573,7 @@ type VerifyFragment struct {
 
 func (x *VerifyFragment) Reset() {
 	*x = VerifyFragment{}
-	mi := &file_chunk_proto_msgTypes[21]
+	mi := &file_chunk_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1585,7 @@ func (x *VerifyFragment) String() string {
 func (*VerifyFragment) ProtoMessage() {}
 
 func (x *VerifyFragment) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[21]
+	mi := &file_chunk_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1598,7 @@ func (x *VerifyFragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFragment.ProtoReflect.Descriptor instead.
 func (*VerifyFragment) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{21}
+	return file_chunk_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *VerifyFragment) GetChunk() uint64 {
@@ -1532,7 +1641,7 @@ type VerifyReply struct {
 
 func (x *VerifyReply) Reset() {
 	*x = VerifyReply{}
-	mi := &file_chunk_proto_msgTypes[22]
+	mi := &file_chunk_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1544,7 +1653,7 @@ func (x *VerifyReply) String() string {
 func (*VerifyReply) ProtoMessage() {}
 
 func (x *VerifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[22]
+	mi := &file_chunk_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1557,7 +1666,7 @@ func (x *VerifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyReply.ProtoReflect.Descriptor instead.
 func (*VerifyReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{22}
+	return file_chunk_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *VerifyReply) GetChunk() uint64 {
@@ -1603,7 +1712,7 @@ type BackupInfo struct {
 
 func (x *BackupInfo) Reset() {
 	*x = BackupInfo{}
-	mi := &file_chunk_proto_msgTypes[23]
+	mi := &file_chunk_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1724,7 @@ func (x *BackupInfo) String() string {
 func (*BackupInfo) ProtoMessage() {}
 
 func (x *BackupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[23]
+	mi := &file_chunk_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1737,7 @@ func (x *BackupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupInfo.ProtoReflect.Descriptor instead.
 func (*BackupInfo) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{23}
+	return file_chunk_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BackupInfo) GetCluster() uint64 {
@@ -1693,7 +1802,7 @@ type PutBackupPart struct {
 
 func (x *PutBackupPart) Reset() {
 	*x = PutBackupPart{}
-	mi := &file_chunk_proto_msgTypes[24]
+	mi := &file_chunk_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +1814,7 @@ func (x *PutBackupPart) String() string {
 func (*PutBackupPart) ProtoMessage() {}
 
 func (x *PutBackupPart) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[24]
+	mi := &file_chunk_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,7 +1827,7 @@ func (x *PutBackupPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackupPart.ProtoReflect.Descriptor instead.
 func (*PutBackupPart) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{24}
+	return file_chunk_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PutBackupPart) GetInfo() *BackupInfo {
@@ -1764,7 +1873,7 @@ type PutBackupReply struct {
 
 func (x *PutBackupReply) Reset() {
 	*x = PutBackupReply{}
-	mi := &file_chunk_proto_msgTypes[25]
+	mi := &file_chunk_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1885,7 @@ func (x *PutBackupReply) String() string {
 func (*PutBackupReply) ProtoMessage() {}
 
 func (x *PutBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[25]
+	mi := &file_chunk_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1898,7 @@ func (x *PutBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackupReply.ProtoReflect.Descriptor instead.
 func (*PutBackupReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{25}
+	return file_chunk_proto_rawDescGZIP(), []int{26}
 }
 
 type PieceWanted struct {
@@ -1801,7 +1910,7 @@ type PieceWanted struct {
 
 func (x *PieceWanted) Reset() {
 	*x = PieceWanted{}
-	mi := &file_chunk_proto_msgTypes[26]
+	mi := &file_chunk_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +1922,7 @@ func (x *PieceWanted) String() string {
 func (*PieceWanted) ProtoMessage() {}
 
 func (x *PieceWanted) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[26]
+	mi := &file_chunk_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +1935,7 @@ func (x *PieceWanted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PieceWanted.ProtoReflect.Descriptor instead.
 func (*PieceWanted) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{26}
+	return file_chunk_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PieceWanted) GetNumber() uint32 {
@@ -1845,7 +1954,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_chunk_proto_msgTypes[27]
+	mi := &file_chunk_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1966,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[27]
+	mi := &file_chunk_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1979,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{27}
+	return file_chunk_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BackupsRequest) GetCountRestores() bool {
@@ -1892,7 +2001,7 @@ type BackupsReply struct {
 
 func (x *BackupsReply) Reset() {
 	*x = BackupsReply{}
-	mi := &file_chunk_proto_msgTypes[28]
+	mi := &file_chunk_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2013,7 @@ func (x *BackupsReply) String() string {
 func (*BackupsReply) ProtoMessage() {}
 
 func (x *BackupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[28]
+	mi := &file_chunk_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2026,7 @@ func (x *BackupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsReply.ProtoReflect.Descriptor instead.
 func (*BackupsReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{28}
+	return file_chunk_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BackupsReply) GetBackups() []*BackupInfo {
@@ -1957,7 +2066,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_chunk_proto_msgTypes[29]
+	mi := &file_chunk_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2078,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[29]
+	mi := &file_chunk_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2091,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{29}
+	return file_chunk_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -2001,7 +2110,7 @@ type BackupData struct {
 
 func (x *BackupData) Reset() {
 	*x = BackupData{}
-	mi := &file_chunk_proto_msgTypes[30]
+	mi := &file_chunk_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2122,7 @@ func (x *BackupData) String() string {
 func (*BackupData) ProtoMessage() {}
 
 func (x *BackupData) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[30]
+	mi := &file_chunk_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2135,7 @@ func (x *BackupData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupData.ProtoReflect.Descriptor instead.
 func (*BackupData) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{30}
+	return file_chunk_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *BackupData) GetData() []byte {
@@ -2046,7 +2155,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_chunk_proto_msgTypes[31]
+	mi := &file_chunk_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2167,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[31]
+	mi := &file_chunk_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2180,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{31}
+	return file_chunk_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -2096,7 +2205,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_chunk_proto_msgTypes[32]
+	mi := &file_chunk_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2217,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[32]
+	mi := &file_chunk_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2230,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{32}
+	return file_chunk_proto_rawDescGZIP(), []int{33}
 }
 
 type ForgetRequest struct {
@@ -2133,7 +2242,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_chunk_proto_msgTypes[33]
+	mi := &file_chunk_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2145,7 +2254,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[33]
+	mi := &file_chunk_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2158,7 +2267,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{33}
+	return file_chunk_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ForgetRequest) GetNode() string {
@@ -2176,7 +2285,7 @@ type ForgetReply struct {
 
 func (x *ForgetReply) Reset() {
 	*x = ForgetReply{}
-	mi := &file_chunk_proto_msgTypes[34]
+	mi := &file_chunk_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2188,7 +2297,7 @@ func (x *ForgetReply) String() string {
 func (*ForgetReply) ProtoMessage() {}
 
 func (x *ForgetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[34]
+	mi := &file_chunk_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2201,7 +2310,7 @@ func (x *ForgetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetReply.ProtoReflect.Descriptor instead.
 func (*ForgetReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{34}
+	return file_chunk_proto_rawDescGZIP(), []int{35}
 }
 
 type IntentsReply_Record struct {
@@ -2216,7 +2325,7 @@ type IntentsReply_Record struct {
 
 func (x *IntentsReply_Record) Reset() {
 	*x = IntentsReply_Record{}
-	mi := &file_chunk_proto_msgTypes[35]
+	mi := &file_chunk_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2228,7 +2337,7 @@ func (x *IntentsReply_Record) String() string {
 func (*IntentsReply_Record) ProtoMessage() {}
 
 func (x *IntentsReply_Record) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[35]
+	mi := &file_chunk_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2393,7 @@ type DisksReply_Disk struct {
 
 func (x *DisksReply_Disk) Reset() {
 	*x = DisksReply_Disk{}
-	mi := &file_chunk_proto_msgTypes[36]
+	mi := &file_chunk_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2405,7 @@ func (x *DisksReply_Disk) String() string {
 func (*DisksReply_Disk) ProtoMessage() {}
 
 func (x *DisksReply_Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[36]
+	mi := &file_chunk_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2418,7 @@ func (x *DisksReply_Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisksReply_Disk.ProtoReflect.Descriptor instead.
 func (*DisksReply_Disk) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{19, 0}
+	return file_chunk_proto_rawDescGZIP(), []int{20, 0}
 }
 
 func (x *DisksReply_Disk) GetDir() []byte {
@@ -2442,9 +2551,17 @@ const file_chunk_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1a\n" +
 	"\bfragment\x18\x03 \x01(\rR\bfragment\x12\x18\n" +
 	"\asession\x18\x04 \x01(\x04R\asession\x12\x12\n" +
-	"\x04data\x18\x0f \x01(\fR\x04data\"'\n" +
+	"\x04data\x18\x0f \x01(\fR\x04data\"|\n" +
+	"\x04Mark\x12\x1a\n" +
+	"\brestores\x18\x01 \x01(\x04R\brestores\x12\x1f\n" +
+	"\vrestored_at\x18\x02 \x01(\x03R\n" +
+	"restoredAt\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12!\n" +
+	"\ftime_seconds\x18\x04 \x01(\x03R\vtimeSeconds\"|\n" +
 	"\vPingRequest\x12\x18\n" +
-	"\acluster\x18\x01 \x01(\x06R\acluster\"\xbe\x01\n" +
+	"\acluster\x18\x01 \x01(\x06R\acluster\x12&\n" +
+	"\x04mark\x18\x02 \x01(\v2\x12.dfs.chunk.v1.MarkR\x04mark\x12+\n" +
+	"\x11deletions_stopped\x18\x03 \x01(\bR\x10deletionsStopped\"\xac\x02\n" +
 	"\tPingReply\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x1f\n" +
 	"\vtotal_bytes\x18\x02 \x01(\x04R\n" +
@@ -2453,7 +2570,10 @@ const file_chunk_proto_rawDesc = "" +
 	"free_bytes\x18\x03 \x01(\x04R\tfreeBytes\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
 	"\x05files\x18\x05 \x01(\fR\x05files\x12\x1d\n" +
-	"\atrouble\x18\x06 \x01(\rH\x00R\atrouble\x88\x01\x01B\n" +
+	"\atrouble\x18\x06 \x01(\rH\x00R\atrouble\x88\x01\x01\x12!\n" +
+	"\ftime_seconds\x18\a \x01(\x03R\vtimeSeconds\x12&\n" +
+	"\x04mark\x18\b \x01(\v2\x12.dfs.chunk.v1.MarkR\x04mark\x12!\n" +
+	"\fnewest_chunk\x18\t \x01(\x04R\vnewestChunkB\n" +
 	"\n" +
 	"\b_trouble\"(\n" +
 	"\fDisksRequest\x12\x18\n" +
@@ -2551,7 +2671,7 @@ func file_chunk_proto_rawDescGZIP() []byte {
 	return file_chunk_proto_rawDescData
 }
 
-var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_chunk_proto_goTypes = []any{
 	(*Hop)(nil),                 // 0: dfs.chunk.v1.Hop
 	(*AppendRequest)(nil),       // 1: dfs.chunk.v1.AppendRequest
@@ -2569,74 +2689,77 @@ var file_chunk_proto_goTypes = []any{
 	(*ListReply)(nil),           // 13: dfs.chunk.v1.ListReply
 	(*FetchRequest)(nil),        // 14: dfs.chunk.v1.FetchRequest
 	(*FetchReply)(nil),          // 15: dfs.chunk.v1.FetchReply
-	(*PingRequest)(nil),         // 16: dfs.chunk.v1.PingRequest
-	(*PingReply)(nil),           // 17: dfs.chunk.v1.PingReply
-	(*DisksRequest)(nil),        // 18: dfs.chunk.v1.DisksRequest
-	(*DisksReply)(nil),          // 19: dfs.chunk.v1.DisksReply
-	(*VerifyRequest)(nil),       // 20: dfs.chunk.v1.VerifyRequest
-	(*VerifyFragment)(nil),      // 21: dfs.chunk.v1.VerifyFragment
-	(*VerifyReply)(nil),         // 22: dfs.chunk.v1.VerifyReply
-	(*BackupInfo)(nil),          // 23: dfs.chunk.v1.BackupInfo
-	(*PutBackupPart)(nil),       // 24: dfs.chunk.v1.PutBackupPart
-	(*PutBackupReply)(nil),      // 25: dfs.chunk.v1.PutBackupReply
-	(*PieceWanted)(nil),         // 26: dfs.chunk.v1.PieceWanted
-	(*BackupsRequest)(nil),      // 27: dfs.chunk.v1.BackupsRequest
-	(*BackupsReply)(nil),        // 28: dfs.chunk.v1.BackupsReply
-	(*GetBackupRequest)(nil),    // 29: dfs.chunk.v1.GetBackupRequest
-	(*BackupData)(nil),          // 30: dfs.chunk.v1.BackupData
-	(*LeaveRequest)(nil),        // 31: dfs.chunk.v1.LeaveRequest
-	(*LeaveReply)(nil),          // 32: dfs.chunk.v1.LeaveReply
-	(*ForgetRequest)(nil),       // 33: dfs.chunk.v1.ForgetRequest
-	(*ForgetReply)(nil),         // 34: dfs.chunk.v1.ForgetReply
-	(*IntentsReply_Record)(nil), // 35: dfs.chunk.v1.IntentsReply.Record
-	(*DisksReply_Disk)(nil),     // 36: dfs.chunk.v1.DisksReply.Disk
+	(*Mark)(nil),                // 16: dfs.chunk.v1.Mark
+	(*PingRequest)(nil),         // 17: dfs.chunk.v1.PingRequest
+	(*PingReply)(nil),           // 18: dfs.chunk.v1.PingReply
+	(*DisksRequest)(nil),        // 19: dfs.chunk.v1.DisksRequest
+	(*DisksReply)(nil),          // 20: dfs.chunk.v1.DisksReply
+	(*VerifyRequest)(nil),       // 21: dfs.chunk.v1.VerifyRequest
+	(*VerifyFragment)(nil),      // 22: dfs.chunk.v1.VerifyFragment
+	(*VerifyReply)(nil),         // 23: dfs.chunk.v1.VerifyReply
+	(*BackupInfo)(nil),          // 24: dfs.chunk.v1.BackupInfo
+	(*PutBackupPart)(nil),       // 25: dfs.chunk.v1.PutBackupPart
+	(*PutBackupReply)(nil),      // 26: dfs.chunk.v1.PutBackupReply
+	(*PieceWanted)(nil),         // 27: dfs.chunk.v1.PieceWanted
+	(*BackupsRequest)(nil),      // 28: dfs.chunk.v1.BackupsRequest
+	(*BackupsReply)(nil),        // 29: dfs.chunk.v1.BackupsReply
+	(*GetBackupRequest)(nil),    // 30: dfs.chunk.v1.GetBackupRequest
+	(*BackupData)(nil),          // 31: dfs.chunk.v1.BackupData
+	(*LeaveRequest)(nil),        // 32: dfs.chunk.v1.LeaveRequest
+	(*LeaveReply)(nil),          // 33: dfs.chunk.v1.LeaveReply
+	(*ForgetRequest)(nil),       // 34: dfs.chunk.v1.ForgetRequest
+	(*ForgetReply)(nil),         // 35: dfs.chunk.v1.ForgetReply
+	(*IntentsReply_Record)(nil), // 36: dfs.chunk.v1.IntentsReply.Record
+	(*DisksReply_Disk)(nil),     // 37: dfs.chunk.v1.DisksReply.Disk
 }
 var file_chunk_proto_depIdxs = []int32{
 	0,  // 0: dfs.chunk.v1.AppendRequest.forward:type_name -> dfs.chunk.v1.Hop
-	35, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
+	36, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
 	11, // 2: dfs.chunk.v1.StatReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
 	11, // 3: dfs.chunk.v1.ListReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
-	36, // 4: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
-	21, // 5: dfs.chunk.v1.VerifyRequest.fragments:type_name -> dfs.chunk.v1.VerifyFragment
-	23, // 6: dfs.chunk.v1.PutBackupPart.info:type_name -> dfs.chunk.v1.BackupInfo
-	23, // 7: dfs.chunk.v1.BackupsReply.backups:type_name -> dfs.chunk.v1.BackupInfo
-	1,  // 8: dfs.chunk.v1.Chunk.Append:input_type -> dfs.chunk.v1.AppendRequest
-	3,  // 9: dfs.chunk.v1.Chunk.Read:input_type -> dfs.chunk.v1.ReadRequest
-	5,  // 10: dfs.chunk.v1.Chunk.Seal:input_type -> dfs.chunk.v1.SealRequest
-	7,  // 11: dfs.chunk.v1.Chunk.Intents:input_type -> dfs.chunk.v1.IntentsRequest
-	9,  // 12: dfs.chunk.v1.Chunk.Stat:input_type -> dfs.chunk.v1.StatRequest
-	12, // 13: dfs.chunk.v1.Chunk.List:input_type -> dfs.chunk.v1.ListRequest
-	14, // 14: dfs.chunk.v1.Chunk.Fetch:input_type -> dfs.chunk.v1.FetchRequest
-	16, // 15: dfs.chunk.v1.Chunk.Ping:input_type -> dfs.chunk.v1.PingRequest
-	18, // 16: dfs.chunk.v1.Chunk.Disks:input_type -> dfs.chunk.v1.DisksRequest
-	20, // 17: dfs.chunk.v1.Chunk.Verify:input_type -> dfs.chunk.v1.VerifyRequest
-	31, // 18: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
-	33, // 19: dfs.chunk.v1.Chunk.Forget:input_type -> dfs.chunk.v1.ForgetRequest
-	24, // 20: dfs.chunk.v1.Chunk.PutBackup:input_type -> dfs.chunk.v1.PutBackupPart
-	24, // 21: dfs.chunk.v1.Chunk.PutPieces:input_type -> dfs.chunk.v1.PutBackupPart
-	27, // 22: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
-	29, // 23: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
-	2,  // 24: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
-	4,  // 25: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
-	6,  // 26: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
-	8,  // 27: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
-	10, // 28: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
-	13, // 29: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
-	15, // 30: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
-	17, // 31: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
-	19, // 32: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
-	22, // 33: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
-	32, // 34: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
-	34, // 35: dfs.chunk.v1.Chunk.Forget:output_type -> dfs.chunk.v1.ForgetReply
-	25, // 36: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
-	26, // 37: dfs.chunk.v1.Chunk.PutPieces:output_type -> dfs.chunk.v1.PieceWanted
-	28, // 38: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
-	30, // 39: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
-	24, // [24:40] is the sub-list for method output_type
-	8,  // [8:24] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	16, // 4: dfs.chunk.v1.PingRequest.mark:type_name -> dfs.chunk.v1.Mark
+	16, // 5: dfs.chunk.v1.PingReply.mark:type_name -> dfs.chunk.v1.Mark
+	37, // 6: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
+	22, // 7: dfs.chunk.v1.VerifyRequest.fragments:type_name -> dfs.chunk.v1.VerifyFragment
+	24, // 8: dfs.chunk.v1.PutBackupPart.info:type_name -> dfs.chunk.v1.BackupInfo
+	24, // 9: dfs.chunk.v1.BackupsReply.backups:type_name -> dfs.chunk.v1.BackupInfo
+	1,  // 10: dfs.chunk.v1.Chunk.Append:input_type -> dfs.chunk.v1.AppendRequest
+	3,  // 11: dfs.chunk.v1.Chunk.Read:input_type -> dfs.chunk.v1.ReadRequest
+	5,  // 12: dfs.chunk.v1.Chunk.Seal:input_type -> dfs.chunk.v1.SealRequest
+	7,  // 13: dfs.chunk.v1.Chunk.Intents:input_type -> dfs.chunk.v1.IntentsRequest
+	9,  // 14: dfs.chunk.v1.Chunk.Stat:input_type -> dfs.chunk.v1.StatRequest
+	12, // 15: dfs.chunk.v1.Chunk.List:input_type -> dfs.chunk.v1.ListRequest
+	14, // 16: dfs.chunk.v1.Chunk.Fetch:input_type -> dfs.chunk.v1.FetchRequest
+	17, // 17: dfs.chunk.v1.Chunk.Ping:input_type -> dfs.chunk.v1.PingRequest
+	19, // 18: dfs.chunk.v1.Chunk.Disks:input_type -> dfs.chunk.v1.DisksRequest
+	21, // 19: dfs.chunk.v1.Chunk.Verify:input_type -> dfs.chunk.v1.VerifyRequest
+	32, // 20: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
+	34, // 21: dfs.chunk.v1.Chunk.Forget:input_type -> dfs.chunk.v1.ForgetRequest
+	25, // 22: dfs.chunk.v1.Chunk.PutBackup:input_type -> dfs.chunk.v1.PutBackupPart
+	25, // 23: dfs.chunk.v1.Chunk.PutPieces:input_type -> dfs.chunk.v1.PutBackupPart
+	28, // 24: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
+	30, // 25: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
+	2,  // 26: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
+	4,  // 27: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
+	6,  // 28: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
+	8,  // 29: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
+	10, // 30: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
+	13, // 31: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
+	15, // 32: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
+	18, // 33: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
+	20, // 34: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
+	23, // 35: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
+	33, // 36: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
+	35, // 37: dfs.chunk.v1.Chunk.Forget:output_type -> dfs.chunk.v1.ForgetReply
+	26, // 38: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
+	27, // 39: dfs.chunk.v1.Chunk.PutPieces:output_type -> dfs.chunk.v1.PieceWanted
+	29, // 40: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
+	31, // 41: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
+	26, // [26:42] is the sub-list for method output_type
+	10, // [10:26] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_chunk_proto_init() }
@@ -2644,14 +2767,14 @@ func file_chunk_proto_init() {
 	if File_chunk_proto != nil {
 		return
 	}
-	file_chunk_proto_msgTypes[17].OneofWrappers = []any{}
+	file_chunk_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_chunk_proto_rawDesc), len(file_chunk_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -112,6 +112,7 @@ func (x *AwaitRowsReply) GetLags() bool {
 type CopyRowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	KeepOld       bool                   `protobuf:"varint,2,opt,name=keep_old,json=keepOld,proto3" json:"keep_old,omitempty"` // deletions have stopped, so the copy replaces no older one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -151,6 +152,13 @@ func (x *CopyRowsRequest) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *CopyRowsRequest) GetKeepOld() bool {
+	if x != nil {
+		return x.KeepOld
+	}
+	return false
 }
 
 type CopyRowsReply struct {
@@ -1002,9 +1010,10 @@ const file_errand_proto_rawDesc = "" +
 	"\x10AwaitRowsRequest\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"$\n" +
 	"\x0eAwaitRowsReply\x12\x12\n" +
-	"\x04lags\x18\x01 \x01(\bR\x04lags\"'\n" +
+	"\x04lags\x18\x01 \x01(\bR\x04lags\"B\n" +
 	"\x0fCopyRowsRequest\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\")\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x19\n" +
+	"\bkeep_old\x18\x02 \x01(\bR\akeepOld\")\n" +
 	"\rCopyRowsReply\x12\x18\n" +
 	"\alacking\x18\x01 \x01(\tR\alacking\">\n" +
 	"\x10CheckRowsRequest\x12\x14\n" +

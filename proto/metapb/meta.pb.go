@@ -7030,6 +7030,7 @@ func (x *Acting) GetServers() []uint64 {
 
 type HelloRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	WrongClock    *bool                  `protobuf:"varint,1,opt,name=wrong_clock,json=wrongClock,proto3,oneof" json:"wrong_clock,omitempty"` // from the leader: whether this master's clock differs from the majority
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7064,6 +7065,13 @@ func (*HelloRequest) Descriptor() ([]byte, []int) {
 	return file_meta_proto_rawDescGZIP(), []int{91}
 }
 
+func (x *HelloRequest) GetWrongClock() bool {
+	if x != nil && x.WrongClock != nil {
+		return *x.WrongClock
+	}
+	return false
+}
+
 type HelloReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -7074,9 +7082,10 @@ type HelloReply struct {
 	Masters       []string               `protobuf:"bytes,6,rep,name=masters,proto3" json:"masters,omitempty"` // addresses of all masters
 	Gossip        []string               `protobuf:"bytes,7,rep,name=gossip,proto3" json:"gossip,omitempty"`   // gossip addresses to join
 	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	Term          uint64                 `protobuf:"varint,9,opt,name=term,proto3" json:"term,omitempty"`        // of the leader, as this master has it: the highest term is right
-	Leading       bool                   `protobuf:"varint,10,opt,name=leading,proto3" json:"leading,omitempty"` // this master leads
-	Level         uint32                 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`     // highest format level that this master reads; 0 means 1
+	Term          uint64                 `protobuf:"varint,9,opt,name=term,proto3" json:"term,omitempty"`                                   // of the leader, as this master has it: the highest term is right
+	Leading       bool                   `protobuf:"varint,10,opt,name=leading,proto3" json:"leading,omitempty"`                            // this master leads
+	Level         uint32                 `protobuf:"varint,11,opt,name=level,proto3" json:"level,omitempty"`                                // highest format level that this master reads; 0 means 1
+	TimeSeconds   int64                  `protobuf:"varint,12,opt,name=time_seconds,json=timeSeconds,proto3" json:"time_seconds,omitempty"` // of this master's own clock, since 1970; 0: an older version
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7184,6 +7193,13 @@ func (x *HelloReply) GetLeading() bool {
 func (x *HelloReply) GetLevel() uint32 {
 	if x != nil {
 		return x.Level
+	}
+	return 0
+}
+
+func (x *HelloReply) GetTimeSeconds() int64 {
+	if x != nil {
+		return x.TimeSeconds
 	}
 	return 0
 }
@@ -9588,8 +9604,11 @@ const file_meta_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\x06Acting\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
-	"\aservers\x18\x02 \x03(\x06R\aservers\"\x0e\n" +
-	"\fHelloRequest\"\x97\x02\n" +
+	"\aservers\x18\x02 \x03(\x06R\aservers\"D\n" +
+	"\fHelloRequest\x12$\n" +
+	"\vwrong_clock\x18\x01 \x01(\bH\x00R\n" +
+	"wrongClock\x88\x01\x01B\x0e\n" +
+	"\f_wrong_clock\"\xba\x02\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x12\n" +
@@ -9604,7 +9623,8 @@ const file_meta_proto_rawDesc = "" +
 	"\x04term\x18\t \x01(\x04R\x04term\x12\x18\n" +
 	"\aleading\x18\n" +
 	" \x01(\bR\aleading\x12\x14\n" +
-	"\x05level\x18\v \x01(\rR\x05level\"\x8a\x01\n" +
+	"\x05level\x18\v \x01(\rR\x05level\x12!\n" +
+	"\ftime_seconds\x18\f \x01(\x03R\vtimeSeconds\"\x8a\x01\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x06server\x18\x01 \x01(\v2\x13.dfs.meta.v1.ServerR\x06server\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\x06R\acluster\x12\x18\n" +
@@ -10120,6 +10140,7 @@ func file_meta_proto_init() {
 		(*Mutation_Access)(nil),
 	}
 	file_meta_proto_msgTypes[43].OneofWrappers = []any{}
+	file_meta_proto_msgTypes[91].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[116].OneofWrappers = []any{}
 	file_meta_proto_msgTypes[117].OneofWrappers = []any{}
 	type x struct{}

@@ -1584,6 +1584,7 @@ func (x *PutBucketReply) GetErrno() uint32 {
 type RegistryPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	IdleNanos     int64                  `protobuf:"varint,2,opt,name=idle_nanos,json=idleNanos,proto3" json:"idle_nanos,omitempty"` // for BucketsReply.idle_before
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1625,10 +1626,18 @@ func (x *RegistryPage) GetFrom() uint64 {
 	return 0
 }
 
+func (x *RegistryPage) GetIdleNanos() int64 {
+	if x != nil {
+		return x.IdleNanos
+	}
+	return 0
+}
+
 type BucketsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Buckets       []*Bucket              `protobuf:"bytes,1,rep,name=buckets,proto3" json:"buckets,omitempty"`
-	Next          uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"` // 0: these are the last
+	Next          uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`                                     // 0: these are the last
+	IdleBefore    *int64                 `protobuf:"varint,3,opt,name=idle_before,json=idleBefore,proto3,oneof" json:"idle_before,omitempty"` // uploads that last changed before this second have been idle for idle_nanos, and may go
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1673,6 +1682,13 @@ func (x *BucketsReply) GetBuckets() []*Bucket {
 func (x *BucketsReply) GetNext() uint64 {
 	if x != nil {
 		return x.Next
+	}
+	return 0
+}
+
+func (x *BucketsReply) GetIdleBefore() int64 {
+	if x != nil && x.IdleBefore != nil {
+		return *x.IdleBefore
 	}
 	return 0
 }
@@ -1881,12 +1897,17 @@ const file_objects_proto_rawDesc = "" +
 	"\x06remove\x18\x02 \x01(\bR\x06remove\x12\x16\n" +
 	"\x06folder\x18\x03 \x01(\x04R\x06folder\"&\n" +
 	"\x0ePutBucketReply\x12\x14\n" +
-	"\x05errno\x18\x01 \x01(\rR\x05errno\"\"\n" +
+	"\x05errno\x18\x01 \x01(\rR\x05errno\"A\n" +
 	"\fRegistryPage\x12\x12\n" +
-	"\x04from\x18\x01 \x01(\x04R\x04from\"Q\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x1d\n" +
+	"\n" +
+	"idle_nanos\x18\x02 \x01(\x03R\tidleNanos\"\x87\x01\n" +
 	"\fBucketsReply\x12-\n" +
 	"\abuckets\x18\x01 \x03(\v2\x13.dfs.meta.v1.BucketR\abuckets\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"Q\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\x12$\n" +
+	"\vidle_before\x18\x03 \x01(\x03H\x00R\n" +
+	"idleBefore\x88\x01\x01B\x0e\n" +
+	"\f_idle_before\"Q\n" +
 	"\x0fAccessKeysReply\x12*\n" +
 	"\x04keys\x18\x01 \x03(\v2\x16.dfs.meta.v1.AccessKeyR\x04keys\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next2\xd2\x05\n" +
@@ -2016,6 +2037,7 @@ func file_objects_proto_init() {
 	}
 	file_meta_proto_init()
 	file_objects_proto_msgTypes[3].OneofWrappers = []any{}
+	file_objects_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
