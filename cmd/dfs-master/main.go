@@ -236,12 +236,13 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Ho
 		return err
 	}
 	go limitMemory(cmd.Context(), max(cfg.Memory, server.DefaultMemory)) // ends with the process
+	founds := server.AwaitFounding(s)
 	logger.Info("serving", "name", cfg.Name, "address", s.Addr())
 	cli.NotifyReady(logger)
 	if hook != nil {
 		defer hook.Follow(cmd.Context(), s.Health, logger)()
 	}
-	if cfg.Bootstrap && cfg.Security != server.SecurityNone {
+	if founds {
 		go printToken(cmd, s, logger) // ends with the server
 	}
 	select {

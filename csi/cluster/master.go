@@ -51,7 +51,7 @@ func (m *master) run(ctx context.Context, more []string) error {
 // entry says whether the master makes the cluster, or with which token it joins. A member needs none.
 func (m *master) entry(ctx context.Context, folder masterFolder, answers func(context.Context) bool) (founds bool, _ *auth.Token, _ error) {
 	member := folder.Cluster != 0
-	if member && !folder.Founder {
+	if member && (!folder.Founder || folder.Founded) {
 		return false, nil, nil
 	}
 	bounded, cancel := context.WithTimeout(ctx, kubernetesTimeout)

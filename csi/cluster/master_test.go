@@ -27,6 +27,7 @@ func TestOnlyTheChosenMasterFounds(t *testing.T) {
 		want        string
 	}{
 		"chosen":                          {node: "a", secrets: chosen, want: "founds"},
+		"chosen, and done":                {node: "a", secrets: chosen, folder: masterFolder{Cluster: 255, Founder: true, Founded: true}, want: "starts"},
 		"chosen, and interrupted":         {node: "a", secrets: chosen, folder: masterFolder{Cluster: 255, Founder: true}, want: "founds"},
 		"chosen, beside another":          {node: "a", secrets: chosen, anotherRuns: true, want: "waits"},
 		"chosen, but a member":            {node: "a", secrets: chosen, folder: masterFolder{Cluster: 255}, want: "starts"},

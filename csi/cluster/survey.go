@@ -51,6 +51,7 @@ type masterFolder struct {
 	Cluster dfs.ClusterID // 0: the master has joined none
 	Name    string
 	Founder bool
+	Founded bool
 }
 
 func readMaster(dir string) (m masterFolder, err error) {

@@ -13,23 +13,6 @@ import (
 	"dfs/proto/authpb"
 )
 
-// Secure makes the security of a new cluster known to all daemons and clients.
-func (l *Leader) Secure() error {
-	s, authority := l.s, l.s.authority.Load()
-	if !s.cfg.Founder || authority == nil {
-		return nil
-	}
-	// The state decides, not the map. After a crash the map lags behind the log, and a later start has no --secure.
-	if now, err := l.security(l.term.Context()); err != nil || now.Newest() != "" {
-		return err
-	}
-	first := dfs.Security{Required: s.cfg.Required, Authorities: []string{authority.ID()}}
-	if err := s.group.Carry(l.term.Context(), &meta.SetConfig{Name: dfs.SecuritySetting, Value: first.String()}); err != nil {
-		return err
-	}
-	return s.group.LookAtMap()
-}
-
 // SetSecurity decides whether programs without a certificate are let in. When they are not, an authority that was replaced
 // ends too.
 func (s *Service) SetSecurity(ctx context.Context, req *authpb.SetSecurityRequest) (*authpb.SetSecurityReply, error) {

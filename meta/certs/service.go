@@ -23,9 +23,7 @@ const retryAfter = 500 * time.Millisecond
 type Config struct {
 	ID              dfs.NodeID
 	Name, Host, Dir string
-	Founder         bool        // this master has made the cluster
 	Bootstrap       bool        // a new cluster gets an authority
-	Required        bool        // a new cluster lets in no program without a certificate
 	Token           *auth.Token // of the cluster to join; nil: none
 
 	FS      disk.FS

@@ -28,7 +28,12 @@ type Identity struct {
 	Node    dfs.NodeID    `json:"node"`
 	Name    string        `json:"name"`
 	Founder bool          `json:"founder,omitempty"` // has made the cluster, with --bootstrap
+	Choices Choices       `json:"choices,omitzero"`  // of a founder, until the cluster is founded
+	Founded bool          `json:"founded,omitempty"` // the founding is over; versions up to 0.3.0 did not note that
 }
+
+// Founding reports whether the master has still to finish the founding of its cluster.
+func (id Identity) Founding() bool { return id.Choices != Choices{} }
 
 const identityFormat = "dfs-master"
 

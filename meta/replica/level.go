@@ -25,7 +25,8 @@ func (n *Node) readLevel() error {
 func (n *Node) permitted(commands []meta.Command) error {
 	has := n.Level()
 	for i := range commands {
-		if _, ok := commands[i].Op.(*meta.SetLevel); ok {
+		if op, ok := commands[i].Op.(*meta.SetLevel); ok {
+			has = max(has, op.Level)
 			continue // its proposer has asked all masters
 		}
 		if needs := meta.LevelOf(commands[i].Op); needs > has {

@@ -30,6 +30,9 @@ type Survivor struct {
 	termMax uint64 // that the node has seen
 }
 
+// ErrNoRows says that a folder has no state of a group.
+var ErrNoRows = errors.New("this master has never got the metadata: recover another one, or restore a backup")
+
 // OpenSurvivor reads the folder of a node. Only Found changes its rows.
 func OpenSurvivor(fs disk.FS, dir string) (_ *Survivor, err error) {
 	rows, err := store.OpenSmall(fs, filepath.Join(dir, RowsDir))
@@ -51,7 +54,7 @@ func (s *Survivor) replay(fs disk.FS, dir string) (err error) {
 	}
 	p := s.store.Position()
 	if p.Index == 0 {
-		return errors.New("this master has never got the metadata: recover another one, or restore a backup")
+		return ErrNoRows
 	}
 	if s.hasLog, err = hasLog(fs, filepath.Join(dir, "raft")); err != nil {
 		return err

@@ -20,6 +20,8 @@ func identify(d disk.FS, cfg *Config) (masterdir.Identity, error) {
 		// That would make a second cluster: with the id of the first, or beside the one that the master was to
 		// join.
 		return masterdir.Identity{}, fmt.Errorf("the folder %s is of a master that was started to join a cluster: start it without --bootstrap, or use an empty folder", cfg.Dir)
+	case err == nil && (cfg.Bootstrap || id.Founding()):
+		return resumeFounding(cfg, id)
 	case err == nil:
 		return id, nil
 	case !errors.Is(err, fs.ErrNotExist):
@@ -28,7 +30,7 @@ func identify(d disk.FS, cfg *Config) (masterdir.Identity, error) {
 	id = masterdir.Identity{Node: dfs.NodeID(newID()), Name: cfg.Name}
 	switch {
 	case cfg.Bootstrap:
-		id.Cluster, id.Founder = dfs.ClusterID(newID()), true
+		id.Cluster, id.Founder, id.Choices = dfs.ClusterID(newID()), true, choicesOf(cfg)
 	case len(cfg.Join) == 0:
 		return masterdir.Identity{}, fmt.Errorf("the folder %s holds no master: make a new cluster with --bootstrap (once, on one master), or join one with --join ADDRESS", cfg.Dir)
 	}

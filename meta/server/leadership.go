@@ -121,6 +121,9 @@ func (s *Server) serveTerm(t *group.Term) {
 // time to live again.
 func (l *leadership) takeOver() error {
 	s := l.s
+	if err := found(l.ctx, s); err != nil {
+		return err
+	}
 	if err := endOldSessions(l); err != nil {
 		return err
 	}
@@ -129,11 +132,7 @@ func (l *leadership) takeOver() error {
 	var uses []lease.LockUse
 	var owners []meta.Entry
 	var rules dfs.Rules
-	bootstrapped := false
 	err := s.node.Read(l.ctx, func(v meta.View) (err error) {
-		if bootstrapped, err = v.Bootstrapped(); err != nil || !bootstrapped {
-			return err
-		}
 		if masters, err = v.Masters(); err != nil {
 			return err
 		}
@@ -150,27 +149,6 @@ func (l *leadership) takeOver() error {
 		return err
 	})
 	if err != nil {
-		return err
-	}
-	if !bootstrapped {
-		if err := s.carry(l.ctx, &meta.Bootstrap{Cluster: s.clusterID(), Buckets: s.cfg.Buckets}); err != nil {
-			return err
-		}
-		if err := l.RaiseOnce(l.ctx, min(s.cfg.Level, max(s.cfg.FormatLevel, meta.BaseLevel))); err != nil { // this master is the only member
-			return err
-		}
-		if s.cfg.FormatLevel >= meta.ExactLevel { // a cluster that begins at a lower level is as an upgraded one
-			if err := s.carry(l.ctx, &meta.SetConfig{Name: "snapshot-floor", Value: dfs.DefaultSnapshotFloor.String()}); err != nil {
-				return err
-			}
-		}
-		if s.cfg.SnapshotEvery > 0 {
-			if err := s.carry(l.ctx, &meta.SetConfig{Name: "snapshot-every", Value: s.cfg.SnapshotEvery.String()}); err != nil {
-				return err
-			}
-		}
-	}
-	if err := l.certs.Secure(); err != nil {
 		return err
 	}
 	self := meta.Master{ID: s.id.Node, Name: s.cfg.Name, Addr: s.Addr()}

@@ -77,8 +77,8 @@ func (s *Server) FirstToken(ctx context.Context, valid time.Duration) (string, e
 func loadCerts(s *Server) (*certs.Service, error) {
 	return certs.Load(s.ctx, s.group, certs.Config{
 		ID: s.id.Node, Name: s.cfg.Name, Host: s.cfg.Host, Dir: s.cfg.Dir, Token: s.cfg.Token,
-		Founder: s.id.Founder, Bootstrap: s.cfg.Bootstrap && s.cfg.Security != SecurityNone, Required: s.cfg.Security == SecurityRequired,
-		FS: s.cfg.FS, Dialer: s.cfg.Dialer, Callers: s.callers, Logger: s.logger,
+		Bootstrap: s.id.Choices.Certificates,
+		FS:        s.cfg.FS, Dialer: s.cfg.Dialer, Callers: s.callers, Logger: s.logger,
 		Server: func() *rpc.Server { return s.grpc }, ReadFile: s.cfg.ReadFile, KeepsUnknown: s.keepsUnknown,
 		Leader: func() *certs.Leader {
 			if l := s.leading.Load(); l != nil {
