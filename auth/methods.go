@@ -110,6 +110,8 @@ var methods = map[string][]Role{
 	"/dfs.chunk.v1.Chunk/Backups":   {Admin},
 	"/dfs.chunk.v1.Chunk/GetBackup": {Admin},
 
+	"/dfs.chunk.v1.Chunk/ExpireBackups": {},
+
 	"/dfs.admin.v1.Admin/Status":         {Chunk, Viewer, Admin},
 	"/dfs.admin.v1.Admin/Where":          {Viewer, Admin},
 	"/dfs.admin.v1.Admin/Locks":          {Viewer, Admin},

@@ -3944,6 +3944,7 @@ type CheckRequest struct {
 	Again         []uint64               `protobuf:"fixed64,7,rep,packed,name=again,proto3" json:"again,omitempty"`                  // of these: chunks with findings, to check again
 	Place         []byte                 `protobuf:"bytes,8,opt,name=place,proto3" json:"place,omitempty"`                           // as the interrupted check has last sent it
 	AllFiles      bool                   `protobuf:"varint,9,opt,name=all_files,json=allFiles,proto3" json:"all_files,omitempty"`    // send the paths that a finding has no room for
+	Lost          bool                   `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                           // report only the files that cannot be read
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4041,21 +4042,29 @@ func (x *CheckRequest) GetAllFiles() bool {
 	return false
 }
 
+func (x *CheckRequest) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
+}
+
 type CheckReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunks        uint64                 `protobuf:"varint,1,opt,name=chunks,proto3" json:"chunks,omitempty"` // so far
 	Fragments     uint64                 `protobuf:"varint,2,opt,name=fragments,proto3" json:"fragments,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`                          // read by the servers
-	Findings      []*Finding             `protobuf:"bytes,4,rep,name=findings,proto3" json:"findings,omitempty"`                     // new findings
-	Done          bool                   `protobuf:"varint,5,opt,name=done,proto3" json:"done,omitempty"`                            // the check has ended
-	Errno         uint32                 `protobuf:"varint,6,opt,name=errno,proto3" json:"errno,omitempty"`                          // of path
-	Files         uint64                 `protobuf:"varint,7,opt,name=files,proto3" json:"files,omitempty"`                          // files that the check covers
-	Due           uint64                 `protobuf:"varint,8,opt,name=due,proto3" json:"due,omitempty"`                              // stored fragments that the cluster will free
-	More          bool                   `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`                            // there are more findings than the check lists
-	Next          uint64                 `protobuf:"fixed64,10,opt,name=next,proto3" json:"next,omitempty"`                          // the check has covered the chunks up to this one
-	Total         uint64                 `protobuf:"varint,11,opt,name=total,proto3" json:"total,omitempty"`                         // all chunks of the file system, or of the path
-	Place         []byte                 `protobuf:"bytes,12,opt,name=place,proto3" json:"place,omitempty"`                          // the check has covered the metadata up to here, without a finding
-	MoreFiles     [][]byte               `protobuf:"bytes,13,rep,name=more_files,json=moreFiles,proto3" json:"more_files,omitempty"` // with all_files: further paths of the last finding
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`                           // read by the servers
+	Findings      []*Finding             `protobuf:"bytes,4,rep,name=findings,proto3" json:"findings,omitempty"`                      // new findings
+	Done          bool                   `protobuf:"varint,5,opt,name=done,proto3" json:"done,omitempty"`                             // the check has ended
+	Errno         uint32                 `protobuf:"varint,6,opt,name=errno,proto3" json:"errno,omitempty"`                           // of path
+	Files         uint64                 `protobuf:"varint,7,opt,name=files,proto3" json:"files,omitempty"`                           // files that the check covers
+	Due           uint64                 `protobuf:"varint,8,opt,name=due,proto3" json:"due,omitempty"`                               // stored fragments that the cluster will free
+	More          bool                   `protobuf:"varint,9,opt,name=more,proto3" json:"more,omitempty"`                             // there are more findings than the check lists
+	Next          uint64                 `protobuf:"fixed64,10,opt,name=next,proto3" json:"next,omitempty"`                           // the check has covered the chunks up to this one
+	Total         uint64                 `protobuf:"varint,11,opt,name=total,proto3" json:"total,omitempty"`                          // all chunks of the file system, or of the path
+	Place         []byte                 `protobuf:"bytes,12,opt,name=place,proto3" json:"place,omitempty"`                           // the check has covered the metadata up to here, without a finding
+	MoreFiles     [][]byte               `protobuf:"bytes,13,rep,name=more_files,json=moreFiles,proto3" json:"more_files,omitempty"`  // with all_files: further paths of the last finding
+	KnowsLost     bool                   `protobuf:"varint,14,opt,name=knows_lost,json=knowsLost,proto3" json:"knows_lost,omitempty"` // the leader reports lost files; older versions do not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4181,10 +4190,17 @@ func (x *CheckReply) GetMoreFiles() [][]byte {
 	return nil
 }
 
+func (x *CheckReply) GetKnowsLost() bool {
+	if x != nil {
+		return x.KnowsLost
+	}
+	return false
+}
+
 type Finding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`        // a finding comes a second time when it is repaired
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`     // metadata, missing, damaged, unreachable, stray
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`     // metadata, missing, damaged, unreachable, stray, lost, doubtful, backup
 	Chunk         uint64                 `protobuf:"fixed64,3,opt,name=chunk,proto3" json:"chunk,omitempty"` // 0: the finding is not about a chunk
 	Server        string                 `protobuf:"bytes,4,opt,name=server,proto3" json:"server,omitempty"` // name
 	Ino           uint64                 `protobuf:"varint,5,opt,name=ino,proto3" json:"ino,omitempty"`
@@ -8152,7 +8168,7 @@ const file_admin_proto_rawDesc = "" +
 	"\rBackupRequest\" \n" +
 	"\n" +
 	"BackupPart\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xe0\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xf4\x01\n" +
 	"\fCheckRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x10\n" +
 	"\x03ino\x18\x02 \x01(\x04R\x03ino\x12\x14\n" +
@@ -8163,7 +8179,9 @@ const file_admin_proto_rawDesc = "" +
 	"\x05after\x18\x06 \x01(\x06R\x05after\x12\x14\n" +
 	"\x05again\x18\a \x03(\x06R\x05again\x12\x14\n" +
 	"\x05place\x18\b \x01(\fR\x05place\x12\x1b\n" +
-	"\tall_files\x18\t \x01(\bR\ballFiles\"\xd0\x02\n" +
+	"\tall_files\x18\t \x01(\bR\ballFiles\x12\x12\n" +
+	"\x04lost\x18\n" +
+	" \x01(\bR\x04lost\"\xef\x02\n" +
 	"\n" +
 	"CheckReply\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\x04R\x06chunks\x12\x1c\n" +
@@ -8180,7 +8198,9 @@ const file_admin_proto_rawDesc = "" +
 	"\x05total\x18\v \x01(\x04R\x05total\x12\x14\n" +
 	"\x05place\x18\f \x01(\fR\x05place\x12\x1d\n" +
 	"\n" +
-	"more_files\x18\r \x03(\fR\tmoreFiles\"\xf1\x01\n" +
+	"more_files\x18\r \x03(\fR\tmoreFiles\x12\x1d\n" +
+	"\n" +
+	"knows_lost\x18\x0e \x01(\bR\tknowsLost\"\xf1\x01\n" +
 	"\aFinding\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +

@@ -2057,6 +2057,86 @@ func (x *BackupsReply) GetServers() []string {
 	return nil
 }
 
+type ExpireBackupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireBackupsRequest) Reset() {
+	*x = ExpireBackupsRequest{}
+	mi := &file_chunk_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireBackupsRequest) ProtoMessage() {}
+
+func (x *ExpireBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireBackupsRequest.ProtoReflect.Descriptor instead.
+func (*ExpireBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ExpireBackupsRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type ExpireBackupsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireBackupsReply) Reset() {
+	*x = ExpireBackupsReply{}
+	mi := &file_chunk_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireBackupsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireBackupsReply) ProtoMessage() {}
+
+func (x *ExpireBackupsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_chunk_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireBackupsReply.ProtoReflect.Descriptor instead.
+func (*ExpireBackupsReply) Descriptor() ([]byte, []int) {
+	return file_chunk_proto_rawDescGZIP(), []int{31}
+}
+
 type GetBackupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2066,7 +2146,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_chunk_proto_msgTypes[30]
+	mi := &file_chunk_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2158,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[30]
+	mi := &file_chunk_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2171,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{30}
+	return file_chunk_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -2110,7 +2190,7 @@ type BackupData struct {
 
 func (x *BackupData) Reset() {
 	*x = BackupData{}
-	mi := &file_chunk_proto_msgTypes[31]
+	mi := &file_chunk_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2202,7 @@ func (x *BackupData) String() string {
 func (*BackupData) ProtoMessage() {}
 
 func (x *BackupData) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[31]
+	mi := &file_chunk_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2215,7 @@ func (x *BackupData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupData.ProtoReflect.Descriptor instead.
 func (*BackupData) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{31}
+	return file_chunk_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BackupData) GetData() []byte {
@@ -2155,7 +2235,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_chunk_proto_msgTypes[32]
+	mi := &file_chunk_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2167,7 +2247,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[32]
+	mi := &file_chunk_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2180,7 +2260,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{32}
+	return file_chunk_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LeaveRequest) GetCluster() uint64 {
@@ -2205,7 +2285,7 @@ type LeaveReply struct {
 
 func (x *LeaveReply) Reset() {
 	*x = LeaveReply{}
-	mi := &file_chunk_proto_msgTypes[33]
+	mi := &file_chunk_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2297,7 @@ func (x *LeaveReply) String() string {
 func (*LeaveReply) ProtoMessage() {}
 
 func (x *LeaveReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[33]
+	mi := &file_chunk_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +2310,7 @@ func (x *LeaveReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveReply.ProtoReflect.Descriptor instead.
 func (*LeaveReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{33}
+	return file_chunk_proto_rawDescGZIP(), []int{35}
 }
 
 type ForgetRequest struct {
@@ -2242,7 +2322,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_chunk_proto_msgTypes[34]
+	mi := &file_chunk_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2334,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[34]
+	mi := &file_chunk_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2347,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{34}
+	return file_chunk_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ForgetRequest) GetNode() string {
@@ -2285,7 +2365,7 @@ type ForgetReply struct {
 
 func (x *ForgetReply) Reset() {
 	*x = ForgetReply{}
-	mi := &file_chunk_proto_msgTypes[35]
+	mi := &file_chunk_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2377,7 @@ func (x *ForgetReply) String() string {
 func (*ForgetReply) ProtoMessage() {}
 
 func (x *ForgetReply) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[35]
+	mi := &file_chunk_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2390,7 @@ func (x *ForgetReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetReply.ProtoReflect.Descriptor instead.
 func (*ForgetReply) Descriptor() ([]byte, []int) {
-	return file_chunk_proto_rawDescGZIP(), []int{35}
+	return file_chunk_proto_rawDescGZIP(), []int{37}
 }
 
 type IntentsReply_Record struct {
@@ -2325,7 +2405,7 @@ type IntentsReply_Record struct {
 
 func (x *IntentsReply_Record) Reset() {
 	*x = IntentsReply_Record{}
-	mi := &file_chunk_proto_msgTypes[36]
+	mi := &file_chunk_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2337,7 +2417,7 @@ func (x *IntentsReply_Record) String() string {
 func (*IntentsReply_Record) ProtoMessage() {}
 
 func (x *IntentsReply_Record) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[36]
+	mi := &file_chunk_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2473,7 @@ type DisksReply_Disk struct {
 
 func (x *DisksReply_Disk) Reset() {
 	*x = DisksReply_Disk{}
-	mi := &file_chunk_proto_msgTypes[37]
+	mi := &file_chunk_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2405,7 +2485,7 @@ func (x *DisksReply_Disk) String() string {
 func (*DisksReply_Disk) ProtoMessage() {}
 
 func (x *DisksReply_Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_chunk_proto_msgTypes[37]
+	mi := &file_chunk_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2707,10 @@ const file_chunk_proto_rawDesc = "" +
 	"\abackups\x18\x01 \x03(\v2\x18.dfs.chunk.v1.BackupInfoR\abackups\x12\x1a\n" +
 	"\brestores\x18\x02 \x01(\rR\brestores\x12!\n" +
 	"\ftakes_pieces\x18\x03 \x01(\bR\vtakesPieces\x12\x18\n" +
-	"\aservers\x18\x04 \x03(\tR\aservers\"&\n" +
+	"\aservers\x18\x04 \x03(\tR\aservers\",\n" +
+	"\x14ExpireBackupsRequest\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\x14\n" +
+	"\x12ExpireBackupsReply\"&\n" +
 	"\x10GetBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\" \n" +
 	"\n" +
@@ -2640,7 +2723,7 @@ const file_chunk_proto_rawDesc = "" +
 	"LeaveReply\"#\n" +
 	"\rForgetRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"\r\n" +
-	"\vForgetReply2\xa6\b\n" +
+	"\vForgetReply2\xfd\b\n" +
 	"\x05Chunk\x12D\n" +
 	"\x06Append\x12\x1b.dfs.chunk.v1.AppendRequest\x1a\x19.dfs.chunk.v1.AppendReply(\x010\x01\x12:\n" +
 	"\x04Read\x12\x19.dfs.chunk.v1.ReadRequest\x1a\x17.dfs.chunk.v1.ReadReply\x12:\n" +
@@ -2657,7 +2740,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\tPutBackup\x12\x1b.dfs.chunk.v1.PutBackupPart\x1a\x1c.dfs.chunk.v1.PutBackupReply(\x01\x12G\n" +
 	"\tPutPieces\x12\x1b.dfs.chunk.v1.PutBackupPart\x1a\x19.dfs.chunk.v1.PieceWanted(\x010\x01\x12C\n" +
 	"\aBackups\x12\x1c.dfs.chunk.v1.BackupsRequest\x1a\x1a.dfs.chunk.v1.BackupsReply\x12G\n" +
-	"\tGetBackup\x12\x1e.dfs.chunk.v1.GetBackupRequest\x1a\x18.dfs.chunk.v1.BackupData0\x01B\x13Z\x11dfs/proto/chunkpbb\x06proto3"
+	"\tGetBackup\x12\x1e.dfs.chunk.v1.GetBackupRequest\x1a\x18.dfs.chunk.v1.BackupData0\x01\x12U\n" +
+	"\rExpireBackups\x12\".dfs.chunk.v1.ExpireBackupsRequest\x1a .dfs.chunk.v1.ExpireBackupsReplyB\x13Z\x11dfs/proto/chunkpbb\x06proto3"
 
 var (
 	file_chunk_proto_rawDescOnce sync.Once
@@ -2671,55 +2755,57 @@ func file_chunk_proto_rawDescGZIP() []byte {
 	return file_chunk_proto_rawDescData
 }
 
-var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_chunk_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_chunk_proto_goTypes = []any{
-	(*Hop)(nil),                 // 0: dfs.chunk.v1.Hop
-	(*AppendRequest)(nil),       // 1: dfs.chunk.v1.AppendRequest
-	(*AppendReply)(nil),         // 2: dfs.chunk.v1.AppendReply
-	(*ReadRequest)(nil),         // 3: dfs.chunk.v1.ReadRequest
-	(*ReadReply)(nil),           // 4: dfs.chunk.v1.ReadReply
-	(*SealRequest)(nil),         // 5: dfs.chunk.v1.SealRequest
-	(*SealReply)(nil),           // 6: dfs.chunk.v1.SealReply
-	(*IntentsRequest)(nil),      // 7: dfs.chunk.v1.IntentsRequest
-	(*IntentsReply)(nil),        // 8: dfs.chunk.v1.IntentsReply
-	(*StatRequest)(nil),         // 9: dfs.chunk.v1.StatRequest
-	(*StatReply)(nil),           // 10: dfs.chunk.v1.StatReply
-	(*ChunkInfo)(nil),           // 11: dfs.chunk.v1.ChunkInfo
-	(*ListRequest)(nil),         // 12: dfs.chunk.v1.ListRequest
-	(*ListReply)(nil),           // 13: dfs.chunk.v1.ListReply
-	(*FetchRequest)(nil),        // 14: dfs.chunk.v1.FetchRequest
-	(*FetchReply)(nil),          // 15: dfs.chunk.v1.FetchReply
-	(*Mark)(nil),                // 16: dfs.chunk.v1.Mark
-	(*PingRequest)(nil),         // 17: dfs.chunk.v1.PingRequest
-	(*PingReply)(nil),           // 18: dfs.chunk.v1.PingReply
-	(*DisksRequest)(nil),        // 19: dfs.chunk.v1.DisksRequest
-	(*DisksReply)(nil),          // 20: dfs.chunk.v1.DisksReply
-	(*VerifyRequest)(nil),       // 21: dfs.chunk.v1.VerifyRequest
-	(*VerifyFragment)(nil),      // 22: dfs.chunk.v1.VerifyFragment
-	(*VerifyReply)(nil),         // 23: dfs.chunk.v1.VerifyReply
-	(*BackupInfo)(nil),          // 24: dfs.chunk.v1.BackupInfo
-	(*PutBackupPart)(nil),       // 25: dfs.chunk.v1.PutBackupPart
-	(*PutBackupReply)(nil),      // 26: dfs.chunk.v1.PutBackupReply
-	(*PieceWanted)(nil),         // 27: dfs.chunk.v1.PieceWanted
-	(*BackupsRequest)(nil),      // 28: dfs.chunk.v1.BackupsRequest
-	(*BackupsReply)(nil),        // 29: dfs.chunk.v1.BackupsReply
-	(*GetBackupRequest)(nil),    // 30: dfs.chunk.v1.GetBackupRequest
-	(*BackupData)(nil),          // 31: dfs.chunk.v1.BackupData
-	(*LeaveRequest)(nil),        // 32: dfs.chunk.v1.LeaveRequest
-	(*LeaveReply)(nil),          // 33: dfs.chunk.v1.LeaveReply
-	(*ForgetRequest)(nil),       // 34: dfs.chunk.v1.ForgetRequest
-	(*ForgetReply)(nil),         // 35: dfs.chunk.v1.ForgetReply
-	(*IntentsReply_Record)(nil), // 36: dfs.chunk.v1.IntentsReply.Record
-	(*DisksReply_Disk)(nil),     // 37: dfs.chunk.v1.DisksReply.Disk
+	(*Hop)(nil),                  // 0: dfs.chunk.v1.Hop
+	(*AppendRequest)(nil),        // 1: dfs.chunk.v1.AppendRequest
+	(*AppendReply)(nil),          // 2: dfs.chunk.v1.AppendReply
+	(*ReadRequest)(nil),          // 3: dfs.chunk.v1.ReadRequest
+	(*ReadReply)(nil),            // 4: dfs.chunk.v1.ReadReply
+	(*SealRequest)(nil),          // 5: dfs.chunk.v1.SealRequest
+	(*SealReply)(nil),            // 6: dfs.chunk.v1.SealReply
+	(*IntentsRequest)(nil),       // 7: dfs.chunk.v1.IntentsRequest
+	(*IntentsReply)(nil),         // 8: dfs.chunk.v1.IntentsReply
+	(*StatRequest)(nil),          // 9: dfs.chunk.v1.StatRequest
+	(*StatReply)(nil),            // 10: dfs.chunk.v1.StatReply
+	(*ChunkInfo)(nil),            // 11: dfs.chunk.v1.ChunkInfo
+	(*ListRequest)(nil),          // 12: dfs.chunk.v1.ListRequest
+	(*ListReply)(nil),            // 13: dfs.chunk.v1.ListReply
+	(*FetchRequest)(nil),         // 14: dfs.chunk.v1.FetchRequest
+	(*FetchReply)(nil),           // 15: dfs.chunk.v1.FetchReply
+	(*Mark)(nil),                 // 16: dfs.chunk.v1.Mark
+	(*PingRequest)(nil),          // 17: dfs.chunk.v1.PingRequest
+	(*PingReply)(nil),            // 18: dfs.chunk.v1.PingReply
+	(*DisksRequest)(nil),         // 19: dfs.chunk.v1.DisksRequest
+	(*DisksReply)(nil),           // 20: dfs.chunk.v1.DisksReply
+	(*VerifyRequest)(nil),        // 21: dfs.chunk.v1.VerifyRequest
+	(*VerifyFragment)(nil),       // 22: dfs.chunk.v1.VerifyFragment
+	(*VerifyReply)(nil),          // 23: dfs.chunk.v1.VerifyReply
+	(*BackupInfo)(nil),           // 24: dfs.chunk.v1.BackupInfo
+	(*PutBackupPart)(nil),        // 25: dfs.chunk.v1.PutBackupPart
+	(*PutBackupReply)(nil),       // 26: dfs.chunk.v1.PutBackupReply
+	(*PieceWanted)(nil),          // 27: dfs.chunk.v1.PieceWanted
+	(*BackupsRequest)(nil),       // 28: dfs.chunk.v1.BackupsRequest
+	(*BackupsReply)(nil),         // 29: dfs.chunk.v1.BackupsReply
+	(*ExpireBackupsRequest)(nil), // 30: dfs.chunk.v1.ExpireBackupsRequest
+	(*ExpireBackupsReply)(nil),   // 31: dfs.chunk.v1.ExpireBackupsReply
+	(*GetBackupRequest)(nil),     // 32: dfs.chunk.v1.GetBackupRequest
+	(*BackupData)(nil),           // 33: dfs.chunk.v1.BackupData
+	(*LeaveRequest)(nil),         // 34: dfs.chunk.v1.LeaveRequest
+	(*LeaveReply)(nil),           // 35: dfs.chunk.v1.LeaveReply
+	(*ForgetRequest)(nil),        // 36: dfs.chunk.v1.ForgetRequest
+	(*ForgetReply)(nil),          // 37: dfs.chunk.v1.ForgetReply
+	(*IntentsReply_Record)(nil),  // 38: dfs.chunk.v1.IntentsReply.Record
+	(*DisksReply_Disk)(nil),      // 39: dfs.chunk.v1.DisksReply.Disk
 }
 var file_chunk_proto_depIdxs = []int32{
 	0,  // 0: dfs.chunk.v1.AppendRequest.forward:type_name -> dfs.chunk.v1.Hop
-	36, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
+	38, // 1: dfs.chunk.v1.IntentsReply.records:type_name -> dfs.chunk.v1.IntentsReply.Record
 	11, // 2: dfs.chunk.v1.StatReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
 	11, // 3: dfs.chunk.v1.ListReply.chunks:type_name -> dfs.chunk.v1.ChunkInfo
 	16, // 4: dfs.chunk.v1.PingRequest.mark:type_name -> dfs.chunk.v1.Mark
 	16, // 5: dfs.chunk.v1.PingReply.mark:type_name -> dfs.chunk.v1.Mark
-	37, // 6: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
+	39, // 6: dfs.chunk.v1.DisksReply.disks:type_name -> dfs.chunk.v1.DisksReply.Disk
 	22, // 7: dfs.chunk.v1.VerifyRequest.fragments:type_name -> dfs.chunk.v1.VerifyFragment
 	24, // 8: dfs.chunk.v1.PutBackupPart.info:type_name -> dfs.chunk.v1.BackupInfo
 	24, // 9: dfs.chunk.v1.BackupsReply.backups:type_name -> dfs.chunk.v1.BackupInfo
@@ -2733,30 +2819,32 @@ var file_chunk_proto_depIdxs = []int32{
 	17, // 17: dfs.chunk.v1.Chunk.Ping:input_type -> dfs.chunk.v1.PingRequest
 	19, // 18: dfs.chunk.v1.Chunk.Disks:input_type -> dfs.chunk.v1.DisksRequest
 	21, // 19: dfs.chunk.v1.Chunk.Verify:input_type -> dfs.chunk.v1.VerifyRequest
-	32, // 20: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
-	34, // 21: dfs.chunk.v1.Chunk.Forget:input_type -> dfs.chunk.v1.ForgetRequest
+	34, // 20: dfs.chunk.v1.Chunk.Leave:input_type -> dfs.chunk.v1.LeaveRequest
+	36, // 21: dfs.chunk.v1.Chunk.Forget:input_type -> dfs.chunk.v1.ForgetRequest
 	25, // 22: dfs.chunk.v1.Chunk.PutBackup:input_type -> dfs.chunk.v1.PutBackupPart
 	25, // 23: dfs.chunk.v1.Chunk.PutPieces:input_type -> dfs.chunk.v1.PutBackupPart
 	28, // 24: dfs.chunk.v1.Chunk.Backups:input_type -> dfs.chunk.v1.BackupsRequest
-	30, // 25: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
-	2,  // 26: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
-	4,  // 27: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
-	6,  // 28: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
-	8,  // 29: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
-	10, // 30: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
-	13, // 31: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
-	15, // 32: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
-	18, // 33: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
-	20, // 34: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
-	23, // 35: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
-	33, // 36: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
-	35, // 37: dfs.chunk.v1.Chunk.Forget:output_type -> dfs.chunk.v1.ForgetReply
-	26, // 38: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
-	27, // 39: dfs.chunk.v1.Chunk.PutPieces:output_type -> dfs.chunk.v1.PieceWanted
-	29, // 40: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
-	31, // 41: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
-	26, // [26:42] is the sub-list for method output_type
-	10, // [10:26] is the sub-list for method input_type
+	32, // 25: dfs.chunk.v1.Chunk.GetBackup:input_type -> dfs.chunk.v1.GetBackupRequest
+	30, // 26: dfs.chunk.v1.Chunk.ExpireBackups:input_type -> dfs.chunk.v1.ExpireBackupsRequest
+	2,  // 27: dfs.chunk.v1.Chunk.Append:output_type -> dfs.chunk.v1.AppendReply
+	4,  // 28: dfs.chunk.v1.Chunk.Read:output_type -> dfs.chunk.v1.ReadReply
+	6,  // 29: dfs.chunk.v1.Chunk.Seal:output_type -> dfs.chunk.v1.SealReply
+	8,  // 30: dfs.chunk.v1.Chunk.Intents:output_type -> dfs.chunk.v1.IntentsReply
+	10, // 31: dfs.chunk.v1.Chunk.Stat:output_type -> dfs.chunk.v1.StatReply
+	13, // 32: dfs.chunk.v1.Chunk.List:output_type -> dfs.chunk.v1.ListReply
+	15, // 33: dfs.chunk.v1.Chunk.Fetch:output_type -> dfs.chunk.v1.FetchReply
+	18, // 34: dfs.chunk.v1.Chunk.Ping:output_type -> dfs.chunk.v1.PingReply
+	20, // 35: dfs.chunk.v1.Chunk.Disks:output_type -> dfs.chunk.v1.DisksReply
+	23, // 36: dfs.chunk.v1.Chunk.Verify:output_type -> dfs.chunk.v1.VerifyReply
+	35, // 37: dfs.chunk.v1.Chunk.Leave:output_type -> dfs.chunk.v1.LeaveReply
+	37, // 38: dfs.chunk.v1.Chunk.Forget:output_type -> dfs.chunk.v1.ForgetReply
+	26, // 39: dfs.chunk.v1.Chunk.PutBackup:output_type -> dfs.chunk.v1.PutBackupReply
+	27, // 40: dfs.chunk.v1.Chunk.PutPieces:output_type -> dfs.chunk.v1.PieceWanted
+	29, // 41: dfs.chunk.v1.Chunk.Backups:output_type -> dfs.chunk.v1.BackupsReply
+	33, // 42: dfs.chunk.v1.Chunk.GetBackup:output_type -> dfs.chunk.v1.BackupData
+	31, // 43: dfs.chunk.v1.Chunk.ExpireBackups:output_type -> dfs.chunk.v1.ExpireBackupsReply
+	27, // [27:44] is the sub-list for method output_type
+	10, // [10:27] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -2774,7 +2862,7 @@ func file_chunk_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_chunk_proto_rawDesc), len(file_chunk_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,22 +22,23 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Chunk_Append_FullMethodName    = "/dfs.chunk.v1.Chunk/Append"
-	Chunk_Read_FullMethodName      = "/dfs.chunk.v1.Chunk/Read"
-	Chunk_Seal_FullMethodName      = "/dfs.chunk.v1.Chunk/Seal"
-	Chunk_Intents_FullMethodName   = "/dfs.chunk.v1.Chunk/Intents"
-	Chunk_Stat_FullMethodName      = "/dfs.chunk.v1.Chunk/Stat"
-	Chunk_List_FullMethodName      = "/dfs.chunk.v1.Chunk/List"
-	Chunk_Fetch_FullMethodName     = "/dfs.chunk.v1.Chunk/Fetch"
-	Chunk_Ping_FullMethodName      = "/dfs.chunk.v1.Chunk/Ping"
-	Chunk_Disks_FullMethodName     = "/dfs.chunk.v1.Chunk/Disks"
-	Chunk_Verify_FullMethodName    = "/dfs.chunk.v1.Chunk/Verify"
-	Chunk_Leave_FullMethodName     = "/dfs.chunk.v1.Chunk/Leave"
-	Chunk_Forget_FullMethodName    = "/dfs.chunk.v1.Chunk/Forget"
-	Chunk_PutBackup_FullMethodName = "/dfs.chunk.v1.Chunk/PutBackup"
-	Chunk_PutPieces_FullMethodName = "/dfs.chunk.v1.Chunk/PutPieces"
-	Chunk_Backups_FullMethodName   = "/dfs.chunk.v1.Chunk/Backups"
-	Chunk_GetBackup_FullMethodName = "/dfs.chunk.v1.Chunk/GetBackup"
+	Chunk_Append_FullMethodName        = "/dfs.chunk.v1.Chunk/Append"
+	Chunk_Read_FullMethodName          = "/dfs.chunk.v1.Chunk/Read"
+	Chunk_Seal_FullMethodName          = "/dfs.chunk.v1.Chunk/Seal"
+	Chunk_Intents_FullMethodName       = "/dfs.chunk.v1.Chunk/Intents"
+	Chunk_Stat_FullMethodName          = "/dfs.chunk.v1.Chunk/Stat"
+	Chunk_List_FullMethodName          = "/dfs.chunk.v1.Chunk/List"
+	Chunk_Fetch_FullMethodName         = "/dfs.chunk.v1.Chunk/Fetch"
+	Chunk_Ping_FullMethodName          = "/dfs.chunk.v1.Chunk/Ping"
+	Chunk_Disks_FullMethodName         = "/dfs.chunk.v1.Chunk/Disks"
+	Chunk_Verify_FullMethodName        = "/dfs.chunk.v1.Chunk/Verify"
+	Chunk_Leave_FullMethodName         = "/dfs.chunk.v1.Chunk/Leave"
+	Chunk_Forget_FullMethodName        = "/dfs.chunk.v1.Chunk/Forget"
+	Chunk_PutBackup_FullMethodName     = "/dfs.chunk.v1.Chunk/PutBackup"
+	Chunk_PutPieces_FullMethodName     = "/dfs.chunk.v1.Chunk/PutPieces"
+	Chunk_Backups_FullMethodName       = "/dfs.chunk.v1.Chunk/Backups"
+	Chunk_GetBackup_FullMethodName     = "/dfs.chunk.v1.Chunk/GetBackup"
+	Chunk_ExpireBackups_FullMethodName = "/dfs.chunk.v1.Chunk/ExpireBackups"
 )
 
 // ChunkClient is the client API for Chunk service.
@@ -79,6 +80,8 @@ type ChunkClient interface {
 	// Backups lists the stored copies of the masters' state, the oldest first.
 	Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsReply, error)
 	GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupData], error)
+	// ExpireBackups removes the old copies of a server that gets no new ones.
+	ExpireBackups(ctx context.Context, in *ExpireBackupsRequest, opts ...grpc.CallOption) (*ExpireBackupsReply, error)
 }
 
 type chunkClient struct {
@@ -294,6 +297,16 @@ func (c *chunkClient) GetBackup(ctx context.Context, in *GetBackupRequest, opts 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Chunk_GetBackupClient = grpc.ServerStreamingClient[BackupData]
 
+func (c *chunkClient) ExpireBackups(ctx context.Context, in *ExpireBackupsRequest, opts ...grpc.CallOption) (*ExpireBackupsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExpireBackupsReply)
+	err := c.cc.Invoke(ctx, Chunk_ExpireBackups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ChunkServer is the server API for Chunk service.
 // All implementations must embed UnimplementedChunkServer
 // for forward compatibility.
@@ -333,6 +346,8 @@ type ChunkServer interface {
 	// Backups lists the stored copies of the masters' state, the oldest first.
 	Backups(context.Context, *BackupsRequest) (*BackupsReply, error)
 	GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[BackupData]) error
+	// ExpireBackups removes the old copies of a server that gets no new ones.
+	ExpireBackups(context.Context, *ExpireBackupsRequest) (*ExpireBackupsReply, error)
 	mustEmbedUnimplementedChunkServer()
 }
 
@@ -390,6 +405,9 @@ func (UnimplementedChunkServer) Backups(context.Context, *BackupsRequest) (*Back
 }
 func (UnimplementedChunkServer) GetBackup(*GetBackupRequest, grpc.ServerStreamingServer[BackupData]) error {
 	return status.Error(codes.Unimplemented, "method GetBackup not implemented")
+}
+func (UnimplementedChunkServer) ExpireBackups(context.Context, *ExpireBackupsRequest) (*ExpireBackupsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExpireBackups not implemented")
 }
 func (UnimplementedChunkServer) mustEmbedUnimplementedChunkServer() {}
 func (UnimplementedChunkServer) testEmbeddedByValue()               {}
@@ -639,6 +657,24 @@ func _Chunk_GetBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Chunk_GetBackupServer = grpc.ServerStreamingServer[BackupData]
 
+func _Chunk_ExpireBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExpireBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChunkServer).ExpireBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Chunk_ExpireBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChunkServer).ExpireBackups(ctx, req.(*ExpireBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Chunk_ServiceDesc is the grpc.ServiceDesc for Chunk service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -681,6 +717,10 @@ var Chunk_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Backups",
 			Handler:    _Chunk_Backups_Handler,
+		},
+		{
+			MethodName: "ExpireBackups",
+			Handler:    _Chunk_ExpireBackups_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
