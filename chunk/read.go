@@ -32,6 +32,14 @@ func (s *Store) Read(p record.Piece, buf []byte) (record.Pages, error) {
 	return record.Pages{}, err
 }
 
+// DiskOf returns the number of the disk that has a chunk, from 1 on, or 0 if the chunk is not here. The error is that of Hung.
+func (s *Store) DiskOf(id dfs.ChunkID) (int, error) {
+	if c := s.peek(id); c != nil {
+		return int(c.volume.index) + 1, c.volume.answers()
+	}
+	return 0, nil
+}
+
 func (s *Store) read(c *fragment, p record.Piece, buf []byte) (record.Pages, error) {
 	if c.damaged {
 		return record.Pages{}, fmt.Errorf("it is damaged here: %w", dfs.EIO)

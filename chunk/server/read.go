@@ -25,6 +25,23 @@ func (s *Server) check(cluster uint64) error {
 	return s.gone()
 }
 
+// Memory for replies to reads. A read that hangs in the kernel keeps its buffer, so each disk has a share of its own:
+// with a common one, a hung disk would stop the reads of all others.
+const (
+	readBytesAll = 256 << 20 // is divided among the disks
+	readBytesMin = 8 << 20   // of one disk
+	readBytesMax = 64 << 20  // of one disk
+)
+
+// newReadShares returns a share for each result of chunk.Store.DiskOf.
+func newReadShares(disks int) []*share {
+	shares := []*share{newShare(readBytesMin)}
+	for range disks {
+		shares = append(shares, newShare(min(max(readBytesAll/int64(disks), readBytesMin), readBytesMax)))
+	}
+	return shares
+}
+
 // Read returns pages of a record with their checksums.
 func (s *Server) Read(ctx context.Context, req *chunkpb.ReadRequest) (*chunkpb.ReadReply, error) {
 	if err := s.check(req.Cluster); err != nil {
@@ -34,14 +51,15 @@ func (s *Server) Read(ctx context.Context, req *chunkpb.ReadRequest) (*chunkpb.R
 	p := record.Piece{
 		Chunk: dfs.ChunkID(req.Chunk), Fragment: req.Fragment, Record: req.Record, Off: req.Off, Len: req.Len,
 	}
-	if err := s.store.Hung(p.Chunk); err != nil { // the read would hang, and take room from others
+	disk, err := s.store.DiskOf(p.Chunk)
+	if err != nil { // the read would hang
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	if err := s.mayRead(ctx, req); err != nil {
 		errno, text := verdict(err)
 		return &chunkpb.ReadReply{Errno: errno, Error: text}, nil
 	}
-	release, err := s.reading.take(ctx, int64(p.BufBytes()))
+	release, err := s.reading[disk].take(ctx, int64(p.BufBytes()))
 	if err != nil {
 		return nil, status.FromContextError(err).Err()
 	}

@@ -28,7 +28,6 @@ import (
 
 // Times and limits.
 const (
-	readBytesMax   = 64 << 20    // of all replies to reads at once
 	appendBytesMax = 512 << 20   // of all appends at once that go on to the same number of servers
 	streamPending  = 1024        // appends of one stream without a reply
 	hopQueue       = 8           // appends of one stream that wait for the next hop
@@ -91,7 +90,7 @@ type Server struct {
 	grpc      *rpc.Server
 	socket    *gossip.Socket // nil: no gossip over the network
 	admin     *admin.Server
-	reading   *share   // of replies to reads
+	reading   []*share // of replies to reads, for each disk
 	appending []*share // of appends that go on to one server, to two, and so on
 
 	clusterMap atomic.Pointer[dfs.ClusterMap]
@@ -137,7 +136,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	cfg.HopTimeout = cmp.Or(cfg.HopTimeout, defaultHopTime)
 	cfg.ScrubEvery = cmp.Or(cfg.ScrubEvery, defaultScrubEvery)
 	s := &Server{
-		Life: daemon.Begin(), cfg: cfg, logger: cfg.Logger, reading: newShare(readBytesMax),
+		Life: daemon.Begin(), cfg: cfg, logger: cfg.Logger, reading: newReadShares(len(cfg.Dirs)),
 		mapChanged: wait.NewKick(), mapSecures: wait.NewKick(), secret: newFilesSecret(),
 	}
 	for range dfs.CopiesMax - 1 {
