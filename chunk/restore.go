@@ -218,6 +218,13 @@ func (s *Store) Verify(id dfs.ChunkID, end uint32, pace func(bytes int) error) e
 		return err
 	}
 	defer file.Close()
+	if end > dfs.FirstRecord {
+		// Cached pages would hide damage on the disk, and the pages that a scrub reads would push out those of programs.
+		// Where the kernel keeps pages, checking them is better than no check.
+		evict := func() { _, _ = file.Evict() }
+		evict()
+		defer evict()
+	}
 	block := make([]byte, dfs.PageBytes)
 	if _, err := file.ReadAt(block, 0); err != nil && err != io.EOF {
 		return fmt.Errorf("chunk %s: %w", id, verdict(err))

@@ -220,6 +220,11 @@ func (f *watchedFile) Prefetch(off, n int64) {
 	f.File.Prefetch(off, n)
 }
 
+func (f *watchedFile) Evict() (bool, error) {
+	defer f.w.end(f.w.begin(OpRead, f.name))
+	return f.File.Evict()
+}
+
 func (f *watchedFile) WriteAt(p []byte, off int64) (int, error) {
 	defer f.w.end(f.w.begin(OpWrite, f.name))
 	return f.File.WriteAt(p, off)
