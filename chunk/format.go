@@ -51,11 +51,11 @@ func decodeHeader(b []byte) (header, error) {
 	if len(b) < headerBytes || string(b[:8]) != headerMagic {
 		return header{}, fmt.Errorf("fragment header: %w", record.ErrFormat)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v > formatVersion {
-		return header{}, fmt.Errorf("fragment header has format %d: %w", v, record.ErrTooNew)
-	}
 	if !record.Signed(b[:headerBytes]) {
 		return header{}, fmt.Errorf("fragment header has a wrong checksum: %w", record.ErrFormat)
+	}
+	if v := binary.LittleEndian.Uint32(b[8:]); v > formatVersion {
+		return header{}, fmt.Errorf("fragment header has format %d: %w", v, record.ErrTooNew)
 	}
 	h := header{
 		Fragment: binary.LittleEndian.Uint32(b[12:]),

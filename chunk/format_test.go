@@ -105,6 +105,7 @@ func TestFormatsRoundTrip(t *testing.T) {
 func TestNewerFormatsDifferFromGarbage(t *testing.T) {
 	newer := func(b []byte, off int) []byte {
 		b[off]++
+		record.Sign(b[:dfs.RecordHeaderBytes])
 		return b
 	}
 	_, err := decodeHeader(newer(encodeHeader(header{Chunk: dfs.MakeChunkID(dfs.DefaultLayout, 1)}), 8))

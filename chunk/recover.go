@@ -263,10 +263,11 @@ func scan(file disk.File, c *fragment, r scanRange) (end uint32, last *record.He
 			continue
 		}
 		h, err := record.Decode(b[:min(len(b), dfs.PageBytes)], uint32(off))
+		own := h.Chunk == c.id && h.Fragment == c.fragment && cmp.Or(c.session, h.Session) == h.Session
 		switch {
-		case errors.Is(err, record.ErrTooNew):
+		case own && errors.Is(err, record.ErrTooNew):
 			return 0, nil, err // this program must not cut the file
-		case err == nil && h.Chunk == c.id && h.Fragment == c.fragment && cmp.Or(c.session, h.Session) == h.Session && whole(b, h):
+		case own && err == nil && whole(b, h):
 			off += int64(h.Space())
 			end, last = uint32(off), &h
 		default:

@@ -72,12 +72,12 @@ func (h *Header) Encode(b []byte) {
 
 // Decode reads header and checksums from b, which begins at off in the file. b has at least one page,
 // unless the file is shorter. The intents share the memory of b.
+//
+// b may be a page of a user's file, so the format counts only in a header with a good checksum and this offset.
+// With ErrTooNew, the header says whose record it is: all formats keep these fields in their places.
 func Decode(b []byte, off uint32) (Header, error) {
 	if len(b) < dfs.RecordHeaderBytes || binary.LittleEndian.Uint32(b) != magic {
 		return Header{}, fmt.Errorf("no record at %d: %w", off, ErrFormat)
-	}
-	if v := binary.LittleEndian.Uint32(b[4:]); v > formatVersion {
-		return Header{}, fmt.Errorf("record at %d has format %d: %w", off, v, ErrTooNew)
 	}
 	if !Signed(b[:dfs.RecordHeaderBytes]) {
 		return Header{}, fmt.Errorf("header of the record at %d has a wrong checksum: %w", off, ErrFormat)
@@ -90,6 +90,9 @@ func Decode(b []byte, off uint32) (Header, error) {
 		RecordLen: binary.LittleEndian.Uint32(b[32:]),
 		Len:       binary.LittleEndian.Uint32(b[36:]),
 		Epoch:     dfs.Epoch(binary.LittleEndian.Uint64(b[40:])),
+	}
+	if v := binary.LittleEndian.Uint32(b[4:]); v > formatVersion && h.Offset == off {
+		return h, fmt.Errorf("record at %d has format %d: %w", off, v, ErrTooNew)
 	}
 	if h.Offset != off || h.Len == 0 || h.Len > dfs.FragmentBytes || h.RecordLen > dfs.RecordBytes ||
 		h.Chunk.Layout().FragmentLen(int(h.RecordLen)) != int(h.Len) {
