@@ -17,10 +17,11 @@ import (
 // and of their session. Pebble gets each row once, unless a search needs it earlier.
 type Batch struct {
 	reader
-	batch *pebble.Batch
-	rows  map[string]*row // all that the batch has read or written by key
-	kinds []kind
-	bytes int // of all writes
+	batch  *pebble.Batch
+	rows   map[string]*row // all that the batch has read or written by key
+	kinds  []kind
+	bytes  int   // of all writes
+	failed error // see note
 }
 
 var _ meta.Table = (*Batch)(nil)
@@ -56,7 +57,7 @@ func (b *Batch) Get(key []byte) ([]byte, error) {
 	if !known {
 		stored, err := b.stored(key)
 		if err != nil {
-			return nil, err
+			return nil, b.note(err)
 		}
 		value = bytes.Clone(stored)
 	}
@@ -70,7 +71,7 @@ func (b *Batch) Scan(lo, hi []byte, fn func(k, v []byte) (bool, error)) error {
 	if err := b.passRange(lo, hi); err != nil {
 		return err
 	}
-	return b.reader.Scan(lo, hi, fn)
+	return b.note(b.reader.Scan(lo, hi, fn))
 }
 
 // Last implements meta.Reader.
@@ -78,7 +79,17 @@ func (b *Batch) Last(lo, hi []byte) (k, v []byte, err error) {
 	if err := b.passRange(lo, hi); err != nil {
 		return nil, nil, err
 	}
-	return b.reader.Last(lo, hi)
+	k, v, err = b.reader.Last(lo, hi)
+	return k, v, b.note(err)
+}
+
+// note makes the commit fail if a read has met damage. A command that went on without that row would do something else
+// than on the other masters.
+func (b *Batch) note(err error) error {
+	if err != nil && IsDamage(err) {
+		b.failed = err
+	}
+	return err
 }
 
 // Set implements meta.Table.

@@ -6,7 +6,7 @@
 //
 // Lock order:
 //
-//	Store.mu > Store.frozenMu, frozen.mu
+//	Store.opened > Store.mu > Store.frozenMu, frozen.mu
 package store
 
 import (
@@ -135,7 +135,12 @@ type Store struct {
 	installs atomic.Uint64
 	flushed  atomic.Uint64 // index up to which the rows survive a crash
 
+	// opened is held shared to keep db open over a wait for the disk, and exclusively to close db. With mu in its place,
+	// the next Commit would wait too, and all reads behind that Commit.
+	opened turn.RWMutex
+
 	mu       turn.RWMutex
+	options  []byte // the file that Pebble has written for db
 	db       *pebble.DB
 	position Position
 
@@ -212,15 +217,23 @@ func (s *Store) open() (*pebble.DB, error) {
 		MemTableStopWritesThreshold: memtables,
 		FormatMajorVersion:          formatVersion,
 		Logger:                      pebbleLogger{s.logger},
-		EventListener:               &pebble.EventListener{BackgroundError: s.troubles.hear},
+		EventListener: &pebble.EventListener{
+			BackgroundError: s.troubles.hear,
+			DataCorruption:  func(i pebble.DataCorruptionInfo) { s.troubles.note(i.Details) }, // the default is a panic
+		},
 	}
 	for i := range opts.Levels {
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 	}
-	db, err := pebble.Open(filepath.Join(s.dir, currentDir), opts)
-	if err != nil {
+	dir := filepath.Join(s.dir, currentDir)
+	if err := errors.Join(verifyManifest(s.fs, dir), s.dropBadOptions(dir, opts)); err != nil {
 		return nil, fmt.Errorf("open the metadata store in %s: %w", s.dir, err)
 	}
+	db, err := pebble.Open(dir, opts)
+	if err != nil {
+		return nil, fmt.Errorf("open the metadata store in %s: %w", s.dir, AsDamage(err))
+	}
+	_, s.options = readOptions(s.fs, dir)
 	return db, nil
 }
 
@@ -248,9 +261,9 @@ func (s *Store) Flushed() uint64 { return s.flushed.Load() }
 
 // Flush makes all earlier commits durable.
 func (s *Store) Flush() error {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	index := s.position.Index
+	s.opened.RLock()
+	defer s.opened.RUnlock()
+	index := s.Position().Index
 	if err := s.flush(s.db); err != nil {
 		return err
 	}
@@ -275,8 +288,8 @@ func (s *Store) flush(db *pebble.DB) error {
 	}
 }
 
-// Damaged returns the error when the tables on the disk can no longer be read. The rows must then come from another
-// master.
+// Damaged returns the error when Pebble's own work has met a table that cannot be read. Pebble would try that work for
+// ever, so the store has to be closed.
 func (s *Store) Damaged() <-chan error { return s.troubles.damaged }
 
 func (s *Store) raiseFlushed(index uint64) {
@@ -335,7 +348,7 @@ func (s *Store) thaw() error {
 // Commit makes a batch visible, with p as the position of the rows. It closes the batch.
 func (s *Store) Commit(b *Batch, p Position) error {
 	b.reader.close()
-	if err := errors.Join(b.pass(0, math.MaxUint8), b.batch.Set(positionKey, p.encode(), nil)); err != nil {
+	if err := errors.Join(b.failed, b.pass(0, math.MaxUint8), b.batch.Set(positionKey, p.encode(), nil)); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -351,18 +364,18 @@ func (s *Store) Commit(b *Batch, p Position) error {
 // Checkpoint writes the present rows into a new folder, for Install, and returns their position. It shares files
 // with the store, so it costs little.
 func (s *Store) Checkpoint(dir string) (Position, error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
 	// A checkpoint has only what is in tables, because there is no write-ahead log.
-	if err := s.flush(s.db); err != nil {
+	if err := s.Flush(); err != nil {
 		return Position{}, err
 	}
-	p := s.position
-	s.raiseFlushed(p.Index)
+	s.opened.RLock()
+	defer s.opened.RUnlock()
 	if err := s.db.Checkpoint(dir); err != nil {
 		return Position{}, fmt.Errorf("checkpoint of %s: %w", s.dir, err)
 	}
-	return p, nil
+	// Commits and flushes have gone on, so only the checkpoint knows its position.
+	p, err := s.positionIn(dir, func(meta.Reader) error { return nil })
+	return p, errors.Join(err, disk.RemoveAll(s.fs, filepath.Join(dir, "LOCK")))
 }
 
 // Incoming makes an empty folder for the files of a snapshot, on the store's disk.
@@ -376,10 +389,15 @@ func (s *Store) Incoming() (string, error) {
 
 // IncomingPosition returns the position of the checkpoint in the Incoming folder. It fails when the checkpoint
 // cannot be opened, or when check refuses its rows. It changes nothing.
-func (s *Store) IncomingPosition(check func(meta.Reader) error) (p Position, err error) {
-	dir := filepath.Join(s.dir, incomingDir)
+func (s *Store) IncomingPosition(check func(meta.Reader) error) (Position, error) {
+	return s.positionIn(filepath.Join(s.dir, incomingDir), check)
+}
+
+func (s *Store) positionIn(dir string, check func(meta.Reader) error) (p Position, err error) {
 	db, err := pebble.Open(dir, &pebble.Options{
 		FS: pebbleFS(s.fs), ReadOnly: true, ErrorIfNotExists: true, FormatMajorVersion: formatVersion, Logger: pebbleLogger{s.logger},
+		DisableTableStats: true,
+		EventListener:     &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}, // the read fails
 	})
 	if err != nil {
 		return Position{}, fmt.Errorf("a snapshot cannot be opened: %w", err)
@@ -397,6 +415,8 @@ func (s *Store) IncomingPosition(check func(meta.Reader) error) (p Position, err
 // leaves the old rows or the new ones.
 func (s *Store) Install() (Position, error) {
 	current, incoming, outgoing := filepath.Join(s.dir, currentDir), filepath.Join(s.dir, incomingDir), filepath.Join(s.dir, outgoingDir)
+	s.opened.Lock()
+	defer s.opened.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := errors.Join(s.thaw(), s.db.Close()); err != nil {
@@ -438,6 +458,8 @@ func (s *Store) GiveUp() { s.troubles.end() }
 // Close flushes and closes the store, so that the next start needs little of the log.
 func (s *Store) Close() error {
 	s.troubles.end()
+	s.opened.Lock()
+	defer s.opened.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return errors.Join(s.flush(s.db), s.db.Close())
@@ -446,6 +468,8 @@ func (s *Store) Close() error {
 // Abandon closes the store as a crash would: what was not flushed is lost. For tests.
 func (s *Store) Abandon() error {
 	s.troubles.end()
+	s.opened.Lock()
+	defer s.opened.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.db.Close()

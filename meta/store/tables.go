@@ -20,11 +20,11 @@ func (s *Store) Installs() uint64 { return s.installs.Load() }
 
 // VerifyTable reads a table, and compares the checksums of its blocks.
 func VerifyTable(ctx context.Context, fs disk.FS, name string) error {
-	f, err := pebbleFS(fs).Open(name)
+	f, err := fs.Open(name)
 	if err != nil {
-		return err
+		return AsDamage(err)
 	}
-	readable, err := sstable.NewSimpleReadable(f)
+	readable, err := sstable.NewSimpleReadable(&seamFile{File: f, name: name})
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
@@ -35,7 +35,7 @@ func VerifyTable(ctx context.Context, fs disk.FS, name string) error {
 		err = errors.Join(r.ValidateBlockChecksums(), r.Close())
 	}
 	if err != nil {
-		return fmt.Errorf("table %s: %w", filepath.Base(name), err)
+		return AsDamage(fmt.Errorf("table %s: %w", filepath.Base(name), err))
 	}
 	return nil
 }

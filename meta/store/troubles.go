@@ -5,6 +5,7 @@ import (
 	iofs "io/fs"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,7 +26,8 @@ type troubles struct {
 	end     func()
 	gaveUp  chan struct{} // closed by giveUp after the next failure: unwritten rows stay unwritten
 	giveUp  func()
-	damaged chan error // has space for one error
+	damaged chan error            // has space for one error
+	met     atomic.Pointer[error] // see Store.Damage
 
 	mu    sync.Mutex
 	said  time.Time
@@ -108,7 +110,7 @@ func (t *troubles) hear(err error) {
 	}
 	if pebble.IsCorruptionError(err) || errors.Is(err, syscall.EIO) {
 		select {
-		case t.damaged <- err:
+		case t.damaged <- AsDamage(err):
 		default: // the first one is enough
 		}
 	}

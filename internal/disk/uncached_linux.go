@@ -1,0 +1,5 @@
+package disk
+
+import "syscall"
+
+const openDirect = syscall.O_DIRECT
