@@ -27,12 +27,13 @@ type Config struct {
 	Logger  *slog.Logger
 	Now     func() time.Time // the wall clock
 
-	Addr       func() string         // of this master
-	Cluster    func() dfs.ClusterID  // 0 until this master is admitted
-	Gone       func() bool           // a drill cuts this master off
-	ShutOut    func(said error) bool // ends this master if another one has said that it is revoked
-	MapChanged func()                // Map returns a new map
-	Refused    func(reason string)   // counts a request that may be tried again
+	Addr       func() string           // of this master
+	Cluster    func() dfs.ClusterID    // 0 until this master is admitted
+	Gone       func() bool             // a drill cuts this master off
+	ShutOut    func(said error) bool   // ends this master if another one has said that it is revoked
+	MapChanged func()                  // Map returns a new map
+	Refused    func(reason string)     // counts a request that may be tried again
+	Stored     func(dfs.NodeID) uint64 // the index up to which a master is known to have the log; may be nil
 }
 
 // Group is one Raft group, as this master takes part in it. It serves metapb.RaftServer.

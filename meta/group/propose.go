@@ -49,7 +49,8 @@ func (g *Group) Failure(err error) error {
 		return status.Error(codes.Unimplemented, level.Error())
 	case errors.Is(err, store.ErrReplaced):
 		return g.NotReady() // this master has got new rows from a leader
-	case errors.Is(err, replica.ErrUnknown), errors.Is(err, replica.ErrBusy), errors.Is(err, replica.ErrStopped):
+	case errors.Is(err, replica.ErrUnknown), errors.Is(err, replica.ErrBusy), errors.Is(err, replica.ErrStopped),
+		store.IsDamage(err): // a sound master is about to lead
 		g.cfg.Refused("unavailable")
 		return rpc.Unavailable("%v", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):

@@ -44,7 +44,13 @@ type transport struct {
 	mu    sync.Mutex
 	addrs map[dfs.NodeID]string
 	peers map[dfs.NodeID]*peer
-	heard map[dfs.NodeID]*uint32 // levels of the masters whose streams are open here
+	heard map[dfs.NodeID]*caller // the masters whose streams are open here
+}
+
+// caller is what a master says of itself when it opens a stream.
+type caller struct {
+	level uint32
+	addr  string
 }
 
 var _ replica.Transport = (*transport)(nil)
@@ -80,7 +86,7 @@ func (p *peer) now(messages []*replica.Message) (left []*replica.Message) {
 }
 
 func newTransport(g *Group) *transport {
-	t := &transport{g: g, ready: make(chan struct{}), addrs: map[dfs.NodeID]string{}, peers: map[dfs.NodeID]*peer{}, heard: map[dfs.NodeID]*uint32{}}
+	t := &transport{g: g, ready: make(chan struct{}), addrs: map[dfs.NodeID]string{}, peers: map[dfs.NodeID]*peer{}, heard: map[dfs.NodeID]*caller{}}
 	t.ctx, t.cancel = context.WithCancel(g.ctx)
 	return t
 }
@@ -269,7 +275,7 @@ func (t *transport) stream(p *peer) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(t.signed(t.ctx))
+	ctx, cancel := context.WithCancel(t.expecting(t.signed(t.ctx), p.id))
 	defer cancel()
 	out, err := client.Messages(ctx)
 	if err != nil {
@@ -333,7 +339,8 @@ func (t *transport) levels(ctx context.Context, id dfs.NodeID) (forget func()) {
 			level = n
 		}
 	}
-	mine := uint32(level)
+	_, addr := sender(ctx)
+	mine := caller{uint32(level), addr}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, known := t.heard[id]; known || len(t.heard) < peersMax {
@@ -355,8 +362,8 @@ func (t *transport) levelOf(id dfs.NodeID) uint32 {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if level := t.heard[id]; level != nil {
-		return *level
+	if c := t.heard[id]; c != nil {
+		return c.level
 	}
 	return 0
 }
@@ -364,6 +371,9 @@ func (t *transport) levelOf(id dfs.NodeID) uint32 {
 // Messages takes another master's messages.
 func (g *Group) Messages(in metapb.Raft_MessagesServer) error {
 	from, err := g.transport.admit(in.Context())
+	if err == nil {
+		err = g.transport.refuseCopies(in.Context())
+	}
 	if err != nil {
 		return err
 	}

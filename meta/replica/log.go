@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"dfs/internal/disk"
+	"dfs/meta/store"
 )
 
 // The log on disk is a sequence of segment files of the same size. A segment is filled with zeros and synced before
@@ -47,7 +48,7 @@ var (
 )
 
 // ErrCorrupt is the cause when the log is damaged, except for a record at its end that a crash has torn.
-var ErrCorrupt = errors.New("raft log is damaged")
+var ErrCorrupt error = damage("raft log is damaged")
 
 // kindEnd is the last record of a full segment. Other kinds belong to the caller.
 const kindEnd = 0
@@ -69,6 +70,7 @@ type wal struct {
 	salt     uint64
 	size     int64 // of file
 	off      int64 // where the next record begins
+	sealed   bool  // the last record is a seal: see Node.SealLog
 	buf      []byte
 	segments []walSegment // all segments in use; the last is file
 	broken   error        // a sync has failed, so nothing may be written any more
@@ -165,7 +167,7 @@ func (w *wal) replay(i int, fn func(record) (uint64, error)) error {
 	}
 	b, err := disk.ReadFile(w.fs, s.name, recordMax+2*w.bytes+segmentHeader)
 	if err != nil {
-		return err
+		return store.AsDamage(err)
 	}
 	s.size = int64(len(b))
 	salt, err := decodeSegmentHeader(b, s.number)
@@ -249,7 +251,7 @@ func decodeSegmentHeader(b []byte, number uint64) (salt uint64, err error) {
 		return 0, fmt.Errorf("segment header: %w", ErrCorrupt)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v != logVersion {
-		return 0, fmt.Errorf("raft log has format version %d, this program knows %d: use the version of dfs that wrote it", v, logVersion)
+		return 0, fmt.Errorf("%w, or has format version %d, and this program knows %d: use the version of dfs that wrote it", ErrCorrupt, v, logVersion)
 	}
 	if crc32.Checksum(b[16:], castagnoli) != binary.LittleEndian.Uint32(b[12:]) {
 		return 0, fmt.Errorf("segment header: %w", ErrCorrupt)
@@ -327,6 +329,7 @@ func (w *wal) append(kind byte, data []byte, lastIndex uint64) error {
 	if w.broken != nil {
 		return w.broken
 	}
+	w.sealed = false
 	err := w.write(kind, data, lastIndex)
 	if err != nil {
 		w.broken = fmt.Errorf("write the raft log in %s: %w", w.dir, err)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -15,11 +16,15 @@ import (
 	"dfs"
 	"dfs/internal/disk"
 	"dfs/internal/turn"
+	"dfs/internal/wait"
 	"dfs/meta/store"
 )
 
 // outgoingDir is the folder, in a node's folder, of the checkpoints that are being sent and of the backlog.
 const outgoingDir = "outgoing"
+
+// damagedPause is the time between two tries to send rows that are damaged.
+const damagedPause = 5 * time.Second
 
 // ScratchDir returns a place in a node's folder that each start removes.
 func ScratchDir(dir, name string) string { return filepath.Join(dir, outgoingDir, name) }
@@ -84,6 +89,12 @@ func (n *Node) sendCheckpoint(m *raftpb.Message) (err error) {
 	if p.Index < m.GetSnapshot().GetMetadata().GetIndex() {
 		return fmt.Errorf("the rows are at %d, raft asked for %d", p.Index, m.GetSnapshot().GetMetadata().GetIndex())
 	}
+	// The checksums of the transfer are made from these bytes, so they would cover up damage.
+	if err := store.VerifyCheckpoint(n.ctx, n.cfg.FS, dir); err != nil {
+		n.store.NoteDamage(err)
+		wait.For(n.ctx, damagedPause) // raft would ask again at once
+		return err
+	}
 	out := proto.Clone(m).(*raftpb.Message)
 	if out.Snapshot, err = snapshotAt(p); err != nil {
 		return err
@@ -107,7 +118,10 @@ func (n *Node) ReceiveSnapshot(ctx context.Context, m *raftpb.Message, fill func
 	if err != nil {
 		return err
 	}
-	if err := fill(dir); err != nil {
+	if err = fill(dir); err == nil {
+		err = store.VerifyCheckpoint(ctx, n.cfg.FS, dir) // an older sender has not, and this disk may be at fault
+	}
+	if err != nil {
 		return errors.Join(err, disk.RemoveAll(n.cfg.FS, dir))
 	}
 	// After raft has taken the message, the snapshot has to be installed.
