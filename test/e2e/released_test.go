@@ -42,6 +42,7 @@ func TestReleasedDataAndCommands(t *testing.T) {
 	for _, archive := range archives {
 		release := filepath.Dir(archive)
 		t.Run(filepath.Base(release), func(t *testing.T) {
+			t.Parallel()
 			_, err := os.Stat(filepath.Join(release, "surface"))
 			onlyFormat := errors.Is(err, fs.ErrNotExist) // no release, but the first version with a format
 			c, admins := openReleased(t, archive)
@@ -55,6 +56,10 @@ func TestReleasedDataAndCommands(t *testing.T) {
 			s := surface{}
 			for _, name := range []string{"dfs", "dfs-master", "dfs-chunk", "dfs-mount"} {
 				s.addCommands(t, name)
+			}
+			if _, err := os.Stat(filepath.Join(release, "objects")); err == nil {
+				admins = append(admins, hasReleasedObjects(t, c, filepath.Join(release, "objects")))
+				s.addCommands(t, "dfs-s3")
 			}
 			s.addFields(t, c, m.dir)
 			for _, addr := range admins {
@@ -83,25 +88,29 @@ func openReleased(t *testing.T, archive string) (c *cluster, admins []string) {
 	masters, err := os.ReadFile(filepath.Join(dir, "masters"))
 	must(t, err)
 	c.addrs = strings.Split(strings.TrimSpace(string(masters)), ",")
-	files, err := filepath.Glob(filepath.Join(dir, "*.cmd"))
-	must(t, err)
-	for _, file := range files {
-		text, err := os.ReadFile(file)
+	for role, list := range map[string]*[]*process{"master": &c.masters, "chunk": &c.chunks} {
+		files, err := filepath.Glob(filepath.Join(dir, role+"-*.cmd"))
 		must(t, err)
-		args := strings.Split(strings.TrimSpace(strings.ReplaceAll(string(text), "@DIR@", dir)), "\n")
-		args[0] = strings.TrimPrefix(args[0], "@BIN@/")
-		name := strings.TrimSuffix(filepath.Base(file), ".cmd")
-		c.hosts.all[name] = here
-		if p := c.process(name, args...); args[0] == "dfs-master" {
-			c.masters = append(c.masters, p)
-		} else {
-			c.chunks = append(c.chunks, p)
+		for _, file := range files {
+			p, admin := c.releasedProcess(t, file)
+			*list, admins = append(*list, p), append(admins, admin)
 		}
-		admins = append(admins, args[slices.Index(args, "--admin-listen")+1])
 	}
 	must(t, c.startAll())
 	must(t, c.waitHealthy(healthyTimeout))
 	return c, admins
+}
+
+// releasedProcess reads the command line of a daemon, and finds its admin address.
+func (c *cluster) releasedProcess(t *testing.T, file string) (p *process, admin string) {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	must(t, err)
+	args := strings.Split(strings.TrimSpace(strings.ReplaceAll(string(text), "@DIR@", c.dir)), "\n")
+	args[0] = strings.TrimPrefix(args[0], "@BIN@/")
+	name := strings.TrimSuffix(filepath.Base(file), ".cmd")
+	c.hosts.all[name] = c.hosts.all["admin"]
+	return c.process(name, args...), args[slices.Index(args, "--admin-listen")+1]
 }
 
 // sameLines compares lines with those of a file. Lines that the file does not have are wrong only
@@ -408,7 +417,8 @@ func (s surface) addFields(t *testing.T, c *cluster, mount string) {
 	defer os.Remove(file)
 	for _, words := range [][]string{{"status"}, {"servers", "list"}, {"master", "list"}, {"clients", "list"}, {"config", "list"}, {"jobs", "list"},
 		{"lock", "list"}, {"where", file}, {"policy", "get", mount}, {"policy", "test", "copies=3"}, {"version"},
-		{"snapshot", "list"}, {"snapshot", "schedule"}, {"quota", "list"}, {"auth", "list"}, {"auth", "status"}, {"disks", "list"}, {"log", file}} {
+		{"snapshot", "list"}, {"snapshot", "schedule"}, {"quota", "list"}, {"auth", "list"}, {"auth", "status"}, {"disks", "list"}, {"log", file},
+		{"du", mount}, {"s3", "key", "list"}, {"s3", "bucket", "list"}, {"volumes", "list"}} {
 		line := c.line("admin", slices.Concat([]string{"dfs", "--masters", strings.Join(c.addrs, ",")}, words, []string{"-o", "json"}))
 		var value any
 		must(t, json.Unmarshal([]byte(command(t, "/", line[0], line[1:]...)), &value))

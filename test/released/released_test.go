@@ -2,11 +2,12 @@
 // compile. Its testdata has a folder for each release, and for the first version that wrote a format
 // (data and manifest only):
 //
-//   - NAME.api.gz is what a Go package exported, as `apidiff -w` writes it;
+//   - NAME.api.gz is what a Go package exported, as `apidiff -w` writes it; a "-" in NAME stands for "/";
 //   - surface has a line for each command, flag, JSON field and metric;
 //   - data.tar.gz is the folder of a cluster after a kill -9 of all its processes, with fsyncs that
 //     the masters had not heard of, and manifest is what a mount of it shows. The manifest also has
-//     the snapshots, the trash and the quotas.
+//     the snapshots, the trash and the quotas;
+//   - objects has a line for each S3 request: its target, and after tabs what the answer must contain.
 //
 // Nothing in a manifest may expire. So it has only snapshots with names, and the trash keeps files for
 // 100 years.
@@ -37,7 +38,7 @@ func TestReleasedGoPackagesAreCompatible(t *testing.T) {
 			t.Parallel()
 			pkg := "dfs"
 			if name != "dfs" {
-				pkg += "/" + name
+				pkg += "/" + strings.ReplaceAll(name, "-", "/")
 			}
 			cmd := exec.Command("go", "tool", "-modfile=scripts/tools.mod", "apidiff", "-incompatible", unzip(t, file), pkg)
 			cmd.Dir = filepath.Join("..", "..")

@@ -12,7 +12,7 @@ import (
 func TestPackagesSortAboveTheLastRelease(t *testing.T) {
 	for _, program := range []string{"git", "dpkg"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("it needs %s", program)
+			t.Skipf("this machine lacks %s", program)
 		}
 	}
 	dir := t.TempDir()
