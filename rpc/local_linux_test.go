@@ -56,15 +56,11 @@ func TestHandshakesAreTiedToTheirKindOfSocket(t *testing.T) {
 	}
 }
 
-// otherUserEnv has what TestProcessOfAnotherUser is to be: a daemon's keys, or the address of a daemon to stand before.
+// otherUserEnv has what the other process is to be: a daemon's keys, or the address of a daemon to stand before.
 const otherUserEnv = "DFS_TEST_OTHER_USER"
 
-// TestProcessOfAnotherUser is the other process of TestDaemonOfAnotherUserIsTrusted. It ends with its input.
-func TestProcessOfAnotherUser(t *testing.T) {
-	text := os.Getenv(otherUserEnv)
-	if text == "" {
-		t.Skip("another test starts it")
-	}
+// beOtherUser is the other process of TestDaemonOfAnotherUserIsTrusted. It ends with its input.
+func beOtherUser(t *testing.T, text string) {
 	if err := syscall.Setuid(4242); err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +90,7 @@ func TestProcessOfAnotherUser(t *testing.T) {
 
 func startOtherUser(t *testing.T, what string) (addr string) {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestProcessOfAnotherUser$")
+	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), otherUserEnv+"="+what)
 	in, err := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
@@ -109,8 +105,12 @@ func startOtherUser(t *testing.T, what string) (addr string) {
 }
 
 func TestDaemonOfAnotherUserIsTrusted(t *testing.T) {
+	if text := os.Getenv(otherUserEnv); text != "" {
+		beOtherUser(t, text)
+		return
+	}
 	if os.Geteuid() != 0 {
-		t.Skip("it needs root, to run a daemon as another user")
+		t.Skip("this machine lacks root, to run a daemon as another user")
 	}
 	a, err := auth.NewAuthority(1)
 	if err != nil {

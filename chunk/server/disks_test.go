@@ -143,10 +143,11 @@ func TestRepairAndScrubWorkOnAllDisksAtOnce(t *testing.T) {
 
 // The disks are infinitely fast here, so the rates decide.
 func TestRatesOfTwelveDisksWithRealBytes(t *testing.T) {
-	if !*full {
-		t.Skip("it takes 2 GiB of memory: run it with -full")
+	records := 2
+	if *full {
+		records = 8 // takes 2 GiB of memory
 	}
-	speedUp(t, load{fragments: 96, records: 8, bytes: 1 << 20})
+	speedUp(t, load{fragments: 96, records: records, bytes: 1 << 20})
 }
 
 // A restarted server goes on with each disk where that one was. It says when it cannot end in time.

@@ -14,7 +14,7 @@ import (
 // TestAlertOutlivesAnElection has three scrapes without the series, and then another master with it. At last the fault ends.
 func TestAlertOutlivesAnElection(t *testing.T) {
 	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip("promtool is not installed")
+		t.Skip("this machine lacks promtool")
 	}
 	const text = `
 rule_files: [rules.yml]

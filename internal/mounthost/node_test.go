@@ -42,7 +42,7 @@ func check(t testing.TB, err error) {
 
 func startNode(t testing.TB, o cluster.Options, r role) *node {
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Geteuid() != 0 {
-		t.Skip("mounts need root and /dev/fuse")
+		t.Skip("this machine lacks root or /dev/fuse")
 	}
 	o.Masters, o.ChunkServers = max(o.Masters, 1), 3
 	n := &node{t: t, cluster: cluster.Start(t, o), role: r}

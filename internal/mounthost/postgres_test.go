@@ -2,7 +2,6 @@ package mounthost
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,12 +15,7 @@ import (
 	"dfs/test/cluster"
 )
 
-var postgres = flag.Bool("postgres", false, "run PostgreSQL through 24 ends of host and keeper")
-
 func TestPostgresNoticesNoEndOfHostOrKeeper(t *testing.T) {
-	if !*postgres {
-		t.Skip("it takes a minute: add -postgres")
-	}
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/pgbench")
 	if len(found) == 0 {
 		t.Fatal("no pgbench in /usr/lib/postgresql: install the package postgresql")
@@ -63,7 +57,7 @@ func TestPostgresNoticesNoEndOfHostOrKeeper(t *testing.T) {
 		_, err := run("psql", "-v", "ON_ERROR_STOP=1", "-c", "create table t as select generate_series(1, 1000)", "-c", "checkpoint", "-c", "drop table t")
 		return err
 	})
-	for range 4 {
+	for range *rounds {
 		for _, disturb := range n.disturbances() {
 			l.goesOn()
 			disturb()

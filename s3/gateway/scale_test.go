@@ -10,14 +10,12 @@ import (
 	"time"
 )
 
-var manyKeys = flag.Int("keys", 0, "keys in the large folder of TestPageAmongManyKeys")
+var manyKeys = flag.Int("keys", 2000, "keys in the large folder of TestPageAmongManyKeys")
 
 // It logs the time of a page in a small folder and in a large one.
 func TestPageAmongManyKeys(t *testing.T) {
-	const page, pages = 400, 200
-	if *manyKeys <= page {
-		t.Skip("it takes minutes: give -keys=1000000")
-	}
+	const page = 400
+	pages := min(200, *manyKeys/100)
 	s := newSite(t, Config{})
 	for _, keys := range []int{page, *manyKeys} {
 		must(t, s.tree.Mkdir(fmt.Sprint("box/", keys), 0o755))

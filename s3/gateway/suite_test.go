@@ -20,7 +20,7 @@ import (
 )
 
 // TestSuiteOfVersitygw runs the library's own tests of S3. testdata/skipped says which it leaves out, and why.
-// scripts/test long runs it, in a network of its own.
+// scripts/test runs it, in a network of its own.
 func TestSuiteOfVersitygw(t *testing.T) {
 	text, err := os.ReadFile("testdata/skipped")
 	must(t, err)

@@ -56,12 +56,12 @@ func ownCost(tb testing.TB) cost {
 	return cost{cpu: time.Duration(u.Utime.Nano() + u.Stime.Nano()), peak: kib << 10}
 }
 
-// TestLeaderOfABenchmark runs a master with TLS, and answers each line of its input with its cost.
-func TestLeaderOfABenchmark(t *testing.T) {
+// BenchmarkLeaderProcess is the other process of the benchmarks of crowds. It runs a master with TLS, and answers each line of its input with its cost.
+func BenchmarkLeaderProcess(b *testing.B) {
 	if !*crowdLeader {
-		t.Skip("benchmarks start it in a process of its own")
+		b.Skip("benchmarks start it in a process of its own")
 	}
-	c := Start(t, Options{Masters: 1, Security: metaserver.SecurityRequired})
+	c := Start(b, Options{Masters: 1, Security: metaserver.SecurityRequired})
 	fmt.Println(c.masters[0].addr, c.masters[0].dir)
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		var m runtime.MemStats
@@ -70,7 +70,7 @@ func TestLeaderOfABenchmark(t *testing.T) {
 			runtime.GC() // empties the pools
 			runtime.ReadMemStats(&m)
 		}
-		used := ownCost(t)
+		used := ownCost(b)
 		fmt.Println(int64(used.cpu), m.HeapAlloc+m.StackInuse, used.peak)
 	}
 }
@@ -90,7 +90,7 @@ func startLeader(b *testing.B) *leaderProcess {
 			b.Fatal(err)
 		}
 	}
-	cmd := exec.Command(os.Args[0], "-test.run=^TestLeaderOfABenchmark$", "-crowd.leader")
+	cmd := exec.Command(os.Args[0], "-test.run=^$", "-test.bench=^BenchmarkLeaderProcess$", "-test.benchtime=1x", "-crowd.leader")
 	in, err := cmd.StdinPipe()
 	must(err)
 	out, err := cmd.StdoutPipe()

@@ -229,9 +229,6 @@ func TestAlertsOfFailingDisks(t *testing.T) {
 
 // The page, dfs top, the boards and the alerts show a drill while it runs, and its end.
 func TestDrillShowsEverywhere(t *testing.T) {
-	if !*full {
-		t.Skip("its drills take two minutes: scripts/test long runs it")
-	}
 	t.Parallel()
 	c, p := newWatchedCluster(t, options{})
 	m := c.mount(t, p.mount)
@@ -240,7 +237,11 @@ func TestDrillShowsEverywhere(t *testing.T) {
 	repeat(t, func() error { return writeSynced(m.dir+"/limited/busy", make([]byte, dfs.PageBytes)) })
 	load := c.browser(t, c.addrs[2])
 	p.fillsTheBoards(t)
-	for _, drill := range []struct{ kind, name, code string }{{"server", "chunk-2", "SERVER_DOWN"}, {"master", "master-1", "MASTER_DOWN"}} {
+	drills := []struct{ kind, name, code string }{{"server", "chunk-2", "SERVER_DOWN"}, {"master", "master-1", "MASTER_DOWN"}}
+	if !*full {
+		drills = drills[:1]
+	}
+	for _, drill := range drills {
 		c.allowed(t, "drill", drill.kind, drill.name, "--dry-run")
 		var wg sync.WaitGroup
 		t.Cleanup(wg.Wait)

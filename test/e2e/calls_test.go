@@ -151,7 +151,7 @@ func TestAppendedLinesOf32BitProgramsAreWhole(t *testing.T) {
 	must(t, os.WriteFile(program+".s", []byte(appender32), 0o644))
 	build := exec.Command(tool(t, "gcc", "gcc"), "-m32", "-nostdlib", "-static", "-o", program, program+".s")
 	if out, err := build.CombinedOutput(); err != nil || exec.Command(program).Run() != nil {
-		t.Skipf("this machine runs no programs for i386: %v %s", err, out)
+		t.Skipf("this machine lacks support for i386: %v %s", err, out)
 	}
 	a, b := onTwoMounts(t)
 	command(t, dir, "sh", "-c", `./append >>"$1"/log & ./append B >>"$2"/log; wait`, "sh", a, b)

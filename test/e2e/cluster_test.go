@@ -572,8 +572,10 @@ func folder(t *testing.T) string {
 // one in between.
 func freePorts(n int) ([]int, error) {
 	var ports []int
-	for port := 20000 + os.Getpid()%500*20; len(ports) < n; port += 2 {
-		if port > 32000 {
+	const first, count = 20000, 12000
+	for i := 0; len(ports) < n; i += 2 {
+		port := first + (os.Getpid()%500*20+i)%count
+		if i >= count {
 			return nil, errors.New("no free ports between 20000 and 32000")
 		}
 		used.Lock()
@@ -604,7 +606,8 @@ var used = struct {
 // eventually waits until a condition holds. Its last error says why it does not.
 func eventually(timeout time.Duration, what string, check func() error) error {
 	deadline := time.Now().Add(timeout)
-	for {
+	// Most checks start a program. A long wait must not take the processor from what it waits for.
+	for pause := 20 * time.Millisecond; ; pause = min(pause*5/4, 250*time.Millisecond) {
 		err := check()
 		if err == nil {
 			return nil
@@ -612,7 +615,7 @@ func eventually(timeout time.Duration, what string, check func() error) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("%s: not within %v: %w", what, timeout, err)
 		}
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(pause)
 	}
 }
 

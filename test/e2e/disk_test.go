@@ -30,7 +30,7 @@ func newThinDisk(t *testing.T) *thinDisk {
 	t.Helper()
 	for _, name := range []string{"mkfs.ext4", "losetup"} {
 		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("%s is not installed", name)
+			t.Skipf("this machine lacks %s", name)
 		}
 	}
 	d := &thinDisk{outer: filepath.Dir(smallDisk(t, "outer", 64<<20)), dir: filepath.Join(t.TempDir(), "thin")}

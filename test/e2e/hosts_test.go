@@ -94,7 +94,7 @@ func newHosts(t *testing.T) *hosts {
 	h.bridge, err = namespace()
 	must(t, err)
 	if err := runLine(inside(h.bridge, "ip", "link", "add", "br0", "type", "bridge")); err != nil {
-		t.Skipf("the kernel of this machine joins no namespaces by a bridge: %v", err)
+		t.Skipf("this machine lacks bridges between network namespaces: %v", err)
 	}
 	must(t, runLine(inside(h.bridge, "ip", "link", "set", "br0", "up")))
 	h.shell, err = newShell(inside(h.bridge, "sh"))

@@ -58,7 +58,7 @@ func kernelAtLeast(major, minor int) bool {
 
 func TestIdmappedMountSeesTheRightUser(t *testing.T) {
 	if !kernelAtLeast(6, 15) {
-		t.Skip("Linux 6.12 offers idmapped mounts to FUSE, and 6.15 shows their maps")
+		t.Skip("this machine lacks Linux 6.15, which shows the maps of idmapped mounts")
 	}
 	t.Parallel()
 	c := newCluster(t, options{masters: 1})

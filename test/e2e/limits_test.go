@@ -101,7 +101,7 @@ func TestShortNamesGiveWayToCallsThatProcDoesNotExplain(t *testing.T) {
 	build, try := exec.Command(tool(t, "gcc", "gcc"), "-m32", "-nostdlib", "-static", "-o", program, program+".s"), exec.Command(program)
 	try.Dir = t.TempDir()
 	if out, err := build.CombinedOutput(); err != nil || try.Run() != nil {
-		t.Skipf("this machine runs no programs for i386: %v %s", err, out)
+		t.Skipf("this machine lacks support for i386: %v %s", err, out)
 	}
 	h.run(0, "cd i386; "+program+"; test $(ls -A) = .trash")
 }

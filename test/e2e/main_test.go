@@ -4,8 +4,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"dfs/internal/enroll"
@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	full   = flag.Bool("full", false, "the full sizes of the issue instead of those for a small machine")
+	full   = flag.Bool("full", false, "the sizes of a large machine")
 	cached = flag.Bool("cached", false, "give each mount a disk cache, and no cache of bytes in memory")
 	small  = flag.Bool("small", false, "give each mount the smallest caches that its flags allow")
 	keep   = flag.Bool("keep", false, "keep the folders with logs and data")
@@ -52,26 +52,30 @@ func run(m *testing.M) (int, error) {
 	if err := os.Setenv(enroll.FolderVariable, certificates); err != nil {
 		return 0, err
 	}
-	if *bin != "" {
-		binaries = *bin
-		code := m.Run()
-		shared.stop()
-		return code, nil
+	if binaries = *bin; binaries == "" {
+		if binaries, err = os.MkdirTemp("", "dfs-e2e-bin-"); err != nil {
+			return 0, err
+		}
+		defer os.RemoveAll(binaries)
+		if err := buildPrograms(); err != nil {
+			return 0, err
+		}
 	}
-	dir, err := os.MkdirTemp("", "dfs-e2e-bin-")
+	races, err := collectRaces()
 	if err != nil {
 		return 0, err
 	}
-	defer os.RemoveAll(dir)
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", dir, "./cmd/...")
-	build.Dir = repository()
-	if out, err := build.CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("build: %w\n%s", err, out)
-	}
-	binaries = dir
 	code := m.Run()
 	shared.stop()
-	return code, nil
+	return code, races()
+}
+
+func buildPrograms() error {
+	line := []string{"go", "-C", repository(), "build", "-buildvcs=false", "-o", binaries}
+	if *racePrograms {
+		line = slices.Concat([]string{"env", "CGO_ENABLED=1"}, line, []string{"-race", "-tags", "pebblegozstd"})
+	}
+	return runLine(append(line, "./cmd/..."))
 }
 
 // repository is the root of this module.

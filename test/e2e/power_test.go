@@ -178,9 +178,6 @@ func cutPower(t *testing.T, first, end int) {
 
 // TestPowerCuts can fail: this shows it.
 func TestDisksThatLieAreFoundOut(t *testing.T) {
-	if !*full {
-		t.Skip("it tests TestPowerCuts, and not dfs: scripts/test long runs it")
-	}
 	p := newPowered(t)
 	for _, d := range p.disks {
 		d.Lie()

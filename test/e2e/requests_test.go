@@ -131,7 +131,7 @@ func TestTwoOverlaysFitAboveAMount(t *testing.T) {
 		mkdir(t, above)
 		err := unix.Mount("overlay", above, "overlay", unix.MS_RDONLY, "lowerdir="+lower+":"+empty)
 		if errors.Is(err, unix.ENODEV) {
-			t.Skip("this kernel has no overlays")
+			t.Skip("this machine lacks overlayfs")
 		}
 		must(t, err)
 		defer func() { must(t, unix.Unmount(above, unix.MNT_DETACH)) }()

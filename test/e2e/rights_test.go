@@ -18,15 +18,12 @@ import (
 
 var (
 	rightsSeed   = flag.Uint64("rights.seed", 1, "the first seed of TestUsersReadWhatTheModelAllows")
-	rightsSeeds  = flag.Uint64("rights.seeds", 0, "how many seeds it runs; 0: four with -full, else none")
+	rightsSeeds  = flag.Uint64("rights.seeds", 0, "how many seeds it runs; 0: four with -full, else one")
 	rightsRounds = flag.Int("rights.rounds", 0, "how often a seed makes each kind of step; 0: once, or five times with -full")
 )
 
 // TestUsersReadWhatTheModelAllows runs package rights on two mounts.
 func TestUsersReadWhatTheModelAllows(t *testing.T) {
-	if !*full && *rightsSeeds == 0 {
-		t.Skip("a seed takes a minute of processor time: scripts/test long runs it, and so does -rights.seeds")
-	}
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	seeds, rounds := uint64(1), 1

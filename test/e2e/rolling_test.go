@@ -83,30 +83,28 @@ func (c *cluster) renew(t *testing.T, p *process, programs string) {
 	must(t, c.waitHealthy(healthyTimeout))
 }
 
-// TestRollingRestartIsNoError stops and starts every daemon in turn, as an admin would, while programs work.
-func TestRollingRestartIsNoError(t *testing.T) {
-	c := newCluster(t, options{})
-	m := c.mount(t)
-	l := startWork(t, m.dir)
-	for _, p := range c.all() {
-		c.renew(t, p, binaries)
-		l.goesOn(t)
+// beginWithOld has new processes run the programs of -old, until the test calls upgrade. Without -old the older programs
+// are those of this version, so an upgrade is a rolling restart.
+func beginWithOld(t *testing.T) (older string, upgrade func()) {
+	this := binaries
+	if *old == "" {
+		t.Parallel()
+		return this, func() {}
 	}
-	l.finish(t)
+	binaries, upgrade = *old, func() { binaries = this }
+	t.Cleanup(upgrade)
+	return *old, upgrade
 }
 
 // TestUpgradeAndBackUnderLoad replaces the masters and chunk servers of an older version one by one, while a
 // mount of that version works. As long as one master is old, the other daemons can go back. When the format level is the same, all
 // of them can. A cluster without certificates then gets them. See scripts/upgrade-test.
 func TestUpgradeAndBackUnderLoad(t *testing.T) {
-	if *old == "" {
-		t.Skip("needs -old: run scripts/upgrade-test")
-	}
 	this := binaries
-	binaries = *old
-	c := newCluster(t, options{noToken: true}) // the older version may have no certificates
+	older, upgrade := beginWithOld(t)
+	c := newCluster(t, options{noToken: older != this}) // the older version may have no certificates
 	m := c.mount(t)
-	binaries = this // dfs itself, too
+	upgrade() // dfs itself, too
 	before, err := c.status(10 * time.Second)
 	must(t, err)
 	l := startWork(t, m.dir)
@@ -124,15 +122,15 @@ func TestUpgradeAndBackUnderLoad(t *testing.T) {
 	if s, err := c.status(10 * time.Second); err != nil || s.Level != before.Level {
 		t.Errorf("the level became %d while a master is old, was %d: %v", s.Level, before.Level, err)
 	}
-	step(c.masters[0], *old) // and back
-	step(c.chunks[0], *old)
+	step(c.masters[0], older) // and back
+	step(c.chunks[0], older)
 	for _, p := range c.all() {
-		if p.args[0] != filepath.Join(this, filepath.Base(p.args[0])) {
+		if older == this || p.args[0] != filepath.Join(this, filepath.Base(p.args[0])) {
 			step(p, this)
 		}
 	}
 	t.Log("all daemons run this version")
-	if before.Level >= meta.BaseLevel { // nothing new is in use, so the level must stay
+	if older != this && before.Level >= meta.BaseLevel { // nothing new is in use, so the level must stay
 		c.says(t, 0, "", "config", "set", "backup-keep=4") // an event of the log of security
 		for _, programs := range []string{*old, this} {
 			if s, err := c.status(10 * time.Second); err != nil || s.Level != before.Level {

@@ -194,8 +194,10 @@ func TestS3ShowsEverywhere(t *testing.T) {
 }
 
 func TestS3MemoryWithManyTransfers(t *testing.T) {
-	if !*full {
-		t.Skip("it writes 4 GiB: scripts/test long runs it")
+	t.Parallel()
+	transfers := 40 // of 16 MiB each: together more than the gateway may take
+	if *full {
+		transfers = 256
 	}
 	c := newCluster(t, options{masters: 1})
 	c.says(t, 0, "", "policy", "set", "--root", "/", "copies=1")
@@ -204,7 +206,7 @@ func TestS3MemoryWithManyTransfers(t *testing.T) {
 		method string
 		body   []byte
 	}{{http.MethodPut, bytes.Repeat([]byte("data"), 4<<20)}, {http.MethodGet, nil}} {
-		errs := make([]error, 256)
+		errs := make([]error, transfers)
 		var wg sync.WaitGroup
 		for i := range errs {
 			wg.Go(func() { _, errs[i] = client.Do(io.Discard, step.method, fmt.Sprint("box/", i), step.body) })

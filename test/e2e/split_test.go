@@ -12,11 +12,8 @@ import (
 // TestGroupsSplitBesideOlderPrograms upgrades only the masters and one chunk server of a cluster. Then its groups split
 // twice and move, while programs work on an older mount. See scripts/upgrade-test.
 func TestGroupsSplitBesideOlderPrograms(t *testing.T) {
-	if *old == "" {
-		t.Skip("needs -old: run scripts/upgrade-test")
-	}
 	this := binaries
-	binaries = *old
+	_, upgrade := beginWithOld(t)
 	c := newCluster(t, options{chunks: 5, noToken: true})
 	m := c.mount(t)
 	const files = 20
@@ -25,7 +22,7 @@ func TestGroupsSplitBesideOlderPrograms(t *testing.T) {
 		must(t, writeSynced(fmt.Sprint(short.dir, "/", i), fmt.Append(nil, "file ", i)))
 		must(t, short.remove())
 	}
-	binaries = this
+	upgrade()
 	l := startWork(t, m.dir)
 	for _, p := range c.all()[:len(c.masters)+1] {
 		c.renew(t, p, this)

@@ -109,7 +109,7 @@ func TestUsersCloneRemoveAndSumUpTrees(t *testing.T) {
 	c.do(t, "check")
 }
 
-var treeFiles = flag.Int("trees.files", 0, "files with which TestFiguresOfTrees measures; 0: it does not run")
+var treeFiles = flag.Int("trees.files", 200, "files with which TestFiguresOfTrees measures")
 
 // busy returns the processor time of all daemons and mounts, and of the commands that have ended.
 func (c *cluster) busy(t *testing.T, mounts ...*mount) (sum time.Duration) {
@@ -133,12 +133,10 @@ func (c *cluster) busy(t *testing.T, mounts ...*mount) (sum time.Duration) {
 
 // TestFiguresOfTrees is a benchmark: it logs times, and judges none. Each command has a new mount, so no cache helps it.
 func TestFiguresOfTrees(t *testing.T) {
-	if *treeFiles == 0 {
-		t.Skip("needs -trees.files")
-	}
+	t.Parallel()
 	c := newCluster(t, options{})
 	first := c.mount(t)
-	const part = 2000 // files that are written; clones of them make the rest of the tree
+	part := min(2000, *treeFiles/2) // files that are written; clones of them make the rest of the tree
 	var writers sync.WaitGroup
 	for i := range part / 100 {
 		dir := filepath.Join(first.dir, "tree", "0", fmt.Sprint(i))

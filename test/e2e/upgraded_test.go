@@ -88,15 +88,16 @@ var features = []feature{
 // TestNewFeaturesWorkOnReleasedData starts the cluster that e5a6093 has left. Ordinary use must leave its level.
 // Each later feature must work after those before it, and as the first one. See scripts/upgrade-test for -old.
 func TestNewFeaturesWorkOnReleasedData(t *testing.T) {
-	if !*full && *old == "" {
-		t.Skip("it takes minutes: scripts/test long and scripts/upgrade-test run it")
-	}
 	if *old == "" {
 		t.Parallel() // else it changes the folder of the programs
 	}
 	must(t, os.Chmod(binaries, 0o755))
 	release := filepath.Join(repository(), "test", "released", "testdata", "e5a6093")
-	for i, first := range features {
+	firsts := features
+	if !*full && *old == "" {
+		firsts = features[:1] // all others follow it
+	}
+	for i, first := range firsts {
 		t.Run(first.name, func(t *testing.T) {
 			c, _ := openReleased(t, filepath.Join(release, "data.tar.gz"))
 			must(t, os.Chmod(c.dir, 0o755))

@@ -50,7 +50,7 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Geteuid() != 0 {
-		t.Skip("the node plugin needs root and /dev/fuse")
+		t.Skip("this machine lacks root or /dev/fuse")
 	}
 	r := &rig{t: t, server: fakekube.Start(t), logger: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	r.cluster = cluster.Start(t, cluster.Options{Masters: 1, ChunkServers: 3, Security: metaserver.SecurityRequired})
