@@ -58,6 +58,26 @@ type suspect struct {
 	reporting bool      // the leader is deciding about it
 	until     time.Time // gets no new chunk before
 	failures  int       // since its last answer to an append
+	broken    int       // links that have broken since then
+}
+
+// brokenMost is how many links to a server break in a row before the client writes around it. One proves nothing: the
+// server may have been restarted.
+const brokenMost = 2
+
+// +checklocks:a.mu
+func (a *Appender) suspectedLocked(id dfs.NodeID, now time.Time) bool {
+	s := a.suspects[id]
+	return s != nil && (s.reporting || now.Before(s.until))
+}
+
+// cutOffLocked reports whether a server that was set aside fails again. The leader finds it up, so it stays in the map,
+// and a client that waited for it would wait for ever.
+//
+// +checklocks:a.mu
+func (a *Appender) cutOffLocked(id dfs.NodeID, now time.Time) bool {
+	p := a.paces[id]
+	return p != nil && p.times > 0 && a.suspectedLocked(id, now)
 }
 
 // Bounds of the pause after a server has failed that the leader finds to be up.
@@ -91,7 +111,7 @@ func (a *Appender) fitLocked(layout dfs.Layout, acting []dfs.NodeID, now time.Ti
 			continue
 		}
 		up++
-		if s := a.suspects[id]; s != nil && (s.reporting || now.Before(s.until)) {
+		if a.suspectedLocked(id, now) {
 			verdict = max(verdict, suspected)
 		}
 		if now.Before(a.full[id]) {
@@ -152,7 +172,7 @@ func (a *Appender) openLocked(l *layoutQueue) bool {
 
 // chooseLocked chooses a number for a new chunk, and its servers. If no group of the layout fits:
 //
-//  1. it leaves out full and slow servers, if the policy's minimum remains; repair adds their fragments later;
+//  1. it leaves out full, slow and unreachable servers, if the policy's minimum remains; repair adds their fragments later;
 //  2. it uses slow servers.
 //
 // index is the number's place in ids, -1 if there is none now.
@@ -168,14 +188,14 @@ func (a *Appender) chooseLocked(layout dfs.Layout, now time.Time) (index int, se
 		}
 	}
 	if index, servers = a.withoutLocked(layout, now, func(id dfs.NodeID) bool {
-		return now.Before(a.full[id]) || a.asideLocked(id, now)
+		return now.Before(a.full[id]) || a.asideLocked(id, now) || a.cutOffLocked(id, now)
 	}); index >= 0 {
 		return index, servers
 	}
 	if index, servers = a.bestLocked(layout, now, slow); index >= 0 {
 		return index, servers
 	}
-	return a.withoutLocked(layout, now, func(id dfs.NodeID) bool { return now.Before(a.full[id]) })
+	return a.withoutLocked(layout, now, func(id dfs.NodeID) bool { return now.Before(a.full[id]) || a.cutOffLocked(id, now) })
 }
 
 // bestLocked returns the number with the most servers, among those whose groups are no worse than
@@ -425,6 +445,9 @@ func (a *Appender) report(id dfs.NodeID, reason string) {
 		s.reporting = false
 		if up || err != nil {
 			s.until = time.Now().Add(cool(s.failures))
+		}
+		if up && s.broken >= brokenMost {
+			a.slowLocked(id, time.Now(), "the leader reaches it, and this client does not: "+reason)
 		}
 	}
 	a.mu.Unlock()

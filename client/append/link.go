@@ -253,6 +253,7 @@ func (a *Appender) linkFailed(l *link, lost []*outgoing, err error) {
 	} else if hit {
 		a.stats.ServerFails++
 		a.reportLocked(l.server, err.Error())
+		a.suspects[l.server].broken++
 	}
 	a.mu.Unlock()
 	a.kick.Wake()

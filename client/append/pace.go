@@ -75,6 +75,8 @@ func (a *Appender) retryLocked(c *chunk, now time.Time) (at time.Time) {
 			at = later(at, now.Add(fullRetry))
 		case a.asideLocked(id, now):
 			at = later(at, a.paces[id].aside)
+		case a.cutOffLocked(id, now):
+			at = later(at, now.Add(asideMin))
 		}
 	}
 	return at

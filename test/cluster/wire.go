@@ -19,6 +19,8 @@ type Wire struct {
 	name  string        // in the log
 	under rpc.Dialer    // nil: TCP
 	lag   time.Duration // most time that bytes take, to the other end and back; 0: none
+	// through stands between the wire and under, for faults of single paths; nil: nothing does.
+	through func(under rpc.Dialer) rpc.Dialer
 
 	mu     sync.Mutex
 	broken bool           // +checklocks:mu — connections end, and none is made
@@ -57,6 +59,9 @@ func (w *Wire) dial(ctx context.Context, addr string) (net.Conn, error) {
 		under = func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
+	}
+	if w.through != nil {
+		under = w.through(under)
 	}
 	c, err := under(ctx, addr)
 	if err != nil {
