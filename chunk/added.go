@@ -16,9 +16,17 @@ func (s *Store) TakeAdded() (added []dfs.ChunkID, whole bool) {
 
 // +checklocks:s.mu
 func (s *Store) noteAddedLocked(id dfs.ChunkID) {
+	s.highest = max(s.highest, id.Seq())
 	if len(s.added) < addedMax {
 		s.added = append(s.added, id)
 	}
+}
+
+// Highest returns the highest sequence number of the chunks that have had a file here since Open.
+func (s *Store) Highest() uint64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.highest
 }
 
 // Has reports whether a chunk has a file here. It does not touch the disk.

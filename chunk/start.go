@@ -93,6 +93,7 @@ func (s *Store) listed(v *volume, id dfs.ChunkID, position uint32) {
 		s.surplus[id] = append(s.surplus[id], &fragment{id: id, fragment: position, volume: v})
 		return
 	}
+	s.highest = max(s.highest, id.Seq())
 	s.shelf[id] = shelved{volume: v.index, fragment: uint8(position)}
 }
 

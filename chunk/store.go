@@ -72,6 +72,7 @@ type Store struct {
 	shelveAt  int                         // the size of fragments at which the next ones go to the shelf
 	surplus   map[dfs.ChunkID][]*fragment // more files of the same chunks, which are not served
 	added     []dfs.ChunkID               // see TakeAdded
+	highest   uint64                      // see Highest
 	closed    bool
 }
 

@@ -187,11 +187,11 @@ func (s *Server) startGossip() error {
 	if s.cfg.GossipTransport == nil {
 		return nil
 	}
-	total, free := s.store.Usage()
+	f := s.figures()
 	node, err := gossip.Start(gossip.Config{
 		Self: gossip.Member{
 			ID: s.store.Node(), Cluster: s.store.Cluster(), Name: s.cfg.Name, Role: gossip.RoleChunk, Addr: s.Addr(),
-			Version: s.cfg.Version, Zone: s.cfg.Zone, Host: s.cfg.Host, Total: total, Free: free, Kept: s.store.Reserved(), Sized: s.cfg.Weight == 0,
+			Version: s.cfg.Version, Zone: s.cfg.Zone, Host: s.cfg.Host, Total: f.Total, Free: f.Free, Kept: f.Kept, Trouble: f.Trouble, Sized: s.cfg.Weight == 0,
 		},
 		Transport: s.cfg.GossipTransport, Logger: s.logger, Secrecy: s.secrecy(),
 	})
@@ -243,10 +243,11 @@ func (s *Server) figures() gossip.Figures {
 	f := gossip.Figures{Sync: c.Sync}
 	f.Total, f.Free = s.store.Usage()
 	f.Kept = s.store.Reserved()
-	if len(c.Hung) > 0 {
+	after := s.store.Condition() // a disk that has just failed has no free space, and must not seem full
+	if len(c.Hung)+len(after.Hung) > 0 {
 		f.Trouble |= gossip.DiskHung
 	}
-	if len(c.Unreadable) > 0 {
+	if len(c.Unreadable)+len(after.Unreadable) > 0 {
 		f.Trouble |= gossip.DiskUnreadable
 	}
 	if c.Dead >= deadAfter {

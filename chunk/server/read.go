@@ -175,7 +175,8 @@ func (s *Server) Ping(ctx context.Context, req *chunkpb.PingRequest) (*chunkpb.P
 	}
 	f := s.figures()
 	trouble := uint32(f.Trouble)
-	return &chunkpb.PingReply{Server: uint64(s.store.Node()), TotalBytes: f.Total, FreeBytes: f.Free, Version: s.cfg.Version, Files: s.secretFor(ctx), Trouble: &trouble}, nil
+	out := &chunkpb.PingReply{Server: uint64(s.store.Node()), TotalBytes: f.Total, FreeBytes: f.Free, Version: s.cfg.Version, Files: s.secretFor(ctx), Trouble: &trouble}
+	return s.testify(ctx, req, out), nil
 }
 
 // Disks lists the data folders.

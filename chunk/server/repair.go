@@ -428,6 +428,9 @@ func (s *Server) inspect(ctx context.Context, f *metapb.Fragment, pace func(byte
 func (s *Server) dropSurplus(ctx context.Context) {
 	for list := s.store.Surplus(); len(list) > 0; list = s.store.Surplus() {
 		for _, id := range list {
+			if s.marks.DeletionsStopped() {
+				break
+			}
 			err := s.store.DropSurplus(id, s.paceRead(ctx, id))
 			switch {
 			case ctx.Err() != nil:

@@ -21,6 +21,7 @@ import (
 	"dfs/internal/admin"
 	"dfs/internal/daemon"
 	"dfs/internal/disk"
+	"dfs/internal/mark"
 	"dfs/internal/wait"
 	"dfs/proto/chunkpb"
 	"dfs/rpc"
@@ -73,6 +74,8 @@ type Config struct {
 	ReportInterval time.Duration // between reports of chunks; 0: 10 s
 	FilesMax       int           // see chunk.Config
 	HopTimeout     time.Duration // for a reply of the next server of a chain; 0: 3 s
+
+	Now func() time.Time // the wall clock; nil: the machine's
 }
 
 // Server is a running chunk server.
@@ -101,6 +104,7 @@ type Server struct {
 	scrubPace  throttle
 	busy       busy
 	backups    backups
+	marks      *mark.Keeper
 	joined     atomic.Bool
 	away       atomic.Pointer[time.Time] // end of a drill in which the server refuses all requests, see Leave; nil: none
 	gossipKey  atomic.Pointer[gossipKey] // nil: the masters have sent none
@@ -131,6 +135,9 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Now == nil {
+		cfg.Now = time.Now
 	}
 	cfg.ReportInterval = cmp.Or(cfg.ReportInterval, reportInterval)
 	cfg.HopTimeout = cmp.Or(cfg.HopTimeout, defaultHopTime)
@@ -171,6 +178,7 @@ func (s *Server) start(ctx context.Context) error {
 	if err := s.openStore(); err != nil {
 		return fail(err)
 	}
+	s.marks = mark.Open(s.disk(), s.store.Dirs)
 	s.pool = rpc.NewPool(s.store.Cluster(), s.cfg.Dialer)
 	s.pool.Identify(s.store.Node())
 	s.callers = rpc.NewCallers(s.pool)
@@ -208,6 +216,7 @@ func (s *Server) start(ctx context.Context) error {
 			s.Fail(fmt.Errorf("serve %s: %w", s.Addr(), err))
 		}
 	})
+	s.wg.Go(func() { s.marks.Run(loops) })
 	s.wg.Go(func() { s.member(loops) })
 	total, free := s.store.Usage()
 	s.logger.Info("chunk server runs", "name", s.cfg.Name, "server", s.store.Node(), "addr", s.Addr(),
