@@ -2,6 +2,9 @@ package meta
 
 import "dfs"
 
+// ClockStepsSetting has the jumps of the cluster's time: see guard.Steps. Only the leader sets it.
+const ClockStepsSetting = "clock-steps"
+
 // SetConfig changes a setting of the whole cluster. The daemons learn it with the cluster map. The leader checks
 // names and values, because a later version may know other ones.
 type SetConfig struct {

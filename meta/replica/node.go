@@ -115,7 +115,7 @@ type Node struct {
 	raft      *raft.RawNode    // of the goroutine run
 	storage   *storage         // of the goroutine run
 	heard     map[uint64]int64 // of the goroutine run: the time, by Config.Clock, of each member's last message
-	stamped   dfs.Time         // of the goroutine run: the latest time that this leader has given a command
+	stamped   stamp            // of the goroutine run
 	quiet     bool             // of the goroutine run: only proposals and acknowledgements have come since the last Ready
 	proposals chan *proposal
 	received  chan *raftpb.Message

@@ -178,16 +178,7 @@ func (n *Node) proposeBatch(batch []*proposal, commands []meta.Command) error {
 	if s := n.Status(); !s.Leading {
 		return &NotLeaderError{Leader: s.Leader}
 	}
-	// In the order of the log, no command is earlier than the one before it, whatever the clocks of this leader and
-	// the last one say. So no ctime goes back. Changes made under a lease come later than they were made, and the
-	// client with the lease keeps their order.
-	n.stamped = later(n.stamped, n.storage.position.Load().Time)
-	for i := range commands {
-		n.stamped = later(n.stamped, commands[i].Time)
-		if !commands[i].Dated {
-			commands[i].Time = n.stamped
-		}
-	}
+	n.stamped.date(n.Status().Term, n.storage.position.Load().Time, commands)
 	id := rand.Uint64()
 	data, err := encodeBatch(id, commands)
 	if err != nil {
