@@ -66,7 +66,7 @@ func (t *trashes) takes(ctx context.Context, fs *FS, folder dfs.Ino) metapb.Tras
 func (t *trashes) noteRemoval(at nameIn, attr *dfs.Attr, now int64) (old bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	old = attr == nil || min(attr.Btime.Sec, attr.Mtime.Sec) <= now-dfs.TrashAge+trashSlack
+	old = attr == nil || min(attr.Btime.Sec, attr.Mtime.Sec) <= now-dfs.TrashAge+trashSlack || attr.Btime.Sec >= now+dfs.TrashAge-trashSlack
 	for _, name := range [...]string{at.name, at.name + "~"} {
 		old = old || t.replaced[nameIn{at.parent, name}] >= attr.Btime.Sec-trashSlack
 	}

@@ -56,6 +56,15 @@ func (tx *tx) grant(t *tally, inodes, chunks uint64) (Reply, error) {
 	return rep, tx.t.Set(key0(kindCounters), c.encode(nil))
 }
 
+// NextChunk returns the lowest sequence number of a chunk that no session was given.
+func (v View) NextChunk() (uint64, error) {
+	c, err := v.counters()
+	if err != nil {
+		return 0, err
+	}
+	return c.nextChunk, nil
+}
+
 // HasFirstInodesOnly reports whether a session has got no inode numbers since it was opened.
 func (s *Session) HasFirstInodesOnly() bool {
 	return len(s.Inodes) == 1 && s.Inodes[0].Len() == inodesFirst

@@ -145,6 +145,9 @@ const replacedWithin = 2
 // restores keep, and as the file that it has replaced. Editors give that one the name with a tilde.
 func (tx *tx) oldEnough(in *inode, folder dfs.Ino, name string) (old bool, err error) {
 	now := tx.c.Time.Sec
+	if tx.memo.level >= TrustLevel && in.Btime.Sec-now >= dfs.TrashAge { // a clock was wrong, so its age is not known
+		return true, nil
+	}
 	if old = now-in.Btime.Sec >= dfs.TrashAge; old || tx.memo.level < 9 || in.IsDir() || in.Size == 0 {
 		return old, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"dfs/object"
 	"dfs/proto/metapb"
@@ -80,6 +81,20 @@ func (s *Store) Buckets(ctx context.Context) (all []*metapb.Bucket, err error) {
 		return err
 	})
 	return all, err
+}
+
+// IdleBefore returns the second before which an upload must have changed last to have been idle for a time. The leader
+// decides, because this machine's clock may be wrong. While deletions have stopped, no upload is that old.
+func (s *Store) IdleBefore(ctx context.Context, idle time.Duration) (before int64, err error) {
+	before = time.Now().Add(-idle).Unix() // for a leader of an older version
+	err = s.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, _ uint64) error {
+		r, err := c.Buckets(ctx, &metapb.RegistryPage{From: 1<<64 - 1, IdleNanos: int64(idle)})
+		if err == nil && r.IdleBefore != nil {
+			before = *r.IdleBefore
+		}
+		return err
+	})
+	return before, err
 }
 
 // Buckets is Store.Buckets for a caller without a session.

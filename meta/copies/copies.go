@@ -189,9 +189,10 @@ func (c *Copier) copyOnce(ctx context.Context) (taken bool, err error) {
 	if copiesAreCurrent(ctx, c.g.Pool(), c.g.Map(), c.g.Node().Position()) {
 		return true, nil
 	}
+	keepOld := !c.g.Guard().Allows() // copies of doubtful metadata must not push the sound ones out
 	r, err := errand.Run(ctx, c.g, func(ctx context.Context, follower metapb.ErrandClient, index uint64) (*metapb.CopyRowsReply, error) {
-		return follower.CopyRows(ctx, &metapb.CopyRowsRequest{Index: index})
-	}, func() (*metapb.CopyRowsReply, error) { return c.maker.copyRows(ctx) })
+		return follower.CopyRows(ctx, &metapb.CopyRowsRequest{Index: index, KeepOld: keepOld})
+	}, func() (*metapb.CopyRowsReply, error) { return c.maker.copyRows(ctx, keepOld) })
 	if err == nil && r.Lacking != "" {
 		return true, errors.New(r.Lacking)
 	}

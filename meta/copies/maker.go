@@ -41,7 +41,7 @@ func (m *Maker) CopyRows(ctx context.Context, req *metapb.CopyRowsRequest) (*met
 	if err := errand.Accept(ctx, m.g, req.Index); err != nil {
 		return nil, err
 	}
-	r, err := m.copyRows(ctx)
+	r, err := m.copyRows(ctx, req.KeepOld)
 	if err != nil && ctx.Err() == nil {
 		m.cfg.Logger.Warn("cannot copy the metadata to chunk servers: another master tries", "err", err)
 	}
@@ -49,7 +49,7 @@ func (m *Maker) CopyRows(ctx context.Context, req *metapb.CopyRowsRequest) (*met
 }
 
 // copyRows fails only if no server has taken the copy. Another master would have to send all its files.
-func (m *Maker) copyRows(ctx context.Context) (_ *metapb.CopyRowsReply, err error) {
+func (m *Maker) copyRows(ctx context.Context, keepOld bool) (_ *metapb.CopyRowsReply, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	large, err := m.isLarge()
@@ -57,6 +57,9 @@ func (m *Maker) copyRows(ctx context.Context) (_ *metapb.CopyRowsReply, err erro
 		return nil, err
 	}
 	c := &copying{g: m.g, cfg: m.cfg, tables: &m.tables, dir: replica.ScratchDir(m.cfg.Dir, "copy")}
+	if c.keep = uint32(m.g.Map().Setting("backup-keep", backupKeep)); keepOld {
+		c.keep = uint32(dfs.FindSetting("backup-keep").Max)
+	}
 	if err := errors.Join(disk.RemoveAll(m.cfg.FS, c.dir), m.cfg.FS.MkdirAll(c.dir)); err != nil {
 		return nil, err
 	}
@@ -107,6 +110,7 @@ type copying struct {
 	dir    string // for both forms
 	whole  func() (backup.Head, error)
 	files  func() (*fileCopy, error)
+	keep   uint32 // copies that each server keeps
 	index  uint64 // in the log
 	sent   int    // bytes, to all servers
 }
@@ -138,7 +142,7 @@ func (c *copying) begin(p *progress, head backup.Head, send func(*chunkpb.PutBac
 		p.made()
 		c.sent += len(b)
 		return send(&chunkpb.PutBackupPart{Data: b, Crc: dfs.CRC(b)})
-	}}, send(&chunkpb.PutBackupPart{Info: info, Keep: uint32(m.Setting("backup-keep", backupKeep))})
+	}}, send(&chunkpb.PutBackupPart{Info: info, Keep: c.keep})
 }
 
 // progress has a context that ends when a transfer stalls. A transfer that goes on has no bound.

@@ -10,6 +10,9 @@ import (
 	"dfs"
 )
 
+// StepMin is the smallest jump of the time that counts as a Step. A restart takes less.
+const StepMin = 15 * time.Minute
+
 // slack is how far a date may lie outside the period in which it was given. Mounts learn of a step only with a heartbeat.
 const slack = 2 * Tolerance
 

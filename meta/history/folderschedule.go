@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/guard"
 )
 
 // schedulesPage is how many schedules the leader reads at once. The snapshots of such a page share one flush.
@@ -34,7 +35,7 @@ func (f *folderSchedules) run() {
 			k.term.Log("cannot create the scheduled snapshot of a folder", f.createDue(due, now))
 			if time.Since(thinned) >= thinEvery {
 				thinned = time.Now()
-				k.term.Log("cannot remove an old snapshot of a folder", f.thinNext(now))
+				k.term.Log("cannot remove an old snapshot of a folder", f.thinNext())
 			}
 		}
 		looked = now
@@ -105,11 +106,11 @@ func (f *folderSchedules) create(list []meta.AreaSchedule, now time.Time) error 
 			err = cmp.Or(err, fmt.Errorf("%q: %w", ops[i].Path, r.Errno))
 		}
 	}
-	return errors.Join(err, f.thin(list, now))
+	return errors.Join(err, f.thin(list))
 }
 
 // thinNext thins the next page of all areas, so that the snapshots of idle ones expire too.
-func (f *folderSchedules) thinNext(now time.Time) error {
+func (f *folderSchedules) thinNext() error {
 	var page []meta.AreaSchedule
 	err := f.k.node.Frozen(func(v meta.View) (err error) {
 		page, err = v.Schedules(f.thinned, schedulesPage/4)
@@ -118,12 +119,12 @@ func (f *folderSchedules) thinNext(now time.Time) error {
 	if f.thinned = 0; len(page) == schedulesPage/4 {
 		f.thinned = page[len(page)-1].Area
 	}
-	return cmp.Or(err, f.thin(page, now))
+	return cmp.Or(err, f.thin(page))
 }
 
 // thin removes the snapshots that some schedules do not keep, and the ended schedules that are left without any.
-func (f *folderSchedules) thin(list []meta.AreaSchedule, now time.Time) error {
-	k := f.k
+func (f *folderSchedules) thin(list []meta.AreaSchedule) error {
+	k, now := f.k, f.k.group.Guard().Calendar()
 	if k.restoring.Load() > 0 || k.cfg.Chunks.State().Bytes > 0 {
 		return nil
 	}
@@ -149,7 +150,7 @@ func (f *folderSchedules) thin(list []meta.AreaSchedule, now time.Time) error {
 		return err
 	})
 	for batch := range slices.Chunk(ops, snapshotBatch) {
-		if err == nil {
+		if err == nil && k.group.Guard().Allows() {
 			_, err = k.term.KeepAll(batch)
 			k.sweep.Wake()
 		}
@@ -159,7 +160,7 @@ func (f *folderSchedules) thin(list []meta.AreaSchedule, now time.Time) error {
 
 // expiredOf returns the snapshots of an area that its schedule does not keep. After the end of a schedule, its newest
 // snapshot ages too.
-func expiredOf(s *meta.AreaSchedule, list []meta.Snapshot, now time.Time) (numbers []uint64) {
+func expiredOf(s *meta.AreaSchedule, list []meta.Snapshot, now guard.Calendar) (numbers []uint64) {
 	list = slices.DeleteFunc(list, func(x meta.Snapshot) bool { return !x.Scheduled() })
 	if !s.Own {
 		list = append(list, meta.Snapshot{Area: s.Area, Time: s.Ended})

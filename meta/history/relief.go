@@ -45,7 +45,8 @@ type comingSpace struct {
 func (r *relief) run() {
 	k := r.k
 	for k.room.kick.Wait(k.ctx, yieldEvery) {
-		if k.term.Rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 {
+		if !k.group.Guard().Allows() {
+			k.room.useless.Store(true)
 			continue
 		}
 		if k.SpaceIsShort() {
@@ -64,14 +65,16 @@ func (r *relief) run() {
 
 // shortening returns the rules of a plan.
 func (r *relief) shortening() meta.Shortening {
-	now := r.k.term.Now()
+	calendar := r.k.group.Guard().Calendar()
+	now := calendar.Now
 	for area := range r.taken {
 		if r.taken[area] *= meta.Faded(now.Sub(r.takenAt)); r.taken[area] < dfs.PageBytes {
 			delete(r.taken, area)
 		}
 	}
 	r.takenAt = now
-	return meta.Shortening{Now: now, Floor: time.Duration(r.k.group.Map().Setting("snapshot-floor", 0)), Taken: r.taken}
+	floor := calendar.Before(time.Duration(r.k.group.Map().Setting("snapshot-floor", 0)))
+	return meta.Shortening{Now: now, Floor: now.Sub(floor), Taken: r.taken}
 }
 
 // noteComing returns the bytes that the servers will free without a plan. The disks show them some time after the index.
@@ -217,7 +220,15 @@ func (r *relief) hurryFor(cuts []meta.Cut) error {
 	for _, c := range cuts {
 		r.taken[c.Area] += float64(c.Bytes)
 	}
-	return cmp.Or(k.carryOut(k.ctx, cuts), k.hurry())
+	return cmp.Or(k.expire(cuts), k.hurry())
+}
+
+// expire is carryOut for cuts that no admin has ordered.
+func (k *Keeper) expire(cuts []meta.Cut) error {
+	if !k.group.Guard().Allows() {
+		return errGuarded
+	}
+	return k.carryOut(k.ctx, cuts)
 }
 
 // carryOut takes snapshots and trash as a plan says. It leaves a snapshot that an admin has held since.
@@ -302,7 +313,7 @@ func (r *relief) keepLimits() error {
 		return err
 	}
 	defer k.room.trash.forget()
-	return cmp.Or(k.carryOut(k.ctx, cuts), k.sweepAll())
+	return cmp.Or(k.expire(cuts), k.sweepAll())
 }
 
 // overLimit lists the areas that are above their limits.

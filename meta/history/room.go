@@ -67,7 +67,7 @@ func (k *Keeper) MakeRoom(context.Context, *metapb.MakeRoomRequest) (*metapb.Mak
 		left, err = v.HasHistory()
 		return err
 	})
-	if left && k.cfg.Chunks.ShortOfSpace() {
+	if k.cfg.Chunks.ShortOfSpace() {
 		k.room.asked.Store(time.Now().UnixNano())
 		k.room.kick.Wake()
 	}

@@ -9,6 +9,7 @@ import (
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/guard"
 )
 
 // Times of the schedule.
@@ -50,7 +51,7 @@ func (s schedule) name(now time.Time) string {
 // expired returns the oldest of the scheduled snapshots that may go; 0 when all stay. The newest of each hour or day stands
 // for it. A snapshot ages from the time of the next one, because it shows the files as they were until then. So after
 // idle months the first change does not take the last good state away.
-func (s schedule) expired(list []meta.Snapshot, now time.Time) uint64 {
+func (s schedule) expired(list []meta.Snapshot, now guard.Calendar) uint64 {
 	// A schedule that keeps more than there can be loses old snapshots, so that it never stops.
 	most := meta.SnapshotsMax
 	if len(list) > 0 && list[0].Area != 0 {
@@ -64,13 +65,13 @@ func (s schedule) expired(list []meta.Snapshot, now time.Time) uint64 {
 	return 0
 }
 
-func (s schedule) firstExpired(list []meta.Snapshot, now time.Time) uint64 {
+func (s schedule) firstExpired(list []meta.Snapshot, now guard.Calendar) uint64 {
 	for i := 0; i+1 < len(list); i++ {
 		this, next := list[i].Time.Time(), list[i+1].Time.Time()
 		last := func(span time.Duration) bool { // the snapshot at the full hour ends that hour
 			return !this.Add(-time.Minute).Truncate(span).Equal(next.Add(-time.Minute).Truncate(span))
 		}
-		if age := now.Sub(next); !list[i].Held && age > s.all && (age > s.hourly || !last(time.Hour)) && (age > s.daily || !last(24*time.Hour)) {
+		if age := now.Age(next); !list[i].Held && age > s.all && (age > s.hourly || !last(time.Hour)) && (age > s.daily || !last(24*time.Hour)) {
 			return list[i].Number
 		}
 	}
@@ -99,7 +100,7 @@ func (k *Keeper) followSchedule() {
 		looked = now
 		if k.term.Rules()&dfs.RuleSnapshots != 0 && (time.Since(thinned) >= thinEvery || s.every > 0 && time.Since(thinned) >= s.every/2) {
 			thinned = time.Now()
-			k.term.Log("cannot remove an old snapshot", k.thin(s, now))
+			k.term.Log("cannot remove an old snapshot", k.thin(s))
 		}
 	}
 }
@@ -127,12 +128,12 @@ func (k *Keeper) createScheduled(name string) error {
 }
 
 // thin removes one snapshot that the schedule does not keep. A repair goes first.
-func (k *Keeper) thin(s schedule, now time.Time) error {
-	if k.restoring.Load() > 0 || k.cfg.Chunks.State().Bytes > 0 {
+func (k *Keeper) thin(s schedule) error {
+	if !k.group.Guard().Allows() || k.restoring.Load() > 0 || k.cfg.Chunks.State().Bytes > 0 {
 		return nil
 	}
 	list, err := k.scheduled()
-	if number := s.expired(list, now); err == nil && number != 0 {
+	if number := s.expired(list, k.group.Guard().Calendar()); err == nil && number != 0 {
 		err = k.carryOut(k.ctx, []meta.Cut{{Snapshot: &meta.Snapshot{Number: number}}})
 	}
 	return err

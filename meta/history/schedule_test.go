@@ -7,11 +7,12 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/guard"
 )
 
 // thinned removes all that a schedule does not keep.
 func thinned(s schedule, list []meta.Snapshot, now time.Time) []meta.Snapshot {
-	for number := s.expired(list, now); number != 0; number = s.expired(list, now) {
+	for number := s.expired(list, guard.Calendar{Now: now}); number != 0; number = s.expired(list, guard.Calendar{Now: now}) {
 		list = slices.DeleteFunc(list, func(x meta.Snapshot) bool { return x.Number == number })
 	}
 	return list
@@ -51,7 +52,7 @@ func TestScheduleThatKeepsTooManyGoesOn(t *testing.T) {
 		now := begin.Add(time.Duration(i) * time.Minute)
 		list = append(list, meta.Snapshot{Number: i + 1, Time: dfs.TimeOf(now)})
 		if i >= meta.SnapshotsMax-100 {
-			gone := s.expired(list, now)
+			gone := s.expired(list, guard.Calendar{Now: now})
 			list = slices.DeleteFunc(list, func(x meta.Snapshot) bool { return x.Number == gone })
 		}
 	}

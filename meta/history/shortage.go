@@ -21,6 +21,7 @@ const (
 type freeSpace struct {
 	servers []gossip.Member
 	width   int // servers that the widest policy needs
+	away    int // servers that are down. Their return would bring space back, so they count as having some
 }
 
 func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap) (f freeSpace) {
@@ -33,6 +34,12 @@ func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap) (f freeSpace) {
 		}
 	}
 	if slices.ContainsFunc(f.servers, repair.NearlyFull) {
+		for _, s := range m.Servers {
+			if s.State == dfs.ServerUp || s.State == dfs.ServerDown && !s.Leaving {
+				f.away++
+			}
+		}
+		f.away -= len(f.servers)
 		for pg := range m.Home {
 			f.width = max(f.width, pg.Layout().Width())
 		}
@@ -50,7 +57,8 @@ func (f freeSpace) tooFew(full func(gossip.Member) bool) bool {
 			n++
 		}
 	}
-	return n > 0 && (len(f.servers)-n < f.width || 2*n > len(f.servers))
+	all := len(f.servers) + f.away
+	return n > 0 && (all-n < f.width || 2*n > all)
 }
 
 // spaceGoal is the meta.Goal of a shortage on chunk servers. It counts only the bytes that reclaim would take off the disks.

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
-	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/group"
@@ -23,21 +22,6 @@ const (
 	trashEvery = 5 * time.Second // between looks for entries that are due
 	trashPage  = 256             // entries in one command
 )
-
-// nextTrash lists a page of the entries that are due next, as long as wanted holds.
-func (k *Keeper) nextTrash(wanted func(meta.Trashed) bool) (page []dfs.Ino, err error) {
-	err = k.node.LocalRead(func(v meta.View) error {
-		page = nil
-		return v.EachTrashed(func(t meta.Trashed) bool {
-			if !wanted(t) {
-				return false
-			}
-			page = append(page, t.Ino)
-			return len(page) < trashPage
-		})
-	})
-	return page, err
-}
 
 // freeTrash makes entries of the trash orphans, which stay as long as a program has them open.
 func (k *Keeper) freeTrash(ctx context.Context, inodes []dfs.Ino) error {
@@ -85,21 +69,6 @@ func (k *Keeper) EmptyTrash(ctx context.Context, area dfs.Ino) error {
 		}, false)
 		return err
 	})
-}
-
-// expireTrash frees the entries that are due.
-func (k *Keeper) expireTrash() {
-	for wait.For(k.ctx, trashEvery) {
-		for more := k.term.Rules()&dfs.RuleTrash != 0; more; {
-			now := k.group.Now().Sec
-			page, err := k.nextTrash(func(t meta.Trashed) bool { return t.Due < now })
-			if err == nil {
-				err = k.freeTrash(k.ctx, page)
-			}
-			k.term.Log("cannot free old trash", err)
-			more = err == nil && len(page) == trashPage
-		}
-	}
 }
 
 // SetTrash sets the rule of a folder.

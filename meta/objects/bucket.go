@@ -2,7 +2,9 @@ package objects
 
 import (
 	"context"
+	"math"
 	"path"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -108,7 +110,10 @@ func (s *Service) Buckets(ctx context.Context, req *metapb.RegistryPage) (*metap
 	if err != nil {
 		return nil, err
 	}
-	out := &metapb.BucketsReply{}
+	out := &metapb.BucketsReply{IdleBefore: new(int64(math.MinInt64))}
+	if g := l.group.Guard(); g.Allows() {
+		*out.IdleBefore = g.Calendar().Before(time.Duration(req.IdleNanos)).Unix()
+	}
 	return out, l.group.ReadLong(ctx, func(v meta.View) (err error) {
 		out.Next, err = eachOnPage(v, meta.BucketTable, req.From, func(e meta.Entry) error {
 			b := &metapb.Bucket{}

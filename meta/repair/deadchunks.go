@@ -31,12 +31,13 @@ func (kp *Keeper) dropWait() time.Duration {
 // urgent reports whether writers need the space of dead bytes.
 func (kp *Keeper) urgent() bool { return kp.cfg.Hurries() || kp.cfg.SpaceIsShort() }
 
-// keepsDead reports whether dead bytes stay for a backup file. They go when space is short, or snapshots would have to.
+// keepsDead reports whether dead bytes stay, for the guard or for a backup file. Those of a backup file go when space is
+// short, or snapshots would have to.
 func (kp *Keeper) keepsDead() bool {
-	if kp.group.LookAtMap() != nil { // a new setting counts at once
+	if !kp.group.Guard().Allows() || kp.group.LookAtMap() != nil { // a new setting counts at once
 		return true
 	}
-	if kp.group.Map().Setting("keep-dead-until", 0) <= kp.cfg.Now().Unix() {
+	if kp.group.Guard().Passed(kp.group.Map().Setting("keep-dead-until", 0)) {
 		return false
 	}
 	if !kp.cfg.SpaceIsShort() {

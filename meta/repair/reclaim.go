@@ -352,7 +352,7 @@ func (g *gatherable) add(d *dying, r meta.ExtentRow) {
 
 // orderHoles has servers punch holes in place of the records that were dead at a time. A move may have left them.
 func (kp *Keeper) orderHoles(list []*dying, dead time.Time) {
-	if len(list) == 0 || !kp.awaitCopy(dead) {
+	if len(list) == 0 || !kp.awaitCopy(dead) || !kp.group.Guard().Allows() {
 		return
 	}
 	r := &kp.reclaims
@@ -472,6 +472,17 @@ func (r *reclaims) next(m *dfs.ClusterMap, server dfs.NodeID) []*metapb.RepairsR
 	return out
 }
 
+// cancel forgets all orders, because they may come from metadata that is in doubt. It returns their chunks.
+func (r *reclaims) cancel() (chunks []uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id := range r.orders {
+		chunks = append(chunks, uint64(id))
+	}
+	r.orders = nil
+	return chunks
+}
+
 // ordered reports whether holes are being punched in a chunk.
 func (r *reclaims) ordered(id dfs.ChunkID) bool {
 	r.mu.Lock()
@@ -519,8 +530,10 @@ func (r *reclaims) count() int {
 	return len(r.orders)
 }
 
-// NearlyFull reports whether a server has little free space.
-func NearlyFull(m gossip.Member) bool { return m.Free < m.Total/reclaimShort }
+// NearlyFull reports whether a server has little free space. A broken disk reports none, but no deletion would mend that.
+func NearlyFull(m gossip.Member) bool {
+	return m.Free < m.Total/reclaimShort && m.Trouble&(gossip.DiskHung|gossip.DiskUnreadable) == 0
+}
 
 // ShortServers lists the chunk servers with little free space.
 func ShortServers(g *gossip.Node) (short []gossip.Member) {

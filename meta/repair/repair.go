@@ -187,7 +187,11 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 			return err
 		}
 		kp.reclaims.made(m, server, req.Reclaimed)
-		out.Reclaims = kp.reclaims.next(m, server)
+		if kp.group.Guard().Allows() {
+			out.Reclaims = kp.reclaims.next(m, server)
+		} else {
+			kp.chunks.rewritten(kp.reclaims.cancel()) // so that a later scan finds their dead bytes again
+		}
 		for _, id := range wanted {
 			c, ok, err := v.Chunk(id)
 			if err != nil {

@@ -75,6 +75,9 @@ func (kp *Keeper) deletable(ctx context.Context, server dfs.NodeID, chunks []dfs
 		if err != nil {
 			return nil, err
 		}
+		if !kp.group.Guard().Allows() {
+			return nil, nil
+		}
 		kp.rowsRead.Add(uint64(len(page)))
 		for _, id := range found {
 			free = append(free, uint64(id))

@@ -42,5 +42,5 @@ func (s *Server) keepsUnknown() bool {
 	if err := s.group.LookAtMap(); err != nil { // a new setting counts at once
 		return true
 	}
-	return s.mapNow().Setting("keep-unknown-until", 0) > s.cfg.Now().Unix()
+	return !s.group.Guard().Passed(s.mapNow().Setting("keep-unknown-until", 0))
 }

@@ -138,7 +138,7 @@ func (m *mutation) decode(ctx context.Context) error {
 			}
 		}
 		m.commands[i] = meta.Command{Session: m.session, Seq: x.Seq, Acked: m.req.Acked, Time: now, Cred: rpc.CredFromProto(x.Cred), Op: op}
-		if t := rpc.TimeFromProto(x.Time); m.req.Leased && x.Time != nil && t.Nsec < 1e9 && t.Sec <= now.Sec+clockAhead {
+		if t := rpc.TimeFromProto(x.Time); m.req.Leased && x.Time != nil && t.Nsec < 1e9 && believable(op, now.Sec-t.Sec) {
 			m.commands[i].Time, m.commands[i].Dated = t, true
 		}
 		for _, f := range l.leases.StripedCommits(&m.commands[i]) {
@@ -276,8 +276,21 @@ func (m *mutation) applied(i int, r *meta.Reply, out *metapb.MutateReply) {
 	}
 }
 
-// clockAhead is how many seconds a client's clock may be ahead.
-const clockAhead = 2
+// Bounds of the time that a client gives a change, in seconds.
+const (
+	clockAhead   = 2
+	removalsLate = 15 * 60
+)
+
+// believable reports whether a change may be dated so many seconds ago. The date of a removal decides when the trash frees
+// the file, so a mount with a wrong clock must not choose it.
+func believable(op meta.Op, ago int64) bool {
+	switch op.(type) {
+	case *meta.Unlink, *meta.Rmdir, *meta.Rename:
+		return ago >= -clockAhead && ago <= removalsLate
+	}
+	return ago >= -clockAhead
+}
 
 // grantChanged gives the session leases on what it has changed, with attributes.
 func (l *leadership) grantChanged(session dfs.SessionID, inos []dfs.Ino, wanted bool) ([]*metapb.Lease, error) {

@@ -31,11 +31,14 @@ func (l *Leader) tidy() {
 			var errs [3]error
 			var snapshots, removed bool
 			errs[0] = l.tidyAdmissions(ctx)
-			snapshots, errs[1] = l.tidySnapshots(ctx)
-			removed, errs[2] = l.tidyRemoved(ctx)
+			allowed := l.group.Guard().Allows()
+			if allowed {
+				snapshots, errs[1] = l.tidySnapshots(ctx)
+				removed, errs[2] = l.tidyRemoved(ctx)
+			}
 			err := errors.Join(errs[:]...)
 			l.term.Log("cannot tidy up after volumes yet", err)
-			waits = snapshots || removed || err != nil
+			waits = !allowed || snapshots || removed || err != nil
 		}
 		if pause = min(2*pause, tidyLate); !waits {
 			pause = tidyRarely

@@ -24,7 +24,11 @@ func (g *Gateway) expireLoop() {
 		for _, b := range all {
 			root := &metapb.Actor{Cred: &metapb.Cred{}, Path: b.Path} // the folder may have another owner by now
 			uploads := g.store.Bucket(&metapb.Scope{Actor: root, Path: b.Path, Uploads: true})
-			since := time.Now().Add(-g.cfg.UploadsIdle).Unix()
+			since, failed := g.store.IdleBefore(g.ctx, g.cfg.UploadsIdle)
+			if failed != nil {
+				err = failed
+				break
+			}
 			err = cmp.Or(err, g.each(uploads, objects.Query{Delimiter: "/"}, func(user *metapb.ListedKey) error { return g.expire(uploads, user.Key, since) }))
 		}
 		if err != nil && g.ctx.Err() == nil {
