@@ -129,7 +129,7 @@ func (n *Node) applyEntries(job applyJob) error {
 		}
 		a, latest, err := n.applyBatch(table, e.GetData())
 		if err != nil {
-			return fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+			return atEntry(e.GetIndex(), err)
 		}
 		p.Time = later(p.Time, latest)
 		ready = append(ready, a)
@@ -149,10 +149,11 @@ func (n *Node) applyBatch(t meta.Table, data []byte) (a answered, latest dfs.Tim
 	if err != nil {
 		return answered{}, dfs.Time{}, err
 	}
+	var c meta.Command
 	// A broken invariant stops this master in an orderly way, with the reason. Nothing of the batch is committed.
 	defer func() {
 		if cause := recover(); cause != nil {
-			err = fmt.Errorf("%w: %v\n%s", errImpossible, cause, debug.Stack())
+			err = &commandError{c, fmt.Errorf("%w: %v\n%s", errImpossible, cause, debug.Stack())}
 		}
 	}()
 	a = answered{id: id, replies: make([]meta.Reply, len(commands))}
@@ -160,9 +161,10 @@ func (n *Node) applyBatch(t meta.Table, data []byte) (a answered, latest dfs.Tim
 	if apply == nil {
 		apply = n.memo.Apply
 	}
-	for i, c := range commands {
+	for i := range commands {
+		c = commands[i]
 		if a.replies[i], err = apply(t, c); err != nil {
-			return answered{}, dfs.Time{}, fmt.Errorf("%T: %w", c.Op, err)
+			return answered{}, dfs.Time{}, &commandError{c, err}
 		}
 		latest = later(latest, c.Time)
 		if op, ok := c.Op.(*meta.Commit); ok && n.cfg.Committed != nil {

@@ -22,6 +22,7 @@ type Survivor struct {
 	Index, Term uint64       // of the last entry
 	Time        dfs.Time     // of the last change
 	Unconfirmed uint64       // entries that the node does not know as committed
+	Dropped     uint64       // entries after Index, which OpenSurvivorBefore has left out
 	Members     []dfs.NodeID // of the group, with and without a vote
 
 	store   *store.Store
@@ -34,21 +35,27 @@ type Survivor struct {
 var ErrNoRows = errors.New("this master has never got the metadata: recover another one, or restore a backup")
 
 // OpenSurvivor reads the folder of a node. Only Found changes its rows.
-func OpenSurvivor(fs disk.FS, dir string) (_ *Survivor, err error) {
+func OpenSurvivor(fs disk.FS, dir string) (*Survivor, error) { return OpenSurvivorBefore(fs, dir, 0) }
+
+// OpenSurvivorBefore is OpenSurvivor without the entry at an index, and without all later ones. Index 0 leaves out none.
+func OpenSurvivorBefore(fs disk.FS, dir string, index uint64) (*Survivor, error) {
+	return openSurvivor(fs, dir, index, meta.Apply)
+}
+
+func openSurvivor(fs disk.FS, dir string, before uint64, apply func(meta.Table, meta.Command) (meta.Reply, error)) (*Survivor, error) {
 	rows, err := store.OpenSmall(fs, filepath.Join(dir, RowsDir))
 	if err != nil {
 		return nil, err
 	}
 	s := &Survivor{store: rows, batch: rows.Batch()}
-	if err := s.replay(fs, dir); err != nil {
+	if err := s.replay(&Node{cfg: Config{Level: meta.Level, apply: apply}, store: rows}, fs, dir, before); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }
 
 // replay applies the entries that the rows lack to the batch.
-func (s *Survivor) replay(fs disk.FS, dir string) (err error) {
-	n := &Node{cfg: Config{Level: meta.Level, apply: meta.Apply}, store: s.store}
+func (s *Survivor) replay(n *Node, fs disk.FS, dir string, before uint64) (err error) {
 	if err := n.readLevel(); err != nil {
 		return err
 	}
@@ -75,8 +82,17 @@ func (s *Survivor) replay(fs disk.FS, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	s.Index, s.Term, s.Time, s.termMax = p.Index, p.Term, p.Time, log.state.GetTerm()
-	if s.Unconfirmed = last - log.state.GetCommit(); last == p.Index {
+	s.Index, s.Term, s.Time, s.termMax = p.Index, p.Term, p.Time, max(p.Term, log.state.GetTerm())
+	switch {
+	case before == 0:
+	case before <= p.Index:
+		return fmt.Errorf("this master has applied all entries up to %d, and cannot stop before entry %d", p.Index, before)
+	case before > last:
+		return fmt.Errorf("the log of this master ends with entry %d: recover a master whose error names entry %d", last, before)
+	default:
+		s.Dropped, last = last-before+1, before-1
+	}
+	if s.Unconfirmed = last - min(last, log.state.GetCommit()); last == p.Index {
 		return nil
 	}
 	entries, err := log.Entries(p.Index+1, last+1, math.MaxUint64)
@@ -86,7 +102,7 @@ func (s *Survivor) replay(fs disk.FS, dir string) (err error) {
 		}
 		_, latest, err := n.applyBatch(s.batch, e.GetData())
 		if err != nil {
-			return fmt.Errorf("entry %d: %w", e.GetIndex(), err)
+			return atEntry(e.GetIndex(), err)
 		}
 		s.Time = later(s.Time, latest)
 	}
@@ -104,7 +120,7 @@ func (s *Survivor) Found(id dfs.NodeID, jump uint64, at dfs.Time) error {
 		return err
 	}
 	if p.Time = later(s.Time, at); s.hasLog {
-		p.Index = s.Index + 1
+		p.Index = s.Index + s.Dropped + 1
 	}
 	batch := s.batch
 	s.batch = nil
