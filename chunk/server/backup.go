@@ -191,7 +191,7 @@ func (s *Server) Backups(_ context.Context, req *chunkpb.BackupsRequest) (*chunk
 	d := s.disk()
 	out := &chunkpb.BackupsReply{TakesPieces: true}
 	if req.GetCountRestores() {
-		out.Restores = restoresOf(s.Map(), s.store.Chunks())
+		out.Restores = max(restoresOf(s.Map(), s.store.Chunks()), s.marks.Restores())
 		for _, x := range cmp.Or(s.Map(), &dfs.ClusterMap{}).Servers {
 			if x.State == dfs.ServerUp && x.ID != s.store.Node() {
 				out.Servers = append(out.Servers, x.Addr)

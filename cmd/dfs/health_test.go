@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"testing"
@@ -13,13 +14,17 @@ import (
 // TestEveryHealthCodeIsExplained compares the codes that the masters give with
 // those that this command explains.
 func TestEveryHealthCodeIsExplained(t *testing.T) {
-	source, err := os.ReadFile("../../meta/server/reasons.go")
-	bounds, boundsErr := os.ReadFile("../../meta/server/bounds.go")
-	if err := errors.Join(err, boundsErr); err != nil {
+	var source []byte
+	files, err := filepath.Glob("../../meta/*/*.go")
+	for _, name := range files {
+		b, readErr := os.ReadFile(name)
+		source, err = append(source, b...), errors.Join(err, readErr)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	given, known := []string{health.NoLeader}, []string{}
-	for _, m := range regexp.MustCompile(`say\("([A-Z_]+)"`).FindAllStringSubmatch(string(source)+string(bounds), -1) {
+	for _, m := range regexp.MustCompile(`say\("([A-Z_]+)"`).FindAllStringSubmatch(string(source), -1) {
 		given = append(given, m[1])
 	}
 	for _, c := range health.Codes {

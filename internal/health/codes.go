@@ -50,6 +50,26 @@ var Codes = []Code{
 		Next:    "start the missing masters with --join",
 	},
 	{
+		Name: "METADATA_OLD", Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
+		Meaning: "A chunk server knows changes that the masters lack: they run on older copies of their folders. The leader changes and deletes nothing, so programs wait and fail. Nothing is lost while the newest folders exist.",
+		Next:    "stop the masters, put their newest folders back, and start them; only if those are lost, run 'dfs master recover --renumber --dir DIR' on one stopped master",
+	},
+	{
+		Name: "DELETIONS_STOPPED", Severity: Warning, AlertAfter: 15 * time.Minute,
+		Meaning: "The leader doubts the clocks or the metadata, so it frees no space, and trash, snapshots and uploads do not expire. Programs go on while there is free space.",
+		Next:    "mend the cause that dfs status names; deletions then go on by themselves",
+	},
+	{
+		Name: "CLOCK_WRONG", Severity: Warning, AlertAfter: 5 * time.Minute,
+		Meaning: "The clock of a master or a chunk server differs from the majority by more than a minute. Files get the time of the majority. A master with such a clock hands leadership over, and deletions stop.",
+		Next:    "set that clock, for example with 'timedatectl set-ntp true' on its machine",
+	},
+	{
+		Name: "CLOCK_JUMPED", Severity: Note, AlertAfter: 5 * time.Minute,
+		Meaning: "Most clocks of the cluster have jumped together, or the cluster was off for more than 30 days. Files get the new time. Trash and snapshots have not aged by the jump.",
+		Next:    "nothing if the new time is right; else set the clocks",
+	},
+	{
 		Name: "NO_CHUNK_SERVERS", Severity: Critical, AlertAfter: time.Minute,
 		Meaning: "No chunk server has joined. Names and folders work, but programs cannot write data.",
 		Next:    "start dfs-chunk with --masters on at least as many machines as the policy has copies",

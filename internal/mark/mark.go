@@ -25,12 +25,13 @@ const (
 )
 
 // Newer reports whether mark a knows history that mark b lacks. A restore or a recovery goes back on purpose and begins
-// another log, so indexes count only within the same one.
+// another log, so indexes count only within the same one. Of two restores that have chosen the same numbers, each lacks
+// the history of the other.
 func Newer(a, b *chunkpb.Mark) bool {
 	if a.GetRestoredAt() == b.GetRestoredAt() && a.GetRestores() == b.GetRestores() {
 		return a.GetIndex() > b.GetIndex()
 	}
-	return a.GetRestores() >= b.GetRestores() && a.GetRestoredAt() >= b.GetRestoredAt()
+	return a.GetRestores() >= b.GetRestores()
 }
 
 // state is what the file has.
@@ -97,6 +98,13 @@ func (k *Keeper) Take(req *chunkpb.PingRequest, highest uint64) {
 		k.state, k.paused = state{req.Mark, highest}, req.DeletionsStopped
 		k.kick.Wake()
 	}
+}
+
+// Restores returns how often the numbers of the cluster had jumped at the last mark.
+func (k *Keeper) Restores() uint32 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return uint32(k.state.mark.GetRestores())
 }
 
 // DeletionsStopped reports whether the leader's guard had a doubt at the last mark.

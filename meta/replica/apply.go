@@ -30,6 +30,8 @@ type applyJob struct {
 type answered struct {
 	id      uint64
 	replies []meta.Reply
+
+	resetsStamp bool
 }
 
 // applier applies what is committed, in order. It alone writes to the store.
@@ -131,7 +133,9 @@ func (n *Node) applyEntries(job applyJob) error {
 		if err != nil {
 			return atEntry(e.GetIndex(), err)
 		}
-		p.Time = later(p.Time, latest)
+		if p.Time = later(p.Time, latest); a.resetsStamp {
+			p.Time = latest
+		}
 		ready = append(ready, a)
 	}
 	if err := commit(); err != nil {
@@ -166,7 +170,9 @@ func (n *Node) applyBatch(t meta.Table, data []byte) (a answered, latest dfs.Tim
 		if a.replies[i], err = apply(t, c); err != nil {
 			return answered{}, dfs.Time{}, &commandError{c, err}
 		}
-		latest = later(latest, c.Time)
+		if latest = later(latest, c.Time); resetsStamp(c.Op) {
+			latest, a.resetsStamp = c.Time, true
+		}
 		if op, ok := c.Op.(*meta.Commit); ok && n.cfg.Committed != nil {
 			n.cfg.Committed(op)
 		}

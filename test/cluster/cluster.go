@@ -80,7 +80,7 @@ type Options struct {
 	Gathering func(ctx context.Context) error
 	// Security of the cluster.
 	Security metaserver.Security
-	// Clocks says how much the wall clocks of masters are ahead, by name.
+	// Clocks says how much the wall clocks of daemons are ahead, by name.
 	Clocks map[string]time.Duration
 	// Mem puts networks and disks in memory, so that the whole cluster can run in a bubble of testing/synctest,
 	// with virtual time.
@@ -105,6 +105,7 @@ type Cluster struct {
 	finder  *rpc.Masters
 	masters []*master
 	chunks  []*chunk
+	ahead   sync.Map // see SetClocks
 }
 
 // master is one of the masters; server is nil while it does not run.
@@ -302,7 +303,7 @@ func (c *Cluster) startMaster(m *master) {
 			fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: keys, Host: m.name, Dialer: c.dialer(m.name), Clock: c.clock(), Logger: c.logger.With("node", m.name)})
 			return mover{client.Packer{FS: fs}, c.o.Moving, c.o.Gathering}, err
 		},
-		Security: c.o.Security, ReadFile: os.ReadFile, Now: func() time.Time { return time.Now().Add(c.o.Clocks[m.name]) },
+		Security: c.o.Security, ReadFile: os.ReadFile, Now: c.wall(m.name),
 		GossipListen: "127.0.0.1:0", GossipTransport: transport, Expected: c.o.Masters,
 		SessionTTL: c.o.SessionTTL, DropWait: c.o.DropWait, RepairAfter: c.o.RepairAfter, BackupEvery: c.o.BackupEvery, ReclaimEvery: c.o.ReclaimEvery, RestAfter: c.o.RestAfter, UnevenAfter: c.o.UnevenAfter, Tick: c.o.Tick, Version: "test", Logger: c.logger.With("node", m.name),
 	}
@@ -366,7 +367,7 @@ func (c *Cluster) startChunk(s *chunk) {
 		dirs = append(dirs, fmt.Sprintf("%s-disk-%d", s.dir, len(dirs)+1))
 	}
 	server, err := chunkserver.Start(context.Background(), chunkserver.Config{
-		Name: s.name, Dirs: dirs, FS: s.fs, Listen: s.addr, Listener: l, Dialer: c.dialer(s.name),
+		Name: s.name, Dirs: dirs, FS: s.fs, Listen: s.addr, Listener: l, Dialer: c.dialer(s.name), Now: c.wall(s.name),
 		GossipListen: "127.0.0.1:0", GossipTransport: transport, Masters: c.Masters(), Host: s.name, Weight: weight, ReadFile: os.ReadFile, Token: s.token,
 		ReportInterval: c.o.ReportInterval, ScrubEvery: c.o.ScrubEvery, ReserveBytes: c.o.Reserve, Version: "test", Logger: c.logger.With("node", s.name),
 	})
@@ -592,7 +593,7 @@ func (c *Cluster) Eventually(what string, fn func() error) {
 func (c *Cluster) clientConfig(timeout time.Duration) client.Config {
 	return client.Config{
 		Masters: c.Masters(), Host: "test", Mountpoint: "/test", OpTimeout: timeout, RestAfter: c.o.ClientsRest,
-		Dialer: c.dialer("client"), Clock: c.clock(), Logger: c.logger.With("node", "client"),
+		Dialer: c.dialer("client"), Now: c.wall("client"), Clock: c.clock(), Logger: c.logger.With("node", "client"),
 	}
 }
 
