@@ -1,0 +1,105 @@
+# shellcheck shell=bash
+# What scripts/test runs before a release. Each part is a function, and must fit in 90 minutes on two cores.
+
+long_parts=(long-{packages,clusters,race,sim,caches,mounts,faults,hour})
+release_parts=("${long_parts[@]}" fuzz upgrade-test package-test kubernetes-test guest guest-debian)
+
+names=TestNamesCountAtOnceOnAllMounts random=TestRandomProgramAgreesWithExt4
+faults='TestPartitions|TestKillsOfEveryDaemonInTurn|TestDamagedFilesAreRepaired|TestPowerCuts|TestUsersReadWhatTheModelAllows'
+
+on_mounts() { tests . -parallel 4 ./test/e2e "$@"; }
+
+part_long_packages() {
+  lint s3
+  phase "invariants" roomy tests . -tags invariants -p 1 -parallel 4 ./meta/... ./chunk/... ./client/... ./fuse/... ./test/cluster
+  phase "crashes of the chunk store" tests . -run CrashLosesNothing ./chunk -crash.seeds 200
+  phase "twelve disks" tests . -run RatesOfTwelveDisks ./chunk/server -full
+  phase "PostgreSQL through 24 takeovers" tests . -run Postgres ./internal/mounthost -rounds 4
+  phase "a million keys at the gateway" tests s3 "${own_network[@]}" -run PageAmongManyKeys ./gateway -keys 1000000
+  phase "race: S3 gateway" race s3 "${own_network[@]}" ./...
+  phase "race: driver for Kubernetes" race csi ./...
+  phase "random operations" tests . -count=10 -run FileAgreesWithAByteSlice ./client -rapid.checks 50 # its servers free nothing
+}
+
+part_long_clusters() {
+  phase "random histories" tests . -run RandomHistoriesInVirtualTime ./test/cluster -history.seed 0 -history.seeds 1000 &
+  phase "appends and names" tests . -run 'AppendsInVirtualTime|NamesCountAtOnce' ./test/cluster -history.seed 0 -append.seeds 20 -names.rounds 2000
+  phase "objects" tests . -run 'ObjectsAreLinearizable|PageOfALargeFolder' ./test/cluster -objects.seeds 100 -objects.keys 1000000
+  phase "short sessions" tests . -run HourOfShortSessions ./test/cluster -short.sessions 10000
+}
+
+part_long_race() { phase "race: clusters" race . ./test/cluster -virtual.only -history.seeds 1 -append.seeds 1; }
+
+part_long_sim() {
+  phase "300 seeds" tests . -run '^TestSimulation$' ./test/sim -sim.seed 1000 -sim.seeds 300 &
+  phase "switches of security" tests . -run '^TestSimulation$' ./test/sim -sim.seed 2000 -sim.seeds 20 -sim.switch
+  GOMEMLIMIT=12GiB phase "200 servers" tests . -run ZoneIsLost ./test/sim -sim.seed 2 -sim.servers 200 -sim.clients 1000
+}
+
+part_long_caches() {
+  phase "smallest caches" on_mounts -small
+  phase "disk cache" on_mounts -run "$table_of_calls" -cached
+}
+
+part_long_mounts() { phase "large sizes" on_mounts -skip "$names|$random|$faults" -full; }
+
+part_long_faults() { phase "faults with large sizes" on_mounts -run "$faults" -full; }
+
+# Each has a mount namespace of its own, because tests look at all mounts.
+part_long_hour() {
+  local name
+  for name in "$names/2" "$names/4" "$random"; do
+    phase "an hour of $name" tests . -exec 'unshare --mount' -run "$name" ./test/e2e -full &
+  done
+}
+
+part_fuzz() {
+  local found
+  for found in $(git grep -oP '^func \KFuzz\w*' -- '*_test.go'); do
+    phase "$found" go -C "$(dirname "$found")" test -vet=off -run '^$' -fuzz "^${found#*:}\$" -fuzztime 1m
+  done
+}
+
+part_upgrade_test() { phase "upgrade from the last release" scripts/upgrade-test; }
+
+part_package_test() { phase "packages" scripts/package-test; }
+
+part_kubernetes_test() {
+  phase "tools" scripts/install-tools jq:jq curl:curl openssl:openssl ip:iproute2
+  phase "Kubernetes" scripts/kubernetes-test
+}
+
+in_guest() { # VERB...
+  local verb
+  phase "tools" scripts/install-tools qemu-system-x86_64:qemu-system-x86 busybox:busybox-static cpio:cpio xz:xz-utils mmdebstrap:mmdebstrap
+  for verb; do phase "guest $verb" scripts/guest "$verb"; done
+}
+
+part_guest() { in_guest test calls; }
+
+part_guest_debian() { in_guest shutdown pause; }
+
+test_release() {
+  local part
+  unset RAPID_SEED
+  test_flags=(-count=1 -timeout=90m)
+  (($#)) || set -- "${release_parts[@]}"
+  [[ $1 != long ]] || set -- "${long_parts[@]}"
+  case $1 in
+    long-*) phase "tools" install_tools chromium:chromium ;;
+    upgrade-test) phase "tools" install_tools ;;
+  esac
+  for part; do
+    "part_${part//-/_}"
+    wait
+  done
+}
+
+test_long() {
+  if (($# == 0)); then
+    test_release long
+  else
+    phase "tools" install_tools chromium:chromium
+    phase "$1" go test -vet=off -timeout 12h -count=1 -v -parallel 4 -run "$1" ./test/e2e -full
+  fi
+}
