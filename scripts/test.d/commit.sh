@@ -76,6 +76,11 @@ without_a_clock() {
   phase "build for arm64" roomy env GOARCH=arm64 go build -gcflags='all=-N -l -dwarf=false' ./cmd/...
 }
 
+compile_tests() {
+  local module
+  for module in . s3 csi; do go -C $module list -tags suite -test -export ./... >/dev/null; done
+}
+
 test_all() {
   phase "tools" install_tools &
   phase "build" roomy go build ./cmd/...
@@ -83,6 +88,7 @@ test_all() {
   wait
   find_packages
   # The tests on mounts wait much, and the idle work fills their pauses.
+  idle phase "build of the tests" roomy compile_tests &
   idle check_source &
   idle without_a_clock &
   phase "real mounts" tests . -parallel 6 ./test/e2e

@@ -442,7 +442,8 @@ func testRewrite(t *testing.T, c *Cluster, level uint32) {
 	// A client that has kept the file open finds the new extents too.
 	before := reader.fs.Stats().Fetched
 	reader.holds(old, log)
-	is(reader, "fetches", reader.fs.Stats().Fetched-before, 1)
+	_, list := c.rowsOf(inos[1]) // two, if the log has begun at the end of a record
+	is(reader, "fetches", reader.fs.Stats().Fetched-before, uint64(len(meta.Joined(list))))
 
 	time.Sleep(time.Minute) // the servers free the old bytes
 	a.holds(f, image)

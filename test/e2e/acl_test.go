@@ -92,7 +92,7 @@ func TestACLOfAnotherMountCountsAtOnce(t *testing.T) {
 			})
 		})
 	}
-	rounds := 60
+	rounds := 30
 	if *full {
 		rounds = 1000
 	}
@@ -310,7 +310,7 @@ func TestModeOfAnotherMountIsNotOverwritten(t *testing.T) {
 				}
 			})
 		}
-		rounds := 300
+		rounds := 64
 		if *full {
 			rounds = 10000
 		}

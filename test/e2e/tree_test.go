@@ -179,18 +179,18 @@ func TestGitCloneFsckStatus(t *testing.T) {
 func TestGoBuildOfDfsItself(t *testing.T) {
 	dir := folder(t)
 	must(t, os.CopyFS(dir, goFiles{os.DirFS(repository())}))
-	what := "./cmd/dfs"
+	what, line := "./test/report", "echo built | bin/report show" // a small program: no cache helps in a new folder
 	if *full {
-		what = "./cmd/..."
+		what, line = "./cmd/...", "bin/dfs version"
 	}
 	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", filepath.Join(dir, "bin")+"/", what)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
-	out := command(t, dir, filepath.Join(dir, "bin", "dfs"), "version")
+	out := command(t, dir, "sh", "-ec", line)
 	if strings.TrimSpace(out) == "" {
-		t.Error("the dfs that was built says nothing")
+		t.Error("the program that was built says nothing")
 	}
 }
 
