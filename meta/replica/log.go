@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 
 	"dfs/internal/disk"
 	"dfs/meta/store"
@@ -125,8 +126,25 @@ func hasLog(fs disk.FS, dir string) (bool, error) {
 	return slices.ContainsFunc(entries, func(e disk.Entry) bool { return strings.HasSuffix(e.Name, segmentSuffix) }), err
 }
 
-// list finds the segments. It removes the free ones of an earlier process, which may not be whole.
+// removeFreeSegments removes the free segments of an earlier process, which may not be whole.
+func removeFreeSegments(fs disk.FS, dir string) error {
+	entries, err := fs.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name, freeSuffix) {
+			err = errors.Join(err, fs.Remove(path.Join(dir, e.Name)))
+		}
+	}
+	return err
+}
+
+// list finds the segments.
 func (w *wal) list() error {
+	if err := removeFreeSegments(w.fs, w.dir); err != nil {
+		return err
+	}
 	entries, err := w.fs.ReadDir(w.dir)
 	if err != nil {
 		return err
@@ -134,11 +152,6 @@ func (w *wal) list() error {
 	for _, e := range entries {
 		base, ok := strings.CutSuffix(e.Name, segmentSuffix)
 		if !ok {
-			if strings.HasSuffix(e.Name, freeSuffix) {
-				if err := w.fs.Remove(path.Join(w.dir, e.Name)); err != nil {
-					return err
-				}
-			}
 			continue
 		}
 		n, err := strconv.ParseUint(base, 16, 64)
@@ -448,6 +461,14 @@ func (w *wal) zero(name string, size int64) error {
 	return errors.Join(err, f.Close())
 }
 
+// zeroAhead makes a segment that is not needed yet. So it does not take the last bytes of the disk from the master's other files.
+func (w *wal) zeroAhead(name string) error {
+	if _, free, err := w.fs.Usage(w.dir); err == nil && free < uint64(w.bytes+w.bytes/2) {
+		return syscall.ENOSPC
+	}
+	return w.zero(name, w.bytes)
+}
+
 // prepare makes free segments in the background, one at a time.
 func (w *wal) prepare() {
 	w.mu.Lock()
@@ -459,7 +480,7 @@ func (w *wal) prepare() {
 	w.made++
 	name := w.freeNameLocked()
 	w.wg.Go(func() {
-		err := w.zero(name, w.bytes)
+		err := w.zeroAhead(name)
 		w.mu.Lock()
 		w.making = false
 		w.makeFail = err

@@ -179,6 +179,10 @@ func Start(cfg Config) (*Node, error) {
 	if err := disk.RemoveAll(cfg.FS, filepath.Join(cfg.Dir, outgoingDir)); err != nil {
 		return nil, err
 	}
+	// The store cannot open without writing. On a disk without a free byte, it needs the space of these segments.
+	if err := removeFreeSegments(cfg.FS, filepath.Join(cfg.Dir, "raft")); err != nil {
+		return nil, err
+	}
 	rows, err := store.OpenCached(cfg.FS, filepath.Join(cfg.Dir, RowsDir), cfg.Logger, cfg.CacheBytes)
 	if err != nil {
 		return nil, err

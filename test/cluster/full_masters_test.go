@@ -276,3 +276,37 @@ func TestNewNamesAreRefusedAtOnceWhenMastersAreFull(t *testing.T) {
 		c.ok(fs.Sync(ctx))
 	})
 }
+
+// Other programs take the last byte of all masters' disks, and the masters restart. They must lead again: only then can an
+// admin read the status, and users their files.
+func TestMastersStartOnDisksWithoutAFreeByte(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		c := Start(t, Options{ChunkServers: 3, Mem: true})
+		u := user{t, "user", c.Client()}
+		c.ok(errors.Join(u.fs.WriteFile(t.Context(), root, "/file", content(1, 20_000), 0o644), u.fs.Sync(t.Context())))
+		for range 2 {
+			for _, m := range c.masters {
+				c.Kill(m.name)
+			}
+			roomFor(t, 0, c.masters...)
+			rescue := time.AfterFunc(time.Minute, func() { // else a start that waits for room would never return
+				t.Error("a master waits for room at its start")
+				roomFor(t, 1<<30, c.masters...)
+			})
+			for _, m := range c.masters {
+				c.Restart(m.name)
+			}
+			rescue.Stop()
+			c.Eventually("a status that names the full disks", func() error {
+				st, err := c.Status()
+				if err == nil && !strings.Contains(reasons(st), "MASTER_FULL") {
+					err = errors.New(reasons(st))
+				}
+				return err
+			})
+			u.reads("/file", content(1, 20_000))
+		}
+		c.ok(errors.Join(u.fs.Unlink(t.Context(), root, dfs.RootIno, "file"), u.fs.Sync(t.Context())))
+	})
+}
