@@ -193,6 +193,9 @@ func nextPEM(b []byte) (key ed25519.PrivateKey, certs []*x509.Certificate, rest 
 			}
 		case certificateBlock:
 			c, err := x509.ParseCertificate(block.Bytes)
+			if err == nil && c.IsCA {
+				err = c.CheckSignatureFrom(c) // nothing else notices damage in the certificate of an authority
+			}
 			if err != nil {
 				return nil, nil, nil, fmt.Errorf("certificate: %w", err)
 			}

@@ -320,7 +320,7 @@ func TestForeignFoldersAreRefusedAndLeftAlone(t *testing.T) {
 		if c.identity != "" {
 			identity = []byte(c.identity)
 		}
-		if err := disk.WriteFile(m, "/data/dfs.json", identity); err != nil {
+		if err := disk.WriteSpared(m, "/data/dfs.json", identity); err != nil {
 			t.Fatal(err)
 		}
 		c.cfg.FS, c.cfg.Dirs = m, []string{"/new", "/data"}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"strconv"
 	"strings"
 
@@ -159,17 +160,23 @@ type identity struct {
 	ClusterText string `json:"cluster"`
 	NodeText    string `json:"node"`
 	DiskText    string `json:"disk"`
+	// Checksum keeps a flipped digit from making this the folder of another server. Versions up to 0.3.0 write none.
+	Checksum uint32 `json:"checksum,omitempty"`
+}
+
+func (i identity) sum() uint32 {
+	return crc32.ChecksumIEEE([]byte(i.ClusterText + i.NodeText + i.DiskText))
 }
 
 const (
-	identityName     = "dfs.json"
-	identityRole     = "chunk"
-	identityBytesMax = 4096
+	identityName = "dfs.json"
+	identityRole = "chunk"
 )
 
 func encodeIdentity(i identity) []byte {
 	i.Format, i.Role = formatVersion, identityRole
 	i.ClusterText, i.NodeText, i.DiskText = i.Cluster.String(), i.Node.String(), fmt.Sprintf("%016x", i.Disk)
+	i.Checksum = i.sum()
 	b, err := json.MarshalIndent(i, "", "  ")
 	if err != nil { // all its fields can be encoded
 		return nil
@@ -195,6 +202,9 @@ func decodeIdentity(b []byte) (identity, error) {
 			return identity{}, fmt.Errorf("%q is no id: %w", text, record.ErrFormat)
 		}
 		numbers[n] = v
+	}
+	if i.Checksum != 0 && i.Checksum != i.sum() {
+		return identity{}, fmt.Errorf("the ids do not fit their checksum: %w", record.ErrFormat)
 	}
 	i.Cluster, i.Node, i.Disk = dfs.ClusterID(numbers[0]), dfs.NodeID(numbers[1]), numbers[2]
 	if i.Node == 0 || i.Disk == 0 {

@@ -197,6 +197,8 @@ func (s *Store) openVolumes(cfg Config) error {
 			id := v.id
 			id.Cluster = cluster
 			err = v.format(id)
+		} else {
+			_ = v.writeIdentity(v.id) // mends a damaged copy; one sound copy is enough to start
 		}
 		if err == nil {
 			err = errors.Join(v.makeShards(), v.look())
@@ -274,7 +276,7 @@ func (s *Store) SetCluster(id dfs.ClusterID) error {
 		if next == v.id {
 			continue
 		}
-		if err := disk.WriteFile(v.fs, path.Join(v.dir, identityName), encodeIdentity(next)); err != nil {
+		if err := v.writeIdentity(next); err != nil {
 			return fmt.Errorf("data folder %s: %w", v.dir, err)
 		}
 		s.mu.Lock()

@@ -68,21 +68,18 @@ func openVolume(fs *disk.Watch, dir string) (v *volume, ok bool, err error) {
 		return nil, false, err
 	}
 	v = &volume{fs: fs, dir: dir, lock: lock, opened: time.Now()}
-	b, err := disk.ReadFile(fs, path.Join(dir, identityName), identityBytesMax)
-	switch {
-	case err == nil:
-		if v.id, err = decodeIdentity(b); err != nil {
-			err = fmt.Errorf("data folder %s: %s: %w", dir, identityName, err)
-		}
-		ok = true
-	case errors.Is(err, iofs.ErrNotExist):
-		err = nil
-	}
+	id, err := disk.LoadSpared(fs, path.Join(dir, identityName), func(b []byte) (*identity, error) {
+		id, err := decodeIdentity(b)
+		return &id, err
+	})
 	if err != nil {
 		lock.Close()
 		return nil, false, err
 	}
-	return v, ok, nil
+	if id != nil {
+		v.id = *id
+	}
+	return v, id != nil, nil
 }
 
 // absentIfDenied explains an error of a folder without data. An empty mount point belongs to root, as does a new disk.
@@ -120,11 +117,15 @@ func (v *volume) format(id identity) error {
 	if err := disk.MkdirSync(v.fs, v.dir); err != nil {
 		return fmt.Errorf("format data folder %s: %w", v.dir, err)
 	}
-	if err := disk.WriteFile(v.fs, path.Join(v.dir, identityName), encodeIdentity(id)); err != nil {
+	if err := v.writeIdentity(id); err != nil {
 		return fmt.Errorf("format data folder %s: %w", v.dir, err)
 	}
 	v.id = id
 	return nil
+}
+
+func (v *volume) writeIdentity(id identity) error {
+	return disk.WriteSpared(v.fs, path.Join(v.dir, identityName), encodeIdentity(id))
 }
 
 // makeShards makes the folders of fragments and syncs their names, so that an append syncs only the

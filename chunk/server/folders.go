@@ -1,7 +1,6 @@
 package server
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -74,7 +73,7 @@ func (f folders) survey() (absent map[string]error, next *mountList) {
 	absent, next = map[string]error{}, &mountList{Version: 1, Points: map[string]string{}}
 	last := map[string]string{}
 	for _, dir := range f.dirs {
-		if l, err := disk.Load(f.fs, filepath.Join(dir, mountsFile), decodeMounts); err == nil && l != nil { // a failing disk has none
+		if l, err := disk.LoadSpared(f.fs, filepath.Join(dir, mountsFile), decodeMounts); err == nil && l != nil { // a failing disk has none
 			maps.Copy(last, l.Points)
 		}
 	}
@@ -116,11 +115,7 @@ func (s *Server) openStore() (err error) {
 func (s *Server) writeToAll(name string, b []byte) error {
 	errs, written := []error{fmt.Errorf("no data folder takes the file %s", name)}, false
 	for _, dir := range s.store.Dirs() {
-		file := filepath.Join(dir, name)
-		have, err := disk.ReadFile(s.disk(), file, int64(len(b)))
-		if err != nil || !bytes.Equal(have, b) {
-			err = disk.WriteFile(s.disk(), file, b)
-		}
+		err := disk.WriteSpared(s.disk(), filepath.Join(dir, name), b)
 		errs, written = append(errs, err), written || err == nil
 	}
 	if written {

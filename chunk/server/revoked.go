@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"hash/crc32"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -48,6 +49,14 @@ type revokedList struct {
 	Version int            `json:"version"` // 1
 	Revoked []uint64       `json:"revoked"`
 	Keys    object.Removed `json:"keys,omitempty"`
+	// Checksum keeps a flipped digit from revoking another certificate. Versions up to 0.3.0 write none.
+	Checksum uint32 `json:"checksum,omitempty"`
+}
+
+func (l revokedList) sum() uint32 {
+	l.Checksum = 0
+	b, _ := json.Marshal(l) // all its fields can be encoded
+	return crc32.ChecksumIEEE(b)
 }
 
 func decodeRevoked(b []byte) (*revokedList, error) {
@@ -56,13 +65,16 @@ func decodeRevoked(b []byte) (*revokedList, error) {
 	if err == nil && l.Version != 1 {
 		err = errors.New("the list of revoked certificates is of a later version: use that version of dfs")
 	}
+	if err == nil && l.Checksum != 0 && l.Checksum != l.sum() {
+		err = errors.New("the list of revoked certificates is damaged: remove it, and the server gets it from the masters again")
+	}
 	return &l, err
 }
 
 func (s *Server) openRevoked() error {
 	known, keys := map[uint64]bool{}, object.Removed{}
 	for _, dir := range s.store.Dirs() {
-		l, err := disk.Load(s.disk(), filepath.Join(dir, revokedFile), decodeRevoked)
+		l, err := disk.LoadSpared(s.disk(), filepath.Join(dir, revokedFile), decodeRevoked)
 		if err != nil {
 			return err
 		}
@@ -83,7 +95,9 @@ func (s *Server) openRevoked() error {
 }
 
 func (s *Server) keepRevoked(known map[uint64]bool, keys object.Removed) error {
-	b, err := json.Marshal(revokedList{Version: 1, Revoked: slices.Sorted(maps.Keys(known)), Keys: keys})
+	l := revokedList{Version: 1, Revoked: slices.Sorted(maps.Keys(known)), Keys: keys}
+	l.Checksum = l.sum()
+	b, err := json.Marshal(l)
 	if err != nil {
 		return err
 	}

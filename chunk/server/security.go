@@ -48,7 +48,7 @@ func (s *Server) openKeys() error {
 	s.ring = auth.NewRing()
 	defer func() { s.pool.Secure(s.ring) }()
 	for _, dir := range s.store.Dirs() {
-		ring, err := disk.Load(s.disk(), filepath.Join(dir, certificateFile), auth.DecodeRing)
+		ring, err := disk.LoadSpared(s.disk(), filepath.Join(dir, certificateFile), auth.DecodeRing)
 		if err != nil {
 			return err
 		}

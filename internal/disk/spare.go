@@ -48,3 +48,14 @@ func LoadSpared[T any](fs FS, name string, decode func([]byte) (*T, error)) (*T,
 	}
 	return nil, fmt.Errorf("%w (and it has no usable spare copy)", err)
 }
+
+// MendSpared is LoadSpared for the daemon that owns the file. It also writes a damaged or missing copy again.
+func MendSpared[T any](fs FS, name string, decode func([]byte) (*T, error)) (*T, error) {
+	return LoadSpared(fs, name, func(b []byte) (*T, error) {
+		v, err := decode(b)
+		if err == nil {
+			_ = WriteSpared(fs, name, b) // one sound copy is enough to start
+		}
+		return v, err
+	})
+}

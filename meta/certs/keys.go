@@ -22,7 +22,7 @@ const (
 
 // openKeys reads the certificates of this master. The first master of a new cluster makes them.
 func (s *Service) openKeys() error {
-	ring, err := disk.Load(s.cfg.FS, filepath.Join(s.cfg.Dir, certificateFile), auth.DecodeRing)
+	ring, err := disk.MendSpared(s.cfg.FS, filepath.Join(s.cfg.Dir, certificateFile), auth.DecodeRing)
 	if err != nil {
 		return err
 	}
@@ -32,12 +32,12 @@ func (s *Service) openKeys() error {
 	s.ring = ring
 	s.local = &localKeys{fs: s.cfg.FS, dir: s.cfg.Dir, written: map[string]string{}}
 	s.group.Pool().Secure(ring)
-	next, err := disk.Load(s.cfg.FS, filepath.Join(s.cfg.Dir, nextFile), auth.DecodeAuthority)
+	next, err := disk.MendSpared(s.cfg.FS, filepath.Join(s.cfg.Dir, nextFile), auth.DecodeAuthority)
 	if err != nil {
 		return err
 	}
 	s.next.Store(next)
-	authority, err := disk.Load(s.cfg.FS, filepath.Join(s.cfg.Dir, AuthorityFile), auth.DecodeAuthority)
+	authority, err := disk.MendSpared(s.cfg.FS, filepath.Join(s.cfg.Dir, AuthorityFile), auth.DecodeAuthority)
 	switch {
 	case err != nil:
 		return err
@@ -112,7 +112,7 @@ func (s *Service) writeKeys(ring *auth.Ring) error {
 	if err != nil {
 		return err
 	}
-	return disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, certificateFile), b)
+	return disk.WriteSpared(s.cfg.FS, filepath.Join(s.cfg.Dir, certificateFile), b)
 }
 
 func (s *Service) writeAuthority(name string, a *auth.Authority) error {
@@ -120,7 +120,7 @@ func (s *Service) writeAuthority(name string, a *auth.Authority) error {
 	if err != nil {
 		return err
 	}
-	return disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, name), b)
+	return disk.WriteSpared(s.cfg.FS, filepath.Join(s.cfg.Dir, name), b)
 }
 
 // KeepLocalKeys gives root of this machine its certificates.
@@ -143,12 +143,13 @@ func (s *Service) dropNext() error {
 	if next == nil || next != s.authority.Load() {
 		return nil
 	}
-	err := s.cfg.FS.Remove(filepath.Join(s.cfg.Dir, nextFile))
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		s.next.Store(nil)
-		return nil
+	for _, name := range []string{nextFile + disk.SpareSuffix, nextFile} {
+		if err := s.cfg.FS.Remove(filepath.Join(s.cfg.Dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
-	return err
+	s.next.Store(nil)
+	return nil
 }
 
 // Enroll gets a certificate from the other masters, if this master has none and the cluster has some.

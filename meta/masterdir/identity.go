@@ -1,10 +1,12 @@
 package masterdir
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"math/rand/v2"
 	"path/filepath"
 
@@ -15,9 +17,8 @@ import (
 // identityFile names the master that a folder belongs to. It has one line of JSON for people to read, then its
 // checksum.
 const (
-	identityFile     = "identity"
-	identityVersion  = 1
-	identityBytesMax = 4096
+	identityFile    = "identity"
+	identityVersion = 1
 )
 
 // Identity is the lasting identity of a master.
@@ -42,15 +43,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ReadIdentity reads a folder's identity. It fails with fs.ErrNotExist when there is none.
 func ReadIdentity(d disk.FS, dir string) (Identity, error) {
 	name := filepath.Join(dir, identityFile)
-	b, err := disk.ReadFile(d, name, identityBytesMax)
-	if err != nil {
-		return Identity{}, err
+	id, err := disk.LoadSpared(d, name, func(b []byte) (*Identity, error) {
+		id, err := decodeIdentity(b)
+		return &id, err
+	})
+	if id == nil {
+		return Identity{}, cmp.Or(err, fmt.Errorf("%s: %w", name, fs.ErrNotExist))
 	}
-	id, err := decodeIdentity(b)
-	if err != nil {
-		return Identity{}, fmt.Errorf("%s: %w", name, err)
-	}
-	return id, nil
+	return *id, nil
 }
 
 var errIdentity = errors.New("damaged: restore it from a backup, or remove this master from the cluster and let it join with an empty folder")
@@ -93,7 +93,7 @@ func WriteIdentity(d disk.FS, dir string, id Identity) error {
 	if err != nil {
 		return err
 	}
-	return disk.WriteFile(d, filepath.Join(dir, identityFile), b)
+	return disk.WriteSpared(d, filepath.Join(dir, identityFile), b)
 }
 
 // NewID returns a random number that is not 0.

@@ -23,6 +23,7 @@ func identify(d disk.FS, cfg *Config) (masterdir.Identity, error) {
 	case err == nil && (cfg.Bootstrap || id.Founding()):
 		return resumeFounding(cfg, id)
 	case err == nil:
+		_ = masterdir.WriteIdentity(d, cfg.Dir, id) // mends a damaged copy; one sound copy is enough to start
 		return id, nil
 	case !errors.Is(err, fs.ErrNotExist):
 		return masterdir.Identity{}, err

@@ -83,6 +83,7 @@ func TestDaemonsRefuseWhatIsNotTheirs(t *testing.T) {
 		data, err := os.ReadFile(path)
 		must(t, err)
 		must(t, os.WriteFile(path, change(bytes.Clone(data)), 0o644))
+		must(t, os.WriteFile(path+".spare", change(bytes.Clone(data)), 0o644))
 		refusal(t, what, want, run(p)...)
 		must(t, os.WriteFile(path, data, 0o644))
 	}
