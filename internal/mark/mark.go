@@ -77,7 +77,7 @@ func Open(fs disk.FS, dirs func() []string) *Keeper {
 			newest = s
 		}
 	}
-	return &Keeper{fs: fs, dirs: dirs, kick: wait.NewKick(), saved: newest, state: newest}
+	return &Keeper{fs: fs, dirs: dirs, kick: wait.NewKick(), saved: newest, state: newest, paused: newest.mark != nil}
 }
 
 // Testify adds the mark to a reply. highest is the highest sequence number of a chunk here. It is evidence only until the next
@@ -107,7 +107,8 @@ func (k *Keeper) Restores() uint32 {
 	return uint32(k.state.mark.GetRestores())
 }
 
-// DeletionsStopped reports whether the leader's guard had a doubt at the last mark.
+// DeletionsStopped reports whether the leader's guard had a doubt at the last mark. After a start that is not known yet,
+// so it says yes, unless the leaders have never left a mark.
 func (k *Keeper) DeletionsStopped() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
