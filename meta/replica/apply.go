@@ -137,6 +137,12 @@ func (n *Node) applyEntries(job applyJob) error {
 			p.Time = latest
 		}
 		ready = append(ready, a)
+		if len(a.replies) == 0 {
+			if err := n.applyMark(commit); err != nil {
+				return err
+			}
+			return n.applyEntries(job) // skips what is applied
+		}
 	}
 	if err := commit(); err != nil {
 		return err

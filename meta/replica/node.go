@@ -135,6 +135,7 @@ type Node struct {
 	memo      meta.Memo     // of the applier
 	incoming  chan struct{} // held while a snapshot is received
 	compactAt compaction
+	marks     marks
 
 	// use is held shared by users of the store outside the node's own goroutines, and exclusively to close the
 	// store.
@@ -192,6 +193,7 @@ func Start(cfg Config) (*Node, error) {
 		proposals: make(chan *proposal, queueMax), received: make(chan *raftpb.Message, queueMax),
 		control: make(chan func()), incoming: make(chan struct{}, 1), applies: make(chan applyJob, applyQueueMax),
 		heard: map[uint64]int64{}, waiting: map[uint64][]*proposal{}, sendings: map[uint64]uint64{},
+		marks: marks{readers: make(chan func(meta.Reader, store.Position))},
 	}
 	if err := n.open(); err != nil {
 		return nil, errors.Join(err, rows.Close())
@@ -207,7 +209,7 @@ func Start(cfg Config) (*Node, error) {
 func (n *Node) watchRows() {
 	select {
 	case err := <-n.store.Damaged():
-		n.fail(fmt.Errorf("the metadata in %s can no longer be read; replace this master ('dfs master remove', then a start on an empty folder with --join): %w", n.cfg.Dir, err))
+		n.fail(err)
 	case <-n.ctx.Done():
 	}
 }
@@ -387,6 +389,9 @@ func (n *Node) stepMore() {
 }
 
 func (n *Node) step(m *raftpb.Message) {
+	if !n.fitFor(m) {
+		return
+	}
 	if m.GetType() != raftpb.MsgAppResp {
 		n.quiet = false
 	}
