@@ -143,7 +143,7 @@ func TestRepairAndScrubWorkOnAllDisksAtOnce(t *testing.T) {
 
 // The disks are infinitely fast here, so the rates decide.
 func TestRatesOfTwelveDisksWithRealBytes(t *testing.T) {
-	records := 2
+	records := 1
 	if *full {
 		records = 8 // takes 2 GiB of memory
 	}

@@ -15,12 +15,12 @@ func TestGoProgramUsesTheRepositoryByItsAddress(t *testing.T) {
 	blocks := regexp.MustCompile("(?s)```(?:go|sh)\n(.*?)```").FindAllSubmatch(manual, -1)
 	dir := t.TempDir()
 	must(t, os.WriteFile(dir+"/main.go", blocks[0][1], 0o644))
-	script := string(blocks[1][1]) + string(blocks[2][1])
+	sums := "cat '" + repository() + "/go.sum' >>go.sum\n" // so the test needs no checksum database
+	script := sums + string(blocks[1][1]) + sums + string(blocks[2][1])
 	if *full {
 		script = strings.ReplaceAll(script, "@main", "@"+strings.TrimSpace(command(t, repository(), "git", "rev-parse", "HEAD")))
 	} else { // by its address, all of dfs would be compiled again
 		script = strings.ReplaceAll(script, "git.example.com/team/dfs.git@main", repository())
-		command(t, dir, "cp", filepath.Join(repository(), "go.sum"), ".")
 	}
 	command(t, dir, "env", "GOPRIVATE=git.example.com", "GOFLAGS=-buildvcs=false", "GIT_CONFIG_COUNT=1",
 		"GIT_CONFIG_KEY_0=url.file://"+repository()+".insteadOf", "GIT_CONFIG_VALUE_0=https://git.example.com/team/dfs",
