@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"dfs"
 )
@@ -31,7 +32,8 @@ type File struct {
 	cred     dfs.Cred
 	released atomic.Bool
 	noAtime  atomic.Bool
-	fenced   atomic.Bool // it has lost locks of an earlier process, whose owners and bytes are unknown
+	fenced   atomic.Bool               // it has lost locks of an earlier process, whose owners and bytes are unknown
+	timedOut atomic.Pointer[time.Time] // the last ReadPages that has waited in vain
 	ahead    readAhead
 	striping striping
 	appended int64 // where the last append through it ended; in.writing guards it

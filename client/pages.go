@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"dfs"
@@ -164,6 +165,25 @@ func (l *leases) coverRead(ctx context.Context, in *inode, u *pageUse, state pag
 // ReadPages is Read for the kernel, which keeps the bytes in pages until the client makes it drop
 // them. With direct, the kernel does not keep them.
 func (f *File) ReadPages(ctx context.Context, p []byte, off int64, direct bool) (int, error) {
+	// After a read-ahead has failed, the kernel at once asks again for the one page that the program needs. That request
+	// gets only a short try, or the program would wait for the timeout twice.
+	if last := f.timedOut.Load(); last != nil && time.Since(*last) < secondTry {
+		brief, cancel := context.WithTimeout(ctx, secondTry)
+		defer cancel()
+		return f.readPages(brief, p, off, direct)
+	}
+	n, err := f.readPages(ctx, p, off, direct)
+	if errors.Is(err, context.DeadlineExceeded) {
+		now := time.Now()
+		f.timedOut.Store(&now)
+	}
+	return n, err
+}
+
+// secondTry is how soon the kernel repeats a read that has timed out, and how long the repetition waits.
+const secondTry = time.Second / 2
+
+func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) (int, error) {
 	in, l := f.in, f.in.fs.leases
 	if in.fs.invalidator.Load() == nil || in.ino.IsHidden() || off < 0 || off > dfs.FileMax-int64(len(p)) {
 		return f.Read(ctx, p, off)
