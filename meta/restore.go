@@ -105,5 +105,22 @@ func jump(t Table, by uint64) error {
 			return err
 		}
 	}
-	return nil
+	settings, err := v.Config()
+	if err != nil {
+		return err
+	}
+	return t.Set(settingKey(keptBelowSetting), appendString([]byte{rowVersion}, fmt.Sprint(c.nextChunk, " ", settings["keep-unknown-until"])))
+}
+
+// keptBelowSetting has the first chunk number after the last restore, and the keep-unknown-until that the restore has set.
+const keptBelowSetting = "keep-unknown-below"
+
+// KeptBelow returns the sequence number below which keep-unknown-until keeps chunks. Restored metadata knows all about the
+// chunks that were written after the restore, so these are freed as usual. A date that an admin has set keeps all chunks.
+func KeptBelow(m *dfs.ClusterMap) (seq uint64) {
+	var until string
+	if _, err := fmt.Sscan(m.Settings[keptBelowSetting], &seq, &until); err != nil || until != m.Settings["keep-unknown-until"] {
+		return 1 << dfs.ChunkSeqBits
+	}
+	return seq
 }

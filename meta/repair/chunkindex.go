@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"dfs"
 	"dfs/internal/turn"
@@ -26,6 +27,8 @@ type chunkIndex struct {
 
 	begun chan struct{} // closed when the first update has read all records
 	begin sync.Once
+
+	keepsDead atomic.Bool // see keepDead
 
 	updating turn.Mutex // held by update, over reads
 

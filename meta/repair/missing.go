@@ -51,7 +51,7 @@ func (x *chunkIndex) judgeLocked(m *dfs.ClusterMap, g *chunkGroup, pg dfs.PG, id
 	l := missingPart{home: home, bytes: k.committed}
 	switch {
 	case have == layout.Width():
-	case k.committed == 0 || k.live == 0:
+	case !x.needed(k, have >= layout.Data()):
 		// It belongs to no file, but a session may have synced records that it has not sent.
 		l.pins = !k.sealed && have < layout.Data()
 	default:

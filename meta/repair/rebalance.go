@@ -395,6 +395,7 @@ func (kp *Keeper) advanceMoves(m *dfs.ClusterMap) error {
 	// tells whether the group has got another one, which the new server lacks.
 	kp.mapMu.Lock()
 	defer kp.mapMu.Unlock()
+	kp.chunks.keepDead(kp.keepsForBackup())
 	if err := kp.chunks.update(kp.ctx); err != nil {
 		return err
 	}
@@ -415,7 +416,7 @@ func (kp *Keeper) lookAtGroup(pg dfs.PG, position int) *groupLook {
 	kp.chunks.eachOfGroup(pg, func(id dfs.ChunkID, k chunkRecord, there uint32) {
 		look.chunks++
 		switch {
-		case k.sealed && k.committed > 0 && k.live > 0:
+		case k.sealed && kp.chunks.needed(k, bits.OnesCount32(there) >= id.Layout().Data()):
 			look.sealed = append(look.sealed, id)
 		case !k.sealed:
 			// An unsealed chunk is restored after it is sealed, if its other fragments are enough. The session seals it

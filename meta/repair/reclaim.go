@@ -83,9 +83,6 @@ func (kp *Keeper) reclaimDead() {
 // A look reads all extents. It waits until enough bytes have died, so that the work grows with what programs remove
 // and overwrite, and not with what is stored.
 func (kp *Keeper) reclaimOnce() (more bool, err error) {
-	if kp.cfg.KeepsUnknown() { // bytes that look dead may be of changes that the metadata has lost
-		return false, nil
-	}
 	if kp.keepsDead() {
 		return false, nil
 	}
@@ -184,9 +181,9 @@ const (
 // findLive finds the live bytes of the chunks that can be reclaimed, in one frozen state. It also returns the
 // pieces to rewrite.
 func (kp *Keeper) findLive() (list []*dying, gathered []piece, err error) {
-	mayMove := kp.mayMove()
+	mayMove, kept := kp.mayMove(), kp.keptBelow()
 	err = kp.node.Frozen(func(v meta.View) error {
-		if list, err = kp.dyingChunks(v); err != nil || len(list) == 0 {
+		if list, err = kp.dyingChunks(v, kept); err != nil || len(list) == 0 {
 			return err
 		}
 		found := map[dfs.ChunkID]*dying{}
@@ -274,7 +271,7 @@ func (r *reclaims) choose(v meta.View, list []*dying, exact bool, room uint64) (
 }
 
 // dyingChunks lists the chunks with enough dead bytes to reclaim, and then the small ones.
-func (kp *Keeper) dyingChunks(v meta.View) ([]*dying, error) {
+func (kp *Keeper) dyingChunks(v meta.View, keptBelow uint64) ([]*dying, error) {
 	r := &kp.reclaims
 	var list []*dying
 	ids, small := kp.chunks.mostDead(), map[dfs.ChunkID]bool{}
@@ -288,7 +285,7 @@ func (kp *Keeper) dyingChunks(v meta.View) ([]*dying, error) {
 		if len(list) == reclaimChunks {
 			break
 		}
-		if r.ordered(id) {
+		if r.ordered(id) || id.Seq() < keptBelow {
 			continue
 		}
 		c, ok, err := v.Chunk(id)

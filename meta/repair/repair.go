@@ -76,6 +76,7 @@ type Progress struct {
 // findRepairs keeps the index of chunks up to date.
 func (kp *Keeper) findRepairs() {
 	for {
+		kp.chunks.keepDead(kp.keepsForBackup())
 		kp.term.Log("cannot find out what has to be restored", kp.chunks.update(kp.ctx))
 		t := time.NewTimer(repairsEvery)
 		select {

@@ -44,9 +44,8 @@ func (kp *Keeper) answerReport(ctx context.Context, req *metapb.ReportChunksRequ
 	server := dfs.NodeID(req.Server)
 	kp.cfg.Silent.Heard(server)
 	unsettled, candidates := kp.chunks.sift(server, req.Chunks)
-	if kp.cfg.KeepsUnknown() {
-		candidates = nil
-	}
+	kept := kp.keptBelow()
+	candidates = slices.DeleteFunc(candidates, func(id dfs.ChunkID) bool { return id.Seq() < kept })
 	free, err := kp.deletable(ctx, server, candidates)
 	if err != nil {
 		return nil, err

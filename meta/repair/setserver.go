@@ -2,7 +2,6 @@ package repair
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +27,9 @@ func (kp *Keeper) SetServer(ctx context.Context, req *adminpb.SetServerRequest) 
 		}
 	}
 	_, err := kp.ChangeMap(ctx, func(servers []dfs.Server) ([]dfs.Server, error) {
+		if req.Change == adminpb.SetServerRequest_RESUME && readmit(servers, req.Name) {
+			return servers, nil
+		}
 		x, err := named(servers, req.Name)
 		if err != nil {
 			return nil, err
@@ -69,11 +71,14 @@ func (kp *Keeper) changeServer(m *dfs.ClusterMap, st *State, servers []dfs.Serve
 			x.State = dfs.ServerUp
 		}
 	case adminpb.SetServerRequest_REMOVE:
+		if n := kp.chunks.straysOn(x.ID); n > 0 && !req.Force {
+			return status.Errorf(codes.FailedPrecondition, "chunk server %s has the last copies of %d chunks: wait until repair has fetched them", x.Name, n)
+		}
 		if err := removable(m, x, st, req.Force); err != nil {
 			return err
 		}
-		// The id stays known, so that the server cannot come back as before. Its name is free.
-		x.State, x.Name = dfs.ServerGone, fmt.Sprintf("%s removed %s", x.Name, x.ID)
+		// The id stays known, so that the server cannot come back by itself. Its name is free.
+		x.State, x.Name = dfs.ServerGone, x.Name+removedSuffix(x.ID)
 	case adminpb.SetServerRequest_MAINTENANCE:
 		return maintain(m, x, st, time.Duration(req.ForNanos), kp.cfg.Now())
 	case adminpb.SetServerRequest_WEIGHT:
@@ -204,6 +209,7 @@ func removable(m *dfs.ClusterMap, x *dfs.Server, st *State, force bool) error {
 		return status.Errorf(codes.FailedPrecondition, "the leader is still checking what depends on chunk server %s: try again in a few seconds", x.Name)
 	case pinned > 0:
 		return status.Errorf(codes.FailedPrecondition, "chunk server %[2]s may have the only copy of some data, in %[1]d placement groups: bring it or other servers back, or lose that data with --force. "+
+			"'dfs check --lost' lists the files. "+
 			"After a restore, --force loses nothing of a server that was drained since the backup", pinned, x.Name)
 	}
 	return nil

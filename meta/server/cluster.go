@@ -79,12 +79,11 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 	server.Weight = max(server.Weight, 1) // a server without weight would get no data
 	server.State = dfs.ServerUp
 	epoch, err := l.keeper.ChangeServer(func(servers []dfs.Server) ([]dfs.Server, error) {
+		if err := mayJoin(servers, &server); err != nil {
+			return nil, err
+		}
 		for i := range servers {
-			switch have := &servers[i]; {
-			case have.ID == server.ID:
-				if have.State == dfs.ServerGone {
-					return nil, status.Errorf(codes.FailedPrecondition, "chunk server %s was removed from the cluster: start it with empty folders", server.Name)
-				}
+			if have := &servers[i]; have.ID == server.ID {
 				if have.State == dfs.ServerDrain || have.Leaving {
 					server.State = dfs.ServerDrain
 				}
@@ -97,8 +96,6 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 				}
 				servers[i] = server
 				return servers, nil
-			case have.Name == server.Name && have.State != dfs.ServerGone:
-				return nil, status.Errorf(codes.AlreadyExists, "another chunk server is named %s (%v at %s): choose another --name; if that server has lost its disks, 'dfs servers remove %s' first", server.Name, have.ID, have.Addr, have.Name)
 			}
 		}
 		return repair.WithServer(servers, server)
@@ -108,6 +105,29 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 	}
 	l.keeper.WakeServers()
 	return &metapb.JoinReply{Cluster: s.cluster.Load(), Epoch: uint64(epoch), Gossip: s.gossipAddrs(), GossipKey: s.certs.GossipKeyFor(ctx)}, nil
+}
+
+// mayJoin refuses a chunk server that was removed, or that has the name of another one. Its folders may have last copies,
+// so no refusal tells the admin to empty them without a check.
+func mayJoin(servers []dfs.Server, x *dfs.Server) error {
+	var owner, namesake *dfs.Server // of its folders, and of its name
+	for i := range servers {
+		if have := &servers[i]; have.ID == x.ID {
+			owner = have
+		} else if have.Name == x.Name && have.State != dfs.ServerGone {
+			namesake = have
+		}
+	}
+	switch {
+	case owner != nil && owner.State == dfs.ServerGone:
+		return status.Errorf(codes.FailedPrecondition, "chunk server %s was removed from the cluster: 'dfs servers resume %s' takes it back with its data. "+
+			"Only if 'dfs check --lost' lists no file, you can also start it with empty folders", repair.FormerName(owner), repair.ResumeName(servers, owner))
+	case owner != nil && namesake != nil:
+		return status.Errorf(codes.AlreadyExists, "this folder belongs to %[1]s, and another chunk server is named %[2]s: if disks were swapped, swap them back, or start this one with --name %[1]s", owner.Name, x.Name)
+	case namesake != nil:
+		return status.Errorf(codes.AlreadyExists, "another chunk server is named %[1]s (%[2]v at %[3]s): choose another --name, or mount the disks of that server; if they are lost, 'dfs servers remove %[1]s' first", x.Name, namesake.ID, namesake.Addr)
+	}
+	return nil
 }
 
 // movedServer checks the new address of a chunk server: the server must be there, and not at the old address any more.

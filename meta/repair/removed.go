@@ -1,0 +1,40 @@
+package repair
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dfs"
+)
+
+// A removed server keeps its row, so that it cannot join again by itself. But its disks may have the last copies of some
+// chunks. So an admin can undo the removal, and repair then finds those copies as strays.
+
+// removedSuffix frees the name of a removed server.
+func removedSuffix(id dfs.NodeID) string { return fmt.Sprintf(" removed %s", id) }
+
+// FormerName returns the name that a server had before it was removed.
+func FormerName(x *dfs.Server) string { return strings.TrimSuffix(x.Name, removedSuffix(x.ID)) }
+
+// ResumeName returns the word by which 'dfs servers resume' finds a removed server: its name, or its id if another
+// server has or had that name too.
+func ResumeName(servers []dfs.Server, x *dfs.Server) string {
+	if slices.ContainsFunc(servers, func(y dfs.Server) bool { return y.ID != x.ID && strings.EqualFold(FormerName(&y), FormerName(x)) }) {
+		return x.ID.String()
+	}
+	return FormerName(x)
+}
+
+// readmit undoes the removal of a server, and reports whether there was one. The server counts as down until it answers.
+func readmit(servers []dfs.Server, word string) bool {
+	for i := range servers {
+		if x := &servers[i]; x.State == dfs.ServerGone {
+			if name := ResumeName(servers, x); strings.EqualFold(word, name) || word == x.ID.String() {
+				x.Name, x.State, x.Leaving, x.Until = name, dfs.ServerDown, false, 0
+				return true
+			}
+		}
+	}
+	return false
+}
