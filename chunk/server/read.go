@@ -167,6 +167,9 @@ func (s *Server) List(req *chunkpb.ListRequest, out grpc.ServerStreamingServer[c
 
 // Ping succeeds if the server can work: one working disk is enough.
 func (s *Server) Ping(ctx context.Context, req *chunkpb.PingRequest) (*chunkpb.PingReply, error) {
+	if s.revoked.has(uint64(rpc.Caller(ctx))) { // an old master learns of a recovery, also in a cluster without certificates
+		return nil, rpc.ErrRevoked
+	}
 	if err := s.check(req.Cluster); err != nil {
 		return nil, err
 	}

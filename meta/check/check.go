@@ -42,14 +42,17 @@ type checking struct {
 	req   *adminpb.CheckRequest
 	out   grpc.ServerStreamingServer[adminpb.CheckReply]
 
-	sum   tally         // so far
-	read  atomic.Uint64 // of these, bytes
-	next  dfs.ChunkID   // the last checked chunk
-	place []byte        // in the rows
-	found []*finding
-	more  bool
-	ahead progress // beyond sum and next, while holes wait for a look
-	holes holes
+	sum       tally         // so far
+	read      atomic.Uint64 // of these, bytes
+	next      dfs.ChunkID   // the last checked chunk
+	place     []byte        // in the rows
+	found     []*finding
+	more      bool
+	ahead     progress // beyond sum and next, while holes wait for a look
+	holes     holes
+	lost      map[dfs.ChunkID]*loss
+	firstLost dfs.ChunkID
+	copies    VerifyCopies
 
 	mu     sync.Mutex
 	silent map[dfs.NodeID]error // servers that do not answer
@@ -64,8 +67,13 @@ type progress struct {
 	chunks, fragments uint64
 }
 
+// VerifyCopies reads the copies of the metadata on chunk servers, and reports those that are damaged.
+type VerifyCopies func(ctx context.Context, repair bool, report func(server, text string, repaired bool))
+
 // Checker runs one check at a time.
 type Checker struct {
+	Copies VerifyCopies
+
 	running sync.Mutex // held while a check runs
 }
 
@@ -88,6 +96,7 @@ func (k *Checker) Run(t *group.Term, trees Trees, req *adminpb.CheckRequest, out
 	defer cancel()
 	defer context.AfterFunc(t.Context(), cancel)()
 	c := &checking{g: t.Group(), trees: trees, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
+	c.lost, c.copies = map[dfs.ChunkID]*loss{}, k.Copies
 	err := c.run(ctx)
 	var errno dfs.Errno
 	if errors.As(err, &errno) && (req.Path != "" || req.Ino != 0) {
@@ -117,6 +126,9 @@ func (c *checking) run(ctx context.Context) error {
 	if err := c.sendFindings(ctx); err != nil {
 		return err
 	}
+	if err := c.sendLosses(ctx); err != nil {
+		return err
+	}
 	if c.req.Repair {
 		if err := c.awaitRepair(ctx); err != nil {
 			return err
@@ -128,7 +140,10 @@ func (c *checking) run(ctx context.Context) error {
 // send reports the progress, and what is new.
 func (c *checking) send(r *adminpb.CheckReply) error {
 	r.Chunks, r.Fragments, r.Bytes, r.Files, r.Due, r.Total, r.Next = c.sum.Chunks, c.sum.Fragments, c.read.Load(), c.sum.Files, c.sum.Due, c.sum.Total, uint64(c.next)
-	r.Place = c.place
+	r.Place, r.KnowsLost = c.place, true
+	if len(c.lost) > 0 && (c.req.Lost || c.more) { // no finding has named those chunks yet, so a check that continues this one must meet them again
+		r.Next = min(r.Next, uint64(c.firstLost)-1)
+	}
 	return c.out.Send(r)
 }
 
@@ -139,7 +154,7 @@ func (c *checking) all(ctx context.Context) error {
 		c.sum.Total = counters.Chunks
 		return err
 	})
-	if err == nil {
+	if err == nil && !c.req.Lost {
 		err = c.rows(ctx)
 	}
 	if err != nil {
@@ -162,10 +177,25 @@ func (c *checking) all(ctx context.Context) error {
 			return err
 		}
 		if len(page) < pageOf(m) {
+			c.checkCopies(ctx)
 			return c.strays(ctx, m)
 		}
 		after = page[len(page)-1].ID
 	}
+}
+
+// checkCopies has the newest copy of the metadata read.
+func (c *checking) checkCopies(ctx context.Context) {
+	if c.req.Quick || c.req.Lost {
+		return
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		c.copies(ctx, c.req.Repair, func(server, text string, repaired bool) {
+			c.add(target{}, &adminpb.Finding{Kind: "backup", Server: server, Text: text, Repaired: repaired})
+		})
+	})
+	c.sendUntil(&wg)
 }
 
 // pageOf returns the number of chunks that are checked together.
@@ -259,6 +289,7 @@ func (c *checking) confirm(ctx context.Context, ids []dfs.ChunkID) error {
 	if err != nil {
 		return err
 	}
+	c.noteLosses(ctx, m, bad)
 	known := len(c.found)
 	for _, b := range bad {
 		f := &adminpb.Finding{Kind: "damaged", Chunk: uint64(b.chunk), Text: fmt.Sprintf("fragment %d: %s", b.position, b.text)}

@@ -21,6 +21,9 @@ type finding struct {
 }
 
 func (c *checking) add(at target, f *adminpb.Finding) {
+	if c.req.Lost { // sendLosses reports what that asks for
+		return
+	}
 	if len(c.found) == findingsMax {
 		c.more = true
 		return

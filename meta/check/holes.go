@@ -36,6 +36,12 @@ func beforeRestore(m *dfs.ClusterMap, id dfs.ChunkID) bool {
 	return id.Seq()/dfs.RestoreJump < uint64(m.Epoch)/dfs.RestoreJump
 }
 
+// inHole reports whether the record of an extent was freed.
+func inHole(edges []uint32, e dfs.Extent) bool {
+	passed, _ := slices.BinarySearch(edges, e.Record+1)
+	return passed%2 == 1
+}
+
 func holeBytes(edges []uint32) (n uint32) {
 	for ; len(edges) > 1; edges = edges[2:] {
 		n += edges[1] - edges[0]
@@ -88,7 +94,7 @@ func (c *checking) findFreed(ctx context.Context) error {
 		return meta.NewView(rows).EachExtentRow(func(r meta.ExtentRow) error {
 			if edges := holes[r.Chunk]; edges != nil {
 				for e := range meta.Records(r.Extent) {
-					if passed, _ := slices.BinarySearch(edges, e.Record+1); passed%2 == 1 {
+					if inHole(edges, e) {
 						freed[r.Chunk] = true
 					}
 				}
@@ -97,6 +103,7 @@ func (c *checking) findFreed(ctx context.Context) error {
 		})
 	})
 	for _, id := range slices.Sorted(maps.Keys(freed)) {
+		c.lossOf(id).holes = holes[id]
 		c.add(target{}, &adminpb.Finding{Kind: "missing", Chunk: uint64(id),
 			Text: "a part of it was freed after the backup of the metadata: read its files, and replace those that fail"})
 	}

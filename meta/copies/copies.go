@@ -123,6 +123,9 @@ func (c *Copier) Run() {
 			c.copies.pause(max(c.maker.cfg.Pause, earlyShare*time.Since(made)))
 		}
 		c.t.Log("cannot copy the metadata to chunk servers", err)
+		if err == nil && !early {
+			c.t.Log("cannot remove old copies of the metadata", c.expire(c.t.Context()))
+		}
 	}
 }
 

@@ -94,13 +94,13 @@ const askedAtOnce = 64
 // askAround lists the copies of some servers, and of all that those know. In a cluster that has grown, other servers have
 // the newest ones.
 func askAround(ctx context.Context, pool *rpc.Pool, addrs []string) []listed {
-	ask := func(addrs []string, first bool) []listed {
+	ask := func(addrs []string) []listed {
 		answers := make([]listed, len(addrs))
 		var all errgroup.Group
 		all.SetLimit(askedAtOnce)
 		for i, addr := range addrs {
 			all.Go(func() error {
-				list, err := listCopies(ctx, pool, addr, first)
+				list, err := listCopies(ctx, pool, addr)
 				answers[i] = listed{addr, list, err}
 				return nil
 			})
@@ -108,7 +108,7 @@ func askAround(ctx context.Context, pool *rpc.Pool, addrs []string) []listed {
 		_ = all.Wait() // the answers have the errors
 		return answers
 	}
-	named, further := ask(addrs, true), map[string]bool{}
+	named, further := ask(addrs), map[string]bool{}
 	for _, answer := range named {
 		for _, addr := range answer.list.GetServers() {
 			further[addr] = true
@@ -117,32 +117,32 @@ func askAround(ctx context.Context, pool *rpc.Pool, addrs []string) []listed {
 	for _, addr := range addrs {
 		delete(further, addr)
 	}
-	return append(named, ask(slices.Sorted(maps.Keys(further)), false)...)
+	return append(named, ask(slices.Sorted(maps.Keys(further)))...)
 }
 
 // CountRestores asks chunk servers for masterdir.RestoreOptions.Restores. One that answers is enough.
 func CountRestores(ctx context.Context, pool *rpc.Pool, addrs []string) (restores uint32, err error) {
 	var errs []error
-	for _, addr := range addrs {
-		list, err := listCopies(ctx, pool, addr, true)
-		if restores = max(restores, list.GetRestores()); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+	answers := askAround(ctx, pool, addrs)
+	for _, a := range answers {
+		if restores = max(restores, a.list.GetRestores()); a.err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", a.addr, a.err))
 		}
 	}
-	if len(errs) == len(addrs) {
+	if len(errs) == len(answers) {
 		return 0, errors.Join(errs...)
 	}
 	return restores, nil
 }
 
-func listCopies(ctx context.Context, pool *rpc.Pool, addr string, countRestores bool) (*chunkpb.BackupsReply, error) {
+func listCopies(ctx context.Context, pool *rpc.Pool, addr string) (*chunkpb.BackupsReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, backupListTimeout)
 	defer cancel()
 	conn, err := pool.Conn(addr)
 	if err != nil {
 		return nil, err
 	}
-	return chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{CountRestores: countRestores})
+	return chunkpb.NewChunkClient(conn).Backups(ctx, &chunkpb.BackupsRequest{CountRestores: true})
 }
 
 func restoreCopy(ctx context.Context, pool *rpc.Pool, addr string, info *chunkpb.BackupInfo, o masterdir.RestoreOptions) (masterdir.Checked, error) {

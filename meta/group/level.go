@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -9,6 +10,7 @@ import (
 
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/placement"
 )
 
 // levelEvery is the time between looks whether all masters understand a higher level.
@@ -44,11 +46,17 @@ func (t *Term) RaiseLevel() {
 }
 
 // Need raises the level of the state for something that is about to be used.
-func (t *Term) Need(ctx context.Context, level uint32) error {
+// Nobody expects that use to move most data, so a split of the placement groups that the level allows waits for an admin.
+func (t *Term) Need(ctx context.Context, level uint32) error { return t.reach(ctx, level, true) }
+
+// Raise raises the level because an admin asks for it, with all that follows from it.
+func (t *Term) Raise(ctx context.Context, level uint32) error { return t.reach(ctx, level, false) }
+
+func (t *Term) reach(ctx context.Context, level uint32, deferSplit bool) error {
 	if t.g.node.Level() >= level {
 		return nil
 	}
-	if err := t.RaiseOnce(ctx, level); err != nil {
+	if err := t.raiseOnce(ctx, level, deferSplit); err != nil {
 		return err
 	}
 	if has := t.g.node.Level(); has < level {
@@ -59,6 +67,10 @@ func (t *Term) Need(ctx context.Context, level uint32) error {
 
 // RaiseOnce raises the level as far as all masters understand it, to most at most.
 func (t *Term) RaiseOnce(ctx context.Context, most uint32) error {
+	return t.raiseOnce(ctx, most, false)
+}
+
+func (t *Term) raiseOnce(ctx context.Context, most uint32, deferSplit bool) error {
 	t.LevelMu.Lock()
 	defer t.LevelMu.Unlock()
 	g := t.g
@@ -73,9 +85,26 @@ func (t *Term) RaiseOnce(ctx context.Context, most uint32) error {
 	if level <= g.node.Level() || level > meta.BaseLevel && level < most { // a refused use must not end the way back
 		return nil
 	}
+	if deferSplit && g.node.Level() < meta.ScaleLevel && level >= meta.ScaleLevel {
+		if err := g.deferSplit(ctx); err != nil {
+			return err
+		}
+	}
 	if err := g.Carry(ctx, &meta.SetLevel{Level: level, Program: g.cfg.Version}); err != nil {
 		return err
 	}
 	g.cfg.Logger.Info("the metadata has a new format level: older versions of dfs cannot read it from now on", "level", level)
 	return nil
+}
+
+// deferSplit fixes the number of placement groups if a split is due. Without the new level, that changes nothing.
+func (g *Group) deferSplit(ctx context.Context) error {
+	const setting = "placement-groups"
+	err := g.LookAtMap()
+	m := g.Map()
+	if err != nil || m.Setting(setting, 0) != 0 || !placement.TooFewGroups(m.Servers, m.Buckets) {
+		return err
+	}
+	g.cfg.Logger.Warn("the chunk servers need more placement groups, which moves most data: when that suits you, run 'dfs config set placement-groups=0'")
+	return g.Carry(ctx, &meta.SetConfig{Name: setting, Value: fmt.Sprint(m.Buckets)})
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 
-	"dfs"
 	"dfs/internal/disk"
 	"dfs/rpc"
 )
@@ -34,8 +33,16 @@ func noteRestored(dir string, addrs []string) error {
 	return disk.WriteFile(disk.OS(), filepath.Join(dir, RestoredFile), []byte(strings.Join(slices.Compact(addrs), "\n")+"\n"))
 }
 
-// CheckAlone fails with ErrClusterLives if the folder is newly restored, and another master of its cluster answers.
-func CheckAlone(ctx context.Context, d disk.FS, dir string, dial rpc.Dialer, cluster dfs.ClusterID, own string) error {
+// Surroundings is how a restored master looks at the rest of its cluster.
+type Surroundings struct {
+	Own      string // its address
+	Dial     rpc.Dialer
+	Restores CountRestores
+}
+
+// PrepareFirstStart gives a newly restored or recovered folder unused numbers. It fails with ErrClusterLives if another
+// master of its cluster answers.
+func PrepareFirstStart(ctx context.Context, d disk.FS, dir string, id Identity, around Surroundings) error {
 	name := filepath.Join(dir, RestoredFile)
 	b, err := disk.ReadFile(d, name, restoredBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -47,7 +54,7 @@ func CheckAlone(ctx context.Context, d disk.FS, dir string, dial rpc.Dialer, clu
 	var asking sync.WaitGroup
 	for i, addr := range addrs {
 		asking.Go(func() {
-			if addr == own || rpc.ClusterAt(ctx, dial, addr) != cluster {
+			if addr == around.Own || rpc.ClusterAt(ctx, around.Dial, addr) != id.Cluster {
 				addrs[i] = ""
 			}
 		})
@@ -56,8 +63,8 @@ func CheckAlone(ctx context.Context, d disk.FS, dir string, dial rpc.Dialer, clu
 	if live := slices.DeleteFunc(addrs, func(addr string) bool { return addr == "" }); len(live) > 0 {
 		return fmt.Errorf("a master of the same cluster answers at %s: %w", strings.Join(live, ", "), ErrClusterLives)
 	}
-	if ctx.Err() != nil {
-		return ctx.Err()
+	if err := errors.Join(renumber(d, dir, id.Node, around.Restores), ctx.Err()); err != nil {
+		return err
 	}
 	return d.Remove(name)
 }

@@ -35,22 +35,28 @@ type Survivor struct {
 	Index, Term uint64    // of the last entry of its log
 	Time        time.Time // of the last change in its log
 	Unconfirmed uint64    // entries that it does not know as committed
+	Dropped     uint64    // entries after Index, which the recovery leaves out
 	Inodes      uint64
 	Others      []meta.Master
 
-	fs   disk.FS
-	dir  string
-	id   Identity
-	lock io.Closer
-	node *replica.Survivor
+	fs     disk.FS
+	dir    string
+	id     Identity
+	lock   io.Closer
+	before uint64 // see OpenSurvivorBefore
+	node   *replica.Survivor
 }
 
 // ErrRuns says that the master of a folder has not stopped.
 var ErrRuns = errors.New("its master runs: stop it first")
 
 // OpenSurvivor locks and reads the folder of a master. Close has to follow.
-func OpenSurvivor(fs disk.FS, dir string) (_ *Survivor, err error) {
-	s := &Survivor{fs: fs, dir: dir}
+func OpenSurvivor(fs disk.FS, dir string) (*Survivor, error) { return OpenSurvivorBefore(fs, dir, 0) }
+
+// OpenSurvivorBefore is OpenSurvivor for a log with an entry that no master can apply. It leaves out the entry at that
+// index and all later ones; none with index 0.
+func OpenSurvivorBefore(fs disk.FS, dir string, index uint64) (_ *Survivor, err error) {
+	s := &Survivor{fs: fs, dir: dir, before: index}
 	if s.id, err = ReadIdentity(fs, dir); err != nil {
 		return nil, fmt.Errorf("%s is not the folder of a master: %w", dir, err)
 	}
@@ -69,7 +75,7 @@ func OpenSurvivor(fs disk.FS, dir string) (_ *Survivor, err error) {
 }
 
 func (s *Survivor) read() (err error) {
-	if s.node, err = replica.OpenSurvivor(s.fs, s.dir); err != nil {
+	if s.node, err = replica.OpenSurvivorBefore(s.fs, s.dir, s.before); err != nil {
 		return err
 	}
 	v := meta.NewView(s.node.Rows())
@@ -78,7 +84,7 @@ func (s *Survivor) read() (err error) {
 		return err
 	}
 	counters, err := v.Counters()
-	s.Cluster, s.Name, s.Inodes = s.id.Cluster, s.id.Name, counters.Inodes
+	s.Cluster, s.Name, s.Inodes, s.Dropped = s.id.Cluster, s.id.Name, counters.Inodes, s.node.Dropped
 	s.Index, s.Term, s.Unconfirmed, s.Time = s.node.Index, s.node.Term, s.node.Unconfirmed, time.Unix(s.node.Time.Sec, 0)
 	s.Others = slices.DeleteFunc(masters, func(m meta.Master) bool { return m.ID == s.id.Node })
 	return err
@@ -102,6 +108,9 @@ func (s *Survivor) Recover(keep time.Duration, version string) (saved string, er
 	ops, err := s.shutOut(now)
 	if err == nil {
 		err = meta.Renewed(s.node.Rows(), dfs.TimeOf(now), dfs.TimeOf(now.Add(keep)), version, ops)
+	}
+	if err == nil {
+		err = disk.WriteFile(s.fs, filepath.Join(s.dir, RestoredFile), nil) // for PrepareFirstStart
 	}
 	if err == nil {
 		err = s.node.Found(s.id.Node, RestoreTerms, dfs.TimeOf(now))
@@ -193,7 +202,7 @@ func copyFile(fs disk.FS, source, target string) error {
 const ShutOutFile = "shut-out"
 
 // ErrShutOut ends a master that the cluster has revoked. No restart helps.
-var ErrShutOut = errors.New("the cluster has revoked this master, or was recovered without it: empty its folder, and let it join again")
+var ErrShutOut = errors.New("the cluster has revoked this master, or was recovered without it: if 'dfs status' shows a leader, let this master join again with an empty folder")
 
 // CheckNotShutOut fails with ErrShutOut if the folder has that mark.
 func CheckNotShutOut(fs disk.FS, dir string) error {

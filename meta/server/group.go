@@ -48,7 +48,7 @@ func (s *Server) propose(ctx context.Context, op meta.Op) (meta.Reply, error) {
 
 func (s *Server) carry(ctx context.Context, op meta.Op) error { return s.group.Carry(ctx, op) }
 
-func (l *leadership) need(ctx context.Context, level uint32) error { return l.Need(ctx, level) }
+func (l *leadership) need(ctx context.Context, level uint32) error { return l.Raise(ctx, level) }
 func (l *leadership) log(what string, err error)                   { l.Log(what, err) }
 
 func verdict(err error) (uint32, error) { return duty.Verdict(err) }

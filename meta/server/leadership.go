@@ -23,6 +23,7 @@ import (
 	"dfs/meta/quota"
 	"dfs/meta/repair"
 	"dfs/meta/rewrite"
+	"dfs/meta/superseded"
 	"dfs/meta/trees"
 	"dfs/meta/volumes"
 	"dfs/proto/adminpb"
@@ -86,6 +87,7 @@ func (s *Server) serveTerm(t *group.Term) {
 		SessionTTL: s.cfg.SessionTTL, Most: leaseShare(s.cfg.Memory), Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
 	})
 	l.copies = copies.New(t, s.errands.Maker)
+	l.checks.Copies = l.copies.Verify
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()
 	l.addParts()
@@ -105,6 +107,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.history.Run()
 	l.trees.Run()
 	l.volumes.Run()
+	l.Go(func() { endIfShutOut(s, superseded.Watch(ctx, s.group)) })
 	for _, run := range []func(){
 		l.expireSessions, l.reapOrphans, l.promoteMasters, l.RaiseLevel, l.copies.Run,
 		l.defrag.Run, l.jobs.Run,
@@ -122,6 +125,9 @@ func (s *Server) serveTerm(t *group.Term) {
 func (l *leadership) takeOver() error {
 	s := l.s
 	if err := found(l.ctx, s); err != nil {
+		return err
+	}
+	if err := endIfSuperseded(l); err != nil {
 		return err
 	}
 	if err := endOldSessions(l); err != nil {

@@ -213,7 +213,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if s.id, err = identify(s.cfg.FS, &s.cfg); err != nil {
 		return err
 	}
-	if err := masterdir.CheckAlone(ctx, s.cfg.FS, s.cfg.Dir, s.cfg.Dialer, s.id.Cluster, s.Addr()); err != nil {
+	if err := prepareFirstStart(ctx, s); err != nil {
 		return err
 	}
 	// A killed process may have left the name of its identity unsynced.

@@ -1,16 +1,22 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"dfs"
+	"dfs/auth"
 	"dfs/internal/disk"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/certs"
+	"dfs/meta/copies"
 	"dfs/meta/masterdir"
+	"dfs/meta/superseded"
 	"dfs/rpc"
 )
 
@@ -61,4 +67,55 @@ func endIfShutOut(s *Server, said error) (ended bool) {
 	s.Fail(errors.Join(masterdir.ErrShutOut, disk.WriteFile(s.cfg.FS, filepath.Join(s.cfg.Dir, masterdir.ShutOutFile), []byte(masterdir.ErrShutOut.Error()+"\n"))))
 	s.group.Mute() // it must not vote or lead until its process has ended
 	return true
+}
+
+// endIfSuperseded ends a new leader that the chunk servers know as revoked.
+func endIfSuperseded(l *leadership) error {
+	if err := l.s.group.LookAtMap(); err != nil {
+		return err
+	}
+	if endIfShutOut(l.s, superseded.Check(l.ctx, l.s.group)) {
+		return masterdir.ErrShutOut
+	}
+	return nil
+}
+
+// restoresWait is how long a restored master asks the chunk servers before it starts.
+const restoresWait = 10 * time.Second
+
+// prepareFirstStart has a restored or recovered master look for other masters, and for numbers that are in use.
+func prepareFirstStart(ctx context.Context, s *Server) error {
+	return masterdir.PrepareFirstStart(ctx, s.cfg.FS, s.cfg.Dir, s.id, masterdir.Surroundings{Own: s.Addr(), Dial: s.cfg.Dialer, Restores: func(m *dfs.ClusterMap) uint32 {
+		n, err := countRestores(ctx, &s.cfg, m)
+		if err != nil {
+			s.logger.Warn("no chunk server says whether the cluster was restored before: 'dfs status' tells when they are up", "err", err)
+		}
+		return n
+	}})
+}
+
+// countRestores asks as an admin, because a restored master has no certificate of its own yet.
+func countRestores(ctx context.Context, cfg *Config, m *dfs.ClusterMap) (uint32, error) {
+	ctx, cancel := context.WithTimeout(ctx, restoresWait)
+	defer cancel()
+	pool := rpc.NewPool(m.Cluster, cfg.Dialer)
+	defer pool.Close()
+	authority, err := disk.Load(cfg.FS, filepath.Join(cfg.Dir, certs.AuthorityFile), auth.DecodeAuthority)
+	if err != nil {
+		return 0, err
+	}
+	if authority != nil {
+		admin, err := authority.Admin()
+		if err != nil {
+			return 0, err
+		}
+		pool.Secure(auth.NewRing(admin))
+	}
+	var addrs []string
+	for _, x := range m.Servers {
+		if x.State != dfs.ServerGone {
+			addrs = append(addrs, x.Addr)
+		}
+	}
+	return copies.CountRestores(ctx, pool, addrs)
 }

@@ -1,0 +1,132 @@
+package check
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"math/bits"
+	"slices"
+	"strings"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/errand"
+	"dfs/meta/repair"
+	"dfs/meta/store"
+	"dfs/proto/adminpb"
+)
+
+// Most findings are about one fragment, and the files of its chunk can be read from the others. This file finds the files
+// that cannot be read. An admin needs that list before giving up a server.
+
+// lostMax bounds the chunks with such files. It is apart from findingsMax, which one dead server reaches.
+const lostMax = 1 << 18
+
+// loss is what is left of a chunk with too few whole fragments, or with needed records in holes.
+type loss struct {
+	whole   uint32   // positions
+	damaged uint32   // positions of which some pages may be readable
+	holes   []uint32 // see holes.of
+	away    []string // servers that may still have a fragment
+}
+
+// hits reports whether an extent lacks bytes. With erasure coding, a read within one data fragment needs no other.
+func (l *loss) hits(e dfs.Extent) bool {
+	layout := e.Chunk.Layout()
+	if inHole(l.holes, e) {
+		return true
+	}
+	if bits.OnesCount32(l.whole) >= layout.Data() {
+		return false
+	}
+	each := uint32(max(layout.FragmentLen(int(e.RecordLen)), 1))
+	for i := e.Start / each; i*each < e.Start+e.Len; i++ {
+		if l.whole>>i&1 == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
+	f := &adminpb.Finding{Kind: "lost", Chunk: uint64(id), Text: "these files cannot be read"}
+	switch {
+	case len(l.holes) > 0:
+		f.Text += ", because their bytes were freed after the backup of the metadata"
+	case bits.OnesCount32(l.whole|l.damaged) >= id.Layout().Data():
+		f.Kind, f.Text = "doubtful", "only damaged copies are left: read these files, and replace those that fail"
+	case len(l.away) > 0:
+		f.Text += fmt.Sprintf(" while these servers are away: %s", strings.Join(l.away, ", "))
+	}
+	return f
+}
+
+// lossOf returns the loss of a chunk, to add to it.
+func (c *checking) lossOf(id dfs.ChunkID) *loss {
+	l := c.lost[id]
+	if l == nil {
+		if l = (&loss{whole: 1<<id.Layout().Width() - 1}); len(c.lost) < lostMax {
+			c.lost[id], c.firstLost = l, min(id, cmp.Or(c.firstLost, id))
+		} else {
+			c.more = true
+		}
+	}
+	return l
+}
+
+// noteLosses notes the chunks that have too few whole fragments. bad has all broken fragments of its chunks.
+func (c *checking) noteLosses(ctx context.Context, m *dfs.ClusterMap, bad []broken) {
+	count := map[dfs.ChunkID]int{}
+	for _, b := range bad {
+		count[b.chunk]++
+	}
+	var remains []target // the masters count a fragment as missing once its server has reported damage
+	for _, b := range bad {
+		if count[b.chunk] <= b.chunk.Layout().Parity() {
+			continue
+		}
+		l := c.lossOf(b.chunk)
+		l.whole &^= 1 << b.position
+		switch server := m.Server(b.server); {
+		case server != nil && b.errno == dfs.ENODEV:
+			l.away = append(l.away, server.Name)
+		case repair.Serves(m, b.server):
+			if l.damaged |= 1 << b.position; b.errno == dfs.ENOENT {
+				remains = append(remains, b.target)
+			}
+		}
+	}
+	for _, b := range c.verify(ctx, m, remains, false) {
+		if b.errno == dfs.ENOENT || b.errno == dfs.ENODEV {
+			c.lossOf(b.chunk).damaged &^= 1 << b.position
+		}
+	}
+}
+
+// sendLosses reports the files that cannot be read.
+func (c *checking) sendLosses(ctx context.Context) error {
+	if len(c.lost) == 0 {
+		return nil
+	}
+	var files map[dfs.ChunkID][]string
+	err := errand.Read(ctx, c.g.Node(), func(rows meta.Reader, _ store.Position) (err error) {
+		files, err = meta.NewView(rows).FilesWith(func(e dfs.Extent) bool { l := c.lost[e.Chunk]; return l != nil && l.hits(e) })
+		return err
+	})
+	for _, id := range slices.Sorted(maps.Keys(files)) {
+		f := &finding{Finding: c.lost[id].finding(id)}
+		// Without --lost, the findings of the kind "damaged" have named the doubtful files.
+		if err != nil || len(files[id]) == 0 || f.Kind == "doubtful" && !c.req.Lost {
+			continue
+		}
+		if len(c.lost[id].holes) == 0 {
+			f.at.chunk = id // a server may come back during --repair
+		}
+		f.Id, f.Files = uint32(len(c.found)), files[id]
+		f.name(nil, nil, c.req.AllFiles)
+		c.found = append(c.found, f)
+		err = c.sendFinding(f)
+	}
+	return err
+}

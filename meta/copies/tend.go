@@ -1,0 +1,154 @@
+package copies
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"dfs"
+	"dfs/internal/pieces"
+	"dfs/meta/backup"
+	"dfs/proto/chunkpb"
+)
+
+// This file looks after the copies that the chunk servers have: it verifies the newest, and expires those of former holders.
+
+// holding is the copies of one server.
+type holding struct {
+	server *dfs.Server
+	copies []*chunkpb.BackupInfo
+}
+
+// survey asks all servers that are up. It returns the name of the newest copy, the servers with it, and the other ones.
+func (c *Copier) survey(ctx context.Context) (newest string, holders, others []holding) {
+	m := c.g.Map()
+	all := make([]holding, len(m.Servers))
+	var asking errgroup.Group
+	asking.SetLimit(askedAtOnce)
+	for i := range m.Servers {
+		if x := &m.Servers[i]; x.State == dfs.ServerUp || x.State == dfs.ServerDrain {
+			asking.Go(func() error {
+				list, err := copiesOn(ctx, c.g.Pool(), m, x)
+				all[i] = holding{x, list}
+				return err
+			})
+		}
+	}
+	_ = asking.Wait() // a silent server counts as one without copies
+	for _, h := range all {
+		for _, b := range h.copies {
+			newest = max(newest, b.Name)
+		}
+	}
+	for _, h := range all {
+		if slices.ContainsFunc(h.copies, func(b *chunkpb.BackupInfo) bool { return b.Name == newest }) {
+			holders = append(holders, h)
+		} else if len(h.copies) > 0 {
+			others = append(others, h)
+		}
+	}
+	return newest, holders, others
+}
+
+// expire removes the copies of servers that get no new ones, at the age at which a holder would have replaced them. A
+// restore that reached only such a server would go back by months. The newest copy has to be on enough servers, and whole.
+func (c *Copier) expire(ctx context.Context) (err error) {
+	newest, holders, others := c.survey(ctx)
+	if len(holders) < backupCopies {
+		return nil
+	}
+	keep := time.Duration(c.g.Map().Setting("backup-keep", backupKeep)) * c.maker.cfg.Every()
+	verified := false
+	for _, h := range others {
+		req := &chunkpb.ExpireBackupsRequest{}
+		for _, b := range h.copies {
+			if c.g.Guard().Calendar().Age(madeAt(b)) > keep {
+				req.Names = append(req.Names, b.Name)
+			}
+		}
+		// An empty request finds out whether the server's version can expire copies, before the leader reads one for it.
+		if len(req.Names) == 0 || c.expireOn(ctx, h.server, &chunkpb.ExpireBackupsRequest{}) != nil {
+			continue
+		}
+		if !verified {
+			if err := c.read(ctx, holders[0].server, newest); err != nil {
+				return err
+			}
+		}
+		if verified = true; c.g.Guard().Allows() {
+			err = errors.Join(err, c.expireOn(ctx, h.server, req))
+		}
+	}
+	return err
+}
+
+func (c *Copier) expireOn(ctx context.Context, server *dfs.Server, req *chunkpb.ExpireBackupsRequest) error {
+	ctx, cancel := context.WithTimeout(ctx, backupListTimeout)
+	defer cancel()
+	conn, err := c.g.Pool().ConnTo(server.Addr, server.ID)
+	if err == nil {
+		_, err = chunkpb.NewChunkClient(conn).ExpireBackups(ctx, req)
+	}
+	return err
+}
+
+// read reads a copy to its end, and compares its checksums.
+func (c *Copier) read(ctx context.Context, server *dfs.Server, name string) error {
+	transfer := watchProgress(ctx)
+	defer transfer.end()
+	conn, err := c.g.Pool().ConnTo(server.Addr, server.ID)
+	if err != nil {
+		return err
+	}
+	parts, err := chunkpb.NewChunkClient(conn).GetBackup(transfer.ctx, &chunkpb.GetBackupRequest{Name: name})
+	if err != nil {
+		return err
+	}
+	in := bufio.NewReader(&PartReader{Next: func() ([]byte, error) {
+		transfer.made()
+		p, err := parts.Recv()
+		return p.GetData(), err
+	}})
+	if pieces.IsList(in) {
+		_, err = io.Copy(io.Discard, in) // the server compares each piece with its hash
+	} else {
+		_, err = backup.Read(in, func(backup.Head) error { return nil }, func(_, _ []byte) error { return nil })
+	}
+	return err
+}
+
+// Verify reads the newest copy on each server that has it, and reports those that a restore could not use. With repair
+// it has a new copy made then.
+func (c *Copier) Verify(ctx context.Context, repair bool, report func(server, text string, repaired bool)) {
+	bad := c.unusable(ctx)
+	repaired := false
+	if repair && len(bad) > 0 {
+		_, err := c.maker.copyRows(ctx, !c.g.Guard().Allows())
+		repaired = err == nil && len(c.unusable(ctx)) == 0
+	}
+	for server, err := range bad {
+		report(server, fmt.Sprintf("its newest copy of the metadata cannot be read: %v", err), repaired)
+	}
+}
+
+// unusable returns why servers cannot send the newest copy, by their names.
+func (c *Copier) unusable(ctx context.Context) map[string]error {
+	bad := map[string]error{}
+	newest, holders, _ := c.survey(ctx)
+	for _, h := range holders {
+		if err := c.read(ctx, h.server, newest); err != nil {
+			// Newer copies may have replaced it meanwhile.
+			list, _ := copiesOn(ctx, c.g.Pool(), c.g.Map(), h.server)
+			if slices.ContainsFunc(list, func(b *chunkpb.BackupInfo) bool { return b.Name == newest }) {
+				bad[h.server.Name] = err
+			}
+		}
+	}
+	return bad
+}

@@ -1,0 +1,197 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"path"
+	"slices"
+
+	"dfs"
+)
+
+// lifetime says which snapshots have a row: those with a number in (born, last].
+type lifetime struct{ born, last uint64 }
+
+const stillPresent = math.MaxUint64
+
+func (l lifetime) has(snapshot uint64) bool { return l.born < snapshot && snapshot <= l.last }
+
+// eachLifetime calls fn for the old and the present rows of a kind.
+func (v View) eachLifetime(kind byte, fn func(k, row []byte, l lifetime) error) error {
+	err := eachOld(v.r, key0(kind), key0(kind+1), func(k []byte, born, last uint64, row []byte) (bool, error) {
+		return true, fn(k, row, lifetime{born, last})
+	})
+	if err != nil {
+		return err
+	}
+	return v.r.Scan(key0(kind), key0(kind+1), func(k, row []byte) (bool, error) {
+		born, _ := cutBorn(row)
+		return true, fn(k, row, lifetime{born, stillPresent})
+	})
+}
+
+// chunkUse says when a body or a file had bytes in a chunk.
+type chunkUse struct {
+	chunk dfs.ChunkID
+	lifetime
+}
+
+// formerName is a name that a file has or had.
+type formerName struct {
+	folder dfs.Ino
+	name   string
+	lifetime
+}
+
+// FilesWith returns, by chunk, the paths at which programs find the extents for which match holds. A file whose present
+// bytes match appears with each of its names, or with its place in the trash. If only an older version matches, the path
+// leads into the newest snapshot with that version. It reads all extents, inodes and names.
+func (v View) FilesWith(match func(dfs.Extent) bool) (map[dfs.ChunkID][]string, error) {
+	files, err := v.usesByFile(match)
+	if err != nil || len(files) == 0 {
+		return nil, err
+	}
+	n := fileNamer{v: v, names: map[dfs.Ino][]formerName{}, today: map[dfs.Ino]string{dfs.RootIno: "/"}, then: map[uint64]map[dfs.Ino]string{}}
+	err = v.eachLifetime(kindDentry, func(k, row []byte, l lifetime) error {
+		list, err := decodeDentries(row)
+		for _, e := range list {
+			if files[e.ino] != nil {
+				n.names[e.ino] = append(n.names[e.ino], formerName{dfs.Ino(number(k, 0)), e.name, l})
+			}
+		}
+		return err
+	})
+	whole, wholeErr := v.Snapshots()
+	areas, areasErr := v.AllAreaSnapshots(0, math.MaxInt)
+	if err := cmp.Or(err, wholeErr, areasErr); err != nil {
+		return nil, err
+	}
+	n.snapshots = slices.SortedFunc(slices.Values(append(whole, areas...)), byNumber)
+	out := map[dfs.ChunkID][]string{}
+	for ino, chunks := range files {
+		for id, times := range chunks {
+			paths, err := n.paths(ino, times)
+			if err != nil {
+				return nil, err
+			}
+			out[id] = append(out[id], paths...)
+		}
+	}
+	return out, nil
+}
+
+// usesByFile finds out when each file had matching extents in each chunk.
+func (v View) usesByFile(match func(dfs.Extent) bool) (map[dfs.Ino]map[dfs.ChunkID][]lifetime, error) {
+	bodies := map[uint64]map[chunkUse]bool{}
+	err := v.eachLifetime(kindExtent, func(k, row []byte, l lifetime) error {
+		return eachRecord(k, row, func(body dfs.Ino, e dfs.Extent) error {
+			if match(e) {
+				if bodies[uint64(body)] == nil {
+					bodies[uint64(body)] = map[chunkUse]bool{}
+				}
+				bodies[uint64(body)][chunkUse{e.Chunk, l}] = true
+			}
+			return nil
+		})
+	})
+	if err != nil || len(bodies) == 0 {
+		return nil, err
+	}
+	files := map[dfs.Ino]map[dfs.ChunkID][]lifetime{}
+	return files, v.eachLifetime(kindInode, func(k, row []byte, l lifetime) error {
+		in, err := decodeInode(dfs.Ino(number(k, 0)), row)
+		for use := range bodies[in.bodyOf()] {
+			if both := (lifetime{max(l.born, use.born), min(l.last, use.last)}); both.born < both.last {
+				if files[in.Ino] == nil {
+					files[in.Ino] = map[dfs.ChunkID][]lifetime{}
+				}
+				files[in.Ino][use.chunk] = append(files[in.Ino][use.chunk], both)
+			}
+		}
+		return err
+	})
+}
+
+// fileNamer finds the paths of versions of files.
+type fileNamer struct {
+	v         View
+	names     map[dfs.Ino][]formerName
+	snapshots []Snapshot                    // the oldest first
+	today     map[dfs.Ino]string            // paths of folders, for dirPath
+	then      map[uint64]map[dfs.Ino]string // the same, by snapshot
+}
+
+// paths returns the paths of a file in the latest of some times in which it had any.
+func (n *fileNamer) paths(ino dfs.Ino, times []lifetime) (paths []string, err error) {
+	during := func(snapshot uint64) bool {
+		return slices.ContainsFunc(times, func(l lifetime) bool { return l.has(snapshot) })
+	}
+	if during(stillPresent) {
+		if paths, err = n.named(n.v, ino, stillPresent, n.today); err != nil || len(paths) > 0 {
+			return paths, err
+		}
+		if p, err := n.inTrash(ino); err != nil || p != "" {
+			return []string{p}, err
+		}
+	}
+	for _, s := range slices.Backward(n.snapshots) {
+		if !during(s.Number) {
+			continue
+		}
+		if n.then[s.Number] == nil {
+			top := cmp.Or(s.Area, dfs.RootIno)
+			at, err := n.v.dirPath(top, n.today)
+			if err != nil {
+				return nil, err
+			}
+			n.then[s.Number] = map[dfs.Ino]string{top: path.Join(cmp.Or(at, s.Path), dfs.SnapshotsLongName, s.Name) + "/"}
+		}
+		if paths, err = n.named(n.v.of(&s), ino, s.Number, n.then[s.Number]); err != nil || len(paths) > 0 {
+			return paths, err
+		}
+	}
+	if during(stillPresent) { // a program may have it open
+		paths = []string{fmt.Sprintf("inode %d, which has no name", ino)}
+	}
+	return paths, nil
+}
+
+// named returns the paths of a file in the view of a snapshot, or of the present.
+func (n *fileNamer) named(v View, ino dfs.Ino, snapshot uint64, folders map[dfs.Ino]string) (paths []string, err error) {
+	for _, x := range n.names[ino] {
+		if !x.has(snapshot) {
+			continue
+		}
+		folder, err := v.dirPath(x.folder, folders)
+		if _, verdict := err.(dfs.Errno); err != nil && !verdict { // a verdict says that the snapshot leaves the folder out
+			return nil, err
+		}
+		if folder != "" {
+			paths = append(paths, folder+x.name)
+		}
+	}
+	return paths, nil
+}
+
+// inTrash returns the path of an inode in the trash; empty if it is not there. A removed folder shows its own trash.
+func (n *fileNamer) inTrash(ino dfs.Ino) (below string, _ error) {
+	for range depthMax {
+		in, err := n.v.inode(ino)
+		if err != nil || in == nil || in.trashed == 0 {
+			return "", err
+		}
+		t, err := n.v.trashed(in.trashed, ino)
+		if err != nil {
+			return "", err
+		}
+		if newest, err := n.v.trashedAs(in.trashed, t.Name); err != nil || newest.Ino != ino {
+			t.Name = t.longName()
+		}
+		below, ino = "/"+t.Name+below, in.trashed
+		if folder, err := n.v.dirPath(ino, n.today); err != nil || folder != "" {
+			return folder + dfs.TrashLongName + below, err
+		}
+	}
+	return "", nil
+}

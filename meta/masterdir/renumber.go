@@ -1,0 +1,39 @@
+package masterdir
+
+import (
+	"errors"
+
+	"dfs"
+	"dfs/internal/disk"
+	"dfs/meta"
+	"dfs/meta/replica"
+)
+
+// A restore or a recovery moves all numbers into the next range. Its metadata cannot know of restores that came after it,
+// though: the same backup, restored twice, would give two chunks one number. The chunk servers do know, so the master asks
+// them at its first start. If none answers then, the leader learns of it from their marks, and gives out no numbers.
+
+// CountRestores asks the chunk servers of a map how many ranges of numbers the cluster has used up.
+type CountRestores func(*dfs.ClusterMap) uint32
+
+// renumber moves the numbers of a master that has not led since its restore into a range that no chunk server has seen.
+func renumber(fs disk.FS, dir string, id dfs.NodeID, count CountRestores) (err error) {
+	node, err := replica.OpenSurvivor(fs, dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, node.Close()) }()
+	v := meta.NewView(node.Rows())
+	if masters, err := v.Masters(); err != nil || len(masters) > 0 { // the recovery was interrupted, or the master has led
+		return err
+	}
+	m, err := v.Map()
+	if err != nil {
+		return err
+	}
+	jumps, err := meta.CatchUp(node.Rows(), count(m)+1)
+	if err != nil || jumps == 0 {
+		return err
+	}
+	return node.Found(id, jumps*RestoreTerms, node.Time)
+}
