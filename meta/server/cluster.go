@@ -24,12 +24,15 @@ const (
 )
 
 // Hello returns this master's identity, and the leader.
-func (s *Server) Hello(context.Context, *metapb.HelloRequest) (*metapb.HelloReply, error) {
+func (s *Server) Hello(ctx context.Context, req *metapb.HelloRequest) (*metapb.HelloReply, error) {
+	if req != nil && req.WrongClock != nil && s.group.FromLeader(ctx) == nil {
+		s.noteClock(*req.WrongClock)
+	}
 	st := s.node.Status()
 	out := &metapb.HelloReply{
 		Cluster: s.cluster.Load(), Node: uint64(s.id.Node), Name: s.cfg.Name, Version: s.cfg.Version,
 		Leader: uint64(st.Leader), LeaderAddr: s.group.AddrOf(st.Leader), Term: st.Term, Leading: st.Leading,
-		Gossip: s.gossipAddrs(), Level: s.cfg.Level,
+		Gossip: s.gossipAddrs(), Level: s.cfg.Level, TimeSeconds: s.group.Guard().Wall().Unix(),
 	}
 	err := s.node.LocalRead(func(v meta.View) error {
 		masters, err := v.Masters()
@@ -75,6 +78,9 @@ func (s *Server) Join(ctx context.Context, req *metapb.JoinRequest) (*metapb.Joi
 		if err := l.movedServer(ctx, have, server.Addr); err != nil {
 			return nil, err
 		}
+	}
+	if h := s.hearing.Load(); h == nil || req.Cluster != 0 && h.Accuses(ctx, server) {
+		return nil, s.notReady()
 	}
 	server.Weight = max(server.Weight, 1) // a server without weight would get no data
 	server.State = dfs.ServerUp

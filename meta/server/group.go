@@ -7,7 +7,9 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/group"
+	"dfs/meta/witness"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // newGroup returns the Raft group of a master.
@@ -35,8 +37,14 @@ func (s *Server) WatchMap(req *metapb.WatchMapRequest, out metapb.Cluster_WatchM
 
 func (s *Server) now() dfs.Time           { return dfs.TimeOf(s.cfg.Now()) }
 func (s *Server) mapNow() *dfs.ClusterMap { return s.group.Map() }
-func (s *Server) notReady() error         { return s.group.NotReady() }
 func (s *Server) failure(err error) error { return s.group.Failure(err) }
+
+func (s *Server) notReady() error {
+	if s.hearing.Load().Old() != "" {
+		return rpc.Unavailable("%v", witness.ErrOld)
+	}
+	return s.group.NotReady()
+}
 
 func (s *Server) read(ctx context.Context, fn func(meta.View) error) error {
 	return s.group.Read(ctx, fn)

@@ -51,6 +51,9 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	if len(out.Servers) == 0 {
 		d.say("NO_CHUNK_SERVERS", critical, "start dfs-chunk --masters "+s.Addr(), "no chunk server has joined: data cannot be written")
 	}
+	if h := s.hearing.Load(); h != nil {
+		h.Say(d.say)
+	}
 	d.servers()
 	d.disks()
 	d.scrubs()
@@ -238,7 +241,7 @@ func (d *diagnosis) servers() {
 
 // isFull reports whether a chunk server has room for less than a record, which is what a stream leaves.
 func isFull(x *adminpb.Server) bool {
-	return x.Alive && x.TotalBytes > 0 && x.FreeBytes < uint64(dfs.RecordSpace(dfs.RecordBytes)) && !x.DiskHung
+	return x.Alive && x.TotalBytes > 0 && x.FreeBytes < uint64(dfs.RecordSpace(dfs.RecordBytes)) && !x.DiskHung && !x.DiskUnreadable
 }
 
 // disks looks for disks that fail or are slow.

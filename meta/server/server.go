@@ -30,6 +30,7 @@ import (
 	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/meta/rewrite"
+	"dfs/meta/witness"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
 	"dfs/proto/metapb"
@@ -133,6 +134,8 @@ type Server struct {
 	leading  atomic.Pointer[leadership] // nil while this master does not lead
 	away     atomic.Pointer[time.Time]  // until when a drill cuts this master off, see Leave; nil: it does not
 
+	hearing atomic.Pointer[witness.Hearing] // of the term; it is there before and after leading
+
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -225,6 +228,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.pool.Identify(s.id.Node)
 	s.callers = rpc.NewCallers(s.pool)
 	s.group = newGroup(s)
+	s.cfg.Now = s.group.Guard().Now // only the guard reads the machine's clock, which may be wrong
 	if s.node, err = s.group.Start(replica.Config{
 		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, Bootstrap: s.cfg.Bootstrap, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
 		Reserve: s.cfg.Reserve, CacheBytes: cacheShare(s.cfg.Memory), Level: s.cfg.Level, Committed: s.scatter.Committed,
@@ -281,7 +285,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.wg.Go(s.group.FollowMap)
 	s.wg.Go(s.certs.Follow)
 	s.wg.Go(s.member)
-	s.wg.Go(func() { s.group.Lead(s.serveTerm) })
+	s.wg.Go(func() { s.group.Lead(s.lead) })
 	s.wg.Go(func() {
 		select {
 		case <-s.node.Done():

@@ -30,7 +30,7 @@ type overview struct {
 func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb.StatusReply, error) {
 	l := s.leading.Load()
 	if l == nil {
-		return nil, s.notReady()
+		return s.frozenStatus(ctx)
 	}
 	var snap overview
 	err := s.group.ReadLong(ctx, func(v meta.View) (err error) {
@@ -74,12 +74,7 @@ func (s *Server) Status(ctx context.Context, _ *adminpb.StatusRequest) (*adminpb
 		Inodes: snap.counters.Inodes, Chunks: snap.counters.Chunks, Orphans: snap.counters.Orphans, Quorum: true,
 		Level: s.node.Level(), TimeNanos: s.cfg.Now().UnixNano(),
 	}
-	members := map[dfs.NodeID]gossip.Member{}
-	if g := s.gossipNode(); g != nil {
-		for _, m := range g.Members() {
-			members[m.ID] = m
-		}
-	}
+	members := s.members()
 	s.addMasters(out, &snap, peers, members)
 	groups := l.keeper.Census(snap.m)
 	addServers(out, &snap, members, groups.ByServer)

@@ -25,6 +25,7 @@ var table = []row{
 	{"internal/machine", "internal/disk internal/health internal/mountinfo internal/wait"},
 	{"internal/activity", ". proto/metapb"},
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
+	{"internal/mark", ". proto/chunkpb internal/disk internal/wait"},
 	{"internal/mapchange", ". rpc proto/metapb"},
 	{"internal/supervisor", "fuse internal/wait"},
 	{"internal/mounthost", ". client client/diskcache client/journal fuse internal/garbage internal/input internal/clock internal/disk internal/mountinfo internal/supervisor internal/wait"},
@@ -45,6 +46,7 @@ var table = []row{
 	{"meta/guard", "."},
 	{"meta/superseded", ". meta/group rpc proto/chunkpb internal/wait"},
 	{"meta/group", ". placement meta meta/guard meta/replica meta/store rpc proto/metapb internal/disk internal/mapchange internal/turn internal/wait"},
+	{"meta/witness", ". meta meta/group meta/guard proto/chunkpb proto/metapb internal/health internal/mark internal/wait"},
 	{"meta/repair", ". gossip meta meta/group meta/replica placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait"},
 	{"meta/lease", ". meta meta/group rpc proto/metapb internal/nonce internal/wait"},
 	{"meta/duty", ". meta meta/group meta/lease meta/repair proto/adminpb"},
@@ -69,7 +71,7 @@ var table = []row{
 	{"chunk/scrub", ". chunk"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
-	{"chunk/server", ". object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mountinfo internal/pieces internal/turn internal/wait"},
+	{"chunk/server", ". object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
 	{"client", ". object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/files", ". client internal/access"},
@@ -96,7 +98,7 @@ var importers = map[string]string{
 	"go.etcd.io/raft":                        "meta/replica",
 	"github.com/google/go-containerregistry": "scripts/package.d/image",
 	"github.com/hanwen/go-fuse":              "fuse",
-	"google.golang.org/grpc":                 "csi/cluster csi/plugin csi/controller csi/node rpc meta/objects meta/area meta/duty meta/history meta/quota meta/trees meta/certs meta/group meta/intake meta/repair meta/server chunk/server client client/append cmd/dfs proto/* meta/check meta/volumes internal/adminclient",
+	"google.golang.org/grpc":                 "csi/cluster csi/plugin csi/controller csi/node rpc meta/objects meta/area meta/duty meta/history meta/quota meta/trees meta/certs meta/group meta/intake meta/witness meta/repair meta/server chunk/server client client/append cmd/dfs proto/* meta/check meta/volumes internal/adminclient",
 	"github.com/prometheus":                  "s3/gateway internal/admin internal/mounthost rpc meta/server chunk/server client fuse cmd/*",
 	"github.com/spf13":                       "csi/cmd/* csi/cluster internal/cli s3/cmd/* cmd/*",
 	"google.golang.org/protobuf":             "csi/plugin csi/controller rpc meta/volumes meta/objects client/objects s3/gateway meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
