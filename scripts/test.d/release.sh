@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What scripts/test runs before a release. Each part is a function, and must fit in 90 minutes on two cores.
 
-long_parts=(long-{packages,clusters,race,sim,caches,mounts,faults,hour})
+long_parts=(long-{packages,clusters,race,sim,bad-days,caches,mounts,faults,hour})
 release_parts=("${long_parts[@]}" fuzz upgrade-test package-test kubernetes-test guest guest-debian)
 
 names=TestNamesCountAtOnceOnAllMounts random=TestRandomProgramAgreesWithExt4
@@ -31,9 +31,16 @@ part_long_clusters() {
 part_long_race() { phase "race: clusters" race . ./test/cluster -virtual.only -history.seeds 1 -append.seeds 1; }
 
 part_long_sim() {
-  phase "300 seeds" tests . -run '^TestSimulation$' ./test/sim -sim.seed 1000 -sim.seeds 300 &
+  phase "200 seeds" tests . -run '^TestSimulation$' ./test/sim -sim.seed 1000 -sim.seeds 200 &
   phase "switches of security" tests . -run '^TestSimulation$' ./test/sim -sim.seed 2000 -sim.seeds 20 -sim.switch
   GOMEMLIMIT=12GiB phase "200 servers" tests . -run ZoneIsLost ./test/sim -sim.seed 2 -sim.servers 200 -sim.clients 1000
+}
+
+part_long_bad_days() {
+  local first
+  for first in 1 151; do
+    phase "150 bad days from seed $first" tests . -run '^TestBadDays$' ./test/sim -sim.seed $first -sim.seeds 150 &
+  done
 }
 
 part_long_caches() {

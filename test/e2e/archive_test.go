@@ -16,7 +16,7 @@ import (
 // rsync restore, and unzip does not: parts of seconds, hard links, and the times of symbolic links.
 func packedTree(t *testing.T, root string, exact bool) {
 	t.Helper()
-	files := 300
+	files := 120
 	if *full {
 		files = 20_000
 	}

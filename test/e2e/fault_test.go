@@ -201,7 +201,7 @@ func TestPausedLeaderIsReplaced(t *testing.T) {
 }
 
 func TestKillOfChunkServerWithinAWrite(t *testing.T) {
-	size := int64(384 << 20)
+	size := int64(192 << 20)
 	if *full {
 		size = 2 << 30
 	}

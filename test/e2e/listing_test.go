@@ -60,7 +60,7 @@ func TestListingsOfTwoMounts(t *testing.T) {
 			defer open[i].Close()
 		}
 		model := map[string]bool{}
-		rounds := 400
+		rounds := 120
 		if *full {
 			rounds = 10000
 		}

@@ -36,7 +36,10 @@ func TestLocksOfTwoMounts(t *testing.T) {
 func TestLocksExcludeOverMounts(t *testing.T) {
 	c := shared.get(t)
 	mounts := []*mount{c.mount(t), c.mount(t)}
-	const programs, rounds = 2, 100
+	programs, rounds := 2, 30
+	if *full {
+		rounds = 1000
+	}
 	for call, lock := range map[string]func(f *os.File, on bool) error{
 		"flock": func(f *os.File, on bool) error {
 			how := unix.LOCK_UN

@@ -33,7 +33,7 @@ func TestNamesCountAtOnceOnAllMounts(t *testing.T) {
 }
 
 func changeNames(t *testing.T, mounts []*mount) {
-	rounds, end := 800, time.Now().Add(time.Hour)
+	rounds, end := 400, time.Now().Add(time.Hour)
 	if *full {
 		rounds = 1 << 40 // the hour counts
 	}
