@@ -191,7 +191,9 @@ func TestRepairPassesOverADiskThatDoesNotAnswer(t *testing.T) {
 			home := m.Home[one.PG(m.Buckets)]
 			return s.server.ID() == home[0] || s.server.ID() == home[1] && home[0] == missed
 		})
-		heal := c.chunks[hung].fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpRead, Path: "chunks/*/*", Delay: time.Hour})
+		hangs, answer := context.WithCancel(t.Context())
+		defer answer()
+		c.chunks[hung].fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpRead, Path: "chunks/*/*", Do: func() { <-hangs.Done() }})
 		c.Restart("chunk-3")
 		c.Eventually("all copies", func() error {
 			st, err := c.Status()
@@ -200,8 +202,7 @@ func TestRepairPassesOverADiskThatDoesNotAnswer(t *testing.T) {
 			}
 			return err
 		})
-		heal()
-		time.Sleep(2 * time.Hour) // until no call waits for the disk
+		answer()
 		c.readAll(files)
 	})
 }
