@@ -27,6 +27,38 @@ groups:
           description: The disk of a master has less free space than its reserve. A leader hands over to a master that has room. If too few masters have room, programs cannot create or write files; reads and deletes work.
           next: free space on that disk, or delete files of the cluster
           summary: The disk of a master has less free space than its reserve
+      - alert: DfsMasterDamaged
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_DAMAGED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_DAMAGED"}[1m]))) > 0
+        for: 30s
+        labels: {}
+        annotations:
+          description: A master has a damaged file, runs on an old copy of its folder, or has other rows than the majority. It refills from the other masters by itself if they are a majority. The warning stays for a minute.
+          next: start the masters that are down, and check the disk and the memory of that machine; for a single master, dfs status has the steps
+          summary: A master has a damaged file, runs on an old copy of its folder, or has other rows than the majority
+      - alert: DfsMasterRefilled
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_REFILLED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_REFILLED"}[1m]))) > 0
+        for: 900s
+        labels: {}
+        annotations:
+          description: A master was damaged, and has got the metadata anew from the other masters. It keeps the damaged files for study.
+          next: check the disk and the memory of that machine, then remove the folder 'damaged' in the master's folder
+          summary: A master was damaged, and has got the metadata anew from the other masters
+      - alert: DfsMastersDiffer
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTERS_DIFFER"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTERS_DIFFER"}[1m]))) > 0
+        for: 60s
+        labels: {}
+        annotations:
+          description: Masters have different rows after the same changes, and no majority agrees. The cluster works with the leader's rows, and deletes nothing by itself.
+          next: start the masters that are down, so that a majority decides; if all run, keep their folders, and read 'A damaged master' in the manual
+          summary: Masters have different rows after the same changes, and no majority agrees
+      - alert: DfsMasterCopied
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_COPIED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_COPIED"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A second process was started on a copy of a running master's folder. The leader has refused it.
+          next: stop the copy; to add a master, start it with an empty folder
+          summary: A second process was started on a copy of a running master's folder
       - alert: DfsMasterFew
         expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_FEW"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_FEW"}[1m]))) > 0
         for: 900s
@@ -35,6 +67,38 @@ groups:
           description: The cluster has fewer masters than expected, so fewer of them may fail.
           next: start the missing masters with --join
           summary: The cluster has fewer masters than expected, so fewer of them may fail
+      - alert: DfsMetadataOld
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="METADATA_OLD"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="METADATA_OLD"}[1m]))) > 0
+        for: 60s
+        labels: {}
+        annotations:
+          description: 'A chunk server knows changes that the masters lack: they run on older copies of their folders. The leader changes and deletes nothing, so programs wait and fail. Nothing is lost while the newest folders exist.'
+          next: stop the masters, put their newest folders back, and start them; only if those are lost, run 'dfs master recover --renumber --dir DIR' on one stopped master
+          summary: 'A chunk server knows changes that the masters lack: they run on older copies of their folders'
+      - alert: DfsDeletionsStopped
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="DELETIONS_STOPPED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="DELETIONS_STOPPED"}[1m]))) > 0
+        for: 900s
+        labels: {}
+        annotations:
+          description: The leader doubts the clocks or the metadata, so it frees no space, and trash, snapshots and uploads do not expire. Programs go on while there is free space.
+          next: mend the cause that dfs status names; deletions then go on by themselves
+          summary: The leader doubts the clocks or the metadata, so it frees no space, and trash, snapshots and uploads do not expire
+      - alert: DfsClockWrong
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="CLOCK_WRONG"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="CLOCK_WRONG"}[1m]))) > 0
+        for: 300s
+        labels: {}
+        annotations:
+          description: The clock of a master or a chunk server differs from the majority by more than a minute. Files get the time of the majority. A master with such a clock hands leadership over, and deletions stop.
+          next: set that clock, for example with 'timedatectl set-ntp true' on its machine
+          summary: The clock of a master or a chunk server differs from the majority by more than a minute
+      - alert: DfsClockJumped
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="CLOCK_JUMPED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="CLOCK_JUMPED"}[1m]))) > 0
+        for: 300s
+        labels: {}
+        annotations:
+          description: Most clocks of the cluster have jumped together, or the cluster was off for more than 30 days. Files get the new time. Trash and snapshots have not aged by the jump.
+          next: nothing if the new time is right; else set the clocks
+          summary: Most clocks of the cluster have jumped together, or the cluster was off for more than 30 days
       - alert: DfsNoChunkServers
         expr: (max by (job, code, severity) (dfs_health_reasons{code="NO_CHUNK_SERVERS"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="NO_CHUNK_SERVERS"}[1m]))) > 0
         for: 60s

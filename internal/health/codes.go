@@ -45,6 +45,26 @@ var Codes = []Code{
 		Next:    "free space on that disk, or delete files of the cluster",
 	},
 	{
+		Name: "MASTER_DAMAGED", Severity: Warning, StopsRestarts: true, AlertAfter: 30 * time.Second,
+		Meaning: "A master has a damaged file, runs on an old copy of its folder, or has other rows than the majority. It refills from the other masters by itself if they are a majority. The warning stays for a minute.",
+		Next:    "start the masters that are down, and check the disk and the memory of that machine; for a single master, dfs status has the steps",
+	},
+	{
+		Name: "MASTER_REFILLED", Severity: Note, AlertAfter: 15 * time.Minute,
+		Meaning: "A master was damaged, and has got the metadata anew from the other masters. It keeps the damaged files for study.",
+		Next:    "check the disk and the memory of that machine, then remove the folder 'damaged' in the master's folder",
+	},
+	{
+		Name: "MASTERS_DIFFER", Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
+		Meaning: "Masters have different rows after the same changes, and no majority agrees. The cluster works with the leader's rows, and deletes nothing by itself.",
+		Next:    "start the masters that are down, so that a majority decides; if all run, keep their folders, and read 'A damaged master' in the manual",
+	},
+	{
+		Name: "MASTER_COPIED", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "A second process was started on a copy of a running master's folder. The leader has refused it.",
+		Next:    "stop the copy; to add a master, start it with an empty folder",
+	},
+	{
 		Name: "MASTER_FEW", Severity: Warning, AlertAfter: 15 * time.Minute,
 		Meaning: "The cluster has fewer masters than expected, so fewer of them may fail.",
 		Next:    "start the missing masters with --join",

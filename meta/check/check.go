@@ -37,10 +37,11 @@ const (
 // checking is one run of a check. It reports only what was wrong twice, because chunks move and are freed
 // meanwhile.
 type checking struct {
-	g     *group.Group
-	trees Trees
-	req   *adminpb.CheckRequest
-	out   grpc.ServerStreamingServer[adminpb.CheckReply]
+	g       *group.Group
+	trees   Trees
+	masters Masters
+	req     *adminpb.CheckRequest
+	out     grpc.ServerStreamingServer[adminpb.CheckReply]
 
 	sum       tally         // so far
 	read      atomic.Uint64 // of these, bytes
@@ -87,7 +88,7 @@ func (k *Checker) Runs() bool {
 }
 
 // Run reads everything that is stored, and reports what is damaged or missing.
-func (k *Checker) Run(t *group.Term, trees Trees, req *adminpb.CheckRequest, out grpc.ServerStreamingServer[adminpb.CheckReply]) error {
+func (k *Checker) Run(t *group.Term, trees Trees, masters Masters, req *adminpb.CheckRequest, out grpc.ServerStreamingServer[adminpb.CheckReply]) error {
 	if !k.running.TryLock() {
 		return status.Error(codes.FailedPrecondition, "a check is running already: wait for it")
 	}
@@ -95,7 +96,7 @@ func (k *Checker) Run(t *group.Term, trees Trees, req *adminpb.CheckRequest, out
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
 	defer context.AfterFunc(t.Context(), cancel)()
-	c := &checking{g: t.Group(), trees: trees, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
+	c := &checking{g: t.Group(), trees: trees, masters: masters, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
 	c.lost, c.copies = map[dfs.ChunkID]*loss{}, k.Copies
 	err := c.run(ctx)
 	var errno dfs.Errno

@@ -8,5 +8,5 @@ func (s *Server) Check(req *adminpb.CheckRequest, out adminpb.Admin_CheckServer)
 	if l == nil {
 		return s.notReady()
 	}
-	return l.checks.Run(l.Term, s.errands.Trees, req, out)
+	return l.checks.Run(l.Term, s.errands.Trees, s.scrubber.Check, req, out)
 }

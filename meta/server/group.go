@@ -17,7 +17,7 @@ func newGroup(s *Server) *group.Group {
 	return group.New(s.ctx, group.Config{
 		ID: s.id.Node, Level: s.cfg.Level, Version: s.cfg.Version, Join: s.cfg.Join,
 		FS: s.cfg.FS, Pool: s.pool, Callers: s.callers, Logger: s.logger, Now: s.cfg.Now,
-		Addr: s.Addr, Cluster: s.clusterID, Gone: s.gone,
+		Addr: s.Addr, Cluster: s.clusterID, Gone: s.gone, Stored: s.folder.Stored,
 		ShutOut: func(said error) bool { return endIfShutOut(s, said) },
 		Refused: func(reason string) { s.metrics.refused.WithLabelValues(reason).Inc() },
 		MapChanged: func() {

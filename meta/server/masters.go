@@ -67,6 +67,11 @@ func (s *Server) addMaster(ctx context.Context, m meta.Master, p group.Program) 
 		return err
 	}
 	for _, have := range masters {
+		if have.ID == m.ID {
+			if err := s.scrubber.RefuseCopy(ctx, have, m.Addr); err != nil {
+				return err
+			}
+		}
 		if have.Name == m.Name && have.ID != m.ID {
 			return status.Errorf(codes.AlreadyExists, "another master is named %s (%v at %s): choose another --name, or 'dfs master remove %s' first", m.Name, have.ID, have.Addr, m.Name)
 		}

@@ -62,6 +62,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	}
 	d.repair(out.Repair.GetLost() > 0 && s.keepsUnknown())
 	d.leader()
+	s.scrubber.Reasons(out.Masters, d.say)
 	d.masters()
 	if len(out.Servers) > 0 {
 		d.policies(snap)

@@ -27,9 +27,11 @@ import (
 	"dfs/meta/certs"
 	"dfs/meta/group"
 	"dfs/meta/masterdir"
+	"dfs/meta/refill"
 	"dfs/meta/repair"
 	"dfs/meta/replica"
 	"dfs/meta/rewrite"
+	"dfs/meta/scrub"
 	"dfs/meta/witness"
 	"dfs/proto/adminpb"
 	"dfs/proto/authpb"
@@ -115,6 +117,8 @@ type Server struct {
 	cfg      Config
 	logger   *slog.Logger
 	id       masterdir.Identity
+	folder   *refill.Folder
+	scrubber *scrub.Scrubber
 	errands  errands
 	cluster  atomic.Uint64
 	lock     io.Closer
@@ -213,6 +217,8 @@ func (s *Server) start(ctx context.Context) (err error) {
 	if err := masterdir.CheckNotShutOut(s.cfg.FS, s.cfg.Dir); err != nil {
 		return err
 	}
+	s.openFolder()
+	defer func() { err = s.folder.Ended(err) }()
 	if s.id, err = identify(s.cfg.FS, &s.cfg); err != nil {
 		return err
 	}
@@ -229,7 +235,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.callers = rpc.NewCallers(s.pool)
 	s.group = newGroup(s)
 	s.cfg.Now = s.group.Guard().Now // only the guard reads the machine's clock, which may be wrong
-	if s.node, err = s.group.Start(replica.Config{
+	if err := s.startNode(ctx, replica.Config{
 		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, Bootstrap: s.cfg.Bootstrap, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
 		Reserve: s.cfg.Reserve, CacheBytes: cacheShare(s.cfg.Memory), Level: s.cfg.Level, Committed: s.scatter.Committed,
 	}); err != nil {
@@ -266,6 +272,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 	metapb.RegisterRaftServer(s.grpc, s.group)
 	s.errands = newErrands(s)
 	metapb.RegisterErrandServer(s.grpc, s.errands)
+	metapb.RegisterIntegrityServer(s.grpc, s.scrubber)
 	adminpb.RegisterAdminServer(s.grpc, audited{s})
 	rpc.RegisterDaemon(s.grpc, s.pool)
 	authpb.RegisterAuthServer(s.grpc, s.certs)
@@ -285,11 +292,12 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.wg.Go(s.group.FollowMap)
 	s.wg.Go(s.certs.Follow)
 	s.wg.Go(s.member)
+	s.wg.Go(func() { s.scrubber.Run(s.ctx) })
 	s.wg.Go(func() { s.group.Lead(s.lead) })
 	s.wg.Go(func() {
 		select {
 		case <-s.node.Done():
-			s.Fail(s.node.Err())
+			s.Fail(s.folder.Ended(s.node.Err()))
 		case <-s.ctx.Done():
 		}
 	})

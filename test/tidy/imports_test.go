@@ -66,6 +66,8 @@ var table = []row{
 	{"meta/masterdir", ". auth meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
+	{"meta/refill", ". auth meta meta/masterdir meta/replica meta/store rpc proto/metapb internal/disk"},
+	{"meta/scrub", ". meta meta/group meta/guard meta/refill meta/replica meta/store rpc proto/adminpb proto/metapb internal/disk internal/health internal/turn internal/wait"},
 	{"meta/server", ". auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
 	{"chunk", ". chunk/record internal/disk internal/invariant internal/turn"},
 	{"chunk/scrub", ". chunk"},
