@@ -156,6 +156,9 @@ func (c *checking) all(ctx context.Context) error {
 		return err
 	})
 	if err == nil && !c.req.Lost {
+		err = c.allMasters(ctx)
+	}
+	if err == nil && !c.req.Lost {
 		err = c.rows(ctx)
 	}
 	if err != nil {
