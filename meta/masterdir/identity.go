@@ -53,7 +53,7 @@ func ReadIdentity(d disk.FS, dir string) (Identity, error) {
 	return *id, nil
 }
 
-var errIdentity = errors.New("damaged: restore it from a backup, or remove this master from the cluster and let it join with an empty folder")
+var errIdentity = errors.New("damaged: restore it from a backup, or, if another master leads, remove this one from the cluster and let it join with an empty folder")
 
 func decodeIdentity(b []byte) (Identity, error) {
 	var sum uint32

@@ -115,6 +115,9 @@ func (s *Survivor) Recover(keep time.Duration, version string) (saved string, er
 	if err == nil {
 		err = s.node.Found(s.id.Node, RestoreTerms, dfs.TimeOf(now))
 	}
+	if err == nil {
+		err = disk.RemoveAll(s.fs, filepath.Join(s.dir, UnfitFile))
+	}
 	return saved, err
 }
 
@@ -173,7 +176,7 @@ func copyFolder(fs disk.FS, source, target string) error {
 	for _, e := range list {
 		from, to := filepath.Join(source, e.Name), filepath.Join(target, e.Name)
 		switch {
-		case err != nil, e.Name == HeldFile, e.Name == "lost+found", strings.HasPrefix(e.Name, savedPrefix):
+		case err != nil, e.Name == HeldFile, e.Name == "lost+found", e.Name == "damaged", strings.HasPrefix(e.Name, savedPrefix):
 		case e.Dir:
 			err = copyFolder(fs, from, to)
 		default:

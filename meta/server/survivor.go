@@ -88,7 +88,8 @@ func prepareFirstStart(ctx context.Context, s *Server) error {
 	return masterdir.PrepareFirstStart(ctx, s.cfg.FS, s.cfg.Dir, s.id, masterdir.Surroundings{Own: s.Addr(), Dial: s.cfg.Dialer, Restores: func(m *dfs.ClusterMap) uint32 {
 		n, err := countRestores(ctx, &s.cfg, m)
 		if err != nil {
-			s.logger.Warn("no chunk server says whether the cluster was restored before: 'dfs status' tells when they are up", "err", err)
+			s.logger.Warn("no chunk server says whether the cluster was restored before, so the date chooses the new numbers", "err", err)
+			return masterdir.RestoresByDate(s.cfg.Now())
 		}
 		return n
 	}})

@@ -99,7 +99,7 @@ func TestCheckNamesWhatWasFreedAfterTheBackup(t *testing.T) {
 			for _, f := range found {
 				named[fmt.Sprint(f.Kind, f.Files)] = true
 			}
-			if lost := i == 1; len(named) != 2*i || named["missing[/gone]"] != lost || named["missing[/holed]"] != lost {
+			if lost := i == 1; len(named) != 4*i || named["lost[/gone]"] != lost || named["lost[/holed]"] != lost || named["missing[/gone]"] != lost || named["missing[/holed]"] != lost {
 				return fmt.Errorf("backup %d: %v", i, found)
 			}
 			return nil
