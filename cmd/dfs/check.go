@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -33,6 +34,7 @@ type checkView struct {
 
 	began    time.Time
 	allFiles bool
+	onlyLost bool
 	last     int                                       // the finding that came last
 	total    uint64                                    // chunks
 	next     uint64                                    // the chunk after which the check continues
@@ -41,7 +43,7 @@ type checkView struct {
 }
 
 type findingView struct {
-	Kind     string   `json:"kind"` // metadata, missing, damaged, unreachable, stray
+	Kind     string   `json:"kind"` // metadata, missing, damaged, unreachable, stray, lost, doubtful, backup
 	Chunk    string   `json:"chunk,omitempty"`
 	Server   string   `json:"server,omitempty"`
 	Inode    uint64   `json:"inode,omitempty"`
@@ -53,7 +55,7 @@ type findingView struct {
 }
 
 func newCheck(g *global) *cobra.Command {
-	var fromRoot, quick, repair, allFiles bool
+	var fromRoot, quick, repair, allFiles, lost bool
 	var after string
 	var wait time.Duration
 	cmd := &cobra.Command{
@@ -67,6 +69,9 @@ Changes nothing without --repair. With it, the servers restore damaged copies fr
 ones, and the command waits for that. Only then does 'dfs status' know of the damage, and
 show data that has no whole copy left.
 
+A finding of the kind "lost" lists files that cannot be read, also in snapshots and the trash.
+--lost shows only these, with all their paths. It is quick, unless you add --quick=false.
+
 The servers read at the rate of repair, and slower while programs use them, so a check
 may take days. It continues when another master takes the lead. An interrupted check
 prints the --after with which you resume it.
@@ -74,6 +79,7 @@ prints the --after with which you resume it.
 Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 		Example: `  dfs check
   dfs check /mnt/dfs/home --quick
+  dfs check --lost
   dfs check --repair -o json`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -81,6 +87,9 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 				return cli.Usagef("--wait=%v: want 0 or more, for example 10m", wait)
 			}
 			req := &adminpb.CheckRequest{Quick: quick, Repair: repair, AllFiles: allFiles, WaitNanos: int64(wait)}
+			if lost {
+				req.Lost, req.AllFiles, req.Quick = true, true, quick || !cmd.Flags().Changed("quick")
+			}
 			path := ""
 			if len(args) > 0 {
 				path = args[0]
@@ -125,6 +134,7 @@ Exit codes: 0 all data is whole (after --repair), 3 some is not.`,
 	}
 	rootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&quick, "quick", false, "check presence and length only, read no data")
+	cmd.Flags().BoolVar(&lost, "lost", false, "list only the files that cannot be read")
 	cmd.Flags().BoolVar(&repair, "repair", false, "restore damaged copies, and wait for it")
 	cmd.Flags().BoolVar(&allFiles, "all-files", false, "list each file that has bytes in a damaged chunk")
 	cmd.Flags().StringVar(&after, "after", "", "resume an interrupted check after this chunk")
@@ -145,7 +155,7 @@ func (g *global) runCheck(cmd *cobra.Command, path string, req *adminpb.CheckReq
 			req.After, req.Place, req.Again = view.next, view.place, append(req.Again, view.chunks()...)
 		}
 		view = viewAfter(view, req.After)
-		view.place, view.allFiles = req.Place, req.AllFiles
+		view.place, view.allFiles, view.onlyLost = req.Place, req.AllFiles, req.Lost
 		stream, err := c.Check(ctx, req)
 		if err != nil {
 			return err
@@ -154,6 +164,9 @@ func (g *global) runCheck(cmd *cobra.Command, path string, req *adminpb.CheckReq
 			r, err := stream.Recv()
 			if err != nil {
 				return err
+			}
+			if req.Lost && !r.KnowsLost && r.Errno == 0 {
+				return errors.New("the leader's version does not know --lost: upgrade the masters, or run 'dfs check --quick'")
 			}
 			view.take(r)
 			if time.Since(reported) >= progressEvery {
@@ -315,6 +328,8 @@ func (v *checkView) print(w io.Writer) {
 	state := "whole"
 	if !v.Whole {
 		state = "NOT whole"
+	} else if v.onlyLost {
+		state = "no file is lost"
 	}
 	fmt.Fprintf(w, "%s: %d files and folders, %s; %d fragments are about to be deleted\n", state, v.Files, v.looked(), v.Due)
 }

@@ -94,7 +94,8 @@ func newMetaBackup(g *global) *cobra.Command {
 it. The command checks the backup while it writes.
 
 FILE has no bytes of files. The cluster goes on to free and move bytes, so an older FILE
-brings back fewer files. With --keep it frees none for that time, unless space is short.`,
+brings back fewer files. With --keep it frees none for that time, unless space is short, and
+it repairs and moves the bytes of the backup as those of files.`,
 		Example: "  dfs meta backup /backup/dfs-$(date +%F)",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -237,8 +238,8 @@ func newMetaRestore(g *global) *cobra.Command {
 --from-chunk-servers for the newest copy that the masters left on the chunk servers.
 The restored master refuses to start while a master of the old cluster still answers.
 
-Give both if the cluster was restored or recovered after FILE was made. The chunk servers
-then say which numbers of files and chunks the cluster has used since.
+Keep the chunk servers running. The restored master asks them which numbers of files and
+chunks the cluster has used. If their addresses have changed since FILE was made, give both.
 
 Then start this master at its old address, with --name NAME and without --bootstrap.
 Start the other masters with empty folders and --join. Chunk servers and clients reconnect
@@ -247,8 +248,8 @@ by themselves. Each file that was open reports one I/O error.
 If the cluster has certificates, give it --authority FILE: authority.pem from the folder of any
 of its masters. Without it all certificates end, and each program needs a token once.
 
-The chunk servers delete nothing for --keep, so that data written after the backup stays on
-their disks.`,
+The chunk servers keep all that they have for --keep, so that data written after the backup
+stays on their disks.`,
 		Example: `  dfs meta restore /backup/dfs-2026-12-01 --dir /var/lib/dfs/master --name master-1
   dfs meta restore --from-chunk-servers 10.0.0.1,10.0.0.2,10.0.0.3 --dir /var/lib/dfs/master --name master-1`,
 		Args: cobra.MaximumNArgs(1),
@@ -322,7 +323,7 @@ their disks.`,
 	cmd.Flags().StringVar(&authority, "authority", "", "authority.pem from the folder of a master, or a copy")
 	cmd.Flags().StringVar(&o.Dir, "dir", "", "empty folder of the master")
 	cmd.Flags().StringVar(&o.Name, "name", "", "name of the master")
-	cmd.Flags().DurationVar(&o.Keep, "keep", 7*24*time.Hour, "how long the chunk servers delete nothing (to change it: dfs config set keep-unknown-until=...)")
+	cmd.Flags().DurationVar(&o.Keep, "keep", 7*24*time.Hour, "how long the chunk servers keep all that they have now (to change it: dfs config set keep-unknown-until=...)")
 	return cmd
 }
 

@@ -18,6 +18,7 @@ import (
 	"dfs"
 	"dfs/client/objects"
 	"dfs/internal/cli"
+	"dfs/meta"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -31,7 +32,7 @@ func newS3(g *global) *cobra.Command {
 dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
 	},
 		cli.Group(&cobra.Command{Use: "key", Short: "Add, import, list and remove access keys"}, newKeyAdd(g), newKeyImport(g), newKeyList(g), newKeyRemove(g)),
-		cli.Group(&cobra.Command{Use: "bucket", Short: "Make folders buckets, and list them"}, newBucketAdd(g), newBucketList(g), newBucketRemove(g)),
+		cli.Group(&cobra.Command{Use: "bucket", Short: "Make folders buckets, and list them"}, levelFlag(newBucketAdd(g)), newBucketList(g), newBucketRemove(g)),
 	)
 }
 
@@ -73,6 +74,9 @@ for that folder or one above it see the bucket. The owner of the folder owns the
 			}
 			folder, err := g.s3Folder(cmd.Context(), args[1])
 			if err != nil {
+				return err
+			}
+			if err := g.confirmLevel(cmd, args[1], meta.ObjectLevel); err != nil {
 				return err
 			}
 			switch err = g.putBucket(cmd.Context(), args[1], &metapb.PutBucketRequest{Bucket: &metapb.Bucket{Name: args[0], Nonce: rand.Uint64()}, Folder: folder}); {

@@ -20,6 +20,7 @@ import (
 
 	"dfs/internal/cli"
 	"dfs/internal/input"
+	"dfs/meta"
 	"dfs/object"
 	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
@@ -51,6 +52,8 @@ func viewOfKey(k *metapb.AccessKey) keyView {
 
 // keyOptions are the flags of a new key.
 type keyOptions struct {
+	cmd *cobra.Command // that has the flags; nil: no admin has asked for the key
+
 	user, path, valid, umask string
 	groups                   []string
 	readOnly                 bool
@@ -64,7 +67,8 @@ func (o *keyOptions) register(cmd *cobra.Command) *cobra.Command {
 	f.StringVar(&o.valid, "for", "", "how long the key is valid, such as 30d (default: until it is removed)")
 	f.StringVar(&o.umask, "umask", "022", "permissions that new files and folders do not get")
 	f.BoolVar(&o.readOnly, "ro", false, "the key cannot change anything")
-	return cmd
+	o.cmd = cmd
+	return levelFlag(cmd)
 }
 
 // cred finds the numbers of the user and the groups.
@@ -119,6 +123,11 @@ func (o *keyOptions) add(ctx context.Context, g *global, k *metapb.AccessKey) (a
 	}
 	if k.Folder, err = g.s3Folder(ctx, o.path); err != nil {
 		return nil, err
+	}
+	if o.cmd != nil {
+		if err := g.confirmLevel(o.cmd, o.path, meta.ObjectLevel); err != nil {
+			return nil, err
+		}
 	}
 	err = g.objects(ctx, o.path, func(ctx context.Context, c metapb.ObjectsClient) (err error) {
 		added, err = c.AddAccessKey(ctx, k)

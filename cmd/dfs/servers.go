@@ -101,8 +101,10 @@ func (g *global) awaitDrained(cmd *cobra.Command, name string) error {
 
 func newServersResume(g *global) *cobra.Command {
 	return &cobra.Command{
-		Use:     "resume NAME",
-		Short:   "Cancel the drain of a chunk server",
+		Use:   "resume NAME",
+		Short: "Cancel the drain of a chunk server, or undo its removal",
+		Long: `A removed server may have the last copies of some files. After this command it can join
+with its folders, and repair brings those files back.`,
 		Example: "  dfs servers resume chunk-3",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -123,7 +125,7 @@ func newServersRemove(g *global) *cobra.Command {
 		Long: `Removes a chunk server that was drained, or one that is down and will not come back. The
 other servers then restore its data. Refused if the server may have the only copy of some
 data. Another server can take its name. The removed server can join again with empty
-folders only.`,
+folders, or with its data after 'dfs servers resume'.`,
 		Example: `  dfs servers remove chunk-3 --yes`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -139,7 +141,7 @@ folders only.`,
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.Flags().BoolVar(&force, "force", false, "remove the server even if it has the only copy of some data, which is then lost")
+	cmd.Flags().BoolVar(&force, "force", false, "remove the server even if it has the only copy of some data, which 'dfs check --lost' lists")
 	return cmd
 }
 

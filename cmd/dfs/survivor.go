@@ -22,7 +22,8 @@ import (
 func newMasterRecover(g *global) *cobra.Command {
 	var dir string
 	var keep time.Duration
-	var yes, dryRun bool
+	var before uint64
+	var yes, dryRun, renumber bool
 	cmd := &cobra.Command{
 		Use:   "recover --dir DIR",
 		Short: "Make a stopped master the only one, when most masters are lost for good",
@@ -31,7 +32,10 @@ Changes that only the lost masters had are lost. The other masters can never com
 their folders. A copy of the folder stays in it, so its disk needs as much room again.
 
 If several masters are left, stop all. Take the one for which --dry-run shows the highest
-term, and then the highest entry.`,
+term, and then the highest entry.
+
+If all masters end because they cannot apply one entry of the log, their error names
+--stop-before with its index. That drops this entry and all later ones.`,
 		Example: `  systemctl stop dfs-master
   dfs master recover --dir /var/lib/dfs/master
   systemctl start dfs-master`,
@@ -40,7 +44,7 @@ term, and then the highest entry.`,
 			if dir == "" || keep < 0 {
 				return cli.Usagef("want --dir with the folder of the master, and a --keep of 0 or more")
 			}
-			s, err := masterdir.OpenSurvivor(disk.OS(), dir)
+			s, err := masterdir.OpenSurvivorBefore(disk.OS(), dir, before)
 			if errors.Is(err, masterdir.ErrRuns) {
 				return cli.Refusedf("%w", err)
 			}
@@ -48,7 +52,7 @@ term, and then the highest entry.`,
 				return err
 			}
 			defer func() { err = errors.Join(err, s.Close()) }()
-			if len(s.Others) == 0 {
+			if len(s.Others) == 0 && s.Dropped == 0 && !renumber {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s is the only master already: start it\n", cli.Printable(s.Name))
 				return nil
 			}
@@ -71,7 +75,9 @@ term, and then the highest entry.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&dir, "dir", "", "folder of the stopped master")
-	f.DurationVar(&keep, "keep", 7*24*time.Hour, "how long the chunk servers delete nothing (to change it: dfs config set keep-unknown-until=...)")
+	f.DurationVar(&keep, "keep", 7*24*time.Hour, "how long the chunk servers keep all that they have now (to change it: dfs config set keep-unknown-until=...)")
+	f.Uint64Var(&before, "stop-before", 0, "index of an entry that no master can apply: drop it and all later ones")
+	f.BoolVar(&renumber, "renumber", false, "also recover a master that is the only one, to go on with old metadata")
 	f.BoolVar(&yes, "yes", false, "do not ask")
 	f.BoolVar(&dryRun, "dry-run", false, "show the plan and stop")
 	return cmd
@@ -88,8 +94,15 @@ func printRecovery(w io.Writer, s *masterdir.Survivor, keep time.Duration) {
 	if s.Unconfirmed > 0 {
 		fmt.Fprintf(w, "  may appear  the changes of its last %d entries, whose programs may have got an error\n", s.Unconfirmed)
 	}
-	fmt.Fprintf(w, "  shut out    %s, for good; all tokens end\n", strings.Join(others, ", "))
-	fmt.Fprintln(w, "  still valid admin.pem and mount.pem in their folders, until 'dfs auth revoke'")
+	if s.Dropped > 0 {
+		fmt.Fprintf(w, "  dropped     entries %d to %d; if no master could apply the first, no program has got an answer for any of them\n", s.Index+1, s.Index+s.Dropped)
+	}
+	if len(others) == 0 {
+		fmt.Fprintln(w, "  ended       all tokens")
+	} else {
+		fmt.Fprintf(w, "  shut out    %s, for good; all tokens end\n", strings.Join(others, ", "))
+		fmt.Fprintln(w, "  still valid admin.pem and mount.pem in their folders, until 'dfs auth revoke'")
+	}
 	fmt.Fprintf(w, "  kept        all bytes on the chunk servers, for %v\n", keep)
 }
 
