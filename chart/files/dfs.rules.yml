@@ -113,7 +113,7 @@ groups:
         labels: {}
         annotations:
           description: 'Some data has no copy on a server that is up (with erasure coding: too few fragments). Programs cannot read it until a server is back.'
-          next: start the servers that are down; dfs status names them
+          next: start the servers that are down; 'dfs status' names them, and 'dfs check --lost' the files
           summary: 'Some data has no copy on a server that is up (with erasure coding: too few fragments)'
       - alert: DfsRepairing
         expr: (max by (job, code, severity) (dfs_health_reasons{code="REPAIRING"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="REPAIRING"}[1m]))) > 0
@@ -187,6 +187,14 @@ groups:
           description: A chunk server has no free space above its reserve. It takes no new data; reads and deletes work.
           next: delete files, or add servers or disks
           summary: A chunk server has no free space above its reserve
+      - alert: DfsSpaceKept
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SPACE_KEPT"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SPACE_KEPT"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Space is short while a setting keeps bytes that no file needs. After a restore or a recovery, removing older files frees nothing (keep-unknown-until). The bytes of a backup file go when writers need the space (keep-dead-until).
+          next: add space; 'dfs status' names the setting
+          summary: Space is short while a setting keeps bytes that no file needs
       - alert: DfsWaitingForClients
         expr: (max by (job, code, severity) (dfs_health_reasons{code="WAITING_FOR_CLIENTS"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="WAITING_FOR_CLIENTS"}[1m]))) > 0
         for: 180s

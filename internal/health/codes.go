@@ -97,7 +97,7 @@ var Codes = []Code{
 	{
 		Name: "CHUNKS_UNREADABLE", Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
 		Meaning: "Some data has no copy on a server that is up (with erasure coding: too few fragments). Programs cannot read it until a server is back.",
-		Next:    "start the servers that are down; dfs status names them",
+		Next:    "start the servers that are down; 'dfs status' names them, and 'dfs check --lost' the files",
 	},
 	{
 		Name: "REPAIRING", Severity: Warning, AlertAfter: time.Hour, StopsRestarts: true,
@@ -143,6 +143,11 @@ var Codes = []Code{
 		Name: "SERVER_FULL", Severity: Warning, AlertAfter: 3 * time.Minute,
 		Meaning: "A chunk server has no free space above its reserve. It takes no new data; reads and deletes work.",
 		Next:    "delete files, or add servers or disks",
+	},
+	{
+		Name: "SPACE_KEPT", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "Space is short while a setting keeps bytes that no file needs. After a restore or a recovery, removing older files frees nothing (keep-unknown-until). The bytes of a backup file go when writers need the space (keep-dead-until).",
+		Next:    "add space; 'dfs status' names the setting",
 	},
 	{
 		Name: "WAITING_FOR_CLIENTS", Severity: Warning, AlertAfter: 3 * time.Minute, StopsRestarts: true,

@@ -31,22 +31,10 @@ type loss struct {
 	away    []string // servers that may still have a fragment
 }
 
-// hits reports whether an extent lacks bytes. With erasure coding, a read within one data fragment needs no other.
+// hits reports whether an extent is lost. With erasure coding, a small file may lie within a fragment that is left. It
+// counts all the same: mounts read it together with its neighbours, and no repair can rebuild its chunk.
 func (l *loss) hits(e dfs.Extent) bool {
-	layout := e.Chunk.Layout()
-	if inHole(l.holes, e) {
-		return true
-	}
-	if bits.OnesCount32(l.whole) >= layout.Data() {
-		return false
-	}
-	each := uint32(max(layout.FragmentLen(int(e.RecordLen)), 1))
-	for i := e.Start / each; i*each < e.Start+e.Len; i++ {
-		if l.whole>>i&1 == 0 {
-			return true
-		}
-	}
-	return false
+	return bits.OnesCount32(l.whole) < e.Chunk.Layout().Data() || inHole(l.holes, e)
 }
 
 func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {

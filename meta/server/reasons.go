@@ -69,6 +69,7 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	}
 	d.security()
 	d.keeping(snap.quotas)
+	d.keptBytes(snap.m)
 	d.bounds(snap)
 	d.mute(snap.m.Settings)
 	out.Health = healthOf(out.Reasons)
@@ -183,12 +184,12 @@ func (d *diagnosis) groups(unused dfs.Layout) {
 func (d *diagnosis) repair(restored bool) {
 	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
 	if r := d.Repair; r.GetLost() > 0 && down {
-		d.say("CHUNKS_UNREADABLE", critical, "bring the servers that are down back; dfs check --quick names the files", "%d chunks cannot be read as long as servers are down", r.Lost)
+		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"bring the servers that are down back; dfs check --lost names the files", "%d chunks cannot be read as long as servers are down", r.Lost)
 	} else if r.GetLost() > 0 && restored {
-		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --quick names the files",
+		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --lost names the files",
 			"%d chunks of the restored metadata cannot be read, although all servers are up", r.Lost)
 	} else if r.GetLost() > 0 {
-		d.say("CHUNKS_UNREADABLE", critical, "put back a disk that was replaced, removed or not mounted; dfs check --quick names the files", "%d chunks cannot be read, although all servers are up", r.Lost)
+		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"put back a disk that was replaced, removed or not mounted; dfs check --lost names the files", "%d chunks cannot be read, although all servers are up", r.Lost)
 	}
 	if r := d.Repair; r.GetChunks() > 0 {
 		next := "nothing: they are restored by themselves"
@@ -210,7 +211,7 @@ func (d *diagnosis) draining(l *leadership, x *adminpb.Server) {
 		why = l.keeper.Waits().Drains[dfs.NodeID(x.Id)].Why
 	}
 	if why == repair.WaitsForChunks {
-		next = "bring back or purge the files that dfs check --quick names"
+		next = "bring back the servers or disks with the files that dfs check --lost names; purge these files only if that is impossible"
 	}
 	if why != "" {
 		why = "; they wait, because " + why
@@ -252,10 +253,10 @@ func (d *diagnosis) disks() {
 			continue
 		}
 		if x.DiskHung {
-			d.say("DISK_HUNG", warning, "look into the kernel's log there; replace the disk, or start dfs-chunk without its folder", "a disk of chunk server %s does not answer", x.Name)
+			d.say("DISK_HUNG", warning, "look into the kernel's log there; replace the disk, or start dfs-chunk without its folder; "+keepOldDisk, "a disk of chunk server %s does not answer", x.Name)
 		}
 		if x.DiskUnreadable {
-			d.say("DISK_UNREADABLE", warning, "is the disk mounted? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk", "chunk server %s runs without one of its data folders, because the disk fails or is not mounted", x.Name)
+			d.say("DISK_UNREADABLE", warning, "is the disk mounted? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+keepOldDisk, "chunk server %s runs without one of its data folders, because the disk fails or is not mounted", x.Name)
 		}
 		if usual, slow := slower(d.Servers, x); slow {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync that takes the others %v", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond), usual.Round(time.Microsecond))

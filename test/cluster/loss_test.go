@@ -1,0 +1,151 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/proto/adminpb"
+)
+
+// lostFiles returns what 'dfs check --lost' lists.
+func (c *Cluster) lostFiles() (paths []string) {
+	found, _ := c.check(&adminpb.CheckRequest{Quick: true, Lost: true})
+	for _, f := range found {
+		paths = append(paths, f.Files...)
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+// lose kills chunk servers, and waits until the leader knows.
+func (c *Cluster) lose(names ...string) {
+	for _, name := range names {
+		c.Kill(name)
+	}
+	for _, name := range names {
+		c.awaitServer(name, "down", func(x *adminpb.Server) bool { return x.State == dfs.ServerDown.String() })
+	}
+}
+
+// Three of five servers are lost, removed by force, and found again.
+func TestLostFilesAreListedAndComeBack(t *testing.T) {
+	for _, policy := range []string{"copies=2", "ec=2+1", "ec=3+2"} {
+		t.Run(policy, func(t *testing.T) {
+			inMemory(t, Options{Masters: 1, ReportInterval: time.Second}, func(t *testing.T, c *Cluster) {
+				away := []string{"chunk-1", c.AddChunkServer(), c.AddChunkServer()}
+				c.WaitHealthy()
+				layout, err := dfs.ParseLayout(policy)
+				c.ok(errors.Join(err, c.Client().SetPolicy(t.Context(), root, dfs.RootIno, layout)))
+				time.Sleep(10 * time.Second) // the empty groups spread over all servers
+				files := map[string][]byte{}
+				for i := range 12 {
+					u := user{t, "writer", c.dialNow()}
+					path, data := fmt.Sprint("/f", i), content(uint64(i), 30_000)
+					u.writeFile(path, data)
+					files[path] = data
+					c.ok(u.fs.Close())
+				}
+				c.lose(away...)
+				reader, err := c.dial(&Wire{name: "reader"}, time.Second/2)
+				c.ok(err)
+				unreadable := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(path string) bool { return errorOf(reader.ReadFile(t.Context(), root, path)) == nil })
+				c.ok(reader.Close())
+				if got := c.lostFiles(); !slices.Equal(got, unreadable) {
+					t.Errorf("the check lists %v,\nand reads fail for %v", got, unreadable)
+				}
+				for _, name := range away {
+					c.ok(c.change(&adminpb.SetServerRequest{Name: name, Change: adminpb.SetServerRequest_REMOVE, Force: true}))
+					c.Restart(name)
+				}
+				time.Sleep(5 * time.Second)
+				for _, name := range away {
+					if !c.hasLogged("'dfs servers resume " + name + "' takes it back") {
+						t.Errorf("the refusal of %s names no way back", name)
+					}
+					c.ok(c.setServer(name, adminpb.SetServerRequest_RESUME))
+				}
+				c.whole()
+				c.readAll(files)
+			})
+		})
+	}
+}
+
+func TestLostFilesHaveTheirPathsInSnapshotsAndTrash(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.dialNow()}
+		home, bin := u.mkdir(dfs.RootIno, "home"), u.mkdir(dfs.RootIno, "bin")
+		sub := u.mkdir(bin, "sub")
+		for _, path := range []string{"/linked", "/emptied", "/removed"} {
+			u.writeFile(path, content(1, 5000))
+		}
+		u.link(u.find(dfs.RootIno, "linked"), dfs.RootIno, "second")
+		c.snapshot("all")
+		for _, path := range []string{"/home/f", "/bin/f", "/bin/sub/f"} {
+			u.writeFile(path, content(1, 5000))
+		}
+		c.folderSnapshot(home, "own")
+		c.setTrash(bin, time.Hour)
+		u.writeFile("/emptied", nil)
+		u.unlink(dfs.RootIno, "removed")
+		for _, dir := range []dfs.Ino{home, bin, sub} {
+			u.unlink(dir, "f")
+		}
+		u.rmdir(bin, "sub")
+		want := []string{"/.dfs-snapshots/all/emptied", "/.dfs-snapshots/all/removed", "/bin/.dfs-trash/f", "/bin/.dfs-trash/sub/f", "/home/.dfs-snapshots/own/f", "/linked", "/second"}
+		for _, path := range want {
+			u.reads(path, content(1, 5000))
+		}
+		c.ok(u.fs.Close())
+		if c.lose("chunk-1", "chunk-2"); len(c.lostFiles()) > 0 {
+			t.Errorf("with one copy left, the check lists %v", c.lostFiles())
+		}
+		if c.lose("chunk-3"); !slices.Equal(c.lostFiles(), want) {
+			t.Errorf("the check lists %v, want %v", c.lostFiles(), want)
+		}
+	})
+}
+
+func TestKernelsSecondReadDoesNotWaitAgain(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const timeout = 5 * time.Second
+		twoChunks(t, c)
+		c.lose("chunk-1", "chunk-2", "chunk-3")
+		fs, err := c.dial(&Wire{name: "reader"}, timeout)
+		c.ok(err)
+		defer fs.Close()
+		u := user{t, "A", fs}
+		f := u.open(u.find(dfs.RootIno, "holed"), syscall.O_RDONLY)
+		for range 2 { // the next call of the program has the whole time again
+			began := time.Now()
+			for _, size := range []int{128 << 10, 4 << 10} {
+				if _, err := f.ReadPages(t.Context(), make([]byte, size), 0, false); err == nil {
+					t.Fatal("a read without servers")
+				}
+			}
+			if took := time.Since(began); took < timeout || took > timeout+time.Second {
+				t.Errorf("the read has waited for %v, want %v", took, timeout)
+			}
+		}
+	})
+}
+
+func TestSwappedDisksNameTheirServers(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, b := c.chunks[0], c.chunks[1]
+		c.lose(a.name, b.name)
+		a.fs, a.dir, b.fs, b.dir = b.fs, b.dir, a.fs, a.dir
+		c.Restart(a.name)
+		c.Restart(b.name)
+		time.Sleep(15 * time.Second)
+		if !c.hasLogged("this folder belongs to chunk-1") || !c.hasLogged("this folder belongs to chunk-2") || c.hasLogged("dfs servers remove") {
+			t.Errorf("the log has:\n%s", &c.said)
+		}
+	})
+}
