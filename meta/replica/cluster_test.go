@@ -221,6 +221,7 @@ func bootstrappedOn(g *group, t testing.TB, size int) (*group, dfs.SessionID, me
 		// Leadership may change meanwhile: a member that has just come is slow on a busy machine.
 		for g.leader().AddLearner(ctx, id) != nil {
 		}
+		g.awaitRows(id)
 		for g.leader().Promote(ctx, id) != nil {
 		}
 	}

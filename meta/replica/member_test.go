@@ -40,7 +40,18 @@ func (g *group) join(id dfs.NodeID) {
 	g.t.Helper()
 	g.start(id, false)
 	g.change(func(ctx context.Context, l *Node) error { return l.AddLearner(ctx, id) })
+	g.awaitRows(id)
 	g.change(func(ctx context.Context, l *Node) error { return l.Promote(ctx, id) })
+}
+
+// awaitRows comes before a promotion, as in a master: an empty node votes for nobody.
+func (g *group) awaitRows(id dfs.NodeID) {
+	g.t.Helper()
+	ctx, cancel := context.WithTimeout(g.t.Context(), time.Minute)
+	defer cancel()
+	if err := g.nodes()[id].WaitApplied(ctx, 0); err != nil {
+		g.t.Fatalf("%v has no rows: %v", id, err)
+	}
 }
 
 func (g *group) leave(id dfs.NodeID) {

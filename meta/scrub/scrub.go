@@ -4,7 +4,8 @@
 //
 // Lock order:
 //
-//	Scrubber.comparing > Scrubber.mu
+//	Scrubber.comparing, Scrubber.demoting > Scrubber.mu
+//	meta/group.Term.LevelMu > Scrubber.mu, meta/refill.Folder.mu
 package scrub
 
 import (

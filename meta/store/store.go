@@ -204,6 +204,7 @@ func finishInstall(fs disk.FS, dir string) error {
 	return errors.Join(disk.RemoveAll(fs, outgoing), disk.RemoveAll(fs, filepath.Join(dir, incomingDir)))
 }
 
+// +checklocks:s.mu
 func (s *Store) open() (*pebble.DB, error) {
 	cache := pebble.NewCache(s.cache)
 	defer cache.Unref() // the DB has its own reference
@@ -263,12 +264,19 @@ func (s *Store) Flushed() uint64 { return s.flushed.Load() }
 func (s *Store) Flush() error {
 	s.opened.RLock()
 	defer s.opened.RUnlock()
-	index := s.Position().Index
-	if err := s.flush(s.db); err != nil {
+	db, index := s.current()
+	if err := s.flush(db); err != nil {
 		return err
 	}
 	s.raiseFlushed(index)
 	return nil
+}
+
+// current returns the database and the index of its rows, to a caller that holds opened.
+func (s *Store) current() (*pebble.DB, uint64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.db, s.position.Index
 }
 
 // errNotWritten is the cause when the disk accepts no writes while the store is being closed.
@@ -370,7 +378,8 @@ func (s *Store) Checkpoint(dir string) (Position, error) {
 	}
 	s.opened.RLock()
 	defer s.opened.RUnlock()
-	if err := s.db.Checkpoint(dir); err != nil {
+	db, _ := s.current()
+	if err := db.Checkpoint(dir); err != nil {
 		return Position{}, fmt.Errorf("checkpoint of %s: %w", s.dir, err)
 	}
 	// Commits and flushes have gone on, so only the checkpoint knows its position.
