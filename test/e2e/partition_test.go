@@ -52,6 +52,9 @@ func (ws *witnesses) add(name, dir string) *witness {
 
 // step appends to a journal and replaces a file, both synced. Then it reads the files of all witnesses.
 func (w *witness) step(i int) error {
+	if !*full {
+		time.Sleep(25 * time.Millisecond) // else the witnesses keep a processor busy while the test waits for the cluster
+	}
 	began := time.Now()
 	f, err := os.OpenFile(filepath.Join(w.dir, "journal-"+w.name), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
