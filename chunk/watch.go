@@ -16,7 +16,7 @@ const (
 	syncsMin   = 4                     // syncs that Condition needs to know how long one takes
 	probeAbove = 20 * time.Millisecond // an idle disk is probed if its syncs took longer
 	probeAfter = 10 * time.Second      // since the last sync
-	probeIdle  = time.Minute           // any disk is probed after so long without a sync
+	probeIdle  = 30 * time.Second      // any disk is probed after so long without a sync
 	probeName  = "probe"               // the file that the probe writes
 
 	judgeEvery = 10 * time.Second // GiveUp ignores the time before if more has passed between two calls

@@ -10,7 +10,7 @@ import (
 	"dfs"
 )
 
-// StepMin is the smallest jump of the time that counts as a Step. A restart takes less.
+// StepMin is the smallest jump forward that counts as a Step. A restart takes less.
 const StepMin = 15 * time.Minute
 
 // slack is how far a date may lie outside the period in which it was given. Mounts learn of a step only with a heartbeat.
@@ -73,7 +73,7 @@ func (c Calendar) Age(date time.Time) time.Duration {
 		return plain
 	}
 	sinceStep := c.Now.Sub(c.Steps[len(c.Steps)-1].To)
-	if plain < -slack {
+	if plain < -StepMin { // a smaller lead may come from a jump that is no step
 		return sinceStep
 	}
 	end, later := c.Now, time.Duration(0) // of a period; the length of the periods after it

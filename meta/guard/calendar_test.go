@@ -59,6 +59,13 @@ func TestAgesAcrossSteps(t *testing.T) {
 	}
 }
 
+func TestSmallJumpBackMakesNothingAsOldAsTheLastStep(t *testing.T) {
+	c := Calendar{start.Add(100 * day), Steps{{start.Add(400 * day), start}}}
+	if age := c.Age(c.Now.Add(5 * time.Minute)); age > 0 {
+		t.Errorf("a new date is %v old", age)
+	}
+}
+
 func TestManyNightsDoNotPushALargeStepOut(t *testing.T) {
 	large := Step{start, start.Add(400 * day)}
 	steps := Steps{large}

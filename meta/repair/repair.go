@@ -188,11 +188,7 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 			return err
 		}
 		kp.reclaims.made(m, server, req.Reclaimed)
-		if kp.group.Guard().Allows() {
-			out.Reclaims = kp.reclaims.next(m, server)
-		} else {
-			kp.chunks.rewritten(kp.reclaims.cancel()) // so that a later scan finds their dead bytes again
-		}
+		out.Reclaims = kp.reclaims.next(m, server)
 		for _, id := range wanted {
 			c, ok, err := v.Chunk(id)
 			if err != nil {
@@ -215,6 +211,10 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 		}
 		return nil
 	})
+	if !kp.group.Guard().Allows() {
+		out.Reclaims = nil
+		kp.chunks.rewritten(kp.reclaims.cancel()) // so that a later scan finds their dead bytes again
+	}
 	// A busy server takes only the first few.
 	lost := func(r *metapb.RepairsReply_Repair) int {
 		return max(dfs.ChunkID(r.Fragment.Chunk).Layout().Data()-len(r.Sources), 0)

@@ -13,6 +13,10 @@ import (
 const (
 	jitter  = 5 * time.Second     // of readings, which have whole seconds and a round trip
 	longOff = 30 * 24 * time.Hour // a cluster that seems to have been off for longer may have wrong clocks
+
+	// stampAhead is how far the stamp may be ahead before it is reset. Two leaders whose clocks agree with the majority
+	// differ by less, so ctime does not go back between them.
+	stampAhead = 3 * guard.Tolerance
 )
 
 // reading is what a clock showed at a moment of this master's monotonic clock.
@@ -154,11 +158,7 @@ func (h *Hearing) judgeClocks(first bool) error {
 // follow moves the cluster's time, and notes a large step in the state.
 func (h *Hearing) follow(s guard.Step, first bool, wrong []dfs.NodeID) error {
 	now := reading{s.To, time.Now()}
-	// A master of an older version keeps the stamp from before a step back. That is no second step.
-	known := first && s.Size() < 0 && slices.ContainsFunc(h.steps, func(x guard.Step) bool {
-		return x.Size() < 0 && x.From.Sub(s.From).Abs() < guard.Tolerance
-	})
-	if s.Size().Abs() >= guard.StepMin && !known {
+	if s.Size() >= guard.StepMin || s.Size() < -stampAhead {
 		steps := h.steps.With(s)
 		// A step forward must be in the log before any later date, or the next leader would count the skipped time.
 		// A step back comes after the last such date, because its command resets the stamp.
@@ -176,7 +176,7 @@ func (h *Hearing) follow(s guard.Step, first bool, wrong []dfs.NodeID) error {
 		}
 	}
 	h.guard.Agree(now.now(), h.steps, wrong)
-	if !h.unsaved && h.stamp().Sub(h.guard.Now()) <= guard.Tolerance {
+	if !h.unsaved && h.stamp().Sub(h.guard.Now()) <= stampAhead {
 		return nil
 	}
 	err := h.set(meta.ClockStepsSetting, h.steps.String(), h.guard.Now())

@@ -173,10 +173,11 @@ func TestFalseChunkServer(t *testing.T) {
 func TestClocksWrongByTenYears(t *testing.T) {
 	t.Parallel()
 	const years = 10 * 365 * 24 * time.Hour
-	c := Start(t, Options{
-		ChunkServers: 3, Security: metaserver.SecurityRequired,
-		Clocks: map[string]time.Duration{"master-1": years, "master-2": -years},
-	})
+	c := Start(t, Options{ChunkServers: 3, Security: metaserver.SecurityRequired})
+	const named = "(?s)CLOCK_WRONG: the clock of master master-2 is 3650 days behind.*master-1 is 3650 days ahead of those"
+	c.SetClocks(years, "master-1")
+	c.SetClocks(-years, "master-2")
+	c.awaitStatus(named)
 	mount := []uint32{uint32(auth.Mount)}
 	for _, ahead := range []time.Duration{0, years, -years} {
 		once := c.token(&authpb.NewTokenRequest{Roles: mount, Uses: 1})
@@ -192,22 +193,13 @@ func TestClocksWrongByTenYears(t *testing.T) {
 		if _, err := c.join(auth.Mount, short); err == nil {
 			t.Error("a token is valid after its end")
 		}
-		c.Kill(c.Leader()) // another clock counts now
+		leader := c.Leader()
+		c.Kill(leader)
 		c.Eventually("a token of the new leader", func() error {
 			_, err := c.join(auth.Mount, c.token(&authpb.NewTokenRequest{Roles: mount}))
 			return err
 		})
-		c.restartAll()
+		c.Restart(leader)
+		c.awaitStatus(named)
 	}
-}
-
-// restartAll starts what does not run.
-func (c *Cluster) restartAll() {
-	c.t.Helper()
-	for _, m := range c.masters {
-		if m.server == nil {
-			c.startMaster(m)
-		}
-	}
-	c.WaitHealthy()
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,7 +66,7 @@ func (c *cluster) pause(host string, lasts time.Duration) {
 	c.net.still(host, false)
 }
 
-// setClock sets a wall clock wrong, for a while or for good.
+// setClock sets a wall clock wrong, for a while or, on a client, for good. That of a daemon makes the cluster unhealthy.
 func (c *cluster) setClock(rng *rand.Rand, host string, lasts time.Duration) {
 	wrong := time.Duration(rng.Int64N(int64([]time.Duration{time.Minute, time.Hour, 24 * time.Hour}[rng.IntN(3)])))
 	if rng.IntN(2) == 0 {
@@ -74,7 +75,7 @@ func (c *cluster) setClock(rng *rand.Rand, host string, lasts time.Duration) {
 	clocks := c.clocks.of(host)
 	clocks.wrong.Store(int64(wrong))
 	time.Sleep(lasts)
-	if rng.IntN(2) == 0 {
+	if rng.IntN(2) == 0 || strings.HasPrefix(host, "master") || strings.HasPrefix(host, "chunk") {
 		clocks.wrong.Store(0)
 	}
 }

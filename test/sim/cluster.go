@@ -244,7 +244,7 @@ func (c *cluster) startChunk(d *daemon, l net.Listener, t memberlist.Transport) 
 		files = 1
 	}
 	return chunkserver.Start(context.Background(), chunkserver.Config{
-		Name: d.name, Dirs: c.dirsOf(d), FS: d.disk, Listen: d.addr, Listener: l, Dialer: c.net.dialer(d.name),
+		Name: d.name, Dirs: c.dirsOf(d), Now: c.clocks.of(d.name).wall, FS: d.disk, Listen: d.addr, Listener: l, Dialer: c.net.dialer(d.name),
 		GossipListen: "127.0.0.1:0", GossipTransport: t, Masters: c.addrs(), Host: d.name, Zone: d.zone, Weight: 1, FilesMax: files,
 		ReserveBytes: 1 << 20, ScrubEvery: scrubEvery, Version: "test", Token: c.security.token, Logger: c.logger.With("node", d.name),
 	})
