@@ -93,6 +93,11 @@ var methods = map[string][]Role{
 	"/dfs.meta.v1.Integrity/HashRows":   {},
 	"/dfs.meta.v1.Integrity/Refill":     {},
 
+	"/dfs.meta.v1.Path/Echo":           {Mount, Chunk, Viewer, Admin},
+	"/dfs.meta.v1.Fitness/ReportPeers": {Mount, Chunk, Admin},
+	"/dfs.meta.v1.Fitness/Condition":   {Chunk, Viewer, Admin},
+	"/dfs.meta.v1.Fitness/Relay":       {Mount, Admin},
+
 	"/dfs.chunk.v1.Chunk/Append":    {Mount, Chunk, Admin},
 	"/dfs.chunk.v1.Chunk/Read":      {Mount, Chunk, Admin},
 	"/dfs.chunk.v1.Chunk/Seal":      {Mount, Admin},

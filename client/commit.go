@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/internal/reach"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -45,6 +46,7 @@ func (m masters) ChunkIDs(ctx context.Context) (dfs.SessionID, uint64, uint64, e
 
 // Report asks the leader to check a server.
 func (m masters) Report(ctx context.Context, server dfs.NodeID, reason string) (bool, dfs.Epoch, error) {
+	m.fs.peers.Suspect(reach.Peer{Server: server})
 	var reply *metapb.ReportServerReply
 	err := m.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewClusterClient(conn).ReportServer(ctx, &metapb.ReportServerRequest{Server: uint64(server), Reason: reason})

@@ -12,6 +12,7 @@ import (
 	"dfs/client/cache"
 	"dfs/client/fetch"
 	"dfs/internal/activity"
+	"dfs/internal/reach"
 	"dfs/internal/wait"
 	"dfs/rpc"
 )
@@ -21,6 +22,7 @@ type FS struct {
 	cfg          Config
 	pool         *rpc.Pool
 	masters      *rpc.Masters
+	peers        *reach.Watcher
 	app          *appender.Appender
 	fetcher      *fetch.Fetcher
 	extents      extentCache
@@ -109,11 +111,13 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.masters = rpc.NewMasters(fs.pool, cfg.Masters, cfg.Logger)
 	fs.masters.Shun(func(id dfs.NodeID) bool { return fs.cluster.Load().Revoked(uint64(id)) })
 	fs.ctx, fs.cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
+	fs.peers = newWatcher(fs)
+	fs.wg.Go(func() { fs.peers.Run(fs.ctx) })
 	fs.rest.beating = fs.beating
 	fs.rest.end(fs.ctx)
 	fs.fetcher = fetch.New(fs.ctx, fetch.Config{
 		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Cache: sharedCache, Pool: fs.pool, Activity: &fs.activity, Logger: cfg.Logger,
-		Map: fs.waitMap, Root: fs.Root, Revocation: fs.revocation,
+		Map: fs.waitMap, Root: fs.Root, Revocation: fs.revocation, Peers: fs.peers,
 	})
 	fs.app = appender.New(appender.Config{Masters: masters{fs}, Pool: fs.pool, Logger: cfg.Logger, Host: cfg.Host})
 	fs.appenders.Store(&[]*appender.Appender{fs.app})

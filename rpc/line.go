@@ -47,6 +47,9 @@ var lineCalls = map[string]bool{
 	metapb.Meta_ListXattr_FullMethodName: true,
 	metapb.Meta_StatFS_FullMethodName:    true,
 
+	// A leader that loses large packets must still hear the other masters. A line has no large message to wait behind.
+	metapb.Fitness_Condition_FullMethodName: true,
+
 	metapb.Objects_FindObject_FullMethodName:    true,
 	metapb.Objects_HoldObject_FullMethodName:    true,
 	metapb.Objects_ListKeys_FullMethodName:      true,

@@ -125,7 +125,7 @@ func TestDaemonOfAnotherUserIsTrusted(t *testing.T) {
 		t.Errorf("a file from a process that has proved nothing: %v", err)
 	}
 	for local, tries := false, 0; !local; tries++ { // a slow handshake ends on TCP
-		conn, _, err := p.prove(t.Context(), target{addr: daemon}, client)
+		conn, _, err := p.prove(t.Context(), target{addr: daemon}, client, p.dialer)
 		if err != nil || tries == 20 {
 			t.Fatalf("no connection over the Unix socket: %v", err)
 		}

@@ -51,6 +51,7 @@ type Masters struct {
 	seeds   []string
 	logger  *slog.Logger
 	shunned func(dfs.NodeID) bool // nil: no master
+	failed  func(addr string)     // see OnFailure
 	ctx     context.Context       // ends at Close
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
@@ -58,6 +59,7 @@ type Masters struct {
 	mu       sync.Mutex
 	leader   string
 	doubted  bool                  // in the last search masters have answered, and none has named leader
+	followed string                // by the last search: a leader with a majority, that has not answered
 	answered time.Time             // the last answer of leader to a try
 	term     uint64                // of leader; 0: not known
 	addrs    []string              // all known masters, seeds included
@@ -79,7 +81,7 @@ type search struct {
 func NewMasters(pool *Pool, addrs []string, logger *slog.Logger) *Masters {
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &Masters{
-		pool: pool, logger: logger, ctx: ctx, cancel: cancel,
+		pool: pool, logger: logger, ctx: ctx, cancel: cancel, failed: func(string) {},
 		trouble: map[string]string{}, running: map[*running]struct{}{},
 	}
 	for _, a := range addrs {
@@ -314,6 +316,9 @@ func (m *Masters) suspect(t *running) {
 	_, on := m.running[t]
 	alive := m.answered.After(t.began) && time.Since(m.answered) < aliveFor
 	m.mu.Unlock()
+	if on && (!alive || time.Since(t.began) > aliveFor) {
+		m.failed(t.addr)
+	}
 	if on && (alive || m.startSearch(t.addr) != nil) {
 		time.AfterFunc(suspectAfter, func() { m.suspect(t) })
 	}
@@ -339,6 +344,7 @@ func (m *Masters) judge(addr string, err error) (again, now bool) {
 		return true, false
 	}
 	m.note(addr, m.describe(addr, err))
+	m.failed(addr)
 	m.mu.Lock()
 	slow := isTimeout(err) && !m.doubted
 	m.mu.Unlock()
@@ -482,6 +488,7 @@ func (m *Masters) ask(addrs []string) error {
 	defer cancel()
 	var hearsay answer
 	var named []string // by each master that has answered, as the leader
+	hellos := map[uint64]*metapb.HelloReply{}
 	all, alien := 0, 0
 	var alienErr, revokedErr error
 	for a := range m.askAll(ctx, addrs) {
@@ -500,6 +507,7 @@ func (m *Masters) ask(addrs []string) error {
 			m.note(a.known, m.describe(a.addr, a.err))
 		default:
 			m.learn(a)
+			hellos[a.hello.Node] = a.hello
 			named = append(named, a.hello.LeaderAddr)
 			if a.hello.Leading || a.hello.Leader != 0 && a.hello.Leader == a.hello.Node {
 				named = append(named, a.addr)
@@ -515,6 +523,9 @@ func (m *Masters) ask(addrs []string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.doubted = len(named) > 0 && !slices.Contains(named, m.leader)
+	if m.followed = silentLeader(hellos); m.followed != "" {
+		m.failed(m.followed)
+	}
 	if h := hearsay.hello; h != nil && m.leader == "" {
 		// No master says that it leads. The one that they name may be slow or gone. A try at it costs little.
 		if t := m.trouble[h.LeaderAddr]; t == "" || !slices.Contains(addrs, h.LeaderAddr) {
@@ -525,6 +536,17 @@ func (m *Masters) ask(addrs []string) error {
 		return revokedErr
 	}
 	return nil
+}
+
+// silentLeader returns the address of a master that has not answered, and is a majority with those that follow it.
+func silentLeader(hellos map[uint64]*metapb.HelloReply) string {
+	followers := map[uint64]int{}
+	for _, h := range hellos {
+		if followers[h.Leader]++; h.Leader != 0 && hellos[h.Leader] == nil && 2*(followers[h.Leader]+1) > len(h.Masters) {
+			return h.LeaderAddr
+		}
+	}
+	return ""
 }
 
 // elect makes addr the leader, unless one of a later term is known.
@@ -621,6 +643,9 @@ func (m *Masters) explain(ctx context.Context, err error) error {
 	}
 	if len(parts) == 0 {
 		parts = append(parts, "none of "+strings.Join(m.addrs, ", ")+" answered yet")
+	}
+	if m.followed != "" {
+		return fmt.Errorf("a majority of the masters has a leader, %s, which this machine cannot reach: %s: %w", m.followed, strings.Join(parts, ", "), err)
 	}
 	return fmt.Errorf("no master leads: %s: %w", strings.Join(parts, ", "), err)
 }

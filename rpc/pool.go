@@ -39,6 +39,7 @@ type Pool struct {
 	ring       atomic.Pointer[auth.Ring] // nil: no connection is encrypted
 	clear      atomic.Bool               // daemons without a certificate are accepted
 	resting    atomic.Bool               // see Masters.Rest
+	detour     atomic.Pointer[detour]    // see Masters.Detour
 	tcp        bool                      // the dialer is that of the machine
 	lookup     lookup                    // nil: the network has no names for several machines
 	neighbours neighbours
@@ -158,7 +159,7 @@ func (p *Pool) conn(t target) (*grpc.ClientConn, error) {
 
 // dial keeps the reason why an address cannot be reached, because gRPC returns only its text.
 func (c *pooled) dial(ctx context.Context, _ string) (net.Conn, error) {
-	conn, how, err := c.pool.connect(ctx, c.target)
+	conn, how, err := c.pool.connect(ctx, c.target, c.pool.dialerTo(c.target.addr))
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
 	c.failed = err

@@ -308,6 +308,10 @@ func (p splitter) split(conn net.Conn, a *account, leave func()) (net.Conn, cred
 		}
 	}
 	b, err := begins(conn)
+	if err == nil && string(b) == relayed {
+		a.setApart()
+		b, err = begins(conn)
+	}
 	if err == nil && b[0] == tlsHandshake && len(p.s.ring.All()) > 0 && !info.encrypted {
 		s, err := sealServer(conn, b, serverTLS(p.s.ring, false), p.s.turns)
 		if err != nil {

@@ -19,23 +19,23 @@ type trust struct {
 // AllowClear lets later connections be made in clear text to daemons that have no certificate, as an open cluster allows.
 func (p *Pool) AllowClear(allow bool) { p.clear.Store(allow) }
 
-func (p *Pool) connect(ctx context.Context, t target) (net.Conn, trust, error) {
+func (p *Pool) connect(ctx context.Context, t target, dialer Dialer) (net.Conn, trust, error) {
 	ring := p.ring.Load()
 	if len(ring.All()) == 0 {
-		conn, err := p.dialer(ctx, t.addr)
+		conn, err := dialer(ctx, t.addr)
 		return conn, trust{made: true}, err
 	}
-	conn, how, err := p.prove(ctx, t, ring)
+	conn, how, err := p.prove(ctx, t, ring, dialer)
 	var noTLS tls.RecordHeaderError
 	if err != nil && p.clear.Load() && errors.As(err, &noTLS) {
-		conn, err = p.dialer(ctx, t.addr)
+		conn, err = dialer(ctx, t.addr)
 		return conn, trust{made: true}, err
 	}
 	return conn, how, err
 }
 
 // prove makes a connection on which both ends prove their identity.
-func (p *Pool) prove(ctx context.Context, t target, ring *auth.Ring) (net.Conn, trust, error) {
+func (p *Pool) prove(ctx context.Context, t target, ring *auth.Ring, dialer Dialer) (net.Conn, trust, error) {
 	how := trust{made: true}
 	config := func() *tls.Config {
 		cfg := ring.ClientOf(t.role, t.id)
@@ -55,7 +55,7 @@ func (p *Pool) prove(ctx context.Context, t target, ring *auth.Ring) (net.Conn, 
 			return conn, how, err
 		}
 	}
-	conn, err := p.dialer(ctx, t.addr)
+	conn, err := dialer(ctx, t.addr)
 	if err != nil {
 		return nil, how, err
 	}
@@ -89,7 +89,7 @@ func (p *Pool) renew() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), attemptTimeout) //nolint:tidy // of the pool
 	defer cancel()
-	conn, how, err := p.prove(ctx, t, ring)
+	conn, how, err := p.prove(ctx, t, ring, p.dialerTo(t.addr))
 	if err == nil {
 		conn.Close()
 	}

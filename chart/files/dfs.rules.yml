@@ -59,6 +59,22 @@ groups:
           description: A second process was started on a copy of a running master's folder. The leader has refused it.
           next: stop the copy; to add a master, start it with an empty folder
           summary: A second process was started on a copy of a running master's folder
+      - alert: DfsMasterSlow
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_SLOW"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_SLOW"}[1m]))) > 0
+        for: 900s
+        labels: {}
+        annotations:
+          description: The disk of a master takes much longer for a sync than that of another master, or over a second. Each change waits for the leader's disk, so a slow leader hands over to a faster master.
+          next: check its disk, and what else uses it
+          summary: The disk of a master takes much longer for a sync than that of another master, or over a second
+      - alert: DfsPeerUnreachable
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="PEER_UNREACHABLE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="PEER_UNREACHABLE"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: A master or chunk server runs, but some mounts or daemons cannot reach it, or only with small packets. Mounts write around such a chunk server, and reach the leader through another master. A leader that most of them cannot reach hands over.
+          next: run 'dfs doctor' on both ends; check the firewalls, routes and MTU between them
+          summary: A master or chunk server runs, but some mounts or daemons cannot reach it, or only with small packets
       - alert: DfsMasterFew
         expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_FEW"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_FEW"}[1m]))) > 0
         for: 900s
@@ -168,9 +184,9 @@ groups:
         for: 180s
         labels: {}
         annotations:
-          description: A disk of a chunk server does not answer. The server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.
+          description: A disk of a master or a chunk server does not answer. Another master leads in place of such a master. A chunk server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.
           next: read the kernel's log there; replace the disk, or start dfs-chunk without its folder
-          summary: A disk of a chunk server does not answer
+          summary: A disk of a master or a chunk server does not answer
       - alert: DfsDiskUnreadable
         expr: (max by (job, code, severity) (dfs_health_reasons{code="DISK_UNREADABLE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="DISK_UNREADABLE"}[1m]))) > 0
         for: 180s

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/reach"
 	"dfs/proto/chunkpb"
 	"dfs/rpc"
 )
@@ -181,6 +182,9 @@ func (h *hop) fail(err error) {
 	list := h.waiting
 	h.waiting = map[uint64]waiting{}
 	h.mu.Unlock()
+	if len(list) > 0 {
+		h.server.peers.Suspect(reach.Peer{Server: h.id})
+	}
 	for _, w := range list {
 		w.done(h.failure(err))
 	}

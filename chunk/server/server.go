@@ -22,6 +22,7 @@ import (
 	"dfs/internal/daemon"
 	"dfs/internal/disk"
 	"dfs/internal/mark"
+	"dfs/internal/reach"
 	"dfs/internal/wait"
 	"dfs/proto/chunkpb"
 	"dfs/rpc"
@@ -90,6 +91,7 @@ type Server struct {
 	callers   *rpc.Callers
 	ring      *auth.Ring
 	masters   *rpc.Masters
+	peers     *reach.Watcher
 	grpc      *rpc.Server
 	socket    *gossip.Socket // nil: no gossip over the network
 	admin     *admin.Server
@@ -186,6 +188,7 @@ func (s *Server) start(ctx context.Context) error {
 		return fail(err)
 	}
 	s.masters = rpc.NewMasters(s.pool, s.cfg.Masters, s.logger)
+	s.peers = newWatcher(s)
 	s.masters.Shun(func(id dfs.NodeID) bool { return guard{s}.Revoked(auth.Identity{ID: uint64(id)}) })
 	if s.cfg.AdminListen != "" {
 		registry := s.cfg.Registry
@@ -204,6 +207,7 @@ func (s *Server) start(ctx context.Context) error {
 	s.grpc = rpc.NewServer(s.store.Cluster,
 		chunkpb.Chunk_Backups_FullMethodName, chunkpb.Chunk_GetBackup_FullMethodName) // after the loss of all masters, the caller knows no cluster
 	chunkpb.RegisterChunkServer(s.grpc, s)
+	reach.Register(s.grpc)
 	rpc.RegisterDaemon(s.grpc, s.pool)
 	s.grpc.Secure(s.ring, guard{s})
 	if s.cfg.Listener == nil {
@@ -218,6 +222,7 @@ func (s *Server) start(ctx context.Context) error {
 	})
 	s.wg.Go(func() { s.marks.Run(loops) })
 	s.wg.Go(func() { s.member(loops) })
+	s.wg.Go(func() { s.peers.Run(loops) })
 	total, free := s.store.Usage()
 	s.logger.Info("chunk server runs", "name", s.cfg.Name, "server", s.store.Node(), "addr", s.Addr(),
 		"dirs", s.cfg.Dirs, "total", total, "free", free)

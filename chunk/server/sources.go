@@ -14,6 +14,7 @@ import (
 	"dfs/chunk"
 	"dfs/chunk/code"
 	"dfs/chunk/record"
+	"dfs/internal/reach"
 	"dfs/proto/chunkpb"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -221,6 +222,11 @@ type source struct {
 // open begins to read at the next record.
 func (src *source) open(ctx context.Context, in *sources) error {
 	id, _ := in.s.serverAt(ctx, src.addr, 0) // 0: any daemon
+	defer func() {
+		if src.gone {
+			in.s.peers.Suspect(reach.Peer{Server: id})
+		}
+	}()
 	conn, err := in.s.pool.ConnTo(src.addr, id)
 	if err != nil {
 		src.gone = true

@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/client/cache"
+	"dfs/internal/reach"
 	"dfs/internal/wait"
 	"dfs/proto/chunkpb"
 	"dfs/rpc"
@@ -313,6 +314,7 @@ func (fr *Fetcher) readFragment(ctx context.Context, src source, e dfs.FileExten
 	start := time.Now()
 	reply, err := chunkpb.NewChunkClient(conn).Read(tryCtx, req)
 	if err != nil {
+		fr.cfg.Peers.Suspect(reach.Peer{Server: src.server})
 		if now := time.Now(); ctx.Err() == nil {
 			fr.health.failed(src.server, now)
 		} else { // another runner has the result

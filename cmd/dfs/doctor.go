@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dfs"
 	"dfs/internal/cli"
 	"dfs/internal/health"
 	"dfs/internal/machine"
@@ -40,7 +41,8 @@ func newDoctor(g *global) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check this machine and its cluster, and say what to do",
 		Long: `Checks the kernel, FUSE, the clock, the services with their limits and disks, the network
-to each server, the versions, the certificates and the health. It changes nothing.
+to each server with small and large packets, the versions, the certificates and the health.
+It changes nothing.
 
 Exit codes: 0 nothing to mend, 3 a warning or worse.`,
 		Example: "  dfs doctor",
@@ -78,7 +80,9 @@ func (g *global) examine(ctx context.Context) doctorView {
 	} else if notAllowed(err) {
 		found.Add("cluster", health.Note, "run 'dfs auth token --role viewer --uses 1' on a machine of a master, and give --masters TOKEN@ADDRESS once", "not checked: this user has no certificate for that")
 	} else if err != nil {
-		found.Add("cluster", health.Critical, health.Find(health.NoLeader).Next, "%v", err)
+		known := g.withoutStatus(ctx)
+		found.Add("cluster", health.Critical, known.next(), "%v", err)
+		g.examinePackets(ctx, &found, known.cluster, known.daemons)
 	}
 	return doctorView{"dfs.doctor/v1", found}
 }
@@ -102,6 +106,7 @@ func (g *global) examineCluster(ctx context.Context, found *machine.Findings) er
 	}
 	examineSkew(found, st.TimeNanos, asked, answered)
 	examineNetwork(ctx, found, st)
+	g.examinePackets(ctx, found, dfs.ClusterID(st.Cluster), daemonsOf(st))
 	examineVersions(found, st)
 	if !g.lacksRole(authpb.Auth_List_FullMethodName) {
 		g.examineCertificates(ctx, found)

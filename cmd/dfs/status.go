@@ -189,7 +189,7 @@ Exit codes: 0 healthy, 3 not healthy, 4 no answer.`,
 func (g *global) status(cmd *cobra.Command) error {
 	view, err := g.fetchStatus(cmd.Context())
 	if cli.Code(err) == cli.ExitTimeout {
-		return fmt.Errorf("%w\nnext: %s", err, health.Find(health.NoLeader).Next)
+		return fmt.Errorf("%w\nnext: %s", err, g.withoutStatus(cmd.Context()).next())
 	}
 	if err != nil {
 		return err

@@ -65,6 +65,16 @@ var Codes = []Code{
 		Next:    "stop the copy; to add a master, start it with an empty folder",
 	},
 	{
+		Name: "MASTER_SLOW", Severity: Warning, AlertAfter: 15 * time.Minute,
+		Meaning: "The disk of a master takes much longer for a sync than that of another master, or over a second. Each change waits for the leader's disk, so a slow leader hands over to a faster master.",
+		Next:    "check its disk, and what else uses it",
+	},
+	{
+		Name: "PEER_UNREACHABLE", Severity: Warning, AlertAfter: 3 * time.Minute,
+		Meaning: "A master or chunk server runs, but some mounts or daemons cannot reach it, or only with small packets. Mounts write around such a chunk server, and reach the leader through another master. A leader that most of them cannot reach hands over.",
+		Next:    "run 'dfs doctor' on both ends; check the firewalls, routes and MTU between them",
+	},
+	{
 		Name: "MASTER_FEW", Severity: Warning, AlertAfter: 15 * time.Minute,
 		Meaning: "The cluster has fewer masters than expected, so fewer of them may fail.",
 		Next:    "start the missing masters with --join",
@@ -131,7 +141,7 @@ var Codes = []Code{
 	},
 	{
 		Name: "DISK_HUNG", Severity: Warning, AlertAfter: 3 * time.Minute,
-		Meaning: "A disk of a chunk server does not answer. The server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.",
+		Meaning: "A disk of a master or a chunk server does not answer. Another master leads in place of such a master. A chunk server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.",
 		Next:    "read the kernel's log there; replace the disk, or start dfs-chunk without its folder",
 	},
 	{

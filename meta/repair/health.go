@@ -147,7 +147,7 @@ func (kp *Keeper) lookAtServers(complete bool) error {
 		return err
 	}
 	if kp.cfg.Gossip() != nil {
-		kp.cfg.Silent.Look(m, alive, time.Now())
+		kp.cfg.Silent.Look(m, time.Now())
 	}
 	states := kp.observe(m, alive, complete)
 	if kp.ctx.Err() != nil {

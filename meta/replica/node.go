@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,6 +73,7 @@ type Config struct {
 	ID           dfs.NodeID
 	Dir          string        // a folder of the node's own
 	FS           disk.FS       // nil: the operating system's
+	LogFS        disk.FS       // FS for the log, so that the caller can measure it; nil: FS
 	Bootstrap    bool          // make a new group with this node as its only voter; fails if there is one in Dir
 	Transport    Transport     // nil: a group of one
 	Logger       *slog.Logger  // nil: none
@@ -236,7 +238,7 @@ func (n *Node) open() error {
 			return err
 		}
 	}
-	s, err := openStorage(n.cfg.FS, filepath.Join(n.cfg.Dir, "raft"), n.cfg.SegmentBytes, p)
+	s, err := openStorage(cmp.Or(n.cfg.LogFS, n.cfg.FS), filepath.Join(n.cfg.Dir, "raft"), n.cfg.SegmentBytes, p)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"dfs/gossip"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/fitness"
 	"dfs/meta/group"
 	"dfs/meta/witness"
 	"dfs/proto/adminpb"
@@ -35,7 +36,7 @@ func (s *Server) lead(whole *group.Term) {
 }
 
 // noteClock keeps a master with a wrong clock from leading.
-func (s *Server) noteClock(wrong bool) {}
+func (s *Server) noteClock(wrong bool) { s.fitness.Set(fitness.WrongClock, wrong) }
 
 // frozenStatus is the status of a master that serves no term. Only a leader on old metadata has one.
 func (s *Server) frozenStatus(ctx context.Context) (*adminpb.StatusReply, error) {

@@ -25,11 +25,11 @@ func TestServerThatHasNotFoundTheLeaderIsDown(t *testing.T) {
 	m, d := &dfs.ClusterMap{}, diagnosis{&adminpb.StatusReply{}, s}
 	for i, name := range []string{"gossips", "reports", "silent", "new"} {
 		m.Servers = append(m.Servers, dfs.Server{ID: dfs.NodeID(i + 1), State: dfs.ServerUp})
-		d.Servers = append(d.Servers, &adminpb.Server{Id: uint64(i + 1), Name: name, State: dfs.ServerUp.String()})
+		d.Servers = append(d.Servers, &adminpb.Server{Id: uint64(i + 1), Name: name, Alive: name == "gossips", State: dfs.ServerUp.String()})
 	}
-	l.silent.Look(&dfs.ClusterMap{Servers: m.Servers[:3]}, nil, time.Now().Add(-2*repair.SilentMost))
+	l.silent.Look(&dfs.ClusterMap{Servers: m.Servers[:3]}, time.Now().Add(-2*repair.SilentMost))
 	l.silent.Heard(2)
-	l.silent.Look(m, map[dfs.NodeID]bool{1: true}, time.Now())
+	l.silent.Look(m, time.Now())
 	if d.servers(); len(d.Reasons) != 1 || d.Reasons[0].Code != "SERVER_DOWN" || !strings.Contains(d.Reasons[0].Message, "server silent") {
 		t.Errorf("got %v", d.Reasons)
 	}

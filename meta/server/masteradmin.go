@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -137,22 +136,9 @@ func (s *Server) TransferLeader(ctx context.Context, req *adminpb.TransferLeader
 	return &adminpb.TransferLeaderReply{Leader: name}, err
 }
 
-// handOver gives leadership to the most up-to-date voter that fits.
+// handOver gives leadership to the fittest master that fits, and waits for the election.
 func (s *Server) handOver(ctx context.Context, fits func(dfs.NodeID) bool) error {
-	peers, _, err := s.node.Peers(ctx)
-	if err != nil {
-		return err
-	}
-	var best replica.Peer
-	for _, p := range peers {
-		if p.ID != s.id.Node && p.Role == replica.Voter && p.Active && p.Match >= best.Match && fits(p.ID) {
-			best = p
-		}
-	}
-	if best.ID == 0 {
-		return errors.New("no other master can take over")
-	}
-	if err := s.node.Transfer(ctx, best.ID); err != nil {
+	if err := s.fitness.HandOver(ctx, fits); err != nil {
 		return err
 	}
 	return s.awaitLeader(ctx)

@@ -56,6 +56,8 @@ func (s *Server) addReasons(out *adminpb.StatusReply, snap *overview) {
 	}
 	d.servers()
 	d.disks()
+	d.masterDisks()
+	d.paths()
 	d.scrubs()
 	if len(out.Servers) > 0 {
 		d.groups(snap.unused)
@@ -321,8 +323,10 @@ func (d *diagnosis) masters() {
 		d.say("MASTER_FULL", severity, "make room on that disk, or delete files", "the disk of master %s is full up to its reserve%s", m.Name, text)
 	}
 	for _, m := range d.Masters {
-		if !m.Alive {
-			d.say("MASTER_DOWN", warning, "start dfs-master there again with its own folder", "master %s at %s does not answer", m.Name, m.Addr)
+		if !m.Alive && d.s.fitness.Master(dfs.NodeID(m.Id)).Answers {
+			d.say("MASTER_DOWN", warning, "read its log, and run 'dfs doctor' there", "master %s at %s does not keep up with the leader", m.Name, m.Addr)
+		} else if !m.Alive {
+			d.say("MASTER_DOWN", warning, "start dfs-master there again with its own folder; if it runs, run 'dfs doctor' there", "master %s at %s does not answer", m.Name, m.Addr)
 		}
 	}
 	if have := len(d.Masters); have < d.s.cfg.Expected {

@@ -14,6 +14,7 @@ import (
 	"dfs/gossip"
 	"dfs/internal/wait"
 	"dfs/meta"
+	"dfs/meta/fitness"
 	"dfs/meta/masterdir"
 	"dfs/rpc"
 )
@@ -26,13 +27,11 @@ const (
 	spacePart    = 20          // a twentieth of the disk, if that is less
 	spaceBack    = 10          // there is space again when a tenth of the reserve more is free
 	spaceLast    = 16          // with less than a sixteenth of the reserve, also commits of acknowledged data wait
-	spaceRetry   = 10 * time.Second
 )
 
 // space is how full the disk of this master is, and whether the metadata may grow.
 type space struct {
-	reserve uint64    // bytes; only watchSpace uses it
-	tried   time.Time // the last attempt to hand leadership over; only watchSpace uses it
+	reserve uint64 // bytes; only watchSpace uses it
 
 	low  atomic.Bool // less than the reserve is free here
 	full atomic.Bool // low, and no other master can lead, or no majority of masters has space
@@ -78,6 +77,7 @@ func (s *Server) lookAtSpace() {
 			s.logger.Info("the disk has space again", "dir", s.cfg.Dir, "free", free)
 		}
 	}
+	s.fitness.Set(fitness.FullDisk, low)
 	s.space.last.Store(free < reserve/spaceLast)
 	masters, roomy := 0, map[dfs.NodeID]bool{}
 	if g := s.gossipNode(); g != nil {
@@ -99,29 +99,9 @@ func (s *Server) lookAtSpace() {
 	}
 	full := low || len(roomy) < masters
 	if full && len(roomy) >= masters/2+1 {
-		full = low && !s.yields(roomy)
+		full = low && !s.fitness.Yield(s.ctx)
 	}
 	s.space.full.Store(full)
-}
-
-// yields reports whether another master leads. If this one leads and its disk is full, it hands leadership to one
-// with space.
-func (s *Server) yields(roomy map[dfs.NodeID]bool) bool {
-	switch {
-	case s.leading.Load() == nil:
-		return true
-	case time.Since(s.space.tried) < spaceRetry:
-		return false
-	}
-	ctx, cancel := context.WithTimeout(s.ctx, stopTimeout)
-	defer cancel()
-	err := s.handOver(ctx, func(id dfs.NodeID) bool { return roomy[id] })
-	if err != nil {
-		// Each attempt delays all changes for a moment.
-		s.space.tried = time.Now()
-		s.logger.Warn("cannot hand leadership over, though the disk is full", "err", err)
-	}
-	return err == nil
 }
 
 // refusal is a change that the state always refuses, and remembers. It replaces a change for which there is no

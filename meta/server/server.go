@@ -22,9 +22,11 @@ import (
 	"dfs/internal/daemon"
 	"dfs/internal/disk"
 	"dfs/internal/page"
+	"dfs/internal/reach"
 	"dfs/internal/turn"
 	"dfs/meta"
 	"dfs/meta/certs"
+	"dfs/meta/fitness"
 	"dfs/meta/group"
 	"dfs/meta/masterdir"
 	"dfs/meta/refill"
@@ -127,6 +129,8 @@ type Server struct {
 	certs    *certs.Service
 	node     *replica.Node
 	group    *group.Group
+	fitness  *fitness.Service
+	logDisk  *fitness.Disk
 	grpc     *rpc.Server
 	listener net.Listener
 	socket   *gossip.Socket // nil: no gossip over the network
@@ -234,9 +238,11 @@ func (s *Server) start(ctx context.Context) (err error) {
 	s.pool.Identify(s.id.Node)
 	s.callers = rpc.NewCallers(s.pool)
 	s.group = newGroup(s)
+	s.logDisk = fitness.NewDisk(s.cfg.FS, s.cfg.Dir)
+	s.fitness = newFitness(s)
 	s.cfg.Now = s.group.Guard().Now // only the guard reads the machine's clock, which may be wrong
 	if err := s.startNode(ctx, replica.Config{
-		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, Bootstrap: s.cfg.Bootstrap, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
+		ID: s.id.Node, Dir: s.cfg.Dir, FS: s.cfg.FS, LogFS: s.logDisk, Bootstrap: s.cfg.Bootstrap, Logger: s.logger, Tick: s.cfg.Tick, SegmentBytes: s.cfg.Segment, Clock: s.cfg.Clock,
 		Reserve: s.cfg.Reserve, CacheBytes: cacheShare(s.cfg.Memory), Level: s.cfg.Level, Committed: s.scatter.Committed,
 	}); err != nil {
 		return err
@@ -274,6 +280,8 @@ func (s *Server) start(ctx context.Context) (err error) {
 	metapb.RegisterErrandServer(s.grpc, s.errands)
 	metapb.RegisterIntegrityServer(s.grpc, s.scrubber)
 	adminpb.RegisterAdminServer(s.grpc, audited{s})
+	metapb.RegisterFitnessServer(s.grpc, s.fitness)
+	reach.Register(s.grpc)
 	rpc.RegisterDaemon(s.grpc, s.pool)
 	authpb.RegisterAuthServer(s.grpc, s.certs)
 	s.wg.Go(func() {
@@ -289,6 +297,7 @@ func (s *Server) start(ctx context.Context) (err error) {
 		return err
 	}
 	s.wg.Go(s.watchSpace)
+	s.wg.Go(func() { s.fitness.Run(s.ctx) })
 	s.wg.Go(s.group.FollowMap)
 	s.wg.Go(s.certs.Follow)
 	s.wg.Go(s.member)
@@ -324,7 +333,7 @@ func (s *Server) startAdmin() (err error) {
 
 // health returns the error for /healthz. A master that knows no leader cannot serve.
 func (s *Server) health() error {
-	if err := s.Err(); err != nil {
+	if err := errors.Join(s.Err(), s.logDisk.Err()); err != nil {
 		return err
 	}
 	if st := s.node.Status(); !st.Leading && st.Leader == 0 {

@@ -1,0 +1,64 @@
+package server
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"dfs"
+	"dfs/gossip"
+	"dfs/meta/fitness"
+	"dfs/meta/repair"
+)
+
+// newFitness returns the part of a master that decides whether it should lead.
+func newFitness(s *Server) *fitness.Service {
+	return fitness.New(fitness.Config{
+		ID: s.id.Node, Group: s.group, Callers: s.callers, Disk: s.logDisk,
+		Full: func(id dfs.NodeID) bool {
+			g := s.gossipNode()
+			return g != nil && slices.ContainsFunc(g.Members(), func(m gossip.Member) bool { return m.ID == id && m.Trouble&gossip.DiskReserve != 0 })
+		},
+	})
+}
+
+// masterDisks looks for masters whose disks hang or are slow.
+func (d *diagnosis) masterDisks() {
+	for _, m := range d.Masters {
+		switch c := d.s.fitness.Master(dfs.NodeID(m.Id)); {
+		case c.Flaws&fitness.HungDisk != 0:
+			d.say("DISK_HUNG", warning, "look into the kernel's log there; the master goes on by itself when its disk answers", "the disk of master %s does not answer", m.Name)
+		case c.Flaws&fitness.SlowDisk != 0:
+			others := ""
+			if c.Usual > 0 {
+				others = fmt.Sprintf(" that takes another master %v", c.Usual.Round(time.Microsecond))
+			}
+			d.say("MASTER_SLOW", warning, "look at its disk and what else uses it", "master %s takes %v for a sync%s", m.Name, c.Sync.Round(time.Millisecond), others)
+		}
+	}
+}
+
+const checkPath = "run 'dfs doctor' on both ends; check the firewalls, routes and MTU between them"
+
+// paths looks for daemons that run, and that some programs cannot reach.
+func (d *diagnosis) paths() {
+	look := func(id uint64, name, addr string) {
+		if by := d.s.fitness.UnreachedBy(dfs.NodeID(id)); by != "" {
+			d.say("PEER_UNREACHABLE", warning, checkPath, "%s at %s cannot be reached by %s", name, addr, by)
+		}
+	}
+	for _, m := range d.Masters {
+		if m.Alive || d.s.fitness.Master(dfs.NodeID(m.Id)).Answers {
+			look(m.Id, "master "+m.Name, m.Addr)
+		}
+	}
+	l := d.s.leading.Load()
+	for _, x := range d.Servers {
+		if x.Alive && !x.DiskHung && l != nil && l.silent.TooLong(dfs.NodeID(x.Id), time.Now()) {
+			d.say("PEER_UNREACHABLE", warning, checkPath, "chunk server %s at %s has sent no report to the leader %s for over %v, so it repairs and deletes nothing", x.Name, x.Addr, d.Leader, repair.SilentMost)
+		}
+		if x.State != dfs.ServerDown.String() {
+			look(x.Id, "chunk server "+x.Name, x.Addr)
+		}
+	}
+}
