@@ -168,6 +168,7 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 		return nil, err
 	}
 	server := dfs.NodeID(req.Server)
+	kp.cfg.Silent.Heard(server) // its next report of chunks may wait for many deletions
 	kp.repairs.noteScrub(server, req.Scrub)
 	if err := kp.takeReport(ctx, server, req); err != nil {
 		return nil, kp.group.Failure(err)

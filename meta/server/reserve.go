@@ -77,7 +77,6 @@ func (s *Server) lookAtSpace() {
 			s.logger.Info("the disk has space again", "dir", s.cfg.Dir, "free", free)
 		}
 	}
-	s.fitness.Set(fitness.FullDisk, low)
 	s.space.last.Store(free < reserve/spaceLast)
 	masters, roomy := 0, map[dfs.NodeID]bool{}
 	if g := s.gossipNode(); g != nil {
@@ -98,7 +97,9 @@ func (s *Server) lookAtSpace() {
 		}
 	}
 	full := low || len(roomy) < masters
-	if full && len(roomy) >= masters/2+1 {
+	majority := len(roomy) >= masters/2+1 // else no other leader could let the metadata grow either
+	s.fitness.Set(fitness.FullDisk, low && majority)
+	if full && majority {
 		full = low && !s.fitness.Yield(s.ctx)
 	}
 	s.space.full.Store(full)
