@@ -55,7 +55,10 @@ func (m Master) fitter(leader Master) bool {
 	if m.Sync == 0 || slowFactor*m.Sync > leader.Sync {
 		flaws &^= SlowDisk
 	}
-	return m.Answers && m.Flaws.rank() < flaws.rank()
+	if !m.Answers { // only gossip knows something of it
+		flaws &= FullDisk
+	}
+	return m.Flaws.rank() < flaws.rank()
 }
 
 // rival is Master with what gossip says.
@@ -79,7 +82,10 @@ func (s *Service) Yield(ctx context.Context) bool {
 	if own.Flaws = own.Flaws&ofLoad | Flaw(s.condition().Flaws); time.Since(own.since) < settleTime {
 		own.Flaws &^= Unreachable
 	}
-	if own.Flaws == 0 || s.survey.Load().term != st.Term || time.Since(s.failed) < handoverRetry {
+	if s.survey.Load().term != st.Term { // programs would see ENOSPC until the first survey
+		own.Flaws &= FullDisk
+	}
+	if own.Flaws == 0 || time.Since(s.failed) < handoverRetry {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, handoverTime)
