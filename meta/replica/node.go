@@ -407,7 +407,8 @@ func (n *Node) step(m *raftpb.Message) {
 		// and this leader would continue to use its own: see Transfer.
 		return
 	}
-	if _, known := n.heard[m.GetFrom()]; known || len(n.heard) < heardMax {
+	// A member that looks for votes does not hear the leader, for instance because the leader has yet to accept its new address.
+	if _, known := n.heard[m.GetFrom()]; (known || len(n.heard) < heardMax) && m.GetType() != raftpb.MsgPreVote {
 		n.heard[m.GetFrom()] = n.cfg.Clock()
 	}
 	if err := n.raft.Step(m); err != nil && !errors.Is(err, raft.ErrProposalDropped) {
