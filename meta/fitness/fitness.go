@@ -4,7 +4,10 @@
 // mount reaches it. So each master watches its own disk, and collects what programs report about their peers. The leader
 // asks all masters for that once a second. None of it is replicated: programs repeat their reports while a fault lasts.
 //
-// No lock of this package is held while another one is taken, except Service.yielding.
+// Lock order:
+//
+//	Service.yielding > resignation.mu
+//	meta/replica.Node.use, meta/store.Store.mu > board.mu
 package fitness
 
 import (
@@ -79,7 +82,8 @@ type Service struct {
 	survey  atomic.Pointer[survey] // empty unless this master leads
 
 	yielding turn.Mutex // held over a handover
-	failed   time.Time  // the last one that did not work; yielding guards it
+	failed   time.Time  // the last one that did not work
+
 	resigned resignation
 }
 
