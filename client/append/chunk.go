@@ -58,12 +58,12 @@ type suspect struct {
 	reporting bool      // the leader is deciding about it
 	until     time.Time // gets no new chunk before
 	failures  int       // since its last answer to an append
-	broken    int       // links that have broken since then
+	broken    time.Time // when the first link broke since then; zero: none has, or the server was down
 }
 
-// brokenMost is how many links to a server break in a row before the client writes around it. One proves nothing: the
-// server may have been restarted.
-const brokenMost = 2
+// brokenFor is how long the links to a server break before the client writes around it. A shorter time proves nothing:
+// after a restart of the server, the connection needs a moment.
+const brokenFor = time.Second
 
 // +checklocks:a.mu
 func (a *Appender) suspectedLocked(id dfs.NodeID, now time.Time) bool {
@@ -435,6 +435,7 @@ func (a *Appender) reportLocked(id dfs.NodeID, reason string) {
 
 func (a *Appender) report(id dfs.NodeID, reason string) {
 	a.cfg.Logger.Warn("chunk server does not answer", "server", id.String(), "reason", reason)
+	failed := time.Now()
 	up, epoch, err := a.cfg.Masters.Report(a.ctx, id, reason)
 	if err == nil && !up {
 		a.awaitMap(epoch)
@@ -446,7 +447,9 @@ func (a *Appender) report(id dfs.NodeID, reason string) {
 		if up || err != nil {
 			s.until = time.Now().Add(cool(s.failures))
 		}
-		if up && s.broken >= brokenMost {
+		if !up {
+			s.broken = time.Time{}
+		} else if !s.broken.IsZero() && failed.Sub(s.broken) >= brokenFor {
 			a.slowLocked(id, time.Now(), "the leader reaches it, and this client does not: "+reason)
 		}
 	}

@@ -253,7 +253,9 @@ func (a *Appender) linkFailed(l *link, lost []*outgoing, err error) {
 	} else if hit {
 		a.stats.ServerFails++
 		a.reportLocked(l.server, err.Error())
-		a.suspects[l.server].broken++
+		if s := a.suspects[l.server]; s.broken.IsZero() {
+			s.broken = time.Now()
+		}
 	}
 	a.mu.Unlock()
 	a.kick.Wake()
