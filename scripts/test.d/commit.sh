@@ -9,8 +9,8 @@ rules=(./test/locks ./test/tidy) # their answers depend on files that the go com
 mounts=(./internal/mounthost ./test/lostfs ./test/posix)
 
 # The tests of test/cluster that quick and race run: the main promises, in virtual time.
-core='^Test(RandomHistoriesInVirtualTime|AppendsInVirtualTime|NamesCountAtOnceInVirtualTime|PermissionsCountAtOnceInVirtualTime|ObjectsAreLinearizable)$'
-core_flags=(-run "$core" -history.seeds 1 -append.seeds 1 -names.rounds 20)
+core='^Test(RandomHistoriesInVirtualTime|AppendsInVirtualTime|PermissionsCountAtOnceInVirtualTime|ObjectsAreLinearizable)$'
+core_flags=(-run "$core" -history.seeds 1 -append.seeds 1)
 table_of_calls='^Test(AllWaysToWrite|RandomProgram)'
 
 # The S3 clients in the gateway's tests reach nothing but the gateway.

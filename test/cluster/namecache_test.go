@@ -16,7 +16,7 @@ import (
 	"dfs/internal/virtualtime"
 )
 
-var nameRounds = flag.Int("names.rounds", 150, "changes of a name in each history of TestNamesCountAtOnceInVirtualTime")
+var nameRounds = flag.Int("names.rounds", 400, "changes of a name in each history of TestNamesCountAtOnceInVirtualTime")
 
 // nameCache caches the names in one folder as Linux does. It answers by itself while a name is valid. It looks
 // up an unknown name, and changes names, under the lock of the folder. It looks up an expired name without the
