@@ -464,7 +464,8 @@ func (w *wal) zero(name string, size int64) error {
 // zeroAhead makes a segment that is not needed yet. So it does not take the last bytes of the disk from the master's other files.
 func (w *wal) zeroAhead(name string) error {
 	if _, free, err := w.fs.Usage(w.dir); err == nil && free < uint64(w.bytes+w.bytes/2) {
-		return syscall.ENOSPC
+		// A smaller file is no segment, but keeps room for the next start if other programs fill the disk again.
+		return errors.Join(syscall.ENOSPC, w.zero(name, int64(free/2)))
 	}
 	return w.zero(name, w.bytes)
 }
