@@ -2,15 +2,19 @@ package server
 
 import (
 	"bytes"
+	"errors"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"dfs"
+	"dfs/internal/disk"
 	"dfs/meta"
 	"dfs/meta/copies"
 	"dfs/meta/lease"
 	"dfs/meta/masterdir"
+	"dfs/meta/replica"
+	"dfs/meta/store"
 	"dfs/proto/adminpb"
 )
 
@@ -48,9 +52,12 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	reaper := &leads(t, old).reaper
+	reaper.Lock() // a leader soon releases a held file that no session has open
 	change(6, &meta.Unlink{Parent: folder, Name: "f"})
 	var b bytes.Buffer
-	if _, _, err := copies.Write(&b, old.node, old.cfg.Version); err != nil {
+	_, _, err := copies.Write(&b, old.node, old.cfg.Version)
+	if reaper.Unlock(); err != nil {
 		t.Fatal(err)
 	}
 	addr := old.Addr()
@@ -61,9 +68,18 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 	if c, err := masterdir.RestoreBackup(&b, o); err != nil || len(c.Problems) > 0 {
 		t.Fatalf("%+v, %v", c, err)
 	}
+	rows, err := store.Open(disk.OS(), filepath.Join(o.Dir, replica.RowsDir), old.logger)
+	if err != nil {
+		t.Fatal(err)
+	}
+	held := false
+	err = rows.View(func(r meta.Reader) (err error) { held, err = meta.NewView(r).IsHeld(folder + 1); return err })
+	if err = errors.Join(err, rows.Close()); err != nil || !held {
+		t.Errorf("the removed file is not held: %v", err)
+	}
 	s := startMaster(t, func(c *Config) { c.Dir, c.Name, c.Bootstrap, c.Listen = o.Dir, o.Name, false, addr })
 	leads(t, s)
-	err := s.read(t.Context(), func(v meta.View) error {
+	err = s.read(t.Context(), func(v meta.View) error {
 		if schedule, err := v.Schedule(folder); err != nil || !schedule.Own || schedule.Daily != 7 {
 			t.Errorf("the schedule is %+v: %v", schedule, err)
 		}
@@ -72,9 +88,6 @@ func TestBackupHasTheHistoryOfFolders(t *testing.T) {
 		}
 		if q, err := v.Quota(owner); err != nil || q == nil || q.Soft != (dfs.Use{Bytes: 12, Files: 13}) || q.Grace != 14 {
 			t.Errorf("the quota is %+v: %v", q, err)
-		}
-		if held, err := v.IsHeld(folder + 1); err != nil || !held {
-			t.Errorf("the removed file is not held: %v", err)
 		}
 		_, err := v.Then(first.Number, meta.Target{Folder: dfs.RootIno, Top: "/", Below: "d/f"})
 		return err
