@@ -298,6 +298,7 @@ func TestMastersStartOnDisksWithoutAFreeByte(t *testing.T) {
 				c.Restart(m.name)
 			}
 			rescue.Stop()
+			time.Sleep(time.Second) // the log prepares its next segment in the background
 			roomFor(t, 0, c.masters...)
 			c.Eventually("a status that names the full disks", func() error {
 				st, err := c.Status()
