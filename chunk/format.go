@@ -10,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/chunk/record"
+	"dfs/internal/disk"
 )
 
 // The formats on disk. All numbers are little endian. Each structure ends with the crc32c of the bytes
@@ -165,7 +166,7 @@ type identity struct {
 }
 
 func (i identity) sum() uint32 {
-	return crc32.ChecksumIEEE([]byte(i.ClusterText + i.NodeText + i.DiskText))
+	return crc32.ChecksumIEEE([]byte(strconv.Itoa(formatVersion) + i.ClusterText + i.NodeText + i.DiskText))
 }
 
 const (
@@ -190,7 +191,11 @@ func decodeIdentity(b []byte) (identity, error) {
 		return identity{}, fmt.Errorf("%s: %w", err.Error(), record.ErrFormat)
 	}
 	if i.Format > formatVersion {
-		return identity{}, fmt.Errorf("format %d, this program knows %d: %w", i.Format, formatVersion, record.ErrTooNew)
+		err := fmt.Errorf("format %d, this program knows %d: %w", i.Format, formatVersion, record.ErrTooNew)
+		if i.Checksum != i.sum() { // else the file is of today's format, and that digit is damaged
+			err = disk.Intact{Err: err}
+		}
+		return identity{}, err
 	}
 	if i.Format < 1 || i.Role != identityRole {
 		return identity{}, fmt.Errorf("format %d for role %q, want %q: %w", i.Format, i.Role, identityRole, record.ErrFormat)

@@ -64,6 +64,9 @@ func decodeRevoked(b []byte) (*revokedList, error) {
 	err := json.Unmarshal(b, &l)
 	if err == nil && l.Version != 1 {
 		err = errors.New("the list of revoked certificates is of a later version: use that version of dfs")
+		if l.Version = 1; l.Checksum != l.sum() { // else that digit is damaged
+			err = disk.Intact{Err: err}
+		}
 	}
 	if err == nil && l.Checksum != 0 && l.Checksum != l.sum() {
 		err = errors.New("the list of revoked certificates is damaged: remove it, and the server gets it from the masters again")

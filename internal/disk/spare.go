@@ -36,12 +36,18 @@ func WriteSpared(fs FS, name string, data []byte) error {
 	return nil
 }
 
+// Intact is the error of a decoder for a file that is not damaged, such as one of a later version. No spare replaces it.
+type Intact struct{ Err error }
+
+func (i Intact) Error() string { return i.Err.Error() }
+func (i Intact) Unwrap() error { return i.Err }
+
 // LoadSpared is Load for a file of WriteSpared. It takes the spare copy if the file cannot be read or decoded, so decode
 // must notice damage. A missing file counts as removed on purpose.
 func LoadSpared[T any](fs FS, name string, decode func([]byte) (*T, error)) (*T, error) {
 	v, err := Load(fs, name, decode)
-	if err == nil {
-		return v, nil
+	if err == nil || errors.As(err, new(Intact)) {
+		return v, err
 	}
 	if v, _ := Load(fs, name+SpareSuffix, decode); v != nil {
 		return v, nil

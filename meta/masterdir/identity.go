@@ -69,7 +69,7 @@ func decodeIdentity(b []byte) (Identity, error) {
 		return Identity{}, errIdentity
 	}
 	if id.Version != identityVersion {
-		return Identity{}, fmt.Errorf("format version %d, this program knows %d: use the version of dfs that wrote it", id.Version, identityVersion)
+		return Identity{}, disk.Intact{Err: fmt.Errorf("format version %d, this program knows %d: use the version of dfs that wrote it", id.Version, identityVersion)}
 	}
 	if id.Node == 0 {
 		return Identity{}, errIdentity
