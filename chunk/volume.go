@@ -104,7 +104,7 @@ func foreign(list []disk.Entry) string {
 		switch e.Name {
 		case identityName:
 			return ""
-		case lockName, identityName + ".tmp", "lost+found":
+		case lockName, identityName + ".tmp", identityName + disk.SpareSuffix, "lost+found":
 		default:
 			name = e.Name
 		}

@@ -86,6 +86,7 @@ func TestDaemonsRefuseWhatIsNotTheirs(t *testing.T) {
 		must(t, os.WriteFile(path+".spare", change(bytes.Clone(data)), 0o644))
 		refusal(t, what, want, run(p)...)
 		must(t, os.WriteFile(path, data, 0o644))
+		must(t, os.WriteFile(path+".spare", data, 0o644))
 	}
 	identity, disk := filepath.Join(c.data("master-2"), "identity"), filepath.Join(c.data("chunk-1"), "dfs.json")
 	damage("a damaged identity of a master", "damaged", master, identity, func(b []byte) []byte { b[len(b)/3] ^= 1; return b })
