@@ -320,9 +320,11 @@ func changeNames(t *testing.T, mounts int, lag time.Duration, kills bool) {
 		for j, k := range kernels {
 			check(k, fmt.Sprintf("the next program on mount %d", j+1))
 		}
-		switch rand.N(20) {
-		case 0:
-			time.Sleep(rand.N(4 * time.Second)) // time for the kernels to cache names again
+		switch {
+		case i%75 == 10:
+			time.Sleep(5 * time.Second) // the kernels cache names only after seconds without a change
+		case rand.N(80) == 0:
+			time.Sleep(rand.N(4 * time.Second))
 		default:
 			time.Sleep(rand.N(8 * lag))
 		}
