@@ -82,14 +82,21 @@ func (c *Cluster) newestCopy(s *chunk) (name string) {
 func TestFollowerCopiesOnlyWhatIsNew(t *testing.T) {
 	inMemory(t, Options{Masters: 3, BackupEvery: 2 * time.Second}, func(t *testing.T, c *Cluster) {
 		u, s := user{t, "A", c.Client()}, c.chunks[0]
-		var leaderReads, writes atomic.Int64
-		leader, _ := c.find(c.Leader())
-		leader.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpRead, Path: "MANIFEST-*", Do: func() { leaderReads.Add(1) }})
+		var leaderReads, followerReads, writes atomic.Int64
+		for _, m := range c.masters {
+			reads := &followerReads
+			if m.name == c.Leader() {
+				reads = &leaderReads
+			}
+			m.fs.(*disk.Mem).Fail(disk.Rule{Path: "meta/rows/MANIFEST-*"}) // the scrub of each master reads that one
+			m.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpRead, Path: "MANIFEST-*", Do: func() { reads.Add(1) }})
+		}
 		s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpWrite, Path: "*.part", Do: func() { writes.Add(1) }})
 		u.largeMetadata()
 		first := c.newestCopy(s)
 		time.Sleep(20 * time.Second)
 		is(u, "reads for a checkpoint at the leader", leaderReads.Load(), 0)
+		is(u, "a follower has read a checkpoint", followerReads.Load() > 0, true)
 		is(u, "the server has written pieces", writes.Load() >= 4, true)
 
 		// The server loses its lists, and keeps the pieces. A compaction after a copy makes new tables for the next one.
