@@ -83,9 +83,10 @@ func TestFollowerCopiesOnlyWhatIsNew(t *testing.T) {
 	inMemory(t, Options{Masters: 3, BackupEvery: 2 * time.Second}, func(t *testing.T, c *Cluster) {
 		u, s := user{t, "A", c.Client()}, c.chunks[0]
 		var leaderReads, followerReads, writes atomic.Int64
+		leader, _ := c.find(c.Leader())
 		for _, m := range c.masters {
 			reads := &followerReads
-			if m.name == c.Leader() {
+			if m == leader {
 				reads = &leaderReads
 			}
 			m.fs.(*disk.Mem).Fail(disk.Rule{Path: "meta/rows/MANIFEST-*"}) // the scrub of each master reads that one
