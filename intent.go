@@ -8,7 +8,7 @@ import (
 
 // Intent says which part of which file a piece of a record is, in the record itself. So fsync need
 // not wait for the masters: if the client dies before it has sent them the commit, the leader
-// finds the intent next to the bytes, and commits them. See docs/fsync.md.
+// finds the intent next to the bytes, and commits them. See docs/internals/fsync.md.
 type Intent struct {
 	Ino   Ino
 	Off   uint64 // in the file, bytes

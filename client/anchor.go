@@ -10,7 +10,7 @@ import (
 )
 
 // The fsync of a new file needs the leader for the name, and the chunk servers for the bytes. It asks both at once:
-// the leader gets an anchor with the name, and the bytes carry intents that follow the anchor. See docs/fsync.md.
+// the leader gets an anchor with the name, and the bytes carry intents that follow the anchor. See docs/internals/fsync.md.
 
 // anchorGap is the most time between fsyncs of new files that get an anchor. A single one gets none: the
 // leader has to read the intents of a session that dies, and other mounts wait for that.

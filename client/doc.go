@@ -5,7 +5,7 @@
 // on any client. Most calls need no request for that, because the leader grants leases on inodes.
 // Under a shared lease the client answers from memory. Under an exclusive lease it also makes
 // changes in memory, and sends them to the leader later, in order, and before any other client
-// looks. docs/leases.md has the protocol.
+// looks. docs/internals/leases.md has the protocol.
 //
 // What Fsync has acknowledged is on the disks of all acting servers and of a majority of the
 // masters. If this process dies, changes since the last Fsync may be lost, the newest first.

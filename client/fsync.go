@@ -8,7 +8,7 @@ import (
 
 // Fsync makes all written bytes durable, and all changes of attributes and names. fdatasync(2) does
 // the same, because size and extents are needed anyway. If a file is synced again and again, the
-// leader gets the commits later: see docs/fsync.md.
+// leader gets the commits later: see docs/internals/fsync.md.
 func (f *File) Fsync(ctx context.Context, dataOnly bool) error {
 	_ = dataOnly
 	if err := f.in.flushStores(ctx); err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // This file keeps programs within quotas. The client spends a grant before write(2) or a create in memory returns, so the
-// leader never has to refuse what a program has done. See docs/quotas.md.
+// leader never has to refuse what a program has done. See docs/internals/quotas.md.
 
 // grants is the room in quotas that the leader has promised. leases.mu guards it.
 type grants struct {

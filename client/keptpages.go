@@ -9,7 +9,7 @@ import (
 )
 
 // keptPages knows which bytes the kernel has in the pages of files, also when their leases have ended. It has an entry
-// for each file that a program has opened, until the kernel forgets the inode. See docs/kernel-cache.md.
+// for each file that a program has opened, until the kernel forgets the inode. See docs/internals/kernel-cache.md.
 //
 // leases.mu guards it.
 type keptPages struct {

@@ -15,7 +15,7 @@ import (
 )
 
 // leases is the leases that this client has, and what it has cached of their inodes. See
-// docs/leases.md.
+// docs/internals/leases.md.
 //
 // A reply of the leader may be cached if the reply clock does not find it stale, and if a lease
 // covers it. While the leader makes a change for this client, the client neither caches nor uses

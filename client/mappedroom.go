@@ -9,7 +9,7 @@ import (
 )
 
 // Linux does not report a store into a mapping. So the client finds room for the holes of a page when the kernel writes it
-// back, and a refusal loses the store. See docs/quotas.md.
+// back, and a refusal loses the store. See docs/internals/quotas.md.
 
 // MappedMargin is how many bytes one client accepts beyond the quotas of an account, from stores into mappings.
 const MappedMargin = 4 << 20

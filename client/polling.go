@@ -14,7 +14,7 @@ const (
 	pollPause = 50 * time.Millisecond // a program that looks less often has other work, and must not wait
 )
 
-// polling notices that programs do nothing in a folder but look for one absent name. See docs/sharing.md.
+// polling notices that programs do nothing in a folder but look for one absent name. See docs/internals/sharing.md.
 type polling struct {
 	folder atomic.Uint64 // of at; lookups elsewhere need no lock
 

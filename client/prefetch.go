@@ -17,7 +17,7 @@ import (
 // This file requests what programs are about to need. A program that goes through the files of a
 // folder, or through files that were made one after the other, would pay a round trip for each.
 // Prefetched values need leases like all others. The leader recalls none for them (speculative
-// grants). docs/leases.md has the protocol.
+// grants). docs/internals/leases.md has the protocol.
 
 // Bounds of prefetching.
 const (

@@ -12,7 +12,7 @@ import (
 )
 
 // A client that programs do not use rests: it has no leases and no streams, and sends few heartbeats. Its session, its
-// locks and its open files stay. docs/leases.md has the protocol.
+// locks and its open files stay. docs/internals/leases.md has the protocol.
 
 // Times of resting.
 const (

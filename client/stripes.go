@@ -16,7 +16,7 @@ const (
 )
 
 // striping lets a program write its own parts of a file while programs on other mounts write theirs. It foresees where the
-// writes of one File go, and asks for a lease on those bytes alone. See docs/sharing.md.
+// writes of one File go, and asks for a lease on those bytes alone. See docs/internals/sharing.md.
 //
 // inode.writing guards it.
 type striping struct {

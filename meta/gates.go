@@ -10,7 +10,7 @@ import (
 )
 
 // This file decides who may enter a folder of a snapshot. The past gives no right that a user did not have then, or has lost
-// since. See docs/snapshots.md.
+// since. See docs/internals/snapshots.md.
 
 // version is a folder as one view has it.
 type version struct {

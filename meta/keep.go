@@ -10,7 +10,7 @@ import (
 )
 
 // This file keeps old rows aside for snapshots. A row has born, the newest snapshot when it was written. An old row also
-// has last, the newest snapshot when it was replaced. Snapshot s has the row if born < s <= last. See docs/snapshots.md.
+// has last, the newest snapshot when it was replaced. Snapshot s has the row if born < s <= last. See docs/internals/snapshots.md.
 
 // keptKind reports whether snapshots have the rows of a kind.
 func keptKind(kind byte) bool {

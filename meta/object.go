@@ -11,7 +11,7 @@ import (
 	"dfs/object"
 )
 
-// This file finds the inode of a key. docs/s3.md has the rules.
+// This file finds the inode of a key. docs/internals/s3.md has the rules.
 
 // ObjectLevel is the level of the rows and commands of S3.
 const ObjectLevel = 11

@@ -13,7 +13,7 @@ import (
 )
 
 // This file counts the use of quotas. The state refuses nothing for a quota, so no acknowledged byte is lost. The leader
-// and the mounts hold the limits: see docs/quotas.md.
+// and the mounts hold the limits: see docs/internals/quotas.md.
 
 // QuotaKind says what a quota limits.
 type QuotaKind uint8

@@ -10,7 +10,7 @@ import (
 	"dfs"
 )
 
-// This file plans which history goes early. See docs/snapshots.md.
+// This file plans which history goes early. See docs/internals/snapshots.md.
 
 // Bounds of a plan.
 const (

@@ -9,7 +9,7 @@ import (
 )
 
 // This file puts inodes into the trash and takes them out. An inode in the trash has no name and is no orphan.
-// See docs/trash.md.
+// See docs/internals/trash.md.
 
 // TrashRule says what happens to the files that are removed below a folder. The nearest rule above a file counts.
 type TrashRule struct {

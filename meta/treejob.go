@@ -10,7 +10,7 @@ import (
 )
 
 // This file begins and ends the jobs that clone or remove a tree. Meanwhile the tree has no name: the job holds its top.
-// See docs/trees.md.
+// See docs/internals/trees.md.
 
 // Kinds of tree jobs.
 const (

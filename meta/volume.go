@@ -9,7 +9,7 @@ import (
 	"dfs"
 )
 
-// This file makes and removes volumes. Each takes one command, whatever else the file system has. See docs/volumes.md.
+// This file makes and removes volumes. Each takes one command, whatever else the file system has. See docs/internals/volumes.md.
 
 // VolumeLevel is the level of the rows and commands of volumes.
 const VolumeLevel = 12

@@ -1,5 +1,5 @@
 // Package object has what masters and gateways agree on about S3: which file a key names, its ETag, and conditions.
-// It is pure. docs/s3.md explains the whole.
+// It is pure. docs/internals/s3.md explains the whole.
 package object
 
 import (

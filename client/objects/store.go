@@ -1,5 +1,5 @@
 // Package objects is the file system by buckets and keys, for a gateway. It caches no name and no attribute: the leader
-// answers each read with one request. So any number of gateways can work in one folder. docs/s3.md explains the whole.
+// answers each read with one request. So any number of gateways can work in one folder. docs/internals/s3.md explains the whole.
 //
 // Verdicts are those of package object. ENXIO says that the bucket has no folder.
 //

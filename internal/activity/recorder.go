@@ -1,5 +1,5 @@
 // Package activity records what a client does for programs: totals always, and details while an admin watches.
-// See docs/activity.md.
+// See docs/internals/activity.md.
 package activity
 
 import (

@@ -1,5 +1,5 @@
 // Package mark lets a chunk server remember how far the history of the metadata has come. The masters cannot know that
-// their own folders were rolled back, so the leader leaves marks outside them. See docs/deletions.md.
+// their own folders were rolled back, so the leader leaves marks outside them. See docs/internals/deletions.md.
 package mark
 
 import (

@@ -4,5 +4,5 @@
 // cluster lacks (package journal). A new host waits beside the old one, with a session for each mount. It takes each mount
 // over when the old host leaves it or dies. Locks on a file say who serves (folder.go), so that needs no keeper.
 //
-// See docs/takeover.md.
+// See docs/internals/takeover.md.
 package mounthost

@@ -8,5 +8,5 @@
 //   - Keep listens on a socket for hosts, which are workers with many mounts. That is the keeper of Kubernetes.
 //
 // The two processes may be of different versions, so no message and no field of State changes its meaning.
-// See docs/takeover.md.
+// See docs/internals/takeover.md.
 package supervisor

@@ -1,6 +1,6 @@
 // Package guard decides whether a master may delete by itself. Garbage collection and expiry trust the metadata and the
 // clock, and cannot be undone. So whoever has a reason to distrust either raises a Doubt, and every duty that deletes asks
-// Allows first. The guard also has the cluster's time, and says how old a date is. See docs/deletions.md.
+// Allows first. The guard also has the cluster's time, and says how old a date is. See docs/internals/deletions.md.
 package guard
 
 import (

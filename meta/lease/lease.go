@@ -14,7 +14,7 @@ import (
 	"dfs/proto/metapb"
 )
 
-// Times and bounds of leases. docs/leases.md has the whole protocol.
+// Times and bounds of leases. docs/internals/leases.md has the whole protocol.
 const (
 	leaseMax       = 5 * time.Second // a lease is valid for this long after the client sent the heartbeat that renewed it
 	leaseSlackMax  = 500 * time.Millisecond

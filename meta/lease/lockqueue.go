@@ -463,7 +463,7 @@ func (q *Locks) reach(from []lockOwner, target lockOwner, line bool) (bool, erro
 	return false, nil
 }
 
-// Times and bounds of locks. docs/locks.md has the whole protocol.
+// Times and bounds of locks. docs/internals/locks.md has the whole protocol.
 const (
 	turnTime    = time.Second // a free lock is kept this long for the owner that has waited for it
 	LockPage    = 4096        // locks that one read lists

@@ -11,7 +11,7 @@ import (
 	"dfs/rpc"
 )
 
-// sessionState is what a session may do. docs/new-leader.md has the table of states and changes.
+// sessionState is what a session may do. docs/internals/new-leader.md has the table of states and changes.
 type sessionState uint8
 
 const (

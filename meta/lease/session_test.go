@@ -16,7 +16,7 @@ import (
 // documentedChanges reads the table of session states from the docs: each state with those that may follow it.
 func documentedChanges(t *testing.T) map[string][]string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/new-leader.md")
+	text, err := os.ReadFile("../../docs/internals/new-leader.md")
 	if err != nil {
 		t.Fatal(err)
 	}

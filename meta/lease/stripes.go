@@ -11,7 +11,7 @@ import (
 
 // A stripe lease lets a session write some bytes of a file in memory, while other sessions write other bytes. None of them
 // knows the file's size. So each read and each other change recalls all stripe leases, also that of its own session.
-// See docs/sharing.md.
+// See docs/internals/sharing.md.
 
 // overlap reports whether two sets of stripes may have a byte in common.
 func overlap(a, b *metapb.Stripes) bool {

@@ -1,5 +1,5 @@
 // Package objects is the leader's part of S3. It finds, lists and changes files by bucket and key, and keeps the access keys
-// and the buckets. It grants no leases on files, and recalls those of mounts. docs/s3.md explains the whole.
+// and the buckets. It grants no leases on files, and recalls those of mounts. docs/internals/s3.md explains the whole.
 package objects
 
 import (

@@ -29,7 +29,7 @@ type DefragConfig struct {
 	Yields    func() bool   // repairs are under way, or space is short
 }
 
-// Defrag rewrites scattered ranges of files as large extents. It moves bytes as a conversion does: see docs/repair.md.
+// Defrag rewrites scattered ranges of files as large extents. It moves bytes as a conversion does: see docs/internals/repair.md.
 type Defrag struct {
 	term  *group.Term
 	cfg   DefragConfig

@@ -27,7 +27,7 @@ import (
 	"dfs/proto/metapb"
 )
 
-// Rates. docs/integrity.md has what they cost.
+// Rates. docs/internals/integrity.md has what they cost.
 const (
 	tableRate  = 1 << 20          // bytes a second
 	logRate    = 4 << 20          // higher, because the log is not compressed

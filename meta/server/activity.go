@@ -15,7 +15,7 @@ import (
 	"dfs/proto/metapb"
 )
 
-// This file takes what clients report of their programs. See docs/activity.md.
+// This file takes what clients report of their programs. See docs/internals/activity.md.
 
 // Bounds of watching. All sessions share the first two, which are for a second.
 const (

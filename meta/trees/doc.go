@@ -1,2 +1,2 @@
-// Package trees clones, removes and sums up trees at the leader. See docs/trees.md.
+// Package trees clones, removes and sums up trees at the leader. See docs/internals/trees.md.
 package trees

@@ -40,7 +40,7 @@ type Config struct {
 	Note   func(ctx context.Context, what string)                  // adds what a user has done to the log of security
 }
 
-// Jobs runs clones and removals, all at the same time. See docs/trees.md.
+// Jobs runs clones and removals, all at the same time. See docs/internals/trees.md.
 type Jobs struct {
 	cfg   Config
 	term  *duty.Term

@@ -1,5 +1,5 @@
 // Package volumes is the leader's part of volumes for container platforms. It makes, clones and removes them, keeps their
-// snapshots, and admits nodes to them. Each call can be repeated, also under the next leader. See docs/volumes.md.
+// snapshots, and admits nodes to them. Each call can be repeated, also under the next leader. See docs/internals/volumes.md.
 //
 // A call holds named locks over its proposals, in this order: the name of a volume, a snapshot or an admission, the files
 // that an admission opens. The mutexes guard only maps.

@@ -1,5 +1,5 @@
 // Package witness has the leader ask the other daemons for what it cannot check alone: whether its clock is right, and
-// whether its metadata is the newest. It tells the guard of deletions. See docs/deletions.md.
+// whether its metadata is the newest. It tells the guard of deletions. See docs/internals/deletions.md.
 package witness
 
 import (

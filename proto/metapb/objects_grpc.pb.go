@@ -35,7 +35,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Objects is the file system by buckets and keys, for S3. Only Registered grants a lease. See docs/s3.md.
+// Objects is the file system by buckets and keys, for S3. Only Registered grants a lease. See docs/internals/s3.md.
 type ObjectsClient interface {
 	// FindObject returns an object, or the place that it would get.
 	FindObject(ctx context.Context, in *FindObjectRequest, opts ...grpc.CallOption) (*FindObjectReply, error)
@@ -170,7 +170,7 @@ func (c *objectsClient) AccessKeys(ctx context.Context, in *RegistryPage, opts .
 // All implementations must embed UnimplementedObjectsServer
 // for forward compatibility.
 //
-// Objects is the file system by buckets and keys, for S3. Only Registered grants a lease. See docs/s3.md.
+// Objects is the file system by buckets and keys, for S3. Only Registered grants a lease. See docs/internals/s3.md.
 type ObjectsServer interface {
 	// FindObject returns an object, or the place that it would get.
 	FindObject(context.Context, *FindObjectRequest) (*FindObjectReply, error)

@@ -1,5 +1,5 @@
 // Package gateway serves S3 over a client of dfs. It keeps no state. It finds the operation of a request and checks its rights.
-// The library versitygw checks signatures of version 4, reads parameters, and calls this package as its backend. docs/s3.md explains the whole.
+// The library versitygw checks signatures of version 4, reads parameters, and calls this package as its backend. docs/internals/s3.md explains the whole.
 //
 // The HTTP server uses the memory of a request's strings again. Clone each string that outlives its request.
 package gateway
