@@ -77,7 +77,7 @@ var Settings = []Setting{
 	{"scrub-rate", SettingBytes, "32MiB", 64 << 10, 1 << 40, "bytes a second that a server checks at most; while it is not set, the default counts for each disk (--scrub-rate of dfs-chunk)"},
 	{"short-names", SettingSwitch, "on", 0, 0, "whether .snapshots and .trash lead to the hidden folders, as .dfs-snapshots and .dfs-trash do"},
 	{"snapshot-every", SettingDuration, "0s", 0, int64(30 * 24 * time.Hour), "how often the leader creates a snapshot; 0s: never"},
-	{"snapshot-floor", SettingDuration, "0s", 0, keepMax, "no shortage or limit takes the newest scheduled snapshot, nor one of each day in this time; 0s: no floor"},
+	{"snapshot-floor", SettingDuration, "0s", 0, keepMax, "minimum retention: even when space is short, the newest scheduled snapshot stays, and one a day for this long; 0s: none"},
 	{"snapshot-keep-all", SettingDuration, "24h", 0, keepMax, "how long all scheduled snapshots stay"},
 	{"snapshot-keep-daily", SettingDuration, "720h", 0, keepMax, "how long one scheduled snapshot of each day stays"},
 	{"snapshot-keep-hourly", SettingDuration, "168h", 0, keepMax, "how long one scheduled snapshot of each hour stays"},

@@ -1,78 +1,139 @@
-# README.md explains each value. Set either cluster.disks or existing.
+# Set either cluster.disks or existing. scripts/gen makes README.md from these comments.
+
 image:
+  # The image that `scripts/package` builds, in a registry that your nodes reach.
   repository: dfs
+  # The tag of that image.
   tag: latest
+  # When nodes pull the image.
   pullPolicy: IfNotPresent
+  # Names of Secrets for the registry.
   pullSecrets: []
 
+# `TOKEN@ADDRESS` of a cluster that runs, from `dfs auth token --role csi --path /k8s`. Several addresses: `--set 'existing={TOKEN@A,B,C}'`.
 existing: ""
+# A Secret with `TOKEN@ADDRESSES` under the key `masters`. Then `existing` has only the addresses.
 existingSecret: ""
 
 cluster:
+  # One folder for each disk, the same on all nodes. With it the chart runs a cluster, in the network of the nodes.
   disks: []
+  # 1, 3 or 5. A Job gives their nodes the label `DRIVER/master=true`, and spreads them over zones. Nodes that you have labelled count.
   masters: 3
+  # The data folder of a master. Choose a fast disk. Empty: `master` on the first disk.
   masterDir: ""
+  # Give 1 GiB for each 10 million files.
   masterMemory: 1GiB
+  # The storage policy of the root. Empty: `copies=3`, which needs three nodes.
   policy: ""
+  # The folder of the volumes. It counts at the first install only.
   path: /k8s
+  # Seconds that a daemon waits for its turn in a rolling restart. After that it stops anyway.
   restartPatience: 300
+  # The nodes that store data. Each runs a chunk server, which a drain does not evict.
   nodeSelector: {}
+  # Taints that the storage nodes may have.
   tolerations: []
+  # Priority class of masters and chunk servers. Empty: none.
   priorityClassName: system-cluster-critical
+  # Extra flags for `dfs-master`.
   masterArgs: []
+  # Extra flags for `dfs-chunk`.
   chunkArgs: []
+  # Resources of each master.
   masterResources: {requests: {cpu: 100m, memory: 256Mi}}
+  # Resources of each chunk server.
   chunkResources: {requests: {cpu: 100m, memory: 256Mi}}
 
+# The name of the driver. Each release needs its own.
 driver: csi.dfs.io
+# `debug`, `info`, `warn` or `error`.
 logLevel: info
 
 storageClass:
+  # Create a StorageClass.
   create: true
+  # Empty: the name of the release.
   name: ""
+  # Claims without a class get this one.
   default: false
+  # `Retain` keeps a volume when its claim goes.
   reclaimPolicy: Delete
+  # `policy`, `files`, `trash`, `schedule` and `fsGroup`. A class is immutable: delete it before an upgrade with other values.
   parameters: {}
+  # Mount options of its volumes.
   mountOptions: []
 
 snapshotClass:
+  # `auto` makes the class if Kubernetes has the CRDs of snapshots.
   create: auto
+  # Empty: the name of the release.
   name: ""
+  # `Retain` keeps a snapshot when its `VolumeSnapshot` goes.
   deletionPolicy: Delete
 
 controller:
+  # The sidecar that creates and deletes volumes.
   provisionerImage: registry.k8s.io/sig-storage/csi-provisioner:v6.4.1
+  # The sidecar that expands volumes.
   resizerImage: registry.k8s.io/sig-storage/csi-resizer:v2.3.1
+  # The sidecar that takes snapshots.
   snapshotterImage: registry.k8s.io/sig-storage/csi-snapshotter:v8.7.1
+  # Where the controller and the S3 gateways run.
   nodeSelector: {}
+  # Taints that those nodes may have.
   tolerations: []
+  # Priority class of the controller. Empty: none.
   priorityClassName: system-cluster-critical
+  # Resources of each container of the controller.
   resources: {requests: {cpu: 10m, memory: 32Mi}}
 
 node:
+  # The kubelet's folder.
   kubeletDir: /var/lib/kubelet
+  # Has the node's certificate, and the keeper's socket. An upgrade cannot change it.
   stateDir: /var/lib/dfs-csi
+  # Memory for all volumes of a node together.
   memory: 1GiB
+  # A folder on each node for one [disk cache](../docs/manual/disk-cache.md).
   diskCache: ""
+  # Size of the disk cache. 0: half of the free space.
   diskCacheSize: "0"
+  # The nodes whose pods can have volumes.
   nodeSelector: {}
+  # Taints that those nodes may have.
   tolerations: [{operator: Exists}]
+  # Priority class of the plugin and the keeper. Empty: none.
   priorityClassName: system-node-critical
+  # Resources of the plugin. On a busy node, all volumes share the CPU that it requests.
   resources: {requests: {cpu: 250m, memory: 128Mi}}
 
 s3:
+  # [S3 gateways](../docs/manual/s3.md) behind the Service `RELEASE-s3`, on port 7600.
   enabled: false
+  # With `existing`: what `dfs auth token --role s3` prints. Each new pod needs it, so give it a long `--for`.
   token: ""
+  # The number of gateways.
   replicas: 2
+  # Or `NodePort`, `LoadBalancer`.
   serviceType: ClusterIP
+  # A Secret with certificate and key under `tls-combined.pem`. Empty: plain HTTP.
   tlsSecret: ""
+  # More flags for `dfs-s3`.
   args: []
+  # Resources of each gateway.
   resources: {requests: {cpu: 50m, memory: 128Mi}}
 
 monitoring:
+  # Install dashboards as a ConfigMap, and alerts as a `PrometheusRule` with a `PodMonitor` (a ConfigMap without those CRDs).
   enabled: false
+  # Labels by which Prometheus finds the alerts and the monitor.
   labels: {}
+  # Labels by which Grafana finds the dashboards.
   boardLabels: {grafana_dashboard: "1"}
+  # A Secret with the files of `dfs auth certificate`.
   certificateSecret: ""
+  # The `server_name` that this command prints.
   serverName: ""
+  # In place of a certificate: all who reach the nodes can read metrics and profiles. Only then do node plugins serve theirs, on port 7780.
   open: false

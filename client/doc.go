@@ -7,8 +7,8 @@
 // changes in memory, and sends them to the leader later, in order, and before any other client
 // looks. docs/internals/leases.md has the protocol.
 //
-// What Fsync has acknowledged is on the disks of all acting servers and of a majority of the
-// masters. If this process dies, changes since the last Fsync may be lost, the newest first.
+// What Fsync has acknowledged is on the disks of all acting servers. A majority of the masters has the
+// commit, or can replay it from those servers. If this process dies, changes since the last Fsync may be lost, the newest first.
 //
 // Calls wait for masters and servers that do not answer, until their context ends or
 // Config.OpTimeout is over. An error is a verdict (dfs.Errno, found by errors.As), or a failure

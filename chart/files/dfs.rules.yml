@@ -24,7 +24,7 @@ groups:
         for: 180s
         labels: {}
         annotations:
-          description: The disk of a master has less free space than its reserve. A leader hands over to a master that has room. If too few masters have room, programs cannot create or write files; reads and deletes work.
+          description: The disk of a master has less free space than its reserve. A leader hands over to a master with free space. If too few masters have any, programs cannot create or write files; reads and deletes work.
           next: free space on that disk, or delete files of the cluster
           summary: The disk of a master has less free space than its reserve
       - alert: DfsMasterDamaged
@@ -32,9 +32,9 @@ groups:
         for: 30s
         labels: {}
         annotations:
-          description: A master has a damaged file, runs on an old copy of its folder, or has other rows than the majority. It refills from the other masters by itself if they are a majority. The warning stays for a minute.
+          description: A master has a damaged file, runs on an old copy of its folder, or its metadata differs from the majority. It refills from the other masters by itself if they are a majority. The warning stays for a minute.
           next: start the masters that are down, and check the disk and the memory of that machine; for a single master, dfs status has the steps
-          summary: A master has a damaged file, runs on an old copy of its folder, or has other rows than the majority
+          summary: A master has a damaged file, runs on an old copy of its folder, or its metadata differs from the majority
       - alert: DfsMasterRefilled
         expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_REFILLED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_REFILLED"}[1m]))) > 0
         for: 900s
@@ -48,9 +48,9 @@ groups:
         for: 60s
         labels: {}
         annotations:
-          description: Masters have different rows after the same changes, and no majority agrees. The cluster works with the leader's rows, and deletes nothing by itself.
+          description: Masters have different metadata after the same changes, and no majority agrees. The cluster works with the leader's metadata, and deletes nothing by itself.
           next: start the masters that are down, so that a majority decides; if all run, keep their folders, and read 'A damaged master' in the manual
-          summary: Masters have different rows after the same changes, and no majority agrees
+          summary: Masters have different metadata after the same changes, and no majority agrees
       - alert: DfsMasterCopied
         expr: (max by (job, code, severity) (dfs_health_reasons{code="MASTER_COPIED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="MASTER_COPIED"}[1m]))) > 0
         for: 180s
@@ -232,7 +232,7 @@ groups:
         for: 86400s
         labels: {}
         annotations:
-          description: '''dfs auth enable --new-ca'' has made a new authority. Certificates of the old one still count, also those that a thief may have made.'
+          description: '''dfs auth enable --new-ca'' has made a new CA. Certificates of the old one still count, also those that a thief may have made.'
           next: run 'dfs auth status' to see which programs have no new certificate yet, then 'dfs auth require'
           summary: '''dfs auth enable --new-ca'' has made a new authority'
       - alert: DfsPgDegraded
@@ -288,7 +288,7 @@ groups:
         for: 180s
         labels: {}
         annotations:
-          description: Space is short, or the history of a folder is above its limit. The rest of that history is the floor (snapshot-floor), which the leader does not free. Writers get "No space left on device" when the servers are full. A program may have overwritten or removed many files.
+          description: Space is short, or the history of a folder is above its limit. Only the minimum retention (snapshot-floor) is left, which the leader does not free. Writers get "No space left on device" when the servers are full. A program may have overwritten or removed many files.
           next: look at 'dfs snapshot usage', and restore what you need; then add space, or run the 'dfs free-space' that 'dfs status' names
           summary: Space is short, or the history of a folder is above its limit
       - alert: DfsSnapshotOld

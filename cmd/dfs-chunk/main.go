@@ -114,7 +114,7 @@ func newCommand() *cobra.Command {
 	f.DurationVar(&cfg.ScrubEvery, "scrub-every", 7*24*time.Hour, "how often the scrub reads and checks all data")
 	f.StringVar(&scrubRate, "scrub-rate", "", "bytes a second that the scrub reads, at most (default: 32MiB for each disk)")
 	f.StringVar(&cfg.AdminListen, "admin-listen", "127.0.0.1:7580", "address of /metrics, /healthz and /debug/pprof; empty: none")
-	f.BoolVar(&cfg.AdminOpen, "admin-open", false, "let everybody who reaches --admin-listen read all pages there")
+	f.BoolVar(&cfg.AdminOpen, "admin-open", false, "let everybody who reaches --admin-listen read metrics and profiles")
 	f.StringVar(&cfg.GossipListen, "gossip-listen", ":7501", "address for gossip, TCP and UDP; empty: none")
 	f.StringVar(&cfg.GossipAdvertise, "gossip-advertise", "", "address by which daemons reach its gossip (default: from --gossip-listen)")
 	f.StringVar(&level, "log-level", "info", "debug, info, warn or error")

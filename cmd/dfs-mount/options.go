@@ -91,7 +91,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.StringVar(&o.logFile, "log-file", o.logFile, "append the log to this file (default: stderr in the foreground or if it is a file, else syslog)")
 	f.StringVar(&o.pidFile, "pid-file", o.pidFile, "write the id of the serving process to this file")
 	f.StringVar(&o.adminListen, "admin-listen", o.adminListen, "address of /metrics, /healthz and /debug/pprof; empty: none")
-	f.BoolVar(&o.adminOpen, "admin-open", o.adminOpen, "let everybody who reaches --admin-listen read all pages there")
+	f.BoolVar(&o.adminOpen, "admin-open", o.adminOpen, "let everybody who reaches --admin-listen read metrics and profiles")
 	f.BoolVar(&o.debug, "debug", o.debug, "log each request from the kernel")
 	f.BoolVar(&o.fake, "fake", false, "check everything on the command line, do not mount")
 	f.BoolVar(&o.sloppy, "sloppy", false, "ignore unknown mount options")

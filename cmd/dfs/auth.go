@@ -25,7 +25,7 @@ import (
 func newAuth(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "auth",
-		Short: "Admit machines and mounts, and revoke them",
+		Short: "Manage join tokens and certificates, and read the audit log",
 		Long: `Each daemon, mount and admin has a certificate. A token gets the first one. On a machine
 of a master, root needs no token.`,
 	}, newAuthToken(g), newAuthCertificate(g), newAuthList(g), newAuthRevoke(g), newAuthStatus(g), newAuthEnable(g), newAuthRequire(g), newAuthOffer(g), newAuthLog(g))
@@ -55,13 +55,13 @@ func newAuthToken(g *global) *cobra.Command {
 	var readOnly, squash bool
 	cmd := &cobra.Command{
 		Use:   "token",
-		Short: "Make a token, which admits machines and mounts",
+		Short: "Create a join token for machines and mounts",
 		Long: `Prints TOKEN@ADDRESSES. A program needs it at its first start only, in place of the
 addresses of the masters. Keep it secret until it ends: any program that has it can join.
 
 --ro, --root-squash and --path make a token for mounts, or with --role s3 for gateways.
 A gateway can read the secrets of the S3 keys within its folder. A master gets the key of the
-authority, and so all rights.
+certificate authority (CA), and so all rights.
 
 --role csi --path FOLDER makes the token of the Kubernetes driver, and the folder for its volumes.`,
 		Example: `  dfs auth token --role mount --uses 1
@@ -330,17 +330,17 @@ func newAuthEnable(g *global) *cobra.Command {
 	var renew, tokens bool
 	cmd := &cobra.Command{
 		Use:   "enable",
-		Short: "Give a cluster certificates while it works, or a new authority after a theft",
-		Long: `Makes an authority, which signs a certificate for each master, chunk server and mount. They get
-it while they run. Programs without one are let in until 'dfs auth require'.
+		Short: "Turn on certificates in a running cluster, or replace its CA",
+		Long: `Creates a certificate authority (CA). Each master, chunk server and mount gets a certificate
+while it runs. Programs without one are let in until 'dfs auth require'.
 
 All masters and chunk servers must run this version of dfs. Older masters cannot come back
 after it.
 
-With --tokens each chunk server and mount needs one start with a token. Use it if strangers
-reach the network.
+With --tokens each chunk server and mount needs one start with a token. Use it on a
+network that you do not trust.
 
-With --new-ca another authority takes the place of the present one, whose key a thief may
+With --new-ca a new CA replaces the present one, whose key a thief may
 have. 'dfs auth require' then ends the old one.`,
 		Example: "  dfs auth enable\n  dfs auth enable --new-ca   # after a theft",
 		Args:    cobra.NoArgs,
@@ -383,7 +383,7 @@ have. 'dfs auth require' then ends the old one.`,
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&renew, "new-ca", false, "replace the authority, because a thief may have its key")
+	cmd.Flags().BoolVar(&renew, "new-ca", false, "replace the CA, because a thief may have its key")
 	cmd.Flags().BoolVar(&tokens, "tokens", false, "give certificates only to programs that start with a token")
 	return cmd
 }
@@ -392,8 +392,8 @@ func newAuthRequire(g *global) *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:     "require",
-		Short:   "Let in no program without a certificate",
-		Long:    "Refuses while such programs are connected, and lists them. 'dfs auth offer' undoes it.\nAn authority that 'dfs auth enable --new-ca' has replaced ends.",
+		Short:   "Refuse clients without a certificate",
+		Long:    "Refuses while such programs are connected, and lists them. 'dfs auth offer' undoes it.\nAfter 'dfs auth enable --new-ca', this command also retires the old CA.",
 		Example: "  dfs auth require\n  dfs auth require --force   # disconnects them",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -423,7 +423,7 @@ func newAuthRequire(g *global) *cobra.Command {
 func newAuthOffer(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use:     "offer",
-		Short:   "Let in programs without a certificate again",
+		Short:   "Accept clients without a certificate again",
 		Example: "  dfs auth offer",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -450,7 +450,7 @@ func newAuthRevoke(g *global) *cobra.Command {
 	var token uint32
 	cmd := &cobra.Command{
 		Use:     "revoke NAME | revoke --token NUMBER",
-		Short:   "End a certificate or a token at once",
+		Short:   "Revoke a certificate or a token at once",
 		Long:    "NAME is a name or an id of 'dfs auth list'. The sessions of the certificate end.\nA revoked master or chunk server can join again with empty folders only.",
 		Example: "  dfs auth revoke root@web-1\n  dfs auth revoke --token 4711",
 		Args:    cobra.MaximumNArgs(1),
@@ -510,7 +510,7 @@ func newAuthLog(g *global) *cobra.Command {
 	var since string
 	cmd := &cobra.Command{
 		Use:     "log",
-		Short:   "Show joins, tokens, revocations, changes of the cluster and refused calls",
+		Short:   "Show the audit log: joins, tokens, revocations, admin changes and refused calls",
 		Example: "  dfs auth log --since 1h",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -37,7 +37,7 @@ func newBench(g *global) *cobra.Command {
 	var seconds float64
 	cmd := &cobra.Command{
 		Use:   "bench FOLDER",
-		Short: "Measure how fast a folder is",
+		Short: "Measure the throughput of a folder",
 		Long: `Measures streams, durable small writes and changes of names, for a few seconds each.
 It uses one thread and a temporary folder below FOLDER. scripts/bench has the full
 comparison with other systems.`,

@@ -13,7 +13,7 @@ import (
 func newHealthBoards() *cobra.Command {
 	return &cobra.Command{
 		Use:     "boards FOLDER",
-		Short:   "Write boards for Grafana into a folder",
+		Short:   "Write Grafana dashboards into a folder",
 		Example: "  dfs health boards /var/lib/grafana/dashboards",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -61,7 +61,7 @@ in it only with --names.`,
 		},
 	}
 	collect.Flags().BoolVar(&b.names, "names", false, "keep the names of files, and whole log lines")
-	return cli.Group(&cobra.Command{Use: "debug", Short: "Help a maintainer to find a fault"}, collect)
+	return cli.Group(&cobra.Command{Use: "debug", Short: "Collect diagnostics for a bug report"}, collect)
 }
 
 // add adds a file, or why it is missing.

@@ -136,7 +136,7 @@ func newCacheWarm(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "warm PATH...",
 		Short: "Bring files and folders to the cache",
-		Long: `Returns when the cache's disk has all files at and below the paths. It makes room by removing
+		Long: `Returns when the cache's disk has all files at and below the paths. It frees space by evicting
 what was used longest ago, and fails if the files do not fit. A second run fetches only what
 is missing. It follows no symlink below a path.
 

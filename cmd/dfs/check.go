@@ -61,7 +61,7 @@ func newCheck(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [PATH]",
 		Short: "Check all stored data, or the data below PATH",
-		Long: `Checks that every stored byte is whole. Each chunk server reads its data and compares
+		Long: `Checks the integrity of all stored data. Each chunk server reads its data and compares
 checksums. The masters check that the metadata agrees with itself, and that all stored
 data belongs to a file. With PATH, checks only that file or folder.
 

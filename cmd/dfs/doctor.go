@@ -44,7 +44,7 @@ func newDoctor(g *global) *cobra.Command {
 to each server with small and large packets, the versions, the certificates and the health.
 It changes nothing.
 
-Exit codes: 0 nothing to mend, 3 a warning or worse.`,
+Exit codes: 0 nothing to fix, 3 a warning or worse.`,
 		Example: "  dfs doctor",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -42,7 +42,7 @@ type probeView struct {
 func newDrill(g *global) *cobra.Command {
 	group := &cobra.Command{
 		Use:   "drill",
-		Short: "Take a part of the cluster away for a while, and measure the pause",
+		Short: "Test failover: take a server, zone or master offline, and measure the pause",
 		Long: `Takes a part of the cluster away for a while, as if it had failed. So you know beforehand
 what a failure costs, on a cluster that is in use. A probe writes, syncs and reads small
 files meanwhile, and reports the longest pause. Then the drill measures how long repair

@@ -38,7 +38,7 @@ func newDu(g *global) *cobra.Command {
 	var depth uint32
 	cmd := &cobra.Command{
 		Use:   "du [PATH]",
-		Short: "Show the bytes, the files and the history of a folder",
+		Short: "Show the disk usage of a folder, with its snapshots and trash",
 		Long: `Sums up a tree at the masters. BYTES and FILES are what a quota would count: holes take
 nothing, folders are files, and a file with several names counts once. HISTORY is the bytes
 that snapshots and the trash keep of files that are or were there.

@@ -28,7 +28,7 @@ type folderFlags struct {
 
 func (f *folderFlags) add(cmd *cobra.Command, usage string) {
 	cmd.Flags().StringVar(&f.path, "path", "", usage)
-	cmd.Flags().BoolVar(&f.fromRoot, "root", false, "the folder of --path is from the root of the file system, not of this machine")
+	cmd.Flags().BoolVar(&f.fromRoot, "root", false, "--path starts at the root of dfs, so no mount is needed")
 }
 
 // given reports whether the command is about one folder. An empty variable in a script must not mean the whole file system.

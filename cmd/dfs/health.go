@@ -55,14 +55,14 @@ func newHealth(g *global) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return emitYAML(cmd.OutOrStdout(), health.Rules()) },
 	}
-	return cli.Group(&cobra.Command{Use: "health", Short: "Explain and mute health codes, and make alerts and boards"}, explain, newHealthMute(g), newHealthUnmute(g), rules, newHealthBoards())
+	return cli.Group(&cobra.Command{Use: "health", Short: "Explain and mute health codes, and export alerts and dashboards"}, explain, newHealthMute(g), newHealthUnmute(g), rules, newHealthBoards())
 }
 
 func newHealthMute(g *global) *cobra.Command {
 	var lasts time.Duration
 	cmd := &cobra.Command{
 		Use:   "mute CODE --for TIME",
-		Short: "Keep a known warning out of the health for a while",
+		Short: "Silence a known warning for a while",
 		Long: `The reasons with this code do not count for the health, the exit code of dfs status, alerts
 and the hook. dfs status still names the code. A critical reason always counts.`,
 		Example: "  dfs health mute SERVER_SLOW --for 4h",

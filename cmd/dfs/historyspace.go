@@ -92,8 +92,8 @@ func newSnapshotLimit(g *global) *cobra.Command {
 		Use:   "limit FOLDER {BYTES | none}",
 		Short: "Limit the bytes that the snapshots and the trash of a folder keep",
 		Long: `Above the limit, the leader takes the folder out of its oldest scheduled snapshots, and
-frees its oldest trash. Other folders lose nothing. The floor stays, and so do named and
-held snapshots. The folder gets a border, as with a quota.`,
+frees its oldest trash. Other folders lose nothing. Named and held snapshots stay, and so
+does the minimum retention (snapshot-floor). The folder becomes a subvolume, as for a quota.`,
 		Example: "  dfs snapshot limit /mnt/dfs/home/alice 50G",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -136,7 +136,7 @@ func newSnapshotHold(g *global, release bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "hold WHEN",
 		Short: "Keep a scheduled snapshot until an admin releases it",
-		Long: `Keeps a scheduled snapshot from the schedule, from limits, from a shortage of space and
+		Long: `Protects a scheduled snapshot from expiry, from limits, from a shortage of space and
 from 'dfs free-space'. WHEN is its name, or a time.`,
 		Example: "  dfs snapshot hold 14:05\n  dfs snapshot hold yesterday --path /mnt/dfs/db",
 		Args:    cobra.ExactArgs(1),

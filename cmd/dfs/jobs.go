@@ -42,7 +42,7 @@ func newJobs(g *global) *cobra.Command {
 	list := &cobra.Command{
 		Use:   "list",
 		Short: "List running jobs, and those that ended lately",
-		Long: `Lists the long work of the cluster. It does some by itself: repair, drain, rebalance,
+		Long: `Lists the background jobs. The cluster starts some by itself: repair, drain, rebalance,
 reclaim, defrag, scrub and check. Jobs that a command has started ("dfs policy apply",
 "dfs clone", "dfs remove") have a number, and stay in the list for a while after their end.
 
@@ -68,7 +68,7 @@ A user without a certificate sees only that user's own clones and removals.`,
 			}
 		},
 	}
-	group := &cobra.Command{Use: "jobs", Short: "Show and control the long work of the cluster"}
+	group := &cobra.Command{Use: "jobs", Short: "Show and control background jobs, such as repair and rebalancing"}
 	group.PersistentFlags().StringVar(&mount, "through", "", "ask through the mount that this path is on, about this user's clones and removals")
 	return cli.Group(group, list, watch,
 		newJobsControl(g, &mount, "pause", "is paused", "Pause a job until it is resumed", adminpb.ControlJobRequest_PAUSE),

@@ -24,7 +24,9 @@ the working folder if that is on a mount, or by what 'dfs setup' has noted.
 They print a table. -o json and -o yaml print the same facts for programs, with a
 "schema" that keeps its meaning within a version.
 
-Exit codes: 0 fine, 1 error, 2 usage, 3 unhealthy, 4 timed out, 5 refused for safety.`
+Exit codes: 0 fine, 1 error, 2 usage, 3 unhealthy, 4 timed out, 5 refused for safety.
+
+The manual starts at docs/README.md; the packages install it in /usr/share/doc/dfs.`
 
 const example = `  dfs dev --dir /tmp/dfs --mount /mnt/dfs     # a whole cluster to try
   dfs status --masters 10.0.0.1:7400
@@ -90,5 +92,6 @@ func newCommand() *cobra.Command {
 		newVersion(g),
 		newMan(),
 	)
+	groupByTask(root)
 	return root
 }

@@ -223,7 +223,7 @@ Exit codes: 0 the backup is good, 1 it cannot be used, 3 its rows contradict eac
 			return newBackupView(args[0], c).show(g, cmd)
 		},
 	}
-	cmd.Flags().StringVar(&scratch, "scratch", "", "where to make the scratch folder; it needs room for the metadata (default: the system's temporary folder)")
+	cmd.Flags().StringVar(&scratch, "scratch", "", "where to make the scratch folder; it needs space for the metadata (default: the system's temporary folder)")
 	return cmd
 }
 

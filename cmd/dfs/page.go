@@ -27,8 +27,8 @@ type pageView struct {
 func newPage(g *global) *cobra.Command {
 	return &cobra.Command{
 		Use:   "page",
-		Short: "Print a link to the page of a master, for a browser",
-		Long: `The page shows health, capacity, servers, jobs, clients and the last hour, and changes
+		Short: "Print a login link for the web UI",
+		Long: `The web UI shows health, capacity, servers, jobs, clients and the last hour, and changes
 nothing. The link works once, within 10 minutes. It logs the browser in for 12 hours.
 
 The link leads to the first of the masters that answers, also when none of them leads.`,

@@ -18,7 +18,7 @@ import (
 
 // rootFlag adds --root to a command with a path.
 func rootFlag(cmd *cobra.Command, fromRoot *bool) {
-	cmd.Flags().BoolVar(fromRoot, "root", false, "PATH is from the root of the file system, not of this machine")
+	cmd.Flags().BoolVar(fromRoot, "root", false, "PATH starts at the root of dfs, so no mount is needed")
 }
 
 // deepest splits a path on a mount into the deepest folder that exists, and the rest.

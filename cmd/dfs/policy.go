@@ -43,7 +43,7 @@ func (v policyView) table() table {
 func newPolicy(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "policy",
-		Short: "Choose copies or erasure coding for a folder",
+		Short: "Choose replication or erasure coding for a folder",
 		Long: `A storage policy says how data is kept: copies=3, or ec=4+2 for erasure coding. New files
 and folders inherit the policy of their folder. Existing files keep their own until
 "dfs policy apply".`,

@@ -95,7 +95,8 @@ func newFreeSpace(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "free-space",
 		Short: "Remove the scheduled snapshots and empty the trash now",
-		Long: `Removes the scheduled snapshots and empties the trash of all folders, with the floor.
+		Long: `Removes the scheduled snapshots and empties the trash of all folders. That includes the
+snapshots that the minimum retention (snapshot-floor) keeps.
 The chunk servers free the bytes within a minute. Named and held snapshots stay.
 
 With --path it takes only one folder of 'dfs snapshot usage' out of the snapshots.`,

@@ -148,7 +148,7 @@ func newSnapshotRestore(g *global) *cobra.Command {
 	var fromRoot, yes, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "restore PATH --at WHEN",
-		Short: "Make a file or a folder as it was in a snapshot",
+		Short: "Roll a file or a folder back to a snapshot",
 		Long: `Makes a file or a folder as it was in a snapshot. It copies no bytes, and leaves
 unchanged files as they are. Names that the snapshot lacks are removed. First it keeps
 the present state as a snapshot, so the same command can undo the restore.

@@ -27,12 +27,12 @@ import (
 func newS3(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "s3",
-		Short: "Manage the keys and buckets of S3",
+		Short: "Manage S3 access keys and buckets",
 		Long: `An object is a file, and a bucket is a folder. A key acts as one user, within one folder.
 dfs-s3 serves them: 'dfs setup s3' runs it on this machine.`,
 	},
 		cli.Group(&cobra.Command{Use: "key", Short: "Add, import, list and remove access keys"}, newKeyAdd(g), newKeyImport(g), newKeyList(g), newKeyRemove(g)),
-		cli.Group(&cobra.Command{Use: "bucket", Short: "Make folders buckets, and list them"}, levelFlag(newBucketAdd(g)), newBucketList(g), newBucketRemove(g)),
+		cli.Group(&cobra.Command{Use: "bucket", Short: "Serve folders as buckets, and list them"}, levelFlag(newBucketAdd(g)), newBucketList(g), newBucketRemove(g)),
 	)
 }
 

@@ -44,7 +44,7 @@ func newSnapshot(g *global) *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:     "snapshot",
 		Aliases: []string{"snapshots"},
-		Short:   "Keep the file system or a folder as of one moment, and get files back",
+		Short:   "Create, schedule and restore snapshots",
 		Long: `A snapshot keeps the whole file system or one folder as of one moment, while programs go
 on. Each folder shows its old versions in the hidden folder .dfs-snapshots. A name such as
 .dfs-snapshots/@14:05/ leads to the newest snapshot that is not later.`,
@@ -97,8 +97,8 @@ func newSnapshotCreate(g *global) *cobra.Command {
 		Long: `Creates a snapshot of the whole file system, or of one folder. It has each change that a
 program has finished before, on any mount. The time does not depend on the number of files.
 
-Before its first snapshot, a folder gets a border, as for a quota. That takes time once.
-From then on, mv copies what crosses the border.`,
+Before its first snapshot, a folder becomes a subvolume, as for a quota. That takes time once.
+From then on, mv into or out of the folder copies the data.`,
 		Example: `  dfs snapshot create before-upgrade
   dfs snapshot create release-3 --path /mnt/dfs/site`,
 		Args: cobra.ExactArgs(1),
@@ -326,10 +326,11 @@ func newSnapshotSchedule(g *global) *cobra.Command {
 		Use:   "schedule [EVERY | on | off | inherit]",
 		Short: "Show or change how often the leader creates a snapshot",
 		Long: `The leader creates snapshots by this schedule, and removes them as they age. It skips
-one when nothing has changed. When space is short, old ones go early, down to the floor.
+one when nothing has changed. When space is short, old ones go early, down to the
+minimum retention (snapshot-floor).
 
 With --path, a folder gets its own schedule, or none. New scheduled snapshots of the
-folders above then leave it out, until "inherit". The folder gets a border, as for a quota.`,
+folders above then leave it out, until "inherit". The folder becomes a subvolume.`,
 		Example: `  dfs snapshot schedule on
   dfs snapshot schedule 1h --keep-daily 90d
   dfs snapshot schedule off --path /mnt/dfs/scratch

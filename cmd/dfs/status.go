@@ -166,7 +166,7 @@ func newStatus(g *global) *cobra.Command {
 	var watch bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show whether all is well, and if not, why",
+		Short: "Show health and capacity, and what to do about each problem",
 		Long: `Shows the health of the cluster with the reason for each problem, the leader, the masters
 and chunk servers, capacity, and placement groups.
 

@@ -29,7 +29,7 @@ func newMasterRecover(g *global) *cobra.Command {
 		Short: "Make a stopped master the only one, when most masters are lost for good",
 		Long: `Makes the folder of a stopped master that of a cluster of one, with all that its log has.
 Changes that only the lost masters had are lost. The other masters can never come back with
-their folders. A copy of the folder stays in it, so its disk needs as much room again.
+their folders. A copy of the folder stays in it, so its disk needs as much free space again.
 
 If several masters are left, stop all. Take the one for which --dry-run shows the highest
 term, and then the highest entry.

@@ -90,7 +90,7 @@ Any user can run this on a mount. The job removes only what "rm -r" could remove
 user. The rest comes back under its name, and "dfs jobs list" says so. So does the rest
 of a job that "dfs jobs cancel" ends.
 
-Exit code 1 with --wait: a rest has come back.`,
+Exit code 1 with --wait: some files could not be removed.`,
 		Example: "  dfs remove /mnt/dfs/scratch/run-17 --yes",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

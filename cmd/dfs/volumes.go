@@ -69,7 +69,7 @@ A folder that a PersistentVolume names is listed while a pod uses it: 'dfs quota
 			return nil
 		},
 	}
-	return cli.Group(&cobra.Command{Use: "volumes", Short: "Show and remove the volumes of Kubernetes"}, list, newVolumesRemove(g))
+	return cli.Group(&cobra.Command{Use: "volumes", Short: "List and remove Kubernetes volumes"}, list, newVolumesRemove(g))
 }
 
 func newVolumesRemove(g *global) *cobra.Command {

@@ -41,12 +41,12 @@ var Codes = []Code{
 	},
 	{
 		Name: "MASTER_FULL", Severity: Warning, AlertAfter: 3 * time.Minute,
-		Meaning: "The disk of a master has less free space than its reserve. A leader hands over to a master that has room. If too few masters have room, programs cannot create or write files; reads and deletes work.",
+		Meaning: "The disk of a master has less free space than its reserve. A leader hands over to a master with free space. If too few masters have any, programs cannot create or write files; reads and deletes work.",
 		Next:    "free space on that disk, or delete files of the cluster",
 	},
 	{
 		Name: "MASTER_DAMAGED", Severity: Warning, StopsRestarts: true, AlertAfter: 30 * time.Second,
-		Meaning: "A master has a damaged file, runs on an old copy of its folder, or has other rows than the majority. It refills from the other masters by itself if they are a majority. The warning stays for a minute.",
+		Meaning: "A master has a damaged file, runs on an old copy of its folder, or its metadata differs from the majority. It refills from the other masters by itself if they are a majority. The warning stays for a minute.",
 		Next:    "start the masters that are down, and check the disk and the memory of that machine; for a single master, dfs status has the steps",
 	},
 	{
@@ -56,7 +56,7 @@ var Codes = []Code{
 	},
 	{
 		Name: "MASTERS_DIFFER", Severity: Critical, AlertAfter: time.Minute, StopsRestarts: true,
-		Meaning: "Masters have different rows after the same changes, and no majority agrees. The cluster works with the leader's rows, and deletes nothing by itself.",
+		Meaning: "Masters have different metadata after the same changes, and no majority agrees. The cluster works with the leader's metadata, and deletes nothing by itself.",
 		Next:    "start the masters that are down, so that a majority decides; if all run, keep their folders, and read 'A damaged master' in the manual",
 	},
 	{
@@ -171,7 +171,7 @@ var Codes = []Code{
 	},
 	{
 		Name: "OLD_AUTHORITY", Severity: Note, AlertAfter: 24 * time.Hour,
-		Meaning: "'dfs auth enable --new-ca' has made a new authority. Certificates of the old one still count, also those that a thief may have made.",
+		Meaning: "'dfs auth enable --new-ca' has made a new CA. Certificates of the old one still count, also those that a thief may have made.",
 		Next:    "run 'dfs auth status' to see which programs have no new certificate yet, then 'dfs auth require'",
 	},
 	{
@@ -206,7 +206,7 @@ var Codes = []Code{
 	},
 	{
 		Name: "HISTORY_AT_FLOOR", Severity: Note, AlertAfter: 3 * time.Minute,
-		Meaning: "Space is short, or the history of a folder is above its limit. The rest of that history is the floor (snapshot-floor), which the leader does not free. Writers get \"No space left on device\" when the servers are full. A program may have overwritten or removed many files.",
+		Meaning: "Space is short, or the history of a folder is above its limit. Only the minimum retention (snapshot-floor) is left, which the leader does not free. Writers get \"No space left on device\" when the servers are full. A program may have overwritten or removed many files.",
 		Next:    "look at 'dfs snapshot usage', and restore what you need; then add space, or run the 'dfs free-space' that 'dfs status' names",
 	},
 	{

@@ -23,7 +23,7 @@ find_packages() {
 
 install_tools() {
   scripts/install-tools shellcheck:shellcheck git:git gcc:gcc nft:nftables fusermount3:fuse3 ip:iproute2 nsenter:util-linux fio:fio sqlite3:sqlite3 \
-    setfacl:acl setcap:libcap2-bin rsync:rsync restic:restic tar:tar zip:zip unzip:unzip diff:diffutils busybox:busybox-static \
+    setfacl:acl setcap:libcap2-bin rsync:rsync restic:restic curl:curl tar:tar zip:zip unzip:unzip diff:diffutils busybox:busybox-static \
     pg_ctlcluster:postgresql mariadbd:mariadb-server-core mariadb:mariadb-client-core smbd:samba '/usr/lib*/*/samba/vfs/fruit.so:samba-vfs-modules' smbclient:smbclient \
     ganesha.nfsd:nfs-ganesha-vfs nfs-cp:libnfs-utils prometheus:prometheus rclone:rclone s3cmd:s3cmd '/usr/lib/python3*/*-packages/boto3:python3-boto3' "$@"
 }

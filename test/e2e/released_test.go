@@ -382,7 +382,7 @@ func (s surface) lines() (all []string) {
 
 var (
 	flagLine    = regexp.MustCompile(`(?m)^\s+(?:-(\w), )?--([a-z][\w-]*)`)
-	commandList = regexp.MustCompile(`(?s)Available Commands:\n(.*?)\n\n`)
+	commandList = regexp.MustCompile(`(?s)\[command\]\n(?:\n(?:Aliases|Examples):\n(?:  [^\n]*\n|\n)*?)*\n([A-Z].*?)\nFlags:`)
 	commandLine = regexp.MustCompile(`(?m)^  ([a-z][\w-]*)`)
 )
 

@@ -149,8 +149,13 @@ func TestQuickstart(t *testing.T) {
 			_ = unix.Unmount(filepath.Join(dir, "mnt"), unix.MNT_DETACH)
 		}
 	})
-	for range 2 { // the second run continues with the same cluster
-		out := scriptOK(t, "quickstart", "--dir", dir)
+	first := scriptOK(t, "quickstart", "--dir", dir)
+	// The second run continues with the same cluster. It prints into a file, to which a mount would log.
+	second := command(t, t.TempDir(), "sh", "-c", `"$0" --dir "$1" >out 2>&1; code=$?; cat out; exit $code`, filepath.Join(repository(), "scripts/quickstart"), dir)
+	for _, out := range []string{first, second} {
+		if strings.Contains(out, " level=") {
+			t.Errorf("it prints log lines: %s", out)
+		}
 		for _, want := range []string{"files are the same", "health    degraded", "health    ok", "It works."} {
 			if !strings.Contains(out, want) {
 				t.Errorf("no %q in what it printed: %s", want, out)

@@ -40,7 +40,7 @@ func nodeCommand() *cobra.Command {
 	f.StringVar(&o.diskBytes, "disk-cache-size", "0", "space of the disk cache; 0: half of what is free")
 	f.StringVar(&o.readyFile, "ready-file", "", "file that exists once this plugin can take the mounts over")
 	f.StringVar(&o.adminListen, "admin-listen", "", "address of /metrics and /healthz, while this plugin serves; empty: none")
-	f.BoolVar(&o.adminOpen, "admin-open", false, "let everybody who reaches --admin-listen read all pages there")
+	f.BoolVar(&o.adminOpen, "admin-open", false, "let everybody who reaches --admin-listen read metrics and profiles")
 	return cmd
 }
 

@@ -78,7 +78,7 @@ func newCommand() *cobra.Command {
 	f.StringVar(&o.uploadsIdle, "uploads-idle", "7d", "remove a multipart upload after so long without a new part; 0: never")
 	f.DurationVar(&o.client.OpTimeout, "op-timeout", 30*time.Second, "how long each step of a request waits for the cluster")
 	f.StringVar(&o.adminListen, "admin-listen", "127.0.0.1:7680", "address of /metrics, /healthz and /debug/pprof; empty: none")
-	f.BoolVar(&o.adminOpen, "admin-open", false, "let everybody who reaches --admin-listen read all pages there")
+	f.BoolVar(&o.adminOpen, "admin-open", false, "let everybody who reaches --admin-listen read metrics and profiles")
 	f.StringVar(&o.level, "log-level", "info", "debug, info, warn or error; debug logs each request")
 	f.Bool("check", false, "check the flags and variables, and end")
 	cli.EmptyCounts(f, "admin-listen")
