@@ -2543,6 +2543,7 @@ type CloseSessionRequest struct {
 	Heir          uint64                 `protobuf:"varint,3,opt,name=heir,proto3" json:"heir,omitempty"`                            // the session of the process that took the mount over: it gets shared leases on the folders
 	HeirAcked     uint64                 `protobuf:"varint,6,opt,name=heir_acked,json=heirAcked,proto3" json:"heir_acked,omitempty"` // see MutateRequest
 	Locks         []*LockMove            `protobuf:"bytes,5,rep,name=locks,proto3" json:"locks,omitempty"`                           // if there are any, the request only gives these locks to the heir, and a later one ends the session
+	Files         []uint64               `protobuf:"varint,7,rep,packed,name=files,proto3" json:"files,omitempty"`                   // the heir gets the session's leases on these, of the same kind, before any other session can
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2612,6 +2613,13 @@ func (x *CloseSessionRequest) GetLocks() []*LockMove {
 	return nil
 }
 
+func (x *CloseSessionRequest) GetFiles() []uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
 // LockMove gives the locks of a file to the heir, by one change of each session.
 type LockMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2677,6 +2685,7 @@ type CloseSessionReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NoHeir        bool                   `protobuf:"varint,1,opt,name=no_heir,json=noHeir,proto3" json:"no_heir,omitempty"` // one of the two sessions is not attached to this leader: nothing has changed
 	Moved         bool                   `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`                 // the heir has the locks, and they were never free
+	Leases        []*Lease               `protobuf:"bytes,4,rep,name=leases,proto3" json:"leases,omitempty"`                // of the heir on the files of the request, with attributes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2723,6 +2732,13 @@ func (x *CloseSessionReply) GetMoved() bool {
 		return x.Moved
 	}
 	return false
+}
+
+func (x *CloseSessionReply) GetLeases() []*Lease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
 }
 
 type MutateRequest struct {
@@ -9243,21 +9259,23 @@ const file_meta_proto_rawDesc = "" +
 	"\n" +
 	"access_key\x18\r \x01(\tR\taccessKeyB\x06\n" +
 	"\x04_uid\"\x15\n" +
-	"\x13ReportActivityReply\"\xab\x01\n" +
+	"\x13ReportActivityReply\"\xc1\x01\n" +
 	"\x13CloseSessionRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05clean\x18\x02 \x01(\bR\x05clean\x12\x12\n" +
 	"\x04heir\x18\x03 \x01(\x04R\x04heir\x12\x1d\n" +
 	"\n" +
 	"heir_acked\x18\x06 \x01(\x04R\theirAcked\x12+\n" +
-	"\x05locks\x18\x05 \x03(\v2\x15.dfs.meta.v1.LockMoveR\x05locksJ\x04\b\x04\x10\x05\"I\n" +
+	"\x05locks\x18\x05 \x03(\v2\x15.dfs.meta.v1.LockMoveR\x05locks\x12\x14\n" +
+	"\x05files\x18\a \x03(\x04R\x05filesJ\x04\b\x04\x10\x05\"I\n" +
 	"\bLockMove\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x19\n" +
-	"\bheir_seq\x18\x03 \x01(\x04R\aheirSeq\"H\n" +
+	"\bheir_seq\x18\x03 \x01(\x04R\aheirSeq\"t\n" +
 	"\x11CloseSessionReply\x12\x17\n" +
 	"\ano_heir\x18\x01 \x01(\bR\x06noHeir\x12\x14\n" +
-	"\x05moved\x18\x03 \x01(\bR\x05movedJ\x04\b\x02\x10\x03\"\xab\x01\n" +
+	"\x05moved\x18\x03 \x01(\bR\x05moved\x12*\n" +
+	"\x06leases\x18\x04 \x03(\v2\x12.dfs.meta.v1.LeaseR\x06leasesJ\x04\b\x02\x10\x03\"\xab\x01\n" +
 	"\rMutateRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x123\n" +
@@ -9950,170 +9968,171 @@ var file_meta_proto_depIdxs = []int32{
 	119, // 18: dfs.meta.v1.Activity.rows:type_name -> dfs.meta.v1.Activity.Row
 	120, // 19: dfs.meta.v1.Activity.operations:type_name -> dfs.meta.v1.Activity.Operation
 	35,  // 20: dfs.meta.v1.CloseSessionRequest.locks:type_name -> dfs.meta.v1.LockMove
-	39,  // 21: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
-	40,  // 22: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
-	9,   // 23: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
-	5,   // 24: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
-	3,   // 25: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
-	41,  // 26: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
-	42,  // 27: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
-	43,  // 28: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
-	44,  // 29: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
-	45,  // 30: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
-	46,  // 31: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
-	47,  // 32: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
-	48,  // 33: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
-	49,  // 34: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
-	58,  // 35: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
-	59,  // 36: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
-	53,  // 37: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
-	54,  // 38: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
-	55,  // 39: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
-	56,  // 40: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
-	57,  // 41: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
-	4,   // 42: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
-	8,   // 43: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
-	8,   // 44: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
-	3,   // 45: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
-	3,   // 46: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
-	50,  // 47: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
-	51,  // 48: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
-	6,   // 49: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
-	3,   // 50: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
-	3,   // 51: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
-	6,   // 52: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
-	52,  // 53: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
-	52,  // 54: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
-	3,   // 55: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
-	5,   // 56: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 57: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 58: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
-	6,   // 59: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
-	1,   // 60: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
-	4,   // 61: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
-	64,  // 62: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
-	9,   // 63: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
-	121, // 64: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
-	71,  // 65: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
-	5,   // 66: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
-	4,   // 67: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 68: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 69: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 70: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 71: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
-	9,   // 72: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
-	71,  // 73: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
-	9,   // 74: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 75: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
-	6,   // 76: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
-	5,   // 77: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
-	74,  // 78: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
-	4,   // 79: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
-	9,   // 80: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
-	4,   // 81: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
-	5,   // 82: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 83: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
-	5,   // 84: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
-	52,  // 85: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	52,  // 86: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
-	52,  // 87: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
-	91,  // 88: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
-	93,  // 89: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
-	122, // 90: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
-	91,  // 91: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
-	104, // 92: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
-	106, // 93: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
-	110, // 94: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
-	124, // 95: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
-	125, // 96: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
-	31,  // 97: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
-	30,  // 98: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
-	31,  // 99: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
-	106, // 100: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
-	123, // 101: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
-	123, // 102: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
-	106, // 103: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
-	24,  // 104: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
-	28,  // 105: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
-	34,  // 106: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
-	37,  // 107: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
-	10,  // 108: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
-	19,  // 109: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
-	22,  // 110: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
-	60,  // 111: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
-	62,  // 112: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
-	65,  // 113: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
-	67,  // 114: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
-	69,  // 115: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
-	72,  // 116: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
-	75,  // 117: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
-	77,  // 118: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
-	79,  // 119: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
-	89,  // 120: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
-	83,  // 121: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
-	85,  // 122: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
-	87,  // 123: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
-	81,  // 124: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
-	13,  // 125: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
-	15,  // 126: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
-	17,  // 127: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
-	32,  // 128: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
-	94,  // 129: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
-	96,  // 130: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
-	98,  // 131: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
-	100, // 132: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
-	101, // 133: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
-	103, // 134: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
-	107, // 135: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
-	109, // 136: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
-	26,  // 137: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
-	115, // 138: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
-	117, // 139: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
-	112, // 140: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
-	113, // 141: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
-	25,  // 142: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
-	29,  // 143: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
-	36,  // 144: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
-	38,  // 145: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
-	11,  // 146: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
-	21,  // 147: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
-	63,  // 148: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
-	61,  // 149: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
-	63,  // 150: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
-	66,  // 151: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
-	68,  // 152: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
-	70,  // 153: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
-	73,  // 154: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
-	76,  // 155: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
-	78,  // 156: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
-	80,  // 157: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
-	90,  // 158: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
-	84,  // 159: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
-	86,  // 160: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
-	88,  // 161: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
-	82,  // 162: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
-	14,  // 163: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
-	16,  // 164: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
-	18,  // 165: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
-	33,  // 166: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
-	95,  // 167: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
-	97,  // 168: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
-	99,  // 169: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
-	92,  // 170: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
-	102, // 171: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
-	105, // 172: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
-	108, // 173: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
-	111, // 174: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
-	27,  // 175: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
-	116, // 176: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
-	118, // 177: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
-	114, // 178: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
-	114, // 179: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
-	142, // [142:180] is the sub-list for method output_type
-	104, // [104:142] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	9,   // 21: dfs.meta.v1.CloseSessionReply.leases:type_name -> dfs.meta.v1.Lease
+	39,  // 22: dfs.meta.v1.MutateRequest.mutations:type_name -> dfs.meta.v1.Mutation
+	40,  // 23: dfs.meta.v1.MutateReply.replies:type_name -> dfs.meta.v1.MutationReply
+	9,   // 24: dfs.meta.v1.MutateReply.leases:type_name -> dfs.meta.v1.Lease
+	5,   // 25: dfs.meta.v1.Mutation.cred:type_name -> dfs.meta.v1.Cred
+	3,   // 26: dfs.meta.v1.Mutation.time:type_name -> dfs.meta.v1.Time
+	41,  // 27: dfs.meta.v1.Mutation.create:type_name -> dfs.meta.v1.Create
+	42,  // 28: dfs.meta.v1.Mutation.link:type_name -> dfs.meta.v1.Link
+	43,  // 29: dfs.meta.v1.Mutation.unlink:type_name -> dfs.meta.v1.Unlink
+	44,  // 30: dfs.meta.v1.Mutation.rmdir:type_name -> dfs.meta.v1.Rmdir
+	45,  // 31: dfs.meta.v1.Mutation.rename:type_name -> dfs.meta.v1.Rename
+	46,  // 32: dfs.meta.v1.Mutation.set_attr:type_name -> dfs.meta.v1.SetAttr
+	47,  // 33: dfs.meta.v1.Mutation.set_xattr:type_name -> dfs.meta.v1.SetXattr
+	48,  // 34: dfs.meta.v1.Mutation.remove_xattr:type_name -> dfs.meta.v1.RemoveXattr
+	49,  // 35: dfs.meta.v1.Mutation.commit:type_name -> dfs.meta.v1.Commit
+	58,  // 36: dfs.meta.v1.Mutation.set_policy:type_name -> dfs.meta.v1.SetPolicy
+	59,  // 37: dfs.meta.v1.Mutation.grant_ids:type_name -> dfs.meta.v1.GrantIDs
+	53,  // 38: dfs.meta.v1.Mutation.set_lock:type_name -> dfs.meta.v1.SetLock
+	54,  // 39: dfs.meta.v1.Mutation.put_locks:type_name -> dfs.meta.v1.PutLocks
+	55,  // 40: dfs.meta.v1.Mutation.fallocate:type_name -> dfs.meta.v1.Fallocate
+	56,  // 41: dfs.meta.v1.Mutation.copy_range:type_name -> dfs.meta.v1.CopyRange
+	57,  // 42: dfs.meta.v1.Mutation.access:type_name -> dfs.meta.v1.Access
+	4,   // 43: dfs.meta.v1.MutationReply.attr:type_name -> dfs.meta.v1.Attr
+	8,   // 44: dfs.meta.v1.MutationReply.inodes:type_name -> dfs.meta.v1.IDRange
+	8,   // 45: dfs.meta.v1.MutationReply.chunks:type_name -> dfs.meta.v1.IDRange
+	3,   // 46: dfs.meta.v1.SetAttr.atime:type_name -> dfs.meta.v1.Time
+	3,   // 47: dfs.meta.v1.SetAttr.mtime:type_name -> dfs.meta.v1.Time
+	50,  // 48: dfs.meta.v1.Commit.files:type_name -> dfs.meta.v1.FileCommit
+	51,  // 49: dfs.meta.v1.Commit.chunks:type_name -> dfs.meta.v1.ChunkCommit
+	6,   // 50: dfs.meta.v1.FileCommit.extents:type_name -> dfs.meta.v1.Extent
+	3,   // 51: dfs.meta.v1.FileCommit.mtime:type_name -> dfs.meta.v1.Time
+	3,   // 52: dfs.meta.v1.FileCommit.ctime:type_name -> dfs.meta.v1.Time
+	6,   // 53: dfs.meta.v1.FileCommit.was:type_name -> dfs.meta.v1.Extent
+	52,  // 54: dfs.meta.v1.SetLock.lock:type_name -> dfs.meta.v1.Lock
+	52,  // 55: dfs.meta.v1.PutLocks.locks:type_name -> dfs.meta.v1.Lock
+	3,   // 56: dfs.meta.v1.Access.times:type_name -> dfs.meta.v1.Time
+	5,   // 57: dfs.meta.v1.LookupRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 58: dfs.meta.v1.LookupReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 59: dfs.meta.v1.LookupReply.leases:type_name -> dfs.meta.v1.Lease
+	6,   // 60: dfs.meta.v1.LookupReply.extents:type_name -> dfs.meta.v1.Extent
+	1,   // 61: dfs.meta.v1.LookupReply.trash:type_name -> dfs.meta.v1.TrashTakes
+	4,   // 62: dfs.meta.v1.GetAttrReply.attr:type_name -> dfs.meta.v1.Attr
+	64,  // 63: dfs.meta.v1.GetAttrReply.missed:type_name -> dfs.meta.v1.MissedNames
+	9,   // 64: dfs.meta.v1.GetAttrReply.leases:type_name -> dfs.meta.v1.Lease
+	121, // 65: dfs.meta.v1.MissedNames.names:type_name -> dfs.meta.v1.MissedNames.Name
+	71,  // 66: dfs.meta.v1.MissedNames.files:type_name -> dfs.meta.v1.NearFile
+	5,   // 67: dfs.meta.v1.OpenRequest.cred:type_name -> dfs.meta.v1.Cred
+	4,   // 68: dfs.meta.v1.OpenReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 69: dfs.meta.v1.OpenReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 70: dfs.meta.v1.OpenReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 71: dfs.meta.v1.ExtentsReply.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 72: dfs.meta.v1.ExtentsReply.extents:type_name -> dfs.meta.v1.Extent
+	9,   // 73: dfs.meta.v1.ExtentsReply.leases:type_name -> dfs.meta.v1.Lease
+	71,  // 74: dfs.meta.v1.NearReply.files:type_name -> dfs.meta.v1.NearFile
+	9,   // 75: dfs.meta.v1.NearReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 76: dfs.meta.v1.NearFile.attr:type_name -> dfs.meta.v1.Attr
+	6,   // 77: dfs.meta.v1.NearFile.extents:type_name -> dfs.meta.v1.Extent
+	5,   // 78: dfs.meta.v1.ReadDirRequest.cred:type_name -> dfs.meta.v1.Cred
+	74,  // 79: dfs.meta.v1.ReadDirReply.entries:type_name -> dfs.meta.v1.DirEntry
+	4,   // 80: dfs.meta.v1.ReadDirReply.attr:type_name -> dfs.meta.v1.Attr
+	9,   // 81: dfs.meta.v1.ReadDirReply.leases:type_name -> dfs.meta.v1.Lease
+	4,   // 82: dfs.meta.v1.DirEntry.attr:type_name -> dfs.meta.v1.Attr
+	5,   // 83: dfs.meta.v1.GetXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 84: dfs.meta.v1.ListXattrRequest.cred:type_name -> dfs.meta.v1.Cred
+	5,   // 85: dfs.meta.v1.AskRequest.cred:type_name -> dfs.meta.v1.Cred
+	52,  // 86: dfs.meta.v1.WaitLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	52,  // 87: dfs.meta.v1.GetLockRequest.lock:type_name -> dfs.meta.v1.Lock
+	52,  // 88: dfs.meta.v1.GetLockReply.lock:type_name -> dfs.meta.v1.Lock
+	91,  // 89: dfs.meta.v1.ClusterMap.servers:type_name -> dfs.meta.v1.Server
+	93,  // 90: dfs.meta.v1.ClusterMap.acting:type_name -> dfs.meta.v1.Acting
+	122, // 91: dfs.meta.v1.ClusterMap.settings:type_name -> dfs.meta.v1.ClusterMap.SettingsEntry
+	91,  // 92: dfs.meta.v1.JoinRequest.server:type_name -> dfs.meta.v1.Server
+	104, // 93: dfs.meta.v1.ReportChunksRequest.digests:type_name -> dfs.meta.v1.GroupDigest
+	106, // 94: dfs.meta.v1.ExpectReply.fragments:type_name -> dfs.meta.v1.Fragment
+	110, // 95: dfs.meta.v1.RepairsRequest.scrub:type_name -> dfs.meta.v1.Scrub
+	124, // 96: dfs.meta.v1.RepairsReply.repairs:type_name -> dfs.meta.v1.RepairsReply.Repair
+	125, // 97: dfs.meta.v1.RepairsReply.reclaims:type_name -> dfs.meta.v1.RepairsReply.Reclaim
+	31,  // 98: dfs.meta.v1.Activity.Row.place:type_name -> dfs.meta.v1.Place
+	30,  // 99: dfs.meta.v1.Activity.Row.work:type_name -> dfs.meta.v1.Work
+	31,  // 100: dfs.meta.v1.Activity.Operation.place:type_name -> dfs.meta.v1.Place
+	106, // 101: dfs.meta.v1.RepairsReply.Repair.fragment:type_name -> dfs.meta.v1.Fragment
+	123, // 102: dfs.meta.v1.RepairsReply.Repair.sources:type_name -> dfs.meta.v1.RepairsReply.Source
+	123, // 103: dfs.meta.v1.RepairsReply.Repair.partial:type_name -> dfs.meta.v1.RepairsReply.Source
+	106, // 104: dfs.meta.v1.RepairsReply.Reclaim.fragment:type_name -> dfs.meta.v1.Fragment
+	24,  // 105: dfs.meta.v1.Meta.OpenSession:input_type -> dfs.meta.v1.OpenSessionRequest
+	28,  // 106: dfs.meta.v1.Meta.Heartbeat:input_type -> dfs.meta.v1.HeartbeatRequest
+	34,  // 107: dfs.meta.v1.Meta.CloseSession:input_type -> dfs.meta.v1.CloseSessionRequest
+	37,  // 108: dfs.meta.v1.Meta.Mutate:input_type -> dfs.meta.v1.MutateRequest
+	10,  // 109: dfs.meta.v1.Meta.Recalls:input_type -> dfs.meta.v1.RecallsRequest
+	19,  // 110: dfs.meta.v1.Meta.Return:input_type -> dfs.meta.v1.ReturnRequest
+	22,  // 111: dfs.meta.v1.Meta.Acquire:input_type -> dfs.meta.v1.AcquireRequest
+	60,  // 112: dfs.meta.v1.Meta.Lookup:input_type -> dfs.meta.v1.LookupRequest
+	62,  // 113: dfs.meta.v1.Meta.GetAttr:input_type -> dfs.meta.v1.GetAttrRequest
+	65,  // 114: dfs.meta.v1.Meta.Open:input_type -> dfs.meta.v1.OpenRequest
+	67,  // 115: dfs.meta.v1.Meta.Extents:input_type -> dfs.meta.v1.ExtentsRequest
+	69,  // 116: dfs.meta.v1.Meta.Near:input_type -> dfs.meta.v1.NearRequest
+	72,  // 117: dfs.meta.v1.Meta.ReadDir:input_type -> dfs.meta.v1.ReadDirRequest
+	75,  // 118: dfs.meta.v1.Meta.Readlink:input_type -> dfs.meta.v1.ReadlinkRequest
+	77,  // 119: dfs.meta.v1.Meta.GetXattr:input_type -> dfs.meta.v1.GetXattrRequest
+	79,  // 120: dfs.meta.v1.Meta.ListXattr:input_type -> dfs.meta.v1.ListXattrRequest
+	89,  // 121: dfs.meta.v1.Meta.StatFS:input_type -> dfs.meta.v1.StatFSRequest
+	83,  // 122: dfs.meta.v1.Meta.WaitLock:input_type -> dfs.meta.v1.WaitLockRequest
+	85,  // 123: dfs.meta.v1.Meta.ClosingLock:input_type -> dfs.meta.v1.ClosingLockRequest
+	87,  // 124: dfs.meta.v1.Meta.GetLock:input_type -> dfs.meta.v1.GetLockRequest
+	81,  // 125: dfs.meta.v1.Meta.Ask:input_type -> dfs.meta.v1.AskRequest
+	13,  // 126: dfs.meta.v1.Meta.Grant:input_type -> dfs.meta.v1.GrantRequest
+	15,  // 127: dfs.meta.v1.Meta.MakeRoom:input_type -> dfs.meta.v1.MakeRoomRequest
+	17,  // 128: dfs.meta.v1.Meta.ChangeSnapshots:input_type -> dfs.meta.v1.ChangeSnapshotsRequest
+	32,  // 129: dfs.meta.v1.Meta.ReportActivity:input_type -> dfs.meta.v1.Activity
+	94,  // 130: dfs.meta.v1.Cluster.Hello:input_type -> dfs.meta.v1.HelloRequest
+	96,  // 131: dfs.meta.v1.Cluster.Join:input_type -> dfs.meta.v1.JoinRequest
+	98,  // 132: dfs.meta.v1.Cluster.JoinMaster:input_type -> dfs.meta.v1.JoinMasterRequest
+	100, // 133: dfs.meta.v1.Cluster.WatchMap:input_type -> dfs.meta.v1.WatchMapRequest
+	101, // 134: dfs.meta.v1.Cluster.ReportServer:input_type -> dfs.meta.v1.ReportServerRequest
+	103, // 135: dfs.meta.v1.Cluster.ReportChunks:input_type -> dfs.meta.v1.ReportChunksRequest
+	107, // 136: dfs.meta.v1.Cluster.Expect:input_type -> dfs.meta.v1.ExpectRequest
+	109, // 137: dfs.meta.v1.Cluster.Repairs:input_type -> dfs.meta.v1.RepairsRequest
+	26,  // 138: dfs.meta.v1.Cluster.MayUse:input_type -> dfs.meta.v1.MayUseRequest
+	115, // 139: dfs.meta.v1.Cluster.Leave:input_type -> dfs.meta.v1.LeaveRequest
+	117, // 140: dfs.meta.v1.Daemon.Confirm:input_type -> dfs.meta.v1.ConfirmRequest
+	112, // 141: dfs.meta.v1.Raft.Messages:input_type -> dfs.meta.v1.RaftMessage
+	113, // 142: dfs.meta.v1.Raft.Snapshot:input_type -> dfs.meta.v1.SnapshotPart
+	25,  // 143: dfs.meta.v1.Meta.OpenSession:output_type -> dfs.meta.v1.OpenSessionReply
+	29,  // 144: dfs.meta.v1.Meta.Heartbeat:output_type -> dfs.meta.v1.HeartbeatReply
+	36,  // 145: dfs.meta.v1.Meta.CloseSession:output_type -> dfs.meta.v1.CloseSessionReply
+	38,  // 146: dfs.meta.v1.Meta.Mutate:output_type -> dfs.meta.v1.MutateReply
+	11,  // 147: dfs.meta.v1.Meta.Recalls:output_type -> dfs.meta.v1.Recall
+	21,  // 148: dfs.meta.v1.Meta.Return:output_type -> dfs.meta.v1.ReturnReply
+	63,  // 149: dfs.meta.v1.Meta.Acquire:output_type -> dfs.meta.v1.GetAttrReply
+	61,  // 150: dfs.meta.v1.Meta.Lookup:output_type -> dfs.meta.v1.LookupReply
+	63,  // 151: dfs.meta.v1.Meta.GetAttr:output_type -> dfs.meta.v1.GetAttrReply
+	66,  // 152: dfs.meta.v1.Meta.Open:output_type -> dfs.meta.v1.OpenReply
+	68,  // 153: dfs.meta.v1.Meta.Extents:output_type -> dfs.meta.v1.ExtentsReply
+	70,  // 154: dfs.meta.v1.Meta.Near:output_type -> dfs.meta.v1.NearReply
+	73,  // 155: dfs.meta.v1.Meta.ReadDir:output_type -> dfs.meta.v1.ReadDirReply
+	76,  // 156: dfs.meta.v1.Meta.Readlink:output_type -> dfs.meta.v1.ReadlinkReply
+	78,  // 157: dfs.meta.v1.Meta.GetXattr:output_type -> dfs.meta.v1.GetXattrReply
+	80,  // 158: dfs.meta.v1.Meta.ListXattr:output_type -> dfs.meta.v1.ListXattrReply
+	90,  // 159: dfs.meta.v1.Meta.StatFS:output_type -> dfs.meta.v1.StatFSReply
+	84,  // 160: dfs.meta.v1.Meta.WaitLock:output_type -> dfs.meta.v1.WaitLockReply
+	86,  // 161: dfs.meta.v1.Meta.ClosingLock:output_type -> dfs.meta.v1.ClosingLockReply
+	88,  // 162: dfs.meta.v1.Meta.GetLock:output_type -> dfs.meta.v1.GetLockReply
+	82,  // 163: dfs.meta.v1.Meta.Ask:output_type -> dfs.meta.v1.AskReply
+	14,  // 164: dfs.meta.v1.Meta.Grant:output_type -> dfs.meta.v1.GrantReply
+	16,  // 165: dfs.meta.v1.Meta.MakeRoom:output_type -> dfs.meta.v1.MakeRoomReply
+	18,  // 166: dfs.meta.v1.Meta.ChangeSnapshots:output_type -> dfs.meta.v1.ChangeSnapshotsReply
+	33,  // 167: dfs.meta.v1.Meta.ReportActivity:output_type -> dfs.meta.v1.ReportActivityReply
+	95,  // 168: dfs.meta.v1.Cluster.Hello:output_type -> dfs.meta.v1.HelloReply
+	97,  // 169: dfs.meta.v1.Cluster.Join:output_type -> dfs.meta.v1.JoinReply
+	99,  // 170: dfs.meta.v1.Cluster.JoinMaster:output_type -> dfs.meta.v1.JoinMasterReply
+	92,  // 171: dfs.meta.v1.Cluster.WatchMap:output_type -> dfs.meta.v1.ClusterMap
+	102, // 172: dfs.meta.v1.Cluster.ReportServer:output_type -> dfs.meta.v1.ReportServerReply
+	105, // 173: dfs.meta.v1.Cluster.ReportChunks:output_type -> dfs.meta.v1.ReportChunksReply
+	108, // 174: dfs.meta.v1.Cluster.Expect:output_type -> dfs.meta.v1.ExpectReply
+	111, // 175: dfs.meta.v1.Cluster.Repairs:output_type -> dfs.meta.v1.RepairsReply
+	27,  // 176: dfs.meta.v1.Cluster.MayUse:output_type -> dfs.meta.v1.MayUseReply
+	116, // 177: dfs.meta.v1.Cluster.Leave:output_type -> dfs.meta.v1.LeaveReply
+	118, // 178: dfs.meta.v1.Daemon.Confirm:output_type -> dfs.meta.v1.ConfirmReply
+	114, // 179: dfs.meta.v1.Raft.Messages:output_type -> dfs.meta.v1.RaftDone
+	114, // 180: dfs.meta.v1.Raft.Snapshot:output_type -> dfs.meta.v1.RaftDone
+	143, // [143:181] is the sub-list for method output_type
+	105, // [105:143] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_meta_proto_init() }
