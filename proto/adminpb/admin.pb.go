@@ -4933,6 +4933,7 @@ type Snapshot struct {
 	Area          uint64                 `protobuf:"varint,6,opt,name=area,proto3" json:"area,omitempty"`                            // the folder that it has; 0: the whole file system
 	Path          []byte                 `protobuf:"bytes,7,opt,name=path,proto3" json:"path,omitempty"`                             // of that folder then
 	Held          bool                   `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
+	Unflushed     bool                   `protobuf:"varint,9,opt,name=unflushed,proto3" json:"unflushed,omitempty"` // it may lack the last changes of a mount that did not write back in time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5019,6 +5020,13 @@ func (x *Snapshot) GetPath() []byte {
 func (x *Snapshot) GetHeld() bool {
 	if x != nil {
 		return x.Held
+	}
+	return false
+}
+
+func (x *Snapshot) GetUnflushed() bool {
+	if x != nil {
+		return x.Unflushed
 	}
 	return false
 }
@@ -5114,6 +5122,7 @@ type SnapshotsReply struct {
 	Area          uint64                 `protobuf:"varint,3,opt,name=area,proto3" json:"area,omitempty"` // that has the target today
 	Linked        uint64                 `protobuf:"varint,4,opt,name=linked,proto3" json:"linked,omitempty"`
 	LinkedPaths   [][]byte               `protobuf:"bytes,5,rep,name=linked_paths,json=linkedPaths,proto3" json:"linked_paths,omitempty"` // of the first ones, from the folder
+	Lacking       uint64                 `protobuf:"varint,6,opt,name=lacking,proto3" json:"lacking,omitempty"`                           // of the linked files, those that snapshots of the folder lack
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5181,6 +5190,13 @@ func (x *SnapshotsReply) GetLinkedPaths() [][]byte {
 		return x.LinkedPaths
 	}
 	return nil
+}
+
+func (x *SnapshotsReply) GetLacking() uint64 {
+	if x != nil {
+		return x.Lacking
+	}
+	return 0
 }
 
 type CreateSnapshotRequest struct {
@@ -5746,7 +5762,8 @@ func (x *DiffRequest) GetPlan() bool {
 type DiffReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Differences   []*Difference          `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
-	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"` // what a restore would not bring back, for people
+	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`                     // what a restore would not bring back, for people
+	LeftOut       uint64                 `protobuf:"varint,3,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // names for which a restore would fail
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5793,6 +5810,13 @@ func (x *DiffReply) GetNotes() []string {
 		return x.Notes
 	}
 	return nil
+}
+
+func (x *DiffReply) GetLeftOut() uint64 {
+	if x != nil {
+		return x.LeftOut
+	}
+	return 0
 }
 
 type Difference struct {
@@ -5912,6 +5936,7 @@ type RestoreReply struct {
 	Restored      uint64                 `protobuf:"varint,1,opt,name=restored,proto3" json:"restored,omitempty"` // names
 	Removed       uint64                 `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
 	Unchanged     uint64                 `protobuf:"varint,3,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	Job           string                 `protobuf:"bytes,4,opt,name=job,proto3" json:"job,omitempty"` // that goes on without the caller
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5967,10 +5992,18 @@ func (x *RestoreReply) GetUnchanged() uint64 {
 	return 0
 }
 
+func (x *RestoreReply) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
 type PurgeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        *Target                `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
 	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	Recursive     bool                   `protobuf:"varint,3,opt,name=recursive,proto3" json:"recursive,omitempty"` // also all files that were below a folder at the path
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6015,6 +6048,13 @@ func (x *PurgeRequest) GetTarget() *Target {
 func (x *PurgeRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *PurgeRequest) GetRecursive() bool {
+	if x != nil {
+		return x.Recursive
 	}
 	return false
 }
@@ -8265,7 +8305,7 @@ const file_admin_proto_rawDesc = "" +
 	"\x0fControlJobReply\"4\n" +
 	"\x06Target\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\fR\x04path\"\xb7\x01\n" +
+	"\x04path\x18\x02 \x01(\fR\x04path\"\xd5\x01\n" +
 	"\bSnapshot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -8275,20 +8315,22 @@ const file_admin_proto_rawDesc = "" +
 	"\x05frees\x18\x05 \x01(\x04R\x05frees\x12\x12\n" +
 	"\x04area\x18\x06 \x01(\x04R\x04area\x12\x12\n" +
 	"\x04path\x18\a \x01(\fR\x04path\x12\x12\n" +
-	"\x04held\x18\b \x01(\bR\x04held\"\xb0\x01\n" +
+	"\x04held\x18\b \x01(\bR\x04held\x12\x1c\n" +
+	"\tunflushed\x18\t \x01(\bR\tunflushed\"\xb0\x01\n" +
 	"\x10SnapshotsRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05sizes\x18\x02 \x01(\bR\x05sizes\x12,\n" +
 	"\x06target\x18\x03 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x10\n" +
 	"\x03own\x18\x04 \x01(\bR\x03own\x12\x18\n" +
 	"\afolders\x18\x05 \x01(\bR\afolders\x12\x16\n" +
-	"\x06linked\x18\x06 \x01(\bR\x06linked\"\xa9\x01\n" +
+	"\x06linked\x18\x06 \x01(\bR\x06linked\"\xc3\x01\n" +
 	"\x0eSnapshotsReply\x124\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x16.dfs.admin.v1.SnapshotR\tsnapshots\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
 	"\x04area\x18\x03 \x01(\x04R\x04area\x12\x16\n" +
 	"\x06linked\x18\x04 \x01(\x04R\x06linked\x12!\n" +
-	"\flinked_paths\x18\x05 \x03(\fR\vlinkedPaths\"t\n" +
+	"\flinked_paths\x18\x05 \x03(\fR\vlinkedPaths\x12\x18\n" +
+	"\alacking\x18\x06 \x01(\x04R\alacking\"t\n" +
 	"\x15CreateSnapshotRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
@@ -8325,10 +8367,11 @@ const file_admin_proto_rawDesc = "" +
 	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x12\n" +
-	"\x04plan\x18\x04 \x01(\bR\x04plan\"]\n" +
+	"\x04plan\x18\x04 \x01(\bR\x04plan\"x\n" +
 	"\tDiffReply\x12:\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x18.dfs.admin.v1.DifferenceR\vdifferences\x12\x14\n" +
-	"\x05notes\x18\x02 \x03(\tR\x05notes\"H\n" +
+	"\x05notes\x18\x02 \x03(\tR\x05notes\x12\x19\n" +
+	"\bleft_out\x18\x03 \x01(\x04R\aleftOut\"H\n" +
 	"\n" +
 	"Difference\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -8336,14 +8379,16 @@ const file_admin_proto_rawDesc = "" +
 	"\x04mode\x18\x03 \x01(\rR\x04mode\"R\n" +
 	"\x0eRestoreRequest\x12,\n" +
 	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x12\n" +
-	"\x04from\x18\x02 \x01(\x04R\x04from\"b\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\"t\n" +
 	"\fRestoreReply\x12\x1a\n" +
 	"\brestored\x18\x01 \x01(\x04R\brestored\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\x04R\aremoved\x12\x1c\n" +
-	"\tunchanged\x18\x03 \x01(\x04R\tunchanged\"U\n" +
+	"\tunchanged\x18\x03 \x01(\x04R\tunchanged\x12\x10\n" +
+	"\x03job\x18\x04 \x01(\tR\x03job\"s\n" +
 	"\fPurgeRequest\x12,\n" +
 	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\\\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x1c\n" +
+	"\trecursive\x18\x03 \x01(\bR\trecursive\"\\\n" +
 	"\n" +
 	"PurgeReply\x12\x1c\n" +
 	"\tsnapshots\x18\x01 \x01(\x04R\tsnapshots\x12\x18\n" +

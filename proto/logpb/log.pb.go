@@ -364,6 +364,7 @@ type Command struct {
 	//	*Command_MakeVolume
 	//	*Command_RemoveVolume
 	//	*Command_ForgetVolume
+	//	*Command_EndArea
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1035,6 +1036,15 @@ func (x *Command) GetForgetVolume() *ForgetVolume {
 	return nil
 }
 
+func (x *Command) GetEndArea() *EndArea {
+	if x != nil {
+		if x, ok := x.Op.(*Command_EndArea); ok {
+			return x.EndArea
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1303,6 +1313,10 @@ type Command_ForgetVolume struct {
 	ForgetVolume *ForgetVolume `protobuf:"bytes,112,opt,name=forget_volume,json=forgetVolume,proto3,oneof"`
 }
 
+type Command_EndArea struct {
+	EndArea *EndArea `protobuf:"bytes,130,opt,name=end_area,json=endArea,proto3,oneof"`
+}
+
 func (*Command_Create) isCommand_Op() {}
 
 func (*Command_Link) isCommand_Op() {}
@@ -1434,6 +1448,8 @@ func (*Command_MakeVolume) isCommand_Op() {}
 func (*Command_RemoveVolume) isCommand_Op() {}
 
 func (*Command_ForgetVolume) isCommand_Op() {}
+
+func (*Command_EndArea) isCommand_Op() {}
 
 type Create struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3915,6 +3931,66 @@ func (x *PutArea) GetDone() bool {
 	return false
 }
 
+type EndArea struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ino           uint64                 `protobuf:"varint,1,opt,name=ino,proto3" json:"ino,omitempty"`
+	Inodes        []uint64               `protobuf:"varint,2,rep,packed,name=inodes,proto3" json:"inodes,omitempty"`
+	Done          bool                   `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndArea) Reset() {
+	*x = EndArea{}
+	mi := &file_log_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndArea) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndArea) ProtoMessage() {}
+
+func (x *EndArea) ProtoReflect() protoreflect.Message {
+	mi := &file_log_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndArea.ProtoReflect.Descriptor instead.
+func (*EndArea) Descriptor() ([]byte, []int) {
+	return file_log_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *EndArea) GetIno() uint64 {
+	if x != nil {
+		return x.Ino
+	}
+	return 0
+}
+
+func (x *EndArea) GetInodes() []uint64 {
+	if x != nil {
+		return x.Inodes
+	}
+	return nil
+}
+
+func (x *EndArea) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
 type Entrance struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Folder        uint64                 `protobuf:"varint,1,opt,name=folder,proto3" json:"folder,omitempty"`
@@ -3926,7 +4002,7 @@ type Entrance struct {
 
 func (x *Entrance) Reset() {
 	*x = Entrance{}
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3938,7 +4014,7 @@ func (x *Entrance) String() string {
 func (*Entrance) ProtoMessage() {}
 
 func (x *Entrance) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[43]
+	mi := &file_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3951,7 +4027,7 @@ func (x *Entrance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entrance.ProtoReflect.Descriptor instead.
 func (*Entrance) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{43}
+	return file_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Entrance) GetFolder() uint64 {
@@ -3987,7 +4063,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3999,7 +4075,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[44]
+	mi := &file_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4012,7 +4088,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{44}
+	return file_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Entry) GetTable() uint32 {
@@ -4070,7 +4146,7 @@ type PutJob struct {
 
 func (x *PutJob) Reset() {
 	*x = PutJob{}
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4082,7 +4158,7 @@ func (x *PutJob) String() string {
 func (*PutJob) ProtoMessage() {}
 
 func (x *PutJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[45]
+	mi := &file_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4095,7 +4171,7 @@ func (x *PutJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJob.ProtoReflect.Descriptor instead.
 func (*PutJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{45}
+	return file_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PutJob) GetId() uint64 {
@@ -4241,7 +4317,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4329,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[46]
+	mi := &file_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4342,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{46}
+	return file_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Place) GetIno() uint64 {
@@ -4299,7 +4375,7 @@ type StartTreeJob struct {
 
 func (x *StartTreeJob) Reset() {
 	*x = StartTreeJob{}
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4311,7 +4387,7 @@ func (x *StartTreeJob) String() string {
 func (*StartTreeJob) ProtoMessage() {}
 
 func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[47]
+	mi := &file_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4324,7 +4400,7 @@ func (x *StartTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTreeJob.ProtoReflect.Descriptor instead.
 func (*StartTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{47}
+	return file_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StartTreeJob) GetKind() uint32 {
@@ -4389,7 +4465,7 @@ type BeginClone struct {
 
 func (x *BeginClone) Reset() {
 	*x = BeginClone{}
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4477,7 @@ func (x *BeginClone) String() string {
 func (*BeginClone) ProtoMessage() {}
 
 func (x *BeginClone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[48]
+	mi := &file_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4490,7 @@ func (x *BeginClone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginClone.ProtoReflect.Descriptor instead.
 func (*BeginClone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{48}
+	return file_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BeginClone) GetJob() uint64 {
@@ -4461,7 +4537,7 @@ type ContinueClone struct {
 
 func (x *ContinueClone) Reset() {
 	*x = ContinueClone{}
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4473,7 +4549,7 @@ func (x *ContinueClone) String() string {
 func (*ContinueClone) ProtoMessage() {}
 
 func (x *ContinueClone) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[49]
+	mi := &file_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4486,7 +4562,7 @@ func (x *ContinueClone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContinueClone.ProtoReflect.Descriptor instead.
 func (*ContinueClone) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{49}
+	return file_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ContinueClone) GetJob() uint64 {
@@ -4506,7 +4582,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4518,7 +4594,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[50]
+	mi := &file_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4531,7 +4607,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{50}
+	return file_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Prune) GetJob() uint64 {
@@ -4559,7 +4635,7 @@ type StopTreeJob struct {
 
 func (x *StopTreeJob) Reset() {
 	*x = StopTreeJob{}
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4571,7 +4647,7 @@ func (x *StopTreeJob) String() string {
 func (*StopTreeJob) ProtoMessage() {}
 
 func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[51]
+	mi := &file_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4584,7 +4660,7 @@ func (x *StopTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTreeJob.ProtoReflect.Descriptor instead.
 func (*StopTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{51}
+	return file_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *StopTreeJob) GetJob() uint64 {
@@ -4622,7 +4698,7 @@ type EndTreeJob struct {
 
 func (x *EndTreeJob) Reset() {
 	*x = EndTreeJob{}
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4634,7 +4710,7 @@ func (x *EndTreeJob) String() string {
 func (*EndTreeJob) ProtoMessage() {}
 
 func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[52]
+	mi := &file_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4647,7 +4723,7 @@ func (x *EndTreeJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTreeJob.ProtoReflect.Descriptor instead.
 func (*EndTreeJob) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{52}
+	return file_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *EndTreeJob) GetJob() uint64 {
@@ -4700,13 +4776,14 @@ type PutSnapshot struct {
 	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Area          uint64                 `protobuf:"varint,4,opt,name=area,proto3" json:"area,omitempty"` // level 9
 	Path          []byte                 `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
+	Unflushed     bool                   `protobuf:"varint,6,opt,name=unflushed,proto3" json:"unflushed,omitempty"` // level 13
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutSnapshot) Reset() {
 	*x = PutSnapshot{}
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4718,7 +4795,7 @@ func (x *PutSnapshot) String() string {
 func (*PutSnapshot) ProtoMessage() {}
 
 func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[53]
+	mi := &file_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4731,7 +4808,7 @@ func (x *PutSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSnapshot.ProtoReflect.Descriptor instead.
 func (*PutSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{53}
+	return file_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PutSnapshot) GetName() string {
@@ -4769,6 +4846,13 @@ func (x *PutSnapshot) GetPath() []byte {
 	return nil
 }
 
+func (x *PutSnapshot) GetUnflushed() bool {
+	if x != nil {
+		return x.Unflushed
+	}
+	return false
+}
+
 type PutSchedule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Area          uint64                 `protobuf:"varint,1,opt,name=area,proto3" json:"area,omitempty"`
@@ -4784,7 +4868,7 @@ type PutSchedule struct {
 
 func (x *PutSchedule) Reset() {
 	*x = PutSchedule{}
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4796,7 +4880,7 @@ func (x *PutSchedule) String() string {
 func (*PutSchedule) ProtoMessage() {}
 
 func (x *PutSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[54]
+	mi := &file_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4809,7 +4893,7 @@ func (x *PutSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSchedule.ProtoReflect.Descriptor instead.
 func (*PutSchedule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{54}
+	return file_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PutSchedule) GetArea() uint64 {
@@ -4871,7 +4955,7 @@ type TrimSnapshot struct {
 
 func (x *TrimSnapshot) Reset() {
 	*x = TrimSnapshot{}
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4883,7 +4967,7 @@ func (x *TrimSnapshot) String() string {
 func (*TrimSnapshot) ProtoMessage() {}
 
 func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[55]
+	mi := &file_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4896,7 +4980,7 @@ func (x *TrimSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimSnapshot.ProtoReflect.Descriptor instead.
 func (*TrimSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{55}
+	return file_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TrimSnapshot) GetNumber() uint64 {
@@ -4922,7 +5006,7 @@ type RemoveSnapshot struct {
 
 func (x *RemoveSnapshot) Reset() {
 	*x = RemoveSnapshot{}
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4934,7 +5018,7 @@ func (x *RemoveSnapshot) String() string {
 func (*RemoveSnapshot) ProtoMessage() {}
 
 func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[56]
+	mi := &file_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4947,7 +5031,7 @@ func (x *RemoveSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSnapshot.ProtoReflect.Descriptor instead.
 func (*RemoveSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{56}
+	return file_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RemoveSnapshot) GetNumber() uint64 {
@@ -4965,7 +5049,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4977,7 +5061,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[57]
+	mi := &file_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4990,7 +5074,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{57}
+	return file_log_proto_rawDescGZIP(), []int{58}
 }
 
 type PutHistoryLimit struct {
@@ -5003,7 +5087,7 @@ type PutHistoryLimit struct {
 
 func (x *PutHistoryLimit) Reset() {
 	*x = PutHistoryLimit{}
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5099,7 @@ func (x *PutHistoryLimit) String() string {
 func (*PutHistoryLimit) ProtoMessage() {}
 
 func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[58]
+	mi := &file_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5112,7 @@ func (x *PutHistoryLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutHistoryLimit.ProtoReflect.Descriptor instead.
 func (*PutHistoryLimit) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{58}
+	return file_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PutHistoryLimit) GetArea() uint64 {
@@ -5055,7 +5139,7 @@ type HoldSnapshot struct {
 
 func (x *HoldSnapshot) Reset() {
 	*x = HoldSnapshot{}
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5067,7 +5151,7 @@ func (x *HoldSnapshot) String() string {
 func (*HoldSnapshot) ProtoMessage() {}
 
 func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[59]
+	mi := &file_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5080,7 +5164,7 @@ func (x *HoldSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSnapshot.ProtoReflect.Descriptor instead.
 func (*HoldSnapshot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{59}
+	return file_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *HoldSnapshot) GetNumber() uint64 {
@@ -5108,7 +5192,7 @@ type Repoint struct {
 
 func (x *Repoint) Reset() {
 	*x = Repoint{}
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5120,7 +5204,7 @@ func (x *Repoint) String() string {
 func (*Repoint) ProtoMessage() {}
 
 func (x *Repoint) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[60]
+	mi := &file_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5133,7 +5217,7 @@ func (x *Repoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint.ProtoReflect.Descriptor instead.
 func (*Repoint) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60}
+	return file_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Repoint) GetHolder() uint64 {
@@ -5166,7 +5250,7 @@ type Purge struct {
 
 func (x *Purge) Reset() {
 	*x = Purge{}
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5178,7 +5262,7 @@ func (x *Purge) String() string {
 func (*Purge) ProtoMessage() {}
 
 func (x *Purge) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[61]
+	mi := &file_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5191,7 +5275,7 @@ func (x *Purge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Purge.ProtoReflect.Descriptor instead.
 func (*Purge) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{61}
+	return file_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Purge) GetIno() uint64 {
@@ -5214,7 +5298,7 @@ type Recover struct {
 
 func (x *Recover) Reset() {
 	*x = Recover{}
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5226,7 +5310,7 @@ func (x *Recover) String() string {
 func (*Recover) ProtoMessage() {}
 
 func (x *Recover) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[62]
+	mi := &file_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5239,7 +5323,7 @@ func (x *Recover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recover.ProtoReflect.Descriptor instead.
 func (*Recover) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{62}
+	return file_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Recover) GetFrom() uint64 {
@@ -5289,7 +5373,7 @@ type PutTrashRule struct {
 
 func (x *PutTrashRule) Reset() {
 	*x = PutTrashRule{}
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5301,7 +5385,7 @@ func (x *PutTrashRule) String() string {
 func (*PutTrashRule) ProtoMessage() {}
 
 func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[63]
+	mi := &file_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5314,7 +5398,7 @@ func (x *PutTrashRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutTrashRule.ProtoReflect.Descriptor instead.
 func (*PutTrashRule) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{63}
+	return file_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PutTrashRule) GetIno() uint64 {
@@ -5356,7 +5440,7 @@ type Untrash struct {
 
 func (x *Untrash) Reset() {
 	*x = Untrash{}
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5368,7 +5452,7 @@ func (x *Untrash) String() string {
 func (*Untrash) ProtoMessage() {}
 
 func (x *Untrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[64]
+	mi := &file_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5381,7 +5465,7 @@ func (x *Untrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Untrash.ProtoReflect.Descriptor instead.
 func (*Untrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{64}
+	return file_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Untrash) GetIno() uint64 {
@@ -5414,7 +5498,7 @@ type FreeTrash struct {
 
 func (x *FreeTrash) Reset() {
 	*x = FreeTrash{}
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5510,7 @@ func (x *FreeTrash) String() string {
 func (*FreeTrash) ProtoMessage() {}
 
 func (x *FreeTrash) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[65]
+	mi := &file_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5523,7 @@ func (x *FreeTrash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreeTrash.ProtoReflect.Descriptor instead.
 func (*FreeTrash) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{65}
+	return file_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FreeTrash) GetInodes() []uint64 {
@@ -5459,7 +5543,7 @@ type QuotaID struct {
 
 func (x *QuotaID) Reset() {
 	*x = QuotaID{}
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5471,7 +5555,7 @@ func (x *QuotaID) String() string {
 func (*QuotaID) ProtoMessage() {}
 
 func (x *QuotaID) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[66]
+	mi := &file_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5484,7 +5568,7 @@ func (x *QuotaID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaID.ProtoReflect.Descriptor instead.
 func (*QuotaID) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{66}
+	return file_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *QuotaID) GetKind() uint32 {
@@ -5515,7 +5599,7 @@ type PutQuota struct {
 
 func (x *PutQuota) Reset() {
 	*x = PutQuota{}
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5527,7 +5611,7 @@ func (x *PutQuota) String() string {
 func (*PutQuota) ProtoMessage() {}
 
 func (x *PutQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[67]
+	mi := &file_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5540,7 +5624,7 @@ func (x *PutQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutQuota.ProtoReflect.Descriptor instead.
 func (*PutQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{67}
+	return file_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PutQuota) GetId() *QuotaID {
@@ -5594,7 +5678,7 @@ type ReleaseTrashed struct {
 
 func (x *ReleaseTrashed) Reset() {
 	*x = ReleaseTrashed{}
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5606,7 +5690,7 @@ func (x *ReleaseTrashed) String() string {
 func (*ReleaseTrashed) ProtoMessage() {}
 
 func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[68]
+	mi := &file_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5619,7 +5703,7 @@ func (x *ReleaseTrashed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseTrashed.ProtoReflect.Descriptor instead.
 func (*ReleaseTrashed) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{68}
+	return file_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReleaseTrashed) GetInodes() []uint64 {
@@ -5641,7 +5725,7 @@ type CountQuota struct {
 
 func (x *CountQuota) Reset() {
 	*x = CountQuota{}
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5653,7 +5737,7 @@ func (x *CountQuota) String() string {
 func (*CountQuota) ProtoMessage() {}
 
 func (x *CountQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[69]
+	mi := &file_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5666,7 +5750,7 @@ func (x *CountQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountQuota.ProtoReflect.Descriptor instead.
 func (*CountQuota) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{69}
+	return file_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CountQuota) GetId() *QuotaID {
@@ -5706,7 +5790,7 @@ type Refuse struct {
 
 func (x *Refuse) Reset() {
 	*x = Refuse{}
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5718,7 +5802,7 @@ func (x *Refuse) String() string {
 func (*Refuse) ProtoMessage() {}
 
 func (x *Refuse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[70]
+	mi := &file_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5731,7 +5815,7 @@ func (x *Refuse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refuse.ProtoReflect.Descriptor instead.
 func (*Refuse) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{70}
+	return file_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Refuse) GetErrno() uint32 {
@@ -5753,7 +5837,7 @@ type Spot struct {
 
 func (x *Spot) Reset() {
 	*x = Spot{}
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5765,7 +5849,7 @@ func (x *Spot) String() string {
 func (*Spot) ProtoMessage() {}
 
 func (x *Spot) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[71]
+	mi := &file_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5778,7 +5862,7 @@ func (x *Spot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spot.ProtoReflect.Descriptor instead.
 func (*Spot) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{71}
+	return file_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Spot) GetFolder() uint64 {
@@ -5821,7 +5905,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5833,7 +5917,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[72]
+	mi := &file_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5846,7 +5930,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{72}
+	return file_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Condition) GetMatch() []byte {
@@ -5890,7 +5974,7 @@ type Draft struct {
 
 func (x *Draft) Reset() {
 	*x = Draft{}
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5902,7 +5986,7 @@ func (x *Draft) String() string {
 func (*Draft) ProtoMessage() {}
 
 func (x *Draft) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[73]
+	mi := &file_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5915,7 +5999,7 @@ func (x *Draft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Draft.ProtoReflect.Descriptor instead.
 func (*Draft) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{73}
+	return file_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Draft) GetFolder() uint64 {
@@ -5963,7 +6047,7 @@ type Fill struct {
 
 func (x *Fill) Reset() {
 	*x = Fill{}
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5975,7 +6059,7 @@ func (x *Fill) String() string {
 func (*Fill) ProtoMessage() {}
 
 func (x *Fill) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[74]
+	mi := &file_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5988,7 +6072,7 @@ func (x *Fill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fill.ProtoReflect.Descriptor instead.
 func (*Fill) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{74}
+	return file_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Fill) GetIno() uint64 {
@@ -6015,7 +6099,7 @@ type Splice struct {
 
 func (x *Splice) Reset() {
 	*x = Splice{}
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6027,7 +6111,7 @@ func (x *Splice) String() string {
 func (*Splice) ProtoMessage() {}
 
 func (x *Splice) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[75]
+	mi := &file_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6040,7 +6124,7 @@ func (x *Splice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Splice.ProtoReflect.Descriptor instead.
 func (*Splice) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{75}
+	return file_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Splice) GetRange() *CopyRange {
@@ -6077,7 +6161,7 @@ type Publish struct {
 
 func (x *Publish) Reset() {
 	*x = Publish{}
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6089,7 +6173,7 @@ func (x *Publish) String() string {
 func (*Publish) ProtoMessage() {}
 
 func (x *Publish) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[76]
+	mi := &file_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6102,7 +6186,7 @@ func (x *Publish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish.ProtoReflect.Descriptor instead.
 func (*Publish) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{76}
+	return file_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Publish) GetSpot() *Spot {
@@ -6201,7 +6285,7 @@ type Unpublish struct {
 
 func (x *Unpublish) Reset() {
 	*x = Unpublish{}
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6213,7 +6297,7 @@ func (x *Unpublish) String() string {
 func (*Unpublish) ProtoMessage() {}
 
 func (x *Unpublish) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[77]
+	mi := &file_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6226,7 +6310,7 @@ func (x *Unpublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpublish.ProtoReflect.Descriptor instead.
 func (*Unpublish) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{77}
+	return file_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Unpublish) GetSpot() *Spot {
@@ -6266,7 +6350,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6278,7 +6362,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[78]
+	mi := &file_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6291,7 +6375,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{78}
+	return file_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Order) GetFolder() uint64 {
@@ -6313,7 +6397,7 @@ type MakeVolume struct {
 
 func (x *MakeVolume) Reset() {
 	*x = MakeVolume{}
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6325,7 +6409,7 @@ func (x *MakeVolume) String() string {
 func (*MakeVolume) ProtoMessage() {}
 
 func (x *MakeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[79]
+	mi := &file_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6338,7 +6422,7 @@ func (x *MakeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeVolume.ProtoReflect.Descriptor instead.
 func (*MakeVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{79}
+	return file_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *MakeVolume) GetVolume() []byte {
@@ -6375,7 +6459,7 @@ type RemoveVolume struct {
 
 func (x *RemoveVolume) Reset() {
 	*x = RemoveVolume{}
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6387,7 +6471,7 @@ func (x *RemoveVolume) String() string {
 func (*RemoveVolume) ProtoMessage() {}
 
 func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[80]
+	mi := &file_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6400,7 +6484,7 @@ func (x *RemoveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolume.ProtoReflect.Descriptor instead.
 func (*RemoveVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{80}
+	return file_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RemoveVolume) GetKey() uint64 {
@@ -6447,7 +6531,7 @@ type ForgetVolume struct {
 
 func (x *ForgetVolume) Reset() {
 	*x = ForgetVolume{}
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6459,7 +6543,7 @@ func (x *ForgetVolume) String() string {
 func (*ForgetVolume) ProtoMessage() {}
 
 func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[81]
+	mi := &file_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6472,7 +6556,7 @@ func (x *ForgetVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetVolume.ProtoReflect.Descriptor instead.
 func (*ForgetVolume) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{81}
+	return file_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ForgetVolume) GetTop() uint64 {
@@ -6494,7 +6578,7 @@ type Repoint_Row struct {
 
 func (x *Repoint_Row) Reset() {
 	*x = Repoint_Row{}
-	mi := &file_log_proto_msgTypes[82]
+	mi := &file_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6506,7 +6590,7 @@ func (x *Repoint_Row) String() string {
 func (*Repoint_Row) ProtoMessage() {}
 
 func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[82]
+	mi := &file_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6519,7 +6603,7 @@ func (x *Repoint_Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repoint_Row.ProtoReflect.Descriptor instead.
 func (*Repoint_Row) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{60, 0}
+	return file_log_proto_rawDescGZIP(), []int{61, 0}
 }
 
 func (x *Repoint_Row) GetBody() uint64 {
@@ -6560,7 +6644,7 @@ type Publish_Xattr struct {
 
 func (x *Publish_Xattr) Reset() {
 	*x = Publish_Xattr{}
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6572,7 +6656,7 @@ func (x *Publish_Xattr) String() string {
 func (*Publish_Xattr) ProtoMessage() {}
 
 func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
-	mi := &file_log_proto_msgTypes[83]
+	mi := &file_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6585,7 +6669,7 @@ func (x *Publish_Xattr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Publish_Xattr.ProtoReflect.Descriptor instead.
 func (*Publish_Xattr) Descriptor() ([]byte, []int) {
-	return file_log_proto_rawDescGZIP(), []int{76, 0}
+	return file_log_proto_rawDescGZIP(), []int{77, 0}
 }
 
 func (x *Publish_Xattr) GetName() []byte {
@@ -6627,7 +6711,7 @@ const file_log_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +
 	"record_len\x18\x05 \x01(\rR\trecordLen\x12\x14\n" +
-	"\x05start\x18\x06 \x01(\rR\x05start\"\xaf\x1d\n" +
+	"\x05start\x18\x06 \x01(\rR\x05start\"\xe2\x1d\n" +
 	"\aCommand\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -6713,7 +6797,8 @@ const file_log_proto_rawDesc = "" +
 	"\vmake_volume\x18n \x01(\v2\x16.dfs.log.v1.MakeVolumeH\x00R\n" +
 	"makeVolume\x12?\n" +
 	"\rremove_volume\x18o \x01(\v2\x18.dfs.log.v1.RemoveVolumeH\x00R\fremoveVolume\x12?\n" +
-	"\rforget_volume\x18p \x01(\v2\x18.dfs.log.v1.ForgetVolumeH\x00R\fforgetVolumeB\x04\n" +
+	"\rforget_volume\x18p \x01(\v2\x18.dfs.log.v1.ForgetVolumeH\x00R\fforgetVolume\x121\n" +
+	"\bend_area\x18\x82\x01 \x01(\v2\x13.dfs.log.v1.EndAreaH\x00R\aendAreaB\x04\n" +
 	"\x02op\"\xca\x01\n" +
 	"\x06Create\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
@@ -6908,6 +6993,10 @@ const file_log_proto_rawDesc = "" +
 	"\aPutArea\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12.\n" +
 	"\aentries\x18\x02 \x03(\v2\x14.dfs.log.v1.EntranceR\aentries\x12\x12\n" +
+	"\x04done\x18\x03 \x01(\bR\x04done\"G\n" +
+	"\aEndArea\x12\x10\n" +
+	"\x03ino\x18\x01 \x01(\x04R\x03ino\x12\x16\n" +
+	"\x06inodes\x18\x02 \x03(\x04R\x06inodes\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\bR\x04done\"H\n" +
 	"\bEntrance\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
@@ -6973,13 +7062,14 @@ const file_log_proto_rawDesc = "" +
 	"\x06folder\x18\x03 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\fR\x04name\x12\x18\n" +
 	"\ashelter\x18\x05 \x01(\bR\ashelter\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\fR\x05error\"o\n" +
+	"\x05error\x18\x06 \x01(\fR\x05error\"\x8d\x01\n" +
 	"\vPutSnapshot\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04area\x18\x04 \x01(\x04R\x04area\x12\x12\n" +
-	"\x04path\x18\x05 \x01(\fR\x04path\"\xd0\x01\n" +
+	"\x04path\x18\x05 \x01(\fR\x04path\x12\x1c\n" +
+	"\tunflushed\x18\x06 \x01(\bR\tunflushed\"\xd0\x01\n" +
 	"\vPutSchedule\x12\x12\n" +
 	"\x04area\x18\x01 \x01(\x04R\x04area\x12\x10\n" +
 	"\x03own\x18\x02 \x01(\bR\x03own\x12\x1f\n" +
@@ -7127,7 +7217,7 @@ func file_log_proto_rawDescGZIP() []byte {
 	return file_log_proto_rawDescData
 }
 
-var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_log_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_log_proto_goTypes = []any{
 	(*Batch)(nil),           // 0: dfs.log.v1.Batch
 	(*Time)(nil),            // 1: dfs.log.v1.Time
@@ -7172,47 +7262,48 @@ var file_log_proto_goTypes = []any{
 	(*VoidLeases)(nil),      // 40: dfs.log.v1.VoidLeases
 	(*PutEntries)(nil),      // 41: dfs.log.v1.PutEntries
 	(*PutArea)(nil),         // 42: dfs.log.v1.PutArea
-	(*Entrance)(nil),        // 43: dfs.log.v1.Entrance
-	(*Entry)(nil),           // 44: dfs.log.v1.Entry
-	(*PutJob)(nil),          // 45: dfs.log.v1.PutJob
-	(*Place)(nil),           // 46: dfs.log.v1.Place
-	(*StartTreeJob)(nil),    // 47: dfs.log.v1.StartTreeJob
-	(*BeginClone)(nil),      // 48: dfs.log.v1.BeginClone
-	(*ContinueClone)(nil),   // 49: dfs.log.v1.ContinueClone
-	(*Prune)(nil),           // 50: dfs.log.v1.Prune
-	(*StopTreeJob)(nil),     // 51: dfs.log.v1.StopTreeJob
-	(*EndTreeJob)(nil),      // 52: dfs.log.v1.EndTreeJob
-	(*PutSnapshot)(nil),     // 53: dfs.log.v1.PutSnapshot
-	(*PutSchedule)(nil),     // 54: dfs.log.v1.PutSchedule
-	(*TrimSnapshot)(nil),    // 55: dfs.log.v1.TrimSnapshot
-	(*RemoveSnapshot)(nil),  // 56: dfs.log.v1.RemoveSnapshot
-	(*Sweep)(nil),           // 57: dfs.log.v1.Sweep
-	(*PutHistoryLimit)(nil), // 58: dfs.log.v1.PutHistoryLimit
-	(*HoldSnapshot)(nil),    // 59: dfs.log.v1.HoldSnapshot
-	(*Repoint)(nil),         // 60: dfs.log.v1.Repoint
-	(*Purge)(nil),           // 61: dfs.log.v1.Purge
-	(*Recover)(nil),         // 62: dfs.log.v1.Recover
-	(*PutTrashRule)(nil),    // 63: dfs.log.v1.PutTrashRule
-	(*Untrash)(nil),         // 64: dfs.log.v1.Untrash
-	(*FreeTrash)(nil),       // 65: dfs.log.v1.FreeTrash
-	(*QuotaID)(nil),         // 66: dfs.log.v1.QuotaID
-	(*PutQuota)(nil),        // 67: dfs.log.v1.PutQuota
-	(*ReleaseTrashed)(nil),  // 68: dfs.log.v1.ReleaseTrashed
-	(*CountQuota)(nil),      // 69: dfs.log.v1.CountQuota
-	(*Refuse)(nil),          // 70: dfs.log.v1.Refuse
-	(*Spot)(nil),            // 71: dfs.log.v1.Spot
-	(*Condition)(nil),       // 72: dfs.log.v1.Condition
-	(*Draft)(nil),           // 73: dfs.log.v1.Draft
-	(*Fill)(nil),            // 74: dfs.log.v1.Fill
-	(*Splice)(nil),          // 75: dfs.log.v1.Splice
-	(*Publish)(nil),         // 76: dfs.log.v1.Publish
-	(*Unpublish)(nil),       // 77: dfs.log.v1.Unpublish
-	(*Order)(nil),           // 78: dfs.log.v1.Order
-	(*MakeVolume)(nil),      // 79: dfs.log.v1.MakeVolume
-	(*RemoveVolume)(nil),    // 80: dfs.log.v1.RemoveVolume
-	(*ForgetVolume)(nil),    // 81: dfs.log.v1.ForgetVolume
-	(*Repoint_Row)(nil),     // 82: dfs.log.v1.Repoint.Row
-	(*Publish_Xattr)(nil),   // 83: dfs.log.v1.Publish.Xattr
+	(*EndArea)(nil),         // 43: dfs.log.v1.EndArea
+	(*Entrance)(nil),        // 44: dfs.log.v1.Entrance
+	(*Entry)(nil),           // 45: dfs.log.v1.Entry
+	(*PutJob)(nil),          // 46: dfs.log.v1.PutJob
+	(*Place)(nil),           // 47: dfs.log.v1.Place
+	(*StartTreeJob)(nil),    // 48: dfs.log.v1.StartTreeJob
+	(*BeginClone)(nil),      // 49: dfs.log.v1.BeginClone
+	(*ContinueClone)(nil),   // 50: dfs.log.v1.ContinueClone
+	(*Prune)(nil),           // 51: dfs.log.v1.Prune
+	(*StopTreeJob)(nil),     // 52: dfs.log.v1.StopTreeJob
+	(*EndTreeJob)(nil),      // 53: dfs.log.v1.EndTreeJob
+	(*PutSnapshot)(nil),     // 54: dfs.log.v1.PutSnapshot
+	(*PutSchedule)(nil),     // 55: dfs.log.v1.PutSchedule
+	(*TrimSnapshot)(nil),    // 56: dfs.log.v1.TrimSnapshot
+	(*RemoveSnapshot)(nil),  // 57: dfs.log.v1.RemoveSnapshot
+	(*Sweep)(nil),           // 58: dfs.log.v1.Sweep
+	(*PutHistoryLimit)(nil), // 59: dfs.log.v1.PutHistoryLimit
+	(*HoldSnapshot)(nil),    // 60: dfs.log.v1.HoldSnapshot
+	(*Repoint)(nil),         // 61: dfs.log.v1.Repoint
+	(*Purge)(nil),           // 62: dfs.log.v1.Purge
+	(*Recover)(nil),         // 63: dfs.log.v1.Recover
+	(*PutTrashRule)(nil),    // 64: dfs.log.v1.PutTrashRule
+	(*Untrash)(nil),         // 65: dfs.log.v1.Untrash
+	(*FreeTrash)(nil),       // 66: dfs.log.v1.FreeTrash
+	(*QuotaID)(nil),         // 67: dfs.log.v1.QuotaID
+	(*PutQuota)(nil),        // 68: dfs.log.v1.PutQuota
+	(*ReleaseTrashed)(nil),  // 69: dfs.log.v1.ReleaseTrashed
+	(*CountQuota)(nil),      // 70: dfs.log.v1.CountQuota
+	(*Refuse)(nil),          // 71: dfs.log.v1.Refuse
+	(*Spot)(nil),            // 72: dfs.log.v1.Spot
+	(*Condition)(nil),       // 73: dfs.log.v1.Condition
+	(*Draft)(nil),           // 74: dfs.log.v1.Draft
+	(*Fill)(nil),            // 75: dfs.log.v1.Fill
+	(*Splice)(nil),          // 76: dfs.log.v1.Splice
+	(*Publish)(nil),         // 77: dfs.log.v1.Publish
+	(*Unpublish)(nil),       // 78: dfs.log.v1.Unpublish
+	(*Order)(nil),           // 79: dfs.log.v1.Order
+	(*MakeVolume)(nil),      // 80: dfs.log.v1.MakeVolume
+	(*RemoveVolume)(nil),    // 81: dfs.log.v1.RemoveVolume
+	(*ForgetVolume)(nil),    // 82: dfs.log.v1.ForgetVolume
+	(*Repoint_Row)(nil),     // 83: dfs.log.v1.Repoint.Row
+	(*Publish_Xattr)(nil),   // 84: dfs.log.v1.Publish.Xattr
 }
 var file_log_proto_depIdxs = []int32{
 	4,   // 0: dfs.log.v1.Batch.commands:type_name -> dfs.log.v1.Command
@@ -7247,82 +7338,83 @@ var file_log_proto_depIdxs = []int32{
 	38,  // 29: dfs.log.v1.Command.set_level:type_name -> dfs.log.v1.SetLevel
 	37,  // 30: dfs.log.v1.Command.set_config:type_name -> dfs.log.v1.SetConfig
 	34,  // 31: dfs.log.v1.Command.split_groups:type_name -> dfs.log.v1.SplitGroups
-	45,  // 32: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
+	46,  // 32: dfs.log.v1.Command.put_job:type_name -> dfs.log.v1.PutJob
 	40,  // 33: dfs.log.v1.Command.void_leases:type_name -> dfs.log.v1.VoidLeases
 	39,  // 34: dfs.log.v1.Command.set_phase:type_name -> dfs.log.v1.SetPhase
 	41,  // 35: dfs.log.v1.Command.put_entries:type_name -> dfs.log.v1.PutEntries
 	42,  // 36: dfs.log.v1.Command.put_area:type_name -> dfs.log.v1.PutArea
-	53,  // 37: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
-	56,  // 38: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
-	57,  // 39: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
-	58,  // 40: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
-	59,  // 41: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
-	60,  // 42: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
-	61,  // 43: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
-	62,  // 44: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
-	63,  // 45: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
-	64,  // 46: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
-	65,  // 47: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
-	67,  // 48: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
-	69,  // 49: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
-	70,  // 50: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
-	54,  // 51: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
-	55,  // 52: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
-	47,  // 53: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
-	48,  // 54: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
-	49,  // 55: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
-	50,  // 56: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
-	51,  // 57: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
-	52,  // 58: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
-	68,  // 59: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
-	73,  // 60: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
-	74,  // 61: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
-	75,  // 62: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
-	76,  // 63: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
-	77,  // 64: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
-	78,  // 65: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
-	79,  // 66: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
-	80,  // 67: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
-	81,  // 68: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
-	1,   // 69: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
-	1,   // 70: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
-	15,  // 71: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
-	16,  // 72: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
-	13,  // 73: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
-	3,   // 74: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
-	1,   // 75: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
-	1,   // 76: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
-	3,   // 77: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
-	17,  // 78: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
-	17,  // 79: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
-	1,   // 80: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
-	31,  // 81: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
-	32,  // 82: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
-	44,  // 83: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
-	43,  // 84: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
-	1,   // 85: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
-	1,   // 86: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
-	46,  // 87: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
-	43,  // 88: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
-	82,  // 89: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
-	66,  // 90: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
-	66,  // 91: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
-	1,   // 92: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
-	3,   // 93: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
-	21,  // 94: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
-	71,  // 95: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
-	72,  // 96: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
-	3,   // 97: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
-	83,  // 98: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
-	71,  // 99: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
-	72,  // 100: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
-	43,  // 101: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
-	3,   // 102: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
-	103, // [103:103] is the sub-list for method output_type
-	103, // [103:103] is the sub-list for method input_type
-	103, // [103:103] is the sub-list for extension type_name
-	103, // [103:103] is the sub-list for extension extendee
-	0,   // [0:103] is the sub-list for field type_name
+	54,  // 37: dfs.log.v1.Command.put_snapshot:type_name -> dfs.log.v1.PutSnapshot
+	57,  // 38: dfs.log.v1.Command.remove_snapshot:type_name -> dfs.log.v1.RemoveSnapshot
+	58,  // 39: dfs.log.v1.Command.sweep:type_name -> dfs.log.v1.Sweep
+	59,  // 40: dfs.log.v1.Command.put_history_limit:type_name -> dfs.log.v1.PutHistoryLimit
+	60,  // 41: dfs.log.v1.Command.hold_snapshot:type_name -> dfs.log.v1.HoldSnapshot
+	61,  // 42: dfs.log.v1.Command.repoint:type_name -> dfs.log.v1.Repoint
+	62,  // 43: dfs.log.v1.Command.purge:type_name -> dfs.log.v1.Purge
+	63,  // 44: dfs.log.v1.Command.recover:type_name -> dfs.log.v1.Recover
+	64,  // 45: dfs.log.v1.Command.put_trash_rule:type_name -> dfs.log.v1.PutTrashRule
+	65,  // 46: dfs.log.v1.Command.untrash:type_name -> dfs.log.v1.Untrash
+	66,  // 47: dfs.log.v1.Command.free_trash:type_name -> dfs.log.v1.FreeTrash
+	68,  // 48: dfs.log.v1.Command.put_quota:type_name -> dfs.log.v1.PutQuota
+	70,  // 49: dfs.log.v1.Command.count_quota:type_name -> dfs.log.v1.CountQuota
+	71,  // 50: dfs.log.v1.Command.refuse:type_name -> dfs.log.v1.Refuse
+	55,  // 51: dfs.log.v1.Command.put_schedule:type_name -> dfs.log.v1.PutSchedule
+	56,  // 52: dfs.log.v1.Command.trim_snapshot:type_name -> dfs.log.v1.TrimSnapshot
+	48,  // 53: dfs.log.v1.Command.start_tree_job:type_name -> dfs.log.v1.StartTreeJob
+	49,  // 54: dfs.log.v1.Command.begin_clone:type_name -> dfs.log.v1.BeginClone
+	50,  // 55: dfs.log.v1.Command.continue_clone:type_name -> dfs.log.v1.ContinueClone
+	51,  // 56: dfs.log.v1.Command.prune:type_name -> dfs.log.v1.Prune
+	52,  // 57: dfs.log.v1.Command.stop_tree_job:type_name -> dfs.log.v1.StopTreeJob
+	53,  // 58: dfs.log.v1.Command.end_tree_job:type_name -> dfs.log.v1.EndTreeJob
+	69,  // 59: dfs.log.v1.Command.release_trashed:type_name -> dfs.log.v1.ReleaseTrashed
+	74,  // 60: dfs.log.v1.Command.draft:type_name -> dfs.log.v1.Draft
+	75,  // 61: dfs.log.v1.Command.fill:type_name -> dfs.log.v1.Fill
+	76,  // 62: dfs.log.v1.Command.splice:type_name -> dfs.log.v1.Splice
+	77,  // 63: dfs.log.v1.Command.publish:type_name -> dfs.log.v1.Publish
+	78,  // 64: dfs.log.v1.Command.unpublish:type_name -> dfs.log.v1.Unpublish
+	79,  // 65: dfs.log.v1.Command.order:type_name -> dfs.log.v1.Order
+	80,  // 66: dfs.log.v1.Command.make_volume:type_name -> dfs.log.v1.MakeVolume
+	81,  // 67: dfs.log.v1.Command.remove_volume:type_name -> dfs.log.v1.RemoveVolume
+	82,  // 68: dfs.log.v1.Command.forget_volume:type_name -> dfs.log.v1.ForgetVolume
+	43,  // 69: dfs.log.v1.Command.end_area:type_name -> dfs.log.v1.EndArea
+	1,   // 70: dfs.log.v1.SetAttr.atime:type_name -> dfs.log.v1.Time
+	1,   // 71: dfs.log.v1.SetAttr.mtime:type_name -> dfs.log.v1.Time
+	15,  // 72: dfs.log.v1.Commit.files:type_name -> dfs.log.v1.FileCommit
+	16,  // 73: dfs.log.v1.Commit.chunks:type_name -> dfs.log.v1.ChunkCommit
+	13,  // 74: dfs.log.v1.Replay.commit:type_name -> dfs.log.v1.Commit
+	3,   // 75: dfs.log.v1.FileCommit.extents:type_name -> dfs.log.v1.Extent
+	1,   // 76: dfs.log.v1.FileCommit.mtime:type_name -> dfs.log.v1.Time
+	1,   // 77: dfs.log.v1.FileCommit.ctime:type_name -> dfs.log.v1.Time
+	3,   // 78: dfs.log.v1.FileCommit.was:type_name -> dfs.log.v1.Extent
+	17,  // 79: dfs.log.v1.SetLock.lock:type_name -> dfs.log.v1.Lock
+	17,  // 80: dfs.log.v1.PutLocks.locks:type_name -> dfs.log.v1.Lock
+	1,   // 81: dfs.log.v1.Access.times:type_name -> dfs.log.v1.Time
+	31,  // 82: dfs.log.v1.PutMap.servers:type_name -> dfs.log.v1.Server
+	32,  // 83: dfs.log.v1.PutMap.acting:type_name -> dfs.log.v1.Acting
+	45,  // 84: dfs.log.v1.PutEntries.entries:type_name -> dfs.log.v1.Entry
+	44,  // 85: dfs.log.v1.PutArea.entries:type_name -> dfs.log.v1.Entrance
+	1,   // 86: dfs.log.v1.PutJob.started:type_name -> dfs.log.v1.Time
+	1,   // 87: dfs.log.v1.PutJob.ended:type_name -> dfs.log.v1.Time
+	47,  // 88: dfs.log.v1.PutJob.places:type_name -> dfs.log.v1.Place
+	44,  // 89: dfs.log.v1.Prune.entries:type_name -> dfs.log.v1.Entrance
+	83,  // 90: dfs.log.v1.Repoint.rows:type_name -> dfs.log.v1.Repoint.Row
+	67,  // 91: dfs.log.v1.PutQuota.id:type_name -> dfs.log.v1.QuotaID
+	67,  // 92: dfs.log.v1.CountQuota.id:type_name -> dfs.log.v1.QuotaID
+	1,   // 93: dfs.log.v1.CountQuota.since:type_name -> dfs.log.v1.Time
+	3,   // 94: dfs.log.v1.Fill.extents:type_name -> dfs.log.v1.Extent
+	21,  // 95: dfs.log.v1.Splice.range:type_name -> dfs.log.v1.CopyRange
+	72,  // 96: dfs.log.v1.Publish.spot:type_name -> dfs.log.v1.Spot
+	73,  // 97: dfs.log.v1.Publish.condition:type_name -> dfs.log.v1.Condition
+	3,   // 98: dfs.log.v1.Publish.extents:type_name -> dfs.log.v1.Extent
+	84,  // 99: dfs.log.v1.Publish.xattrs:type_name -> dfs.log.v1.Publish.Xattr
+	72,  // 100: dfs.log.v1.Unpublish.spot:type_name -> dfs.log.v1.Spot
+	73,  // 101: dfs.log.v1.Unpublish.condition:type_name -> dfs.log.v1.Condition
+	44,  // 102: dfs.log.v1.Unpublish.above:type_name -> dfs.log.v1.Entrance
+	3,   // 103: dfs.log.v1.Repoint.Row.was:type_name -> dfs.log.v1.Extent
+	104, // [104:104] is the sub-list for method output_type
+	104, // [104:104] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_log_proto_init() }
@@ -7397,16 +7489,17 @@ func file_log_proto_init() {
 		(*Command_MakeVolume)(nil),
 		(*Command_RemoveVolume)(nil),
 		(*Command_ForgetVolume)(nil),
+		(*Command_EndArea)(nil),
 	}
 	file_log_proto_msgTypes[10].OneofWrappers = []any{}
-	file_log_proto_msgTypes[72].OneofWrappers = []any{}
+	file_log_proto_msgTypes[73].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_proto_rawDesc), len(file_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   84,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
