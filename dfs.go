@@ -253,7 +253,7 @@ type Attr struct {
 	Ctime  Time
 	Btime  Time   // birth
 	Change uint64 // grows with each change of the inode or its bytes (NFSv4 change attribute)
-	Flags  uint32 // FlagTmpfile and the like; those of chattr(1) may get numbers here too
+	Flags  uint32 // FlagTmpfile and the like
 
 	// Written is the version of a regular file's committed bytes: Change as of the last change of bytes or size. Moves and
 	// repairs leave it. Below format level 8 it is Change, so changes of attributes raise it too. Other inodes have 0.
@@ -276,6 +276,13 @@ const (
 	// FlagGuarded marks a folder of a snapshot that its old mode does not protect enough. A caller that shows Attr.OldMode
 	// must have the masters check each user: by a lookup of ".", or by a listing.
 	FlagGuarded
+	FlagImmutable  // chattr +i: nobody changes, renames or removes it
+	FlagAppendOnly // chattr +a: a file only gains bytes at its end, and a folder only gains names
+	// FlagObject marks an object of S3, which has extended attributes that XattrBytes does not count.
+	FlagObject
+	// FlagAside marks a folder that has had an object under an escaped name, and such an object once a file under the usual
+	// name has replaced it.
+	FlagAside
 )
 
 // File type bits of Attr.Mode, as in Linux.

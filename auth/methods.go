@@ -15,6 +15,7 @@ var methods = map[string][]Role{
 	"/dfs.auth.v1.Auth/PrepareArea": {Admin},
 	"/dfs.auth.v1.Auth/List":        {Viewer, Admin},
 	"/dfs.auth.v1.Auth/Revoke":      {Admin},
+	"/dfs.auth.v1.Auth/Readmit":     {Admin},
 	"/dfs.auth.v1.Auth/Remember":    {Chunk},
 	"/dfs.auth.v1.Auth/SetSecurity": {Admin},
 	"/dfs.auth.v1.Auth/Log":         {Viewer, Admin},

@@ -158,6 +158,8 @@ type Certificate struct {
 	Area          uint64                 `protobuf:"varint,9,opt,name=area,proto3" json:"area,omitempty"`              // the mount sees nothing outside this folder; 0: it sees everything
 	Path          []byte                 `protobuf:"bytes,10,opt,name=path,proto3" json:"path,omitempty"`              // of that folder when the token was made, for people
 	Authority     string                 `protobuf:"bytes,11,opt,name=authority,proto3" json:"authority,omitempty"`    // id of the newest authority that has signed it
+	Readmitted    bool                   `protobuf:"varint,12,opt,name=readmitted,proto3" json:"readmitted,omitempty"` // of a revoked node: its name may get a certificate for another key
+	Ends          int64                  `protobuf:"varint,13,opt,name=ends,proto3" json:"ends,omitempty"`             // Unix seconds: the leader revokes it then; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +271,20 @@ func (x *Certificate) GetAuthority() string {
 	return ""
 }
 
+func (x *Certificate) GetReadmitted() bool {
+	if x != nil {
+		return x.Readmitted
+	}
+	return false
+}
+
+func (x *Certificate) GetEnds() int64 {
+	if x != nil {
+		return x.Ends
+	}
+	return 0
+}
+
 // Token admits programs.
 type Token struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -282,6 +298,8 @@ type Token struct {
 	Area          uint64                 `protobuf:"varint,8,opt,name=area,proto3" json:"area,omitempty"` // as in Certificate
 	Path          []byte                 `protobuf:"bytes,9,opt,name=path,proto3" json:"path,omitempty"`
 	Authority     string                 `protobuf:"bytes,10,opt,name=authority,proto3" json:"authority,omitempty"` // id of the authority that it names
+	Lifetime      int64                  `protobuf:"varint,11,opt,name=lifetime,proto3" json:"lifetime,omitempty"`  // of its certificates, in seconds; 0: unlimited
+	Masters       uint32                 `protobuf:"varint,12,opt,name=masters,proto3" json:"masters,omitempty"`    // it loses the role master after so many more of them; 0: it does not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,6 +402,20 @@ func (x *Token) GetAuthority() string {
 		return x.Authority
 	}
 	return ""
+}
+
+func (x *Token) GetLifetime() int64 {
+	if x != nil {
+		return x.Lifetime
+	}
+	return 0
+}
+
+func (x *Token) GetMasters() uint32 {
+	if x != nil {
+		return x.Masters
+	}
+	return 0
 }
 
 // Event is something that an admin may ask about later.
@@ -946,7 +978,9 @@ type NewTokenRequest struct {
 	Seconds       int64                  `protobuf:"varint,3,opt,name=seconds,proto3" json:"seconds,omitempty"` // until it ends
 	Restrict      uint32                 `protobuf:"varint,4,opt,name=restrict,proto3" json:"restrict,omitempty"`
 	Name          []byte                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
-	Area          uint64                 `protobuf:"varint,6,opt,name=area,proto3" json:"area,omitempty"` // as in Certificate; PrepareArea comes before
+	Area          uint64                 `protobuf:"varint,6,opt,name=area,proto3" json:"area,omitempty"`         // as in Certificate; PrepareArea comes before
+	Lifetime      int64                  `protobuf:"varint,7,opt,name=lifetime,proto3" json:"lifetime,omitempty"` // as in Token
+	Masters       uint32                 `protobuf:"varint,8,opt,name=masters,proto3" json:"masters,omitempty"`   // likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1023,11 +1057,26 @@ func (x *NewTokenRequest) GetArea() uint64 {
 	return 0
 }
 
+func (x *NewTokenRequest) GetLifetime() int64 {
+	if x != nil {
+		return x.Lifetime
+	}
+	return 0
+}
+
+func (x *NewTokenRequest) GetMasters() uint32 {
+	if x != nil {
+		return x.Masters
+	}
+	return 0
+}
+
 type NewTokenReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	Masters       []string               `protobuf:"bytes,2,rep,name=masters,proto3" json:"masters,omitempty"`
 	Ends          int64                  `protobuf:"varint,3,opt,name=ends,proto3" json:"ends,omitempty"`
+	Lifetime      int64                  `protobuf:"varint,4,opt,name=lifetime,proto3" json:"lifetime,omitempty"` // of the request; an older leader ignores that, and says 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1079,6 +1128,13 @@ func (x *NewTokenReply) GetMasters() []string {
 func (x *NewTokenReply) GetEnds() int64 {
 	if x != nil {
 		return x.Ends
+	}
+	return 0
+}
+
+func (x *NewTokenReply) GetLifetime() int64 {
+	if x != nil {
+		return x.Lifetime
 	}
 	return 0
 }
@@ -1181,6 +1237,8 @@ func (x *PrepareAreaReply) GetNumbered() uint64 {
 
 type ListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`   // ListReply.next of the page before; later pages have only certificates
+	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // of certificates; 0: as many as one reply may have
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1215,6 +1273,20 @@ func (*ListRequest) Descriptor() ([]byte, []int) {
 	return file_auth_proto_rawDescGZIP(), []int{18}
 }
 
+func (x *ListRequest) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ListRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type ListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Certificates  []*Certificate         `protobuf:"bytes,1,rep,name=certificates,proto3" json:"certificates,omitempty"`
@@ -1226,6 +1298,7 @@ type ListReply struct {
 	Authorities   []string               `protobuf:"bytes,7,rep,name=authorities,proto3" json:"authorities,omitempty"`                  // ids, the newest first; two while one replaces the other
 	Daemons       []string               `protobuf:"bytes,8,rep,name=daemons,proto3" json:"daemons,omitempty"`                          // masters and chunk servers without a certificate of the newest one
 	TokensOnly    bool                   `protobuf:"varint,9,opt,name=tokens_only,json=tokensOnly,proto3" json:"tokens_only,omitempty"` // as DescribeReply.tokens
+	Next          uint64                 `protobuf:"varint,10,opt,name=next,proto3" json:"next,omitempty"`                              // 0: no further certificates follow
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1323,6 +1396,13 @@ func (x *ListReply) GetTokensOnly() bool {
 	return false
 }
 
+func (x *ListReply) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
 type Session struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1396,6 +1476,7 @@ type RevokeRequest struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`    // of a certificate, or its id
 	Token         uint32                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"` // number of a token
 	Force         bool                   `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"` // also a daemon that data depends on
+	Nodes         bool                   `protobuf:"varint,4,opt,name=nodes,proto3" json:"nodes,omitempty"` // of a controller: also the certificates and admissions of its nodes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1451,10 +1532,18 @@ func (x *RevokeRequest) GetForce() bool {
 	return false
 }
 
+func (x *RevokeRequest) GetNodes() bool {
+	if x != nil {
+		return x.Nodes
+	}
+	return false
+}
+
 type RevokeReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revoked       []string               `protobuf:"bytes,1,rep,name=revoked,proto3" json:"revoked,omitempty"`
-	Sessions      uint32                 `protobuf:"varint,2,opt,name=sessions,proto3" json:"sessions,omitempty"` // that have ended
+	Sessions      uint32                 `protobuf:"varint,2,opt,name=sessions,proto3" json:"sessions,omitempty"`           // that have ended
+	Admissions    *uint32                `protobuf:"varint,3,opt,name=admissions,proto3,oneof" json:"admissions,omitempty"` // that have ended; absent without RevokeRequest.nodes, and from an older leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1503,6 +1592,93 @@ func (x *RevokeReply) GetSessions() uint32 {
 	return 0
 }
 
+func (x *RevokeReply) GetAdmissions() uint32 {
+	if x != nil && x.Admissions != nil {
+		return *x.Admissions
+	}
+	return 0
+}
+
+type ReadmitRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of a node, or the id of its revoked certificate
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadmitRequest) Reset() {
+	*x = ReadmitRequest{}
+	mi := &file_auth_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadmitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadmitRequest) ProtoMessage() {}
+
+func (x *ReadmitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_auth_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadmitRequest.ProtoReflect.Descriptor instead.
+func (*ReadmitRequest) Descriptor() ([]byte, []int) {
+	return file_auth_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ReadmitRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type ReadmitReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadmitReply) Reset() {
+	*x = ReadmitReply{}
+	mi := &file_auth_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadmitReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadmitReply) ProtoMessage() {}
+
+func (x *ReadmitReply) ProtoReflect() protoreflect.Message {
+	mi := &file_auth_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadmitReply.ProtoReflect.Descriptor instead.
+func (*ReadmitReply) Descriptor() ([]byte, []int) {
+	return file_auth_proto_rawDescGZIP(), []int{24}
+}
+
 type RememberRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revoked       []uint64               `protobuf:"varint,1,rep,packed,name=revoked,proto3" json:"revoked,omitempty"` // ids of certificates
@@ -1512,7 +1688,7 @@ type RememberRequest struct {
 
 func (x *RememberRequest) Reset() {
 	*x = RememberRequest{}
-	mi := &file_auth_proto_msgTypes[23]
+	mi := &file_auth_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1700,7 @@ func (x *RememberRequest) String() string {
 func (*RememberRequest) ProtoMessage() {}
 
 func (x *RememberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_auth_proto_msgTypes[23]
+	mi := &file_auth_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1713,7 @@ func (x *RememberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberRequest.ProtoReflect.Descriptor instead.
 func (*RememberRequest) Descriptor() ([]byte, []int) {
-	return file_auth_proto_rawDescGZIP(), []int{23}
+	return file_auth_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RememberRequest) GetRevoked() []uint64 {
@@ -1555,7 +1731,7 @@ type RememberReply struct {
 
 func (x *RememberReply) Reset() {
 	*x = RememberReply{}
-	mi := &file_auth_proto_msgTypes[24]
+	mi := &file_auth_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1743,7 @@ func (x *RememberReply) String() string {
 func (*RememberReply) ProtoMessage() {}
 
 func (x *RememberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_auth_proto_msgTypes[24]
+	mi := &file_auth_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1756,7 @@ func (x *RememberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RememberReply.ProtoReflect.Descriptor instead.
 func (*RememberReply) Descriptor() ([]byte, []int) {
-	return file_auth_proto_rawDescGZIP(), []int{24}
+	return file_auth_proto_rawDescGZIP(), []int{26}
 }
 
 type SetSecurityRequest struct {
@@ -1594,7 +1770,7 @@ type SetSecurityRequest struct {
 
 func (x *SetSecurityRequest) Reset() {
 	*x = SetSecurityRequest{}
-	mi := &file_auth_proto_msgTypes[25]
+	mi := &file_auth_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1606,7 +1782,7 @@ func (x *SetSecurityRequest) String() string {
 func (*SetSecurityRequest) ProtoMessage() {}
 
 func (x *SetSecurityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_auth_proto_msgTypes[25]
+	mi := &file_auth_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1619,7 +1795,7 @@ func (x *SetSecurityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSecurityRequest.ProtoReflect.Descriptor instead.
 func (*SetSecurityRequest) Descriptor() ([]byte, []int) {
-	return file_auth_proto_rawDescGZIP(), []int{25}
+	return file_auth_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetSecurityRequest) GetOffered() bool {
@@ -1652,7 +1828,7 @@ type SetSecurityReply struct {
 
 func (x *SetSecurityReply) Reset() {
 	*x = SetSecurityReply{}
-	mi := &file_auth_proto_msgTypes[26]
+	mi := &file_auth_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1840,7 @@ func (x *SetSecurityReply) String() string {
 func (*SetSecurityReply) ProtoMessage() {}
 
 func (x *SetSecurityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_auth_proto_msgTypes[26]
+	mi := &file_auth_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1853,7 @@ func (x *SetSecurityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSecurityReply.ProtoReflect.Descriptor instead.
 func (*SetSecurityReply) Descriptor() ([]byte, []int) {
-	return file_auth_proto_rawDescGZIP(), []int{26}
+	return file_auth_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetSecurityReply) GetClear() []*Session {
@@ -1697,7 +1873,7 @@ type LogRequest struct {
 
 func (x *LogRequest) Reset() {
 	*x = LogRequest{}
-	mi := &file_auth_proto_msgTypes[27]
+	mi := &file_auth_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1885,7 @@ func (x *LogRequest) String() string {
 func (*LogRequest) ProtoMessage() {}
 
 func (x *LogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_auth_proto_msgTypes[27]
+	mi := &file_auth_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1898,7 @@ func (x *LogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRequest.ProtoReflect.Descriptor instead.
 func (*LogRequest) Descriptor() ([]byte, []int) {
-	return file_auth_proto_rawDescGZIP(), []int{27}
+	return file_auth_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LogRequest) GetLimit() uint32 {
@@ -1748,7 +1924,7 @@ type LogReply struct {
 
 func (x *LogReply) Reset() {
 	*x = LogReply{}
-	mi := &file_auth_proto_msgTypes[28]
+	mi := &file_auth_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1760,7 +1936,7 @@ func (x *LogReply) String() string {
 func (*LogReply) ProtoMessage() {}
 
 func (x *LogReply) ProtoReflect() protoreflect.Message {
-	mi := &file_auth_proto_msgTypes[28]
+	mi := &file_auth_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1773,7 +1949,7 @@ func (x *LogReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReply.ProtoReflect.Descriptor instead.
 func (*LogReply) Descriptor() ([]byte, []int) {
-	return file_auth_proto_rawDescGZIP(), []int{28}
+	return file_auth_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LogReply) GetEvents() []*Event {
@@ -1797,7 +1973,7 @@ const file_auth_proto_rawDesc = "" +
 	"\n" +
 	"admin_file\x18\x04 \x01(\tR\tadminFile\x12\x1c\n" +
 	"\tauthority\x18\x05 \x01(\tR\tauthority\x12\x16\n" +
-	"\x06tokens\x18\x06 \x01(\bR\x06tokens\"\x8b\x02\n" +
+	"\x06tokens\x18\x06 \x01(\bR\x06tokens\"\xbf\x02\n" +
 	"\vCertificate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\rR\x04role\x12\x12\n" +
@@ -1810,7 +1986,11 @@ const file_auth_proto_rawDesc = "" +
 	"\x04area\x18\t \x01(\x04R\x04area\x12\x12\n" +
 	"\x04path\x18\n" +
 	" \x01(\fR\x04path\x12\x1c\n" +
-	"\tauthority\x18\v \x01(\tR\tauthority\"\xe7\x01\n" +
+	"\tauthority\x18\v \x01(\tR\tauthority\x12\x1e\n" +
+	"\n" +
+	"readmitted\x18\f \x01(\bR\n" +
+	"readmitted\x12\x12\n" +
+	"\x04ends\x18\r \x01(\x03R\x04ends\"\x9d\x02\n" +
 	"\x05Token\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\fR\x06secret\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\rR\x05roles\x12\x12\n" +
@@ -1822,7 +2002,9 @@ const file_auth_proto_rawDesc = "" +
 	"\x04area\x18\b \x01(\x04R\x04area\x12\x12\n" +
 	"\x04path\x18\t \x01(\fR\x04path\x12\x1c\n" +
 	"\tauthority\x18\n" +
-	" \x01(\tR\tauthority\"=\n" +
+	" \x01(\tR\tauthority\x12\x1a\n" +
+	"\blifetime\x18\v \x01(\x03R\blifetime\x12\x18\n" +
+	"\amasters\x18\f \x01(\rR\amasters\"=\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x03R\x02at\x12\x10\n" +
 	"\x03who\x18\x02 \x01(\fR\x03who\x12\x12\n" +
@@ -1858,24 +2040,29 @@ const file_auth_proto_rawDesc = "" +
 	"\breplaces\x18\x01 \x01(\tR\breplaces\x12\x16\n" +
 	"\x06tokens\x18\x02 \x01(\bR\x06tokens\"+\n" +
 	"\vEnableReply\x12\x1c\n" +
-	"\tauthority\x18\x01 \x01(\tR\tauthority\"\x99\x01\n" +
+	"\tauthority\x18\x01 \x01(\tR\tauthority\"\xcf\x01\n" +
 	"\x0fNewTokenRequest\x12\x14\n" +
 	"\x05roles\x18\x01 \x03(\rR\x05roles\x12\x12\n" +
 	"\x04uses\x18\x02 \x01(\rR\x04uses\x12\x18\n" +
 	"\aseconds\x18\x03 \x01(\x03R\aseconds\x12\x1a\n" +
 	"\brestrict\x18\x04 \x01(\rR\brestrict\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\fR\x04name\x12\x12\n" +
-	"\x04area\x18\x06 \x01(\x04R\x04area\"S\n" +
+	"\x04area\x18\x06 \x01(\x04R\x04area\x12\x1a\n" +
+	"\blifetime\x18\a \x01(\x03R\blifetime\x12\x18\n" +
+	"\amasters\x18\b \x01(\rR\amasters\"o\n" +
 	"\rNewTokenReply\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x18\n" +
 	"\amasters\x18\x02 \x03(\tR\amasters\x12\x12\n" +
-	"\x04ends\x18\x03 \x01(\x03R\x04ends\"&\n" +
+	"\x04ends\x18\x03 \x01(\x03R\x04ends\x12\x1a\n" +
+	"\blifetime\x18\x04 \x01(\x03R\blifetime\"&\n" +
 	"\x12PrepareAreaRequest\x12\x10\n" +
 	"\x03ino\x18\x01 \x01(\x04R\x03ino\"D\n" +
 	"\x10PrepareAreaReply\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\bR\x05ready\x12\x1a\n" +
-	"\bnumbered\x18\x02 \x01(\x04R\bnumbered\"\r\n" +
-	"\vListRequest\"\xd4\x02\n" +
+	"\bnumbered\x18\x02 \x01(\x04R\bnumbered\"7\n" +
+	"\vListRequest\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\"\xe8\x02\n" +
 	"\tListReply\x12<\n" +
 	"\fcertificates\x18\x01 \x03(\v2\x18.dfs.auth.v1.CertificateR\fcertificates\x12*\n" +
 	"\x06tokens\x18\x02 \x03(\v2\x12.dfs.auth.v1.TokenR\x06tokens\x12\x18\n" +
@@ -1886,21 +2073,31 @@ const file_auth_proto_rawDesc = "" +
 	"\vauthorities\x18\a \x03(\tR\vauthorities\x12\x18\n" +
 	"\adaemons\x18\b \x03(\tR\adaemons\x12\x1f\n" +
 	"\vtokens_only\x18\t \x01(\bR\n" +
-	"tokensOnly\"o\n" +
+	"tokensOnly\x12\x12\n" +
+	"\x04next\x18\n" +
+	" \x01(\x04R\x04next\"o\n" +
 	"\aSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\x04R\vcertificate\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x1e\n" +
 	"\n" +
 	"mountpoint\x18\x04 \x01(\tR\n" +
-	"mountpoint\"O\n" +
+	"mountpoint\"e\n" +
 	"\rRevokeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\rR\x05token\x12\x14\n" +
-	"\x05force\x18\x03 \x01(\bR\x05force\"C\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\x12\x14\n" +
+	"\x05nodes\x18\x04 \x01(\bR\x05nodes\"w\n" +
 	"\vRevokeReply\x12\x18\n" +
 	"\arevoked\x18\x01 \x03(\tR\arevoked\x12\x1a\n" +
-	"\bsessions\x18\x02 \x01(\rR\bsessions\"+\n" +
+	"\bsessions\x18\x02 \x01(\rR\bsessions\x12#\n" +
+	"\n" +
+	"admissions\x18\x03 \x01(\rH\x00R\n" +
+	"admissions\x88\x01\x01B\r\n" +
+	"\v_admissions\"$\n" +
+	"\x0eReadmitRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x0e\n" +
+	"\fReadmitReply\"+\n" +
 	"\x0fRememberRequest\x12\x18\n" +
 	"\arevoked\x18\x01 \x03(\x04R\arevoked\"\x0f\n" +
 	"\rRememberReply\"`\n" +
@@ -1915,7 +2112,7 @@ const file_auth_proto_rawDesc = "" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05since\"6\n" +
 	"\bLogReply\x12*\n" +
-	"\x06events\x18\x01 \x03(\v2\x12.dfs.auth.v1.EventR\x06events2\xe0\x06\n" +
+	"\x06events\x18\x01 \x03(\v2\x12.dfs.auth.v1.EventR\x06events2\xa3\a\n" +
 	"\x04Auth\x12D\n" +
 	"\bDescribe\x12\x1c.dfs.auth.v1.DescribeRequest\x1a\x1a.dfs.auth.v1.DescribeReply\x128\n" +
 	"\x04Join\x12\x18.dfs.auth.v1.JoinRequest\x1a\x16.dfs.auth.v1.JoinReply\x12:\n" +
@@ -1926,7 +2123,8 @@ const file_auth_proto_rawDesc = "" +
 	"\bNewToken\x12\x1c.dfs.auth.v1.NewTokenRequest\x1a\x1a.dfs.auth.v1.NewTokenReply\x12M\n" +
 	"\vPrepareArea\x12\x1f.dfs.auth.v1.PrepareAreaRequest\x1a\x1d.dfs.auth.v1.PrepareAreaReply\x128\n" +
 	"\x04List\x12\x18.dfs.auth.v1.ListRequest\x1a\x16.dfs.auth.v1.ListReply\x12>\n" +
-	"\x06Revoke\x12\x1a.dfs.auth.v1.RevokeRequest\x1a\x18.dfs.auth.v1.RevokeReply\x12D\n" +
+	"\x06Revoke\x12\x1a.dfs.auth.v1.RevokeRequest\x1a\x18.dfs.auth.v1.RevokeReply\x12A\n" +
+	"\aReadmit\x12\x1b.dfs.auth.v1.ReadmitRequest\x1a\x19.dfs.auth.v1.ReadmitReply\x12D\n" +
 	"\bRemember\x12\x1c.dfs.auth.v1.RememberRequest\x1a\x1a.dfs.auth.v1.RememberReply\x12M\n" +
 	"\vSetSecurity\x12\x1f.dfs.auth.v1.SetSecurityRequest\x1a\x1d.dfs.auth.v1.SetSecurityReply\x125\n" +
 	"\x03Log\x12\x17.dfs.auth.v1.LogRequest\x1a\x15.dfs.auth.v1.LogReplyB\x12Z\x10dfs/proto/authpbb\x06proto3"
@@ -1943,7 +2141,7 @@ func file_auth_proto_rawDescGZIP() []byte {
 	return file_auth_proto_rawDescData
 }
 
-var file_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_auth_proto_goTypes = []any{
 	(*DescribeRequest)(nil),    // 0: dfs.auth.v1.DescribeRequest
 	(*DescribeReply)(nil),      // 1: dfs.auth.v1.DescribeReply
@@ -1968,12 +2166,14 @@ var file_auth_proto_goTypes = []any{
 	(*Session)(nil),            // 20: dfs.auth.v1.Session
 	(*RevokeRequest)(nil),      // 21: dfs.auth.v1.RevokeRequest
 	(*RevokeReply)(nil),        // 22: dfs.auth.v1.RevokeReply
-	(*RememberRequest)(nil),    // 23: dfs.auth.v1.RememberRequest
-	(*RememberReply)(nil),      // 24: dfs.auth.v1.RememberReply
-	(*SetSecurityRequest)(nil), // 25: dfs.auth.v1.SetSecurityRequest
-	(*SetSecurityReply)(nil),   // 26: dfs.auth.v1.SetSecurityReply
-	(*LogRequest)(nil),         // 27: dfs.auth.v1.LogRequest
-	(*LogReply)(nil),           // 28: dfs.auth.v1.LogReply
+	(*ReadmitRequest)(nil),     // 23: dfs.auth.v1.ReadmitRequest
+	(*ReadmitReply)(nil),       // 24: dfs.auth.v1.ReadmitReply
+	(*RememberRequest)(nil),    // 25: dfs.auth.v1.RememberRequest
+	(*RememberReply)(nil),      // 26: dfs.auth.v1.RememberReply
+	(*SetSecurityRequest)(nil), // 27: dfs.auth.v1.SetSecurityRequest
+	(*SetSecurityReply)(nil),   // 28: dfs.auth.v1.SetSecurityReply
+	(*LogRequest)(nil),         // 29: dfs.auth.v1.LogRequest
+	(*LogReply)(nil),           // 30: dfs.auth.v1.LogReply
 }
 var file_auth_proto_depIdxs = []int32{
 	2,  // 0: dfs.auth.v1.ListReply.certificates:type_name -> dfs.auth.v1.Certificate
@@ -1991,24 +2191,26 @@ var file_auth_proto_depIdxs = []int32{
 	16, // 12: dfs.auth.v1.Auth.PrepareArea:input_type -> dfs.auth.v1.PrepareAreaRequest
 	18, // 13: dfs.auth.v1.Auth.List:input_type -> dfs.auth.v1.ListRequest
 	21, // 14: dfs.auth.v1.Auth.Revoke:input_type -> dfs.auth.v1.RevokeRequest
-	23, // 15: dfs.auth.v1.Auth.Remember:input_type -> dfs.auth.v1.RememberRequest
-	25, // 16: dfs.auth.v1.Auth.SetSecurity:input_type -> dfs.auth.v1.SetSecurityRequest
-	27, // 17: dfs.auth.v1.Auth.Log:input_type -> dfs.auth.v1.LogRequest
-	1,  // 18: dfs.auth.v1.Auth.Describe:output_type -> dfs.auth.v1.DescribeReply
-	6,  // 19: dfs.auth.v1.Auth.Join:output_type -> dfs.auth.v1.JoinReply
-	6,  // 20: dfs.auth.v1.Auth.Renew:output_type -> dfs.auth.v1.JoinReply
-	9,  // 21: dfs.auth.v1.Auth.Authority:output_type -> dfs.auth.v1.AuthorityReply
-	11, // 22: dfs.auth.v1.Auth.Hold:output_type -> dfs.auth.v1.HoldReply
-	13, // 23: dfs.auth.v1.Auth.Enable:output_type -> dfs.auth.v1.EnableReply
-	15, // 24: dfs.auth.v1.Auth.NewToken:output_type -> dfs.auth.v1.NewTokenReply
-	17, // 25: dfs.auth.v1.Auth.PrepareArea:output_type -> dfs.auth.v1.PrepareAreaReply
-	19, // 26: dfs.auth.v1.Auth.List:output_type -> dfs.auth.v1.ListReply
-	22, // 27: dfs.auth.v1.Auth.Revoke:output_type -> dfs.auth.v1.RevokeReply
-	24, // 28: dfs.auth.v1.Auth.Remember:output_type -> dfs.auth.v1.RememberReply
-	26, // 29: dfs.auth.v1.Auth.SetSecurity:output_type -> dfs.auth.v1.SetSecurityReply
-	28, // 30: dfs.auth.v1.Auth.Log:output_type -> dfs.auth.v1.LogReply
-	18, // [18:31] is the sub-list for method output_type
-	5,  // [5:18] is the sub-list for method input_type
+	23, // 15: dfs.auth.v1.Auth.Readmit:input_type -> dfs.auth.v1.ReadmitRequest
+	25, // 16: dfs.auth.v1.Auth.Remember:input_type -> dfs.auth.v1.RememberRequest
+	27, // 17: dfs.auth.v1.Auth.SetSecurity:input_type -> dfs.auth.v1.SetSecurityRequest
+	29, // 18: dfs.auth.v1.Auth.Log:input_type -> dfs.auth.v1.LogRequest
+	1,  // 19: dfs.auth.v1.Auth.Describe:output_type -> dfs.auth.v1.DescribeReply
+	6,  // 20: dfs.auth.v1.Auth.Join:output_type -> dfs.auth.v1.JoinReply
+	6,  // 21: dfs.auth.v1.Auth.Renew:output_type -> dfs.auth.v1.JoinReply
+	9,  // 22: dfs.auth.v1.Auth.Authority:output_type -> dfs.auth.v1.AuthorityReply
+	11, // 23: dfs.auth.v1.Auth.Hold:output_type -> dfs.auth.v1.HoldReply
+	13, // 24: dfs.auth.v1.Auth.Enable:output_type -> dfs.auth.v1.EnableReply
+	15, // 25: dfs.auth.v1.Auth.NewToken:output_type -> dfs.auth.v1.NewTokenReply
+	17, // 26: dfs.auth.v1.Auth.PrepareArea:output_type -> dfs.auth.v1.PrepareAreaReply
+	19, // 27: dfs.auth.v1.Auth.List:output_type -> dfs.auth.v1.ListReply
+	22, // 28: dfs.auth.v1.Auth.Revoke:output_type -> dfs.auth.v1.RevokeReply
+	24, // 29: dfs.auth.v1.Auth.Readmit:output_type -> dfs.auth.v1.ReadmitReply
+	26, // 30: dfs.auth.v1.Auth.Remember:output_type -> dfs.auth.v1.RememberReply
+	28, // 31: dfs.auth.v1.Auth.SetSecurity:output_type -> dfs.auth.v1.SetSecurityReply
+	30, // 32: dfs.auth.v1.Auth.Log:output_type -> dfs.auth.v1.LogReply
+	19, // [19:33] is the sub-list for method output_type
+	5,  // [5:19] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -2019,13 +2221,14 @@ func file_auth_proto_init() {
 	if File_auth_proto != nil {
 		return
 	}
+	file_auth_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_auth_proto_rawDesc), len(file_auth_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,6 +32,7 @@ const (
 	Auth_PrepareArea_FullMethodName = "/dfs.auth.v1.Auth/PrepareArea"
 	Auth_List_FullMethodName        = "/dfs.auth.v1.Auth/List"
 	Auth_Revoke_FullMethodName      = "/dfs.auth.v1.Auth/Revoke"
+	Auth_Readmit_FullMethodName     = "/dfs.auth.v1.Auth/Readmit"
 	Auth_Remember_FullMethodName    = "/dfs.auth.v1.Auth/Remember"
 	Auth_SetSecurity_FullMethodName = "/dfs.auth.v1.Auth/SetSecurity"
 	Auth_Log_FullMethodName         = "/dfs.auth.v1.Auth/Log"
@@ -63,6 +64,8 @@ type AuthClient interface {
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListReply, error)
 	// Revoke ends a certificate or a token.
 	Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc.CallOption) (*RevokeReply, error)
+	// Readmit lets a revoked node of a controller get a certificate for a new key.
+	Readmit(ctx context.Context, in *ReadmitRequest, opts ...grpc.CallOption) (*ReadmitReply, error)
 	// Remember repeats revocations that chunk servers know, to masters that were restored from an older backup.
 	Remember(ctx context.Context, in *RememberRequest, opts ...grpc.CallOption) (*RememberReply, error)
 	// SetSecurity decides whether programs without a certificate are let in.
@@ -179,6 +182,16 @@ func (c *authClient) Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *authClient) Readmit(ctx context.Context, in *ReadmitRequest, opts ...grpc.CallOption) (*ReadmitReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadmitReply)
+	err := c.cc.Invoke(ctx, Auth_Readmit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *authClient) Remember(ctx context.Context, in *RememberRequest, opts ...grpc.CallOption) (*RememberReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RememberReply)
@@ -235,6 +248,8 @@ type AuthServer interface {
 	List(context.Context, *ListRequest) (*ListReply, error)
 	// Revoke ends a certificate or a token.
 	Revoke(context.Context, *RevokeRequest) (*RevokeReply, error)
+	// Readmit lets a revoked node of a controller get a certificate for a new key.
+	Readmit(context.Context, *ReadmitRequest) (*ReadmitReply, error)
 	// Remember repeats revocations that chunk servers know, to masters that were restored from an older backup.
 	Remember(context.Context, *RememberRequest) (*RememberReply, error)
 	// SetSecurity decides whether programs without a certificate are let in.
@@ -280,6 +295,9 @@ func (UnimplementedAuthServer) List(context.Context, *ListRequest) (*ListReply, 
 }
 func (UnimplementedAuthServer) Revoke(context.Context, *RevokeRequest) (*RevokeReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Revoke not implemented")
+}
+func (UnimplementedAuthServer) Readmit(context.Context, *ReadmitRequest) (*ReadmitReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Readmit not implemented")
 }
 func (UnimplementedAuthServer) Remember(context.Context, *RememberRequest) (*RememberReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Remember not implemented")
@@ -491,6 +509,24 @@ func _Auth_Revoke_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Auth_Readmit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadmitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AuthServer).Readmit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Auth_Readmit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AuthServer).Readmit(ctx, req.(*ReadmitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Auth_Remember_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RememberRequest)
 	if err := dec(in); err != nil {
@@ -591,6 +627,10 @@ var Auth_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Revoke",
 			Handler:    _Auth_Revoke_Handler,
+		},
+		{
+			MethodName: "Readmit",
+			Handler:    _Auth_Readmit_Handler,
 		},
 		{
 			MethodName: "Remember",
