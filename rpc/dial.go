@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -59,16 +60,39 @@ func dialFirst(ctx context.Context, addrs []string, dial Dialer) (conn net.Conn,
 	return conn, err
 }
 
+// patientTimeout bounds each step of a handshake after an attempt that has run out of time. The daemon may only be busy,
+// as when all clients connect to a new leader. A handshake that is given up has cost it as much as one that succeeds, so
+// hasty clients would keep it busy for ever. No call waits for such an attempt: gRPC fails them until one succeeds.
+const patientTimeout = 10 * time.Second
+
+type patientKey struct{}
+
+// stepTime returns the bound of one step of a handshake.
+func stepTime(ctx context.Context, usual time.Duration) time.Duration {
+	if ctx.Value(patientKey{}) != nil {
+		return usual * (patientTimeout / connectTimeout)
+	}
+	return usual
+}
+
 // awaitingAnswer bounds the last step of a connection. gRPC has only one bound for all steps.
 func awaitingAnswer(dial Dialer) Dialer {
+	var late atomic.Bool // the last attempt has run out of time
 	return func(ctx context.Context, addr string) (net.Conn, error) {
+		if late.Load() {
+			ctx = context.WithValue(ctx, patientKey{}, true)
+		}
+		began := time.Now()
 		conn, err := dial(ctx, addr)
-		if err != nil {
+		if late.Store(err != nil && time.Since(began) >= connectTimeout); err != nil {
 			return nil, err
 		}
 		setUserTimeout(conn) // gRPC does not see the socket below
 		c := &unanswered{Conn: conn}
-		timer := time.AfterFunc(connectTimeout, func() { conn.Close() })
+		timer := time.AfterFunc(stepTime(ctx, connectTimeout), func() {
+			late.Store(true)
+			conn.Close()
+		})
 		c.answered = sync.OnceFunc(func() { timer.Stop() })
 		return &borrowing{Conn: c}, nil
 	}

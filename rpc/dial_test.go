@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -50,24 +51,31 @@ func (describer) Describe(context.Context, *authpb.DescribeRequest) (*authpb.Des
 	return &authpb.DescribeReply{Offered: true}, nil
 }
 
+// serveSecurely starts a master that requires certificates.
+func serveSecurely(t *testing.T, c *fakeCluster, addr string) (_ *auth.Authority, stop func()) {
+	l, err := c.net.Listen(addr)
+	a, authorityErr := auth.NewAuthority(1)
+	if err := errors.Join(err, authorityErr); err != nil {
+		t.Fatal(err)
+	}
+	s, master := NewServer(func() dfs.ClusterID { return 1 }, authpb.Auth_Describe_FullMethodName), &fakeMaster{c: c, id: 1, addr: addr}
+	metapb.RegisterClusterServer(s, master)
+	metapb.RegisterMetaServer(s, master)
+	authpb.RegisterAuthServer(s, describer{})
+	s.Secure(keys(t, a, auth.Master), &porter{})
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = s.Serve(l) })
+	return a, func() { s.Stop(); wg.Wait() }
+}
+
 func TestMasterThatIsFarAwayIsReached(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const addr, trip = "master:1", 800 * time.Millisecond
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		c := &fakeCluster{net: NewMemNetwork(), cluster: 1, leader: addr, calls: map[string]int{}}
-		l, err := c.net.Listen(addr)
-		a, authorityErr := auth.NewAuthority(1)
-		if err := errors.Join(err, authorityErr); err != nil {
-			t.Fatal(err)
-		}
-		s, master := NewServer(func() dfs.ClusterID { return 1 }, authpb.Auth_Describe_FullMethodName), &fakeMaster{c: c, id: 1, addr: addr}
-		metapb.RegisterClusterServer(s, master)
-		metapb.RegisterMetaServer(s, master)
-		authpb.RegisterAuthServer(s, describer{})
-		s.Secure(keys(t, a, auth.Master), &porter{})
-		wg.Go(func() { _ = s.Serve(l) })
-		defer s.Stop()
+		a, stop := serveSecurely(t, c, addr)
+		defer stop()
 		far := func(ctx context.Context, addr string) (net.Conn, error) {
 			if !wait.For(ctx, trip) {
 				return nil, ctx.Err()
@@ -86,6 +94,34 @@ func TestMasterThatIsFarAwayIsReached(t *testing.T) {
 		defer m.Close()
 		if who, err := ask(within(t, 10*time.Second), m); who != 1 || err != nil {
 			t.Errorf("master %d answered: %v", who, err)
+		}
+	})
+}
+
+// After an election, each step waits in the master's queue behind those of all other clients.
+func TestMasterWithALongQueueIsReached(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const addr, queue = "master:1", 1500 * time.Millisecond
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		c := &fakeCluster{net: NewMemNetwork(), cluster: 1, leader: addr, calls: map[string]int{}}
+		a, stop := serveSecurely(t, c, addr)
+		defer stop()
+		var attempts atomic.Int32
+		p := NewPool(0, func(ctx context.Context, addr string) (net.Conn, error) {
+			attempts.Add(1)
+			conn, err := c.net.Dialer("client")(ctx, addr)
+			return &farConn{Conn: conn, trip: queue, wg: &wg}, err
+		})
+		defer p.Close()
+		p.Secure(keys(t, a, auth.Admin))
+		m := NewMasters(p, []string{addr}, slog.New(slog.DiscardHandler))
+		defer m.Close()
+		_, err := m.Leader(within(t, 8*time.Second))
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if err != nil || attempts.Load() != 2 || c.hellos != 1 {
+			t.Errorf("after %d handshakes and %d calls: %v", attempts.Load(), c.hellos, err)
 		}
 	})
 }

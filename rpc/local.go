@@ -107,7 +107,7 @@ const localTimeout = 300 * time.Millisecond
 // dialLocal connects to a daemon on this machine. Any user can open a socket with the name of a daemon that is elsewhere.
 // It fails with errNotLocal then too.
 func dialLocal(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, localTimeout)
+	ctx, cancel := context.WithTimeout(ctx, stepTime(ctx, localTimeout))
 	defer cancel()
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "unix", localName(addr))
@@ -124,7 +124,7 @@ func dialLocal(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, err
 
 // meetLocal is the client's side of the handshake on a Unix socket.
 func meetLocal(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, stepTime(ctx, connectTimeout))
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	err := agree(ctx, conn, cfg)

@@ -29,7 +29,7 @@ const (
 	tryMax       = 16 * time.Second       // longest try
 	suspectAfter = 600 * time.Millisecond // a try that takes longer starts a search for another leader
 	aliveFor     = 2 * suspectAfter       // a leader that has answered a later try is not suspected for so long
-	helloTimeout = time.Second            // one Hello
+	helloTimeout = time.Second            // one search
 	backoffMin   = 10 * time.Millisecond
 	backoffMax   = 200 * time.Millisecond
 	listEvery    = 5 * time.Second // between questions to the leader which masters there are
@@ -69,6 +69,8 @@ type Masters struct {
 	running  map[*running]struct{} // tries under way
 	search   *search               // the search under way
 	listed   time.Time             // when the leader was last asked for all masters
+
+	greeting map[*grpc.ClientConn]*greeting
 }
 
 // search is one round of questions to all masters. done is closed at its end.
@@ -82,7 +84,7 @@ func NewMasters(pool *Pool, addrs []string, logger *slog.Logger) *Masters {
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &Masters{
 		pool: pool, logger: logger, ctx: ctx, cancel: cancel, failed: func(string) {},
-		trouble: map[string]string{}, running: map[*running]struct{}{},
+		trouble: map[string]string{}, running: map[*running]struct{}{}, greeting: map[*grpc.ClientConn]*greeting{},
 	}
 	for _, a := range addrs {
 		if a = strings.TrimSpace(a); a != "" && !slices.Contains(m.seeds, a) && len(m.seeds) < mastersMax {
@@ -590,24 +592,6 @@ func (m *Masters) learnLocked(h *metapb.HelloReply) {
 	if len(h.Gossip) > 0 {
 		m.gossip = slices.Clone(h.Gossip[:min(len(h.Gossip), mastersMax)])
 	}
-}
-
-func (m *Masters) hello(ctx context.Context, addr string) (*metapb.HelloReply, error) {
-	conn, err := m.pool.ConnToMaster(addr)
-	if err != nil {
-		return nil, err
-	}
-	h, err := metapb.NewClusterClient(conn).Hello(ctx, &metapb.HelloRequest{})
-	if err != nil {
-		return nil, err
-	}
-	if m.shunned != nil && m.shunned(dfs.NodeID(h.Node)) {
-		return nil, errors.New("the cluster has revoked this master")
-	}
-	if id := dfs.ClusterID(h.Cluster); id != 0 && !m.pool.SetCluster(id) {
-		return nil, refuse("%s belongs to cluster %s, this client to cluster %s", addr, id, m.pool.Cluster())
-	}
-	return h, nil
 }
 
 // pause waits longer after each try. The random part spreads the clients of a dead leader.

@@ -62,7 +62,7 @@ func ServerOptions(cluster func() dfs.ClusterID, anonymous ...string) []grpc.Ser
 		grpc.WriteBufferSize(writeBufferBytes),
 		grpc.ReadBufferSize(readBufferBytes),
 		grpc.MaxConcurrentStreams(streamsMax),
-		grpc.ConnectionTimeout(5 * time.Second),
+		grpc.ConnectionTimeout(patientTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveTime / 2, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(check.unary, ownReply),
@@ -91,7 +91,7 @@ func DialOptions(cluster func() dfs.ClusterID, dialer Dialer) []grpc.DialOption 
 		grpc.WithReadBufferSize(readBufferBytes),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: retryBase, Multiplier: 1.6, Jitter: 0.2, MaxDelay: retryMax},
-			MinConnectTimeout: attemptTimeout,
+			MinConnectTimeout: attemptTimeout + patientTimeout,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true,

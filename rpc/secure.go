@@ -71,7 +71,7 @@ func writeAll(conn net.Conn, bufs net.Buffers) (err error) {
 
 // sealClient encrypts a connection to a daemon.
 func sealClient(ctx context.Context, conn net.Conn, cfg *tls.Config) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, stepTime(ctx, connectTimeout))
 	defer cancel()
 	setUserTimeout(conn)
 	cfg.DynamicRecordSizingDisabled = true
