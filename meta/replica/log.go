@@ -76,13 +76,13 @@ type wal struct {
 	segments []walSegment // all segments in use; the last is file
 	broken   error        // a sync has failed, so nothing may be written any more
 
-	wg       sync.WaitGroup
-	mu       sync.Mutex
-	free     []string // files filled with zeros and synced
-	made     uint64   // names of free files
-	making   bool
-	closed   bool
-	makeFail error // for the log only: the next append returns it again
+	wg      sync.WaitGroup
+	mu      sync.Mutex
+	free    []string // files filled with zeros and synced
+	made    uint64   // names of free files
+	making  bool
+	closed  bool
+	partial string // a free file for which the disk had too little room; the next one grows from it
 }
 
 type walSegment struct {
@@ -430,10 +430,20 @@ func (w *wal) take(size int64) (string, error) {
 		w.mu.Unlock()
 		return name, nil
 	}
-	w.made++
-	name := w.freeNameLocked()
+	name := w.nextFreeLocked()
 	w.mu.Unlock()
 	return name, w.zero(name, size)
+}
+
+// nextFreeLocked returns the name of the next file to fill with zeros.
+//
+// +checklocks:w.mu
+func (w *wal) nextFreeLocked() (name string) {
+	if name, w.partial = w.partial, ""; name != "" {
+		return name
+	}
+	w.made++
+	return w.freeNameLocked()
 }
 
 // +checklocks:w.mu
@@ -478,15 +488,15 @@ func (w *wal) prepare() {
 		return
 	}
 	w.making = true
-	w.made++
-	name := w.freeNameLocked()
+	name := w.nextFreeLocked()
 	w.wg.Go(func() {
 		err := w.zeroAhead(name)
 		w.mu.Lock()
 		w.making = false
-		w.makeFail = err
 		if err == nil {
 			w.free = append(w.free, name)
+		} else {
+			w.partial = name
 		}
 		w.mu.Unlock()
 		if err == nil {

@@ -251,3 +251,21 @@ func FuzzDecodeBatch(f *testing.F) {
 		_, _, _ = decodeBatch(b, meta.Level) // must not panic
 	})
 }
+
+// Segments that are made ahead must not take the room of those that the log needs.
+func TestLogCanUseItsWholeDisk(t *testing.T) {
+	const segments = 4
+	mem := newDisk(t)
+	mem.SetCapacity(segments*testSegment + testSegment/4)
+	w, _ := mustOpenLog(t, mem)
+	defer w.close()
+	for index := uint64(1); index <= segments; index++ {
+		if err := w.append(kindAppend, numbered(index, testSegment/2), index); err != nil {
+			t.Fatalf("segment %d: %v", index, err)
+		}
+		w.wg.Wait()
+	}
+	if files, err := mem.ReadDir("disk/log"); err != nil || len(files) > segments+1 {
+		t.Errorf("%v: %v", files, err)
+	}
+}
