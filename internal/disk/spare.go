@@ -45,7 +45,14 @@ func (i Intact) Unwrap() error { return i.Err }
 // LoadSpared is Load for a file of WriteSpared. It takes the spare copy if the file cannot be read or decoded, so decode
 // must notice damage. A missing file counts as removed on purpose.
 func LoadSpared[T any](fs FS, name string, decode func([]byte) (*T, error)) (*T, error) {
-	v, err := Load(fs, name, decode)
+	v, err := Load(fs, name, func(b []byte) (*T, error) {
+		if len(b) == 0 { // as fsck may leave it; no checksum can show that
+			if spare, err := fs.Stat(name + SpareSuffix); err == nil && spare.Size > 0 {
+				return nil, errors.New("it is empty")
+			}
+		}
+		return decode(b)
+	})
 	if err == nil || errors.As(err, new(Intact)) {
 		return v, err
 	}
