@@ -90,6 +90,11 @@ func (s *Scrubber) Check(ctx context.Context) (problems []string, err error) {
 	now := askAll(peers, func(id dfs.NodeID) (*metapb.ConditionReply, error) {
 		return s.ask(ctx, id, &metapb.ConditionRequest{Verify: true})
 	})
+	for _, p := range peers {
+		if p.Active && now[p.ID] == nil && s.g.LevelOf(p.ID) >= meta.TrustLevel && s.runs(ctx, p.ID) {
+			problems = append(problems, fmt.Sprintf("master %s runs, but could not verify its metadata: check its disk, and run this again", s.names(p.ID)))
+		}
+	}
 	s.mu.Lock()
 	maps.Copy(s.conditions, now)
 	now = maps.Clone(s.conditions) // with those that have stepped aside
@@ -118,4 +123,10 @@ func (s *Scrubber) Check(ctx context.Context) (problems []string, err error) {
 		}
 	}
 	return problems, ctx.Err()
+}
+
+// runs reports whether a master answers now. Raft takes a moment to notice that one has ended.
+func (s *Scrubber) runs(ctx context.Context, id dfs.NodeID) bool {
+	_, err := s.ask(ctx, id, &metapb.ConditionRequest{})
+	return err == nil
 }

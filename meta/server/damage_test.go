@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -454,5 +456,37 @@ func TestInterruptedRefillGoesOn(t *testing.T) {
 			w.awaitRefill(1)
 		}
 		w.isWhole()
+	})
+}
+
+// unreadLog is a disk on which reads of the Raft log hang, once it has a channel.
+type unreadLog struct {
+	disk.FS
+	until atomic.Pointer[chan struct{}]
+}
+
+func (d *unreadLog) OpenFile(name string, flag int) (disk.File, error) {
+	if c := d.until.Load(); c != nil && path.Dir(name) == "/m/raft" && path.Ext(name) == ".log" {
+		<-*c
+	}
+	return d.FS.OpenFile(name, flag)
+}
+
+func (d *unreadLog) Open(name string) (disk.File, error) { return d.OpenFile(name, os.O_RDONLY) }
+
+func TestCheckNamesAMasterThatCannotVerify(t *testing.T) {
+	inWard(t, 3, func(w *ward) {
+		w.stop(1)
+		cfg, d, thawed := w.config(wardName(1), nil), &unreadLog{FS: w.disks[1]}, make(chan struct{})
+		defer close(thawed)
+		cfg.FS = d
+		s, err := Start(w.t.Context(), cfg)
+		w.ok(err)
+		w.masters[1] = s
+		w.awaitVoters()
+		d.until.Store(&thawed)
+		if text := w.check(); !strings.Contains(text, "master-2 runs, but could not verify") {
+			w.t.Errorf("the check says %q", text)
+		}
 	})
 }
