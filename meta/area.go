@@ -18,7 +18,7 @@ import (
 type area struct {
 	above dfs.Ino // the next area above; 0: there is none
 	open  bool    // the leader has not numbered yet all that it contains
-	gone  bool    // the folder is gone. Files without a name may still count for the quotas above it
+	gone  bool    // the folder is gone, or its border. Files without a name may still count for the quotas above it
 	whole bool    // each inode that has a name and counts for it has a name in its tree. Only level 9 knows that
 }
 
@@ -93,12 +93,13 @@ func (o *PutArea) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	if a == nil {
+	if a == nil || a.gone { // it had a border before
 		if busy, err := tx.memo.opened.any(tx.v); err != nil || busy {
 			return Reply{}, orVerdict(err, dfs.EBUSY) // what is above or below may get its number just now
 		}
 		a = &area{above: top.Area, open: true, whole: tx.memo.level >= 9}
 		tx.memo.opened.list = append(tx.memo.opened.list, o.Ino)
+		delete(tx.memo.areas, o.Ino)
 		top.enter(o.Ino)
 	}
 	whole := a.whole

@@ -253,6 +253,14 @@ func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
 	}
 	if in.IsDir() {
 		in.Nlink, in.Size, in.parent = 2, 0, parent
+		if (a.UID != from.UID || a.GID != from.GID) && c.tx.memo.level >= TrustLevel {
+			// As with cp -a, the folder stays sticky, and inherits setgid from the folder that the clone will be in.
+			target, err := c.tx.stale(j.Folder)
+			if err != nil {
+				return nil, err
+			}
+			in.Mode |= from.Mode&modeSticky | target.Mode&modeSetgid
+		}
 	}
 	j.Done.Files++
 	c.tx.counts.files++

@@ -73,10 +73,13 @@ func (j *TreeJob) owners(from *inode) (dfs.Account, uint32) {
 type ClonePlan struct {
 	Total   dfs.Use
 	Growth  map[QuotaID]dfs.Use
-	Foreign bool // see TreeJob
+	Names   uint64 // below the top
+	Foreign bool   // see TreeJob
+	IsArea  bool   // the source is a whole area
 }
 
 // PlanClone reads the source of a job in a snapshot, until stop fails. It refuses a tree of which the user may not copy all.
+// It fails with a *LeftOut if the snapshot lacks a part of the tree.
 func (v View) PlanClone(job TreeJob, snapshot uint64, stop func() error) (plan ClonePlan, err error) {
 	j := &job
 	old, top, err := j.sourceIn(v.Within(j.Within), snapshot)
@@ -91,9 +94,13 @@ func (v View) PlanClone(job TreeJob, snapshot uint64, stop func() error) (plan C
 		j.settle(dir)
 	}
 	accounts, areas, seen := map[dfs.Account]dfs.Use{}, map[dfs.Ino]bool{}, firstNames{}
+	var entries uint64 // as the folders count them
 	visit := func(dir *walked, name string, in *inode) (*walked, error) {
 		if err := cmp.Or(old.visible(in), old.mayCopy(in, &j.Cred)); err != nil {
 			return nil, fmt.Errorf("%.400q in the source: %w", dir.path(name), err)
+		}
+		if dir != nil {
+			plan.Names++
 		}
 		if !seen.first(in) {
 			return nil, nil
@@ -105,34 +112,36 @@ func (v View) PlanClone(job TreeJob, snapshot uint64, stop func() error) (plan C
 		if !in.IsDir() {
 			return nil, nil
 		}
+		entries += in.Size
 		return &walked{inode: in, up: dir, name: name}, stop()
 	}
 	dir, err := visit(nil, ".", top)
 	if err == nil && dir != nil {
 		err = old.walk(dir, visit)
 	}
+	if err == nil && entries != plan.Names {
+		err = old.explainMissing(j, dir, entries-plan.Names)
+	}
 	sums := growth{}
 	for a, use := range accounts {
 		plan.Total, err = plan.Total.Plus(use), cmp.Or(err, sums.move(v, charge{}, charge{account: a, use: use}))
 	}
 	for area := range areas {
-		shares, failure := v.mayShare(j, top, area)
+		shares, failure := v.mayShare(j, area)
 		plan.Foreign, err = plan.Foreign || !shares, cmp.Or(err, failure)
 	}
-	plan.Growth = sums
+	plan.Growth, plan.IsArea = sums, top.Area == top.Ino
 	return plan, err
 }
 
 // mayShare reports whether a clone may have any record of an area. A mount that can read one byte of a record can read all.
 // See docs/adr/0012-clones-between-areas.md.
-func (v View) mayShare(j *TreeJob, top *inode, area dfs.Ino) (bool, error) {
+func (v View) mayShare(j *TreeJob, area dfs.Ino) (bool, error) {
+	if j.Volume != 0 { // it becomes an area of its own
+		return false, nil
+	}
 	if a, err := v.area(area); err != nil || a != nil && a.open { // its files may still share records with files outside
 		return j.Area == 0, err
-	}
-	if root(&j.Cred) && top.Area == top.Ino {
-		if whole, err := v.Inside(top.Ino, &dfs.Attr{Area: area}); err != nil || whole {
-			return whole, err
-		}
 	}
 	return v.Inside(j.Area, &dfs.Attr{Area: area})
 }

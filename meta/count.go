@@ -28,12 +28,46 @@ type Count struct {
 	Inner  []QuotaID // of the areas within the folders
 }
 
-// LinkedIn finds the files in the tree of an area that have hard links outside of it, or that another area has. It stops
+// LinkedIn finds the files in the tree of a folder that have hard links outside of it, or that another area has. It stops
 // when stop fails.
-func (v View) LinkedIn(area dfs.Ino, stop func() error) (Linked, error) {
-	t := treeCount{v: v, area: area, stop: stop, files: map[dfs.Ino]*linkedFile{}}
-	err := t.walk(area, false)
+func (v View) LinkedIn(folder dfs.Ino, stop func() error) (Linked, error) {
+	top, err := v.stale(folder)
+	if err != nil {
+		return Linked{}, err
+	}
+	t := treeCount{v: v, area: top.Area, stop: stop, files: map[dfs.Ino]*linkedFile{}}
+	if a, err := v.area(top.Area); err != nil {
+		return Linked{}, err
+	} else if a != nil && a.open { // its files have either number
+		t.area = a.above
+	}
+	err = t.walk(folder, false)
 	return t.linked(), err
+}
+
+// StraysOf finds the names outside of an area that lead to its files, with their paths from the root. It reads the whole
+// file system, unless the area began without any hard link.
+func (v View) StraysOf(folder dfs.Ino, stop func() error) (Linked, error) {
+	a, areaErr := v.area(folder)
+	top, err := v.stale(dfs.RootIno)
+	if err = cmp.Or(err, areaErr); err != nil || a == nil || a.whole {
+		return Linked{}, err
+	}
+	var strays LeftOut
+	err = v.walk(&walked{inode: top}, func(dir *walked, name string, in *inode) (*walked, error) {
+		if in.IsDir() && in.Ino != folder {
+			return &walked{inode: in, up: dir, name: name}, stop()
+		}
+		if in.IsDir() || in.Area == dir.Area {
+			return nil, nil
+		}
+		inside, err := v.Inside(folder, &in.Attr)
+		if inside {
+			strays.Add("/" + dir.path(name))
+		}
+		return nil, err
+	})
+	return Linked{Files: strays.Count, Paths: strays.Paths}, err
 }
 
 // Uncounted lists the quotas that are not counted yet.

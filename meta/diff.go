@@ -70,6 +70,7 @@ func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err
 	}
 	h := sha256.New()
 	fmt.Fprintf(h, "%q", in.target)
+	var run dfs.Extent // a move joins the rows of a copy, and not old ones
 	for _, rows := range []struct {
 		kind   byte
 		of     uint64
@@ -82,8 +83,13 @@ func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err
 		err = cmp.Or(err, v.r.Scan(first, after(rows.kind, rows.of), func(k, b []byte) (bool, error) {
 			if rows.kind == kindExtent { // a copy may have the same records in other series
 				return true, eachRecord(k, b, func(_ dfs.Ino, e dfs.Extent) error {
-					_, err := fmt.Fprint(h, e)
-					return err
+					if joins(run, e) {
+						run.Len += e.Len
+					} else {
+						fmt.Fprint(h, run)
+						run = e
+					}
+					return nil
 				})
 			}
 			_, plain := cutBorn(b)
@@ -91,6 +97,7 @@ func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err
 			return true, nil
 		}))
 	}
+	fmt.Fprint(h, run)
 	return [sha256.Size]byte(h.Sum(nil)), err
 }
 

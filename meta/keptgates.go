@@ -37,6 +37,13 @@ func (v View) Reapable(ino dfs.Ino) (bool, error) {
 	return !closed, err
 }
 
+// uncountKept takes a removed folder off its quotas at once, because a snapshot may keep it as an orphan for months.
+func (tx *tx) uncountKept(in *inode) {
+	if in.IsDir() && in.lastIn != 0 && tx.memo.level >= TrustLevel {
+		in.expired = true
+	}
+}
+
 // eachVersion calls fn with each version of a folder in the old rows, and of those whose heir it is, while fn wants more.
 func (v View) eachVersion(folder *inode, fn func(old version) (more bool, err error)) (err error) {
 	more, todo := true, []dfs.Ino{folder.Ino}

@@ -47,6 +47,8 @@ func LevelOf(op Op) uint32 {
 		return ObjectLevel
 	case *MakeVolume, *RemoveVolume, *ForgetVolume:
 		return VolumeLevel
+	case *EndArea:
+		return TrustLevel
 	case *SetPhase:
 		return ScaleLevel
 	case *PutEntries, *PutArea:
@@ -54,6 +56,9 @@ func LevelOf(op Op) uint32 {
 	case *PutSchedule, *TrimSnapshot:
 		return areaLevel
 	case *PutSnapshot:
+		if op.Unflushed {
+			return TrustLevel
+		}
 		if op.Area != 0 {
 			return areaLevel
 		}

@@ -11,7 +11,7 @@ import (
 // This file says which snapshots have the inodes of an area: its own, and those of the areas above. A scheduled snapshot
 // leaves out each area below it that had a schedule of its own then.
 //
-// The area of an inode changes only to a new area below it. So the answer for a snapshot never changes.
+// The area of an inode changes only to a new area below it, or to the one above if the same snapshots have both. So the answer for a snapshot never changes.
 
 // areaLevel is the level of snapshots and schedules of areas, and of the count of history.
 const areaLevel = 9

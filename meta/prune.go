@@ -41,6 +41,7 @@ func (tx *tx) dropForGood(j *TreeJob, in, dir *inode, name string) error {
 	if !in.inPlace { // no snapshot keeps a part of an unfinished clone
 		in.lastIn = tx.memo.newest()
 	}
+	tx.uncountKept(in)
 	return cmp.Or(tx.markHiding(in), tx.orphan(in.Ino))
 }
 

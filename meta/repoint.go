@@ -20,7 +20,25 @@ type ExtentRow struct {
 
 // EachExtentRow calls fn for all old extents, and then for all present ones, until fn fails.
 func (v View) EachExtentRow(fn func(ExtentRow) error) error {
-	err := eachOld(v.r, key0(kindExtent), key0(kindExtent+1), func(k []byte, _, last uint64, row []byte) (bool, error) {
+	return v.eachExtentRow(key0(kindExtent), key0(kindExtent+1), fn)
+}
+
+// EachRowOfBody is EachExtentRow for one body.
+func (v View) EachRowOfBody(body dfs.Ino, fn func(ExtentRow) error) error {
+	return v.eachExtentRow(key1(kindExtent, uint64(body)), after(kindExtent, uint64(body)), fn)
+}
+
+// BodyOf returns the number under which a file keeps its extents; 0 if the file is gone.
+func (v View) BodyOf(ino dfs.Ino) (dfs.Ino, error) {
+	in, err := v.inode(ino)
+	if err != nil || in == nil {
+		return 0, err
+	}
+	return dfs.Ino(in.bodyOf()), nil
+}
+
+func (v View) eachExtentRow(lo, hi []byte, fn func(ExtentRow) error) error {
+	err := eachOld(v.r, lo, hi, func(k []byte, _, last uint64, row []byte) (bool, error) {
 		e, err := decodeExtent(number(k, 1), row)
 		if err != nil {
 			return false, err
@@ -30,7 +48,7 @@ func (v View) EachExtentRow(fn func(ExtentRow) error) error {
 	if err != nil {
 		return err
 	}
-	return v.r.Scan(key0(kindExtent), key0(kindExtent+1), func(k, row []byte) (bool, error) {
+	return v.r.Scan(lo, hi, func(k, row []byte) (bool, error) {
 		e, err := decodeExtent(number(k, 1), row)
 		if err != nil {
 			return false, err
@@ -103,6 +121,9 @@ func (o *Repoint) apply(tx *tx) (Reply, error) {
 		copies[0].Off = r.Off
 		for _, row := range rows {
 			err = cmp.Or(err, tx.repoint(row, r.ExtentRow, copies[0], o.Shared))
+		}
+		if err == nil && o.Shared && r.Last == 0 && r.Off > 0 && tx.memo.level >= TrustLevel { // the row before has moved already
+			err = tx.joinInPlace(&inode{body: r.Body}, r.Off-1, r.Off+1)
 		}
 		if err != nil {
 			return Reply{}, err

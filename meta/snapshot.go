@@ -26,6 +26,8 @@ type Snapshot struct {
 	Path   string  // of the area's folder then
 	Held   bool    // a scheduled snapshot that stays until an admin releases it
 
+	Unflushed bool // it may lack the last changes of a mount that did not write back in time
+
 	slot    dfs.Slot // of a snapshot of an area
 	partial bool     // it is scheduled, and may leave out areas
 	removed bool     // its old rows are being freed
@@ -57,6 +59,7 @@ const (
 	snapshotHeld
 	snapshotPartial
 	snapshotArea // area, slot and path follow
+	snapshotUnflushed
 	snapshotEnd
 )
 
@@ -64,7 +67,7 @@ func (s *Snapshot) encode(b []byte) []byte {
 	b = appendTime(appendString(encodeNumber(b, s.Number), s.Name), s.Time)
 	b = binary.AppendUvarint(appendString(b, s.By), s.Nonce)
 	var flags byte
-	for i, set := range [...]bool{s.removed, s.Held, s.partial, s.Area != 0} {
+	for i, set := range [...]bool{s.removed, s.Held, s.partial, s.Area != 0, s.Unflushed} {
 		if set {
 			flags |= 1 << i
 		}
@@ -89,6 +92,7 @@ func decodeSnapshot(b []byte) (Snapshot, error) {
 		d.fail(errors.New("unknown flag"))
 	}
 	s.removed, s.Held, s.partial = flags&snapshotRemoved != 0, flags&snapshotHeld != 0, flags&snapshotPartial != 0
+	s.Unflushed = flags&snapshotUnflushed != 0
 	if flags&snapshotArea != 0 {
 		s.Area, s.slot, s.Path = dfs.Ino(d.uvarint()), dfs.Slot(d.uvarint32()), d.string(dfs.PathMax)
 	}
@@ -193,6 +197,8 @@ type PutSnapshot struct {
 	Nonce uint64
 	Area  dfs.Ino // 0: the whole file system
 	Path  string  // of the area. Without one, the schedule says that the folder is removed, and gets no snapshot
+
+	Unflushed bool // see Snapshot
 }
 
 func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
@@ -215,7 +221,7 @@ func (o *PutSnapshot) apply(tx *tx) (Reply, error) {
 		}
 		return Reply{Token: list[i].Number}, nil
 	}
-	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce, partial: o.By == "" && tx.memo.rules&RuleAreaHistory != 0}
+	s := Snapshot{Name: o.Name, Time: tx.c.Time, By: o.By, Nonce: o.Nonce, Unflushed: o.Unflushed, partial: o.By == "" && tx.memo.rules&RuleAreaHistory != 0}
 	most, put := SnapshotsMax, tx.putWholeSnapshot
 	if o.Area != 0 {
 		s.Area, s.Path, most, put = o.Area, o.Path, AreaSnapshotsMax, tx.putAreaSnapshot

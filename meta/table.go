@@ -153,6 +153,7 @@ func (tx *tx) dropLink(in, dir *inode, name string) error {
 	if trashed, err := tx.trash(in, dir, name); trashed || err != nil {
 		return err
 	}
+	tx.uncountKept(in)
 	return tx.orphan(in.Ino)
 }
 

@@ -104,7 +104,6 @@ func (g *global) folderSchedule(cmd *cobra.Command, folder uint64, given string,
 		if err := call(&adminpb.FolderScheduleRequest{Folder: folder, Set: s}); err != nil {
 			return err
 		}
-		g.noteLinkedHistory(cmd, folder, given)
 	}
 	return g.emit(cmd, viewOfSchedule(s), table{}, func(w io.Writer) {
 		switch path := cli.Printable(string(s.Path)); s.Folder {

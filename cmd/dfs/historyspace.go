@@ -119,7 +119,6 @@ does the minimum retention (snapshot-floor). The folder becomes a subvolume, as 
 			limit := "no limit"
 			if req.Bytes > 0 {
 				limit = "a limit of " + text.Bytes(req.Bytes)
-				g.noteLinkedHistory(cmd, req.Target.Folder, args[0])
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "the history of %s has %s\n", cli.Printable(args[0]), limit)
 			return nil

@@ -35,11 +35,11 @@ func noteLinked(w io.Writer, folder string, files linkedFiles, effect string) {
 	}
 }
 
-// noteLinkedHistory has the leader read the tree of a folder that has got a history of its own. The change is done by then,
-// so a failure is only a note.
-func (g *global) noteLinkedHistory(cmd *cobra.Command, folder uint64, path string) {
-	if dfs.Ino(folder) == dfs.RootIno {
-		return
+// checkLinked fails if a new snapshot of a folder lacks files, because older hard links cross its border. The leader reads
+// the tree of a folder without such links only once in its term.
+func (g *global) checkLinked(cmd *cobra.Command, folder uint64, path string) error {
+	if dfs.Ino(folder) <= dfs.RootIno {
+		return nil
 	}
 	var reply *adminpb.SnapshotsReply
 	err := g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
@@ -50,15 +50,8 @@ func (g *global) noteLinkedHistory(cmd *cobra.Command, folder uint64, path strin
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: cannot look for hard links that leave %s: %v\n", cli.Printable(path), err)
 	}
 	noteLinked(cmd.ErrOrStderr(), path, reply, "Each has the history of one side only, so snapshots of the other side may lack it")
-}
-
-// isFirstSnapshot reports whether a folder has no snapshot but this one.
-func (g *global) isFirstSnapshot(ctx context.Context, s *adminpb.Snapshot) bool {
-	reply, err := g.askSnapshots(ctx, &adminpb.SnapshotsRequest{Target: &adminpb.Target{Folder: s.Area}, Own: true})
-	for _, other := range reply.Snapshots {
-		if other.Area == s.Area && other.Number != s.Number {
-			return false
-		}
+	if n := reply.GetLacking(); n > 0 {
+		return fmt.Errorf("the snapshot exists, but lacks %s with a hard link into another folder", count(int(n), "file"))
 	}
-	return err == nil
+	return nil
 }

@@ -38,6 +38,8 @@ type snapshotView struct {
 	Frees *uint64   `json:"frees,omitempty"`      // bytes; only with --size
 	Path  string    `json:"path,omitempty"`       // of its folder then; missing: it has the whole file system
 	Exact []byte    `json:"path_bytes,omitempty"` // when it is not UTF-8
+
+	Unflushed bool `json:"unflushed,omitempty"` // it may lack the last changes of a mount
 }
 
 func newSnapshot(g *global) *cobra.Command {
@@ -116,10 +118,7 @@ From then on, mv into or out of the folder copies the data.`,
 			if _, _, err := input.Period(s.Name, time.Now()); err == nil {
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: %s is also a time. From now on it means this snapshot, and @%[1]s means the time\n", cli.Printable(s.Name))
 			}
-			if folder != 0 && g.isFirstSnapshot(cmd.Context(), s) { // later ones must not read the tree
-				g.noteLinkedHistory(cmd, folder, where.path)
-			}
-			return nil
+			return g.checkLinked(cmd, folder, where.path)
 		},
 	}
 	where.add(cmd, "keep only this folder")
@@ -225,6 +224,9 @@ also those of a folder that is gone.`,
 				row := []string{x.Name, timeText(x.Time), x.By}
 				if x.Held = s.Held; s.Held {
 					row[2] += ", held"
+				}
+				if x.Unflushed = s.Unflushed; s.Unflushed {
+					row[2] += ", may lack a mount's last changes"
 				}
 				if folders || target != nil {
 					row = append(row, cmp.Or(x.Path, map[bool]string{true: "/", false: "-"}[s.Area == 0]))

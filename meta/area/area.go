@@ -42,11 +42,15 @@ type Keeper struct {
 	numbered atomic.Uint64 // inodes, since this master leads
 	open     duty.Worklist[dfs.Ino]
 	empty    sync.Map // areas that had no entry when this leader made them, until their first count
+
+	links       searches
+	unconfirmed sync.Map // new areas that confirm has yet to look at
+	certified   func(meta.View, dfs.Ino) (bool, error)
 }
 
-// New returns the keeper of a term.
-func New(t *duty.Term) *Keeper {
-	return &Keeper{term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(), kick: wait.NewKick()}
+// New returns the keeper of a term. certified reports whether certificates need the border of an area.
+func New(t *duty.Term, certified func(meta.View, dfs.Ino) (bool, error)) *Keeper {
+	return &Keeper{term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(), kick: wait.NewKick(), certified: certified}
 }
 
 // Run begins the duty, which ends with the term.
@@ -61,7 +65,9 @@ func (k *Keeper) WasEmpty(area dfs.Ino) bool {
 	return was
 }
 
-// Begin makes a folder an area, unless it was one. numbered says that the area is ready.
+// Begin makes a folder an area, unless it was one. was is false for the call that does so.
+// numbered says that the area is ready: until then the caller asks again.
+// From meta.TrustLevel on it refuses a border that a hard link would cross.
 func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool, err error) {
 	defer func() {
 		if !numbered && err == nil {
@@ -69,18 +75,31 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 			k.kick.Wake()
 		}
 	}()
+	ending := false
 	err = k.group.Read(ctx, func(v meta.View) (err error) {
-		was, numbered, err = v.Area(folder)
+		if ending, err = v.Ending(folder); err == nil {
+			was, numbered, err = v.Area(folder)
+		}
 		return err
 	})
-	if err != nil || was {
-		return was, numbered, err
+	if err == nil && numbered {
+		numbered, err = k.confirm(ctx, folder)
+	}
+	if err != nil || was || ending {
+		return true, numbered, err
 	}
 	if err := k.term.Need(ctx, meta.LevelOf(&meta.PutArea{})); err != nil {
 		return false, false, k.group.Failure(err)
 	}
-	if _, err := k.Of(ctx, folder); status.Code(err) == codes.InvalidArgument {
-		k.term.Leases.FlushAll(ctx) // a mount may just have made it
+	if k.IsFolder(ctx, folder) && k.node.Level() >= meta.TrustLevel {
+		linked, err := k.search(ctx, question{folder: folder})
+		if linked != nil && err == nil {
+			err = refusal(linked)
+		}
+		if linked == nil || err != nil {
+			return true, false, err
+		}
+		k.unconfirmed.Store(folder, true)
 	}
 	r, err := k.putArea(ctx, &meta.PutArea{Ino: folder})
 	if err == nil && r.Errno == dfs.OK && r.Attr.Size == 0 { // what comes from now on gets its number
@@ -88,6 +107,7 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 			if k.node.Level() < 9 {
 				k.empty.Store(folder, true)
 			}
+			k.unconfirmed.Delete(folder)
 			return false, true, nil
 		}
 	}
@@ -100,12 +120,26 @@ func (k *Keeper) Begin(ctx context.Context, folder dfs.Ino) (was, numbered bool,
 	return false, false, k.group.Failure(err)
 }
 
-// putArea proposes a change of numbers, while no session has a lease on the inodes.
+// IsFolder reports whether an inode is a folder below the root.
+func (k *Keeper) IsFolder(ctx context.Context, folder dfs.Ino) bool {
+	_, err := k.Of(ctx, folder)
+	if status.Code(err) == codes.InvalidArgument {
+		k.term.Leases.FlushAll(ctx) // a mount may just have made it
+		_, err = k.Of(ctx, folder)
+	}
+	return status.Code(err) != codes.InvalidArgument && folder != dfs.RootIno
+}
+
 func (k *Keeper) putArea(ctx context.Context, op *meta.PutArea) (meta.Reply, error) {
 	inos := []dfs.Ino{op.Ino}
 	for _, e := range op.Entries {
 		inos = append(inos, e.Ino)
 	}
+	return k.renumber(ctx, op, inos)
+}
+
+// renumber proposes a change of numbers, while no session has a lease on the inodes.
+func (k *Keeper) renumber(ctx context.Context, op meta.Op, inos []dfs.Ino) (meta.Reply, error) {
 	if err := k.term.Leases.ChangeKeeping(ctx, 0, inos, slices.Sorted(slices.Values(inos)), false); err != nil {
 		return meta.Reply{}, err
 	}
@@ -131,14 +165,18 @@ func (k *Keeper) numberAreas() {
 			k.open.Add(open...)
 		}
 		for _, folder := range k.open.Take() {
-			open := false
+			open, ending := false, false
 			failure := k.node.Read(k.ctx, func(v meta.View) error {
 				is, numbered, err := v.Area(folder)
-				open = is && !numbered
+				if open = is && !numbered; err == nil {
+					ending, err = v.Ending(folder)
+				}
 				return err
 			})
 			if open {
 				failure = k.numberArea(folder)
+			} else if ending {
+				failure = k.emptyArea(folder)
 			}
 			if err = errors.Join(err, failure); failure != nil {
 				k.open.Add(folder)

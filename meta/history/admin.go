@@ -106,7 +106,7 @@ func (k *Keeper) LimitHistory(ctx context.Context, req *adminpb.LimitHistoryRequ
 		return &adminpb.LimitHistoryReply{}, nil
 	}
 	if op.Bytes > 0 && op.Area != 0 {
-		if err := k.awaitArea(ctx, op.Area); err != nil {
+		if err := k.awaitOwnArea(ctx, op.Area); err != nil {
 			return nil, err
 		}
 	}

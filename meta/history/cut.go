@@ -51,7 +51,7 @@ func (sn snapshotter) create(ctx context.Context, ops ...*meta.PutSnapshot) ([]m
 		return nil, k.group.Failure(err)
 	}
 	defer k.term.Leases.Hold(c)()
-	if err := sn.flush(ctx, c); err != nil {
+	if err := sn.flush(ctx, c, ops); err != nil {
 		return nil, err
 	}
 	if slices.ContainsFunc(ops, func(op *meta.PutSnapshot) bool { return op.Area == 0 && op.By == "" }) {
@@ -71,7 +71,7 @@ func (sn snapshotter) create(ctx context.Context, ops ...*meta.PutSnapshot) ([]m
 // snapshotBatch is how many commands about snapshots one proposal has. Each reads the snapshots of its area.
 const snapshotBatch = 32
 
-func (sn snapshotter) flush(ctx context.Context, c *lease.Cut) error {
+func (sn snapshotter) flush(ctx context.Context, c *lease.Cut, ops []*meta.PutSnapshot) error {
 	k := sn.k
 	flush, cancel := context.WithTimeout(ctx, sn.patience)
 	defer cancel()
@@ -84,6 +84,9 @@ func (sn snapshotter) flush(ctx context.Context, c *lease.Cut) error {
 		return status.Errorf(codes.FailedPrecondition, "no snapshot was created: %s has not flushed within %v; its log says why", k.term.MountsText(late), sn.patience)
 	default:
 		k.term.Logger().Warn("a snapshot lacks the last changes of mounts that have not flushed", "mounts", k.term.MountsText(late))
+		for _, op := range ops {
+			op.Unflushed = k.node.Level() >= meta.TrustLevel
+		}
 	}
 	return nil
 }

@@ -45,6 +45,20 @@ func (k *Keeper) awaitArea(ctx context.Context, folder dfs.Ino) error {
 	}
 }
 
+// awaitOwnArea is awaitArea for a folder that snapshots above will leave out. At every level it refuses a hard link across
+// the border, whose names outside would leave those snapshots too.
+func (k *Keeper) awaitOwnArea(ctx context.Context, folder dfs.Ino) error {
+	if k.node.Level() < meta.TrustLevel && k.cfg.Areas.IsFolder(ctx, folder) { // so that a refusal leaves no border
+		if err := k.cfg.Areas.RefuseLinked(ctx, folder); err != nil {
+			return err
+		}
+	}
+	if err := k.awaitArea(ctx, folder); err != nil {
+		return err
+	}
+	return k.cfg.Areas.RefuseLinked(ctx, folder)
+}
+
 // CreateFolderSnapshot creates a snapshot of one folder.
 func (k *Keeper) CreateFolderSnapshot(ctx context.Context, req *adminpb.CreateFolderSnapshotRequest) (*adminpb.Snapshot, error) {
 	area := dfs.Ino(req.Folder)
@@ -128,7 +142,7 @@ func (k *Keeper) putSchedule(ctx context.Context, op *meta.PutSchedule) error {
 	case min(op.Every, op.All, op.Hourly, op.Daily) < 0 || op.Every != 0 && op.Every < time.Second:
 		return status.Error(codes.InvalidArgument, "a schedule needs times that are not negative, and a second or more between snapshots")
 	case op.Own:
-		if err := k.awaitArea(ctx, op.Area); err != nil {
+		if err := k.awaitOwnArea(ctx, op.Area); err != nil {
 			return err
 		}
 	case k.term.Rules()&meta.RuleAreaHistory == 0: // no folder has a schedule, so this raises no level

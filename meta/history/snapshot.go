@@ -66,7 +66,7 @@ func (k *Keeper) sweepAll() error {
 
 func snapshotToProto(s *meta.Snapshot) *adminpb.Snapshot {
 	return &adminpb.Snapshot{Number: s.Number, Name: s.Name, TimeNanos: s.Time.Time().UnixNano(), By: s.By,
-		Area: uint64(s.Area), Path: []byte(s.Path), Held: s.Held}
+		Area: uint64(s.Area), Path: []byte(s.Path), Held: s.Held, Unflushed: s.Unflushed}
 }
 
 // ListSnapshots lists a page of the snapshots of an inode's area, for a user. It leaves out the paths of then.
@@ -91,12 +91,14 @@ func (k *Keeper) Snapshots(ctx context.Context, req *adminpb.SnapshotsRequest) (
 	if req.Linked && rpc.Identity(ctx).Role != auth.Admin && !k.cfg.Open() {
 		return nil, status.Error(codes.PermissionDenied, "only an admin sees the names of files")
 	}
-	err := k.group.ReadLong(ctx, func(v meta.View) error {
-		if req.Linked {
-			linked, err := v.LinkedIn(dfs.Ino(req.Target.GetFolder()), ctx.Err)
-			out.Linked, out.LinkedPaths = linked.Files, quota.LinkedPaths(linked)
-			return err
+	if req.Linked {
+		linked, err := k.cfg.Areas.Linked(ctx, dfs.Ino(req.Target.GetFolder()))
+		if err != nil {
+			return nil, err
 		}
+		return &adminpb.SnapshotsReply{Linked: linked.Files, Lacking: linked.Uncounted, LinkedPaths: quota.LinkedPaths(*linked)}, nil
+	}
+	err := k.group.ReadLong(ctx, func(v meta.View) error {
 		list, err := selectSnapshots(v, req, out)
 		var sizes map[uint64]uint64
 		switch {

@@ -45,6 +45,10 @@ func (k *Keeper) SetQuota(ctx context.Context, req *adminpb.SetQuotaRequest) (*a
 		return nil, err
 	}
 	switch {
+	case q == nil && id.Kind == meta.FolderQuota && (op != nil || req.BytesMax != nil || req.FilesMax != nil):
+		if done, err := k.areas.End(ctx, dfs.Ino(id.Number)); err != nil || !done {
+			return out, err
+		}
 	case q == nil:
 	case !q.Counted && empty && isNew:
 		err = k.countOnce([]meta.QuotaID{id})

@@ -98,6 +98,7 @@ func (s *Server) serveTerm(t *group.Term) {
 		}
 		return
 	}
+	l.log("cannot keep the room of running clones", l.trees.Reserve())
 	s.leading.Store(l)
 	s.logger.Info("leading", "term", term)
 	l.keeper.Run()

@@ -25,7 +25,7 @@ func (l *leadership) addParts() {
 		Reap:      func() { l.reapNow(false) },
 		OpenMover: func(ctx context.Context) (repair.Mover, error) { return s.openMover(ctx) },
 	}}
-	l.areas = area.New(l.duties)
+	l.areas = area.New(l.duties, certs.NeedBorder)
 	l.quotas = quota.New(l.duties, l.areas, l.claim, l.s.errands.Counter)
 	l.history = history.New(l.duties, history.Config{
 		Areas: l.areas, Quotas: l.quotas, Chunks: l.keeper,

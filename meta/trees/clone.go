@@ -22,18 +22,17 @@ const cloneLook = 1 << 18
 type cloning struct {
 	t       *Jobs
 	job     *meta.TreeJob
-	growth  map[meta.QuotaID]dfs.Use // of the whole clone
-	release func()                   // ends the reservation in the quotas; nil: there is none
+	planned meta.ClonePlan
 }
 
 func (c *cloning) run(ctx context.Context) (err error) {
-	defer c.reserve(nil)
 	j := c.job
-	if !j.Copied && j.Stop == 0 {
+	if j.Stop == 0 {
 		if err := c.copy(ctx); err != nil {
 			return err
 		}
 	}
+	c.reserve(nil)
 	if err := c.dropSnapshot(ctx); err != nil {
 		return err
 	}
@@ -58,14 +57,14 @@ func (c *cloning) snapshotName() string {
 	return fmt.Sprintf("dfs-clone-%d-%016x", c.job.ID, c.job.Nonce)
 }
 
-// copy gives the clone all its rows.
+// copy gives the clone all its rows, and checks them.
 func (c *cloning) copy(ctx context.Context) (err error) {
 	t := c.t
-	if t.term.Full() {
+	if t.term.Full() && !c.job.Copied {
 		return fmt.Errorf("the disks of the masters are full: %w", dfs.ENOSPC)
 	}
-	if c.job.Top == 0 || t.term.Rules()&dfs.RuleQuotas != 0 {
-		err = c.plan(ctx)
+	if err = c.plan(ctx); c.job.Copied && errors.Is(err, dfs.ESTALE) { // an earlier attempt has removed the snapshot
+		return nil
 	}
 	for err == nil && !c.job.Copied {
 		if t.term.Full() {
@@ -75,6 +74,12 @@ func (c *cloning) copy(ctx context.Context) (err error) {
 	}
 	if errors.Is(err, dfs.ESTALE) {
 		return fmt.Errorf("the source, its snapshot or the target's folder was removed or purged meanwhile: %w", dfs.ENOENT)
+	}
+	if err == nil {
+		err = t.walk(ctx, func(v meta.View) error { return v.CheckClone(c.job, c.planned.Names) })
+	}
+	if err == nil && c.job.Foreign && c.planned.IsArea {
+		t.term.Log("a clone cannot share its rewritten bytes with its source", c.dropDeadBytes(ctx))
 	}
 	return err
 }
@@ -98,30 +103,24 @@ func (c *cloning) step(ctx context.Context, op meta.Op) error {
 // plan fixes the moment, checks rights and room, and begins the clone. The next leader only reserves the room again.
 func (c *cloning) plan(ctx context.Context) error {
 	t, j := c.t, c.job
-	op := &meta.BeginClone{Job: j.ID, Snapshot: j.Snapshot}
-	if op.Snapshot == 0 {
-		s, err := c.createSnapshot(ctx)
-		if err != nil {
-			return fmt.Errorf("a snapshot of the source: %w", err)
+	snapshot, err := c.readSource(ctx, j.From)
+	if lacks := (*meta.LeftOut)(nil); errors.As(err, &lacks) && j.Snapshot == 0 {
+		// An older hard link leads into another area. A snapshot of the whole file system has that file too.
+		if err = c.dropSnapshot(ctx); err == nil {
+			snapshot, err = c.readSource(ctx, 0)
 		}
-		op.Snapshot = s.Number
 	}
-	err := c.t.walk(ctx, func(v meta.View) error {
-		plan, err := v.PlanClone(*j, op.Snapshot, ctx.Err)
-		op.Total, op.Foreign, c.growth = plan.Total, plan.Foreign, plan.Growth
-		return err
-	})
 	if err != nil {
 		return err
 	}
-	need := c.growth
-	if j.Top != 0 {
-		need = c.missing()
+	if j.Top != 0 { // it was admitted, and Jobs.Reserve has kept its room
+		c.reserve(c.missing())
+		return nil
 	}
+	need := c.planned.Growth
 	err = t.cfg.Quotas.FindRoom(ctx, need, true, func(left quota.Rooms, _ bool) error {
 		for id, room := range left {
-			// Of a quota for some of the files, the next leader does not know what is still missing.
-			if exact := j.Top == 0 || c.growth[id] == j.Total; exact && !room.Covers(need[id]) {
+			if !room.Covers(need[id]) {
 				return fmt.Errorf("%w: the clone needs %s, and a %v's quota has room for %s: see 'dfs quota list'",
 					dfs.EDQUOT, quota.UseText(need[id], need[id], room), id.Kind, quota.UseText(room, need[id], room))
 			}
@@ -129,41 +128,49 @@ func (c *cloning) plan(ctx context.Context) error {
 		c.reserve(need)
 		return nil
 	})
-	if err != nil || j.Top != 0 {
+	if err != nil {
 		return err
 	}
-	return c.step(ctx, op)
+	return c.step(ctx, &meta.BeginClone{Job: j.ID, Snapshot: snapshot, Total: c.planned.Total, Foreign: c.planned.Foreign})
+}
+
+// readSource plans the clone in the snapshot of the job. If there is none, it creates one of an area.
+func (c *cloning) readSource(ctx context.Context, of dfs.Ino) (snapshot uint64, err error) {
+	if snapshot = c.job.Snapshot; snapshot == 0 {
+		s, err := c.createSnapshot(ctx, of)
+		if err != nil {
+			return 0, fmt.Errorf("a snapshot of the source: %w", err)
+		}
+		snapshot = s.Number
+	}
+	return snapshot, c.t.walk(ctx, func(v meta.View) (err error) {
+		c.planned, err = v.PlanClone(*c.job, snapshot, ctx.Err)
+		return err
+	})
 }
 
 // missing returns the most that the clone may still add to each quota.
 func (c *cloning) missing() map[meta.QuotaID]dfs.Use {
 	rest, need := c.job.Total.Minus(c.job.Done), map[meta.QuotaID]dfs.Use{}
-	for id, use := range c.growth {
+	for id, use := range c.planned.Growth {
 		need[id] = dfs.Use{Bytes: min(use.Bytes, rest.Bytes), Files: min(use.Files, rest.Files)}
 	}
 	return need
 }
 
-// reserve replaces the reservation.
-func (c *cloning) reserve(need map[meta.QuotaID]dfs.Use) {
-	if c.release != nil {
-		defer c.release()
-	}
-	if c.release = nil; need != nil {
-		c.release = c.t.term.Leases.Reserve(need)
-	}
-}
+// reserve replaces the reservation. It outlives an attempt that fails.
+func (c *cloning) reserve(need map[meta.QuotaID]dfs.Use) { c.t.reserve(c.job.ID, need) }
 
 // createSnapshot creates the job's own snapshot, unless an earlier attempt has. One of the source's area waits for fewer mounts,
 // and keeps fewer bytes. But a user must not be the first to create such a snapshot, because older mounts do not know them.
-func (c *cloning) createSnapshot(ctx context.Context) (meta.Snapshot, error) {
+func (c *cloning) createSnapshot(ctx context.Context, of dfs.Ino) (meta.Snapshot, error) {
 	t := c.t
 	if s, err := c.ownSnapshot(ctx); err != nil || s.Number != 0 {
 		return s, err
 	}
 	op := meta.PutSnapshot{Name: c.snapshotName(), By: "dfs clone", Nonce: c.job.Nonce}
-	if narrow := op; c.job.From != 0 && t.term.Rules()&meta.RuleAreaHistory != 0 {
-		narrow.Area = c.job.From
+	if narrow := op; of != 0 && t.term.Rules()&meta.RuleAreaHistory != 0 {
+		narrow.Area = of
 		s, err := t.cfg.History.Create(ctx, &narrow)
 		if errno, _ := duty.Verdict(err); errno == 0 {
 			return s, err

@@ -49,6 +49,7 @@ type Jobs struct {
 	ctx   context.Context
 
 	usages    usages
+	reserved  sync.Map      // job -> the function that ends its reservation in the quotas
 	kick      wait.Kick     // a job has started
 	walks     chan struct{} // has an element for each walk
 	noting    chan struct{} // has an element while a user's event goes into the audit log
@@ -71,6 +72,40 @@ func New(t *duty.Term, cfg Config) *Jobs {
 	return &Jobs{
 		cfg: cfg, term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(),
 		kick: wait.NewKick(), walks: make(chan struct{}, walksAtOnce), noting: make(chan struct{}, 1), running: map[uint64]*treeRun{},
+	}
+}
+
+// Reserve keeps the room that the clones of earlier leaders still need. It must come before the first quota grant.
+func (t *Jobs) Reserve() error {
+	needs := map[uint64]map[meta.QuotaID]dfs.Use{}
+	err := t.group.Read(t.ctx, func(v meta.View) error {
+		list, err := v.TreeJobs()
+		for _, j := range list {
+			if j.Inodes().Len() == 0 || j.Stop != 0 || err != nil {
+				continue
+			}
+			var ids []meta.QuotaID
+			ids, err = v.QuotaIDs(dfs.Account{Area: j.Area, UID: j.Cred.UID, GID: j.Cred.GID})
+			needs[j.ID] = map[meta.QuotaID]dfs.Use{}
+			for _, id := range ids {
+				needs[j.ID][id] = j.Total.Minus(j.Done)
+			}
+		}
+		return err
+	})
+	for id, need := range needs {
+		t.reserve(id, need)
+	}
+	return err
+}
+
+// reserve replaces the reservation of a job; nil ends it.
+func (t *Jobs) reserve(id uint64, need map[meta.QuotaID]dfs.Use) {
+	if release, had := t.reserved.LoadAndDelete(id); had {
+		defer release.(func())()
+	}
+	if need != nil {
+		t.reserved.Store(id, t.term.Leases.Reserve(need))
 	}
 }
 

@@ -49,8 +49,8 @@ func TestCommandsSayWhatTheHistoryOfAFolderLacks(t *testing.T) {
 		"dfs snapshot restore z/in/f --at z3 2>&1 | grep -q 'snapshot z3 .*no such file or directory: see .dfs log'",
 		"dfs snapshot restore z/in --at z2 --yes; dfs log z/in/f 2>&1 | grep -q 'z2 of /z/in'",
 		"mkdir -p up/in; dfs snapshot create u --path up/in; rm -r up; dfs snapshot restore up/in --at u --dry-run 2>&1 | grep -q '/up is above .* 0755'",
-		"dfs snapshot create one --path g/y 2>&1 | grep -qx '  g/y/f'", "! dfs snapshot create two --path g/y 2>&1 | grep note",
-		"dfs snapshot schedule off --path g/y 2>&1 | grep -qx '  g/y/f'", "dfs snapshot limit g/x 1G 2>&1 | grep -qx '  g/x/f'",
+		`dfs snapshot create one --path g/y 2>&1 | grep -q 'these do: "f"'`, "! dfs snapshot create two --path g/y",
+		`dfs snapshot schedule off --path g/y 2>&1 | grep -q 'these do: "f"'`, `dfs snapshot limit g/x 1G 2>&1 | grep -q 'these do: "f"'`,
 		"dfs quota set --user 1007 0 2>&1 | grep -q '0 means none'", "! dfs quota set --user 1007 none 2>&1 | grep note",
 		"dfs free-space --keep -1h --yes 2>&1 | grep -q 'not negative'",
 		"! dfs snapshot schedule off --path y/own 2>&1 | grep note", "dfs snapshot schedule off --path k/own; echo new >y/own/f")

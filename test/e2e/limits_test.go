@@ -50,8 +50,9 @@ func TestQuotaHoldsAgainstMappingsAndRemovedFiles(t *testing.T) {
 func TestSoftAndDefaultQuotasFromTheCommand(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, "chmod 777 .; dfs quota set --each-user 1M --soft 100K --grace 3d", "! dfs quota set --each-user --soft 2M", "! dfs quota set . --grace 1d",
-		"mkdir one two; echo x >one/f; ln one/f two/g; dfs quota set one 1M 2>&1 | grep -q one/f; dfs quota set two 1M 2>&1 | grep -q '1 count for another'",
-		"mkdir two/sub; i=$(stat -c %i two/g); mv two/g two/sub; test $(stat -c %i two/sub/g) = $i")
+		"mkdir one two; echo x >one/f; ln one/f two/g; dfs quota set two 1M 2>&1 | grep -q 'no hard link may cross .*\"g\"'",
+		"cp -a two/g two/new; mv two/new two/g; dfs quota set two 1M; ! ln one/f two/h",
+		"dfs quota remove two; i=$(stat -c %i two/g); mv two/g one; test $(stat -c %i one/g) = $i")
 	h.run(siteOwner, "! head -c 2M /dev/zero >big; test $(stat -c %s big) = 1048576", "dfs quota list . | grep -q 'user (default) *1.0 MiB of 1.0 MiB, soft 100.0 KiB (3 days left)'")
 	contains(t, h.do(t, "quota", "list"), "1.0 MiB, soft 100.0 KiB (grace 3 days)")
 	contains(t, h.do(t, "quota", "list", "-o", "json"), `"default_user"`, `"bytes_grace_end"`, `"inherited": true`)

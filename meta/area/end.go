@@ -1,0 +1,65 @@
+package area
+
+import (
+	"context"
+	"slices"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/duty"
+)
+
+// End takes the border of a folder away, unless something needs it. It reports false while that is under way.
+func (k *Keeper) End(ctx context.Context, folder dfs.Ino) (done bool, err error) {
+	if k.node.Level() < meta.LevelOf(&meta.EndArea{}) {
+		return true, nil
+	}
+	var is, ending, needed bool
+	err = k.group.ReadLong(ctx, func(v meta.View) (err error) {
+		if ending, err = v.Ending(folder); err == nil {
+			is, _, err = v.Area(folder)
+		}
+		if err == nil && is {
+			needed, err = v.NeedsBorder(folder)
+		}
+		if err == nil && is && !needed {
+			needed, err = k.certified(v, folder)
+		}
+		return err
+	})
+	if err != nil || !is || needed {
+		return !ending, err
+	}
+	r, err := k.renumber(ctx, &meta.EndArea{Ino: folder}, []dfs.Ino{folder})
+	k.links.clean.Delete(question{folder, false})
+	k.links.clean.Delete(question{folder, true})
+	k.open.Add(folder)
+	k.kick.Wake()
+	return r.Errno == dfs.EBUSY, k.group.Failure(err)
+}
+
+// emptyArea gives what an ending area has to the area above, until one frozen state has nothing left.
+func (k *Keeper) emptyArea(folder dfs.Ino) error {
+	for from := dfs.Ino(0); ; {
+		var found []dfs.Ino
+		err := k.node.Frozen(func(v meta.View) (err error) {
+			found, err = v.LeftIn(folder, from, areaLook, k.ctx.Err)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		if len(found) == 0 && from == 0 {
+			r, err := k.renumber(k.ctx, &meta.EndArea{Ino: folder, Done: true}, nil)
+			return duty.OrErrno(err, r.Errno)
+		}
+		for batch := range slices.Chunk(found, areaBatch) {
+			if r, err := k.renumber(k.ctx, &meta.EndArea{Ino: folder, Inodes: batch}, batch); err != nil || r.Errno != dfs.OK {
+				return duty.OrErrno(err, r.Errno)
+			}
+		}
+		if from = 0; len(found) >= areaLook {
+			from = found[len(found)-1]
+		}
+	}
+}

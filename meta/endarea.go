@@ -1,0 +1,101 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+
+	"dfs"
+)
+
+// EndArea takes the border of a folder away: its inodes, and the areas in it, go to the area above. Meanwhile the row of
+// the area is both gone and open. Done says that none is left. It fails with EBUSY if something needs the border, and with
+// EAGAIN while another area is open.
+type EndArea struct {
+	Ino    dfs.Ino
+	Inodes []dfs.Ino
+	Done   bool
+}
+
+func (o *EndArea) apply(tx *tx) (Reply, error) {
+	a, err := tx.v.area(o.Ino)
+	if err = cmp.Or(err, tx.needOwn()); err != nil || a == nil || a.gone && !a.open {
+		return Reply{}, err
+	}
+	if !a.gone {
+		if needed, err := tx.v.NeedsBorder(o.Ino); err != nil || needed {
+			return Reply{}, orVerdict(err, dfs.EBUSY)
+		}
+		if busy, err := tx.memo.opened.any(tx.v); err != nil || busy {
+			return Reply{}, orVerdict(err, dfs.EAGAIN)
+		}
+		tx.memo.opened.list = append(tx.memo.opened.list, o.Ino)
+	}
+	for _, ino := range append([]dfs.Ino{o.Ino}, o.Inodes...) {
+		err = cmp.Or(err, tx.leave(ino, o.Ino, a.above))
+	}
+	if o.Done && tx.memo.lastSnapshot != 0 { // a later area of this folder has other files, so it cannot be trimmed from these snapshots
+		err = cmp.Or(err, tx.t.Set(areaKey(tableReady, uint64(o.Ino)), encodeNumber(nil, tx.memo.lastSnapshot)))
+	}
+	k := key1(kindArea, uint64(o.Ino))
+	if err = cmp.Or(err, tx.dropAreaRows(o.Ino)); o.Done && a.above == 0 {
+		return Reply{}, cmp.Or(err, tx.t.Delete(k))
+	}
+	return Reply{}, cmp.Or(err, tx.t.Set(k, (&area{above: a.above, gone: true, open: !o.Done}).encode(nil)))
+}
+
+// leave gives an inode or an inner area of one area to another.
+func (tx *tx) leave(ino, from, to dfs.Ino) error {
+	in, err := tx.inode(ino)
+	if in != nil && in.Area == from {
+		in.enter(to)
+	}
+	inner, innerErr := tx.v.area(ino)
+	if err = cmp.Or(err, innerErr); err != nil || inner == nil || inner.above != from {
+		return err
+	}
+	inner.above = to
+	delete(tx.memo.areas, ino)
+	return tx.t.Set(key1(kindArea, uint64(ino)), inner.encode(nil))
+}
+
+// NeedsBorder reports whether an area has a quota, a history of its own, a limited session or a running clone. Without
+// those, the same snapshots have it and the area above. The leader knows of certificates.
+func (v View) NeedsBorder(folder dfs.Ino) (bool, error) {
+	n := uint64(folder)
+	for _, k := range [...][]byte{QuotaID{FolderQuota, n}.key(), key1(kindHistoryLimit, n), areaKey(tableSchedule, n)} {
+		if b, err := v.r.Get(k); err != nil || b != nil {
+			return true, err
+		}
+	}
+	own, ownErr := v.AreaSnapshots(folder)
+	jobs, jobsErr := v.TreeJobs()
+	needed := len(own) > 0 || slices.ContainsFunc(jobs, func(j *TreeJob) bool { return !j.State.Ended() && (j.Area == folder || j.From == folder) })
+	err := v.tallies(func(_ dfs.SessionID, t *tally) { needed = needed || t.area.Real() == folder })
+	return needed, cmp.Or(ownErr, jobsErr, err)
+}
+
+// Ending reports whether a folder is losing its border.
+func (v View) Ending(folder dfs.Ino) (bool, error) {
+	a, err := v.area(folder)
+	return a != nil && a.gone && a.open, err
+}
+
+// LeftIn lists about limit inodes and inner areas that an ending area still has, from a number on. It reads all inodes:
+// programs can move folders out meanwhile, and removed files are in no tree.
+func (v View) LeftIn(folder, from dfs.Ino, limit int, stop func() error) (list []dfs.Ino, err error) {
+	err = v.r.Scan(key0(kindArea), key0(kindArea+1), func(k, b []byte) (bool, error) {
+		a, err := decodeArea(b)
+		if a.above == folder {
+			list = append(list, dfs.Ino(number(k, 0)))
+		}
+		return true, err
+	})
+	err = cmp.Or(err, v.r.Scan(key1(kindInode, uint64(from)), key0(kindInode+1), func(k, b []byte) (bool, error) {
+		in, err := decodeInode(dfs.Ino(number(k, 0)), b)
+		if in.Area == folder {
+			list = append(list, in.Ino)
+		}
+		return len(list) < limit, cmp.Or(err, stop())
+	}))
+	return list, err
+}

@@ -1,0 +1,76 @@
+package trees
+
+import (
+	"cmp"
+	"context"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/repair"
+)
+
+// dropDeadBytes rewrites the records that a clone of a whole area has only in part. The rest was removed or overwritten in
+// the source, and the clone's mounts must not get it. The source moves too, so its next clone writes nothing.
+// This only saves space: unpack gives the clone its own copy of all that is left.
+func (c *cloning) dropDeadBytes(ctx context.Context) (err error) {
+	var mover repair.Mover
+	defer func() {
+		if mover != nil {
+			err = cmp.Or(err, mover.Close())
+		}
+	}()
+	for at := (dfs.FileExtent{Ino: c.job.Top}); at.Ino != 0 && err == nil; {
+		var pieces []repair.Piece
+		err = c.t.walk(ctx, func(v meta.View) (err error) {
+			var partial []dfs.FileExtent
+			if partial, at, err = v.ForeignExtents(c.job, at, cloneLook); err == nil && len(partial) > 0 {
+				pieces, err = c.withSource(ctx, v, partial)
+			}
+			return err
+		})
+		if err == nil && len(pieces) > 0 && mover == nil {
+			mover, err = c.t.term.OpenMover(ctx)
+		}
+		for _, batch := range repair.Batches(pieces) {
+			if err == nil {
+				err = repair.MoveTogether(ctx, c.t.group, mover.CopyBytes, batch)
+			}
+		}
+	}
+	return err
+}
+
+// withSource returns the bytes of some extents of the clone, with those rows of the clone and its source that have no others.
+func (c *cloning) withSource(ctx context.Context, v meta.View, partial []dfs.FileExtent) (pieces []repair.Piece, err error) {
+	var rows []meta.ExtentRow
+	files := map[dfs.Ino]bool{}
+	for _, e := range partial {
+		rows, files[e.Ino] = append(rows, meta.ExtentRow{Extent: e.Extent}), true
+	}
+	wanted := repair.PiecesOf(rows)
+	rows = nil
+	note := func(r meta.ExtentRow) error {
+		for e := range meta.Records(r.Extent) {
+			if repair.Holding(wanted, e) >= 0 {
+				rows = append(rows, r)
+				break
+			}
+		}
+		return ctx.Err()
+	}
+	for ino := range files {
+		err = cmp.Or(err, v.EachRowOfBody(ino, note))
+	}
+	source := v.At(c.job.Snapshot)
+	err = cmp.Or(err, source.Tree(c.job.Source.Real(), func(ino dfs.Ino, dir bool) error {
+		body, err := source.BodyOf(ino)
+		if err != nil || dir || body == 0 {
+			return err
+		}
+		return v.EachRowOfBody(body, note)
+	}))
+	for _, p := range repair.PiecesOf(rows) {
+		pieces = append(pieces, p.Only(func(r meta.ExtentRow) bool { return repair.Holding(wanted, r.Extent) >= 0 })...)
+	}
+	return pieces, err
+}

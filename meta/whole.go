@@ -1,0 +1,114 @@
+package meta
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"dfs"
+)
+
+// This file finds out what a job has left out. It reads other rows than the job's own walk, so that one mistake cannot
+// make both agree.
+
+// LeftOut is the names that a job cannot take, or has not taken. As an error it is an ENOENT.
+type LeftOut struct {
+	Count uint64
+	Paths []string // of the first ones
+}
+
+// leftOutPaths bounds LeftOut.Paths, so that they fit in the error of a job.
+const leftOutPaths = 5
+
+// Add adds a name.
+func (l *LeftOut) Add(path string) {
+	if l.Count++; len(l.Paths) < leftOutPaths {
+		l.Paths = append(l.Paths, path)
+	}
+}
+
+func (l *LeftOut) Error() string {
+	var quoted []string
+	for _, path := range l.Paths {
+		quoted = append(quoted, fmt.Sprintf("%.200q", path))
+	}
+	if more := l.Count - uint64(len(l.Paths)); more > 0 {
+		quoted = append(quoted, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(quoted, ", ")
+}
+
+func (*LeftOut) Unwrap() error { return dfs.ENOENT }
+
+// eachAbsent calls fn for the names in a folder of a snapshot that lead to no inode: they are purged, or left out.
+func (v View) eachAbsent(dir dfs.Ino, fn func(e dentry, purged bool) error) error {
+	return v.r.Scan(key1(kindDentry, uint64(dir)), after(kindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
+		list, err := decodeDentries(b)
+		for _, e := range list {
+			if err != nil || !v.purged(e.ino) {
+				continue
+			}
+			if err = v.whyAbsent(e); isVerdict(err) {
+				err = fn(e, !errors.Is(err, ErrLeftOut))
+			}
+		}
+		return true, err
+	})
+}
+
+// explainMissing names the entries that the folders of a clone's source count, and that the walk has not met. A purged file
+// is no part of a snapshot that the user has named, but the present has it.
+func (v View) explainMissing(j *TreeJob, top *walked, missing uint64) error {
+	var lacks LeftOut
+	search := func(dir *walked) error {
+		return v.eachAbsent(dir.Ino, func(e dentry, purged bool) error {
+			if missing--; !purged || !j.Source.IsHidden() {
+				lacks.Add(dir.path(e.name))
+			}
+			return nil
+		})
+	}
+	err := cmp.Or(search(top), v.walk(top, func(up *walked, name string, in *inode) (*walked, error) {
+		if !in.IsDir() {
+			return nil, nil
+		}
+		dir := &walked{inode: in, up: up, name: name}
+		return dir, search(dir)
+	}))
+	switch {
+	case err != nil:
+		return err
+	case lacks.Count > 0:
+		return fmt.Errorf("the clone would not be whole, because its snapshot lacks %w", &lacks)
+	case missing != 0:
+		return fmt.Errorf("the folders of the source count %d more names than they have: run 'dfs check': %w", int64(missing), dfs.EIO)
+	}
+	return nil
+}
+
+// CheckClone counts the rows that a clone has got, and fails with EIO unless they are those of its plan.
+func (v View) CheckClone(j *TreeJob, names uint64) error {
+	var has dfs.Use
+	var entries uint64
+	own := j.Inodes()
+	scan := func(kind byte, fn func(k, b []byte) (bool, error)) error {
+		return v.r.Scan(key1(kind, own.From), key1(kind, own.To), fn)
+	}
+	err := cmp.Or(scan(kindInode, func(_, _ []byte) (bool, error) {
+		has.Files++
+		return true, nil
+	}), scan(kindDentry, func(_, b []byte) (bool, error) {
+		list, err := decodeDentries(b)
+		entries += uint64(len(list))
+		return true, err
+	}), scan(kindExtent, func(k, b []byte) (bool, error) {
+		e, err := decodeExtent(number(k, 1), b)
+		has.Bytes += int64(e.Len)
+		return true, err
+	}))
+	if err == nil && (has != j.Total || entries != names) {
+		err = fmt.Errorf("the clone has %d names, %d inodes and %d bytes, and its source %d, %d and %d: %w", entries, has.Files, has.Bytes, names, j.Total.Files, j.Total.Bytes, dfs.EIO)
+	}
+	return err
+}
