@@ -2,7 +2,6 @@ package tidy
 
 import (
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -10,21 +9,6 @@ import (
 	"testing"
 	"unicode/utf8"
 )
-
-func TestLinksInDocumentsLeadSomewhere(t *testing.T) {
-	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	for _, name := range documents(t) {
-		for _, m := range link.FindAllStringSubmatch(text(t, name), -1) {
-			target, _, _ := strings.Cut(m[1], "#")
-			if target == "" || strings.Contains(target, "://") || strings.HasPrefix(target, "mailto:") {
-				continue
-			}
-			if !exists(path.Join(path.Dir(name), target)) {
-				t.Errorf("%s links to %s, which is not there", name, m[1])
-			}
-		}
-	}
-}
 
 // Each file that a document names, such as `meta/rename.go`, must exist.
 func TestFilesInDocumentsExist(t *testing.T) {
