@@ -21,7 +21,7 @@ func (s span) contains(o span) bool { return s.from <= o.from && o.to <= s.to }
 // pages is the span of whole pages around s.
 func (s span) pages() span {
 	to := int64(forever) // where rounding would pass the largest offset
-	if s.to <= pageBeyond {
+	if s.to <= forever&^(pageBytes-1) {
 		to = (s.to + pageBytes - 1) &^ (pageBytes - 1)
 	}
 	return span{s.from &^ (pageBytes - 1), to}

@@ -8,7 +8,10 @@ import (
 // loosePages has the bytes of the pages that the kernel has got without a lease, by offset, until it has dropped them.
 // A program may store in such a page meanwhile, and another client may change the file. The rest of the page is old then,
 // and must not be written. leases.mu guards it.
-type loosePages map[int64]*[pageBytes]byte
+type loosePages map[int64]*loosePage
+
+// loosePage is one reply. Its address tells it from a later one for the same page.
+type loosePage struct{ bytes []byte }
 
 // read notes that the kernel gets pages anew. With loose, no lease covers p, their bytes. It returns those for dropped.
 func (l *loosePages) read(pages span, p []byte, loose bool) loosePages {
@@ -22,9 +25,9 @@ func (l *loosePages) read(pages span, p []byte, loose bool) loosePages {
 		*l = loosePages{}
 	}
 	added := loosePages{}
-	for i := 0; i < len(p); i += pageBytes {
-		at, page := pages.from+int64(i), new([pageBytes]byte)
-		copy(page[:], p[i:])
+	for i := 0; i < len(p); i += int(pageBytes) {
+		at, page := pages.from+int64(i), &loosePage{make([]byte, pageBytes)}
+		copy(page.bytes, p[i:])
 		(*l)[at], added[at] = page, page
 	}
 	return added
@@ -55,7 +58,7 @@ func (l loosePages) swap(p []byte, off int64) (base []byte) {
 	if page == nil {
 		return nil
 	}
-	part := page[off%pageBytes:][:len(p)]
+	part := page.bytes[off%pageBytes:][:len(p)]
 	base = slices.Clone(part)
 	copy(part, p)
 	return base

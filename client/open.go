@@ -70,21 +70,26 @@ func (in *inode) openHere(cred dfs.Cred, flags uint32) (*File, bool) {
 	return nil, false
 }
 
-// truncated empties the file if flags say so.
+// truncated empties the file if flags say so. As in Linux, that holds for each access mode, and sets the times of an empty
+// file too.
 func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *File) (*File, error) {
-	if flags&flagTrunc != 0 && flags&flagAccess != flagRead {
-		in.mu.Lock()
-		empty := in.size() == 0
-		in.mu.Unlock()
-		if !empty {
-			zero := uint64(0)
-			attr, err := in.fs.SetAttr(ctx, cred, in.ino, SetAttr{Size: &zero, Handle: true})
-			if err != nil {
-				f.Release()
-				return nil, err
-			}
-			in.fs.leases.setOwn(&attr)
-		}
+	if flags&flagTrunc == 0 {
+		return f, nil
+	}
+	set := SetAttr{Size: new(uint64), Handle: flags&flagAccess != flagRead}
+	alone := cred.Checked && in.fs.leases.exclusive(in.ino)
+	in.mu.Lock()
+	if alone && in.size() == 0 && in.attr.Flags&dfs.FlagCapability == 0 {
+		set = SetAttr{MtimeNow: true} // the same result, without a wait for the leader
+	}
+	in.mu.Unlock()
+	attr, err := in.fs.SetAttr(ctx, cred, in.ino, set)
+	if err != nil {
+		f.Release()
+		return nil, err
+	}
+	if set.Size != nil {
+		in.fs.leases.setOwn(&attr)
 	}
 	return f, nil
 }

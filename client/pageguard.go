@@ -1,14 +1,15 @@
 package client
 
 import (
+	"os"
 	"slices"
 	"time"
 )
 
-const (
-	pageBytes  = 4096
-	pageBeyond = forever &^ (pageBytes - 1)
+// pageBytes is the unit in which the kernel locks, reads and drops the bytes of a file: 16 or 64 KiB on some arm64 machines.
+var pageBytes = int64(os.Getpagesize())
 
+const (
 	writeLate  = time.Second // between when a program's write changes a page and when its request comes; the thread may not run meanwhile
 	rereadsMax = 64          // spans, before they are one
 )
@@ -82,7 +83,7 @@ func (u *pageUse) empty() (spans []span) {
 		return nil
 	}
 	all := u.pages()
-	all.to = min(all.to, pageBeyond)
+	all.to = min(all.to, forever&^(pageBytes-1))
 	switch u.kind {
 	case pageRead:
 		return []span{all}

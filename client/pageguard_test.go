@@ -9,7 +9,7 @@ import (
 )
 
 func TestPageGuardKnowsLockedPages(t *testing.T) {
-	const page = pageBytes
+	page := pageBytes
 	lease := &cachedInode{}
 	for _, c := range []struct {
 		name        string
@@ -130,4 +130,21 @@ func TestPageMayBeReadAgainBeforeTheWriteComes(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The kernel locks the whole page of a write that waits for a lease. A drop of any part of it would wait for that write.
+func TestLargePagesAreLeftOutWhole(t *testing.T) {
+	defer func(was int64) { pageBytes = was }(pageBytes)
+	pageBytes = 64 << 10
+	write := &pageUse{span: span{pageBytes + 4096, pageBytes + 8192}, kind: pageWrite}
+	if got := write.empty(); len(got) != 1 || got[0] != (span{pageBytes, 2 * pageBytes}) {
+		t.Errorf("a write of 4 KiB has locked %v", got)
+	}
+	var loose loosePages
+	reply := make([]byte, pageBytes)
+	reply[pageBytes-1] = 7
+	loose.read(span{0, pageBytes}, reply, true)
+	if base := loose.swap([]byte{8}, pageBytes-1); len(base) != 1 || base[0] != 7 {
+		t.Errorf("the last byte of a loose page was %v", base)
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -69,6 +70,36 @@ func TestAllWaysToWriteAgreeWithExt4(t *testing.T) {
 func TestAllWaysToWriteFromTwoMountsAtOnce(t *testing.T) {
 	t.Parallel()
 	calls.TwoWriters(t, judged(t), largeCells())
+}
+
+func TestCallsChangeTheSameTimesAsOnExt4(t *testing.T) {
+	t.Parallel()
+	calls.Times(t, judged(t))
+}
+
+// A recall drops all pages but those that requests have locked. With large folios, Linux would lock their neighbours too,
+// and the recall would wait for them: client.pageBytes then has to be the size of a folio.
+func TestKernelCachesSinglePages(t *testing.T) {
+	t.Parallel()
+	const pages, dropped = 512, 301
+	size, path := os.Getpagesize(), filepath.Join(folder(t), "f")
+	must(t, writeSynced(path, random(pages*size, 1)))
+	f, err := os.Open(path)
+	must(t, err)
+	defer f.Close()
+	mem, err := unix.Mmap(int(f.Fd()), 0, pages*size, unix.PROT_READ, unix.MAP_SHARED)
+	must(t, err)
+	defer func() { must(t, unix.Munmap(mem)) }()
+	must(t, eventually(10*time.Second, "one page to go alone", func() error {
+		_, err := f.ReadAt(make([]byte, pages*size), 0)
+		must(t, errors.Join(err, unix.Fadvise(int(f.Fd()), int64(dropped*size), int64(size), unix.FADV_DONTNEED)))
+		var cached [3]byte
+		_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&mem[(dropped-1)*size])), uintptr(3*size), uintptr(unsafe.Pointer(&cached)))
+		if errno != 0 || cached != [3]byte{1, 0, 1} {
+			return fmt.Errorf("cached around it: %v, errno %d", cached, errno)
+		}
+		return nil
+	}))
 }
 
 func TestRandomProgramAgreesWithExt4(t *testing.T) {
