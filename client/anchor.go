@@ -65,7 +65,7 @@ func (in *inode) queueAnchor() *anchor {
 		return nil
 	}
 	var attr dfs.Attr
-	if !fs.local(dfs.Cred{Checked: true}, func(l *leases, _ dfs.Time) *change {
+	if !fs.local(nil, dfs.Cred{Checked: true}, func(l *leases, _ dfs.Time) *change {
 		n := l.inode(in.ino)
 		if n == nil || n.attr.Nlink == 0 || n.attr.Flags&dfs.FlagCapability != 0 || fs.full.Load() {
 			return nil

@@ -143,7 +143,14 @@ func (l *leases) attach(term uint64, until int64, at requestTime, kept []*metapb
 			}
 		}
 	})
-	l.validUntil.Store(until)
+	l.validate(until)
+}
+
+// validate makes the leases valid until a time.
+func (l *leases) validate(until int64) {
+	if l.validUntil.Store(until); l.fs.journaled.Load() {
+		l.fs.cfg.Journal.Set(journal.ValidUntil, uint64(until))
+	}
 }
 
 // renew makes leases valid for longer, if the client is still attached to that leader: the reply to
@@ -153,7 +160,7 @@ func (l *leases) renew(term uint64, until int64) {
 	defer l.mu.Unlock()
 	l.beats++
 	if l.term == term && !l.revoked {
-		l.validUntil.Store(until)
+		l.validate(until)
 	}
 }
 

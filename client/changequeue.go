@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/client/journal"
 	"dfs/internal/activity"
+	"dfs/internal/receipt"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -70,6 +71,7 @@ type change struct {
 	bytes    int
 	seq      uint64
 	entry    *journal.Entry                   // nil: the journal does not have it
+	receipt  *receipt.Receipt                 // of the kernel's request, until the change is queued; may be nil
 	answered func(*metapb.MutateReply, error) // gets the reply, or why there is none; nil: no caller waits
 }
 

@@ -134,6 +134,7 @@ func (fs *FS) dropAllPages(spare bool) {
 		covered := l.inodes[in.ino] != nil || l.keptPages.guarded(in.ino)
 		l.mu.Unlock()
 		if covered && in.mapped(false) && !(spare && in.sparePages()) {
+			in.doubtPages()
 			drop = append(drop, in)
 		}
 	}
@@ -145,7 +146,11 @@ func (fs *FS) dropAllPages(spare bool) {
 			turns <- struct{}{}
 			fs.wg.Go(func() {
 				defer func() { <-turns }()
-				fs.dropPages(in, everything, dropDetach)
+				if fs.dropPages(in, everything, dropDetach) {
+					fs.wg.Go(in.endDoubt)
+				} else {
+					in.dropLate()
+				}
 			})
 		}
 		for range dropMany {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -14,6 +15,7 @@ import (
 
 	"dfs"
 	"dfs/client/journal"
+	"dfs/internal/receipt"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -22,7 +24,7 @@ import (
 // Estate is what the last process of a mount has left in Config.Journal. A client with a journal calls, in this order and
 // before programs use it: OpenEstate, FS.Adopt, FS.TakeOver for each earlier session, Estate.Settle.
 //
-// What cannot be saved is reported as it is without a journal.
+// What cannot be saved is reported by the next fsync. That is all unsynced work if the last process had no journal.
 type Estate struct {
 	fs      *FS
 	session dfs.SessionID // of the last process; 0: there was none
@@ -31,6 +33,18 @@ type Estate struct {
 	files   map[dfs.Ino]*leftFile
 	settled chan struct{}
 	lost    bool // changes are lost
+
+	heir       Heir
+	receipts   *receipt.Book
+	inheriting atomic.Pointer[chan struct{}] // closed when the last request for leases has ended
+}
+
+// Heir is what the next process knows of a mount besides the journal.
+type Heir struct {
+	Sessions []dfs.SessionID // of earlier processes, also of those that died during a takeover
+	Pending  bool            // the last process had queued changes: see Config.OnPending
+	// Writing returns WriteOptions.GoesOn for a write that the last process may have begun in the file of an Adopted.Handle.
+	Writing func(handle uint64) func() bool
 }
 
 // leftFile is what the journal has of one file.
@@ -38,6 +52,9 @@ type leftFile struct {
 	versions []*journal.Entry // of kind File: one of each process
 	flags    uint64
 	written  []*journal.Entry // oldest first
+	stored   []*journal.Entry // likewise
+	writer   uint64           // the handle of a File that is open for writing; 0: none is
+	lease    *inherited       // nil: none
 	locks    *journal.Entry   // nil: it has none
 	held     dfs.Locks
 	heir     *session // that has got the locks from the old one; nil: none has
@@ -47,24 +64,35 @@ type leftFile struct {
 func PrepareEstate(ctx context.Context, fs *FS) { _ = announce(ctx, fs) }
 
 // OpenEstate makes this client the user of its journal, and sends the changes that the last process had queued. It also gets the locks.
-func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) {
+func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) { return Heir{}.OpenEstate(ctx, fs) }
+
+// Receipts returns how far the kernel's requests have come, for package fuse; nil without a journal.
+func (e *Estate) Receipts() *receipt.Book { return e.receipts }
+
+// OpenEstate is the function OpenEstate, with what the heir knows.
+func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 	j := fs.cfg.Journal
-	entries, whole, err := j.Begin()
-	if err != nil {
-		return nil, err
+	e := &Estate{fs: fs, heir: h, session: dfs.SessionID(j.Get(journal.Session)), files: map[dfs.Ino]*leftFile{}, settled: make(chan struct{})}
+	var receipts []*receipt.Receipt
+	if j != nil {
+		if e.entries, e.whole, err = j.Begin(); err != nil {
+			return nil, err
+		}
+		e.receipts, receipts = receipt.Open(j, e.entries)
+		e.entries = slices.DeleteFunc(e.entries, func(x *journal.Entry) bool { return x.Kind() == journal.Receipt })
 	}
-	e := &Estate{fs: fs, session: dfs.SessionID(j.Get(journal.Session)), entries: entries, whole: whole, files: map[dfs.Ino]*leftFile{}}
-	e.settled = make(chan struct{})
 	fs.estate.Store(e)
-	e.lost = !whole || j.Get(journal.Lost) != 0
+	if e.lost = !e.whole || j.Get(journal.Lost) != 0; e.session == 0 {
+		e.whole, e.lost = false, h.Pending
+	}
 	var changes []*journal.Entry
-	for _, x := range entries {
+	for _, x := range e.entries {
 		switch {
 		case x.Kind() != journal.Change:
 			e.add(x)
 		case x.Get(changeSession) != uint64(e.session):
 			e.lost = true
-		case whole: // else a change might lack the one before
+		case e.whole: // else a change might lack the one before
 			changes = append(changes, x)
 		}
 	}
@@ -74,6 +102,9 @@ func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) {
 		return nil, err
 	}
 	defer fs.rest.leave()
+	if err := e.resolve(ctx, receipts); err != nil {
+		return nil, err
+	}
 	for batch := range slices.Chunk(changes, queueBatch) {
 		if err := e.resend(ctx, batch); err != nil {
 			return nil, err
@@ -84,26 +115,58 @@ func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) {
 	}
 	var locked []dfs.Ino
 	for ino, f := range e.files {
-		if whole && len(f.held) > 0 && f.flags&fileLostLocks == 0 {
+		if e.whole && len(f.held) > 0 && f.flags&fileLostLocks == 0 {
 			locked = append(locked, ino)
 		}
 	}
-	for batch := range slices.Chunk(locked, lockMoves) {
-		if err := e.moveLocks(ctx, batch); err != nil {
-			return nil, err
+	return e, e.gatherLocks(ctx, locked)
+}
+
+// resolve finds out how far the requests have come that were under way. It is first, because each later change of the old
+// session lets the leader forget replies.
+func (e *Estate) resolve(ctx context.Context, receipts []*receipt.Receipt) error {
+	var group errgroup.Group
+	group.SetLimit(adoptMany)
+	for _, r := range receipts {
+		switch r.State() {
+		case receipt.Appending: // no later write to the file has begun
+			for _, x := range e.file(r.File()).written {
+				r.Reach(int64(x.Get(writtenOff)) + int64(len(x.Bytes())))
+			}
+			r.Become(receipt.Done)
+		case receipt.Sent:
+			group.Go(func() error { return e.probe(ctx, r) })
 		}
 	}
-	return e, nil
+	return group.Wait()
+}
+
+// probe sends a change that always fails, under the number of a change whose reply is missing. If the leader has made that one,
+// it repeats the reply. Otherwise the number is used up, so a late copy of the change does nothing.
+func (e *Estate) probe(ctx context.Context, r *receipt.Receipt) error {
+	session, seq := r.SentAs()
+	fails := &metapb.Mutation{Seq: seq, Op: &metapb.Mutation_Fallocate{Fallocate: &metapb.Fallocate{Ino: uint64(e.fs.Root())}}}
+	replies, err := e.mutate(ctx, session, 0, fails)
+	if len(replies) == 1 {
+		noteOutcome(r, replies[0])
+	} else if err == nil {
+		r.Become(receipt.Unknown)
+	}
+	return err
+}
+
+func (e *Estate) file(ino dfs.Ino) *leftFile {
+	if e.files[ino] == nil {
+		e.files[ino] = &leftFile{}
+	}
+	return e.files[ino]
 }
 
 func (e *Estate) add(x *journal.Entry) {
-	ino := dfs.Ino(x.Get(fieldIno))
-	f := e.files[ino]
-	if f == nil {
-		f = &leftFile{}
-		e.files[ino] = f
-	}
+	f := e.file(dfs.Ino(x.Get(fieldIno)))
 	switch x.Kind() {
+	case journal.Stored:
+		f.stored = append(f.stored, x)
 	case journal.Written:
 		f.written = append(f.written, x)
 	case journal.File:
@@ -132,20 +195,23 @@ func (e *Estate) nextSeq() uint64 {
 // send sends changes under the old session, whose leases have kept other clients away. It reports whether the leader has
 // made them all.
 func (e *Estate) send(ctx context.Context, all []*metapb.Mutation) (made bool, err error) {
-	req := &metapb.MutateRequest{Session: uint64(e.session), Leased: true, LeaseTerm: e.fs.cfg.Journal.Get(journal.LeaseTerm), Acked: all[0].Seq, Mutations: all}
+	replies, err := e.mutate(ctx, e.session, all[0].Seq, all...)
+	return len(replies) > 0 && !slices.ContainsFunc(replies, func(r *metapb.MutationReply) bool { return r.Errno != 0 }), err
+}
+
+// mutate sends changes under an earlier session. There are no replies if that has ended, or if the leader refuses the request.
+func (e *Estate) mutate(ctx context.Context, session dfs.SessionID, acked uint64, all ...*metapb.Mutation) ([]*metapb.MutationReply, error) {
+	req := &metapb.MutateRequest{Session: uint64(session), Leased: true, LeaseTerm: e.fs.cfg.Journal.Get(journal.LeaseTerm), Acked: acked, Mutations: all}
 	var reply *metapb.MutateReply
-	err = e.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := e.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req)
 		return err
 	})
-	if err != nil && ctx.Err() != nil {
-		return false, err
-	}
-	if err != nil {
+	if err != nil && ctx.Err() == nil {
 		e.fs.cfg.Logger.Error("the leader refuses changes of the last process", "err", err)
-		return false, nil
+		return nil, nil
 	}
-	return !reply.Expired && !slices.ContainsFunc(reply.Replies, func(r *metapb.MutationReply) bool { return r.Errno != 0 }), nil
+	return reply.GetReplies(), err
 }
 
 // resend sends queued changes. One that was sent before has the same number, so it takes effect once.
@@ -199,8 +265,10 @@ func (e *Estate) sendLocks(ctx context.Context) error {
 			return err
 		}
 		for _, m := range batch {
-			if !made {
-				e.files[dfs.Ino(m.GetPutLocks().Ino)].flags |= fileLostLocks
+			if f := e.files[dfs.Ino(m.GetPutLocks().Ino)]; made {
+				f.locks.Set(locksUnsent, 0)
+			} else {
+				f.flags |= fileLostLocks
 			}
 		}
 	}
@@ -210,23 +278,46 @@ func (e *Estate) sendLocks(ctx context.Context) error {
 // lockMoves is how many files one request of moveLocks has. The leader takes no more.
 const lockMoves = 8
 
-// moveLocks has the leader give the old session's locks of some files to this client.
-func (e *Estate) moveLocks(ctx context.Context, inos []dfs.Ino) error {
-	s := e.fs.session.Load()
-	req := &metapb.CloseSessionRequest{Session: uint64(e.session), Heir: uint64(s.id), HeirAcked: s.acked()}
+// beyondTakeover is above each sequence number that a process uses before it has taken the mount over.
+const beyondTakeover = 1 << 32
+
+// gatherLocks gets the locks of some files from all earlier sessions: a process that died during its takeover may have them.
+func (e *Estate) gatherLocks(ctx context.Context, inos []dfs.Ino) error {
+	for _, from := range slices.Compact(slices.Sorted(slices.Values(append([]dfs.SessionID{e.session}, e.heir.Sessions...)))) {
+		for batch := range slices.Chunk(inos, lockMoves) {
+			if err := e.moveLocks(ctx, from, batch); err != nil {
+				return err
+			}
+		}
+	}
+	for _, ino := range inos {
+		if f := e.files[ino]; f.heir != nil {
+			f.locks.Set(locksHolder, uint64(f.heir.id))
+		}
+	}
+	return nil
+}
+
+// moveLocks has the leader give an earlier session's locks of some files to this client.
+func (e *Estate) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.Ino) error {
+	s, skip := e.fs.session.Load(), uint64(0)
+	if from != e.session {
+		skip = beyondTakeover
+	}
+	req := &metapb.CloseSessionRequest{Session: uint64(from), Heir: uint64(s.id), HeirAcked: s.acked()}
 	for _, ino := range inos {
 		seq, err := s.begin(ctx)
 		if err != nil {
 			return err
 		}
 		defer s.end(seq)
-		req.Locks = append(req.Locks, &metapb.LockMove{Ino: uint64(ino), Seq: e.nextSeq(), HeirSeq: seq})
+		req.Locks = append(req.Locks, &metapb.LockMove{Ino: uint64(ino), Seq: skip + e.nextSeq(), HeirSeq: seq})
 	}
 	return e.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		reply, err := metapb.NewMetaClient(conn).CloseSession(ctx, req)
-		if reply.GetMoved() {
-			for _, ino := range inos {
-				e.files[ino].heir = s
+		for _, ino := range inos {
+			if f := e.files[ino]; reply.GetMoved() && uint64(from) == cmp.Or(f.locks.Get(locksHolder), uint64(e.session)) {
+				f.heir = s
 			}
 		}
 		return err
@@ -236,6 +327,8 @@ func (e *Estate) moveLocks(ctx context.Context, inos []dfs.Ino) error {
 // Settle sets the locks again, writes the bytes again, and ends with FS.Reopen. opens and files are those of FS.Adopt.
 func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) error {
 	fs, j := e.fs, e.fs.cfg.Journal
+	valid := int64(j.Get(journal.ValidUntil))
+	late := valid != 0 && fs.cfg.Clock() > valid // other clients may have got the leases
 	open := map[uint64]bool{}
 	for _, f := range files {
 		open[f.id] = true
@@ -259,7 +352,11 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	_ = group.Wait() // first the locks, without which the bytes are lost
 	for ino, f := range e.files {
 		group.Go(func() error {
-			err := e.rewrite(ctx, ino, f)
+			defer e.unpin(f)
+			if late {
+				e.checkPages(ctx, ino, f)
+			}
+			err := cmp.Or(e.rewrite(ctx, ino, f), e.restore(ctx, ino, f))
 			switch {
 			case err == nil:
 			case errors.Is(err, dfs.ENOENT) || errors.Is(err, dfs.ESTALE):
@@ -285,13 +382,17 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	}
 	if e.lost {
 		fs.LostChanges()
+	} else if e.heir.Pending {
+		fs.changes.mu.Lock()
+		fs.changes.reportIdle()
+		fs.changes.mu.Unlock()
 	}
+	fs.journaled.Store(true)
+	noteSession(fs, fs.session.Load()) // first, because the new entries of locks are of this session
 	for _, x := range e.entries {
 		x.Free()
 	}
 	j.Mended()
-	fs.journaled.Store(true)
-	noteSession(fs, fs.session.Load())
 	fs.estate.Store(nil)
 	close(e.settled)
 	return nil
@@ -375,47 +476,95 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *leftFile) error
 	ctx, cancel := e.fs.bound(ctx)
 	defer cancel()
 	cred := dfs.Cred{Checked: true}
-	f, err := e.fs.Open(ctx, cred, ino, flagWrite)
-	if err != nil {
-		return err
-	}
-	defer f.Release()
-	attr, err := left.writeTo(ctx, f)
-	if err == nil && left.versions[len(left.versions)-1].Get(fileFlags)&fileTimeSet != 0 {
+	in := e.fs.use(ino)
+	defer in.release()
+	attr, err := left.writeTo(ctx, in)
+	if err == nil && left.versions[len(left.versions)-1].Get(fileFlags)&fileTimeSet != 0 && !in.striped() {
 		_, err = e.fs.SetAttr(ctx, cred, ino, SetAttr{Mtime: &attr.Mtime})
 	}
 	return err
 }
 
 // writeTo writes the bytes under one exclusive lease. It returns what the file was before.
-func (left *leftFile) writeTo(ctx context.Context, f *File) (attr dfs.Attr, err error) {
-	in := f.in
+func (left *leftFile) writeTo(ctx context.Context, in *inode) (attr dfs.Attr, err error) {
+	if err := announce(ctx, in.fs); err != nil {
+		return attr, err
+	}
 	if err := in.lockWriting(ctx); err != nil {
 		return attr, err
 	}
 	defer in.unlockWriting()
-	held, err := in.fs.leases.pin(ctx, in)
-	if err != nil {
+	var held *cachedInode
+	if left.lease != nil && left.lease.pinned {
+		held = left.lease.cachedInode
+		in.fs.noteAttr(left.lease.attr)
+	} else if held, err = in.fs.leases.pin(ctx, in); err != nil {
 		return attr, err
+	} else {
+		defer in.fs.leases.unpin(held, nil)
 	}
-	defer in.fs.leases.unpin(held, nil)
 	in.mu.Lock()
 	attr = in.attr
 	in.mu.Unlock()
 	if !left.follows(&attr) {
 		return attr, errOvertaken
 	}
+	f := in.newFile(dfs.Cred{Checked: true}, flagWrite)
 	for _, x := range left.written {
 		if _, _, err := f.write(ctx, held, x.Bytes(), int64(x.Get(writtenOff)), false); err != nil {
 			return attr, err
 		}
 	}
+	for _, x := range left.written { // before another client may write over them
+		x.Withdraw()
+	}
 	return attr, nil
+}
+
+// restore takes over the stores in mappings that were waiting for a lease.
+func (e *Estate) restore(ctx context.Context, ino dfs.Ino, left *leftFile) error {
+	if len(left.stored) == 0 {
+		return nil
+	}
+	in := e.fs.use(ino)
+	defer in.release()
+	for _, x := range left.stored {
+		both := x.Bytes()
+		s := stored{off: int64(x.Get(writtenOff)), data: both[:min(x.Get(storedLen), uint64(len(both)))]}
+		if len(both) == 2*len(s.data) {
+			s.base = both[len(s.data):]
+		}
+		if !e.whole || left.flags&fileLostLocks != 0 || s.base == nil && (left.lease == nil || !left.lease.unbroken) {
+			return errOvertaken
+		}
+		if err := in.store(ctx, s); err != nil {
+			return err
+		}
+	}
+	left.flags &^= fileStores
+	return nil
+}
+
+// checkPages is inode.checkPages for the pages that the last process gave the kernel, if its leases have expired.
+func (e *Estate) checkPages(ctx context.Context, ino dfs.Ino, left *leftFile) {
+	if left.writer == 0 || left.lease != nil {
+		return
+	}
+	in := e.fs.use(ino)
+	defer in.release()
+	if attr, err := e.fs.GetAttr(ctx, ino); err != nil || !left.follows(&attr) {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.overtakePages()
+	}
 }
 
 // follows reports whether the last change of a file's bytes is the mount's own. The reply to a commit may have been lost: see
 // inode.changedSince.
 func (left *leftFile) follows(attr *dfs.Attr) bool {
+	if left.lease != nil && left.lease.unbroken {
+		return true
+	}
 	written, mtime := cmp.Or(attr.Written, attr.Change), nanos(attr.Mtime)
 	submitted := slices.ContainsFunc(left.written, (*journal.Entry).Placed)
 	return slices.ContainsFunc(left.versions, func(v *journal.Entry) bool {
@@ -440,6 +589,7 @@ func noteSession(fs *FS, s *session) {
 	j.Set(journal.Session, uint64(s.id))
 	j.Set(journal.NextSeq, s.next)
 	j.Set(journal.LeaseTerm, fs.leases.lastTerm.Load())
+	j.Set(journal.ValidUntil, uint64(fs.leases.validUntil.Load()))
 }
 
 // SendLocks sends the locks that were set in memory, before Abandon. A new leader may not take them from the next process.

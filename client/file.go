@@ -52,6 +52,7 @@ func newFile(in *inode, cred dfs.Cred, flags uint32, registered bool) *File {
 func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	in.mu.Lock()
 	seq, version := in.data.errSeq, in.attr.Change
+	in.noteFile(flags&flagAccess > flagWrite && in.cached) // the next process needs the version of mapped pages
 	in.mu.Unlock()
 	f := &File{in: in, version: version, id: in.fs.lockIDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
 	f.SetNoAtime(flags&flagNoAtime != 0)

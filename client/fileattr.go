@@ -16,6 +16,7 @@ func (in *inode) cacheAttr(attr *dfs.Attr) {
 	}
 	if in.cached && attr.Change != in.attr.Change {
 		in.extents.reset()
+		in.checkPages(attr)
 	}
 	in.attr, in.cached = *attr, true
 	in.setBase()
@@ -62,6 +63,7 @@ func (in *inode) cacheLeased(attr *dfs.Attr) {
 		if !in.fs.leases.covers(in.ino, in.extentsTime) {
 			in.extents.reset()
 		}
+		in.checkPages(attr)
 		in.attr, in.cached = *attr, true
 		in.setBase()
 	}

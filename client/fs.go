@@ -305,6 +305,13 @@ type Stats struct {
 	Unforeseen   uint64 // reads of programs that no read-ahead had begun to fetch
 	CommitWaits  uint64 // waits until the leader has the queued changes
 	Recalls      uint64
+	Timeouts     Timeouts
+}
+
+// Timeouts counts how often a lease has gone without what it had waited for. Other clients cannot wait for ever.
+type Timeouts struct {
+	Pages  uint64 // the kernel had not dropped a file's pages: a mapping may have shown old bytes
+	Writes uint64 // a write had not sent its next part: another client may have seen half of it
 }
 
 // Stats returns the use so far.
@@ -317,7 +324,7 @@ func (fs *FS) Stats() Stats {
 		st.Session = s.id
 	}
 	fs.leases.mu.Lock()
-	st.Leases = len(fs.leases.inodes)
+	st.Leases, st.Timeouts = len(fs.leases.inodes), fs.leases.timeouts
 	fs.leases.mu.Unlock()
 	read := fs.fetcher.Stats()
 	st.Cache, st.Fetched, st.Direct = read.Cache, read.Fetched, read.Direct

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 
 	"dfs"
 	"dfs/internal/input"
+	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -151,7 +151,8 @@ func (fs *FS) changeSnapshots(ctx context.Context, cred dfs.Cred, parent dfs.Ino
 	}
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
-	req := &metapb.ChangeSnapshotsRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Remove: remove, Nonce: rand.Uint64() | 1}
+	nonce, again := receipt.Of(ctx).Nonce()
+	req := &metapb.ChangeSnapshotsRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Remove: remove, Nonce: nonce}
 	if err := fs.rest.enter(ctx); err != nil {
 		return err
 	}
@@ -159,7 +160,7 @@ func (fs *FS) changeSnapshots(ctx context.Context, cred dfs.Cred, parent dfs.Ino
 	return fs.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { // mounts may take long to flush
 		req.Session = fs.leases.session()
 		reply, err := metapb.NewMetaClient(conn).ChangeSnapshots(ctx, req)
-		if err != nil {
+		if err != nil || remove && again && dfs.Errno(reply.Errno) == dfs.ENOENT { // a removal leaves no nonce behind
 			return err
 		}
 		return rpc.Errno(reply.Errno)

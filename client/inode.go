@@ -38,6 +38,7 @@ type inode struct {
 	extentsTime requestTime // request time of extents
 	overwritten requested   // by a write that has to know its holes, because a quota is nearly full
 	data        uncommitted
+	stale       stalePages
 	lostLocks   dfs.Locks      // lost locks, whose programs have not noticed
 	entry       *journal.Entry // nil: the journal has nothing of the file
 	unreported  bool           // no fsync has reported the last lost write

@@ -1,11 +1,14 @@
 package client
 
 import (
+	"context"
+
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	appender "dfs/client/append"
 	"dfs/client/journal"
+	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -20,6 +23,8 @@ const (
 	writtenOff   = 1
 	writtenMtime = 2 // of the piece, in nanoseconds; 0: it is dirty, or leaves the time alone
 
+	storedLen = 2 // of the data, which its base follows; the offset is in writtenOff
+
 	fileBase  = 1 // the base version
 	fileMtime = 2 // without the uncommitted bytes
 	fileFlags = 3
@@ -28,12 +33,13 @@ const (
 	changeSession = 1
 
 	locksUnsent = 1 // not 0: the leader may not have them
+	locksHolder = 5 // the session to which a takeover has moved them; 0: that of the journal
 )
 
 // Bits of fileFlags.
 const (
 	fileTimeSet   = 1 << iota // a program has set mtime after the last write
-	fileStores                // there are stores in mappings, which the journal does not have
+	fileStores                // there are stores in mappings, which older versions do not keep in the journal
 	fileLostBytes             // no fsync has reported a lost write
 	fileLostLocks
 )
@@ -139,7 +145,47 @@ func (c *change) note(j *journal.Journal) {
 	c.entry = journalMutation(j, c.mutation)
 	c.entry.Set(changeSeq, 0)
 	c.entry.Set(changeSession, uint64(c.session.id))
+	c.receipt.Queue(c.entry, c.mutation.GetCreate().GetIno())
 	c.entry.Publish(journal.Change, len(c.entry.Buffer))
+	c.receipt.Become(receipt.Done)
+}
+
+// receiptFor returns the receipt that gets the outcome of a change by the leader; nil if the change only prepares the request.
+func receiptFor(ctx context.Context, fs *FS, m *metapb.Mutation) *receipt.Receipt {
+	r := receipt.Of(ctx)
+	if r == nil || namesOf(m) == nil && m.GetSetAttr() == nil && m.GetSetXattr() == nil && m.GetRemoveXattr() == nil && m.GetFallocate() == nil && m.GetCopyRange() == nil {
+		return nil
+	}
+	if in := fs.find(dfs.Ino(m.GetSetAttr().GetIno())); in != nil {
+		defer in.release()
+		if in.hasUncommitted() { // the next process writes these bytes again, and has to truncate them again
+			return nil
+		}
+	}
+	return r
+}
+
+// noteOutcome notes the leader's reply. A change that has failed, or is not the last step of its request, can be made again.
+func noteOutcome(r *receipt.Receipt, reply *metapb.MutationReply) {
+	switch {
+	case reply.Errno != 0 || reply.Existed || reply.More:
+		r.Become(receipt.Begun)
+	case reply.Copied > 0:
+		r.Finish(reply.Copied | receipt.Bytes)
+	default:
+		r.Finish(reply.Attr.GetIno())
+	}
+}
+
+// note copies a store to the journal. The caller publishes the entry.
+func (s *stored) note(j *journal.Journal, ino dfs.Ino) {
+	if j != nil {
+		s.entry = j.Take(len(s.data) + len(s.base))
+		copy(s.entry.Buffer[copy(s.entry.Buffer, s.data):], s.base)
+		s.entry.Set(fieldIno, uint64(ino))
+		s.entry.Set(writtenOff, uint64(s.off))
+		s.entry.Set(storedLen, uint64(len(s.data)))
+	}
 }
 
 // forgetChanges frees the entries of a batch. reply is nil if there is none. This comes before the client acknowledges the
@@ -163,12 +209,32 @@ func putLocks(ino dfs.Ino, held dfs.Locks) *metapb.Mutation {
 }
 
 // note keeps the locks of a file after a change. The caller holds leases.mu.
-func (fl *fileLocks) note(j *journal.Journal, ino dfs.Ino) {
+func (fl *fileLocks) note(j *journal.Journal, ino dfs.Ino) { fl.noteAs(j, ino, fl.held) }
+
+// noteReleased keeps the locks without what a change gives up, before the leader gets the change. Another client may take those
+// bytes at once, and the next process must not claim them. The caller holds leases.mu.
+func (fl *fileLocks) noteReleased(j *journal.Journal, c *lockChange) {
+	held := fl.held
+	if c.unlocks() {
+		held = c.of(held)
+	}
+	for _, h := range fl.held {
+		part := c.lock
+		part.Start, part.End = max(part.Start, h.Start), min(part.End, h.End)
+		if part.Type == dfs.LockShared && h.Type == dfs.LockAlone && h.Kind == part.Kind && h.Owner == part.Owner && part.Start <= part.End {
+			held = held.Set(part)
+		}
+	}
+	fl.noteAs(j, c.ino, held)
+}
+
+func (fl *fileLocks) noteAs(j *journal.Journal, ino dfs.Ino, held dfs.Locks) {
 	old := fl.entry
-	if fl.entry = nil; j != nil && len(fl.held) > 0 && !ino.IsLockName() {
-		fl.entry = journalMutation(j, putLocks(ino, fl.held))
+	if fl.entry = nil; j != nil && len(held) > 0 && !ino.IsLockName() {
+		fl.entry = journalMutation(j, putLocks(ino, held))
 		fl.entry.Set(fieldIno, uint64(ino))
 		fl.entry.Set(locksUnsent, 0)
+		fl.entry.Set(locksHolder, 0)
 		if fl.unsent {
 			fl.entry.Set(locksUnsent, 1)
 		}

@@ -52,6 +52,7 @@ type leases struct {
 	revoked  bool               // the leader has said since that the session has no leases
 	stamped  dfs.Time           // the latest time that a change in memory got
 	streak   streak
+	timeouts Timeouts
 	beats    uint32    // counts heartbeats
 	news     wait.News // a pin goes, or the reply to a change comes
 

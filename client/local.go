@@ -1,9 +1,11 @@
 package client
 
 import (
+	"context"
 	"strings"
 
 	"dfs"
+	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -14,7 +16,7 @@ import (
 
 // local makes one change in memory and queues it. make changes the cached inodes and returns the
 // change, or nil if that is impossible here.
-func (fs *FS) local(cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bool {
+func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bool {
 	l := fs.leases
 	if !fs.mayChangeHere(cred) || !l.valid() || !fs.changes.open() {
 		return false
@@ -30,7 +32,7 @@ func (fs *FS) local(cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bo
 	if c == nil {
 		return false
 	}
-	c.session = s
+	c.session, c.receipt = s, r
 	c.mutation.Cred = rpc.CredToProto(cred)
 	c.mutation.Time = rpc.TimeToProto(at)
 	c.bytes += 256
@@ -115,11 +117,11 @@ func nameable(name string) bool {
 }
 
 // makeLocal is Create in memory. ungranted says that only a grant for the account of attr is missing.
-func (fs *FS) makeLocal(cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ungranted bool) {
+func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ungranted bool) {
 	s := fs.session.Load()
 	parent, name, typ := dfs.Ino(c.Parent), string(c.Name), c.Mode&dfs.TypeMask
 	isDir := typ == dfs.TypeDir
-	ok = fs.local(cred, func(l *leases, at dfs.Time) *change {
+	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
 		dir := l.folder(parent)
 		if dir == nil || fs.full.Load() || !nameable(name) || !dir.attr.Layout.Valid() || isDir && dir.attr.Nlink >= dfs.LinkMax || !after(at, dir) {
 			return nil
@@ -184,8 +186,8 @@ func (fs *FS) makeLocal(cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ung
 }
 
 // removeLocal is Unlink and Rmdir in memory. gone says that the inode has no name any more.
-func (fs *FS) removeLocal(cred dfs.Cred, parent dfs.Ino, name string, isDir bool) (ino dfs.Ino, gone, ok bool) {
-	ok = fs.local(cred, func(l *leases, at dfs.Time) *change {
+func (fs *FS) removeLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, isDir bool) (ino dfs.Ino, gone, ok bool) {
+	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
 		dir := l.folder(parent)
 		if dir == nil || !nameable(name) {
 			return nil
@@ -218,11 +220,11 @@ func (fs *FS) removeLocal(cred dfs.Cred, parent dfs.Ino, name string, isDir bool
 
 // renameLocal is Rename in memory, of anything within one folder, and of anything but a folder
 // between two. victim is the inode that the new name led to before, if it has no name any more.
-func (fs *FS) renameLocal(cred dfs.Cred, parent dfs.Ino, name string, newParent dfs.Ino, newName string, flags uint32) (moved, victim dfs.Ino, ok bool) {
+func (fs *FS) renameLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, newParent dfs.Ino, newName string, flags uint32) (moved, victim dfs.Ino, ok bool) {
 	if flags&^dfs.RenameNoReplace != 0 {
 		return 0, 0, false
 	}
-	ok = fs.local(cred, func(l *leases, at dfs.Time) *change {
+	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
 		from, to := l.folder(parent), l.folder(newParent)
 		if from == nil || to == nil || !nameable(name) || !nameable(newName) {
 			return nil
@@ -278,8 +280,8 @@ func (fs *FS) renameLocal(cred dfs.Cred, parent dfs.Ino, name string, newParent 
 }
 
 // linkLocal is Link in memory.
-func (fs *FS) linkLocal(cred dfs.Cred, ino, parent dfs.Ino, name string) (attr dfs.Attr, ok bool) {
-	ok = fs.local(cred, func(l *leases, at dfs.Time) *change {
+func (fs *FS) linkLocal(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (attr dfs.Attr, ok bool) {
+	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
 		dir, n := l.folder(parent), l.inode(ino)
 		if dir == nil || n == nil || fs.full.Load() || !nameable(name) || n.attr.IsDir() || n.attr.Nlink == 0 || n.attr.Nlink >= dfs.LinkMax || !after(at, dir, n) {
 			return nil
@@ -304,7 +306,7 @@ func (fs *FS) linkLocal(cred dfs.Cred, ino, parent dfs.Ino, name string) (attr d
 // setLocal is SetAttr in memory, of anything but the size. It calls may last, when nothing else is
 // in the way.
 func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAttr, may func() bool) (attr dfs.Attr, ok bool) {
-	ok = fs.local(cred, func(l *leases, at dfs.Time) *change {
+	ok = fs.local(nil, cred, func(l *leases, at dfs.Time) *change {
 		n := l.inode(ino)
 		if n == nil || n.attr.Nlink == 0 || set.Size != nil || set.Mode != nil && n.attr.Type() == dfs.TypeLink || !after(at, n) {
 			return nil

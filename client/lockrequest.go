@@ -151,6 +151,9 @@ func (fs *FS) setLockAtLeader(ctx context.Context, fl *fileLocks, s *lockChange)
 	if err := fs.sendLocks(ctx, fl, s.ino); err != nil {
 		return 0, err
 	}
+	fs.leases.mu.Lock()
+	fl.noteReleased(fs.cfg.Journal, s)
+	fs.leases.mu.Unlock()
 	var under *session
 	var reply *metapb.MutationReply
 	err = errUnknown

@@ -78,7 +78,7 @@ func (f *File) writeLoose(ctx context.Context, p []byte, off int64) error {
 			}
 		} else {
 			for _, g := range differences(part, base) {
-				if err := in.store(ctx, stored{off + int64(g.from), part[g.from:g.to], base[g.from:g.to]}); err != nil {
+				if err := in.store(ctx, stored{off: off + int64(g.from), data: part[g.from:g.to], base: base[g.from:g.to]}); err != nil {
 					return err
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/journal"
 )
 
 // stored is bytes that a program has stored in a mapping under a shared lease. The kernel sends
@@ -17,6 +18,9 @@ type stored struct {
 	off  int64
 	data []byte
 	base []byte // the bytes of the file; nil: the program has changed all of data
+
+	found uint64         // see inode.checkStore; a store with a base needs no check
+	entry *journal.Entry // has data and base; may be nil
 }
 
 // storedGap is how many equal bytes may lie between two changed ones of one piece.
@@ -99,9 +103,13 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 	}
 	l.enterPages(in, u)
 	defer l.leavePages(in, u)
+	found, doubted := in.beginStore()
+	if doubted {
+		defer in.fs.wg.Go(in.endDoubt)
+	}
 	for !l.noLeases.Load() {
 		if n := l.coverStore(in, u); n != nil {
-			return f.writeUnder(bounded, n, p, off)
+			return f.writeUnder(bounded, n, p, off, found)
 		}
 		n, err := l.acquire(bounded, in, nil)
 		if err != nil {
@@ -112,7 +120,7 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 			u.cover(n, l.round, pageCovered)
 			l.mu.Unlock()
 			l.unpin(n, nil)
-			return f.writeUnder(bounded, n, p, off)
+			return f.writeUnder(bounded, n, p, off, found)
 		}
 		if err := l.pauseFor(bounded, time.Millisecond); err != nil {
 			return 0, err
@@ -136,10 +144,21 @@ func (l *leases) coverStore(in *inode, u *pageUse) *cachedInode {
 }
 
 // writeUnder takes over stored bytes under a lease, which stays meanwhile.
-func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int64) (int, error) {
+func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int64, found uint64) (int, error) {
 	in, l := f.in, f.in.fs.leases
+	in.mu.Lock()
+	doubted := in.stale.doubts > 0
+	in.mu.Unlock()
+	if doubted && n.stripes == nil {
+		if err := in.refreshAttr(ctx, n); err != nil {
+			return 0, err
+		}
+	}
+	if err := in.checkStore(found); err != nil {
+		return 0, err
+	}
 	if n.stripes != nil { // a program has opened the file while that lease came
-		if err := in.store(ctx, stored{off: off, data: p}); err != nil {
+		if err := in.store(ctx, stored{off: off, data: p, found: found}); err != nil {
 			return 0, err
 		}
 		return len(p), nil
@@ -168,7 +187,7 @@ func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int
 		pieces = differences(p[:len(base)], base)
 	}
 	for _, g := range pieces {
-		s := stored{off: off + int64(g.from), data: p[g.from:g.to]}
+		s := stored{off: off + int64(g.from), data: p[g.from:g.to], found: found}
 		if base != nil {
 			s.base = base[g.from:g.to]
 		}
@@ -238,6 +257,10 @@ func (f *File) writeHere(ctx context.Context, n *cachedInode, p []byte, off int6
 // store keeps stored bytes until they can be written.
 func (in *inode) store(ctx context.Context, s stored) error {
 	fs := in.fs
+	if half := len(s.data) / 2; s.base != nil && 2*len(s.data) > dfs.RecordBytes { // the journal has no larger entry
+		return errors.Join(in.store(ctx, stored{off: s.off, data: s.data[:half], base: s.base[:half]}),
+			in.store(ctx, stored{off: s.off + int64(half), data: s.data[half:], base: s.base[half:]}))
+	}
 	for !fs.memory.take(len(s.data) + len(s.base)) {
 		if err := context.Cause(ctx); err != nil {
 			return err
@@ -245,8 +268,11 @@ func (in *inode) store(ctx context.Context, s stored) error {
 		fs.awaitMemory(ctx)
 	}
 	s.data, s.base = slices.Clone(s.data), slices.Clone(s.base)
+	s.note(fs.cfg.Journal, in.ino)
 	fs.use(in.ino)
 	in.mu.Lock()
+	s.entry.Place()
+	s.entry.Publish(journal.Stored, len(s.data)+len(s.base))
 	in.data.stores = append(in.data.stores, s)
 	in.noteFile(true)
 	first := len(in.data.stores) == 1
@@ -287,6 +313,7 @@ func (in *inode) dropStores() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, s := range in.data.stores {
+		s.entry.Free()
 		in.fs.memory.give(len(s.data) + len(s.base))
 	}
 	in.data.stores = nil
@@ -358,6 +385,8 @@ func (in *inode) applyStores(ctx context.Context) error {
 			}
 			p = p[:n] // a store does not make a file longer
 			s.lay(p, s.off)
+		} else if in.checkStore(s.found) != nil {
+			p = nil
 		}
 		in.mu.Lock()
 		p = p[:min(int64(len(p)), max(in.size()-s.off, 0))]
@@ -375,6 +404,7 @@ func (in *inode) applyStores(ctx context.Context) error {
 		in.mu.Lock()
 		in.data.stores = in.data.stores[1:]
 		in.noteFile(false)
+		s.entry.Free()
 		in.mu.Unlock()
 		fs.memory.give(len(s.data) + len(s.base))
 	}

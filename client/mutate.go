@@ -28,6 +28,9 @@ func (s *session) begin(ctx context.Context) (uint64, error) {
 	seq := s.next
 	s.next++
 	s.journal.Set(journal.NextSeq, s.next)
+	if s.journal.Frozen() { // the next process uses this number
+		return 0, rpc.ErrClosed
+	}
 	s.pending[seq] = struct{}{}
 	return seq, nil
 }
@@ -37,6 +40,9 @@ func (s *session) begin(ctx context.Context) (uint64, error) {
 func (s *session) end(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.journal.Frozen() { // the next process may need the reply
+		return
+	}
 	delete(s.pending, seq)
 	for s.low < s.next {
 		if _, ok := s.pending[s.low]; ok {
@@ -68,6 +74,10 @@ func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*meta
 	}
 	defer s.end(seq)
 	m.Seq = seq
+	r := receiptFor(ctx, fs, m)
+	if r.Send(s.id, seq); fs.cfg.Journal.Frozen() {
+		return nil, rpc.ErrClosed
+	}
 	reply, lost, err := s.send(ctx, fs.masters, m)
 	switch {
 	case err != nil:
@@ -79,6 +89,7 @@ func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*meta
 	case len(reply.Replies) != 1:
 		return nil, fmt.Errorf("the master answered %d changes instead of one", len(reply.Replies))
 	}
+	noteOutcome(r, reply.Replies[0]) // before the leader may forget the reply
 	fs.noteOrphans(reply.Opened)
 	return reply, nil
 }

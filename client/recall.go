@@ -114,6 +114,7 @@ func (fs *FS) answerRecall(lease *metapb.Lease) {
 	op := &activity.Operation{Ino: dfs.Ino(lease.Ino), Began: time.Now()}
 	defer fs.activity.Recalled(op)
 	r := &recall{fs: fs, ctx: fs.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued, sameBytes: lease.SameBytes}
+	fs.estate.Load().awaitLeases()
 	fs.leases.finishTurn(r)
 	if !r.begin() {
 		r.answerUnknown()
@@ -218,13 +219,19 @@ func (r *recall) quiesce() {
 	l, n := r.fs.leases, r.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	var seen *moreParts // of a call that was still going on
 	for l.inodes[n.ino] == n && (r.inUse() || n.parts != nil) && r.fs.ctx.Err() == nil {
 		if r.inUse() || n.parts == nil {
 			_ = l.waitLocked(r.fs.ctx)
 			continue
 		}
-		if p := n.parts; !l.awaitPart(p) && n.parts == p {
-			n.parts = nil
+		switch p := n.parts; {
+		case l.awaitPart(p):
+			seen = p
+		case n.parts == p:
+			if n.parts = nil; seen == p && !p.awaited() {
+				l.timeouts.Writes++
+			}
 		}
 	}
 }
@@ -248,6 +255,8 @@ func (r *recall) dropPages() {
 	defer r.fs.activity.Wait(r.ctx, activity.Kernel).End()
 	if r.dropped = r.fs.dropPages(r.in, everything, dropMax); !r.dropped && r.fs.ctx.Err() == nil {
 		r.fs.cfg.Logger.Warn("returning a lease although the kernel has not dropped the pages: programs that have mapped the file may see old bytes", "inode", uint64(r.ino))
+		r.in.doubtPages()
+		r.in.dropLate()
 	}
 }
 

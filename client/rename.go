@@ -68,7 +68,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 	}
 	var moved, victim dfs.Ino
 	try := func() (ok bool) {
-		moved, victim, ok = fs.renameLocal(cred, parent, name, newParent, newName, flags)
+		moved, victim, ok = fs.renameLocal(ctx, cred, parent, name, newParent, newName, flags)
 		return ok
 	}
 	if in != nil {

@@ -40,6 +40,9 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 		if fs.cfg.Journal == nil { // else the locks may stay
 			files[i].fence(o.Locked)
 		}
+		if e := fs.estate.Load(); e != nil && o.Flags&flagAccess != flagRead {
+			e.file(o.Ino).writer = o.Handle
+		}
 	}
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
@@ -57,11 +60,12 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 		}
 	}
 	lost, unsynced := map[*inode]bool{}, map[*inode]bool{}
-	first := map[*inode]int{}
+	first, writers := map[*inode]int{}, map[*inode]bool{}
 	for i, f := range files {
 		if _, ok := first[f.in]; !ok {
 			first[f.in] = i
 		}
+		writers[f.in] = writers[f.in] || f.flags&flagAccess > flagWrite
 		lost[f.in] = lost[f.in] || opens[i].Lost
 		unsynced[f.in] = unsynced[f.in] || opens[i].Lost && !opens[i].Synced
 	}
@@ -79,6 +83,9 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 				mu.Unlock()
 				return
 			}
+			in.mu.Lock()
+			in.noteFile(writers[in]) // as in newFile
+			in.mu.Unlock()
 			fs.mu.Lock()
 			in.registered = true
 			fs.mu.Unlock()
@@ -136,11 +143,7 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 			}
 			continue
 		}
-		var reply *metapb.CloseSessionReply
-		err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
-			reply, err = metapb.NewMetaClient(conn).CloseSession(ctx, req)
-			return err
-		})
+		reply, err := inherit(ctx, fs, req)
 		if err != nil || !reply.NoHeir {
 			return err
 		}

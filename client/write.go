@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/internal/receipt"
 )
 
 // memoryPause is how often a write that waits for memory checks whether the servers have room.
@@ -178,6 +179,7 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		var push, first bool
 		if !full {
 			k, push, first = in.writeLocked(p[n:], off+int64(n), suid, in.fs.alloc)
+			receipt.Of(ctx).Reach(off + int64(n+k)) // before a commit can take the bytes out of the journal
 		}
 		in.mu.Unlock()
 		if first {

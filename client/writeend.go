@@ -5,18 +5,22 @@ import (
 	"io"
 
 	"dfs"
+	"dfs/internal/receipt"
 )
 
 // append is write at the end of the file. off is where the kernel takes that to be.
 func (f *File) append(ctx context.Context, held *cachedInode, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
 	in := f.in
-	end := f.KnownSize()
+	end, r := f.KnownSize(), receipt.Of(ctx)
+	r.Append(in.ino, end)
+	defer r.Become(receipt.Done)
 	n, kill, err = f.write(ctx, held, p, end, w.KillSuid)
 	if n == 0 {
 		return 0, kill, err
 	}
 	// If another client has written since, the end of the file no longer has the later parts.
 	if w.Overtaken > 0 && f.appended == end {
+		r.Become(receipt.Unknown)
 		if err := f.moveAhead(ctx, held, p[:n], span{end - w.Overtaken, end}); err != nil {
 			return 0, kill, err
 		}

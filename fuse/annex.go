@@ -15,6 +15,7 @@ import (
 // Behind the log of names, the same file has further memory. So a supervisor of an older version keeps that too. The file is sparse.
 const (
 	inboxAt   = namesBytes
+	placesAt  = journalAt - placesBytes
 	journalAt = 2 << 30
 )
 
@@ -48,11 +49,14 @@ func discard(mem []byte) {
 	}
 }
 
-// Journal returns the memory for client.Config.Journal. With it, a takeover loses no unsynced write and no lock. All
-// processes of a mount use it, or none. It comes after KeepNames.
-func (t *TakeoverState) Journal() (*journal.Journal, error) {
+// Journal returns the memory for client.Config.Journal. With it, a takeover loses no unsynced write and no lock. It
+// comes after KeepNames.
+func (t *TakeoverState) Journal() (*journal.Journal, error) { return t.JournalFor(journal.DirtyMax) }
+
+// JournalFor is Journal for any client.Config.DirtyBytes, which must be the same in all processes of a mount.
+func (t *TakeoverState) JournalFor(dirtyBytes int64) (*journal.Journal, error) {
 	if t.journal == nil {
-		mem, err := t.annex(journalAt, journal.Bytes)
+		mem, err := t.annex(journalAt, int(journal.BytesFor(dirtyBytes)))
 		if err != nil {
 			return nil, err
 		}
@@ -65,7 +69,7 @@ func (t *TakeoverState) Journal() (*journal.Journal, error) {
 
 // Close unmaps the memory, after the mount and its client have ended in this process.
 func (t *TakeoverState) Close() {
-	for _, mem := range [][]byte{t.mem, t.inbox} {
+	for _, mem := range [][]byte{t.mem, t.inbox, t.places} {
 		_ = unix.Munmap(mem)
 	}
 	if t.names != nil {

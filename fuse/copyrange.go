@@ -3,6 +3,8 @@ package fuse
 import (
 	"math"
 
+	"dfs/internal/receipt"
+
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
@@ -21,7 +23,16 @@ func (fs *fileSystem) CopyFileRange(cancel <-chan struct{}, input *gofuse.CopyFi
 	if err := fs.killSetID(r, &input.InHeader, to); err != nil {
 		return 0, r.status(err)
 	}
-	n, err := from.CopyRange(r, int64(input.OffIn), to.File, int64(input.OffOut), int64(min(input.Len, math.MaxUint32)))
+	var n int64
+	err := r.once(func() (err error) {
+		n, err = from.CopyRange(r, int64(input.OffIn), to.File, int64(input.OffOut), int64(min(input.Len, math.MaxUint32)))
+		return err
+	}, func(result uint64) error {
+		if result&receipt.Bytes != 0 {
+			n = int64(result &^ receipt.Bytes)
+		}
+		return nil
+	})
 	if err != nil {
 		return 0, r.status(err)
 	}

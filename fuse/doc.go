@@ -11,12 +11,11 @@
 //
 // Lock order:
 //
-//	fileSystem.gate > fileSystem.mu > fileHandle.dirtyMu
-//	fileSystem.gate > lastKnown.mu > fileSystem.complainMu
-//	fileSystem.gate > TakeoverState.mu, namesLog.mu, newRoot.mu, takersStripe.mu, umountHold.backMu, umountHold.mu
-//	fileSystem.gate > appendOrder.turn > appendOrder.mu, writeCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
-//	fileSystem.gate > places.mu, movedFolders.mu, failedLookups.mu, callers.mu, orders.mu, rollbacks.mu, lastLookup.mu
-//	fileSystem.gate > pushStripe.mu, unopened.mu, readers.mu, waitingRequests.mu
+//	fileSystem.mu > fileHandle.dirtyMu
+//	lastKnown.mu > fileSystem.complainMu
+//	appendOrder.turn > appendOrder.mu, writeCalls.mu, folderStripe.mu, listings.mu, lookupStripe.mu, kernelCache.mu
 //	Server.unmounting > umountHold.mu
 //	attaching > kernelCache.mu
+//
+// The other mutexes stand alone.
 package fuse

@@ -14,5 +14,5 @@ func (fs *fileSystem) Fallocate(cancel <-chan struct{}, input *gofuse.FallocateI
 	if err := fs.killSetID(r, &input.InHeader, h); err != nil {
 		return r.status(err)
 	}
-	return r.status(h.Fallocate(r, input.Mode, int64(input.Offset), int64(input.Length)))
+	return r.status(r.once(func() error { return h.Fallocate(r, input.Mode, int64(input.Offset), int64(input.Length)) }, nil))
 }

@@ -71,8 +71,7 @@ type fileSystem struct {
 	orders   orders
 	pushes   pushes
 	unopened unopened
-	yielding atomic.Bool  // no further write may begin
-	gate     sync.RWMutex // each request holds it; a process that yields the mount keeps it for good
+	yielding atomic.Bool // no further write may begin
 
 	complainMu sync.Mutex
 	complained map[string]time.Time // by operation

@@ -16,6 +16,26 @@ const (
 	leaveRequests = 300 * time.Millisecond
 )
 
+// replaceTimeout is both bounds for Yield, where no other mount waits for its turn.
+const replaceTimeout = 5 * time.Second
+
+// Yield stops serving, so that another process can take the mount over when this one has ended. It writes everything back,
+// because the next process may be of a version without the journal. Later requests wait for that process.
+func (s *Server) Yield(ctx context.Context) error {
+	fs := s.fs
+	if fs.state != nil {
+		fs.finishWrites(replaceTimeout)
+		fs.readers.stop(replaceTimeout)
+		defer func() { _ = unix.SetNonblock(fs.readers.device, false) }() // as each version expects the connection
+	}
+	err := fs.client.Sync(ctx)
+	fs.markAllClean()
+	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
+	defer cancel()
+	client.SendLocks(ctx, fs.client)
+	return err
+}
+
 // Leave is Yield for a process that goes on. It writes back, stops the client, and returns when nothing of this mount is left
 // in the process. The error says what it could not write back before ctx ended, which stays in the journal if there is one.
 // Config.State must not be nil.
@@ -26,6 +46,7 @@ func (s *Server) Leave(ctx context.Context) error {
 	err := fs.client.WriteBack(ctx)
 	fs.readers.muted.Store(true) // what ends from here on has not failed
 	fs.markAllClean()
+	fs.state.journal.Freeze() // before requests are cancelled: the next process finishes them
 	fs.stop()
 	client.Abandon(fs.client)
 	<-s.done

@@ -1,6 +1,8 @@
 package fuse
 
 import (
+	"dfs"
+
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 )
@@ -11,10 +13,9 @@ func (fs *fileSystem) Mkdir(cancel <-chan struct{}, input *gofuse.MkdirIn, name 
 	defer r.end(&status)
 	r.facts.Name = name
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
-	attr, err := fs.client.Mkdir(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode)
-	if a, ok := fs.made(r, &input.InHeader, name, unix.S_IFDIR, err); ok {
-		attr, err = a, nil
-	}
+	attr, err := r.makeOnce(unix.S_IFDIR, func() (dfs.Attr, error) {
+		return fs.client.Mkdir(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode)
+	})
 	if err = fs.durable(r, err); err != nil {
 		return r.status(err)
 	}

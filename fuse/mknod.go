@@ -1,6 +1,10 @@
 package fuse
 
-import gofuse "github.com/hanwen/go-fuse/v2/fuse"
+import (
+	"dfs"
+
+	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+)
 
 // Mknod makes a regular or special file.
 func (fs *fileSystem) Mknod(cancel <-chan struct{}, input *gofuse.MknodIn, name string, out *gofuse.EntryOut) (status gofuse.Status) {
@@ -8,10 +12,9 @@ func (fs *fileSystem) Mknod(cancel <-chan struct{}, input *gofuse.MknodIn, name 
 	defer r.end(&status)
 	r.facts.Name = name
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
-	attr, err := fs.client.Mknod(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode, input.Rdev)
-	if a, ok := fs.made(r, &input.InHeader, name, input.Mode, err); ok {
-		attr, err = a, nil
-	}
+	attr, err := r.makeOnce(input.Mode, func() (dfs.Attr, error) {
+		return fs.client.Mknod(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode, input.Rdev)
+	})
 	if err = fs.durable(r, err); err != nil {
 		return r.status(err)
 	}

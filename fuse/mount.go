@@ -17,7 +17,6 @@ import (
 
 	"dfs"
 	"dfs/client"
-	"dfs/client/journal"
 	"dfs/internal/mountinfo"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -133,6 +132,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		defer close(s.done)
 		fs.readers.serve()
 		if fs.readers.hasLeft() {
+			<-fs.base.Done() // recalls need the connection while the client writes back
 			fs.readers.release()
 		} else {
 			srv.Serve() // after the readers it finds the connection ended, and closes it
@@ -181,19 +181,11 @@ func begin(ctx context.Context, fs *fileSystem, mountpoint string, cfg Config) (
 	again := cfg.State.Mounted()
 	var adopted []client.Adopted
 	var files []*client.File
-	var estate *client.Estate
-	var err error
-	if cfg.State.journal != nil {
-		if estate, err = client.OpenEstate(ctx, cfg.FS); err == nil && !again {
-			err = estate.Settle(ctx, nil, nil)
-		}
-		if errors.Is(err, journal.ErrVersion) {
-			err = fmt.Errorf("%w: %w", ErrTakeover, err)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("mount on %s: %w", mountpoint, err)
-		}
+	estate, err := fs.openEstate(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("mount on %s: %w", mountpoint, err)
 	}
+	fs.places.keepIn(cfg.State)
 	if again {
 		if adopted, files, err = fs.adopt(ctx); err != nil {
 			return nil, err
@@ -203,6 +195,7 @@ func begin(ctx context.Context, fs *fileSystem, mountpoint string, cfg Config) (
 	if err != nil {
 		return nil, fmt.Errorf("mount on %s: %w", mountpoint, err)
 	}
+	fs.readers.receipts = estate.Receipts()
 	fs.attached(srv, cfg.Device)
 	fs.noteProtocol(srv.KernelSettings())
 	if again {
@@ -389,31 +382,6 @@ func Unmount(mountpoint string) error { return umount(mountpoint, 0) }
 
 // Detach unmounts a mount that no process serves.
 func Detach(mountpoint string) error { return umount(mountpoint, unix.MNT_DETACH) }
-
-// replaceTimeout is how long requests under way may take before another process serves the mount.
-// The kernel sends the rest to that process again.
-const replaceTimeout = 5 * time.Second
-
-// Yield stops serving, so that another process can take the mount over. It returns when everything
-// is written back, and the kernel has all replies. Later requests wait for the other process.
-func (s *Server) Yield(ctx context.Context) error {
-	s.fs.finishWrites(replaceTimeout)
-	still := make(chan struct{})
-	go func() { // ends with the process, or when the requests under way have ended
-		s.fs.gate.Lock()
-		close(still)
-	}()
-	select {
-	case <-still:
-	case <-time.After(replaceTimeout):
-	}
-	err := s.fs.client.Sync(ctx)
-	if s.fs.forgetNames(ctx) && s.fs.state != nil {
-		s.fs.state.word(headNames).Store(namesNone)
-	}
-	s.fs.markAllClean()
-	return err
-}
 
 // setReadAhead raises the read-ahead of the mount's backing device: with the 128 KiB of FUSE, each
 // large read would be eight requests. The device number comes from the mount table, because a stat

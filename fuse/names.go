@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"os"
-	"time"
 
 	"dfs"
 	"dfs/client"
@@ -146,13 +145,3 @@ func (fs *fileSystem) nameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, 
 		fs.state.names.add(fs.client.Clock(), valid, newFolder, newName)
 	}
 }
-
-// forgetNames makes the kernel forget all names, before another process serves the mount. It
-// reports false if that takes too long.
-func (fs *fileSystem) forgetNames(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, forgetNamesMax)
-	defer cancel()
-	return fs.client.ForgetNames(ctx) == nil
-}
-
-const forgetNamesMax = time.Second

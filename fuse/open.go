@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"dfs"
 	"dfs/client"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -20,7 +21,17 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, input *gofuse.OpenIn, out *go
 			return r.status(err)
 		}
 	}
-	f, err := fs.client.Open(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), input.Flags|fs.openFlags)
+	var f *client.File
+	var err error
+	open := func(flags uint32) error {
+		f, err = fs.client.Open(r, fs.permitted(&input.InHeader), fs.ino(input.NodeId), flags|fs.openFlags)
+		return err
+	}
+	if input.Flags&unix.O_TRUNC == 0 {
+		err = open(input.Flags)
+	} else {
+		err = r.once(func() error { return open(input.Flags) }, func(uint64) error { return open(input.Flags &^ unix.O_TRUNC) })
+	}
 	if err != nil {
 		return r.status(err)
 	}
@@ -46,10 +57,13 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, input *gofuse.CreateIn, nam
 	r.facts.Name = name
 	fs.dropResent(&input.InHeader)
 	lease := fs.client.NameLease(fs.ino(input.NodeId))
-	f, attr, err := fs.client.Create(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode, input.Flags|fs.openFlags)
-	if a, ok := fs.made(r, &input.InHeader, name, unix.S_IFREG, err); ok {
-		attr = a
-		f, err = fs.client.Open(r, fs.cred(&input.InHeader), attr.Ino, input.Flags|fs.openFlags)
+	var f *client.File
+	attr, err := r.makeOnce(unix.S_IFREG, func() (attr dfs.Attr, err error) {
+		f, attr, err = fs.client.Create(r, fs.maker(&input.InHeader, input.Umask), fs.ino(input.NodeId), name, input.Mode, input.Flags|fs.openFlags)
+		return attr, err
+	})
+	if err == nil && f == nil { // an earlier process has made it
+		f, err = fs.client.Open(r, fs.cred(&input.InHeader), attr.Ino, input.Flags&^unix.O_TRUNC|fs.openFlags)
 	}
 	if err != nil {
 		return r.status(err)

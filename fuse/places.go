@@ -3,6 +3,8 @@ package fuse
 import (
 	"strings"
 	"sync"
+	"sync/atomic"
+	"unsafe"
 )
 
 // places is where the kernel has each folder that it knows. Unlike a file, a folder has one place there. When a lookup
@@ -11,6 +13,54 @@ type places struct {
 	mu sync.RWMutex
 	of map[uint64]place // by node
 	at map[entry]uint64
+
+	kept []keptPlace // those that were ever used; its capacity is the whole table
+	free []*keptPlace
+}
+
+// keptPlace is a place in the takeover state. The next process needs no name: it only has to notice another folder.
+type keptPlace struct {
+	node   atomic.Uint64 // 0: it is free
+	folder atomic.Uint64 // 0: neither this one nor any later one was ever used
+}
+
+// placesBytes is the sparse memory for four million places.
+const placesBytes = 64 << 20
+
+// keepIn takes over the places of earlier processes, and keeps them for later ones.
+func (p *places) keepIn(t *TakeoverState) {
+	if t.places, _ = t.annex(placesAt, placesBytes); t.places == nil {
+		return // the supervisor is of an older version
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := unsafe.Slice((*keptPlace)(unsafe.Pointer(&t.places[0])), placesBytes/unsafe.Sizeof(keptPlace{}))
+	p.kept, p.of, p.at = all[:0], map[uint64]place{}, map[entry]uint64{}
+	for i := 0; i < len(all) && all[i].folder.Load() != 0; i++ {
+		k := &all[i]
+		if p.kept = all[:i+1]; k.node.Load() == 0 {
+			p.free = append(p.free, k)
+		} else {
+			p.of[k.node.Load()] = place{entry: entry{folder: k.folder.Load()}, kept: k}
+		}
+	}
+}
+
+// keepLocked returns nil if there is no room.
+//
+// +checklocks:p.mu
+func (p *places) keepLocked(node, folder uint64) (k *keptPlace) {
+	if last := len(p.free) - 1; last >= 0 {
+		k, p.free = p.free[last], p.free[:last]
+	} else if n := len(p.kept); n < cap(p.kept) {
+		p.kept = p.kept[:n+1]
+		k = &p.kept[n]
+	} else {
+		return nil
+	}
+	k.folder.Store(folder)
+	k.node.Store(node)
+	return k
 }
 
 // entry is a name in a node.
@@ -22,7 +72,8 @@ type entry struct {
 // place is where the kernel was last told that a folder is.
 type place struct {
 	entry
-	unsure bool // the kernel had it in another folder before, and may still have it there
+	unsure bool       // the kernel had it in another folder before, and may still have it there
+	kept   *keptPlace // may be nil
 }
 
 // find returns the place of a node. here says that it is e, and that the kernel was told of nothing else there since.
@@ -61,7 +112,7 @@ func (p *places) putLocked(node uint64, e entry, unsure bool) {
 		p.of, p.at = map[uint64]place{}, map[entry]uint64{}
 	}
 	e.name = strings.Clone(e.name)
-	p.of[node], p.at[e] = place{e, unsure}, node
+	p.of[node], p.at[e] = place{e, unsure, p.keepLocked(node, e.folder)}, node
 }
 
 // +checklocks:p.mu
@@ -69,6 +120,10 @@ func (p *places) removeLocked(node uint64) {
 	was, known := p.of[node]
 	if !known {
 		return
+	}
+	if was.kept != nil {
+		was.kept.node.Store(0)
+		p.free = append(p.free, was.kept)
 	}
 	if p.at[was.entry] == node {
 		delete(p.at, was.entry)

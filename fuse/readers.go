@@ -11,6 +11,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"dfs/internal/receipt"
 	"dfs/internal/wait"
 )
 
@@ -25,10 +26,11 @@ type readers struct {
 	ended    func() // called when the connection has ended
 	spare    int    // the most readers that wait for a request
 	buffers  *requestBuffers
-	inbox    *inbox      // nil: the kernel can send requests again
-	backlog  [][]byte    // requests of earlier processes in the inbox
-	crowd    *Crowd      // nil: the readers never doze
-	muted    atomic.Bool // the kernel gets no reply any more
+	inbox    *inbox        // nil: the kernel can send requests again
+	backlog  [][]byte      // requests of earlier processes in the inbox
+	receipts *receipt.Book // nil: there is no journal
+	crowd    *Crowd        // nil: the readers never doze
+	muted    atomic.Bool   // the kernel gets no reply any more
 	all      sync.WaitGroup
 
 	mu       sync.Mutex
@@ -224,8 +226,12 @@ func (s *readers) read(x *exchange) {
 }
 
 func (s *readers) answer(x *exchange) {
+	unique, _ := uniqueOf(x.header().Unique)
 	if err := x.answer(s.device, s.protocol); err != nil && err != unix.ENOENT && err != unix.ENODEV {
 		s.logger.Warn("the kernel refuses a reply", "err", err)
+	}
+	if !s.muted.Load() {
+		s.receipts.End(unique)
 	}
 }
 

@@ -8,8 +8,6 @@ import (
 
 // Release closes an open file, after its last descriptor and mapping are gone.
 func (fs *fileSystem) Release(_ <-chan struct{}, input *gofuse.ReleaseIn) {
-	fs.gate.RLock()
-	defer fs.gate.RUnlock()
 	began := time.Now()
 	fs.release(input.Fh)
 	fs.metrics[opRelease].observe(time.Since(began), gofuse.OK)

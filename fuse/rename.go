@@ -16,13 +16,9 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, input *gofuse.RenameIn, nam
 	}
 	from, to := fs.ino(input.NodeId), fs.ino(input.Newdir)
 	fromLease, toLease := fs.client.NameLease(from), fs.client.NameLease(to)
-	err := fs.client.Rename(r, fs.remover(&input.InHeader), from, name, to, newName, input.Flags)
-	if gone(&input.InHeader, err) {
-		// The source is gone. If the target exists, an earlier process of the mount has moved it.
-		if _, lerr := fs.client.Lookup(r, fs.cred(&input.InHeader), fs.ino(input.Newdir), newName); lerr == nil {
-			err = nil
-		}
-	}
+	err := r.once(func() error {
+		return fs.client.Rename(r, fs.remover(&input.InHeader), from, name, to, newName, input.Flags)
+	}, nil)
 	if err == nil {
 		source, target := entry{input.NodeId, name}, entry{input.Newdir, newName}
 		fs.places.renamed(source, target, input.Flags&dfs.RenameExchange != 0)

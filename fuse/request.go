@@ -18,6 +18,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/activity"
+	"dfs/internal/receipt"
 	"dfs/internal/wait"
 )
 
@@ -42,10 +43,12 @@ type request struct {
 	wait.Lazy
 	fs          *fileSystem
 	op          *opMetrics
-	interrupt   <-chan struct{} // closed by go-fuse on FUSE_INTERRUPT
-	changes     bool            // something may be unwritten after it
-	folder      dfs.Ino         // whose names it changes; 0: none
-	pid         uint32          // the calling thread; 0 when it is in another pid namespace
+	interrupt   <-chan struct{}                 // closed by go-fuse on FUSE_INTERRUPT
+	changes     bool                            // something may be unwritten after it
+	folder      dfs.Ino                         // whose names it changes; 0: none
+	pid         uint32                          // the calling thread; 0 when it is in another pid namespace
+	unique      uint64                          // the kernel's number
+	receipt     atomic.Pointer[receipt.Receipt] // see Value
 	facts       activity.Operation
 	watch       sync.Once
 	interrupted atomic.Bool
@@ -53,7 +56,6 @@ type request struct {
 
 // begin starts a request. The caller must end it.
 func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *request {
-	fs.gate.RLock()
 	if !fs.newRoot.known.Load() {
 		fs.newRoot.returned(h.Pid)
 	}
@@ -64,7 +66,7 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 		fs.moved.endRun(h.Pid)
 		fs.last.end(h.Pid)
 	}
-	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid}
+	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid, unique: h.Unique &^ resent}
 	if changesNames[op] {
 		r.folder = fs.ino(h.NodeId)
 	}
@@ -88,7 +90,6 @@ func (r *request) end(status *gofuse.Status) {
 	r.facts.Took, r.facts.Errno = time.Since(r.facts.Began), dfs.Errno(*status)
 	r.op.observe(r.facts.Took, *status)
 	r.fs.client.Activity().End(&r.facts)
-	r.fs.gate.RUnlock()
 }
 
 // Done starts to watch for signals, because the caller is about to wait. Requests that are answered

@@ -7,9 +7,6 @@ func (fs *fileSystem) Rmdir(cancel <-chan struct{}, header *gofuse.InHeader, nam
 	r := fs.begin(opRmdir, cancel, header)
 	defer r.end(&status)
 	r.facts.Name = name
-	err := fs.client.Rmdir(r, fs.remover(header), fs.ino(header.NodeId), name)
-	if gone(header, err) {
-		err = nil
-	}
+	err := r.once(func() error { return fs.client.Rmdir(r, fs.remover(header), fs.ino(header.NodeId), name) }, nil)
 	return r.status(fs.durable(r, err))
 }

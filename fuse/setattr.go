@@ -24,7 +24,7 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, o
 		}
 	}
 	if err == nil {
-		attr, err = fs.client.SetAttr(r, fs.cred(&input.InHeader), ino, set)
+		attr, err = r.changeOnce(ino, func() (dfs.Attr, error) { return fs.client.SetAttr(r, fs.cred(&input.InHeader), ino, set) })
 	}
 	err = fs.durableAttr(r, err)
 	if input.Valid&gofuse.FATTR_MODE != 0 {

@@ -10,7 +10,8 @@ import (
 // number of free inodes is how many files of one page fit.
 func (fs *fileSystem) StatFs(cancel <-chan struct{}, header *gofuse.InHeader, out *gofuse.StatfsOut) (status gofuse.Status) {
 	if fs.hold.isHold(header.Pid) {
-		fs.holdUmount(cancel) // not within begin and end, so that another process can take the mount over meanwhile
+		defer fs.readers.linger()() // another process may take the mount over meanwhile
+		fs.holdUmount(cancel)
 		return gofuse.OK
 	}
 	r := fs.begin(opStatFS, cancel, header)

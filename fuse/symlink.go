@@ -1,6 +1,8 @@
 package fuse
 
 import (
+	"dfs"
+
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 )
@@ -11,10 +13,9 @@ func (fs *fileSystem) Symlink(cancel <-chan struct{}, header *gofuse.InHeader, t
 	defer r.end(&status)
 	r.facts.Name = name
 	lease := fs.client.NameLease(fs.ino(header.NodeId))
-	attr, err := fs.client.Symlink(r, fs.cred(header), fs.ino(header.NodeId), name, target)
-	if a, ok := fs.made(r, header, name, unix.S_IFLNK, err); ok {
-		attr, err = a, nil
-	}
+	attr, err := r.makeOnce(unix.S_IFLNK, func() (dfs.Attr, error) {
+		return fs.client.Symlink(r, fs.cred(header), fs.ino(header.NodeId), name, target)
+	})
 	if err = fs.durable(r, err); err != nil {
 		return r.status(err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/client/journal"
 	"dfs/internal/wait"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -25,14 +26,15 @@ import (
 // connection. The next process continues in these steps:
 //
 //  1. It opens a session, and reports the files that programs have open, so that those without a name
-//     stay. The takeover state has them.
+//     stay. The takeover state has them. It sends the journal's changes, and gets its locks (client.Estate).
 //  2. It invalidates all attributes and pages in the kernel. The leases of the dead process's session
 //     have covered them until now.
 //  3. It ends that session, and with it all requests of the dead process. From now on, other clients may
 //     change what the kernel has cached. The kernel forgets names by itself within seconds, and until
-//     then the new session has leases on their folders.
+//     then the new session has leases on their folders. It inherits the leases on files that are being
+//     written, and writes the journal's bytes again.
 //  4. It has the kernel send all requests again that have no reply (FUSE_NOTIFY_RESEND, Linux 6.9), and
-//     serves. With an older kernel it finds them in the inbox.
+//     serves. With an older kernel it finds them in the inbox. Receipts say which have had their effect.
 //
 // The kernel sends INIT once in the life of a connection, and go-fuse needs it to begin. So the
 // takeover state keeps INIT, and go-fuse reads it from a socket, which the connection then
@@ -155,6 +157,25 @@ func agreeOn(init, agreed []byte) {
 	put(initBodyMin, get(in, initBodyMin)&get(out, outFlags2))
 }
 
+// openEstate opens what earlier processes have left in the journal, which may be nothing.
+func (fs *fileSystem) openEstate(ctx context.Context) (*client.Estate, error) {
+	heir := client.Heir{
+		Sessions: fs.state.otherSessions(fs.client.Stats().Session), Pending: fs.state.pending(),
+		Writing: func(handle uint64) func() bool { return fs.file(handle).calls.goesOn },
+	}
+	if j := fs.state.journal; j != nil && !slices.Contains(heir.Sessions, dfs.SessionID(j.Get(journal.Session))) {
+		j.Reset() // an older version has served the mount since, without the journal
+	}
+	estate, err := heir.OpenEstate(ctx, fs.client)
+	if errors.Is(err, journal.ErrVersion) {
+		return nil, fmt.Errorf("%w: %w", ErrTakeover, err)
+	}
+	if err == nil && !fs.state.Mounted() {
+		err = estate.Settle(ctx, nil, nil)
+	}
+	return estate, err
+}
+
 // adopt takes over the open files of earlier processes.
 func (fs *fileSystem) adopt(ctx context.Context) ([]client.Adopted, []*client.File, error) {
 	opens := fs.state.files()
@@ -172,6 +193,9 @@ func (fs *fileSystem) adopt(ctx context.Context) ([]client.Adopted, []*client.Fi
 		o := &opens[i]
 		h := fs.newHandle(files[i], o.Flags)
 		h.walIndex, h.slot, h.dirty, h.unreported = o.Flags&flagWALIndex != 0, o.slot, o.Lost, o.Lost
+		if o.Flags&unix.O_ACCMODE != unix.O_RDONLY {
+			h.calls.parts = 1 // a call may be under way
+		}
 		fs.files[o.handle] = h
 		fs.openedBy[o.unique] = o.handle
 	}
@@ -179,7 +203,7 @@ func (fs *fileSystem) adopt(ctx context.Context) ([]client.Adopted, []*client.Fi
 }
 
 // takeOver takes over the connection of a process that has died or yielded. Its open files have
-// been adopted. estate is nil without a journal.
+// been adopted.
 func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, files []*client.File, estate *client.Estate) error {
 	srv := fs.kernel.server
 	if fs.readers.inbox == nil && !fs.resends(srv) {
@@ -197,28 +221,30 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 	})
 	fs.forgetListings(ctx, listed)
 	fs.forgetPages(ctx, files)
-	end := fs.client.EndSession
-	if fs.state.word(headNames).Swap(0) != namesNone {
-		var names map[dfs.Ino][]string
-		if fs.state.names != nil {
-			names = fs.state.names.all(fs.client.Clock())
-		}
-		end = func(ctx context.Context, id dfs.SessionID) error { return fs.client.TakeOver(ctx, id, names) }
+	var names map[dfs.Ino][]string
+	if fs.state.word(headNames).Swap(0) == namesNone {
+		names = map[dfs.Ino][]string{}
+	} else if fs.state.names != nil {
+		names = fs.state.names.all(fs.client.Clock())
 	}
+	journaled := dfs.SessionID(fs.state.journal.Get(journal.Session))
 	for _, id := range fs.state.otherSessions(fs.client.Stats().Session) {
-		if err := end(ctx, id); err != nil {
+		if err := fs.client.TakeOver(ctx, id, names); err != nil {
 			return fmt.Errorf("cannot end the session of the last process: %w", err)
 		}
-		fs.state.ended(id)
-	}
-	if estate == nil {
-		if fs.state.pending() {
-			fs.client.LostChanges()
+		if id != journaled { // see openEstate
+			fs.state.ended(id)
 		}
-		fs.client.Reopen(ctx, adopted, files)
-	} else if err := estate.Settle(ctx, adopted, files); err != nil {
+	}
+	if err := estate.Settle(ctx, adopted, files); err != nil {
 		return err
 	}
+	fs.state.ended(journaled)
+	fs.watchers.Go(func() {
+		if wait.For(fs.base, resentWithin) {
+			estate.Receipts().Sweep()
+		}
+	})
 	for _, o := range adopted {
 		h := fs.file(o.Handle)
 		h.dirtyMu.Lock()
@@ -307,7 +333,7 @@ func (fs *fileSystem) markDirty(h *fileHandle) {
 	}
 }
 
-// markLocked notes whether a handle has locks, which end with this process.
+// markLocked notes whether a handle has locks, for a next process that cannot save them.
 func (fs *fileSystem) markLocked(h *fileHandle) {
 	if fs.state == nil {
 		return
@@ -383,48 +409,4 @@ func (fs *fileSystem) dropResent(h *gofuse.InHeader) {
 	if ok {
 		fs.release(handle)
 	}
-}
-
-// bornNow is the greatest age of an inode that a repeated request may have made.
-const bornNow = time.Minute
-
-// made reports whether a request to make something fails only because the dead process has made it.
-// The kernel must have sent the request twice, and the inode must be new, of the same type, and the
-// caller's. made then returns its attributes.
-func (fs *fileSystem) made(r *request, h *gofuse.InHeader, name string, mode uint32, err error) (dfs.Attr, bool) {
-	if _, again := uniqueOf(h.Unique); !again || !errors.Is(err, dfs.EEXIST) {
-		return dfs.Attr{}, false
-	}
-	attr, err := fs.client.Lookup(r, fs.cred(h), fs.ino(h.NodeId), name)
-	if err != nil || attr.UID != h.Uid || attr.Type() != mode&unix.S_IFMT {
-		return dfs.Attr{}, false
-	}
-	born := time.Unix(attr.Btime.Sec, int64(attr.Btime.Nsec))
-	return attr, time.Since(born).Abs() < bornNow
-}
-
-// gone reports whether a request to remove or rename something fails only because the dead process
-// has done it. The kernel must have sent the request twice.
-func gone(h *gofuse.InHeader, err error) bool {
-	_, again := uniqueOf(h.Unique)
-	return again && errors.Is(err, dfs.ENOENT)
-}
-
-// appended returns how many bytes of an append the dead process has written. The kernel must have sent the request twice,
-// and the file must have these bytes where the kernel takes its end to be.
-func (fs *fileSystem) appended(r *request, h *fileHandle, input *gofuse.WriteIn, data []byte) int {
-	if _, again := uniqueOf(input.Unique); !again || input.Flags&unix.O_APPEND == 0 {
-		return 0
-	}
-	f, err := fs.client.Open(r, dfs.Cred{Checked: true}, h.Ino(), unix.O_RDONLY|unix.O_NOATIME)
-	if err != nil {
-		return 0
-	}
-	defer f.Release()
-	there := make([]byte, len(data))
-	n, err := f.Read(r, there, int64(input.Offset))
-	if err != nil || !bytes.Equal(there[:n], data[:n]) {
-		return 0
-	}
-	return n
 }

@@ -23,6 +23,7 @@ type TakeoverState struct {
 	file    *os.File
 	mem     []byte
 	inbox   []byte           // nil: the kernel needs none
+	places  []byte           // see keptPlace; may be nil
 	journal *journal.Journal // nil: the client has none
 	names   *namesLog        // nil: the next process does not learn which names the kernel has
 
@@ -60,7 +61,7 @@ const (
 	headInbox   = 48 // the processes read requests into the inbox
 )
 
-// namesNone says that the last process has made the kernel forget all names.
+// namesNone says that the last process has made the kernel forget all names, as older versions do.
 const namesNone = 2
 
 // Bits of a file's state.
@@ -162,7 +163,13 @@ func (t *TakeoverState) Session(id dfs.SessionID) {
 		}
 	}
 	// So many could not be ended. The oldest expire by themselves.
-	t.word(stateSessions).Store(uint64(id))
+	oldest := t.word(stateSessions)
+	for i := range sessionsKept {
+		if w := t.word(stateSessions + 8*i); w.Load() < oldest.Load() {
+			oldest = w
+		}
+	}
+	oldest.Store(uint64(id))
 }
 
 // ended removes a session.

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/receipt"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -29,16 +30,17 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 	var err error
 	if input.WriteFlags&gofuse.WRITE_CACHE != 0 {
 		n, err = h.WriteMapped(r, data, int64(input.Offset))
-	} else if done := fs.appended(r, h, input, data); done > 0 {
-		n, err = fs.writeRest(r, h, *input, data, done)
+	} else if input.Flags&unix.O_APPEND != 0 { // any other write may run twice: the lease stays until its call has ended
+		err = r.withReceipt(func(mine *receipt.Receipt) error {
+			n, err = fs.writeRest(r, h, *input, data, int(mine.Result()))
+			return err
+		})
 	} else {
 		n, err = fs.writePart(r, h, input, data)
 	}
 	if errors.Is(err, errYields) {
-		fs.gate.RUnlock()
 		defer fs.readers.linger()()
 		<-fs.base.Done() // the kernel sends the request again to the next process
-		fs.gate.RLock()
 	}
 	if n > 0 {
 		r.facts.Written = n
@@ -48,17 +50,25 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 	return 0, r.status(err)
 }
 
-// writeRest writes a request of which an earlier process has written some bytes. They may not be durable yet.
+// writeRest writes a request of which an earlier process may have written some bytes. They may not be durable yet.
 func (fs *fileSystem) writeRest(r *request, h *fileHandle, input gofuse.WriteIn, data []byte, done int) (n int, err error) {
 	if input.Offset += uint64(done); done < len(data) {
 		n, err = fs.writePart(r, h, &input, data[done:])
-	} else if (input.Flags|fs.openFlags)&unix.O_DSYNC != 0 {
+		if err != nil {
+			return 0, err
+		}
+		return done + n, nil
+	}
+	if r.receipt.Store(nil); input.WriteFlags&gofuse.WRITE_KILL_SUIDGID != 0 {
+		err = fs.killSetID(r, &input.InHeader, h)
+	}
+	if err == nil && (input.Flags|fs.openFlags)&unix.O_DSYNC != 0 {
 		err = h.Fsync(r, true)
 	}
 	if err != nil {
 		return 0, err
 	}
-	return done + n, nil
+	return done, nil
 }
 
 // writePart writes one request of a system call. The flags are those of the request, because fcntl(2) changes them

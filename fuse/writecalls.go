@@ -25,7 +25,7 @@ type writeCalls struct {
 	closed *atomic.Bool // no further call may begin
 
 	mu       sync.Mutex
-	last     writePart
+	last     writePart // zero: an earlier process may have got a part
 	parts    uint64    // how many have arrived
 	ended    uint64    // so many of them are of calls that have ended
 	probed   uint64    // parts when the newest probe began
@@ -52,7 +52,7 @@ var errYields = errors.New("another process is about to take the mount over")
 func (c *writeCalls) arrive(p writePart) (continues bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	continues = c.ended < c.parts && p.thread == c.last.thread && (p.unordered || p.off == c.last.off+c.last.len)
+	continues = c.ended < c.parts && (c.last == writePart{} || p.thread == c.last.thread && (p.unordered || p.off == c.last.off+c.last.len))
 	if continues && !c.recalled.IsZero() {
 		continues = c.sameCallLocked(p.thread)
 	}
@@ -173,8 +173,8 @@ func (h *fileHandle) endWrite(thread uint32) {
 	}
 }
 
-// finishWrites lets the calls that write end, and no further one begin. The leases go with this process, and another mount
-// would write between the parts of a call.
+// finishWrites lets the calls that write end, and no further one begin. An older leader passes no leases on to the next
+// process, and another mount would write between the parts of a call.
 func (fs *fileSystem) finishWrites(patience time.Duration) {
 	fs.yielding.Store(true)
 	fs.mu.RLock()

@@ -24,6 +24,7 @@ import (
 const (
 	magic      = 0x6466734a524e4c31 // "dfsJRNL1"
 	shiftMin   = 8                  // the smallest buffer has so many bits
+	shiftSmall = 11                 // and up to so many, an entry may take a larger buffer than it needs
 	shiftMax   = 20
 	classes    = shiftMax - shiftMin + 1
 	classBytes = 2 * DirtyMax // a buffer may be twice as large as its bytes
@@ -40,6 +41,9 @@ const (
 	Bytes    = buffersAt + classes*classBytes // of its memory
 )
 
+// BytesFor returns the memory of a journal in which so many uncommitted bytes always fit. It repeats the layout for each DirtyMax.
+func BytesFor(dirty int64) int64 { return max((dirty+DirtyMax-1)/DirtyMax, 1) * Bytes }
+
 // Word names a number of the whole journal.
 type Word int
 
@@ -52,6 +56,7 @@ const (
 	LeaseTerm        // of the leader that has granted their leases
 	NextSeq          // no request of the session had this number, or a higher one
 	Lost             // not 0: changes are lost, and no program has learnt of it
+	ValidUntil       // of the session's leases, by the clock of the machine; 0: unknown
 
 	wordSlots Word = 32 // and on, by class: no slot from this one on is in use
 )
@@ -65,6 +70,8 @@ const (
 	File                    // what holds for all bytes of a file
 	Change                  // a queued change
 	Locks                   // all locks of a file
+	Stored                  // bytes from a mapping that wait for a lease
+	Receipt                 // how far a request of the kernel has come
 )
 
 // Fields is how many numbers an entry has for its owner.
@@ -103,7 +110,7 @@ type class struct {
 	idle  int // so many of warm have not been used since the last Trim
 }
 
-// New returns the journal in mem, which has Bytes bytes. discard turns whole pages of it into zeros that take no memory.
+// New returns the journal in mem, whose length is from BytesFor. discard turns whole pages of it into zeros that take no memory.
 // The journal touches nothing until Begin, so another process may still use the memory.
 func New(mem []byte, discard func([]byte)) *Journal { return &Journal{mem: mem, discard: discard} }
 
@@ -123,7 +130,7 @@ func (j *Journal) Begin() (left []*Entry, whole bool, err error) {
 	defer j.mu.Unlock()
 	for c := range j.classes {
 		cl := &j.classes[c]
-		cl.slots = min(int(j.word(wordSlots+Word(c)).Load()), slotsOf(c))
+		cl.slots = min(int(j.word(wordSlots+Word(c)).Load()), j.banks()*slotsOf(c))
 		for slot := range cl.slots {
 			if e := j.entry(c, slot); e.Kind() != 0 {
 				left = append(left, e)
@@ -138,9 +145,15 @@ func (j *Journal) Begin() (left []*Entry, whole bool, err error) {
 	return left, j.missed == 0, nil
 }
 
+// Reset drops all that earlier processes have left. It comes before Begin.
+func (j *Journal) Reset() {
+	j.Set(Session, 0)
+	j.discard(j.mem)
+}
+
 // Mended says that the caller of Begin has reported the missing entries.
 func (j *Journal) Mended() {
-	if !j.frozen.Load() {
+	if j != nil && !j.frozen.Load() {
 		j.word(wordMissing).Add(-j.missed)
 	}
 }
@@ -148,7 +161,12 @@ func (j *Journal) Mended() {
 func (j *Journal) word(w Word) *atomic.Uint64 { return (*atomic.Uint64)(unsafe.Pointer(&j.mem[8*w])) }
 
 // Get returns a word.
-func (j *Journal) Get(w Word) uint64 { return j.word(w).Load() }
+func (j *Journal) Get(w Word) uint64 {
+	if j == nil {
+		return 0
+	}
+	return j.word(w).Load()
+}
 
 // Set changes a word.
 func (j *Journal) Set(w Word, v uint64) {
@@ -164,12 +182,19 @@ func (j *Journal) Freeze() {
 	}
 }
 
+// Frozen reports whether Freeze was called.
+func (j *Journal) Frozen() bool { return j != nil && j.frozen.Load() }
+
+// banks returns how often the memory has the layout. Only the words of the first bank count.
+func (j *Journal) banks() int { return len(j.mem) / Bytes }
+
 func slotsOf(c int) int { return min(classBytes>>(shiftMin+c), slotsMax) }
 
 func (j *Journal) entry(c, slot int) *Entry {
 	size := 1 << (shiftMin + c)
-	at := buffersAt + c*classBytes + slot*size
-	h := (*head)(unsafe.Pointer(&j.mem[headsAt+(c*slotsMax+slot)*headBytes]))
+	bank, within := slot/slotsOf(c)*Bytes, slot%slotsOf(c)
+	at := bank + buffersAt + c*classBytes + within*size
+	h := (*head)(unsafe.Pointer(&j.mem[bank+headsAt+(c*slotsMax+within)*headBytes]))
 	return &Entry{Buffer: j.mem[at : at+size : at+size], j: j, head: h, class: c, slot: slot}
 }
 
@@ -177,7 +202,12 @@ func (j *Journal) entry(c, slot int) *Entry {
 // this process, and the journal is not whole until it is freed.
 func (j *Journal) Take(n int) *Entry {
 	c := max(bits.Len(uint(max(n, 1)-1)), shiftMin) - shiftMin
-	if slot, ok := j.takeSlot(c); ok {
+	slot, ok := j.takeSlot(c)
+	for !ok && shiftMin+c < shiftSmall { // each open file may have several small entries
+		c++
+		slot, ok = j.takeSlot(c)
+	}
+	if ok {
 		e := j.entry(c, slot)
 		e.Buffer = e.Buffer[:n]
 		e.head.place.Store(j.turn | unplaced)
@@ -201,7 +231,7 @@ func (j *Journal) takeSlot(c int) (slot int, ok bool) {
 		cl.idle = min(cl.idle, len(cl.warm))
 	case len(cl.cold) > 0:
 		slot, cl.cold = int(cl.cold[len(cl.cold)-1]), cl.cold[:len(cl.cold)-1]
-	case cl.slots < slotsOf(c):
+	case cl.slots < j.banks()*slotsOf(c):
 		slot = cl.slots
 		cl.slots++
 		j.word(wordSlots + Word(c)).Store(uint64(cl.slots))
@@ -221,8 +251,10 @@ func (j *Journal) Trim() {
 	for c := range j.classes {
 		switch cl, size := &j.classes[c], 1<<(shiftMin+c); {
 		case cl.slots > 0 && cl.idle+len(cl.cold) == cl.slots:
-			j.discard(j.mem[buffersAt+c*classBytes:][:classBytes])
-			j.discard(j.mem[headsAt+c*slotsMax*headBytes:][:slotsMax*headBytes])
+			for bank := range slices.Chunk(j.mem[:j.banks()*Bytes], Bytes) {
+				j.discard(bank[buffersAt+c*classBytes:][:classBytes])
+				j.discard(bank[headsAt+c*slotsMax*headBytes:][:slotsMax*headBytes])
+			}
 			j.word(wordSlots + Word(c)).Store(0)
 			*cl = class{}
 		case size >= os.Getpagesize():

@@ -194,7 +194,7 @@ func untilUnmounted(mount *fuse.Server, fs *client.FS, opts *options, logger *sl
 // replace writes everything back and leaves the mount to another process.
 func replace(ctx context.Context, mount *fuse.Server, logger *slog.Logger) error {
 	if err := mount.Yield(ctx); err != nil {
-		logger.Error("some written bytes could not reach the servers: the next fsync or close of those files reports an error", "err", err)
+		logger.Warn("some written bytes have not reached the servers: the next process writes them, or reports their loss to fsync and close", "err", err)
 	}
 	return errReplace
 }
@@ -241,6 +241,9 @@ func dial(ctx context.Context, opts *options, w *supervisor.Worker, logger *slog
 
 		DiskCache:      opts.diskCache,
 		DiskCacheBytes: int64(opts.diskBytes),
+	}
+	if cfg.Journal, err = w.Takeover.JournalFor(cfg.DirtyBytes); err != nil {
+		logger.Warn("the mount has no journal, so unsynced writes and locks end with this process: mount again, without limits on file size and address space", "err", err)
 	}
 	var mounted atomic.Pointer[client.FS]
 	keep := func() {

@@ -61,6 +61,7 @@ func AsWorker() (*Worker, error) {
 	}
 	if w.State.Device {
 		unix.CloseOnExec(fdNext)
+		_ = unix.SetNonblock(fdNext, false) // the last worker may have died while it yielded, and Go's poller would take it
 		w.Device = os.NewFile(fdNext, "/dev/fuse")
 	}
 	if w.State.KeysFD != 0 {

@@ -28,6 +28,50 @@ func (t *Table) Inherit(from, heir dfs.SessionID, folders []dfs.Ino) bool {
 	return true
 }
 
+// Bequeath comes after Inherit. When the session ends, its heir gets its leases on some files. So no other session sees a file
+// before the heir has written the bytes in the mount's journal again. Not earlier, because the last fsyncs are replayed first.
+func (t *Table) Bequeath(from dfs.SessionID, files []uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.sessions[from]; s != nil {
+		s.bequest = files
+	}
+}
+
+// passLeasesLocked carries out Bequeath. Requests that wait for such a lease wake up, and recall it from the heir.
+//
+// +checklocks:t.mu
+func (t *Table) passLeasesLocked(old *session) {
+	heir := t.attachedLocked(old.heir)
+	for _, file := range old.bequest {
+		ino := dfs.Ino(file)
+		h := old.leases[ino]
+		if heir == nil || h == nil || h.pagesOnly || heir.leases[ino] != nil || len(heir.leases) >= PerSessionMax {
+			continue
+		}
+		exclusive, stripes := h.exclusive, h.stripes
+		if t.removeLocked(ino, h); stripes != nil {
+			t.addStripesLocked(heir, ino, stripes)
+		} else {
+			t.grantSharedLocked(heir, ino)
+			heir.leases[ino].exclusive = exclusive
+		}
+		t.signalLocked(ino, t.inodes[ino])
+	}
+}
+
+// HeldOf returns a session's leases on some files, also those that are recalled.
+func (t *Table) HeldOf(id dfs.SessionID, files []uint64) (held []*metapb.Lease) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, file := range files {
+		if h := t.leaseLocked(id, dfs.Ino(file)); h != nil && !h.pagesOnly {
+			held = append(held, t.toProtoLocked(h.ino, h))
+		}
+	}
+	return held
+}
+
 // LeasedBy lists the inodes that a session has leases on; false when the leader does not know that.
 func (t *Table) LeasedBy(id dfs.SessionID) ([]dfs.Ino, bool) {
 	t.mu.Lock()

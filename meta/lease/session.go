@@ -50,6 +50,7 @@ type session struct {
 	grants      map[dfs.Account]*grant
 	features    uint32        // of its client: see metapb.Feature
 	heir        dfs.SessionID // of the process that has taken its mount over
+	bequest     []uint64      // files whose leases the heir gets when this session ends
 	top         dfs.Ino       // its programs reach only what is below this folder; 0: all
 
 	reader  bool   // it has changed nothing in memory under the leases of the last leader
@@ -358,6 +359,7 @@ func (t *Table) Drop(id dfs.SessionID) {
 	defer t.mu.Unlock()
 	if s := t.sessions[id]; s != nil {
 		s.stuck = time.Time{}
+		t.passLeasesLocked(s)
 		t.revokeLocked(s, sessionGone)
 		t.tidySessionLocked(s)
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -10,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/meta/area"
 	"dfs/meta/group"
 	"dfs/meta/lease"
 	"dfs/proto/metapb"
@@ -168,16 +170,27 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 		moved, err := l.locks.Move(req)
 		return &metapb.CloseSessionReply{Moved: moved}, err
 	}
+	if err := group.Bound("files", len(req.Files), lease.PerSessionMax); err != nil {
+		return nil, err
+	}
 	if heir != 0 && l.leases.Knows(id) {
 		if ok, err := l.inherit(id, heir); err != nil || !ok {
 			return &metapb.CloseSessionReply{NoHeir: true}, err
 		}
+		l.leases.Bequeath(id, req.Files)
 	}
 	end := l.closeSession
 	if req.Clean {
 		end = l.dropSession
 	}
-	return &metapb.CloseSessionReply{}, s.failure(end(ctx, id))
+	if err := end(ctx, id); err != nil {
+		return nil, s.failure(err)
+	}
+	held := l.leases.HeldOf(heir, req.Files) // also for a repeated request
+	held = slices.DeleteFunc(held, func(g *metapb.Lease) bool {
+		return area.Confine(s.group, rpc.Identity(ctx).Area, []dfs.Ino{dfs.Ino(g.Ino)}) != nil
+	})
+	return &metapb.CloseSessionReply{Leases: held}, l.fill(held)
 }
 
 // inherit gives the session of the process that took a mount over leases on the folders of the session before. The

@@ -17,9 +17,12 @@ type timedCall struct {
 	do   func(dir, fd int) error
 }
 
+// quietly is in the flags of each open. dfs counts an open as a read if the kernel has the pages, since it sees no read then.
+const quietly = unix.O_NOATIME | unix.O_CLOEXEC
+
 func opens(flags int) func(dir, fd int) error {
 	return func(dir, _ int) error {
-		fd, err := unix.Openat(dir, "f", flags|unix.O_CLOEXEC, 0o644)
+		fd, err := unix.Openat(dir, "f", flags|quietly, 0o644)
 		if err != nil {
 			return err
 		}
@@ -39,7 +42,7 @@ func setsTimes(atime, mtime int64) func(dir, fd int) error {
 
 func copies(n int) func(dir, fd int) error {
 	return func(dir, fd int) error {
-		from, err := unix.Openat(dir, "other", unix.O_RDONLY|unix.O_NOATIME|unix.O_CLOEXEC, 0)
+		from, err := unix.Openat(dir, "other", unix.O_RDONLY|quietly, 0)
 		if err != nil {
 			return err
 		}
@@ -50,6 +53,7 @@ func copies(n int) func(dir, fd int) error {
 
 func errorOf(_ int, err error) error { return err }
 
+// timedCalls lacks chown(-1, -1), for which POSIX leaves the ctime open.
 var timedCalls = []timedCall{
 	{"open", opens(unix.O_RDWR)},
 	{"O_CREAT", opens(unix.O_WRONLY | unix.O_CREAT)},
@@ -73,7 +77,6 @@ var timedCalls = []timedCall{
 	{"copy_file_range of no byte", copies(0)},
 	{"chmod to the same mode", func(_, fd int) error { return unix.Fchmod(fd, 0o600) }},
 	{"chown to the same owner", func(_, fd int) error { return unix.Fchown(fd, os.Getuid(), os.Getgid()) }},
-	{"chown to no owner", func(_, fd int) error { return unix.Fchown(fd, -1, -1) }},
 	{"utimensat of both", setsTimes(unix.UTIME_NOW, unix.UTIME_NOW)},
 	{"utimensat of atime", setsTimes(unix.UTIME_NOW, unix.UTIME_OMIT)},
 	{"utimensat of mtime", setsTimes(unix.UTIME_OMIT, unix.UTIME_NOW)},
@@ -124,7 +127,7 @@ var sceneNames = [3]string{"f", "other", "."}
 func newScene(t *testing.T, acts, looks, name string, size int) (s scene) {
 	t.Helper()
 	open := func(flags int, parts ...string) int {
-		fd, err := unix.Open(filepath.Join(parts...), flags|unix.O_CLOEXEC, 0)
+		fd, err := unix.Open(filepath.Join(parts...), flags|quietly, 0)
 		must(t, err)
 		return fd
 	}

@@ -105,16 +105,21 @@ func TestMountHelper(t *testing.T) {
 	}
 }
 
+// openFuseDevice lets all users mount, as distributions do. Some containers do not.
+func openFuseDevice(t *testing.T) {
+	t.Helper()
+	if info, err := os.Stat("/dev/fuse"); err != nil || info.Mode().Perm()&0o006 != 0o006 {
+		must(t, os.Chmod("/dev/fuse", 0o666))
+		t.Cleanup(func() { _ = os.Chmod("/dev/fuse", info.Mode().Perm()) })
+	}
+}
+
 func TestMountAsOrdinaryUser(t *testing.T) {
 	tool(t, "fusermount3", "fuse3")
 	c := shared.get(t)
 	m := c.mount(t)
 	const uid = 65534 // nobody: fusermount3 wants a user with a name
-	if info, err := os.Stat("/dev/fuse"); err != nil || info.Mode().Perm()&0o006 != 0o006 {
-		// As distributions set it; some containers do not.
-		must(t, os.Chmod("/dev/fuse", 0o666))
-		t.Cleanup(func() { _ = os.Chmod("/dev/fuse", info.Mode().Perm()) })
-	}
+	openFuseDevice(t)
 	home := filepath.Join(m.dir, "user")
 	mkdir(t, home)
 	must(t, os.Chown(home, uid, uid))

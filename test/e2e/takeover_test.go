@@ -144,8 +144,7 @@ func startLoad(t *testing.T, dir string) *load {
 		}
 		return nil
 	})
-	// A program that writes and syncs. Synced bytes are there. A call may report an error for bytes since the
-	// last sync, and the program writes those again.
+	// A program that writes and syncs.
 	journal, err := os.OpenFile(filepath.Join(dir, "journal"), os.O_CREATE|os.O_RDWR, 0o644)
 	must(t, err)
 	must(t, journal.Sync())
@@ -153,20 +152,11 @@ func startLoad(t *testing.T, dir string) *load {
 	var synced bytes.Buffer
 	l.run(t, "journal", func(i int) error {
 		line := fmt.Appendf(nil, "line %d\n", i)
-		for {
-			_, err := journal.WriteAt(line, int64(synced.Len()))
-			if err == nil {
-				err = journal.Sync()
-			}
-			if errors.Is(err, unix.EIO) {
-				continue
-			}
-			if err != nil {
-				return err
-			}
-			synced.Write(line)
-			break
+		_, err := journal.WriteAt(line, int64(synced.Len()))
+		if err := errors.Join(err, journal.Sync()); err != nil {
+			return err
 		}
+		synced.Write(line)
 		if i%16 != 0 {
 			return nil
 		}
@@ -217,11 +207,7 @@ func startLoad(t *testing.T, dir string) *load {
 			folder.Sync,
 		}
 		for n, step := range steps {
-			err := step()
-			if errors.Is(err, unix.EIO) || n > 0 && errors.Is(err, unix.ENOENT) {
-				return nil // an unsynced step was lost, and a call has reported it
-			}
-			if err != nil {
+			if err := step(); err != nil {
 				return fmt.Errorf("step %d: %w", n, err)
 			}
 		}
@@ -367,61 +353,6 @@ func TestMountIsReplacedUnderLoad(t *testing.T) {
 	}
 	l.end()
 	must(t, os.RemoveAll(dir))
-}
-
-// TestLostBytesAreReportedOnce: unsynced bytes from before the kill are there, or a call reports their loss.
-func TestLostBytesAreReportedOnce(t *testing.T) {
-	c := shared.get(t)
-	m := c.mount(t)
-	path := filepath.Join(m.dir, "lost")
-	must(t, writeSynced(path, []byte("synced")))
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	must(t, err)
-	defer f.Close()
-	_, err = f.WriteAt([]byte("SYNCED"), 0)
-	must(t, err)
-	must(t, unix.Kill(m.worker(), unix.SIGKILL))
-	if err := f.Sync(); !errors.Is(err, unix.EIO) {
-		t.Errorf("fsync after bytes were lost: %v, want EIO", err)
-	}
-	if err := f.Sync(); err != nil {
-		t.Errorf("the second fsync: %v", err)
-	}
-	got, err := os.ReadFile(path)
-	if err != nil || string(got) != "synced" {
-		t.Errorf("%q, %v; want what was synced", got, err)
-	}
-	_, err = f.WriteAt([]byte("again!"), 0)
-	must(t, err)
-	must(t, f.Sync())
-	got, err = os.ReadFile(path)
-	if err != nil || string(got) != "again!" {
-		t.Errorf("%q, %v", got, err)
-	}
-	must(t, os.Remove(path))
-}
-
-// TestLostLocksAreReportedOnce: locks end with the process that serves the mount, and another program may have
-// them since. A call reports the loss to the old holder, whatever else it did with the file.
-func TestLostLocksAreReportedOnce(t *testing.T) {
-	c := shared.get(t)
-	m := c.mount(t)
-	path := filepath.Join(m.dir, "locked")
-	f, err := os.Create(path)
-	must(t, err)
-	defer f.Close()
-	must(t, unix.Flock(int(f.Fd()), unix.LOCK_EX))
-	_, err = f.WriteString("written under the lock")
-	must(t, err)
-	must(t, f.Sync())
-	must(t, unix.Kill(m.worker(), unix.SIGKILL))
-	if err := f.Sync(); !errors.Is(err, unix.EIO) {
-		t.Errorf("fsync after a lock was lost: %v, want EIO", err)
-	}
-	if err := f.Sync(); err != nil {
-		t.Errorf("the second fsync: %v", err)
-	}
-	must(t, os.Remove(path))
 }
 
 // TestWhatWasJustSyncedOutlivesTheMountsProcess: the leader hears late of the fsyncs of a file that is synced

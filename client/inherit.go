@@ -1,0 +1,80 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// The next process of a mount inherits the leases on the files that the last one was writing. So no other client sees such a file
+// without the bytes in the journal, or between two parts of one write.
+
+// inheritMax bounds the files of one takeover, so that the reply fits in a message. The client acquires the leases on the rest.
+const inheritMax = 16 << 10
+
+// inherited is a lease from an earlier process. It is pinned if it is exclusive.
+type inherited struct {
+	*cachedInode
+	pinned   bool
+	unbroken bool // the journal's session had it, so no other client can have changed the bytes
+	attr     dfs.Attr
+}
+
+// inherit ends an earlier session of the mount, and takes over its leases for the estate, if there is one.
+func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest) (reply *metapb.CloseSessionReply, err error) {
+	e, l := fs.estate.Load(), fs.leases
+	if e != nil {
+		for ino, f := range e.files {
+			if f.lease == nil && (f.writer != 0 || len(f.written)+len(f.stored) > 0) && len(req.Files) < inheritMax {
+				req.Files = append(req.Files, uint64(ino))
+			}
+		}
+		done := make(chan struct{})
+		e.inheriting.Store(&done)
+		defer close(done)
+	}
+	at := l.requestTime()
+	err = fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		reply, err = metapb.NewMetaClient(conn).CloseSession(ctx, req)
+		return err
+	})
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, g := range reply.GetLeases() {
+		attr := g.Attr
+		if g.Stripes != nil { // such a lease covers no attributes
+			g.Attr = nil
+		}
+		if n := l.cacheLeaseLocked(at, g); n != nil && attr != nil && e != nil {
+			if n.exclusive {
+				n.pins++
+			}
+			e.file(n.ino).lease = &inherited{n, n.exclusive, n.exclusive && req.Session == uint64(e.session), rpc.AttrFromProto(attr)}
+		}
+	}
+	return reply, err
+}
+
+// awaitLeases makes a recall wait for the reply that brings inherited leases. The estate may be nil.
+func (e *Estate) awaitLeases() {
+	if e != nil && e.inheriting.Load() != nil {
+		<-*e.inheriting.Load()
+	}
+}
+
+// unpin lets other clients have an inherited lease, as soon as no write is under way that the last process has begun.
+func (e *Estate) unpin(f *leftFile) {
+	if f.lease == nil || !f.lease.pinned {
+		return
+	}
+	var more *moreParts
+	if f.writer != 0 && e.heir.Writing != nil {
+		more = &moreParts{more: e.heir.Writing(f.writer), until: time.Now().Add(writePartMax)}
+	}
+	e.fs.leases.unpin(f.lease.cachedInode, more)
+}

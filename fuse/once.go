@@ -1,0 +1,74 @@
+package fuse
+
+import (
+	"errors"
+	"time"
+
+	"dfs"
+	"dfs/internal/receipt"
+)
+
+// errUnknown is for a request whose first process died, if its session had ended before the next process came.
+var errUnknown = errors.New("the last process of the mount may have carried the request out or not")
+
+// resentWithin is how long the receipts of an earlier process wait for their requests, which the kernel sends first.
+const resentWithin = time.Minute
+
+// Value gives the client the receipt, during the one call that is the request's effect.
+func (r *request) Value(key any) any {
+	if _, is := key.(receipt.Key); is {
+		return r.receipt.Load()
+	}
+	return r.Lazy.Value(key)
+}
+
+// withReceipt calls fn with the request's receipt. A request does so once at most.
+func (r *request) withReceipt(fn func(*receipt.Receipt) error) error {
+	mine := r.fs.readers.receipts.Begin(r.unique)
+	if mine.State() == receipt.Unknown {
+		return errUnknown
+	}
+	r.receipt.Store(mine)
+	defer r.receipt.Store(nil)
+	return fn(mine)
+}
+
+// once calls do, unless an earlier process has carried the request out. Then it calls done with the result; done may be nil.
+func (r *request) once(do func() error, done func(result uint64) error) error {
+	return r.withReceipt(func(mine *receipt.Receipt) error {
+		if mine.State() != receipt.Done {
+			return do()
+		}
+		if r.receipt.Store(nil); done == nil {
+			return nil
+		}
+		return done(mine.Result())
+	})
+}
+
+// changeOnce is once for a request whose reply has the attributes of an inode.
+func (r *request) changeOnce(ino dfs.Ino, do func() (dfs.Attr, error)) (attr dfs.Attr, err error) {
+	err = r.once(func() error {
+		attr, err = do()
+		return err
+	}, func(uint64) error {
+		attr, err = r.fs.client.GetAttr(r, ino)
+		return err
+	})
+	return attr, err
+}
+
+// makeOnce is once for a request that makes an inode. mode has the type.
+func (r *request) makeOnce(mode uint32, do func() (dfs.Attr, error)) (attr dfs.Attr, err error) {
+	err = r.once(func() error {
+		attr, err = do()
+		return err
+	}, func(made uint64) error {
+		attr, err = r.fs.client.GetAttr(r, dfs.Ino(made))
+		if errors.Is(err, dfs.ESTALE) || errors.Is(err, dfs.ENOENT) { // another mount has removed it since
+			attr, err = dfs.Attr{Ino: dfs.Ino(made), Mode: mode}, nil
+		}
+		return err
+	})
+	return attr, err
+}
