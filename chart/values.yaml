@@ -119,6 +119,8 @@ s3:
   serviceType: ClusterIP
   # A Secret with certificate and key under `tls-combined.pem`. Empty: plain HTTP.
   tlsSecret: ""
+  # Addresses or networks of your ingress or proxy, such as `[10.42.7.0/24]`. Bucket policies believe only their `X-Forwarded-For` and `X-Forwarded-Proto`.
+  trustedProxies: []
   # More flags for `dfs-s3`.
   args: []
   # Resources of each gateway.

@@ -29,6 +29,9 @@ const XattrPrefix = "user.s3."
 // Registry is no inode. A lease on this number covers all keys and buckets that a gateway has cached.
 const Registry dfs.Ino = 2
 
+// PolicySetting is the name of the setting that has the policy of a bucket.
+const PolicySetting = "policy"
+
 // SnapshotMark stands between the names of a bucket and of a snapshot.
 const SnapshotMark = "--"
 

@@ -35,6 +35,9 @@ spec:
             - --dir=/tmp/keys
             - --log-level={{ .Values.logLevel }}
             - {{ empty $s3.tlsSecret | ternary "--plain-http" "--tls-certificate=/tls/tls-combined.pem" }}
+            {{- with $s3.trustedProxies }}
+            - {{ join "," . | printf "--trusted-proxies=%s" | quote }}
+            {{- end }}
             {{- range $s3.args }}
             - {{ quote . }}
             {{- end }}

@@ -74,7 +74,7 @@ func (s *Store) PutBucket(ctx context.Context, req *metapb.PutBucketRequest) err
 	return cmp.Or(err, rpc.Errno(reply.GetErrno()))
 }
 
-// Buckets lists all buckets by name, without their settings.
+// Buckets lists all buckets by name, with no setting but the policy.
 func (s *Store) Buckets(ctx context.Context) (all []*metapb.Bucket, err error) {
 	err = s.link.Call(ctx, func(ctx context.Context, c metapb.ObjectsClient, _ uint64) (err error) {
 		all, err = Buckets(ctx, c)

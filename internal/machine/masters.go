@@ -1,13 +1,13 @@
 package machine
 
 import (
-	"encoding/binary"
 	"fmt"
 	"regexp"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"dfs/internal/input"
 )
 
 // MastersFile is the name of the file, beside the certificates, that tells the dfs command where the masters are.
@@ -30,7 +30,7 @@ func ReadMasters(path string, check func(list string) error) (string, error) {
 		return "", err
 	}
 	var list []string
-	for i, line := range lineEnd.Split(fromUTF16(text), -1) {
+	for i, line := range lineEnd.Split(input.Text(text), -1) {
 		line, _, _ = strings.Cut(assignment.ReplaceAllString(line, ""), "#")
 		words := strings.FieldsFunc(line, func(r rune) bool {
 			return unicode.IsSpace(r) || strings.ContainsRune(",;\"'“”‘’\ufeff\u200b\x1a", r)
@@ -47,20 +47,4 @@ func ReadMasters(path string, check func(list string) error) (string, error) {
 		}
 	}
 	return strings.Join(list, ","), nil
-}
-
-// fromUTF16 decodes a text that begins with a byte order mark of UTF-16, and returns another one as it is.
-func fromUTF16(text string) string {
-	var order binary.ByteOrder
-	switch {
-	case strings.HasPrefix(text, "\xfe\xff"):
-		order = binary.BigEndian
-	case strings.HasPrefix(text, "\xff\xfe"):
-		order = binary.LittleEndian
-	default:
-		return text
-	}
-	units := make([]uint16, len(text)/2)
-	_, _ = binary.Decode([]byte(text), order, units) // the text is long enough
-	return string(utf16.Decode(units))
 }

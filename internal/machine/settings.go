@@ -23,7 +23,7 @@ const (
 	sharedFlags = "admin-listen admin-open advertise dir gossip-advertise gossip-listen host listen log-level name reserve zone "
 	masterFlags = sharedFlags + "backup-every bootstrap expected format-level insecure join memory on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
 	chunkFlags  = sharedFlags + "masters repair-rate scrub-every scrub-rate weight"
-	s3Flags     = "admin-listen admin-open advertise dir domain host listen log-level masters op-timeout plain-http region tls-certificate uploads-idle"
+	s3Flags     = "admin-listen admin-open advertise dir domain host listen log-level masters op-timeout plain-http region tls-certificate trusted-proxies uploads-idle"
 )
 
 // Names returns the variables that the daemon of the service reads.

@@ -2,6 +2,7 @@ package objects
 
 import (
 	"context"
+	"maps"
 	"math"
 	"path"
 	"time"
@@ -118,7 +119,11 @@ func (s *Service) Buckets(ctx context.Context, req *metapb.RegistryPage) (*metap
 		out.Next, err = eachOnPage(v, meta.BucketTable, req.From, func(e meta.Entry) error {
 			b := &metapb.Bucket{}
 			err := proto.Unmarshal(e.Value, b)
-			if b.Settings = nil; seenFrom(root, b) {
+			// A gateway finds the buckets that a key is invited to by their policies.
+			maps.DeleteFunc(b.Settings, func(name string, _ []byte) bool {
+				return name != object.PolicySetting || rpc.Identity(ctx).Role == auth.Viewer
+			})
+			if seenFrom(root, b) {
 				out.Buckets = append(out.Buckets, b)
 			}
 			return err

@@ -11,6 +11,7 @@ import (
 
 	"dfs/client/objects"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // The ACLs of S3 let guests in. They take nothing from members, and have no meaning on a mount.
@@ -95,20 +96,22 @@ func (b *bucket) decodeACL(text []byte) (a acl) {
 
 func (b *bucket) acl() acl { return b.decodeACL(b.entry.Settings[aclSetting]) }
 
-// aclOf returns the ACL of an object. It counts only while the modes of the file and its folders let others read it.
-// So chmod closes it, and whoever may set the xattrs of a private file cannot publish that.
+// aclOf returns the ACL of an object, also while modes keep it from counting: the next chmod may open the object again.
 func (b *bucket) aclOf(o *objects.Object, key string) acl {
 	a := b.decodeACL([]byte(o.Xattr(aclXattr)))
-	if a.Object != b.name+"/"+key || cmp.Or(a.ETag, o.Digest.ETag) != o.ETag() || o.Closed {
+	if a.Object != b.name+"/"+key || cmp.Or(a.ETag, o.Digest.ETag) != o.ETag() {
 		return privateTo(b.ownerID())
 	}
 	return a
 }
 
-// grants reports whether an ACL allows a guest something.
+// grants reports whether an ACL allows a guest something. That of an object counts only while the modes of the file and its
+// folders let others read it. So chmod closes it, and whoever may set the xattrs of a private file cannot publish that.
 func (b *bucket) grants(caller *metapb.AccessKey, w *wish) bool {
 	a := b.acl()
-	if w.object != nil {
+	if w.object != nil && w.object.Closed {
+		return false
+	} else if w.object != nil {
 		a = b.aclOf(w.object, w.key)
 		a.Grantees = append(a.Grantees, toKey(a.Owner, readACL), toKey(a.Owner, writeACL))
 	}
@@ -189,6 +192,21 @@ func (r *request) objectACL(owner, etag string) (string, error) {
 	case a.opens(owner, b.ownerID(), r.caller.GetId()): // the right to put an object is not the right to publish it
 		err = r.may(b, wish{action: "s3:PutObjectAcl", grant: write, key: r.key})
 	}
+	if err == nil && etag == "" && a.opens(owner, b.ownerID()) {
+		err = r.checkReplacedMode()
+	}
 	a.Object, a.ETag = b.name+"/"+r.key, etag
 	return string(a.encode(b)), err
+}
+
+// checkReplacedMode refuses an ACL for an object that replaces a private file, and so gets its mode.
+func (r *request) checkReplacedMode() error {
+	switch old, err := r.bucket.Find(r.ctx, r.key, false); {
+	case rpc.IsVerdict(err):
+	case err != nil:
+		return r.failure(err)
+	case old.Attr.Mode&othersRead == 0:
+		return denied("The object would keep the mode of the file that it replaces, which keeps others out. So an ACL would open nothing: on a mount, give the file o+r.")
+	}
+	return nil
 }

@@ -62,7 +62,7 @@ func (*calls) ListBuckets(ctx context.Context, in s3response.ListBucketsInput) (
 	}
 	out.Owner, out.Prefix = s3response.CanonicalUser{ID: r.caller.Id, DisplayName: r.caller.Id}, in.Prefix
 	all = slices.DeleteFunc(all, func(b *metapb.Bucket) bool {
-		return !r.isMember(b) || !strings.HasPrefix(b.Name, in.Prefix) || b.Name <= in.ContinuationToken
+		return !strings.HasPrefix(b.Name, in.Prefix) || b.Name <= in.ContinuationToken || !r.isMember(b) && !r.isInvited(b)
 	})
 	for some := range slices.Chunk(all, reachedAtOnce) {
 		for i, err := range r.reachAll(some) {
@@ -96,7 +96,11 @@ func (r *request) reachAll(list []*metapb.Bucket) []error {
 
 // reach fails unless the caller can enter the folder of a bucket.
 func (r *request) reach(b *metapb.Bucket) error {
-	return r.store.Bucket(&metapb.Scope{Actor: r.caller.Actor, Path: b.Path}).Reach(r.ctx)
+	scope := &metapb.Scope{Actor: r.caller.Actor, Path: b.Path}
+	if !r.isMember(b) {
+		scope.Actor, scope.Guest = b.Owner, true
+	}
+	return r.store.Bucket(scope).Reach(r.ctx)
 }
 
 func (*calls) HeadBucket(ctx context.Context, _ *s3.HeadBucketInput) (*s3.HeadBucketOutput, error) {

@@ -107,16 +107,53 @@ func (r *request) admit(k *metapb.AccessKey, signature string) {
 	r.caller, r.signature, r.op.AccessKey, r.op.UID = k, signature, k.Name, k.Actor.Cred.GetUid()
 }
 
+// Where a request has its signature, as policies name it.
+const (
+	inForm   = "POST"
+	inURL    = "REST-QUERY-STRING"
+	inHeader = "REST-HEADER"
+)
+
+// authType says which signature identify has checked; empty: none.
+func (r *request) authType() string {
+	switch {
+	case r.caller == nil:
+		return ""
+	case r.form != nil:
+		return inForm
+	case r.signature == version2 && r.parameter("AWSAccessKeyId") != "", r.signature == version4 && utils.IsPresignedURLAuth(&r.routed):
+		return inURL
+	}
+	return inHeader
+}
+
+// signedAt returns the time of the signature. It is zero for URLs and forms of version 2, which have only their end.
+func (r *request) signedAt() time.Time {
+	text := cmp.Or(r.header("X-Amz-Date"), r.header("Date"))
+	switch kind := r.authType(); {
+	case r.signature == version2 && kind != inHeader:
+		return time.Time{}
+	case kind == inURL:
+		text = r.parameter("X-Amz-Date")
+	}
+	at, err := time.Parse("20060102T150405Z", text)
+	if err != nil {
+		at, _ = mail.ParseDate(text) // zero says it
+	}
+	return at
+}
+
 // liftParameters makes headers of the parameters in which presigned URLs have them.
 func (r *request) liftParameters() {
 	for name, value := range r.http.QueryArgs().All() {
-		if lower := strings.ToLower(string(name)); slices.ContainsFunc(liftedHeaders, func(prefix string) bool { return strings.HasPrefix(lower, prefix) }) {
+		lower := strings.ToLower(string(name))
+		if slices.ContainsFunc(liftedHeaders, func(prefix string) bool { return strings.HasPrefix(lower, prefix) }) || r.operation.has(objectBody) && isChecksum(lower, string(value)) {
 			r.http.Request.Header.SetBytesKV(name, value)
 		}
 	}
 }
 
-var liftedHeaders = []string{"x-amz-acl", "x-amz-grant-", metaPrefix, "x-amz-tagging", "x-amz-storage-class", "x-amz-server-side-encryption", "x-amz-object-lock-"}
+var liftedHeaders = []string{"x-amz-acl", "x-amz-grant-", metaPrefix, "x-amz-tagging", "x-amz-storage-class", "x-amz-server-side-encryption", "x-amz-copy-source-server-side-encryption", "x-amz-object-lock-"}
 
 func (r *request) checkVersion4() error {
 	c := &claim{r: r}

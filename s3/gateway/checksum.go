@@ -31,6 +31,13 @@ const usualAlgorithm = types.ChecksumAlgorithmCrc64nvme
 
 var algorithms = usualAlgorithm.Values()
 
+// isChecksum reports whether a parameter of a presigned URL is the checksum of the body. The SDK for JavaScript puts the CRC of
+// no bytes into each URL, whatever the body will be.
+func isChecksum(name, value string) bool {
+	algorithm, is := strings.CutPrefix(name, "x-amz-checksum-")
+	return is && slices.Contains(algorithms, types.ChecksumAlgorithm(strings.ToUpper(algorithm))) && strings.Trim(value, "A=") != ""
+}
+
 func parseChecksum(text string) checksum {
 	algorithm, value, _ := strings.Cut(text, " ")
 	return checksum{types.ChecksumAlgorithm(algorithm), value}

@@ -35,7 +35,7 @@ var verdicts = map[dfs.Errno]error{
 	dfs.ENOENT:      apiError(s3err.ErrNoSuchKey),
 	dfs.ENXIO:       apiError(s3err.ErrNoSuchBucket),
 	dfs.EACCES:      denied("The permissions of a file or folder do not allow this to the user of the key."),
-	dfs.EPERM:       denied("The folder is sticky, and the file belongs to another user."),
+	dfs.EPERM:       denied("The file or its folder is immutable or append-only (see lsattr on a mount), or the folder is sticky and the file belongs to another user."),
 	dfs.EROFS:       denied("This gateway is read-only."),
 	dfs.EINVAL:      invalid("A parameter is too long, or is not UTF-8."),
 	dfs.E2BIG:       apiError(s3err.ErrMetadataTooLarge),

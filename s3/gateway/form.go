@@ -62,6 +62,11 @@ func (r *request) readForm() error {
 	file := &formFile{from: part, facts: auth.PostPolicyEvalInput{Bucket: r.bucketName, Key: r.key, Fields: maps.Clone(r.form)}}
 	delete(file.facts.Fields, "awsaccesskeyid") // no policy names these two
 	delete(file.facts.Fields, "signature")
+	if sum := r.form["content-md5"]; sum != "" {
+		if file.from, err = utils.NewHashReader(part, sum, utils.HashTypeContentMD5); err != nil {
+			return err
+		}
+	}
 	if r.caller != nil {
 		if file.policy, err = auth.ParsePOSTPolicyBase64(r.form["policy"]); err != nil {
 			return err

@@ -47,6 +47,8 @@ type Config struct {
 	TLS      *tls.Config // nil: plain HTTP
 	Region   string      // empty: object.Region
 	Domain   string      // BUCKET.Domain names a bucket; empty: only paths do
+	// TrustedProxies may say which client a request comes from.
+	TrustedProxies Proxies
 	// UploadsIdle is after how long without a new part the gateway removes an upload. 0: never.
 	UploadsIdle time.Duration
 	Logger      *slog.Logger
@@ -65,6 +67,7 @@ type Gateway struct {
 	metrics   *metrics
 	active    atomic.Int64
 	documents *semaphore.Weighted
+	untrusted sync.Once // warns of a proxy that is not trusted
 
 	policies    memo[*metapb.Bucket, policy.Policy] // a changed bucket is another message
 	signingKeys memo[string, []byte]

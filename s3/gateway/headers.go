@@ -30,6 +30,7 @@ const (
 	partsXattr = "parts" // the sizes of the parts, as varints: a size, and how many parts in a row have it
 	sumsXattr  = "sums"  // the checksums of the parts, each followed by a space
 	aclXattr   = "acl"   // JSON, see acl
+	begunXattr = "begun" // the uploadHeaders of a multipart upload, as the query of a URL
 )
 
 const metaPrefix = "x-amz-meta-"

@@ -167,6 +167,7 @@ func (*calls) CreateMultipartUpload(ctx context.Context, in s3response.CreateMul
 	t := objects.Target{Key: b.upload(out.Key, out.UploadId).Record(), Layout: place.Layout}
 	h := headers{in.ContentType, in.ContentEncoding, in.ContentDisposition, in.ContentLanguage, in.CacheControl, in.Expires, in.WebsiteRedirectLocation}
 	if t.Xattrs, err = r.xattrs(h, in.Metadata); err == nil {
+		t.Xattrs = r.withUploadHeaders(t.Xattrs)
 		_, err = b.Uploads().Join(r.ctx, t, object.Digest{ETag: object.EmptyETag, Checksum: terms{in.ChecksumAlgorithm, in.ChecksumType, r.newOwner()}.encode()})
 		if errors.Is(err, object.InTheWay) {
 			err = refusal(http.StatusConflict, "InvalidBucketState", "A mount has put something in the place of "+object.UploadsName+"/"+object.UploadsOf(b.uid())+" in the bucket: remove it.")

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"encoding/xml"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"github.com/versity/versitygw/backend"
 	"github.com/versity/versitygw/s3err"
 
+	"dfs/internal/input"
 	"dfs/proto/metapb"
 	"dfs/s3/policy"
 )
@@ -24,7 +26,11 @@ func (g *Gateway) policyOf(b *metapb.Bucket) (policy.Policy, error) {
 		return nil, nil
 	}
 	parsed := g.policies.get(b, func() policy.Policy {
-		p, _ := policy.Parse(text, b.Name) // nil says it
+		p, err := policy.Parse(text, b.Name)
+		if err != nil {
+			g.cfg.Logger.Warn("the policy of a bucket has a mistake: put it again", "bucket", b.Name, "err", err)
+			p, _ = policy.ParseStored(text, b.Name) // nil says it
+		}
 		return p
 	})
 	if parsed == nil {
@@ -39,6 +45,12 @@ func (r *request) decide(b *bucket, w *wish) policy.Effect {
 		return policy.Silent
 	}
 	q := policy.Request{Caller: r.caller.GetId(), Actions: []string{w.action}, Resource: w.resource(b), Values: func(name, tag string) []string { return r.values(w, name, tag) }}
+	q.Unknown = func(name string) bool {
+		return name == "aws:sourceip" && !r.source().IsValid() || name == "s3:signatureage" && r.caller != nil && r.signedAt().IsZero()
+	}
+	if r.operation.name == "HeadBucket" || r.operation.name == "ListAllMyBuckets" { // MinIO has actions of these names
+		q.Actions = append(q.Actions, "s3:"+r.operation.name)
+	}
 	if w.version != "" { // the version "null" is the object itself, so both actions count
 		q.Actions = append(q.Actions, strings.Replace(w.action, "Object", "ObjectVersion", 1))
 	}
@@ -57,15 +69,29 @@ func (r *request) values(w *wish, name, tag string) []string {
 	case "epochtime":
 		value = strconv.FormatInt(r.op.Began.Unix(), 10)
 	case "securetransport":
-		value = strconv.FormatBool(r.cfg.TLS != nil)
+		value = strconv.FormatBool(r.isSecure())
 	case "sourceip":
-		value = r.http.RemoteIP().String()
+		value = r.source().String()
 	case "useragent":
 		value = r.header("User-Agent")
 	case "userid", "username":
 		value = r.caller.GetId()
 	case "signatureversion":
 		value = r.signature
+	case "authtype":
+		value = r.authType()
+	case "signatureage":
+		if r.caller != nil {
+			value = strconv.FormatInt(r.op.Began.Sub(r.signedAt()).Milliseconds(), 10)
+		}
+	case "principaltype":
+		if value = "User"; r.caller == nil {
+			value = "Anonymous"
+		}
+	case "objectcreationoperation": // of a multipart upload, only the completion makes the object
+		if w.action == "s3:PutObject" {
+			value = strconv.FormatBool(!r.asks("uploads", "uploadId") || r.operation.name == "CompleteMultipartUpload")
+		}
 	case "versionid":
 		value = w.version
 	case "prefix":
@@ -85,7 +111,7 @@ func (r *request) values(w *wish, name, tag string) []string {
 			value = bucket + "/" + key
 		}
 	default:
-		value = r.header(short)
+		value = cmp.Or(r.begun[short], r.header(short))
 	}
 	if value == "" && !present {
 		return nil
@@ -95,7 +121,7 @@ func (r *request) values(w *wish, name, tag string) []string {
 
 func (r *request) putPolicy() error {
 	const malformed = "MalformedPolicy"
-	text := r.http.Request.Body()
+	text := []byte(input.Text(string(r.http.Request.Body())))
 	p, err := policy.Parse(text, r.bucketName)
 	switch {
 	case err != nil:

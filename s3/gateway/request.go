@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"net/http"
 	"net/url"
 	"runtime/debug"
 	"slices"
@@ -38,6 +39,7 @@ type request struct {
 	sentPath        string            // with its bucket, and with the client's escapes
 	form            map[string]string // the fields of a form, by their names in lower case
 	tags            map[string]string // that the request gives an object
+	begun           map[string]string // the headers with which its multipart upload began
 	caller          *metapb.AccessKey // nil: anonymous
 	signature       string            // its version, as policies name it
 	bucket          *bucket           // nil: the operation needs none
@@ -194,8 +196,16 @@ func (r *request) refuseUnbuilt() error {
 			}
 		}
 	}
+	if class := r.header("X-Amz-Storage-Class"); class != "" && class != "STANDARD" && r.operation.action == "s3:PutObject" {
+		return refusal(http.StatusBadRequest, "InvalidStorageClass", "The only storage class is STANDARD. The storage policy of a folder says how its objects are kept: see 'dfs policy'.")
+	}
+	for _, name := range [...]string{"X-Amz-Copy-Source-Server-Side-Encryption-Customer-Algorithm", "X-Amz-Copy-Source-Server-Side-Encryption-Customer-Key"} {
+		if r.header(name) != "" {
+			return invalid("The headers of encryption do not apply to the source of this copy.")
+		}
+	}
 	const encryption = "X-Amz-Server-Side-Encryption"
-	method, named := r.header(encryption), r.header(encryption+"-Aws-Kms-Key-Id") != ""
+	method, named := r.header(encryption), r.header(encryption+"-Aws-Kms-Key-Id")+r.header(encryption+"-Context") != ""
 	algorithm, key := r.header(encryption+"-Customer-Algorithm"), r.header(encryption+"-Customer-Key")
 	switch kms := strings.HasPrefix(method, "aws:kms"); {
 	case method == "" && !named && algorithm == "" && key == "":

@@ -66,17 +66,44 @@ func (r *request) enter(name, owner string) (_ *bucket, err error) {
 		b.actor = r.caller.Actor
 	}
 	b.Bucket = r.store.Bucket(&metapb.Scope{Actor: b.actor, Path: b.entry.Path, Snapshot: b.snapshot, Guest: !b.member})
-	rules := b.member && b.owns() && !r.caller.ReadOnly
+	b.policy, err = r.policyOf(b.entry)
 	switch {
 	case owner != "" && owner != b.ownerID():
 		return nil, errDenied
-	case b.snapshot != "" && (!b.member || !rules && b.entry.Settings[policySetting] != nil): // a denied file may have had another key then
+	case b.snapshot != "" && (!b.member || b.entry.Settings[policySetting] != nil && !r.rules(b)): // a denied file may have had another key then
 		return nil, denied("Only keys for the bucket's folder may read its snapshots. If the bucket has a policy, only keys that can change that may.")
-	case rules && r.asks("policy"): // an owner can always mend a policy
-		return b, nil
+	case r.asks("policy") && r.mends(b):
+		b.policy, err = nil, nil
 	}
-	b.policy, err = r.policyOf(b.entry)
 	return b, err
+}
+
+// mends reports whether the caller may change the policy of a bucket whatever that says, so that no policy locks everybody out.
+// The key that has made the bucket may. So may a key of root, and the owner's keys for a bucket that an admin has added, unless
+// a Deny names that very key.
+func (r *request) mends(b *bucket) bool {
+	if !b.member || !b.owns() || r.caller.ReadOnly {
+		return false
+	}
+	return r.caller.Id == b.ownerID() || (b.uid() == 0 || b.entry.Settings[ownerSetting] == nil) && !b.policy.Names(policy.Deny, r.caller.Id)
+}
+
+// rules reports whether a member can change the policy of a bucket.
+func (r *request) rules(b *bucket) bool {
+	return r.mends(b) || b.owns() && !r.caller.ReadOnly && r.decide(b, &wish{action: "s3:PutBucketPolicy"}) != policy.Deny
+}
+
+// isInvited reports whether the policy of a bucket names the caller's key, and lets it list the bucket.
+func (r *request) isInvited(listed *metapb.Bucket) bool {
+	if !bytes.Contains(listed.Settings[policySetting], []byte(r.caller.Id)) { // this saves a request for nearly each bucket
+		return false
+	}
+	entry, _, err := r.lookUp(listed.Name)
+	if err != nil {
+		return false
+	}
+	p, _ := r.policyOf(entry) // an unreadable one names nobody
+	return p.Names(policy.Allow, r.caller.Id) && r.may(&bucket{entry: entry, policy: p}, wish{action: "s3:ListBucket"}) == nil
 }
 
 func (b *bucket) uid() uint32 { return b.actor.Cred.GetUid() }
@@ -110,6 +137,9 @@ func (r *request) authorize() (err error) {
 		return denied("Only the user that owns the bucket may change it.")
 	case op.has(eachObject):
 		return nil
+	}
+	if err := r.recallUpload(); err != nil {
+		return err
 	}
 	if tagging := r.header("X-Amz-Tagging"); tagging != "" && changes {
 		r.tags, err = backend.ParseObjectTags(tagging)

@@ -13,18 +13,19 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/object"
 	"dfs/proto/metapb"
 )
 
 // Names in metapb.Bucket.Settings. They are part of the disk format.
 const (
-	ownerSetting     = "owner"     // the id of a key
-	aclSetting       = "acl"       // JSON, see acl
-	policySetting    = "policy"    // as the client has sent it
-	corsSetting      = "cors"      // likewise
-	blockSetting     = "block"     // XML, see block
-	ownershipSetting = "ownership" // a word of S3
-	tagsSetting      = "tags"      // as the query of a URL
+	ownerSetting     = "owner"              // the id of a key
+	aclSetting       = "acl"                // JSON, see acl
+	policySetting    = object.PolicySetting // as the client has sent it
+	corsSetting      = "cors"               // likewise
+	blockSetting     = "block"              // XML, see block
+	ownershipSetting = "ownership"          // a word of S3
+	tagsSetting      = "tags"               // as the query of a URL
 )
 
 // setTries is how often a setting is sent while other requests change the bucket.

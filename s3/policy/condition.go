@@ -12,8 +12,8 @@ import (
 )
 
 // names is what conditions can compare. A slash stands before the key of a tag.
-var names = strings.Fields(`aws:currenttime aws:epochtime aws:referer aws:securetransport aws:sourceip aws:useragent aws:userid aws:username
-	s3:delimiter s3:max-keys s3:prefix s3:versionid s3:if-match s3:if-none-match s3:signatureversion
+var names = strings.Fields(`aws:currenttime aws:epochtime aws:principaltype aws:referer aws:securetransport aws:sourceip aws:useragent aws:userid aws:username
+	s3:delimiter s3:max-keys s3:prefix s3:versionid s3:if-match s3:if-none-match s3:objectcreationoperation s3:authtype s3:signatureage s3:signatureversion
 	s3:existingobjecttag/ s3:requestobjecttag/ s3:requestobjecttagkeys
 	s3:x-amz-acl s3:x-amz-grant-full-control s3:x-amz-grant-read s3:x-amz-grant-read-acp s3:x-amz-grant-write s3:x-amz-grant-write-acp
 	s3:x-amz-content-sha256 s3:x-amz-copy-source s3:x-amz-metadata-directive s3:x-amz-storage-class

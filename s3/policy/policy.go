@@ -49,6 +49,9 @@ type Request struct {
 	Resource string   // BUCKET, or BUCKET/KEY
 	// Values returns what a condition compares. name is in lower case, and tag is what follows its slash.
 	Values func(name, tag string) []string
+	// Unknown reports whether a value exists and cannot be known, such as the address behind a proxy that nobody trusts.
+	// A condition on it takes the safe side: it holds in a Deny, and fails in an Allow. Unknown may be nil.
+	Unknown func(name string) bool
 }
 
 // list is one value, or an array of them.
@@ -88,6 +91,14 @@ func decode(b []byte, into any) error {
 
 // Parse reads the policy of a bucket.
 func Parse(text []byte, bucket string) (Policy, error) {
+	if err := checkText(text); err != nil {
+		return nil, err
+	}
+	return ParseStored(text, bucket)
+}
+
+// ParseStored is Parse for a policy that an earlier version has accepted. Of a name that is there twice, the last value counts.
+func ParseStored(text []byte, bucket string) (Policy, error) {
 	var doc struct {
 		Version, ID string
 		Statement   list[statement]
@@ -97,7 +108,7 @@ func Parse(text []byte, bucket string) (Policy, error) {
 		return nil, cmp.Or(err, errors.New("text follows the policy"))
 	case !slices.Contains([]string{"", "2008-10-17", "2012-10-17"}, doc.Version):
 		return nil, errors.New("want the Version 2012-10-17")
-	case len(doc.Statement) == 0:
+	case doc.Statement == nil:
 		return nil, errors.New("the policy has no Statement")
 	}
 	for i := range doc.Statement {
@@ -124,6 +135,9 @@ func (s *statement) checkFields() error {
 	return nil
 }
 
+// minioActions are actions on a bucket that MinIO's policies have, and Amazon's do not.
+var minioActions = []string{"s3:HeadBucket", "s3:ListAllMyBuckets", "s3:ListenBucketNotification"}
+
 // checkScope refuses actions and resources that no request has.
 func (s *statement) checkScope(bucket string) error {
 	var ofBucket, ofObjects bool
@@ -140,7 +154,7 @@ func (s *statement) checkScope(bucket string) error {
 	}
 	for _, name := range slices.Concat(s.Action, s.NotAction) {
 		switch action := auth.Action(name); {
-		case name != "*" && action.IsValid() != nil:
+		case name != "*" && action.IsValid() != nil && !slices.Contains(minioActions, name):
 			return fmt.Errorf("no action is named %q", name)
 		case strings.Contains(name, "*") || len(s.NotAction)+len(s.NotResource) > 0:
 		case *action.IsObjectAction() && !ofObjects:
@@ -158,6 +172,16 @@ func (p Policy) Keys() (ids []string) {
 		ids = slices.Concat(ids, []string(p[i].Principal), []string(p[i].NotPrincipal))
 	}
 	return slices.DeleteFunc(ids, func(id string) bool { return id == everybody })
+}
+
+// Names reports whether a statement with an effect has the id of a key as its principal.
+func (p Policy) Names(effect Effect, id string) bool {
+	return slices.ContainsFunc(p, func(s statement) bool { return s.Effect == effect && slices.Contains(s.Principal, id) })
+}
+
+// HasConditions reports whether Decide may ask for values of a request.
+func (p Policy) HasConditions() bool {
+	return slices.ContainsFunc(p, func(s statement) bool { return len(s.conditions) > 0 })
 }
 
 // IsPublic reports whether the policy lets in callers whom it names neither by key nor by address.
@@ -189,8 +213,14 @@ func (s *statement) concerns(r *Request) bool {
 		pattern, known := expand(strings.TrimPrefix(pattern, auth.ResourceArnPrefix), r.Caller)
 		return known && matches(pattern, r.Resource)
 	}
+	fails := func(c condition) bool {
+		if r.Unknown != nil && r.Unknown(c.name) {
+			return s.Effect == Allow
+		}
+		return !c.holds(r)
+	}
 	return covers(s.Principal, s.NotPrincipal, caller) && covers(s.Action, s.NotAction, action) && covers(s.Resource, s.NotResource, resource) &&
-		!slices.ContainsFunc(s.conditions, func(c condition) bool { return !c.holds(r) })
+		!slices.ContainsFunc(s.conditions, fails)
 }
 
 // expand puts the id of a key in the place of the variables. They have no value for an anonymous caller.

@@ -42,7 +42,7 @@ func TestDecisions(t *testing.T) {
 
 func TestMistakesAreRefused(t *testing.T) {
 	for _, pairs := range [][]string{
-		{open, ""}, {open, "null"}, {"Allow", "allow"}, {"Principal", "NotPrincipal"}, {`"*"`, `{"Service":"x"}`}, {"GetObject", "GetObjects"}, {"GetObject", "ListBucket"},
+		{open, "null"}, {"Allow", "allow"}, {"Principal", "NotPrincipal"}, {`"*"`, `{"Service":"x"}`}, {"GetObject", "GetObjects"}, {"GetObject", "ListBucket"},
 		{"/*", ""}, {"box", "box2"}, {"/*", "/${jwt:sub}"}, {"}", `,"Conditions":{}}`},
 		when(`"StringEquals":{"s3:prefix":"a"}`), when(`"StringEqual":{"s3:prefix":"a"}`), when(`"StringEquals":{"s3:prefixes":"a"}`), when(`"IpAddress":{"aws:SourceIp":"10.0.0"}`), when(`"Bool":{"aws:SecureTransport":"no"}`),
 	} {
@@ -59,6 +59,22 @@ func TestOnlyKeysAndNetworksMakeAPolicyPrivate(t *testing.T) {
 	} {
 		if p, err := changed(when(condition)...); err != nil || p.IsPublic() != want {
 			t.Errorf("%s: public is not %v: %v", condition, want, err)
+		}
+	}
+}
+
+func TestErrorsNameTheirCause(t *testing.T) {
+	with := func(more string) string { return "{\"Statement\":\n" + strings.Replace(open, "}", ",\n"+more+"}}", 1) }
+	for text, want := range map[string]string{
+		" \n": "empty", "{}": "no Statement", with(""): "line 3", with(`"resource":"*"`): `line 3: "resource" is there twice`,
+		with(`"Condition":{"StringLike":{"aws:Referer":"a"},"StringLike":{"aws:UserAgent":"*"}}`): `"StringLike" is there twice`,
+		with(`"Condition":{"StringLike":{"aws:Referer":"a","aws:Referer":"*"}}`):                  `"aws:Referer" is there twice`,
+	} {
+		if _, err := Parse([]byte(text), "box"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", text, err, want)
+		}
+		if _, err := ParseStored([]byte(text), "box"); (err == nil) != strings.Contains(want, "twice") {
+			t.Errorf("%s, stored: %v", text, err)
 		}
 	}
 }

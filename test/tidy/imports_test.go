@@ -22,7 +22,7 @@ var table = []row{
 	{"internal/pieces", "internal/disk"},
 	{"internal/admin", "auth"},
 	{"internal/health", "internal/wait"},
-	{"internal/machine", "internal/disk internal/health internal/mountinfo internal/wait"},
+	{"internal/machine", "internal/input internal/disk internal/health internal/mountinfo internal/wait"},
 	{"internal/activity", ". proto/metapb"},
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
 	{"internal/mark", ". proto/chunkpb internal/disk internal/wait"},
@@ -65,23 +65,23 @@ var table = []row{
 	{"meta/errand", ". meta meta/group meta/replica meta/store proto/metapb internal/wait"},
 	{"meta/check", ". meta meta/errand meta/group meta/repair meta/store proto/metapb proto/adminpb proto/chunkpb internal/wait"},
 	{"meta/copies", ". meta meta/backup meta/errand meta/group meta/masterdir meta/replica meta/store rpc proto/chunkpb proto/metapb internal/pieces internal/turn internal/disk internal/wait"},
-	{"meta/masterdir", ". auth meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
+	{"meta/masterdir", ". auth proto/metapb meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
 	{"meta/refill", ". auth meta meta/masterdir meta/replica meta/store rpc proto/metapb internal/disk"},
 	{"meta/scrub", ". meta meta/group meta/guard meta/refill meta/replica meta/store rpc proto/adminpb proto/metapb internal/disk internal/health internal/turn internal/wait"},
-	{"meta/server", ". internal/reach auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
+	{"meta/server", ". internal/access internal/reach auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
 	{"chunk", ". chunk/record internal/disk internal/invariant internal/turn"},
 	{"chunk/scrub", ". chunk"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
 	// certificates are revoked.
 	{"chunk/server", ". internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
+	{"client", ". internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/files", ". client internal/access"},
 	{"client/objects", ". object client client/append client/fetch rpc proto/metapb internal/activity internal/wait"},
 	{"s3/policy", ""},
-	{"s3/gateway", ". s3/policy object client client/files client/objects rpc proto/metapb internal/activity internal/socket internal/wait"},
+	{"s3/gateway", ". s3/policy object client client/files client/objects rpc proto/metapb internal/activity internal/input internal/socket internal/wait"},
 	{"s3/cmd/*", "auth object client s3/gateway rpc proto/metapb internal/*"},
 	{"csi/kube", "internal/wait"},
 	{"csi/plugin", "internal/mounthost"},
@@ -90,7 +90,7 @@ var table = []row{
 	{"csi/node", ". auth client csi/kube csi/plugin internal/disk internal/mounthost internal/mountinfo internal/wait"},
 	{"csi/cluster", ". auth csi/kube proto/adminpb internal/adminclient internal/cli internal/wait"},
 	{"csi/cmd/*", "auth csi/* internal/*"},
-	{"fuse", ". client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
+	{"fuse", ". internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
 	{"cmd/*", ". object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 

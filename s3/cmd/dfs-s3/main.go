@@ -44,8 +44,8 @@ type options struct {
 	client  client.Config
 	gateway gateway.Config
 
-	masters, listen, advertise, dir, certificate, adminListen, uploadsIdle, level string
-	plain, adminOpen                                                              bool
+	masters, listen, advertise, dir, certificate, adminListen, uploadsIdle, proxies, level string
+	plain, adminOpen                                                                       bool
 }
 
 func newCommand() *cobra.Command {
@@ -73,6 +73,7 @@ func newCommand() *cobra.Command {
 	f.StringVar(&o.dir, "dir", "", "folder for the gateway's certificates (default: that for the cluster goes where those of mounts are)")
 	f.StringVar(&o.certificate, "tls-certificate", "", "file with a certificate for HTTPS and its key, as PEM; it is read again each minute")
 	f.BoolVar(&o.plain, "plain-http", false, "speak HTTP on a network too, for instance behind a proxy")
+	f.StringVar(&o.proxies, "trusted-proxies", "", "addresses or networks of the proxies whose X-Forwarded-For and X-Forwarded-Proto count in bucket policies, separated by commas")
 	f.StringVar(&o.gateway.Region, "region", object.Region, "region that clients have to name")
 	f.StringVar(&o.gateway.Domain, "domain", "", "also serve each bucket as BUCKET.DOMAIN")
 	f.StringVar(&o.uploadsIdle, "uploads-idle", "7d", "remove a multipart upload after so long without a new part; 0: never")
@@ -99,6 +100,9 @@ func (o *options) complete(cmd *cobra.Command) (err error) {
 	}
 	if err != nil {
 		return cli.Usagef("--masters: %w", err)
+	}
+	if o.gateway.TrustedProxies, err = gateway.ParseProxies(o.proxies); err != nil {
+		return cli.Usagef("--trusted-proxies: %w", err)
 	}
 	idle, err := input.Duration(o.uploadsIdle)
 	o.gateway.UploadsIdle, o.gateway.Logger = idle, c.Logger
