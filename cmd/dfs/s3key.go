@@ -201,33 +201,58 @@ the secret again. The key sees the buckets within its folder, with the permissio
 func newKeyImport(g *global) *cobra.Command {
 	var o keyOptions
 	return o.register(&cobra.Command{
-		Use:     "import NAME ID --user USER --path FOLDER",
-		Short:   "Add the access key of another server, so that its programs need no new one",
-		Long:    "Reads the secret from the first line of standard input, where other users cannot see it.",
+		Use:   "import NAME ID --user USER --path FOLDER",
+		Short: "Add the access key of another server, so that its programs need no new one",
+		Long: `Reads the secret from standard input, where other users cannot see it. The input is the secret
+alone, or a file that names it: variables such as MINIO_ROOT_PASSWORD, the credentials or the CSV
+file of AWS, JSON, or the output of mc. Spaces and quotes around the secret are dropped. Put a
+secret in single quotes to have it taken literally.`,
 		Example: "  dfs s3 key import backup backup-user --user backup --path /backups < secret.txt",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if isTerminal(os.Stdin) {
-				fmt.Fprint(cmd.ErrOrStderr(), "secret: ")
+			secret, err := readSecret(cmd, args[1])
+			if err != nil {
+				return err
 			}
-			line := make(chan string, 1)
-			go func() {
-				text, _ := bufio.NewReader(io.LimitReader(cmd.InOrStdin(), 1024)).ReadString('\n') // the leader refuses an empty one
-				line <- strings.TrimRight(text, "\r\n")
-			}()
-			k := &metapb.AccessKey{Name: args[0], Id: args[1]}
-			select {
-			case k.Secret = <-line:
-			case <-cmd.Context().Done():
-				return errors.New("interrupted")
-			}
-			added, err := o.add(cmd.Context(), g, k)
+			added, err := o.add(cmd.Context(), g, &metapb.AccessKey{Name: args[0], Id: args[1], Secret: secret})
 			if err != nil {
 				return err
 			}
 			return g.emitKeys(cmd, added)
 		},
 	})
+}
+
+// secretFileMax bounds a file with the secret of a key.
+const secretFileMax = 1 << 20
+
+// readSecret reads the secret of a key: one line from a terminal, or else the whole input.
+func readSecret(cmd *cobra.Command, id string) (string, error) {
+	in, typed := bufio.NewReader(io.LimitReader(cmd.InOrStdin(), secretFileMax+1)), isTerminal(os.Stdin)
+	if typed {
+		fmt.Fprint(cmd.ErrOrStderr(), "secret: ")
+	}
+	var text []byte
+	read := make(chan error, 1)
+	go func() {
+		var err error
+		if typed {
+			text, _, err = in.ReadLine()
+		} else if text, err = io.ReadAll(in); len(text) > secretFileMax {
+			err = errors.New("it is too long for a file with a secret")
+		}
+		read <- err
+	}()
+	select {
+	case <-cmd.Context().Done():
+		return "", errors.New("interrupted")
+	case err := <-read:
+		secret, refused := input.Secret(string(text), id)
+		if err = cmp.Or(err, refused); err != nil {
+			return "", fmt.Errorf("standard input: %w", err)
+		}
+		return secret, nil
+	}
 }
 
 func (g *global) accessKeys(ctx context.Context) (all []*metapb.AccessKey, err error) {
