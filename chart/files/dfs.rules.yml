@@ -234,7 +234,7 @@ groups:
         annotations:
           description: '''dfs auth enable --new-ca'' has made a new CA. Certificates of the old one still count, also those that a thief may have made.'
           next: run 'dfs auth status' to see which programs have no new certificate yet, then 'dfs auth require'
-          summary: '''dfs auth enable --new-ca'' has made a new authority'
+          summary: '''dfs auth enable --new-ca'' has made a new CA'
       - alert: DfsPgDegraded
         expr: (max by (job, code, severity) (dfs_health_reasons{code="PG_DEGRADED"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="PG_DEGRADED"}[1m]))) > 0
         for: 180s

@@ -17,6 +17,7 @@ import (
 // The test types the tutorial's commands into one shell, in a network of its own, and compares what each prints.
 // In the page, "…" stands for any text within a line.
 func TestTutorialPrintsWhatItSays(t *testing.T) {
+	t.Parallel() // it mostly waits
 	tool(t, "curl", "curl")
 	must(t, buildS3())
 	page, err := os.ReadFile(filepath.Join(repository(), "docs/tutorial.md"))
