@@ -110,6 +110,7 @@ func (fs *FS) disagreed(m mismatch) error {
 func (c *change) expected(got dfs.Attr) bool {
 	want := *c.attr
 	want.Written = got.Written
+	want.Flags ^= (want.Flags ^ got.Flags) & (dfs.FlagObject | dfs.FlagAside) // only the leader has the marks of S3
 	if s := c.mutation.GetSetAttr(); s == nil || s.Atime == nil && !s.AtimeNow {
 		want.Atime = got.Atime
 	} else {

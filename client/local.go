@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -90,12 +91,13 @@ func after(at dfs.Time, nodes ...*cachedInode) bool {
 	return true
 }
 
-// folder returns a folder whose names can be changed in memory, else nil.
+// folder returns a folder whose names can be changed in memory, else nil. A new file may replace an object
+// that stands aside, which the leader has to remove.
 //
 // +checklocks:l.mu
 func (l *leases) folder(ino dfs.Ino) *cachedInode {
 	n := l.useLocked(ino)
-	if n == nil || !n.changeable() || !n.attr.IsDir() || n.attr.Nlink < 2 {
+	if n == nil || !n.changeable() || !n.attr.IsDir() || n.attr.Nlink < 2 || n.attr.Flags&(access.Protections|dfs.FlagAside) != 0 {
 		return nil
 	}
 	return n
@@ -105,7 +107,7 @@ func (l *leases) folder(ino dfs.Ino) *cachedInode {
 //
 // +checklocks:l.mu
 func (l *leases) inode(ino dfs.Ino) *cachedInode {
-	if n := l.useLocked(ino); n != nil && n.changeable() && n.queuedCommits == 0 {
+	if n := l.useLocked(ino); n != nil && n.changeable() && n.queuedCommits == 0 && n.attr.Flags&access.Protections == 0 {
 		return n
 	}
 	return nil

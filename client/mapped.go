@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client/journal"
+	"dfs/internal/access"
 )
 
 // stored is bytes that a program has stored in a mapping under a shared lease. The kernel sends
@@ -157,6 +158,13 @@ func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int
 	if err := in.checkStore(found); err != nil {
 		return 0, err
 	}
+	if err := in.refreshAttr(ctx, n); err != nil {
+		return 0, err
+	}
+	if err := in.mayChange(access.Alters); err != nil {
+		l.disown(in.ino) // the kernel's pages have what the file lacks
+		return 0, err
+	}
 	if n.stripes != nil { // a program has opened the file while that lease came
 		if err := in.store(ctx, stored{off: off, data: p, found: found}); err != nil {
 			return 0, err
@@ -173,9 +181,6 @@ func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int
 		}
 	} else {
 		base = make([]byte, len(p))
-		if err := in.refreshAttr(ctx, n); err != nil {
-			return 0, err
-		}
 		k, err := in.read(ctx, base, off, viewShown)
 		if err != nil {
 			return 0, err

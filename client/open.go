@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -21,7 +22,7 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 		}
 	}
 	in := fs.use(ino)
-	if attr, ok := fs.leases.attr(ino); ok && cred.Checked && attr.Nlink > 0 {
+	if attr, ok := fs.leases.attr(ino); ok && cred.Checked && attr.Nlink > 0 && access.MayOpen(&attr, flags) == nil {
 		// Under a lease this needs no request: a session that removes the last name needs the lease
 		// first, and the client says then that the file is open.
 		err := openable(&attr)

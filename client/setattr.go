@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -170,6 +171,11 @@ func (in *inode) truncate(ctx context.Context, cred dfs.Cred, set SetAttr) (dfs.
 	defer func() { done() }()
 	if *set.Size > dfs.FileMax {
 		return dfs.Attr{}, dfs.EFBIG
+	}
+	if in.mayChange(access.Alters) != nil { // the leader may refuse, so no byte must be discarded before
+		if err := in.flush(ctx); err != nil {
+			return dfs.Attr{}, err
+		}
 	}
 	size := int64(*set.Size)
 	if err := in.flushStoresWriting(ctx); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/internal/access"
 	"dfs/internal/receipt"
 )
 
@@ -124,7 +125,7 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 	}
 	readsWait := held != nil && in.fs.leases.beginWrite(ctx, in, u, held)
 	var spent *grant
-	if err = nil; held == nil || held.stripes == nil {
+	if err = in.mayChange(access.Change(w.Append)); err == nil && (held == nil || held.stripes == nil) {
 		err = in.applyStores(ctx)
 	}
 	if err == nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -81,7 +82,7 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 	case dfs.XattrCapability:
 		flag = dfs.FlagCapability
 	default:
-		return dfs.ENODATA, plainXattr(name) && attr.XattrBytes == 0
+		return dfs.ENODATA, plainXattr(name) && attr.XattrBytes == 0 && (attr.Flags&dfs.FlagObject == 0 || !strings.HasPrefix(name, object.XattrPrefix))
 	}
 	if attr.Type() == dfs.TypeLink && flag != dfs.FlagCapability {
 		return dfs.EOPNOTSUPP, true
@@ -143,7 +144,7 @@ func (fs *FS) ListXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino) ([]stri
 // withoutXattrs reports whether the inode is known to have no extended attributes.
 func (fs *FS) withoutXattrs(ino dfs.Ino) bool {
 	attr, known := fs.leases.attr(ino)
-	return known && attr.XattrBytes == 0
+	return known && attr.XattrBytes == 0 && attr.Flags&dfs.FlagObject == 0
 }
 
 // plainXattr reports whether a name can be answered by its value alone, without another rule.

@@ -84,7 +84,12 @@ func (tx *tx) applySession() (Reply, error) {
 		}
 		if b != nil {
 			rep, err := decodeReply(b)
-			rep.Replayed = true
+			if rep.Replayed = true; err == nil && rep.Attr != nil {
+				var in *inode
+				if in, err = tx.v.inode(rep.Attr.Ino); in != nil {
+					rep.Attr.Flags |= in.Flags & markFlags
+				}
+			}
 			return rep, err
 		}
 	case c.Seq-max(tally.acked, c.Acked) >= PendingMax:
@@ -121,7 +126,7 @@ func (tx *tx) applySession() (Reply, error) {
 // run carries out the operation, and makes its reply from the errno.
 func (tx *tx) run() (Reply, error) {
 	var rep Reply
-	err := tx.restricted()
+	err := cmp.Or(tx.restricted(), tx.checkProtections())
 	if err == nil {
 		rep, err = tx.c.Op.apply(tx)
 	}
@@ -130,8 +135,8 @@ func (tx *tx) run() (Reply, error) {
 		return rep, nil
 	}
 	if err == nil {
-		rep.Orphaned = tx.orphans
-		return rep, tx.flush()
+		rep.Orphaned, rep.Outdoes = tx.orphans, tx.outdoes
+		return rep, cmp.Or(tx.followDigests(), tx.flush())
 	}
 	var verdict dfs.Errno
 	if !errors.As(err, &verdict) {

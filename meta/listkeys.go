@@ -184,7 +184,10 @@ func (k *Keys) Describe(keys []ListedKey) error {
 		if in == nil {
 			return true, err
 		}
-		digest := in.s3.digest
+		digest, err := k.digest(in)
+		if err != nil {
+			return false, err
+		}
 		if err := k.v.may(in, k.cred, mayRead); isVerdict(err) { // a sum gives a short secret away
 			digest = object.Digest{}
 		} else if err != nil {

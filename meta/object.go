@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/object"
 )
 
@@ -26,11 +27,14 @@ type objectMarks struct {
 	aside   bool          // a folder that has had an object under an escaped name, because a folder had the usual one
 	outdone bool          // such an object, after a mount has put a file under the usual name
 	ordered uint64        // of a folder: the order index has all names with lower hashes
+
+	digestRow bool    // a copy, whose digest is in the row of object.DigestXattr
+	hashedIn  dfs.Ino // the folder in which a copy has a hashed name, while it lacks object.LongXattr
 }
 
 // copied returns the marks of a clone or a restored inode.
 func (m objectMarks) copied() objectMarks {
-	m.ordered = 0
+	m.ordered, m.hashedIn = 0, 0
 	return m
 }
 
@@ -40,6 +44,8 @@ const (
 	markKept
 	markAside
 	markOutdone
+	markDigestRow
+	markHashedIn
 	markEnd
 )
 
@@ -60,13 +66,24 @@ func (m *objectMarks) encode(b []byte) []byte {
 	if m.outdone {
 		bits |= markOutdone
 	}
-	b = binary.AppendUvarint(append(b, bits), m.ordered)
+	if m.digestRow {
+		bits |= markDigestRow
+	}
+	if m.hashedIn != 0 {
+		bits |= markHashedIn
+	}
+	if b = binary.AppendUvarint(append(b, bits), m.ordered); m.hashedIn != 0 {
+		b = binary.AppendUvarint(b, uint64(m.hashedIn))
+	}
 	return appendString(appendString(appendString(b, m.digest.ETag), m.digest.Checksum), m.long)
 }
 
 func (m *objectMarks) read(d *decoder) {
 	bits := d.byte()
 	m.implied, m.uploads, m.ordered = bits&markImplied != 0, bits&markUploads != 0, d.uvarint()
+	if m.digestRow = bits&markDigestRow != 0; bits&markHashedIn != 0 {
+		m.hashedIn = dfs.Ino(d.uvarint())
+	}
 	m.digest, m.long = object.Digest{ETag: d.string(object.DigestMax), Checksum: d.string(object.DigestMax)}, d.string(object.UploadKeyMax)
 	m.aside, m.outdone = bits&markAside != 0, bits&markOutdone != 0
 	if m.kept = bits&markKept != 0; bits >= markEnd || *m == (objectMarks{}) {
@@ -199,11 +216,13 @@ func (r *keyReader) occupants(dir *inode, part string) (o occupants, err error) 
 	return o, nil
 }
 
-func (o *occupants) meet(c *object.Condition) error {
+// mayReplace checks the object of a key before a change. A folder keeps its name then, and loses its metadata.
+func (r *keyReader) mayReplace(o *occupants, c *object.Condition) error {
 	if o.object == nil {
 		return c.Check(nil, object.Digest{})
 	}
-	return c.Check(&o.object.Attr, o.object.s3.digest)
+	d, err := r.digest(o.object)
+	return cmp.Or(err, r.v.mayChange(o.object, access.Alters), c.Check(&o.object.Attr, d))
 }
 
 // Keys reads one bucket. It follows no symlink.
@@ -379,7 +398,10 @@ func (k *Keys) Find(key string, extents int) (o Object, err error) {
 		return o, err
 	}
 	o.Closed = !in.letsOthers(mayRead) || slices.ContainsFunc(append(w.folders, k.top), func(dir *inode) bool { return !dir.letsOthers(mayExec) })
-	if o.Attr, o.Digest = in.Attr, in.s3.digest; k.slot != 0 {
+	if o.Digest, err = k.digest(in); err != nil {
+		return o, err
+	}
+	if o.Attr = in.Attr; k.slot != 0 {
 		o.Attr.Ino = in.Ino.In(k.slot)
 	}
 	if o.Xattrs, err = k.v.objectXattrs(in); err == nil && extents > 0 {

@@ -53,7 +53,7 @@ func (tx *tx) reorder(b *bucket, e dentry, there bool) error {
 	}
 	dir, err := tx.inode(dfs.Ino(number(b.key[:], 0)))
 	if dir != nil && there {
-		err = tx.outdo(dir, e)
+		err = cmp.Or(tx.noteEscaped(dir, e), tx.outdo(dir, e))
 	}
 	if err != nil || dir == nil || number(b.key[:], 1) >= dir.s3.ordered {
 		return err

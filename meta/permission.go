@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"strings"
 
 	"dfs/internal/access"
@@ -31,8 +32,11 @@ func inGroup(cred *dfs.Cred, gid uint32) bool {
 // CAP_CHOWN and CAP_FSETID: in dfs that is user 0.
 func root(cred *dfs.Cred) bool { return cred.UID == 0 }
 
-// may checks the permission bits and the access ACL.
+// may checks the permission bits and the access ACL. Nobody may write to an immutable inode.
 func (v View) may(in *inode, cred *dfs.Cred, mask uint32) error {
+	if mask&mayWrite != 0 && v.mayChange(in, access.Adds) != nil {
+		return dfs.EPERM
+	}
 	if cred.Checked {
 		return nil
 	}
@@ -67,7 +71,7 @@ func (v View) mayRemove(cred *dfs.Cred, dir, victim *inode) error {
 	if !cred.Checked && access.Sticks(&dir.Attr, &victim.Attr, cred) {
 		return dfs.EPERM
 	}
-	return nil
+	return cmp.Or(v.mayChange(dir, access.Alters), v.mayChange(victim, access.Alters))
 }
 
 func checkDir(in *inode) error {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/object"
 )
 
@@ -53,7 +54,7 @@ func (r *keyReader) planPublish(dir *inode, s *Spot, c *object.Condition) (p pub
 	if err == nil {
 		err = r.mayRemove(dir, append(p.files, p.aside))
 	}
-	return p, cmp.Or(err, p.meet(c))
+	return p, cmp.Or(err, r.mayReplace(&p.occupants, c))
 }
 
 // inTheWay returns the object under the name of a missing folder. A file from a mount keeps its name, because programs know it.
@@ -66,7 +67,13 @@ func (r *keyReader) inTheWay(dir *inode, s *Spot) (occupant, error) {
 	if err != nil || in == nil {
 		return occupant{}, err
 	}
-	if !in.IsFile() || in.s3.digest.ETag == "" || len(names) == 1 || in.s3.long != "" && in.s3.long != names[0] && object.IsHashed(names[1]) {
+	d, err := r.digest(in)
+	if level, _, failure := r.v.Level(); err != nil || failure != nil {
+		return occupant{}, cmp.Or(err, failure)
+	} else if level < TrustLevel {
+		d = in.s3.digest
+	}
+	if !in.IsFile() || d.ETag == "" || len(names) == 1 || in.s3.long != "" && in.s3.long != names[0] && object.IsHashed(names[1]) {
 		return occupant{}, object.InTheWay
 	}
 	if other, err := r.named(dir, names[1]); err != nil || other != nil {
@@ -298,15 +305,15 @@ func (tx *tx) putName(dir *inode, o occupant, part string) error {
 }
 
 // outdo follows a new entry of a folder. A file from a mount replaces the object that has stood aside under the escaped name.
-// Without the mark, that object would come back when the mount removes its file. Its name stays, because mounts may have cached it.
+// Without the mark, that object would come back when the mount removes its file. The leader removes its name afterwards.
 func (tx *tx) outdo(dir *inode, e dentry) error {
 	if !dir.s3.aside || e.mode != dfs.TypeFile || object.IsEscaped(e.name) {
 		return nil
 	}
 	r := keyReader{v: tx.v, inode: tx.inode}
 	old, err := r.named(dir, object.Escaped(e.name))
-	if old != nil && old.IsFile() && old.Ino != e.ino {
-		old.s3.outdone, old.dirty = true, true
+	if old != nil && old.IsFile() && old.Ino != e.ino && tx.v.mayChange(old, access.Alters) == nil {
+		old.s3.outdone, old.dirty, tx.outdoes = true, true, &Entrance{Folder: dir.Ino, Name: e.name}
 	}
 	if isVerdict(err) { // the caller cannot see that file, which must not fail its own change
 		return nil

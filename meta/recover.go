@@ -5,6 +5,7 @@ import (
 	"cmp"
 
 	"dfs"
+	"dfs/internal/access"
 )
 
 // Recover copies an inode of a snapshot, with its xattrs and extents and without its bytes or entries. The copy gets a
@@ -135,7 +136,7 @@ func (tx *tx) copyXattrs(old View, from, to *inode) error {
 			return err
 		}
 	}
-	to.XattrBytes, to.Flags = from.XattrBytes, from.Flags
+	to.XattrBytes, to.Flags = from.XattrBytes, from.Flags&^access.Protections // as with cp -a, a copy is not protected
 	if from.XattrBytes == 0 {
 		return nil
 	}

@@ -42,4 +42,6 @@ type Reply struct {
 
 	// Replayed says that this is the kept answer of an earlier Apply. It is not kept itself.
 	Replayed bool
+	// Outdoes is the new name of a file that has replaced an object under an escaped name. It is not kept either.
+	Outdoes *Entrance
 }

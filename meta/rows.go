@@ -75,7 +75,7 @@ func (in *inode) encode(b []byte) []byte {
 	set(inodeAtime, in.Atime != in.Ctime)
 	set(inodeBtime, in.Btime != in.Ctime)
 	set(inodeRdev, in.Rdev != 0)
-	set(inodeFlags, in.Flags != 0)
+	set(inodeFlags, in.Flags&^markFlags != 0)
 	set(inodeParent, in.parent != 0)
 	set(inodeBody, in.body != 0)
 	set(inodeXattrs, in.XattrBytes != 0)
@@ -110,7 +110,7 @@ func (in *inode) encode(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(in.Rdev))
 	}
 	if has&inodeFlags != 0 {
-		b = binary.AppendUvarint(b, uint64(in.Flags))
+		b = binary.AppendUvarint(b, uint64(in.Flags&^markFlags))
 	}
 	if has&inodeParent != 0 {
 		b = binary.AppendUvarint(b, uint64(in.parent))
@@ -222,6 +222,7 @@ func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 	}
 	if has&inodeObject != 0 {
 		in.s3.read(&d)
+		in.Flags |= in.s3.flags()
 	}
 	return in, d.done()
 }

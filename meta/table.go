@@ -46,6 +46,7 @@ type tx struct {
 	byIno   map[dfs.Ino]*inode
 	chunks  map[dfs.ChunkID]*chunk
 	orphans []dfs.Ino         // inodes that lost their last link
+	outdoes *Entrance         // see Reply.Outdoes
 	growth  growth            // what the command adds to quotas
 	history map[dfs.Ino]int64 // what it adds to the bytes of old extents, by area
 

@@ -26,7 +26,7 @@ func (o *Unpublish) apply(tx *tx) (Reply, error) {
 	if err != nil || found.object == nil && (len(found.files) == 0 || o.If != object.Condition{}) { // an outdone file goes too
 		return Reply{}, orVerdict(err, dfs.ENOENT)
 	}
-	if err := cmp.Or(r.may(dir, mayWrite|mayExec), r.mayRemove(dir, found.files), found.meet(&o.If)); err != nil {
+	if err := cmp.Or(r.may(dir, mayWrite|mayExec), r.mayRemove(dir, found.files), r.mayReplace(&found, &o.If)); err != nil {
 		return Reply{}, err
 	}
 	parents, err := o.emptied(tx, r, dir, &found)

@@ -15,6 +15,8 @@ type View struct {
 	within dfs.Ino    // see Within
 	joined *joinMarks // nil: none
 
+	unprotected bool // the flags of chattr do not count
+
 	snapshot uint64 // number of the snapshot that r shows; 0: the present
 	scope    *scope // of that snapshot; nil: it has everything
 	today    *View  // the present, if it has a say in permissions: see gates

@@ -1,9 +1,13 @@
 package meta
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 
 	"dfs"
+	"dfs/internal/access"
+	"dfs/object"
 )
 
 // checkXattr refuses names, and for their namespace also inodes and callers, as Linux's xattr_permission does. A
@@ -51,6 +55,9 @@ func (v View) checkXattr(in *inode, cred *dfs.Cred, name string, mask uint32) er
 }
 
 func (o *SetXattr) apply(tx *tx) (Reply, error) {
+	if o.Name == access.ProtectionsXattr && tx.memo.level >= TrustLevel {
+		return o.setProtections(tx)
+	}
 	if o.Flags&^(dfs.XattrCreate|dfs.XattrReplace|dfs.XattrKillSetgid) != 0 {
 		return Reply{}, dfs.EINVAL
 	}
@@ -61,9 +68,9 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	switch {
 	case err != nil:
 		return Reply{}, err
-	case old && o.Flags&dfs.XattrCreate != 0:
+	case (old || tx.hasMark(in, o.Name)) && o.Flags&dfs.XattrCreate != 0:
 		return Reply{}, dfs.EEXIST
-	case !old && o.Flags&dfs.XattrReplace != 0:
+	case !old && !tx.hasMark(in, o.Name) && o.Flags&dfs.XattrReplace != 0:
 		return Reply{}, dfs.ENODATA
 	}
 	var list acl
@@ -80,7 +87,7 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	if isACL {
 		err = o.setACL(tx, in, list)
 	} else {
-		err = tx.putXattr(in, o.Name, o.Value)
+		err = cmp.Or(tx.putXattr(in, o.Name, o.Value), tx.setMark(in, o.Name, string(o.Value)))
 	}
 	if err != nil {
 		return Reply{}, err
@@ -134,13 +141,17 @@ func (o *RemoveXattr) apply(tx *tx) (Reply, error) {
 	if !old && aclFlag(o.Name) != 0 {
 		return tx.attr(in), nil // as on Linux
 	}
-	if !old {
+	switch marked := tx.hasMark(in, o.Name); {
+	case !old && !marked:
 		return Reply{}, dfs.ENODATA
+	case marked && o.Name == object.LongXattr: // the order indexes of its folders have that part
+		return Reply{}, dfs.EPERM
+	case old:
+		in.XattrBytes -= uint32(len(o.Name)) + 1
 	}
-	if err := tx.t.Delete(xattrKey(o.Ino, o.Name)); err != nil {
+	if err := cmp.Or(tx.t.Delete(xattrKey(o.Ino, o.Name)), tx.setMark(in, o.Name, "")); err != nil {
 		return Reply{}, err
 	}
-	in.XattrBytes -= uint32(len(o.Name)) + 1
 	in.Flags &^= xattrFlag(o.Name)
 	in.keepFolder()
 	tx.change(in)
@@ -152,7 +163,7 @@ func (tx *tx) xattr(ino dfs.Ino, name string) (in *inode, old bool, err error) {
 	if in, err = tx.stale(ino); err != nil {
 		return nil, false, err
 	}
-	if err := tx.v.checkXattr(in, &tx.c.Cred, name, mayWrite); err != nil {
+	if err := cmp.Or(tx.v.mayChange(in, access.Alters), tx.v.checkXattr(in, &tx.c.Cred, name, mayWrite)); err != nil {
 		return nil, false, err
 	}
 	if in.XattrBytes == 0 {
@@ -177,6 +188,9 @@ func (v View) GetXattr(cred dfs.Cred, ino dfs.Ino, name string) ([]byte, error) 
 	if err := v.checkXattr(in, &cred, name, mayRead); err != nil {
 		return nil, err
 	}
+	if value := in.mark(name); value != "" {
+		return []byte(value), nil
+	}
 	if in.XattrBytes == 0 {
 		return nil, dfs.ENODATA
 	}
@@ -200,7 +214,7 @@ func decodeXattr(b []byte) ([]byte, error) {
 // ListXattr lists the names of the extended attributes that cred may see.
 func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
 	v, in, err := v.behind(ino)
-	if err != nil || in.XattrBytes == 0 {
+	if err != nil || in.XattrBytes == 0 && in.Flags&dfs.FlagObject == 0 {
 		return nil, err
 	}
 	var names []string
@@ -211,5 +225,10 @@ func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
 		}
 		return true, nil
 	})
+	for _, name := range markXattrs {
+		if in.mark(name) != "" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
 	return names, err
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/lease"
 )
@@ -122,10 +123,14 @@ func sameBytes(commands []meta.Command, inos []dfs.Ino) []dfs.Ino {
 	written := map[dfs.Ino]bool{}
 	for i := range commands {
 		switch op := commands[i].Op.(type) {
-		case *meta.Create, *meta.Link, *meta.Unlink, *meta.Rmdir, *meta.Rename, *meta.SetXattr, *meta.RemoveXattr, *meta.SetPolicy, *meta.Untrash:
+		case *meta.Create, *meta.Link, *meta.Unlink, *meta.Rmdir, *meta.Rename, *meta.RemoveXattr, *meta.SetPolicy, *meta.Untrash:
 		case *meta.StartTreeJob, *meta.Prune, *meta.EndTreeJob, *meta.MakeVolume, *meta.RemoveVolume:
 		case *meta.SetAttr:
 			if op.Size != nil {
+				written[lease.Present(op.Ino)] = true
+			}
+		case *meta.SetXattr:
+			if op.Name == access.ProtectionsXattr { // mounts must write back their mappings while they may
 				written[lease.Present(op.Ino)] = true
 			}
 		case *meta.CopyRange:

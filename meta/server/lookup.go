@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/history"
@@ -268,6 +269,9 @@ func (s *Server) Open(ctx context.Context, req *metapb.OpenRequest) (*metapb.Ope
 	leases, err := s.readUnder(ctx, req.Session, ino, func(v meta.View) error {
 		attr, err := v.GetAttr(ino)
 		if err != nil {
+			return err
+		}
+		if err := access.MayOpen(&attr, req.Flags); err != nil {
 			return err
 		}
 		if err := v.Access(s.credOf(req.Session, req.Cred), ino, accessMask(req.Flags)); err != nil {

@@ -268,6 +268,9 @@ func (m *mutation) applied(i int, r *meta.Reply, out *metapb.MutateReply) {
 		}
 	}
 	l.suspect(r.Orphaned...)
+	if file, owner := r.Outdoes, m.commands[i].Cred.UID; file != nil {
+		l.Go(func() { l.removeReplaced(*file, owner) })
+	}
 	if op, is := m.commands[i].Op.(*meta.SetLock); is && r.Errno == dfs.OK {
 		l.locks.Took(m.session, op.Ino, op.Lock)
 	}

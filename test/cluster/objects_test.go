@@ -251,8 +251,9 @@ func TestObjectThatAMountHasReplacedStaysAway(t *testing.T) {
 			if key == "a" {
 				c.ok(g.putIf(key, "next", object.Condition{NoneMatch: object.Any}))
 				g.has(key, "next")
+				c.ok(g.drop(key))
 			}
-			c.ok(g.drop(key))
+			time.Sleep(time.Second) // the leader removes the replaced file
 			if left, err := tree.ReadDir("."); len(left) > 0 || err != nil {
 				t.Errorf("without keys the folder has %v, %v", left, err)
 			}

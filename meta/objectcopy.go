@@ -1,0 +1,159 @@
+package meta
+
+import (
+	"cmp"
+
+	"dfs"
+	"dfs/internal/access"
+	"dfs/object"
+)
+
+// A copy of an object with the same bytes, mtime and extended attributes is the same object. This file shows the marks of an
+// inode as such attributes, and gives them to a copy. Programs set the bytes, the name, the times and the attributes of a copy
+// in any order, so an attribute stays a row, and counts once the rest fits.
+
+var markXattrs = [...]string{object.DigestXattr, object.LongXattr, object.ReplacedXattr}
+
+// markFlags follow from the marks, so no row has them.
+const markFlags = dfs.FlagObject | dfs.FlagAside
+
+func (m *objectMarks) flags() (flags uint32) {
+	if m.digest.ETag != "" || m.long != "" || m.outdone {
+		flags = dfs.FlagObject
+	}
+	if m.aside || m.outdone {
+		flags |= dfs.FlagAside
+	}
+	return flags
+}
+
+// mark returns the value of an attribute that the inode itself has; else it is empty.
+func (in *inode) mark(name string) string {
+	switch {
+	case name == object.DigestXattr:
+		return in.s3.digest.For(&in.Attr)
+	case name == object.LongXattr:
+		return in.s3.long
+	case name == object.ReplacedXattr && in.s3.outdone:
+		return "1"
+	}
+	return ""
+}
+
+// hasMark reports whether a command finds such an attribute.
+func (tx *tx) hasMark(in *inode, name string) bool {
+	return tx.memo.level >= TrustLevel && in.mark(name) != ""
+}
+
+// storedXattr returns the value in the row of an attribute; empty if there is none.
+func (v View) storedXattr(in *inode, name string) (string, error) {
+	if in.XattrBytes == 0 {
+		return "", nil
+	}
+	b, err := v.r.Get(xattrKey(in.Ino, name))
+	if b != nil {
+		b, err = decodeXattr(b)
+	}
+	return string(b), err
+}
+
+// digest returns the digest of an object, or of a copy of one.
+func (r *keyReader) digest(in *inode) (object.Digest, error) {
+	if in.s3.digest.ETag != "" || !in.IsFile() || r.uploads {
+		return in.s3.digest, nil
+	}
+	value, err := r.v.storedXattr(in, object.DigestXattr)
+	if value == "" {
+		return object.Digest{}, err
+	}
+	d := object.DigestOf(value, &in.Attr)
+	level, _, err := r.v.Level()
+	if d.ETag != "" && level < TrustLevel { // older masters compare the conditions of writes with this ETag
+		d.ETag = object.ETagOf(&in.Attr, object.Digest{})
+	}
+	return d, err
+}
+
+// setMark follows a change of an extended attribute. A removed one has no value.
+func (tx *tx) setMark(in *inode, name, value string) error {
+	switch {
+	case tx.memo.level < TrustLevel:
+	case name == object.DigestXattr && in.IsDir():
+		in.s3.digest = object.DigestOf(value, &in.Attr)
+		in.keepFolder()
+	case name == object.DigestXattr:
+		in.s3.digest, in.s3.digestRow = object.Digest{}, value != ""
+	case name == object.ReplacedXattr:
+		in.s3.outdone = value != "" && in.IsFile()
+	case name == object.LongXattr && in.s3.hashedIn != 0:
+		b, err := tx.v.bucket(in.s3.hashedIn, object.Escaped(value))
+		if i := b.find(object.Escaped(value)); i >= 0 && b.list[i].ino == in.Ino {
+			err = tx.reorder(b, b.list[i], true)
+		}
+		return failureOf(err)
+	}
+	return nil
+}
+
+// noteEscaped follows a new entry whose name stands for another part of a key.
+func (tx *tx) noteEscaped(dir *inode, e dentry) error {
+	if tx.memo.level < TrustLevel || !object.IsEscaped(e.name) {
+		return nil
+	}
+	in, err := tx.inode(e.ino)
+	if in == nil {
+		return failureOf(err)
+	}
+	if object.IsHashed(e.name) && in.s3.long == "" && (in.IsDir() || in.Nlink == 1) { // the index of another folder would lack the part
+		var part string
+		part, err = tx.v.storedXattr(in, object.LongXattr)
+		if in.s3.hashedIn, in.dirty = dir.Ino, true; object.IsLongPart(part, in.IsDir()) && object.Escaped(part) == e.name {
+			in.s3.long, in.s3.hashedIn = part, 0
+		}
+	}
+	if part, ok := object.PartOf(e.name, e.mode, in.s3.long); ok && object.Name(part) != e.name {
+		dir.s3.aside, dir.dirty = true, true
+	}
+	return err
+}
+
+// followDigests treats the digest of a copy as that of its original: touch(1) keeps it, and a write ends it for good.
+func (tx *tx) followDigests() error {
+	for _, in := range tx.inodes {
+		if !in.dirty || !in.s3.digestRow {
+			continue
+		}
+		before, err := tx.v.inode(in.Ino)
+		value, rowErr := tx.v.storedXattr(in, object.DigestXattr)
+		if err = cmp.Or(err, rowErr); err == nil && before != nil && before.Mtime != in.Mtime {
+			if d := object.DigestOf(value, &before.Attr); d.ETag != "" {
+				if in.Written != before.Written {
+					d, in.s3.digestRow = object.Digest{}, false
+				}
+				err = tx.putXattr(in, object.DigestXattr, []byte(d.For(&in.Attr)))
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckReplaced refuses the removal of a name unless it is a replaced object that a sticky folder leaves to the user.
+// A file whose bytes are not from S3 never counts.
+func (v View) CheckReplaced(folder dfs.Ino, name string, uid uint32) error {
+	r := keyReader{v: v, inode: v.inode}
+	dir, err := v.stale(folder)
+	if err != nil {
+		return err
+	}
+	old, err := r.named(dir, name)
+	if old == nil || !old.s3.outdone || access.Sticks(&dir.Attr, &old.Attr, &dfs.Cred{UID: uid}) {
+		return orVerdict(err, dfs.ENOENT)
+	}
+	if d, err := r.digest(old); d.ETag == "" {
+		return orVerdict(err, dfs.ENOENT)
+	}
+	return nil
+}
