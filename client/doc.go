@@ -34,7 +34,7 @@
 //   - grants: room in quotas that the leader has promised
 //   - former: what was cached under the leases of the last leader
 //   - resting: whether an unused client does without leases
-//   - throttle: changes that wait for a busy leader
+//   - stalePages: pages of a file that have outlived its lease
 //   - lockRequest: a change of file locks that the leader makes
 //
 // # Locks

@@ -13,6 +13,7 @@ import (
 	"dfs/client/fetch"
 	"dfs/internal/activity"
 	"dfs/internal/reach"
+	"dfs/internal/throttle"
 	"dfs/internal/wait"
 	"dfs/rpc"
 )
@@ -35,7 +36,7 @@ type FS struct {
 	returned     returned
 	room         roomAsks
 	rest         resting
-	readThrottle throttle
+	readThrottle throttle.Throttle
 	activity     activity.Recorder
 	watched      wait.Kick       // wakes reportLoop
 	ctx          context.Context // ends at Close

@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/client/journal"
 	"dfs/internal/activity"
+	"dfs/internal/throttle"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -96,9 +97,9 @@ func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*meta
 
 // send sends a change until the leader answers. lost says that an earlier copy may have been carried out.
 func (s *session) send(ctx context.Context, masters *rpc.Masters, m *metapb.Mutation) (reply *metapb.MutateReply, lost bool, err error) {
-	err = s.throttle.call(ctx, masters, throttled(m), func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
+	err = s.throttle.Call(ctx, masters, throttle.MayWait(m), func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
 		req := &metapb.MutateRequest{Session: uint64(s.id), Acked: s.acked(), Mutations: []*metapb.Mutation{m}}
-		if reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req); err != nil && !isRefusal(err) {
+		if reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req); err != nil && !throttle.IsRefusal(err) {
 			_, _, follower := rpc.IsNotLeader(err)
 			lost = lost || !follower
 		}

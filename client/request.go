@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/activity"
+	"dfs/internal/throttle"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -65,7 +66,7 @@ func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, R
 }
 
 // callLeader wakes a resting client, and sends a request through a throttle until the leader answers.
-func callLeader(ctx context.Context, fs *FS, t *throttle, try func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error)) error {
+func callLeader(ctx context.Context, fs *FS, t *throttle.Throttle, try func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error)) error {
 	defer fs.activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
@@ -73,7 +74,7 @@ func callLeader(ctx context.Context, fs *FS, t *throttle, try func(context.Conte
 		return err
 	}
 	defer fs.rest.leave()
-	return t.call(ctx, fs.masters, true, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
+	return t.Call(ctx, fs.masters, true, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
 		if isWithdrawn(fs) { // the leader would have it wait for the next session
 			return nil, errWithdrawn
 		}

@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/client/journal"
 	"dfs/internal/nonce"
+	"dfs/internal/throttle"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
 )
@@ -41,7 +42,7 @@ type session struct {
 	writes atomic.Bool   // it, or an earlier session of the client, has asked to end that promise
 	phase  atomic.Uint64 // see metapb.HeartbeatRequest
 
-	throttle throttle
+	throttle throttle.Throttle
 
 	mu       sync.Mutex
 	next     uint64           // sequence number of the next change, from 1

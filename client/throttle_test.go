@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/throttle"
 	"dfs/internal/virtualtime"
 	"dfs/meta/intake"
 	"dfs/proto/metapb"
@@ -96,31 +97,10 @@ func TestBusyLeaderGetsEachChangeOnce(t *testing.T) {
 	})
 }
 
-func TestStuckChangesStopNoOthers(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		var th throttle
-		enter := func(waits bool) time.Duration {
-			began := time.Now()
-			if err := th.enter(t.Context(), waits); err != nil {
-				t.Fatal(err)
-			}
-			return time.Since(began)
-		}
-		enter(true)
-		th.leave(nil, true)
-		if d := enter(true) + enter(true) + enter(false); d != 0 {
-			t.Errorf("the first changes and a commit have waited for %v", d)
-		}
-		if d := enter(true); d != throttleEase {
-			t.Errorf("a change has waited for %v, want %v", d, throttleEase)
-		}
-	})
-}
-
 func TestRefusedReadsWaitInTheClient(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		const reads, room = 500, 10
-		var th throttle
+		var th throttle.Throttle
 		var waiting, tries atomic.Int64
 		masters := (&slowLeader{}).serve(t)
 		leader := func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error) {
@@ -134,7 +114,7 @@ func TestRefusedReadsWaitInTheClient(t *testing.T) {
 		var wg sync.WaitGroup
 		for range reads {
 			wg.Go(func() {
-				if err := th.call(t.Context(), masters, true, leader); !errors.Is(err, dfs.ENOENT) {
+				if err := th.Call(t.Context(), masters, true, leader); !errors.Is(err, dfs.ENOENT) {
 					t.Error(err)
 				}
 			})

@@ -11,6 +11,7 @@ import (
 
 	"dfs"
 	"dfs/internal/mountinfo"
+	"dfs/internal/procfs"
 )
 
 // noID is the user and the group of most requests on a connection that allows idmapped mounts. The kernel then names the
@@ -55,7 +56,7 @@ func (c *callers) rightsOf(thread uint32) dfs.Cred { return c.find(thread, false
 func (c *callers) userOf(thread uint32) uint32 { return c.find(thread, true).UID }
 
 func (c *callers) find(thread uint32, prefersMap bool) dfs.Cred {
-	status, err := readProc(thread, "status")
+	status, err := procfs.Read(thread, "status")
 	if err != nil || !hasProgram(status) { // a thread of the kernel, such as the NFS server's, acts for users that /proc does not show
 		return nobody
 	}
@@ -93,7 +94,7 @@ func callerIn(status []byte) (c dfs.Cred, ok bool) {
 }
 
 func idsIn(status []byte, field string) (ids []uint32) {
-	for _, b := range bytes.Fields(statusField(status, field)) {
+	for _, b := range bytes.Fields(procfs.Field(status, field)) {
 		if id, err := strconv.ParseUint(string(b), 10, 32); err == nil {
 			ids = append(ids, uint32(id))
 		}
@@ -129,7 +130,7 @@ func (c *callers) viewOf(thread, uid uint32) view {
 	if known {
 		return v
 	}
-	table, _ := readProc(thread, "mountinfo")
+	table, _ := procfs.Read(thread, "mountinfo")
 	idmapped := false
 	for _, m := range mountinfo.ParseTable(string(table)) {
 		if m.Device == c.device {
@@ -171,4 +172,12 @@ func (c *callers) expireLocked() {
 	if time.Since(c.since) > callersFor {
 		c.views, c.recent, c.since = map[viewer]view{}, map[uint32]uint32{}, time.Now()
 	}
+}
+
+// SeesAllPrograms reports whether this process can look at each program that may use a mount: it is root, and in the first
+// pid namespace.
+func SeesAllPrograms() bool {
+	const first = "pid:[4026531836]" // PROC_PID_INIT_INO
+	namespace, err := os.Readlink("/proc/self/ns/pid")
+	return err == nil && namespace == first && procfs.IsOurs() && os.Geteuid() == 0
 }

@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/input"
+	"dfs/internal/procfs"
 )
 
 // A program that makes one tree like another deletes what the source lacks, also in a folder .trash that it takes for its
@@ -16,7 +17,7 @@ import (
 var copiers = []string{"rsync", "openrsync", "git", "tar", "bsdtar", "cpio", "cp", "rclone", "unison", "restic", "borg", "syncthing", "lftp"}
 
 func isCopier(thread uint32) bool {
-	name, _ := readProc(thread, "comm")                        // a program that /proc does not show has no name
+	name, _ := procfs.Read(thread, "comm")                     // a program that /proc does not show has no name
 	name, _, _ = bytes.Cut(bytes.TrimSpace(name), []byte("-")) // unison-2.53, git-clone
 	return slices.Contains(copiers, string(name))
 }

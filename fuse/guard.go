@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/internal/mountinfo"
+	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -70,8 +71,8 @@ func (fs *fileSystem) mayList(r *request, h *gofuse.InHeader, folder dfs.Ino) er
 
 // readsAll reports whether a thread has a capability to read each file, as backup programs do.
 func readsAll(thread uint32) bool {
-	status, _ := readProc(thread, "status") // without it there is none
-	has, _ := strconv.ParseUint(string(bytes.TrimSpace(statusField(status, "CapEff"))), 16, 64)
+	status, _ := procfs.Read(thread, "status") // without it there is none
+	has, _ := strconv.ParseUint(string(bytes.TrimSpace(procfs.Field(status, "CapEff"))), 16, 64)
 	if has&(1<<unix.CAP_DAC_OVERRIDE|1<<unix.CAP_DAC_READ_SEARCH) == 0 {
 		return false
 	}
@@ -92,7 +93,7 @@ func (fs *fileSystem) mayRun(r *request, h *gofuse.InHeader, file dfs.Ino) error
 		return err
 	}
 	// A remount or a bind mount may honour the bits.
-	table, _ := readProc(h.Pid, "mountinfo")
+	table, _ := procfs.Read(h.Pid, "mountinfo")
 	ours := slices.DeleteFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool { return m.Device != fs.callers.device })
 	if len(ours) == 0 || slices.ContainsFunc(ours, func(m mountinfo.Mount) bool { return !slices.Contains(m.Flags, "nosuid") }) {
 		return dfs.EACCES

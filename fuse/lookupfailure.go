@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dfs/internal/mountinfo"
+	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -105,7 +106,7 @@ func mayLeadToMount(name string) bool {
 		if namespace != "" && seen[namespace] {
 			continue
 		}
-		table, err := readProc(uint32(pid), "mountinfo")
+		table, err := procfs.Read(uint32(pid), "mountinfo")
 		if seen[namespace] = err == nil; slices.ContainsFunc(mountinfo.ParseTable(string(table)), func(m mountinfo.Mount) bool {
 			return strings.Contains(m.Point+"/", "/"+name+"/")
 		}) {

@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -122,7 +123,7 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 		out.SetEntryTimeout(max(snapshotKeep, out.AttrTimeout()))
 		return
 	}
-	if !fs.kernel.names.Load() || again && (thread == 0 || !procIsOurs()) { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
+	if !fs.kernel.names.Load() || again && (thread == 0 || !procfs.IsOurs()) { // the thread is in another pid namespace, so the mount cannot see when it has taken the reply over
 		return
 	}
 	if again {

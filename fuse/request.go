@@ -18,6 +18,7 @@ import (
 	"dfs"
 	"dfs/client"
 	"dfs/internal/activity"
+	"dfs/internal/procfs"
 	"dfs/internal/receipt"
 	"dfs/internal/wait"
 )
@@ -281,7 +282,7 @@ const (
 // pendingSignal returns what the signals do that wait for a thread. A signal that kills shows as a
 // pending SIGKILL, unless it dumps core.
 func pendingSignal(pid uint32) signalEffect {
-	text, err := readProc(pid, "status")
+	text, err := procfs.Read(pid, "status")
 	if errors.Is(err, os.ErrNotExist) {
 		return signalKills // the program has ended
 	}
@@ -294,12 +295,12 @@ func pendingSignal(pid uint32) signalEffect {
 // withoutProgram reports whether a thread is ending, or about to run another program (execve(2)).
 func withoutProgram(pid uint32) bool {
 	// Not /proc/PID/stat: on some kernels, a read of that waits for the end of execve(2).
-	status, err := readProc(pid, "status")
+	status, err := procfs.Read(pid, "status")
 	if err != nil || !hasProgram(status) {
 		return err == nil
 	}
 	// Linux 7.3 closes the files while the thread still has its old program.
-	call, err := readProc(pid, "syscall")
+	call, err := procfs.Read(pid, "syscall")
 	number := -1
 	if err == nil {
 		_, err = fmt.Sscan(string(call), &number)

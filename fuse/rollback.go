@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"dfs/internal/procfs"
 )
 
 // rollbacks keeps the kernel from truncating a file after a direct write has failed.
@@ -40,7 +42,7 @@ func (r *rollbacks) refuses(thread uint32) bool {
 	at, failed := r.of[thread]
 	delete(r.of, thread)
 	r.mu.Unlock()
-	switch call, _ := callOf(thread); call {
+	switch call, _ := procfs.Call(thread); call {
 	case unix.SYS_FTRUNCATE:
 		return false
 	case unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_WRITEV, unix.SYS_PWRITEV, unix.SYS_PWRITEV2, unix.SYS_IO_SUBMIT:

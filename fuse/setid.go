@@ -1,7 +1,6 @@
 package fuse
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
@@ -81,10 +80,4 @@ func (fs *fileSystem) losesSetgid(who *gofuse.InHeader, attr *dfs.Attr) bool {
 	}
 	c := fs.callerOf(who)
 	return c.UID != 0 && c.GID != attr.GID && !slices.Contains(c.Groups, attr.GID)
-}
-
-func statusField(status []byte, name string) []byte {
-	_, rest, _ := bytes.Cut(status, []byte("\n"+name+":"))
-	line, _, _ := bytes.Cut(rest, []byte("\n"))
-	return line
 }

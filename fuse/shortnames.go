@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -126,7 +127,7 @@ func (s *shortNames) look(cancel <-chan struct{}, h *gofuse.InHeader, node uint6
 
 // isFree reports whether a lookup of a short name must not find the hidden folder, because its caller creates that name.
 func (s *shortNames) isFree(cancel <-chan struct{}, h *gofuse.InHeader, hidden dfs.Ino) bool {
-	creates, known := createsName(h.Pid, shortNameOf(hidden))
+	creates, known := procfs.CreatesName(h.Pid, shortNameOf(hidden))
 	removed := s.removedAs(hidden).Load() == uint64(hidden)
 	if creates {
 		return !createsSnapshots(hidden, s.callerOf(h).UID) // mkdir -p .snapshots/NAME

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/procfs"
 )
 
 // takers is the threads that have yet to take over a reply about a name that the kernel already
@@ -115,7 +116,7 @@ func (t *takers) wait(ctx context.Context, folder dfs.Ino) {
 		return
 	}
 	for thread, reply := range t.of(folder) {
-		before, _ := threadStateOf(thread) // if the thread has ended, movedOn finds that out
+		before, _ := procfs.StateOf(thread) // if the thread has ended, movedOn finds that out
 		for pause := takingPoll; t.isTaking(thread, reply) && !movedOn(thread, time.Since(reply.at), before); pause = min(2*pause, takingPollMax) {
 			select {
 			case <-time.After(pause):
@@ -131,15 +132,15 @@ const takingRun = time.Millisecond
 
 // movedOn reports whether a thread does something else than wait for a reply or take it over. since
 // is the time since the reply, and before is the thread's state at first sight.
-func movedOn(thread uint32, since time.Duration, before threadState) bool {
-	now, err := threadStateOf(thread)
+func movedOn(thread uint32, since time.Duration, before procfs.State) bool {
+	now, err := procfs.StateOf(thread)
 	switch {
 	case err != nil:
 		return errors.Is(err, os.ErrNotExist)
-	case before.runs > 0 && now.cpu-before.cpu > takingRun:
+	case before.Runs > 0 && now.CPU-before.CPU > takingRun:
 		return true // the thread has taken an earlier reply over in its first microseconds
 	}
-	switch now.state {
+	switch now.Letter {
 	case 'Z', 'X', 'T', 't':
 		return true
 	case 'S', 'D':
@@ -148,8 +149,8 @@ func movedOn(thread uint32, since time.Duration, before threadState) bool {
 		if since > answerGrace {
 			return true
 		}
-		where, _ := readProc(thread, "wchan") // an ordinary user may not look at other users' threads
-		return now.state == 'S' && len(where) > 1 && !bytes.Contains(where, []byte("request_wait")) && !bytes.Contains(where, []byte("fuse"))
+		where, _ := procfs.Read(thread, "wchan") // an ordinary user may not look at other users' threads
+		return now.Letter == 'S' && len(where) > 1 && !bytes.Contains(where, []byte("request_wait")) && !bytes.Contains(where, []byte("fuse"))
 	}
 	return false
 }

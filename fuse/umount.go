@@ -12,6 +12,7 @@ import (
 
 	"dfs"
 	"dfs/internal/mountinfo"
+	"dfs/internal/procfs"
 	"dfs/internal/wait"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -32,7 +33,7 @@ type lastKnown struct {
 
 // byUmount reports whether the request comes from umount(8), as far as the mount can see.
 func (r *request) byUmount() bool {
-	comm, err := readProc(r.pid, "comm")
+	comm, err := procfs.Read(r.pid, "comm")
 	return err == nil && string(comm) == "umount\n"
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/procfs"
 	"dfs/internal/receipt"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -114,7 +115,7 @@ type writePart struct {
 // callLength returns the bytes of the call that begins with the part; 0 if /proc does not show them. In a 32-bit program these
 // numbers are of calls that write nothing.
 func (p writePart) callLength() int64 {
-	call, args := callOf(p.thread)
+	call, args := procfs.Call(p.thread)
 	if call == unix.SYS_WRITE || call == unix.SYS_PWRITE64 && args[3] == uint64(p.off) {
 		return int64(min(args[2], math.MaxInt32))
 	}

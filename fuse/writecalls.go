@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dfs/internal/procfs"
 	"dfs/internal/wait"
 )
 
@@ -32,7 +33,7 @@ type writeCalls struct {
 	probes   int       // under way
 	recalled time.Time // since when a recall waits for the end of a call; zero: none does
 	skipped  bool      // a part got no probe, because too many were under way
-	calls    uint64    // what writeCallsOf said at the last part, plus 1; 0: unknown
+	calls    uint64    // what procfs.WriteCalls said at the last part, plus 1; 0: unknown
 	news     wait.News
 }
 
@@ -75,7 +76,7 @@ func (c *writeCalls) arrive(p writePart) (continues bool, err error) {
 // +checklocks:c.mu
 func (c *writeCalls) sameCallLocked(thread uint32) bool {
 	// The count in /proc only shortens the wait of the recall.
-	if calls, known := writeCallsOf(thread); known && c.calls != calls+1 {
+	if calls, known := procfs.WriteCalls(thread); known && c.calls != calls+1 {
 		first := c.calls == 0
 		c.calls = calls + 1
 		return first

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"dfs/client/diskcache"
+	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -156,6 +157,6 @@ func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, header *gofuse.InHeade
 
 // removesXattr reports whether /proc shows that a program itself removes an extended attribute.
 func removesXattr(thread uint32) bool {
-	call, _ := callOf(thread)
+	call, _ := procfs.Call(thread)
 	return call == unix.SYS_REMOVEXATTR || call == unix.SYS_LREMOVEXATTR || call == unix.SYS_FREMOVEXATTR || call == unix.SYS_REMOVEXATTRAT
 }

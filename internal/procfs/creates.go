@@ -1,4 +1,4 @@
-package fuse
+package procfs
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 )
 
 // The kernel looks a name up before it creates it, and fails with EEXIST by itself. The lookup does not say what it is for.
-// So createsName reads the system call in /proc.
+// So CreatesName reads the system call in /proc.
 
 // creation says where a system call has the path that it creates.
 type creation struct {
@@ -48,12 +48,12 @@ const (
 	sleepWithin = 2 * time.Second
 )
 
-// createsName reports whether a thread is in a call that creates a path whose last part is name.
-func createsName(thread uint32, name string) (creates, known bool) {
-	text, err := readProc(thread, "syscall")
+// CreatesName reports whether a thread is in a call that creates a path whose last part is name.
+func CreatesName(thread uint32, name string) (creates, known bool) {
+	text, err := Read(thread, "syscall")
 	for end := time.Now().Add(sleepWithin); err == nil && bytes.HasPrefix(text, []byte("running")) && time.Now().Before(end); {
 		time.Sleep(sleepPoll)
-		text, err = readProc(thread, "syscall")
+		text, err = Read(thread, "syscall")
 	}
 	call, args, known := parseCall(string(text))
 	if err != nil || !known {

@@ -1,4 +1,5 @@
-package client
+// Package throttle keeps the requests of a client back while the leader is busy.
+package throttle
 
 import (
 	"container/list"
@@ -27,9 +28,9 @@ const (
 	queuedTimes     = 3                      // a request may wait so many times as long as the last ones
 )
 
-// throttle keeps requests in the client while the leader is busy. At the leader each would take memory,
+// Throttle keeps requests in the client while the leader is busy. At the leader each would take memory,
 // and the client would send it again and again. Without the leader's advice it lets all pass. The zero value is ready.
-type throttle struct {
+type Throttle struct {
 	mu      sync.Mutex
 	limit   int           // of requests under way; 0: none
 	active  int           // requests under way
@@ -39,13 +40,13 @@ type throttle struct {
 	easing  *time.Timer
 }
 
-// throttled reports whether a change may wait in the client. Recalls and other changes wait for the rest.
-func throttled(m *metapb.Mutation) bool {
+// MayWait reports whether a change may wait in the client. Recalls and other changes wait for the rest.
+func MayWait(m *metapb.Mutation) bool {
 	return m.GetCommit() == nil && m.GetGrantIds() == nil && m.GetSetLock() == nil
 }
 
 // enter waits until a request may go. leave must follow, unless it fails.
-func (t *throttle) enter(ctx context.Context, waits bool) error {
+func (t *Throttle) enter(ctx context.Context, waits bool) error {
 	t.mu.Lock()
 	if !waits || t.hasRoomLocked() {
 		t.active++
@@ -72,17 +73,17 @@ func (t *throttle) enter(ctx context.Context, waits bool) error {
 }
 
 // +checklocks:t.mu
-func (t *throttle) hasRoomLocked() bool { return t.limit == 0 || t.active < t.limit }
+func (t *Throttle) hasRoomLocked() bool { return t.limit == 0 || t.active < t.limit }
 
 // patience returns how long a request may wait in the leader's queue.
-func (t *throttle) patience() time.Duration {
+func (t *Throttle) patience() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return queuedTimes * t.queued
 }
 
 // leave ends a request. reply may be nil. refused says that the leader had no room for it.
-func (t *throttle) leave(reply *metapb.MutateReply, refused bool) {
+func (t *Throttle) leave(reply *metapb.MutateReply, refused bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.active--
@@ -103,7 +104,7 @@ func (t *throttle) leave(reply *metapb.MutateReply, refused bool) {
 // setLocked sets the limit, and lets as many requests go as it allows.
 //
 // +checklocks:t.mu
-func (t *throttle) setLocked(limit int) {
+func (t *Throttle) setLocked(limit int) {
 	switch after := throttleEase + queuedTimes*t.queued; {
 	case limit == 0 || limit > throttleMax:
 		limit, t.queued = 0, 0
@@ -118,15 +119,15 @@ func (t *throttle) setLocked(limit int) {
 }
 
 // ease doubles the limit. The requests under way may wait for another client, and must not stop all others.
-func (t *throttle) ease() {
+func (t *Throttle) ease() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.setLocked(2 * t.limit)
 }
 
-// call sends a request until the leader answers. If the leader has no room for it, the request waits here before
+// Call sends a request until the leader answers. If the leader has no room for it, the request waits here before
 // its next try. waits is that of enter. try returns the reply to a change, which has the leader's advice.
-func (t *throttle) call(ctx context.Context, masters *rpc.Masters, waits bool, try func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error)) error {
+func (t *Throttle) Call(ctx context.Context, masters *rpc.Masters, waits bool, try func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error)) error {
 	for {
 		if err := t.enter(ctx, waits); err != nil {
 			return fmt.Errorf("the leader has too much to do: %w", err)
@@ -135,7 +136,7 @@ func (t *throttle) call(ctx context.Context, masters *rpc.Masters, waits bool, t
 		refused := false
 		err := masters.CallQueued(ctx, t.patience(), func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 			reply, err = try(ctx, conn)
-			if refused = isRefusal(err); refused {
+			if refused = IsRefusal(err); refused {
 				return nil
 			}
 			return err
@@ -147,5 +148,5 @@ func (t *throttle) call(ctx context.Context, masters *rpc.Masters, waits bool, t
 	}
 }
 
-// isRefusal reports whether the leader had no room for a request.
-func isRefusal(err error) bool { return status.Code(err) == codes.Aborted }
+// IsRefusal reports whether the leader had no room for a request.
+func IsRefusal(err error) bool { return status.Code(err) == codes.Aborted }
