@@ -16,6 +16,9 @@ func (t *Table) Downgrades() uint64 {
 // Downgrade is Read for a caller without leases that has read the inodes already. since is Downgrades from before that read.
 // quiet says that the read holds, because no session can have had unsent changes of the inodes.
 func (t *Table) Downgrade(ctx context.Context, since uint64, inos []dfs.Ino) (quiet bool, err error) {
+	if err := t.claim(inos); err != nil {
+		return false, err
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var held []dfs.Ino

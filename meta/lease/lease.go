@@ -63,6 +63,7 @@ type Table struct {
 	names nameLocks
 
 	striped atomic.Int64 // counts the stripe leases
+	unknown atomic.Int64 // counts the sessions with session.unknown
 
 	readable  chan struct{} // closed when no awaited session can have changes
 	graceOver chan struct{} // closed when the grace period is over
@@ -291,6 +292,9 @@ func (t *Table) ReadNames(ctx context.Context, session dfs.SessionID, folder dfs
 }
 
 func (t *Table) readFor(ctx context.Context, session dfs.SessionID, how reading, inos ...dfs.Ino) ([]*metapb.Lease, error) {
+	if err := t.claim(inos); err != nil {
+		return nil, err
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.awaitRoomLocked(ctx)
@@ -432,6 +436,9 @@ func (t *Table) coverLocked(ino dfs.Ino, le *leaseEntry) {
 // GrantSpeculative grants a session leases on inodes that its client did not ask for. It recalls nothing, and
 // leaves out inodes that another session may be changing. With share it grants no new exclusive lease.
 func (t *Table) GrantSpeculative(session dfs.SessionID, share bool, inos ...dfs.Ino) []*metapb.Lease {
+	if t.claim(inos) != nil {
+		return nil
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.attachedLocked(session)
@@ -482,6 +489,9 @@ func (t *Table) Change(ctx context.Context, session dfs.SessionID, inos []dfs.In
 
 // ChangeKeeping is change, but other sessions may keep page leases on the inodes in sameBytes, which is sorted.
 func (t *Table) ChangeKeeping(ctx context.Context, session dfs.SessionID, inos, sameBytes []dfs.Ino, guard bool) error {
+	if err := t.claim(inos); err != nil {
+		return err
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, ino := range inos {

@@ -118,6 +118,9 @@ func (t *Table) endLateLocked(le *leaseEntry) time.Time {
 //
 // +checklocks:t.mu
 func (t *Table) waitLocked(ctx context.Context, le *leaseEntry) error {
+	if err := le.refusal(); err != nil {
+		return err
+	}
 	until, changed := t.endLateLocked(le), le.changed.Next()
 	t.mu.Unlock()
 	defer t.mu.Lock()

@@ -21,7 +21,7 @@ const (
 	sessionAttached                      // it may have leases
 	sessionSilent                        // its leases have expired, and it may come back
 	sessionEnding                        // the leader is ending it, and renews no leases
-	sessionAbandoned                     // its leases are revoked, and its last fsyncs cannot be read yet
+	sessionAbandoned                     // its last fsyncs cannot be read yet, and it has leases only on their files
 )
 
 // String is the name of a state in the docs.
@@ -59,6 +59,9 @@ type session struct {
 
 	ends  int       // attempts to end it that are under way
 	stuck time.Time // since when it cannot be ended, because its intents cannot be read
+
+	withheld map[dfs.Ino]dfs.SessionID // who has synced its files last, when it was abandoned
+	unknown  bool                      // it was abandoned with leases of the last leader: see claim
 
 	changes int       // requests under way with changes that it made under leases
 	fences  int       // while there are any, no such request begins
@@ -359,19 +362,28 @@ func (t *Table) Drop(id dfs.SessionID) {
 	defer t.mu.Unlock()
 	if s := t.sessions[id]; s != nil {
 		s.stuck = time.Time{}
+		if s.withheld = nil; s.unknown {
+			s.unknown = false
+			t.unknown.Add(-1)
+		}
 		t.passLeasesLocked(s)
 		t.revokeLocked(s, sessionGone)
 		t.tidySessionLocked(s)
 	}
 }
 
-// Abandon revokes all leases of a session that cannot be ended. The leader tries again after the time to live.
-func (t *Table) Abandon(id dfs.SessionID) {
+// Abandon revokes the leases of a session that cannot be ended, but for those of Withhold. It reports false if the session
+// was abandoned before.
+func (t *Table) Abandon(id dfs.SessionID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.recordLocked(id)
-	s.seen = time.Now()
+	if s.seen = time.Now(); s.state == sessionAbandoned {
+		return false
+	}
+	s.bequest = nil // its heir goes on without the leases
 	t.revokeLocked(s, sessionAbandoned)
+	return true
 }
 
 // revokeLocked revokes all leases of a session that is over for its client.
@@ -379,7 +391,11 @@ func (t *Table) Abandon(id dfs.SessionID) {
 // +checklocks:t.mu
 func (t *Table) revokeLocked(s *session, state sessionState) {
 	for ino, h := range s.leases {
-		t.removeLocked(ino, h)
+		if s.withheld[ino] == s.id {
+			t.inodes[ino].changed.Wake()
+		} else {
+			t.removeLocked(ino, h)
+		}
 	}
 	for account := range s.grants {
 		t.grants.release(s, account, true)
@@ -387,4 +403,16 @@ func (t *Table) revokeLocked(s *session, state sessionState) {
 	t.setStateLocked(s, state)
 	s.wake.Wake()
 	t.returned.Wake()
+}
+
+// MetAll reports whether this leader has had a heartbeat of each session that may be alive. Only then are the Tops complete.
+func (t *Table) MetAll() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.sessions {
+		if !s.met && s.state != sessionGone && s.stuck.IsZero() {
+			return false
+		}
+	}
+	return true
 }

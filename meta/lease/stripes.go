@@ -40,6 +40,9 @@ func (t *Table) HasWriters(session dfs.SessionID, ino dfs.Ino, want *metapb.Stri
 // AcquireStripes gives a session a stripe lease, which goes on beyond want.To until it meets another one. It grants none if
 // another change of the file is under way.
 func (t *Table) AcquireStripes(ctx context.Context, session dfs.SessionID, ino dfs.Ino, want *metapb.Stripes) ([]*metapb.Lease, error) {
+	if err := t.claim([]dfs.Ino{ino}); err != nil {
+		return nil, err
+	}
 	leave, err := t.enqueue(ctx, session, ino)
 	if err != nil {
 		return nil, err

@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"dfs"
@@ -37,17 +39,61 @@ func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
 		if l.leases.StuckFor(id, time.Now()) < replayMax || ctx.Err() != nil {
 			return err
 		}
-		l.s.logger.Error("session abandoned: its last fsyncs could not be read from the chunk servers and may be lost", "session", id, "err", err)
-		if l.s.node.Level() >= meta.LevelOf(&meta.VoidLeases{}) && !l.revokeBefore(l.term+1, []dfs.SessionID{id}) {
-			return l.s.notReady()
-		}
-		l.closeAll(id)
-		l.leases.Abandon(id)
-		l.locks.Drop(id)
-		return nil
+		return l.abandon(id, err)
 	}
 	l.history.NoteChange()
 	return l.dropSession(ctx, id)
+}
+
+// abandon lets other sessions go on, except with the files that a session has synced last. It tries their replay again and again.
+func (l *leadership) abandon(id dfs.SessionID, why error) error {
+	if !l.leases.IsAbandoned(id) {
+		if l.s.node.Level() >= meta.LevelOf(&meta.VoidLeases{}) && !l.revokeBefore(l.term+1, []dfs.SessionID{id}) {
+			return l.s.notReady()
+		}
+		if err := l.leases.Withhold(id); err != nil {
+			return err
+		}
+	}
+	if l.closeAll(id); !l.leases.Abandon(id) {
+		return nil
+	}
+	l.s.logger.Error("session abandoned: calls on the files that it has synced last fail until its chunk servers are back", "session", id, "err", why)
+	l.locks.Drop(id)
+	l.Go(func() {
+		for wait.For(l.ctx, replayPause) && l.leases.IsAbandoned(id) {
+			l.log("cannot end a session", l.closeSession(l.ctx, id))
+		}
+	})
+	return nil
+}
+
+// stuckSessions names a mount whose last fsyncs cannot be read, and the servers that have them. It reports whether there is one.
+func (d *diagnosis) stuckSessions(l *leadership) bool {
+	ids, m := l.leases.Stuck(), d.s.mapNow()
+	if len(ids) == 0 || m == nil {
+		return false
+	}
+	var session meta.Session
+	var chunks []meta.Chunk
+	_ = l.s.node.LocalRead(func(v meta.View) (err error) { // without the names the reason still holds
+		if session, _, err = v.Session(ids[0]); err == nil {
+			chunks, err = v.Unsealed(ids[0])
+		}
+		return err
+	})
+	names := map[string]bool{}
+	for _, c := range chunks {
+		for i, id := range m.Home[c.ID.PG(m.Buckets)] {
+			if server := m.Server(id); server != nil && c.Present&(1<<i) != 0 {
+				names[server.Name] = true
+			}
+		}
+	}
+	d.say("CHUNKS_UNREADABLE", critical, "start these chunk servers",
+		"the last fsyncs of the ended mount %s:%s (1 of %d such mounts) cannot be read from %s: calls on its files wait or fail",
+		session.Host, session.Mountpoint, len(ids), strings.Join(slices.Sorted(maps.Keys(names)), ", "))
+	return true
 }
 
 // dropSession is closeSession for a session that has sent everything.

@@ -26,6 +26,7 @@ import (
 const (
 	replayTimeout = 3 * time.Second // for one chunk server
 	replayMax     = 2 * time.Minute // then the leader abandons the session
+	replayPause   = time.Second     // between its attempts from then on
 	replayFiles   = 1024            // in one command
 	replayTries   = 5
 )

@@ -1,0 +1,105 @@
+package lease
+
+import (
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/meta"
+)
+
+// An abandoned session may have acknowledged fsyncs that only chunk servers know of, and those do not answer. A reader would see
+// such a file too short, and a writer would make its replay impossible. So the session keeps its exclusive lease on each file
+// that it has synced last, until the replay. A request that needs such a lease fails, and all other files go on.
+//
+// A new leader does not know the leases of the last one. It gives the session such a lease when a request asks for the file.
+
+// Withhold comes before Abandon. It chooses the leases that the session keeps.
+func (t *Table) Withhold(id dfs.SessionID) error {
+	var inos []dfs.Ino
+	t.mu.Lock()
+	s := t.recordLocked(id)
+	for ino, h := range s.leases {
+		if h.exclusive && h.stripes == nil {
+			inos = append(inos, ino)
+		}
+	}
+	t.mu.Unlock()
+	writers, err := t.writersOf(inos)
+	if err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s.withheld = writers; s.state == sessionAwaited && !s.unknown {
+		s.unknown = true
+		t.unknown.Add(1)
+	}
+	return nil
+}
+
+// writersOf returns the sessions whose intents could go on with some files.
+func (t *Table) writersOf(inos []dfs.Ino) (map[dfs.Ino]dfs.SessionID, error) {
+	writers, g := map[dfs.Ino]dfs.SessionID{}, t.term.Group()
+	return writers, g.Failure(g.Node().LocalRead(func(v meta.View) error {
+		for _, ino := range inos {
+			if ino = Present(ino); ino.IsHidden() {
+				continue
+			}
+			if id, _, err := v.Writer(ino); err != nil {
+				return err
+			} else if id != 0 {
+				writers[ino] = id
+			}
+		}
+		return nil
+	}))
+}
+
+// claim gives abandoned sessions of the last leader their leases on some inodes. It comes before each grant and change.
+// If another session has a lease, the abandoned one had sent everything.
+func (t *Table) claim(inos []dfs.Ino) error {
+	if t.unknown.Load() == 0 {
+		return nil
+	}
+	writers, err := t.writersOf(inos)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for ino, id := range writers {
+		if s, le := t.sessions[id], t.inodes[ino]; s != nil && s.unknown && (le == nil || len(le.leases) == 0) {
+			t.addLocked(s, ino, t.entryLocked(ino)).exclusive = true
+		}
+	}
+	return err
+}
+
+// refusal returns the error for a request that needs the lease of an abandoned session. le may be nil.
+func (le *leaseEntry) refusal() error {
+	if le == nil || len(le.leases) == 0 || le.leases[0].session.state != sessionAbandoned {
+		return nil
+	}
+	return status.Errorf(codes.FailedPrecondition, "the last fsyncs of inode %d may be on chunk servers that do not answer: see 'dfs status'", le.leases[0].ino)
+}
+
+// Available removes the inodes for which Read would fail.
+func (t *Table) Available(inos []dfs.Ino) []dfs.Ino {
+	_ = t.claim(inos) // Read reports it
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return t.inodes[Present(ino)].refusal() != nil })
+}
+
+// Stuck lists the sessions that cannot end, because their intents cannot be read.
+func (t *Table) Stuck() (ids []dfs.SessionID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, s := range t.sessions {
+		if !s.stuck.IsZero() && s.state != sessionGone {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
