@@ -128,8 +128,12 @@ func (f *folderSchedules) thin(list []meta.AreaSchedule) error {
 	if k.restoring.Load() > 0 || k.cfg.Chunks.State().Bytes > 0 {
 		return nil
 	}
+	mounted, err := k.mounted()
+	if mounted == nil || err != nil {
+		return err
+	}
 	var ops []meta.Op
-	err := k.node.Frozen(func(v meta.View) error {
+	err = k.node.Frozen(func(v meta.View) error {
 		for i := range list {
 			s := list[i]
 			own, err := v.AreaSnapshots(s.Area)
@@ -139,7 +143,7 @@ func (f *folderSchedules) thin(list []meta.AreaSchedule) error {
 			if top, err := v.GetAttr(s.Area); err == nil && top.Nlink == 0 && s.Own { // these snapshots may keep it from being freed
 				s.Own, s.Ended = false, top.Ctime
 			}
-			for _, number := range expiredOf(&s, own, now) {
+			for _, number := range expiredOf(&s, mounted.hold(own, meta.AreaSnapshotsMax), now) {
 				ops = append(ops, &meta.RemoveSnapshot{Number: number})
 			}
 		}

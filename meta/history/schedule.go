@@ -132,8 +132,12 @@ func (k *Keeper) thin(s schedule) error {
 	if !k.group.Guard().Allows() || k.restoring.Load() > 0 || k.cfg.Chunks.State().Bytes > 0 {
 		return nil
 	}
+	mounted, err := k.mounted()
+	if mounted == nil || err != nil {
+		return err
+	}
 	list, err := k.scheduled()
-	if number := s.expired(list, k.group.Guard().Calendar()); err == nil && number != 0 {
+	if number := s.expired(mounted.hold(list, meta.SnapshotsMax), k.group.Guard().Calendar()); err == nil && number != 0 {
 		err = k.carryOut(k.ctx, []meta.Cut{{Snapshot: &meta.Snapshot{Number: number}}})
 	}
 	return err
