@@ -181,7 +181,7 @@ func (s *Store) begin(r Record) (*fragment, error) {
 	s.noteAddedLocked(c.id)
 	s.mu.Unlock()
 	if err := s.create(c); err != nil {
-		v.suspectAfter(err)
+		v.appendFailed(err)
 		c.closed = true
 		s.mu.Lock()
 		delete(s.fragments, r.Chunk)
@@ -231,7 +231,7 @@ func (s *Store) put(c *fragment, r *Record, done func(uint32, error)) (end uint3
 		state = postponed
 	} else if err := c.writeNow(file, h, r.Data); err != nil {
 		// The end stays where it is, so that a part of the record that was written does not count.
-		c.volume.suspectAfter(err)
+		c.volume.appendFailed(err)
 		return 0, ended, fmt.Errorf("write chunk %s: %w", c.id, verdict(err))
 	}
 	s.stats.appends.Add(1)

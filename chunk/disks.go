@@ -1,9 +1,11 @@
 package chunk
 
+import "time"
+
 // Disk is the state of a data folder.
 type Disk struct {
 	Dir         string
-	State       string // ok, full, read-only, hung, unreadable
+	State       string // ok, full, read-only, failing, hung, unreadable
 	Total, Free uint64 // bytes, without the reserves
 }
 
@@ -19,6 +21,8 @@ func (s *Store) Disks() (list []Disk) {
 			d.State = "unreadable"
 		case v.frozen.Load():
 			d.State = "read-only"
+		case v.refusals.steady(time.Now()):
+			d.State = "failing"
 		case v.spare() <= 0:
 			d.State = "full"
 		default:

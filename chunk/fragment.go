@@ -199,7 +199,7 @@ func (s *Store) answer(c *fragment, batch []waiter, err error) {
 
 // fail ends a chunk whose file could not be written or synced.
 func (s *Store) fail(c *fragment, err error) {
-	c.volume.suspectAfter(err)
+	c.volume.appendFailed(err)
 	c.mu.Lock()
 	first := c.failed == nil
 	if first {

@@ -40,6 +40,7 @@ type volume struct {
 	since   atomic.Int64  // Unix nanoseconds when the disk stopped to work; 0: it works
 	broken  atomic.Bool   // it could not be read at Open, or GiveUp gave it up: it stays out of use until the next Open
 
+	refusals refusals
 	direct   directWrites
 	backlogs atomic.Int64 // bytes in the backlogs of its fragments
 }

@@ -43,7 +43,7 @@ func (s *Store) Condition() Condition {
 		switch {
 		case v.hung.Load():
 			c.Hung = append(c.Hung, v.dir)
-		case !v.works():
+		case !v.works(), v.refusals.steady(now):
 			c.Unreadable = append(c.Unreadable, v.dir)
 		}
 		reads = reads || v.reads()

@@ -191,13 +191,13 @@ func (d *diagnosis) repair(restored bool) {
 		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --lost names the files",
 			"%d chunks of the restored metadata cannot be read, although all servers are up", r.Lost)
 	} else if r.GetLost() > 0 {
-		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"put back a disk that was replaced, removed or not mounted; dfs check --lost names the files", "%d chunks cannot be read, although all servers are up", r.Lost)
+		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"put back a disk that was replaced, removed or not mounted; if none was, dfs check --repair saves what can be read; dfs check --lost names the files", "%d chunks cannot be read, although all servers are up", r.Lost)
 	}
 	if r := d.Repair; r.GetChunks() > 0 {
 		next := "nothing: they are restored by themselves"
 		if r.Lost > 0 && !down {
-			next = "put the missing disk back: only the chunks that can be read are restored by themselves"
-		} else if r.Waiting > 0 || r.Lost > 0 {
+			next = "see CHUNKS_UNREADABLE: only the chunks that can be read are restored by themselves"
+		} else if down && (r.Waiting > 0 || r.Lost > 0) {
 			next = "bring the servers that are down back"
 		} else if slices.ContainsFunc(d.Servers, isFull) {
 			next = "make room on the full servers: what they lack waits for that"
@@ -255,10 +255,10 @@ func (d *diagnosis) disks() {
 			continue
 		}
 		if x.DiskHung {
-			d.say("DISK_HUNG", warning, "look into the kernel's log there; replace the disk, or start dfs-chunk without its folder; "+keepOldDisk, "a disk of chunk server %s does not answer", x.Name)
+			d.say("DISK_HUNG", warning, "'dfs disks list' names it; look into the kernel's log there; replace the disk, or start dfs-chunk without its folder; "+keepOldDisk, "a disk of chunk server %s does not answer", x.Name)
 		}
 		if x.DiskUnreadable {
-			d.say("DISK_UNREADABLE", warning, "is the disk mounted? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+keepOldDisk, "chunk server %s runs without one of its data folders, because the disk fails or is not mounted", x.Name)
+			d.say("DISK_UNREADABLE", warning, "'dfs disks list' names it; is the disk mounted? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+keepOldDisk, "a disk of chunk server %s fails or is not mounted", x.Name)
 		}
 		if usual, slow := slower(d.Servers, x); slow {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync that takes the others %v", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond), usual.Round(time.Microsecond))
@@ -330,7 +330,11 @@ func (d *diagnosis) masters() {
 		}
 	}
 	if have := len(d.Masters); have < d.s.cfg.Expected {
-		d.say("MASTER_FEW", warning, "start the missing masters with --join "+d.s.Addr(), "%d of %d masters have joined", have, d.s.cfg.Expected)
+		join := d.s.Addr()
+		if !(guard{d.s}).Open() {
+			join = "TOKEN@" + join + ", with a token of 'dfs auth token --role master'"
+		}
+		d.say("MASTER_FEW", warning, "start the missing masters with --join "+join, "%d of %d masters have joined", have, d.s.cfg.Expected)
 	}
 	for _, m := range d.Masters {
 		if m.Role == "learner" {
