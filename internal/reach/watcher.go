@@ -67,12 +67,12 @@ type Watcher struct {
 	detour   detour
 
 	mu       sync.Mutex
-	suspects map[Peer]struct{} // +checklocks:mu
+	suspects map[Peer]int // +checklocks:mu — with the probes that have failed already
 }
 
 // NewWatcher returns a Watcher, which does nothing until Run.
 func NewWatcher(cfg Config) *Watcher {
-	w := &Watcher{cfg: cfg, kick: wait.NewKick(), failures: map[Peer]int{}, suspects: map[Peer]struct{}{}}
+	w := &Watcher{cfg: cfg, kick: wait.NewKick(), failures: map[Peer]int{}, suspects: map[Peer]int{}}
 	if cfg.Finder != nil {
 		cfg.Finder.OnFailure(func(addr string) { w.Suspect(Peer{Master: addr}) })
 	}
@@ -80,14 +80,16 @@ func NewWatcher(cfg Config) *Watcher {
 }
 
 // Suspect notes that a peer has failed some work, or has kept it waiting. It returns at once. w may be nil.
-func (w *Watcher) Suspect(p Peer) {
+func (w *Watcher) Suspect(p Peer) { w.suspect(p, 0) }
+
+func (w *Watcher) suspect(p Peer, failures int) {
 	if w == nil || p == (Peer{}) {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.suspects) < room(p) {
-		w.suspects[p] = struct{}{}
+		w.suspects[p] = max(w.suspects[p], failures)
 		w.kick.Wake()
 	}
 }
@@ -105,6 +107,9 @@ func (w *Watcher) Run(ctx context.Context) {
 	defer w.wg.Wait()
 	if w.cfg.Patrol != nil {
 		w.wg.Go(func() { w.patrol(ctx) })
+	}
+	if w.cfg.Own != nil {
+		w.wg.Go(func() { w.knock(ctx) })
 	}
 	for w.awaitRound(ctx) {
 		began := time.Now()
@@ -150,8 +155,8 @@ func (w *Watcher) awaitRound(ctx context.Context) bool {
 func (w *Watcher) takeSuspects() (undecided bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for p := range w.suspects {
-		w.add(p, 0)
+	for p, failures := range w.suspects {
+		w.add(p, failures)
 	}
 	clear(w.suspects)
 	for _, n := range w.failures {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dfs/client"
+	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
 	metaserver "dfs/meta/server"
 	"dfs/rpc"
@@ -23,6 +24,7 @@ type pathFault string
 const (
 	pathResets     pathFault = "reset"
 	pathDrops      pathFault = "drop"
+	pathDropsNew   pathFault = "drops new connections"
 	pathDropsLarge pathFault = "drop large"
 )
 
@@ -50,7 +52,7 @@ func (p *paths) wire(from string) *Wire {
 			switch p.fault(from, to) {
 			case pathResets:
 				return nil, syscall.ECONNREFUSED
-			case pathDrops:
+			case pathDrops, pathDropsNew:
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
@@ -145,4 +147,34 @@ func (u user) keepsWriting(length, most time.Duration) (files map[string][]byte)
 		}
 	}
 	return files
+}
+
+func TestLeaderThatTakesNoNewConnectionHandsOver(t *testing.T) {
+	onPaths(t, securedPaths, func(t *testing.T, c *Cluster, p *paths) {
+		p.mount(t, c, "anna").keepsWriting(12*time.Second, 5*time.Second)
+		p.fail("*", "master-1", pathDropsNew)
+		c.names("master master-1", "dfs doctor")
+		p.mount(t, c, "bob").keepsWriting(time.Second, 5*time.Second)
+		p.mend()
+		c.forgets()
+	})
+}
+
+func TestDiskThatFailsOnlyAppendsIsNamed(t *testing.T) {
+	onPaths(t, Options{ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
+		u := p.mount(t, c, "anna")
+		var cures []func()
+		for _, s := range c.chunks[1:] {
+			cures = append(cures, s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpWrite, Path: "chunks/*/*", Err: syscall.EFBIG}))
+		}
+		written := make(chan error)
+		go func() { written <- u.fs.WriteFile(t.Context(), root, "/f", content(1, 5000), 0o644) }()
+		c.names("DISK_UNREADABLE", "chunk-2")
+		c.names("DISK_UNREADABLE", "chunk-3")
+		for _, cure := range cures {
+			cure()
+		}
+		c.ok(<-written)
+		c.forgets()
+	})
 }
