@@ -131,7 +131,7 @@ func (c *Client) Call(ctx context.Context, fn func(context.Context, *grpc.Client
 	return &TimeoutError{c.cfg.Timeout, err}
 }
 
-// Stream is Call for a reply that comes as a stream. Only the search for the leader has a time limit.
+// Stream is Call for a reply that comes as a stream. The time limit holds only while no leader takes the call.
 func (c *Client) Stream(ctx context.Context, fn func(context.Context, *grpc.ClientConn) error) error {
 	find, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
@@ -141,8 +141,27 @@ func (c *Client) Stream(ctx context.Context, fn func(context.Context, *grpc.Clie
 	if _, err := c.masters.Leader(find); err != nil {
 		return &TimeoutError{c.cfg.Timeout, err}
 	}
-	return OwnWords(c.masters.CallStream(ctx, fn))
+	var since time.Time // each try has failed at once
+	var refused error
+	err := c.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		began := time.Now()
+		err := fn(ctx, conn)
+		switch {
+		case status.Code(err) != codes.Unavailable || time.Since(began) > time.Second:
+			since = time.Time{}
+		case since.IsZero():
+			since = began
+		case time.Since(since) > max(c.cfg.Timeout, electionTime):
+			refused = &TimeoutError{time.Since(since).Round(time.Second), OwnWords(err)}
+			return nil
+		}
+		return err
+	})
+	return cmp.Or(refused, OwnWords(err))
 }
+
+// electionTime is how long a stream is tried at least, so that a short timeout does not end hours of work at a failover.
+const electionTime = 20 * time.Second
 
 // Renew gets a certificate of the newest authority for Config.Keys, and reports whether the ring has changed. A program that
 // runs for long calls it every minute or so, and then saves the ring.
