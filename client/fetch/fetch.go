@@ -91,13 +91,16 @@ func (fr *Fetcher) fromCache(pt Part) Part {
 
 // fetchPart fills one part, from the cache or from the servers.
 func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
-	for {
+	for exact := false; ; {
 		if pt = fr.fromCache(pt); len(pt.Dst) == 0 {
 			return nil
 		}
 		e := pt.Extent
 		from, to := int(e.Start), int(e.Start+e.Len)
-		lo, hi := fr.window(pt)
+		lo, hi := from, to
+		if !exact {
+			lo, hi = fr.window(pt)
+		}
 		pt.Packed = false // once
 		flight, mine := fr.cache.BeginAround(keyOf(e.Extent), from, to, lo, hi)
 		switch {
@@ -107,6 +110,10 @@ func (fr *Fetcher) fetchPart(ctx context.Context, pt Part) error {
 			off, data, err := fr.load(ctx, pt, lo, hi)
 			if err != nil {
 				fr.cache.End(flight, 0, nil)
+				if errors.Is(err, ErrGone) && hi-lo > to-from && !exact { // the bad page may be that of another file
+					exact = true
+					continue
+				}
 				return err
 			}
 			copy(pt.Dst, data[from-off:])

@@ -54,6 +54,7 @@ type checking struct {
 	lost      map[dfs.ChunkID]*loss
 	firstLost dfs.ChunkID
 	copies    VerifyCopies
+	salvager  OpenSalvager
 
 	mu     sync.Mutex
 	silent map[dfs.NodeID]error // servers that do not answer
@@ -88,7 +89,7 @@ func (k *Checker) Runs() bool {
 }
 
 // Run reads everything that is stored, and reports what is damaged or missing.
-func (k *Checker) Run(t *group.Term, trees Trees, masters Masters, req *adminpb.CheckRequest, out grpc.ServerStreamingServer[adminpb.CheckReply]) error {
+func (k *Checker) Run(t *group.Term, trees Trees, masters Masters, salvager OpenSalvager, req *adminpb.CheckRequest, out grpc.ServerStreamingServer[adminpb.CheckReply]) error {
 	if !k.running.TryLock() {
 		return status.Error(codes.FailedPrecondition, "a check is running already: wait for it")
 	}
@@ -96,7 +97,7 @@ func (k *Checker) Run(t *group.Term, trees Trees, masters Masters, req *adminpb.
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
 	defer context.AfterFunc(t.Context(), cancel)()
-	c := &checking{g: t.Group(), trees: trees, masters: masters, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
+	c := &checking{g: t.Group(), trees: trees, masters: masters, salvager: salvager, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
 	c.lost, c.copies = map[dfs.ChunkID]*loss{}, k.Copies
 	err := c.run(ctx)
 	var errno dfs.Errno

@@ -29,12 +29,19 @@ type loss struct {
 	damaged uint32   // positions of which some pages may be readable
 	holes   []uint32 // see holes.of
 	away    []string // servers that may still have a fragment
+
+	readable map[place]bool // the extents that salvage has tried; nil: none
+}
+
+// doubtful reports whether only a read can tell which files are lost.
+func (l *loss) doubtful(id dfs.ChunkID) bool {
+	return l.readable == nil && len(l.holes) == 0 && bits.OnesCount32(l.whole|l.damaged) >= id.Layout().Data()
 }
 
 // hits reports whether an extent is lost. With erasure coding, a small file may lie within a fragment that is left. It
 // counts all the same: mounts read it together with its neighbours, and no repair can rebuild its chunk.
 func (l *loss) hits(e dfs.Extent) bool {
-	return bits.OnesCount32(l.whole) < e.Chunk.Layout().Data() || inHole(l.holes, e)
+	return bits.OnesCount32(l.whole) < e.Chunk.Layout().Data() && !l.readable[placeOf(e)] || inHole(l.holes, e)
 }
 
 func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
@@ -42,7 +49,9 @@ func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 	switch {
 	case len(l.holes) > 0:
 		f.Text += ", because their bytes were freed after the backup of the metadata"
-	case bits.OnesCount32(l.whole|l.damaged) >= id.Layout().Data():
+	case l.readable != nil:
+		f.Text += ", because some of their bytes are damaged in all copies; --repair saves the other files of this chunk"
+	case l.doubtful(id):
 		f.Kind, f.Text = "doubtful", "only damaged copies are left: read these files, and replace those that fail"
 	case len(l.away) > 0:
 		f.Text += fmt.Sprintf(" while these servers are away: %s", strings.Join(l.away, ", "))
@@ -85,7 +94,8 @@ func (c *checking) noteLosses(ctx context.Context, m *dfs.ClusterMap, bad []brok
 			}
 		}
 	}
-	for _, b := range c.verify(ctx, m, remains, false) {
+	// The servers report these fragments as for a repair, so that the status knows of the loss too.
+	for _, b := range c.verify(ctx, m, remains, true) {
 		if b.errno == dfs.ENOENT || b.errno == dfs.ENODEV {
 			c.lossOf(b.chunk).damaged &^= 1 << b.position
 		}
@@ -97,6 +107,7 @@ func (c *checking) sendLosses(ctx context.Context) error {
 	if len(c.lost) == 0 {
 		return nil
 	}
+	c.salvage(ctx)
 	var files map[dfs.ChunkID][]string
 	err := errand.Read(ctx, c.g.Node(), func(rows meta.Reader, _ store.Position) (err error) {
 		files, err = meta.NewView(rows).FilesWith(func(e dfs.Extent) bool { l := c.lost[e.Chunk]; return l != nil && l.hits(e) })

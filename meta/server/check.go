@@ -1,6 +1,11 @@
 package server
 
-import "dfs/proto/adminpb"
+import (
+	"context"
+
+	"dfs/meta/check"
+	"dfs/proto/adminpb"
+)
 
 // Check reads everything that is stored, and reports what is damaged or missing.
 func (s *Server) Check(req *adminpb.CheckRequest, out adminpb.Admin_CheckServer) error {
@@ -8,5 +13,9 @@ func (s *Server) Check(req *adminpb.CheckRequest, out adminpb.Admin_CheckServer)
 	if l == nil {
 		return s.notReady()
 	}
-	return l.checks.Run(l.Term, s.errands.Trees, s.scrubber.Check, req, out)
+	return l.checks.Run(l.Term, s.errands.Trees, s.scrubber.Check, s.openSalvager, req, out)
+}
+
+func (s *Server) openSalvager(ctx context.Context) (check.Salvager, error) {
+	return s.openClient(ctx)
 }

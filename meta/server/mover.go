@@ -4,14 +4,20 @@ import (
 	"context"
 	"errors"
 
+	"dfs/meta/check"
 	"dfs/meta/rewrite"
 )
 
 // Mover moves the bytes of files.
-type Mover = rewrite.Mover
+type Mover interface {
+	rewrite.Mover
+	check.Salvager
+}
 
 // openMover returns a mover for this cluster.
-func (s *Server) openMover(ctx context.Context) (Mover, error) {
+func (s *Server) openMover(ctx context.Context) (rewrite.Mover, error) { return s.openClient(ctx) }
+
+func (s *Server) openClient(ctx context.Context) (Mover, error) {
 	if s.cfg.Mover == nil {
 		return nil, errors.New("this master cannot rewrite files")
 	}
