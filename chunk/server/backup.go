@@ -21,6 +21,7 @@ import (
 
 	"dfs"
 	"dfs/internal/disk"
+	"dfs/internal/era"
 	"dfs/internal/pieces"
 	"dfs/internal/turn"
 	"dfs/proto/chunkpb"
@@ -163,12 +164,32 @@ func (s *Server) pruneBackups(d disk.FS, dir, suffix string, keep int) error {
 	if err != nil {
 		return err
 	}
+	spared := lastOfEras(names)
 	for _, name := range names[:max(len(names)-keep, 0)] {
+		if slices.Contains(spared, name) {
+			continue
+		}
 		if err := d.Remove(filepath.Join(dir, name)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// erasMax bounds the restores whose last copies a server keeps.
+const erasMax = 8
+
+// lastOfEras returns the last copy before each restore. The admin may have restored an older backup by mistake, and only
+// that copy names the newer files. It stays until the leader frees their chunks too.
+func lastOfEras(sorted []string) (last []string) {
+	for i := len(sorted) - 1; i > 0 && len(last) < erasMax; i-- {
+		a, okA := parseBackupName(sorted[i-1])
+		b, okB := parseBackupName(sorted[i])
+		if okA && okB && era.Of(a.Term) != era.Of(b.Term) {
+			last = append(last, a.Name)
+		}
+	}
+	return last
 }
 
 // backupFiles returns the files with a suffix in the order of their names.

@@ -68,6 +68,9 @@ func (m *Maker) copyRows(ctx context.Context, keepOld bool) (_ *metapb.CopyRowsR
 	c.files = sync.OnceValues(func() (*fileCopy, error) { return c.cutFiles(ctx) })
 	servers := copyServers(m.g.Map())
 	want, done := min(backupCopies, len(servers)), 0
+	if want == 0 {
+		return nil, errors.New("no chunk server is up")
+	}
 	var errs []error
 	for i := 0; i < len(servers) && done < want && ctx.Err() == nil; i++ {
 		if err := c.send(ctx, &servers[i], large); err != nil {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dfs"
+	"dfs/internal/era"
 	"dfs/internal/pieces"
 	"dfs/meta/backup"
 	"dfs/proto/chunkpb"
@@ -58,17 +59,23 @@ func (c *Copier) survey(ctx context.Context) (newest string, holders, others []h
 
 // expire removes the copies of servers that get no new ones, at the age at which a holder would have replaced them. A
 // restore that reached only such a server would go back by months. The newest copy has to be on enough servers, and whole.
+// Copies from before a restore stay, on all servers, for as long as the chunks that they name.
 func (c *Copier) expire(ctx context.Context) (err error) {
 	newest, holders, others := c.survey(ctx)
-	if len(holders) < backupCopies {
+	if len(holders) < min(backupCopies, max(len(c.g.Map().Servers), 1)) {
 		return nil
 	}
 	keep := time.Duration(c.g.Map().Setting("backup-keep", backupKeep)) * c.maker.cfg.Every()
 	verified := false
-	for _, h := range others {
+	now, released := era.Of(c.g.Node().Status().Term), c.g.Guard().Passed(c.g.Map().Setting("keep-unknown-until", 0))
+	for i, h := range slices.Concat(others, holders) {
 		req := &chunkpb.ExpireBackupsRequest{}
 		for _, b := range h.copies {
-			if c.g.Guard().Calendar().Age(madeAt(b)) > keep {
+			unwanted := i < len(others)
+			if era.Of(b.Term) != now {
+				unwanted = released && b.Name != newest
+			}
+			if unwanted && c.g.Guard().Calendar().Age(madeAt(b)) > keep {
 				req.Names = append(req.Names, b.Name)
 			}
 		}

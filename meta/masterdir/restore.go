@@ -15,6 +15,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/internal/disk"
+	"dfs/internal/era"
 	"dfs/internal/pieces"
 	"dfs/meta"
 	"dfs/meta/backup"
@@ -273,4 +274,4 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 }
 
 // RestoreTerms is added to Raft's term, so that no message from a leader after the backup counts.
-const RestoreTerms = 1 << 20
+const RestoreTerms = era.Terms
