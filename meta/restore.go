@@ -124,3 +124,7 @@ func KeptBelow(m *dfs.ClusterMap) (seq uint64) {
 	}
 	return seq
 }
+
+// UncheckedSetting is set while too few chunk servers have confirmed that the metadata is the newest. It says where the log
+// ended then: the leader's changes make it longer, so later leaders must still compare the servers' marks with that end.
+const UncheckedSetting = "unchecked-since"

@@ -31,8 +31,8 @@ func newMasterRecover(g *global) *cobra.Command {
 Changes that only the lost masters had are lost. The other masters can never come back with
 their folders. A copy of the folder stays in it, so its disk needs as much free space again.
 
-If several masters are left, stop all. Take the one for which --dry-run shows the highest
-term, and then the highest entry.
+If several masters are left, stop all. Of those for which --dry-run shows no warning, take the
+one with the highest term, and then the highest entry.
 
 If all masters end because they cannot apply one entry of the log, their error names
 --stop-before with its index. That drops this entry and all later ones.`,
@@ -63,6 +63,9 @@ If all masters end because they cannot apply one entry of the log, their error n
 			if dryRun {
 				return nil
 			}
+			if s.Unfit != "" && !renumber {
+				return cli.Refusedf("this folder is older than that of another master, or has wrong rows: recover that master; only if it is lost, add --renumber")
+			}
 			if err := confirm(cmd, yes); err != nil {
 				return err
 			}
@@ -77,7 +80,7 @@ If all masters end because they cannot apply one entry of the log, their error n
 	f.StringVar(&dir, "dir", "", "folder of the stopped master")
 	f.DurationVar(&keep, "keep", 7*24*time.Hour, "how long the chunk servers keep all that they have now (to change it: dfs config set keep-unknown-until=...)")
 	f.Uint64Var(&before, "stop-before", 0, "index of an entry that no master can apply: drop it and all later ones")
-	f.BoolVar(&renumber, "renumber", false, "also recover a master that is the only one, to go on with old metadata")
+	f.BoolVar(&renumber, "renumber", false, "go on with old metadata: also recover a master that is the only one, or whose folder is known to be outdated")
 	f.BoolVar(&yes, "yes", false, "do not ask")
 	f.BoolVar(&dryRun, "dry-run", false, "show the plan and stop")
 	return cmd
@@ -89,7 +92,12 @@ func printRecovery(w io.Writer, s *masterdir.Survivor, keep time.Duration) {
 		others = append(others, cli.Printable(m.Name))
 	}
 	fmt.Fprintf(w, "plan: make %s the only master of cluster %v\n", cli.Printable(s.Name), s.Cluster)
-	fmt.Fprintf(w, "  it has      %s; its log ends in term %d with entry %d, and its last change is of %s\n", count(int(s.Inodes), "inode"), s.Term, s.Index, s.Time.Format(time.RFC3339))
+	fmt.Fprintf(w, "  it has      %s; its log ends in term %d with entry %d, and its last change is of %s\n", count(int(s.Inodes), "inode"), s.Change.Term, s.Change.Index, s.Time.Format(time.RFC3339))
+	if s.Unfit != "" {
+		fmt.Fprintf(w, "  WARNING     %s; prefer any other master\n", cli.Printable(s.Unfit))
+	} else if s.Unchecked {
+		fmt.Fprintln(w, "  WARNING     too few chunk servers have confirmed this history; if the folder was ever put back from a copy, prefer a master whose folder was not")
+	}
 	fmt.Fprintln(w, "  may be lost each later change, also one that a program has synced; each open file reports one error")
 	if s.Unconfirmed > 0 {
 		fmt.Fprintf(w, "  may appear  the changes of its last %d entries, whose programs may have got an error\n", s.Unconfirmed)

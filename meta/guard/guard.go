@@ -30,6 +30,7 @@ type raised struct {
 type Guard struct {
 	wall   func() time.Time
 	agreed atomic.Pointer[agreement] // nil while this master does not lead
+	newest atomic.Bool               // see Vouch
 
 	mu     sync.Mutex
 	doubts map[string]raised // +checklocks:mu
@@ -74,3 +75,10 @@ func (g *Guard) Doubts() (list []Doubt) {
 	}
 	return list
 }
+
+// Vouch notes that another daemon has confirmed this master's history. That holds for the life of the process, because a
+// folder is replaced by an old copy only while its master is stopped.
+func (g *Guard) Vouch() { g.newest.Store(true) }
+
+// Vouched reports whether Vouch was called.
+func (g *Guard) Vouched() bool { return g.newest.Load() }

@@ -38,6 +38,9 @@ type Survivor struct {
 	Dropped     uint64    // entries after Index, which the recovery leaves out
 	Inodes      uint64
 	Others      []meta.Master
+	Change      replica.Entry // the last entry that is not empty, by which survivors compare
+	Unfit       string        // why its master has stopped trusting the folder; empty: it has not
+	Unchecked   bool          // see meta.UncheckedSetting
 
 	fs     disk.FS
 	dir    string
@@ -83,6 +86,12 @@ func (s *Survivor) read() (err error) {
 	if err != nil {
 		return err
 	}
+	settings, err := v.Config()
+	if err != nil {
+		return err
+	}
+	unfit, _ := disk.ReadFile(s.fs, filepath.Join(s.dir, UnfitFile), 64<<10) // most folders have none
+	s.Change, s.Unfit, s.Unchecked = s.node.Change, string(unfit), settings[meta.UncheckedSetting] != ""
 	counters, err := v.Counters()
 	s.Cluster, s.Name, s.Inodes, s.Dropped = s.id.Cluster, s.id.Name, counters.Inodes, s.node.Dropped
 	s.Index, s.Term, s.Unconfirmed, s.Time = s.node.Index, s.node.Term, s.node.Unconfirmed, time.Unix(s.node.Time.Sec, 0)

@@ -3,6 +3,8 @@ package replica
 import (
 	"math"
 
+	"go.etcd.io/raft/v3"
+
 	"dfs"
 	"dfs/meta"
 )
@@ -45,9 +47,13 @@ func resetsStamp(op meta.Op) bool {
 // LastChange returns the index of the last applied entry that is more than the empty one of an election. If that entry has
 // left the log, exact is false, and the index is an upper bound.
 func (n *Node) LastChange() (index uint64, exact bool) {
-	log := n.storage.MemoryStorage // it has a lock of its own
-	last, _ := log.LastIndex()     // it never fails
-	for index = n.Applied(); index > 0 && index <= last; index-- {
+	return lastChange(n.storage.MemoryStorage, n.Applied()) // it has a lock of its own
+}
+
+// lastChange is LastChange for the entries up to an index.
+func lastChange(log *raft.MemoryStorage, upTo uint64) (index uint64, exact bool) {
+	last, _ := log.LastIndex() // it never fails
+	for index = upTo; index > 0 && index <= last; index-- {
 		entries, err := log.Entries(index, index+1, math.MaxUint64)
 		if err != nil {
 			break

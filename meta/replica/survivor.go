@@ -20,6 +20,7 @@ import (
 // all entries of the log. An entry that is not known as committed counts too: the lost members may have committed it.
 type Survivor struct {
 	Index, Term uint64       // of the last entry
+	Change      Entry        // the last one that is not empty; elections on an old folder add empty ones in new terms
 	Time        dfs.Time     // of the last change
 	Unconfirmed uint64       // entries that the node does not know as committed
 	Dropped     uint64       // entries after Index, which OpenSurvivorBefore has left out
@@ -30,6 +31,9 @@ type Survivor struct {
 	hasLog  bool
 	termMax uint64 // that the node has seen
 }
+
+// Entry names an entry of the log.
+type Entry struct{ Term, Index uint64 }
 
 // ErrNoRows says that a folder has no state of a group.
 var ErrNoRows = errors.New("this master has never got the metadata: recover another one, or restore a backup")
@@ -91,6 +95,10 @@ func (s *Survivor) replay(n *Node, fs disk.FS, dir string, before uint64) (err e
 		return fmt.Errorf("the log of this master ends with entry %d: recover a master whose error names entry %d", last, before)
 	default:
 		s.Dropped, last = last-before+1, before-1
+	}
+	s.Change.Index, _ = lastChange(log.MemoryStorage, last)
+	if s.Change.Term, err = log.Term(s.Change.Index); err != nil {
+		return err
 	}
 	if s.Unconfirmed = last - min(last, log.state.GetCommit()); last == p.Index {
 		return nil

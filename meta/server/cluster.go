@@ -27,6 +27,7 @@ const (
 func (s *Server) Hello(ctx context.Context, req *metapb.HelloRequest) (*metapb.HelloReply, error) {
 	if req != nil && req.WrongClock != nil && s.group.FromLeader(ctx) == nil {
 		s.noteClock(*req.WrongClock)
+		s.trustLeader()
 	}
 	st := s.node.Status()
 	out := &metapb.HelloReply{

@@ -490,3 +490,17 @@ func TestCheckNamesAMasterThatCannotVerify(t *testing.T) {
 		}
 	})
 }
+
+func TestNewLeaderWithOtherRowsDeletesNothing(t *testing.T) {
+	inWard(t, 3, func(w *ward) {
+		w.falsify(1)
+		s := w.masters[1]
+		_, _ = w.leader().TransferLeader(w.t.Context(), &adminpb.TransferLeaderRequest{Name: s.Name()}) // it may end at once
+		for began := time.Now(); s.Err() == nil; time.Sleep(time.Millisecond) {
+			if s.leading.Load() != nil && s.group.Guard().Allows() || time.Since(began) > 5*time.Second {
+				w.t.Fatal("it leads, and may delete")
+			}
+		}
+		w.awaitRefill(1)
+	})
+}

@@ -12,6 +12,8 @@ import (
 	"dfs/meta/group"
 	"dfs/meta/witness"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
+	"dfs/rpc"
 )
 
 // lead serves a term, unless the chunk servers show that the metadata is old. Such a leader answers only for the status.
@@ -22,6 +24,7 @@ func (s *Server) lead(whole *group.Term) {
 	s.hearing.Store(h)
 	if err := h.Open(); err == nil {
 		t.Go(h.Run)
+		s.scrubber.Confirm(t)
 		s.serveTerm(t)
 	} else {
 		t.Log("cannot begin to lead", err)
@@ -37,6 +40,24 @@ func (s *Server) lead(whole *group.Term) {
 
 // noteClock keeps a master with a wrong clock from leading.
 func (s *Server) noteClock(wrong bool) { s.fitness.Set(fitness.WrongClock, wrong) }
+
+// trustLeader lets a follower take over what the chunk servers have confirmed to the leader.
+func (s *Server) trustLeader() {
+	if s.mapNow().Settings[meta.UncheckedSetting] == "" {
+		s.group.Guard().Vouch()
+	}
+}
+
+// withholdNumbers refuses a request for numbers of sessions, inodes or chunks while the metadata may be an old copy. The
+// newest history would have other files under the same numbers, and a program's open file would turn into one of those.
+func (s *Server) withholdNumbers() error {
+	if s.group.Guard().Vouched() {
+		return nil
+	}
+	return rpc.Unavailable("%v", witness.ErrUnvouched)
+}
+
+func wantsNumbers(m *metapb.Mutation) bool { return m.GetGrantIds() != nil }
 
 // frozenStatus is the status of a master that serves no term. Only a leader on old metadata has one.
 func (s *Server) frozenStatus(ctx context.Context) (*adminpb.StatusReply, error) {

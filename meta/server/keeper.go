@@ -3,6 +3,9 @@ package server
 import (
 	"context"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/check"
@@ -43,6 +46,9 @@ func askKeeper[Request, Reply any](ctx context.Context, s *Server, call func(*re
 
 // ReportChunks returns those of a server's chunks that it may delete.
 func (s *Server) ReportChunks(ctx context.Context, req *metapb.ReportChunksRequest) (*metapb.ReportChunksReply, error) {
+	if s.hearing.Load().Awaits(dfs.NodeID(req.Server)) {
+		return nil, status.Error(codes.Aborted, "the leader has not asked this server for its history yet")
+	}
 	return askKeeper(ctx, s, (*repair.Keeper).ReportChunks, req)
 }
 

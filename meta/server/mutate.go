@@ -50,6 +50,9 @@ func (s *Server) Mutate(ctx context.Context, req *metapb.MutateRequest) (*metapb
 	if rpc.Identity(ctx).Area == rpc.NoArea { // the session of this node has ended
 		return &metapb.MutateReply{Expired: true}, nil
 	}
+	if err := s.withholdNumbers(); err != nil && slices.ContainsFunc(req.Mutations, wantsNumbers) {
+		return nil, err
+	}
 	reply, err := l.intake.Join(ctx, req, func() (*metapb.MutateReply, error) {
 		return (&mutation{l: l, req: req, size: size, session: dfs.SessionID(req.Session)}).serve(ctx)
 	})

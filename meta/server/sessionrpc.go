@@ -24,6 +24,9 @@ func (s *Server) OpenSession(ctx context.Context, req *metapb.OpenSessionRequest
 	if l == nil {
 		return nil, s.notReady()
 	}
+	if err := s.withholdNumbers(); err != nil {
+		return nil, err
+	}
 	if l.sessionCount() >= sessionsMax {
 		return nil, status.Errorf(codes.ResourceExhausted, "there are %d sessions already", sessionsMax)
 	}

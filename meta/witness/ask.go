@@ -89,7 +89,8 @@ func (h *Hearing) askDue() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, p := range h.current {
-		due := time.Since(p.asked) >= every || p.master && time.Since(p.asked) >= askEvery || !p.heard && !h.checked
+		_, listed := h.absent[p.id]
+		due := listed || time.Since(p.asked) >= every || p.master && time.Since(p.asked) >= askEvery || !p.heard && !h.checked
 		if !p.master && p.answers && prompt > 0 {
 			prompt, due = prompt-1, due || p.marked < next.GetIndex()
 		}
@@ -97,7 +98,7 @@ func (h *Hearing) askDue() {
 			continue
 		}
 		q := question{daemon: p.daemon, marked: p.marked, first: !p.heard, judged: p.clock.known()}
-		if p.asked, p.busy = time.Now(), true; p.heard && next != nil {
+		if p.asked, p.busy = time.Now(), true; p.heard && next != nil && !listed {
 			q.mark, p.marked = next, next.Index
 		}
 		h.asking.Go(func() {

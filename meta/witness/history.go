@@ -14,10 +14,6 @@ import (
 	"dfs/proto/chunkpb"
 )
 
-// uncheckedSetting has the base of a leader that went on before enough chunk servers had answered. Its changes make the log
-// longer, so later leaders must still compare marks with that base.
-const uncheckedSetting = "unchecked-since"
-
 func baseText(m *chunkpb.Mark) string {
 	return fmt.Sprint(m.Restores, m.RestoredAt, m.Index)
 }
@@ -28,10 +24,13 @@ func (h *Hearing) findBase(m *dfs.ClusterMap) {
 	h.base.RestoredAt, _ = strconv.ParseInt(m.Settings[dfs.RestoredSetting], 10, 64) // 0: never restored
 	h.base.Index, _ = h.group.Node().LastChange()
 	var was chunkpb.Mark
-	_, err := fmt.Sscan(m.Settings[uncheckedSetting], &was.Restores, &was.RestoredAt, &was.Index)
+	_, err := fmt.Sscan(m.Settings[meta.UncheckedSetting], &was.Restores, &was.RestoredAt, &was.Index)
 	if h.unchecked = err == nil && was.Restores == h.base.Restores && was.RestoredAt == h.base.RestoredAt; h.unchecked {
 		h.base.Index = was.Index
 	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.absent = parseAbsentees(m.Settings[absentSetting], h.base)
 }
 
 func (h *Hearing) markAt(index uint64) *chunkpb.Mark {
@@ -49,6 +48,9 @@ func (h *Hearing) nextMark() *chunkpb.Mark {
 // weigh compares the testimony of a chunk server with the metadata.
 func (h *Hearing) weigh(q question, r *chunkpb.PingReply) error {
 	own := h.markAt(max(h.base.Index, q.marked))
+	if index, listed := h.absentSince(q.id); listed {
+		own.Index = index
+	}
 	sameLog := r.Mark != nil && r.Mark.Restores == own.Restores && r.Mark.RestoredAt == own.RestoredAt
 	switch newer := mark.Newer(r.Mark, own); {
 	case newer && sameLog:
@@ -122,24 +124,31 @@ func (h *Hearing) Accuses(ctx context.Context, s dfs.Server) bool {
 	return err == nil && !heard() && errors.Is(h.weigh(q, r), ErrOld)
 }
 
-// judgeHistory notes in the state whether enough chunk servers have confirmed it. Names and folders work without them.
+// judgeHistory notes in the state whether enough chunk servers have confirmed it.
 func (h *Hearing) judgeHistory(heard turnout) error {
-	if h.checked {
-		return nil
+	if err := h.noteAbsent(!h.checked && heard.enough() && (h.unchecked || !h.guard.Vouched())); err != nil || h.checked {
+		return err
 	}
+	vouched := h.guard.Vouched() || heard.servers == 0 || len(heard.silent) < heard.servers
 	value := ""
 	if !heard.enough() {
 		value = baseText(h.base)
+		why := "the leader cannot tell whether its metadata is the newest: most chunk servers have not answered (" + some(heard.silent) + ")"
+		if !vouched {
+			why += "; new mounts wait for the first of them"
+		}
 		h.guard.Raise(unheardKey, guard.Doubt{
-			Awaited: true, Next: "start those chunk servers",
-			Why: "the leader cannot tell whether its metadata is the newest: most chunk servers have not answered (" + some(heard.silent) + ")",
+			Awaited: true, Why: why, Next: "start those chunk servers; if they run, run 'dfs doctor' on the machine of " + h.cfg.Name,
 		})
 	}
 	if h.unchecked != (value != "") {
 		// The clocks may not be judged yet, so this command leaves the stamp as it is.
-		if err := h.set(uncheckedSetting, value, time.Unix(0, 0)); err != nil {
+		if err := h.set(meta.UncheckedSetting, value, time.Unix(0, 0)); err != nil {
 			return err
 		}
+	}
+	if vouched {
+		h.guard.Vouch()
 	}
 	h.unchecked, h.checked = value != "", value == ""
 	return nil

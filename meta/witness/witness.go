@@ -26,6 +26,9 @@ const (
 // ErrOld says that a chunk server knows a newer history than this leader.
 var ErrOld = errors.New("the leader runs on old metadata, and changes nothing: run 'dfs status'")
 
+// ErrUnvouched says that the masters have started, and no chunk server has answered since.
+var ErrUnvouched = errors.New("the masters wait for a chunk server to confirm that their metadata is the newest: start one")
+
 // Config is what a Hearing needs of its master.
 type Config struct {
 	ID         dfs.NodeID
@@ -46,7 +49,7 @@ type Hearing struct {
 	base     *chunkpb.Mark // no earlier leader of this history has left a newer mark; Open sets it
 
 	// Only Open, and then Run, use these.
-	unchecked bool // the state has uncheckedSetting
+	unchecked bool // the state has meta.UncheckedSetting
 	checked   bool // enough chunk servers have confirmed the history
 	own       reading
 	steps     guard.Steps
@@ -55,6 +58,7 @@ type Hearing struct {
 
 	mu      sync.Mutex
 	peers   map[dfs.NodeID]*peer // all of this term, also removed ones
+	absent  absentees            // as in the state; these get no marks
 	jumped  bool                 // the clock of a peer has jumped, so the readings of the others may be outdated too
 	ranTill time.Time            // the last leader ran until then, though it changed nothing
 	old     string               // the evidence of old metadata; empty: none

@@ -77,7 +77,7 @@ func TestMastersOnOldFoldersDestroyNothing(t *testing.T) {
 	}
 }
 
-// The master works on without chunk servers, until its log is longer than the one that they know.
+// An admin changes settings without chunk servers, until its log is longer than the one that they know.
 func TestOldFolderIsFoundByServersThatStartLate(t *testing.T) {
 	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		all, disks := c.daemonNames(), c.copyMasters()
@@ -85,8 +85,9 @@ func TestOldFolderIsFoundByServersThatStartLate(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		c.whileOff(all[1:], func() {
 			c.whileOff(all[:1], func() { c.swapMasters(disks) })
-			for i := range 10 {
-				c.briefly(t, func(u user) { u.mkdir(dfs.RootIno, fmt.Sprint(i)) })
+			c.opensNoSession(t)
+			for i := range 30 {
+				c.setSetting("backup-keep", fmt.Sprint(3+i))
 			}
 			c.awaitStatus("DELETIONS_STOPPED: .*chunk-1")
 			c.whileOff(all[:1], func() {})
@@ -120,5 +121,86 @@ func TestRecoveryAcceptsAnOldFolder(t *testing.T) {
 			is(u, "fragments, with those of the lost file", c.fragments(), 9)
 		})
 		c.WaitHealthy()
+	})
+}
+
+// Only a start can bring an old folder, so a failover needs no chunk server.
+func TestFailoverWithoutChunkServersServesNames(t *testing.T) {
+	guarded(t, Options{}, func(t *testing.T, c *Cluster) {
+		time.Sleep(12 * time.Second)
+		c.whileOff(append(c.daemonNames()[3:], c.Leader()), func() {
+			c.briefly(t, func(u user) { u.mkdir(dfs.RootIno, "d") })
+		})
+	})
+}
+
+func TestElectionsDoNotMakeAnOldFolderTheBestSurvivor(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		m, disks := c.masters[0], c.copyMasters()
+		c.briefly(t, func(u user) { u.writeFile("/new", content(1, 5000)) })
+		time.Sleep(3 * time.Second)
+		c.whileOff([]string{m.name}, func() { c.swapMasters(disks) })
+		c.awaitStatus("METADATA_OLD")
+		c.whileOff([]string{m.name}, func() {
+			old, err := masterdir.OpenSurvivor(m.fs, m.dir)
+			c.ok(err)
+			newest, err := masterdir.OpenSurvivor(disks[0], m.dir)
+			c.ok(err)
+			if old.Term <= newest.Term || old.Change.Term > newest.Change.Term || old.Change.Index >= newest.Change.Index {
+				t.Errorf("the old folder: %+v\nthe newest: %+v", old, newest)
+			}
+			c.ok(errors.Join(old.Close(), newest.Close()))
+			c.swapMasters(disks)
+		})
+	})
+}
+
+func TestLastCopyBeforeARestoreStaysAsLongAsItsChunks(t *testing.T) {
+	inMemory(t, Options{Masters: 1, BackupEvery: 2 * time.Second}, func(t *testing.T, c *Cluster) {
+		m, s, disks := c.masters[0], c.chunks[0], c.copyMasters()
+		c.briefly(t, func(u user) { u.writeFile("/new", content(1, 5000)) })
+		time.Sleep(5 * time.Second)
+		last := c.newestCopy(s)
+		c.Kill(m.name)
+		c.swapMasters(disks)
+		c.recoverOn(m)
+		for i := range 6 {
+			c.briefly(t, func(u user) { u.mkdir(dfs.RootIno, fmt.Sprint(i)) })
+			time.Sleep(3 * time.Second)
+		}
+		c.ok(errorOf(s.fs.Stat(last)))
+		c.setSetting("keep-unknown-until", "")
+		c.Eventually("the end of that copy", func() error {
+			if errorOf(s.fs.Stat(last)) == nil {
+				return errors.New("it is there")
+			}
+			return nil
+		})
+	})
+}
+
+// The master and two chunk servers go back together, and work on until their log is longer than the lost one.
+func TestServerThatComesLateShowsThatTheOthersWereRolledBack(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		all, disks, late := c.daemonNames(), c.copyMasters(), c.chunks[2]
+		a, b := c.chunks[0].fs.(*disk.Mem).Kill(), c.chunks[1].fs.(*disk.Mem).Kill()
+		c.briefly(t, func(u user) { u.writeFile("/new", content(1, 5000)) })
+		time.Sleep(8 * time.Second)
+		c.whileOff(all[3:], func() {
+			c.whileOff(all[:3], func() { c.swapMasters(disks); c.chunks[0].fs, c.chunks[1].fs = a, b })
+			for i := range 10 {
+				c.briefly(t, func(u user) { u.mkdir(dfs.RootIno, fmt.Sprint(i)) })
+			}
+			c.whileOff(all[:1], func() {})
+			c.briefly(t, func(u user) { u.mkdir(dfs.RootIno, "last") })
+		})
+		for range 2 {
+			c.awaitStatus("METADATA_OLD: .*chunk-3")
+			time.Sleep(10 * time.Second)
+			c.whileOff(all[:1], func() {})
+		}
+		if n := late.server.Store().Stats().Fragments; n != 1 {
+			t.Errorf("%d fragments are left of the newer history", n)
+		}
 	})
 }

@@ -28,6 +28,10 @@ func TestOneOfThreeMastersIsLeft(t *testing.T) {
 	other.kill()
 	c.says(t, 4, "dfs master recover", "status", "--timeout", "1s")
 	c.says(t, 5, "may be lost", "master", "recover", "--dir", dir)
+	unfit := filepath.Join(dir, "unfit")
+	must(t, os.WriteFile(unfit, []byte("the folder is an old copy"), 0o644))
+	c.says(t, 5, "the folder is an old copy; prefer any other master", "master", "recover", "--dir", dir, "--yes")
+	must(t, os.Remove(unfit))
 	c.says(t, 0, "is the only master now", "master", "recover", "--dir", dir, "--yes")
 	c.says(t, 0, "the only master already", "master", "recover", "--dir", dir, "--yes")
 	if saved, err := filepath.Glob(filepath.Join(dir, "before-recovery-*", "raft", "*.log")); len(saved) == 0 {
