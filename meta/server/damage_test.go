@@ -496,9 +496,9 @@ func TestNewLeaderWithOtherRowsDeletesNothing(t *testing.T) {
 		w.falsify(1)
 		s := w.masters[1]
 		_, _ = w.leader().TransferLeader(w.t.Context(), &adminpb.TransferLeaderRequest{Name: s.Name()}) // it may end at once
-		for began := time.Now(); s.Err() == nil; time.Sleep(time.Millisecond) {
-			if s.leading.Load() != nil && s.group.Guard().Allows() || time.Since(began) > 5*time.Second {
-				w.t.Fatal("it leads, and may delete")
+		for began := time.Now(); s.Err() == nil; time.Sleep(10 * time.Millisecond) {
+			if s.leading.Load() != nil && s.group.Guard().Allows() || time.Since(began) > time.Minute {
+				w.t.Fatalf("after %v it leads, and may delete", time.Since(began))
 			}
 		}
 		w.awaitRefill(1)

@@ -196,7 +196,7 @@ func (d *diagnosis) repair(restored bool) {
 	if r := d.Repair; r.GetChunks() > 0 {
 		next := "nothing: they are restored by themselves"
 		if r.Lost > 0 && !down {
-			next = "see CHUNKS_UNREADABLE: only the chunks that can be read are restored by themselves"
+			next = "put a missing disk back, if there is one: only the chunks that can be read are restored by themselves"
 		} else if down && (r.Waiting > 0 || r.Lost > 0) {
 			next = "bring the servers that are down back"
 		} else if slices.ContainsFunc(d.Servers, isFull) {
@@ -305,7 +305,7 @@ func (d *diagnosis) leader() {
 		}
 		d.say("BACKUP_OLD", warning, "dfs meta backup FILE, and bring chunk servers back", "%s", text)
 	}
-	if n := l.leases.AwaitedCount(); n > 0 {
+	if n := l.leases.AwaitedCount(); !d.stuckSessions(l) && n > 0 {
 		d.say("WAITING_FOR_CLIENTS", warning, "nothing: it is over in some seconds", "%d clients of the last leader have not attached to this one: the rest wait", n)
 	}
 }
