@@ -56,6 +56,9 @@ const DefaultSnapshotFloor = 7 * 24 * time.Hour
 // the same numbers, so a cache that outlives its mount needs it.
 const RestoredSetting = "restored-at"
 
+// PurgedSetting has the epoch of the last purge. Disk caches empty themselves when it rises.
+const PurgedSetting = "purged-at"
+
 // FormatLevel is the highest format level of the metadata that release 0.3.0 knows. The highest level of this version
 // is the upper bound of the setting "format-level".
 const FormatLevel = 12

@@ -14,6 +14,7 @@ import (
 
 // watchLoop keeps the cluster map up to date.
 func (fs *FS) watchLoop() {
+	fs.fetcher.Disk().NoteMap(fs.cluster.Load()) // that map may be older than the cache
 	for fs.ctx.Err() == nil {
 		awake, _ := fs.rest.awake(fs.ctx) // it has ended if this fails
 		err := fs.masters.CallStream(awake, func(ctx context.Context, conn *grpc.ClientConn) error {
@@ -38,6 +39,7 @@ func (fs *FS) setMap(m *dfs.ClusterMap) {
 	}
 	fs.pool.AllowClear(!m.Security().Required)
 	fs.mapSecures.Wake()
+	fs.fetcher.Disk().NoteMap(m)
 	for _, a := range *fs.appenders.Load() {
 		a.SetMap(m)
 	}

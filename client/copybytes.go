@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
 	"dfs"
@@ -14,6 +15,11 @@ type Packer struct{ *FS }
 // exists. Each copy keeps its layout, and shares its record only with copies of the same Area. Bytes that are gone leave
 // a hole. The bytes are held in memory.
 func (p Packer) CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error {
+	return p.CopyBytesAs(ctx, list, 0, use)
+}
+
+// CopyBytesAs is CopyBytes with another layout for the copies; 0: their own.
+func (p Packer) CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout dfs.Layout, use func(holder dfs.Ino) error) error {
 	fs, runs := p.FS, make([][]dfs.FileExtent, len(list))
 	for i := range list {
 		runs[i] = list[i : i+1]
@@ -31,7 +37,7 @@ func (p Packer) CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(h
 	m.file = fs.app.NewFile(attr.Ino, m)
 	for i, e := range list {
 		if data[i] != nil {
-			m.file.Submit(&appender.Piece{Off: at, Data: data[i], Buffer: appender.NewBuffer(data[i], func(*appender.Buffer) {}), Layout: e.Chunk.Layout(), Area: e.Area})
+			m.file.Submit(&appender.Piece{Off: at, Data: data[i], Buffer: appender.NewBuffer(data[i], func(*appender.Buffer) {}), Layout: cmp.Or(layout, e.Chunk.Layout()), Area: e.Area})
 		}
 		at += int64(e.Len)
 	}

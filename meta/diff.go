@@ -17,7 +17,7 @@ type Difference struct {
 
 	area    dfs.Ino // of the nearest folder above that both states have
 	leftOut bool    // one state is a snapshot that says nothing about the name
-	oldDir  dfs.Ino // the folder that lacks the name in the old state; 0: there is none
+	purged  bool    // that is because of a purge
 }
 
 func (d *Difference) folders() bool {
@@ -125,6 +125,11 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 	if top.Old != nil && top.New != nil {
 		same, err = Unchanged(from, to, top.Old, top.New)
 	}
+	if err == nil && same && top.folders() && top.Old.Layout != top.New.Layout {
+		var cl cluster
+		cl, err = to.cluster()
+		same = cl.level < TrustLevel // from then on, a restore brings the policy back
+	}
 	if err == nil {
 		err = fn(top, same)
 	}
@@ -140,14 +145,17 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 		if err != nil && !leftOut {
 			return err
 		}
-		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut, 0}, fn)
+		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut, false}, fn)
 	})
 	if err == nil && from.scope != nil && top.Old != nil && top.Old.IsDir() {
-		err = from.eachLeftOut(top.Old.Ino, func(name string) error {
-			if now, err := to.entry(top.New, name); now != nil || err != nil && !errors.Is(err, ErrLeftOut) {
+		err = from.eachAbsent(top.Old.Ino, func(e dentry, purged bool) error {
+			if purged {
+				return nil
+			}
+			if now, err := to.entry(top.New, e.name); now != nil || err != nil && !errors.Is(err, ErrLeftOut) {
 				return err
 			}
-			return fn(Difference{Path: path.Join(top.Path, name), leftOut: true}, true)
+			return fn(Difference{Path: path.Join(top.Path, e.name), leftOut: true}, true)
 		})
 	}
 	if err != nil {
@@ -159,25 +167,20 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 		if err != nil && !leftOut || old != nil {
 			return err
 		}
-		d := Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut, 0}
-		if top.folders() {
-			d.oldDir = top.Old.Ino
+		purged := false
+		if !leftOut && top.folders() {
+			if purged, err = from.HadName(top.Old.Ino, e.Name); err != nil {
+				return err
+			}
 		}
-		return compare(from, to, d, fn)
+		return compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut || purged, purged}, fn)
 	})
 }
 
-// eachLeftOut calls fn for the names of the folders in a folder that a snapshot has left out.
-func (v View) eachLeftOut(dir dfs.Ino, fn func(name string) error) error {
-	return v.r.Scan(key1(kindDentry, uint64(dir)), after(kindDentry, uint64(dir)), func(_, b []byte) (bool, error) {
-		list, err := decodeDentries(b)
-		for _, e := range list {
-			if err == nil && e.mode == dfs.TypeDir && v.purged(e.ino) {
-				err = fn(e.name)
-			}
-		}
-		return true, err
-	})
+// HadName reports whether a folder of a snapshot had a name, also one that is purged or left out.
+func (v View) HadName(dir dfs.Ino, name string) (bool, error) {
+	b, err := v.bucket(dir, name)
+	return b.find(name) >= 0, err
 }
 
 // entry finds a name in what may be a folder; nil when there is none. It fails with ErrLeftOut.

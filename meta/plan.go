@@ -15,6 +15,7 @@ type Plan struct {
 	Growth map[QuotaID]dfs.Use // what it adds to quotas in the end
 	Notes  []string            // for the admin
 	Stay   map[string]bool     // the folders above what the snapshot leaves out, by their paths below the target
+	Missed uint64              // names for which the restore will fail
 }
 
 // notesMax is how many notes a plan has about single names.
@@ -32,6 +33,8 @@ type planner struct {
 	policies  int // folders with another policy
 	old, gone map[dfs.Ino]*links
 	stay      map[string]bool
+	missed    uint64
+	level     uint32
 }
 
 // links counts the names of a file that a restore brings back or takes away.
@@ -57,6 +60,10 @@ func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
 // PlanRestore plans to make a target as it was in a snapshot.
 func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}}
+	cl, err := v.cluster()
+	if p.level = cl.level; err != nil {
+		return Plan{}, err
+	}
 	top, err := p.find(snapshot, at)
 	if err == nil {
 		p.rules, err = v.Rules()
@@ -90,7 +97,7 @@ func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
-	return Plan{p.growth, p.notes, p.stay}, err
+	return Plan{p.growth, p.notes, p.stay, p.missed}, err
 }
 
 func (p *planner) note(format string, args ...any) {
@@ -149,6 +156,13 @@ func chargeIn(a *dfs.Attr, area dfs.Ino) charge {
 // add plans one name.
 func (p *planner) add(d Difference, same bool) error {
 	name := path.Join(p.top, d.Path)
+	if d.missed() {
+		p.missed++
+	}
+	if d.purged {
+		p.note("%s stays as it is: its old version was purged", name)
+		return nil
+	}
 	if d.leftOut {
 		if d.New == nil {
 			p.note("%s does not come back: the snapshot leaves it out", name)
@@ -161,7 +175,7 @@ func (p *planner) add(d Difference, same bool) error {
 		return nil
 	}
 	if d.folders() {
-		if d.Old.Layout != d.New.Layout {
+		if d.Old.Layout != d.New.Layout && p.level < TrustLevel {
 			p.policies++
 		}
 		if err := p.lacks(d.Old, d.New, name); err != nil {
@@ -180,7 +194,7 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 	}
 	if d.New != nil && !same {
-		if err := cmp.Or(p.removes(d.New, name), p.purged(d.oldDir, name)); err != nil {
+		if err := p.removes(d.New, name); err != nil {
 			return err
 		}
 		l := count(p.gone, d.New, name)
@@ -194,10 +208,18 @@ func (p *planner) add(d Difference, same bool) error {
 	return p.growth.move(p.now, from, to)
 }
 
-// lostBy notes what a folder lacks that comes back as a new inode. Snapshots have no quotas and no trash rules.
+// lostBy notes what a folder lacks that comes back as a new inode.
 func (p *planner) lostBy(old *dfs.Attr, name string) error {
 	if !old.IsDir() {
 		return nil
+	}
+	if p.level >= TrustLevel {
+		if r, err := p.now.rulesOf(old.Ino); err != nil || old.Area != old.Ino {
+			return err
+		} else if r != (folderRules{}) {
+			p.note("%s comes back as a new folder with its last rules: certificates that were limited to it do not reach it", name)
+			return nil
+		}
 	}
 	if old.Area == old.Ino {
 		p.note("%s comes back without its quota and its own schedule, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)
@@ -228,18 +250,6 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 	rule, err := p.now.r.Get(key1(kindTrashRule, uint64(now.Ino)))
 	if rule != nil {
 		p.note("%s is removed with its trash rule", name)
-	}
-	return err
-}
-
-// purged notes a file of today that goes only because its old version was purged. The old folder still has its name.
-func (p *planner) purged(oldDir dfs.Ino, name string) error {
-	if oldDir == 0 {
-		return nil
-	}
-	b, err := p.then.bucket(oldDir, path.Base(name))
-	if err == nil && b.find(path.Base(name)) >= 0 {
-		p.note("%s is removed, because its old version was purged: move it away first to keep it", name)
 	}
 	return err
 }

@@ -147,13 +147,14 @@ func (v View) purged(ino dfs.Ino) bool {
 // Copies is where old versions of a path are.
 type Copies struct {
 	Inodes    []dfs.Ino
-	Snapshots int // that have a file at the path, or a part of an upload to it
-	Trashed   int // files in the trash
+	Snapshots int  // that have a file at the path, or a part of an upload to it
+	Trashed   int  // files in the trash
+	Folders   bool // the path was a folder too
 }
 
 // CopiesOf finds the files that were at a target. Each folder counts that was ever on the way there, in all snapshots and
-// with its trash. It fails with EISDIR if there were only folders.
-func (v View) CopiesOf(p Target) (c Copies, err error) {
+// with its trash. With below it adds the files below the folders at the target, until stop fails.
+func (v View) CopiesOf(p Target, below bool, stop func() error) (c Copies, err error) {
 	snapshots, err := v.SnapshotsFor(p)
 	if err != nil {
 		return c, err
@@ -204,12 +205,24 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 	starts := slices.Collect(maps.Keys(ways))
 	having := map[uint64]bool{}
 	uploads := uploadSearch{ids: map[string]bool{}, inodes: inodes, having: having}
+	bins := map[dfs.Ino]bool{} // the folders at the target and below it, whose trash goes
 	for _, s := range snapshots {
-		then := v.At(s.Number)
+		then, walked := v.At(s.Number), map[dfs.Ino]bool{}
 		for _, top := range starts {
 			a, err := follow(then, top)
 			if folders = folders || a.IsDir(); err == nil && a.Ino != 0 && !a.IsDir() {
 				inodes[a.Ino], having[s.Number], err = true, true, uploads.noteObject(then, a.Ino)
+			}
+			if below && err == nil && a.IsDir() && !walked[a.Ino] {
+				walked[a.Ino], err = true, then.Tree(a.Ino, func(ino dfs.Ino, dir bool) error {
+					if dir {
+						bins[ino] = true
+					} else if !then.purged(ino) {
+						inodes[ino], having[s.Number] = true, true
+						return uploads.noteObject(then, ino)
+					}
+					return stop()
+				})
 			}
 			if err = cmp.Or(err, uploads.noteBucket(then, top.folder, top.path)); err != nil && !isVerdict(err) {
 				return c, err
@@ -228,8 +241,14 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 		for _, t := range list {
 			if folders = folders || t.Mode == dfs.TypeDir; t.Mode != dfs.TypeDir {
 				inodes[t.Ino], trashed[t.Ino] = true, true
+			} else {
+				bins[t.Ino] = true
 			}
 		}
+	}
+	if below {
+		err = v.trashBelow(p, bins, trashed)
+		maps.Copy(inodes, trashed)
 	}
 	for ino := range trashed {
 		err = cmp.Or(err, uploads.noteObject(v, ino))
@@ -237,10 +256,34 @@ func (v View) CopiesOf(p Target) (c Copies, err error) {
 	if err = cmp.Or(err, uploads.findParts()); err != nil {
 		return c, err
 	}
-	if c.Inodes, c.Snapshots, c.Trashed = slices.Sorted(maps.Keys(inodes)), len(having), len(trashed); folders && len(inodes) == 0 {
-		err = dfs.EISDIR
+	return Copies{slices.Sorted(maps.Keys(inodes)), len(having), len(trashed), folders}, nil
+}
+
+// trashBelow adds the files in the trash of some folders and of today's tree at a target, with those of removed folders there.
+func (v View) trashBelow(p Target, folders, files map[dfs.Ino]bool) error {
+	top, err := v.Walk(p.Folder, p.Below)
+	if isVerdict(err) {
+		err = nil
+	} else if err == nil {
+		err = v.Tree(top.Ino, func(ino dfs.Ino, dir bool) error {
+			if dir {
+				folders[ino] = true
+			}
+			return nil
+		})
 	}
-	return c, err
+	for todo := slices.Collect(maps.Keys(folders)); len(todo) > 0 && err == nil; todo = todo[1:] {
+		err = v.r.Scan(key1(kindTrash, uint64(todo[0])), after(kindTrash, uint64(todo[0])), func(k, b []byte) (bool, error) {
+			t, err := decodeTrashed(todo[0], dfs.Ino(number(k, 1)), b)
+			if t.Mode != dfs.TypeDir {
+				files[t.Ino] = true
+			} else if !folders[t.Ino] {
+				folders[t.Ino], todo = true, append(todo, t.Ino)
+			}
+			return true, err
+		})
+	}
+	return err
 }
 
 // trashedAt lists the entries of the trash that were at a path below a folder.

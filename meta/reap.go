@@ -83,7 +83,7 @@ func (tx *tx) reap(in *inode, limit int) (n int, done bool, err error) {
 		return n, false, err
 	}
 	if in.IsDir() {
-		if err := errors.Join(tx.endArea(in), tx.dropHeir(in), tx.dropTrashRule(in.Ino)); err != nil {
+		if err := errors.Join(tx.keepRules(in), tx.endArea(in), tx.dropHeir(in), tx.dropTrashRule(in.Ino)); err != nil {
 			return n, false, err
 		}
 	}

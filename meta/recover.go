@@ -51,6 +51,9 @@ func (o *Recover) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	in.Mode, in.UID, in.GID = from.Mode, from.UID, from.GID
+	if in.IsDir() && tx.memo.level >= TrustLevel {
+		in.Layout = from.Layout
+	}
 	most := extentsEach
 	if tx.memo.level >= 8 {
 		most = StepMax
@@ -96,7 +99,7 @@ func (o *Recover) target(tx *tx, from *inode) (*inode, error) {
 	in.Rdev, in.Layout, in.Area, in.target = from.Rdev, from.Layout, parent.Area, from.target
 	in.s3 = from.s3.copied()
 	tx.created(in)
-	return in, cmp.Or(tx.inherit(in, from), tx.giveName(in, parent, b, o.Name))
+	return in, cmp.Or(tx.inherit(in, from), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
 }
 
 // freeName finds the place for a new name in a folder.

@@ -92,9 +92,12 @@ func (o *Repoint) apply(tx *tx) (Reply, error) {
 	if err := tx.needOwn(); err != nil || len(o.Rows) > RepointMax {
 		return Reply{}, cmp.Or(err, error(dfs.EINVAL))
 	}
-	holder, err := tx.v.stale(o.Holder)
+	holder, err := tx.stale(o.Holder)
 	if err != nil {
 		return Reply{}, err
+	}
+	if holder.Nlink == 0 && !holder.expired && tx.memo.level >= TrustLevel { // the files count for these bytes, so root must not
+		holder.expired, holder.dirty = true, true
 	}
 	left := repointParts
 	for _, r := range o.Rows {

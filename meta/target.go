@@ -22,6 +22,9 @@ func (v View) TargetOf(folder dfs.Ino, below string) (Target, error) {
 	return Target{folder, top, path.Clean("/" + below)[1:]}, err
 }
 
+// Path returns the path from the root.
+func (p Target) Path() string { return path.Join(p.Top, p.Below) }
+
 // Names returns the parts of the path below the folder.
 func (p Target) Names() []string { return namesOf(p.Below) }
 

@@ -112,3 +112,40 @@ func (v View) CheckClone(j *TreeJob, names uint64) error {
 	}
 	return err
 }
+
+// missed reports whether a restore cannot make a name as it was. A purged file, and a folder with a schedule of its own
+// that is still in its place, are out of the snapshot because an admin wants that.
+func (d *Difference) missed() bool {
+	return d.leftOut && !d.purged && (d.Old != nil || d.New == nil || !d.New.IsDir())
+}
+
+// CheckRestore compares a target with its snapshot after a restore, and fails with a *LeftOut. What has changed since the
+// restore began may be the work of programs, so it only has to exist, and to have the old size if it has the old mtime.
+func (v View) CheckRestore(snapshot uint64, at Target, began dfs.Time, stop func() error) error {
+	old, oldErr := v.Then(snapshot, at)
+	now, err := v.Walk(dfs.RootIno, at.Path())
+	if err = cmp.Or(oldErr, err); err != nil {
+		return err
+	}
+	var left LeftOut
+	err = compare(v.At(snapshot), v, Difference{Path: at.Path(), Old: &old, New: &now}, func(d Difference, same bool) error {
+		switch {
+		case d.missed():
+			left.Add(d.Path)
+		case same, d.Old == nil && d.New.IsDir(): // such a folder may stay for what the snapshot leaves out
+		case d.New == nil:
+			left.Add(d.Path)
+		case d.Old != nil && !d.folders() && d.Old.Mtime == d.New.Mtime && d.Old.Mode == d.New.Mode: // its bytes may just be moving
+			if d.Old.Size != d.New.Size || d.Old.Alloc != d.New.Alloc {
+				left.Add(d.Path)
+			}
+		case d.New.Ctime.Compare(began) < 0:
+			left.Add(d.Path)
+		}
+		return stop()
+	})
+	if err == nil && left.Count > 0 {
+		err = fmt.Errorf("these names are not as they were: %w", &left)
+	}
+	return err
+}

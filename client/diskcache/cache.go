@@ -58,6 +58,7 @@ type Cache struct {
 	fills     chan fill
 	changing  [16]chan struct{} // by chunk: has an element while a file changes
 	reserving chan struct{}     // has an element while a writer makes room
+	purges    wait.Kick         // purged has risen
 
 	ready               atomic.Bool
 	reads, late, queued atomic.Int64  // under way; of those, given up; bytes of fills
@@ -67,6 +68,7 @@ type Cache struct {
 	chunks map[name]*entry
 	order  list.List // of the *entry that are not pinned, the least recently used first
 	stats  Stats
+	purged uint64 // the last purge that a map has told of
 }
 
 // Stats is the state of a cache, and its counts since the start.
@@ -98,7 +100,7 @@ func Start(ctx context.Context, cfg Config) *Cache {
 	c := &Cache{cfg: cfg, ended: make(chan struct{}), fills: make(chan fill, fillsMax), chunks: map[name]*entry{}, stats: Stats{Dir: cfg.Dir, Trouble: errLate.Error()}}
 	c.files.fs, c.files.dir = cfg.FS, folderOf(cfg)
 	c.ctx, c.cancel = context.WithCancel(ctx)
-	c.reserving = make(chan struct{}, 1)
+	c.reserving, c.purges = make(chan struct{}, 1), wait.NewKick()
 	for i := range c.changing {
 		c.changing[i] = make(chan struct{}, 1)
 	}
@@ -131,7 +133,8 @@ func (c *Cache) run(tried func()) {
 			wait.For(c.ctx, retryAfter)
 			continue
 		}
-		for wait.For(c.ctx, retryAfter) && !c.forgetIfGone() {
+		for done := uint64(0); c.purges.Wait(c.ctx, retryAfter) && !c.forgetIfGone(); {
+			done = c.followPurge(done)
 		}
 		_ = lock.Close()
 	}

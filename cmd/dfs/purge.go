@@ -18,7 +18,7 @@ import (
 )
 
 func newPurge(g *global) *cobra.Command {
-	var fromRoot, yes, dryRun bool
+	var fromRoot, yes, dryRun, recursive bool
 	cmd := &cobra.Command{
 		Use:   "purge PATH",
 		Short: "Remove a file from all snapshots and from the trash",
@@ -37,7 +37,7 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 			var reply *adminpb.PurgeReply
 			purge := func(dry bool) error {
 				return g.adminStream(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) (err error) {
-					reply, err = c.Purge(ctx, &adminpb.PurgeRequest{Target: target, DryRun: dry})
+					reply, err = c.Purge(ctx, &adminpb.PurgeRequest{Target: target, DryRun: dry, Recursive: recursive})
 					return err
 				})
 			}
@@ -48,6 +48,9 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 				return fmt.Errorf("%s: no snapshot and no trash has a file at this path", args[0])
 			}
 			what := fmt.Sprintf("%s from %s, and %s from the trash", cli.Printable(args[0]), count(int(reply.Snapshots), "snapshot"), count(int(reply.Trashed), "version"))
+			if recursive {
+				what = count(int(reply.Inodes), "file") + " of " + what
+			}
 			if fmt.Fprintf(cmd.ErrOrStderr(), "This removes %s, for good.\n", what); dryRun {
 				return nil
 			}
@@ -62,6 +65,7 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would go")
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also remove all files that were below a folder at PATH")
 	rootFlag(cmd, &fromRoot)
 	return cmd
 }

@@ -33,14 +33,14 @@ type differenceView struct {
 }
 
 // differences lists what has changed below a target, by path.
-func (g *global) differences(ctx context.Context, path string, req *adminpb.DiffRequest) (list []differenceView, notes []string, err error) {
+func (g *global) differences(ctx context.Context, path string, req *adminpb.DiffRequest) (list []differenceView, plan *adminpb.DiffReply, err error) {
 	err = g.adminStream(ctx, "", func(ctx context.Context, c adminpb.AdminClient) error {
-		list, notes = []differenceView{}, nil
+		list, plan = []differenceView{}, &adminpb.DiffReply{}
 		stream, err := c.Diff(ctx, req)
 		for err == nil {
 			var reply *adminpb.DiffReply
 			reply, err = stream.Recv()
-			notes = append(notes, reply.GetNotes()...)
+			plan.Notes, plan.LeftOut = append(plan.Notes, reply.GetNotes()...), plan.LeftOut+reply.GetLeftOut()
 			for _, d := range reply.GetDifferences() {
 				full := filepath.Join(path, string(d.Path))
 				list = append(list, differenceView{full, cli.Bytes(full), d.Kind, typeText(d.Mode)})
@@ -52,7 +52,7 @@ func (g *global) differences(ctx context.Context, path string, req *adminpb.Diff
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return list, notes, nil
+	return list, plan, nil
 }
 
 func unlessEOF(err error) error {
@@ -153,7 +153,8 @@ func newSnapshotRestore(g *global) *cobra.Command {
 unchanged files as they are. Names that the snapshot lacks are removed. First it keeps
 the present state as a snapshot, so the same command can undo the restore.
 
-After an interruption, run the command again.`,
+The restore is a job: it goes on when the command is interrupted. If a name cannot come
+back, the command says which and fails.`,
 		Example: `  dfs snapshot restore /mnt/dfs/site --at 14:05
   dfs snapshot restore /mnt/dfs/site/index.html --at before-upgrade`,
 		Args: cobra.ExactArgs(1),
@@ -209,7 +210,7 @@ func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *a
 
 // planRestore says what a restore would change. It reports whether that is something, and whether something of today goes.
 func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot) (needed, loses bool, err error) {
-	list, notes, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
+	list, plan, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
 	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
 	if len(list) > 0 && list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
 		return false, false, fmt.Errorf("%s: %w in %s: see 'dfs log'", path, dfs.ENOENT, name)
@@ -217,8 +218,11 @@ func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Ta
 	if err != nil {
 		return false, false, fmt.Errorf("%s: %w", name, err)
 	}
-	for _, note := range notes {
+	for _, note := range plan.Notes {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s\n", cli.Printable(note))
+	}
+	if len(list) == 0 && plan.LeftOut > 0 {
+		return false, false, fmt.Errorf("%s: %s lacks %s, and has nothing else to bring back", path, name, count(int(plan.LeftOut), "name"))
 	}
 	if len(list) == 0 {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s is as in %s\n", cli.Printable(path), name)
@@ -252,12 +256,15 @@ func (g *global) restore(cmd *cobra.Command, path string, req *adminpb.RestoreRe
 		}
 		return unlessEOF(err)
 	})
-	if cmd.Context().Err() != nil {
+	if cmd.Context().Err() != nil && last.Job != "" {
+		return fmt.Errorf("interrupted: the cluster goes on restoring %s, unless you run 'dfs jobs cancel %s'", path, last.Job)
+	} else if cmd.Context().Err() != nil {
 		err = errors.New("interrupted")
 	}
+	sum := fmt.Sprintf("%s copied, %d removed, %d unchanged", count(int(last.Restored), "name"), last.Removed, last.Unchanged)
 	if err != nil {
-		return fmt.Errorf("%s is restored in part only, and the same command continues: %w", path, err)
+		return fmt.Errorf("%s is restored in part only (%s), and the same command tries the rest again: %w", path, sum, err)
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "restored %s: %s copied, %d removed, %d unchanged\n", cli.Printable(path), count(int(last.Restored), "name"), last.Removed, last.Unchanged)
+	fmt.Fprintf(cmd.OutOrStdout(), "restored %s: %s\n", cli.Printable(path), sum)
 	return nil
 }

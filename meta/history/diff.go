@@ -2,12 +2,8 @@ package history
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"dfs"
 	"dfs/meta"
@@ -15,7 +11,7 @@ import (
 	"dfs/proto/adminpb"
 )
 
-// This file compares and purges old versions of paths.
+// This file compares old versions of paths.
 
 const differencesMax = 256 // of one message
 
@@ -32,7 +28,7 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 		if errno, failure := duty.Verdict(err); failure != nil || errors.Is(err, meta.ErrLeftOut) {
 			return duty.RefusedFor(err)
 		} else if errno == 0 { // else the differences say what is missing
-			reply.Notes, stay = plan.Notes, plan.Stay
+			reply.Notes, reply.LeftOut, stay = plan.Notes, plan.Missed, plan.Stay
 			done()
 		}
 	}
@@ -95,28 +91,4 @@ func differenceToProto(d meta.Difference) *adminpb.Difference {
 		return &adminpb.Difference{Kind: "removed", Path: []byte(d.Path), Mode: d.Old.Mode}
 	}
 	return &adminpb.Difference{Kind: "changed", Path: []byte(d.Path), Mode: d.New.Mode}
-}
-
-// Purge removes the files that were at a path from all snapshots and the trash.
-func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
-	k.term.FlushBriefly(ctx) // a mount may just have removed the file
-	var copies meta.Copies
-	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
-		place, err := PlaceOf(v, req.Target)
-		if err == nil {
-			copies, err = v.CopiesOf(place)
-		}
-		return err
-	})
-	if errors.Is(err, dfs.EISDIR) {
-		return nil, status.Error(codes.InvalidArgument, "this is a folder: name each file")
-	}
-	for i := 0; err == nil && !req.DryRun && i < len(copies.Inodes); i++ {
-		_, err = k.term.Keep(ctx, &meta.Purge{Ino: copies.Inodes[i]})
-	}
-	if err == nil && !req.DryRun {
-		k.current.Store(false)
-		err = k.group.Failure(k.hurry())
-	}
-	return &adminpb.PurgeReply{Snapshots: uint64(copies.Snapshots), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
 }

@@ -43,6 +43,8 @@ type Keeper struct {
 	ctx   context.Context
 	room  yielding
 
+	restores restores
+
 	current     atomic.Bool  // nothing has changed since the last scheduled snapshot
 	missed      atomic.Int32 // scheduled snapshots that were due since the last, and were not created
 	restoring   atomic.Int32 // restores under way: the schedule removes no snapshot meanwhile
@@ -52,7 +54,10 @@ type Keeper struct {
 
 // New returns the keeper of a term.
 func New(t *duty.Term, cfg Config) *Keeper {
-	return &Keeper{cfg: cfg, term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(), sweep: wait.NewKick(), room: yielding{kick: wait.NewKick()}}
+	return &Keeper{
+		cfg: cfg, term: t, group: t.Group(), node: t.Group().Node(), ctx: t.Context(), sweep: wait.NewKick(), room: yielding{kick: wait.NewKick()},
+		restores: restores{jobs: map[uint64]*restoreJob{}},
+	}
 }
 
 // Run begins the duties, which end with the term.

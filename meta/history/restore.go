@@ -12,6 +12,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/lease"
 	"dfs/proto/adminpb"
 )
 
@@ -25,7 +26,7 @@ const (
 var unchecked = dfs.Cred{Checked: true}
 
 // recovery makes a tree of today as it was in a snapshot, in place. It leaves what is unchanged, so quotas, open folders and
-// mounts stay. It keeps no state in the cluster: another recovery continues where one was interrupted.
+// mounts stay. Another recovery continues where one was interrupted.
 type recovery struct {
 	k        *Keeper
 	ctx      context.Context
@@ -34,7 +35,9 @@ type recovery struct {
 	packed   map[dfs.Ino]bool    // areas that have got extents from before they were areas
 	spared   int                 // names that stay, because the snapshot leaves them out
 	progress *adminpb.RestoreReply
-	report   func(*adminpb.RestoreReply) error
+	report   func(*adminpb.RestoreReply)
+	place    meta.Target
+	heirs    map[dfs.Ino]dfs.Ino // the new areas for old ones
 	reported time.Time
 }
 
@@ -54,25 +57,37 @@ func (p *namePair) spare() string {
 	return fmt.Sprintf(".dfs-restore-%016x", h.Sum64())
 }
 
-// Restore makes a path as it was in a snapshot.
-func (k *Keeper) Restore(req *adminpb.RestoreRequest, out adminpb.Admin_RestoreServer) error {
-	ctx := out.Context()
-	k.restoring.Add(1)
-	defer k.restoring.Add(-1)
-	r := &recovery{k: k, ctx: ctx, links: map[dfs.Ino]dfs.Ino{}, packed: map[dfs.Ino]bool{}, progress: &adminpb.RestoreReply{}, report: out.Send, reported: time.Now()}
+// restore is one attempt of a job.
+func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminpb.RestoreReply)) error {
+	r := &recovery{
+		k: k, ctx: ctx, links: map[dfs.Ino]dfs.Ino{}, heirs: map[dfs.Ino]dfs.Ino{}, packed: map[dfs.Ino]bool{},
+		progress: &adminpb.RestoreReply{}, report: report, reported: time.Now(),
+	}
+	defer report(r.progress)
+	defer k.Reschedule() // folders come back with their schedules
+	req, began := j.req, k.group.Now()
+	begun, err := k.restoreEntry(ctx, j.key)
+	if err != nil {
+		return err
+	}
 	if k.term.Rules()&dfs.RuleQuotas != 0 {
 		k.term.FlushBriefly(ctx) // the plan must know the bytes that it replaces
-		_, done, err := k.planRestore(ctx, req.From, req.Target)
-		if err != nil {
+		if _, done, err := k.planRestore(ctx, req.From, req.Target); err == nil {
+			defer done()
+		} else if begun.Revision == 0 { // else it had the room, and has changed a part
 			return duty.RefusedFor(err)
 		}
-		defer done()
 	}
-	err := r.run(req)
+	if err = k.noteRestore(ctx, j.key, req); err == nil {
+		err = r.run(req)
+	}
+	if err == nil {
+		err = k.group.ReadLong(ctx, func(v meta.View) error { return v.CheckRestore(req.From, r.place, began, ctx.Err) })
+	}
 	for area := range r.packed {
 		err = cmp.Or(err, k.group.Failure(k.cfg.Areas.Unpack(area)))
 	}
-	return cmp.Or(duty.RefusedFor(err), out.Send(r.progress))
+	return duty.RefusedFor(err)
 }
 
 // run makes the folders above the target that are missing, then the target.
@@ -88,7 +103,7 @@ func (r *recovery) run(req *adminpb.RestoreRequest) error {
 		if err != nil {
 			return err
 		}
-		names = place.Names()
+		r.place, names = place, place.Names()
 		if olds, err = v.Way(req.From, place); err != nil {
 			return fmt.Errorf("snapshot %s: %w", r.snapshot.Name, orAbsent(err))
 		}
@@ -230,10 +245,11 @@ func (r *recovery) page(v meta.View, dir *namePair, today bool, cookie uint64) (
 			page = append(page, namePair{name: e.Name, old: e.Attr})
 		} else if _, err := old.Lookup(unchecked, dir.old.Ino, e.Name); err != nil {
 			leftOut, leftErr := old.LeavesOut(&e.Attr)
-			if _, failure := duty.Verdict(err); failure != nil || leftErr != nil {
-				return nil, 0, false, cmp.Or(failure, leftErr)
+			had, hadErr := old.HadName(dir.old.Ino, e.Name) // then it is purged, or left out
+			if _, failure := duty.Verdict(err); cmp.Or(failure, leftErr, hadErr) != nil {
+				return nil, 0, false, cmp.Or(failure, leftErr, hadErr)
 			}
-			page = append(page, namePair{name: e.Name, now: e.Attr, same: leftOut || errors.Is(err, meta.ErrLeftOut)})
+			page = append(page, namePair{name: e.Name, now: e.Attr, same: leftOut || had})
 		}
 	}
 	return page, next, list.End, err
@@ -357,8 +373,8 @@ func (r *recovery) copy(dir *dfs.Attr, missing []*namePair) (later []*namePair, 
 		return nil, err
 	}
 	replies, err = r.propose(last)
-	for _, reply := range replies {
-		err = cmp.Or(err, reply.Errno.Err())
+	for i, reply := range replies {
+		err = cmp.Or(err, refusalOf(last[i], reply.Errno))
 	}
 	return later, cmp.Or(err, r.sendProgress())
 }
@@ -381,7 +397,10 @@ func (r *recovery) finish(p *namePair, reply meta.Reply) error {
 	if !p.old.IsDir() && p.old.Nlink > 1 {
 		r.links[p.old.Ino] = p.now.Ino
 	}
-	if p.now.Area != p.old.Area && p.now.Area != 0 && p.old.Alloc > 0 {
+	if p.old.Area == p.old.Ino && p.now.Area == p.now.Ino {
+		r.heirs[p.old.Area] = p.now.Area
+	}
+	if p.now.Area != p.old.Area && p.now.Area != r.heirs[p.old.Area] && p.now.Area != 0 && p.old.Alloc > 0 {
 		r.packed[p.now.Area] = true
 	}
 	for reply.More {
@@ -397,9 +416,9 @@ func (r *recovery) finish(p *namePair, reply meta.Reply) error {
 // change fails if the state refuses one of the changes. A name that is gone already is no error.
 func (r *recovery) change(ops ...meta.Op) ([]meta.Reply, error) {
 	replies, err := r.propose(ops)
-	for _, reply := range replies {
+	for i, reply := range replies {
 		if reply.Errno != dfs.ENOENT {
-			err = cmp.Or(err, reply.Errno.Err())
+			err = cmp.Or(err, refusalOf(ops[i], reply.Errno))
 		}
 	}
 	return replies, cmp.Or(err, r.sendProgress())
@@ -410,5 +429,14 @@ func (r *recovery) sendProgress() error {
 		return r.ctx.Err()
 	}
 	r.reported = time.Now()
-	return r.report(r.progress)
+	r.report(r.progress)
+	return r.ctx.Err()
+}
+
+// refusalOf names what the state has refused to remove or replace.
+func refusalOf(op meta.Op, errno dfs.Errno) error {
+	if _, victims, _ := lease.Footprint([]meta.Command{{Op: op}}); errno != dfs.OK && len(victims) > 0 {
+		return fmt.Errorf("%q: %w", victims[len(victims)-1].Name, errno)
+	}
+	return errno.Err()
 }

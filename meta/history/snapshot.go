@@ -43,6 +43,24 @@ func (k *Keeper) Remove(ctx context.Context, number uint64) error {
 func (k *Keeper) sweepOld() {
 	for more := true; more; more = k.sweep.Wait(k.ctx, sweepEvery) {
 		k.term.Log("cannot free what removed snapshots had", k.sweepAll())
+		k.term.Log("cannot forget the rules of removed folders", k.sweepRules())
+	}
+}
+
+// sweepRules removes the rules of the freed folders that no restore can bring back.
+func (k *Keeper) sweepRules() error {
+	for {
+		var spent []meta.Entry
+		err := k.node.Frozen(func(v meta.View) (err error) {
+			spent, err = v.SpentRules()
+			return err
+		})
+		if err == nil && len(spent) > 0 {
+			_, err = k.term.Keep(k.ctx, &meta.PutEntries{Entries: spent})
+		}
+		if err != nil || len(spent) == 0 {
+			return err
+		}
 	}
 }
 

@@ -50,13 +50,17 @@ func (c *conversion) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if err := c.convertShared(ctx); err != nil {
+		return err
+	}
 	if err := c.walk(ctx); err != nil {
 		return err
 	}
-	if job.Layout == 0 {
-		if err := c.again(ctx); err != nil {
-			return err
-		}
+	if err := c.again(ctx); err != nil {
+		return err
+	}
+	if err := c.nameSkipped(); err != nil {
+		return err
 	}
 	c.change(func(j *meta.Job) {
 		j.State, j.Ended = meta.JobDone, c.jobs.group.Now()
@@ -88,12 +92,73 @@ func (c *conversion) walk(ctx context.Context) error {
 				j.Error = fmt.Sprintf("there are more than %d folders in each other", meta.PlacesMax)
 			}
 		})
-		if time.Since(c.saved) >= saveEvery {
-			if err := c.save(ctx); err != nil {
-				return err
-			}
+		if err := c.saveIfDue(ctx); err != nil {
+			return err
 		}
 	}
+}
+
+func (c *conversion) saveIfDue(ctx context.Context) error {
+	if time.Since(c.saved) < saveEvery {
+		return nil
+	}
+	return c.save(ctx)
+}
+
+// skip notes that a file cannot be converted.
+func (c *conversion) skip(ino dfs.Ino, why error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.over[ino] {
+		c.over[ino] = true
+		c.job.Skipped++
+		c.job.Error = duty.CutText(fmt.Sprintf("inode %d: %v", ino, why))
+	}
+}
+
+func (c *conversion) isSkipped(ino dfs.Ino) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.over[ino]
+}
+
+// nameSkipped adds the paths of the skipped files to the error of the job.
+func (c *conversion) nameSkipped() error {
+	c.mu.Lock()
+	over := maps.Clone(c.over)
+	c.mu.Unlock()
+	if len(over) == 0 {
+		return nil
+	}
+	return c.jobs.group.Node().Frozen(func(v meta.View) error {
+		var left meta.LeftOut
+		paths, err := v.Paths(over)
+		for _, path := range slices.Sorted(maps.Values(paths)) {
+			left.Add(path)
+		}
+		c.change(func(j *meta.Job) { j.Error = duty.CutText(fmt.Sprintf("%.400s; left out: %v", j.Error, &left)) })
+		return err
+	})
+}
+
+// unconverted checks the job by another walk than its own: it lists the files that have bytes in another layout than theirs.
+func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []member, err error) {
+	err = v.Tree(c.now().Ino, func(ino dfs.Ino, dir bool) error {
+		attr, err := v.GetAttr(ino)
+		if err != nil || dir || c.isSkipped(ino) {
+			return err
+		}
+		return v.EachExtentOf(ino, func(e dfs.Extent) error {
+			if n := len(found); e.Chunk.Layout() != attr.Layout && (n == 0 || found[n-1].ino != ino) {
+				found = append(found, member{ino, attr.Layout})
+			}
+			return ctx.Err()
+		})
+	})
+	if errors.Is(err, dfs.ESTALE) { // the top was removed
+		err = nil
+	}
+	return found, err
 }
 
 func (c *conversion) now() meta.Job {
@@ -144,7 +209,12 @@ func (c *conversion) again(ctx context.Context) error {
 	for n := 0; ; n++ {
 		var found []member
 		err := c.jobs.group.Node().Frozen(func(v meta.View) (err error) {
-			found, err = c.misplaced(ctx, v)
+			if c.now().Layout == 0 {
+				found, err = c.misplaced(ctx, v)
+			}
+			if err == nil && len(found) == 0 {
+				found, err = c.unconverted(ctx, v)
+			}
 			return err
 		})
 		switch {
@@ -153,10 +223,9 @@ func (c *conversion) again(ctx context.Context) error {
 		case len(found) == 0:
 			return nil
 		case n == convertAgain:
-			c.change(func(j *meta.Job) {
-				j.Skipped += uint64(len(found))
-				j.Error = fmt.Sprintf("inode %d: programs move or write it again and again", found[0].ino)
-			})
+			for _, m := range found {
+				c.skip(m.ino, errors.New("programs move or write it again and again"))
+			}
 			return nil
 		}
 		c.change(func(j *meta.Job) { j.Left = 0 }) // what was left is among the found files
@@ -248,7 +317,7 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 	if err != nil {
 		return err
 	}
-	if k.as {
+	if k.as || c.isSkipped(ino) {
 		c.change(func(j *meta.Job) { j.Files++ })
 		return nil
 	}
@@ -266,14 +335,8 @@ func (c *conversion) file(ctx context.Context, ino dfs.Ino, layout dfs.Layout) e
 			return ctx.Err()
 		case try == convertTries:
 			c.jobs.term.Logger().Error("a file cannot be converted", "ino", ino, "err", err)
-			c.mu.Lock()
-			c.over[ino] = true
-			c.mu.Unlock()
-			c.change(func(j *meta.Job) {
-				j.Files++
-				j.Skipped++
-				j.Error = duty.CutText(fmt.Sprintf("inode %d: %v", ino, err))
-			})
+			c.skip(ino, err)
+			c.change(func(j *meta.Job) { j.Files++ })
 			return nil
 		}
 		c.jobs.troubled(c.now().ID, err)

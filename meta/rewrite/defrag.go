@@ -31,16 +31,19 @@ type DefragConfig struct {
 
 // Defrag rewrites scattered ranges of files as large extents. It moves bytes as a conversion does: see docs/internals/repair.md.
 type Defrag struct {
-	term  *group.Term
-	cfg   DefragConfig
-	mover Mover // nil while there is nothing to rewrite
+	term    *group.Term
+	cfg     DefragConfig
+	mover   Mover // nil while there is nothing to rewrite
+	sharing sharing
 
 	left, done atomic.Uint64 // windows, since the mover was opened
 	runs       atomic.Bool   // the mover is open
 }
 
 // NewDefrag returns the defragmentation of a term.
-func NewDefrag(t *group.Term, cfg DefragConfig) *Defrag { return &Defrag{term: t, cfg: cfg} }
+func NewDefrag(t *group.Term, cfg DefragConfig) *Defrag {
+	return &Defrag{term: t, cfg: cfg, sharing: sharing{waiting: map[window]bool{}, settled: map[window]uint64{}}}
+}
 
 // Run rewrites what is due, until the term ends.
 func (d *Defrag) Run() {
@@ -50,6 +53,9 @@ func (d *Defrag) Run() {
 		for more := true; more && err == nil && d.may(); {
 			due, left := d.cfg.Scatter.takeDue(rest)
 			more, err = len(due) > 0, d.rewriteAll(due, left)
+		}
+		if err == nil {
+			err = d.rewriteShared()
 		}
 		if d.mover != nil {
 			err = errors.Join(err, d.mover.Close())
@@ -91,24 +97,37 @@ func (d *Defrag) rewriteAll(due []window, more int) (err error) {
 		}
 		due = due[looked:]
 		d.done.Add(uint64(looked))
-		pause = max(pause, time.Duration(float64(cost)/float64(max(d.rate(), defragSlowest))*float64(time.Second)))
+		pause = max(pause, d.timeFor(cost))
 		wait.For(d.term.Context(), time.Until(began.Add(pause)))
 	}
 	return nil
 }
 
-// look returns a batch of runs from the first windows. cost is their bytes, and a page at least for each piece.
+// timeFor returns how long a rewrite must take at least.
+func (d *Defrag) timeFor(cost uint64) time.Duration {
+	return time.Duration(float64(cost) / float64(max(d.rate(), defragSlowest)) * float64(time.Second))
+}
+
+// costOf returns the bytes of runs, and a page at least for each piece.
+func costOf(runs [][]dfs.FileExtent) (cost uint64) {
+	for _, run := range runs {
+		cost += max(run[len(run)-1].End()-run[0].Off, uint64(len(run))*dfs.PageBytes)
+	}
+	return cost
+}
+
+// look returns a batch of runs from the first windows. It leaves out those whose bytes may have other users.
 func (d *Defrag) look(due []window) (runs [][]dfs.FileExtent, looked int, cost uint64, err error) {
 	err = d.term.Group().Node().Frozen(func(v meta.View) error {
 		for ; looked < min(len(due), scatterShare) && cost < defragBatch; looked++ {
-			found, err := v.Scattered(due[looked].ino, due[looked].number)
-			if err != nil {
+			switch w, err := readWindow(v, due[looked]); {
+			case err != nil:
 				return err
+			case !w.shared:
+				runs, cost = append(runs, w.runs...), cost+costOf(w.runs)
+			case d.term.Group().Node().Level() >= meta.ExactLevel:
+				d.sharing.postpone(w)
 			}
-			for _, run := range found {
-				cost += max(run[len(run)-1].End()-run[0].Off, uint64(len(run))*dfs.PageBytes)
-			}
-			runs = append(runs, found...)
 		}
 		return nil
 	})
@@ -116,6 +135,13 @@ func (d *Defrag) look(due []window) (runs [][]dfs.FileExtent, looked int, cost u
 }
 
 func (d *Defrag) rewrite(runs [][]dfs.FileExtent) error {
+	if err := d.open(); err != nil {
+		return err
+	}
+	return d.mover.Rewrite(d.term.Context(), runs)
+}
+
+func (d *Defrag) open() error {
 	if d.mover == nil {
 		mover, err := d.cfg.Open(d.term.Context())
 		if err != nil {
@@ -125,7 +151,7 @@ func (d *Defrag) rewrite(runs [][]dfs.FileExtent) error {
 		d.done.Store(0)
 		d.runs.Store(true)
 	}
-	return d.mover.Rewrite(d.term.Context(), runs)
+	return nil
 }
 
 // Jobs describes the work, if there is some.

@@ -27,6 +27,8 @@ type Mover interface {
 	Rewrite(ctx context.Context, runs [][]dfs.FileExtent) error
 	// CopyBytes writes bytes one after the other into a file without a name, which exists while use runs.
 	CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error
+	// CopyBytesAs is CopyBytes with another layout for the copies.
+	CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout dfs.Layout, use func(holder dfs.Ino) error) error
 	// Close ends the client. No other method may be called after it.
 	Close() error
 }

@@ -50,10 +50,9 @@ func (s *Scatter) Committed(op *meta.Commit) {
 	}
 }
 
-// Listed notes the scattered runs among extents that a reader gets. It spares a file that is older than its inode. That
-// may be a restored file, which a diff of snapshots knows by its extents.
+// Listed notes the scattered runs among extents that a reader gets.
 func (s *Scatter) Listed(attr *dfs.Attr, list []dfs.Extent) {
-	if attr.Ino.IsHidden() || attr.Mtime.Compare(attr.Btime) < 0 {
+	if attr.Ino.IsHidden() {
 		return
 	}
 	for _, run := range meta.ScatteredRuns(list) {

@@ -40,7 +40,7 @@ func (s *Server) Jobs(ctx context.Context, _ *adminpb.JobsRequest) (*adminpb.Job
 	if err != nil {
 		return nil, err
 	}
-	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m, l.keeper.Waits()), l.scrubJobs(m), l.spaceJobs(m), l.defrag.Jobs())}
+	out := &adminpb.JobsReply{Jobs: slices.Concat(l.repairJobs(), drainJobs(m, l.keeper.Waits()), l.scrubJobs(m), l.spaceJobs(m), l.defrag.Jobs(), l.history.Restores())}
 	if unswept > 0 {
 		out.Jobs = append(out.Jobs, &adminpb.Job{Id: "sweep", Kind: "sweep", State: "runs", Text: "frees what removed snapshots and purged files had"})
 	}
@@ -231,6 +231,9 @@ func (s *Server) ControlJob(ctx context.Context, req *adminpb.ControlJobRequest)
 		return &adminpb.ControlJobReply{}, l.trees.Control(ctx, req)
 	}
 	kind, _, _ := strings.Cut(req.Id, ":")
+	if kind == "restore" {
+		return &adminpb.ControlJobReply{}, l.history.ControlRestore(ctx, req)
+	}
 	if why := builtin[kind]; why != "" {
 		return nil, status.Errorf(codes.FailedPrecondition, "the cluster runs %s by itself, so it cannot be paused or ended: %s", req.Id, why)
 	}

@@ -99,6 +99,7 @@ func (s *Server) serveTerm(t *group.Term) {
 		return
 	}
 	l.log("cannot keep the room of running clones", l.trees.Reserve())
+	l.log("cannot continue restores", l.history.ResumeRestores())
 	s.leading.Store(l)
 	s.logger.Info("leading", "term", term)
 	l.keeper.Run()

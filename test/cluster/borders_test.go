@@ -91,7 +91,11 @@ func TestOlderHardLinksAcrossABorderLoseNoName(t *testing.T) {
 		}
 		is(u, "snapshots of the clones", len(c.snapshots())+len(c.ownSnapshots(bob))-1, 0)
 		u.mentions(c.jobIs(c.startTree("/", cloneOf("/bob/.dfs-snapshots/s", "old")), "failed").Error, `lacks "f"`)
-		_ = number
+		u.unlink(bob, "f")
+		u.unlink(bob, "g")
+		u.ok("sync", u.fs.Sync(t.Context()))
+		u.mentions(fmt.Sprint(c.restore("/bob", number)), `"/bob/f"`)
+		u.reads("/bob/g", []byte("own"))
 		c.sound()
 	})
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -212,7 +213,7 @@ func TestRestoreLeavesAFolderThatTheSnapshotLeavesOut(t *testing.T) {
 				t.Errorf("restore of %s: %v", path, err)
 			}
 		}
-		c.ok(c.restore("/top", s.Number))
+		a.mentions(fmt.Sprint(c.restore("/top", s.Number)), `"/top/moves"`, `"/top/place"`, `"/top/swapped"`)
 		for path, want := range map[string]string{"f": "good", "stays/f": "stays", "young/moved/f": "moves", "place/f": "swapped", "remade/f": "new"} {
 			a.reads("/top/"+path, []byte(want))
 		}

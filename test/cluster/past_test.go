@@ -509,6 +509,7 @@ func TestOldFileIsRewrittenOnlyWhenItIsRead(t *testing.T) {
 		}
 		_, err := f.CopyRange(t.Context(), 0, g, 0, int64(len(log))) // which no master notes
 		a.ok("copy", err)
+		a.unlink(dfs.RootIno, "log") // else its rewrite would take the copy along
 		ino := a.find(dfs.RootIno, "copy")
 		time.Sleep(3 * rested)
 		before := c.logIndex()

@@ -145,9 +145,12 @@ func TestPlanNamesTheFileWhoseOldVersionWasPurged(t *testing.T) {
 			return err
 		}))
 		plan := c.plan(&adminpb.Target{Folder: uint64(top)}, number)
-		if !strings.Contains(plan, "/top/secret is removed, because its old version was purged") || strings.Count(plan, "purged") != 1 {
+		if !strings.Contains(plan, "/top/secret stays as it is: its old version was purged") || strings.Count(plan, "purged") != 1 {
 			t.Errorf("the plan:\n%s", plan)
 		}
+		c.ok(c.restore("/top", number))
+		a.lists(top, "secret")
+		a.reads("/top/secret", []byte("clean"))
 	})
 }
 

@@ -199,6 +199,13 @@ func (w *world) restore(User) *move {
 	if now != nil {
 		change = used(now, -1)
 	}
+	for _, f := range old.folders() {
+		for _, name := range f.purged {
+			if stays := w.tree.find(path.Join(f.path(), name)); stays != nil {
+				change = append(change, used(stays, 1)...)
+			}
+		}
+	}
 	for _, f := range old.files() {
 		above := f.parent
 		for w.tree.find(above.path()) == nil {
@@ -224,8 +231,11 @@ func (w *world) restore(User) *move {
 	}}
 }
 
-func same(a, b *node) bool {
-	return a.perms == b.perms && a.data == b.data && maps.EqualFunc(a.kids, b.kids, same)
+// same reports whether a restore has nothing to do.
+func same(now, old *node) bool {
+	kids := maps.Clone(now.kids)
+	maps.DeleteFunc(kids, func(name string, _ *node) bool { return slices.Contains(old.purged, name) })
+	return now.perms == old.perms && now.data == old.data && maps.EqualFunc(kids, old.kids, same)
 }
 
 // bringBack keeps today's folders, and replaces files. A file with equal bytes and permissions may stay.
@@ -237,12 +247,14 @@ func (w *world) bringBack(folder, now, old *node) {
 	if now == nil {
 		folder.add(old.name, old.copy())
 		for _, heir := range folder.kids[old.name].folders() {
-			heir.inherit(heir.today.today)
+			was := heir.today.today
+			heir.inherit(was)
+			heir.border, heir.limit, heir.rule = was.limit > 0, was.limit, was.rule
 		}
 		return
 	}
 	for _, name := range now.kidNames() {
-		if old.kids[name] == nil {
+		if old.kids[name] == nil && !slices.Contains(old.purged, name) {
 			now.kids[name].removeAll(root, true)
 		}
 	}
@@ -303,6 +315,7 @@ func (w *world) forget(gone map[*node]bool, doubtful []spot) {
 		for _, old := range s.root.files() {
 			if gone[old.today] {
 				delete(old.parent.kids, old.name)
+				old.parent.purged = append(old.parent.purged, old.name)
 			}
 		}
 	}

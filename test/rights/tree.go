@@ -17,7 +17,8 @@ type node struct {
 	parent *node
 	kids   map[string]*node // nil for a file
 	data   string
-	today  *node // in a snapshot: what this is a copy of
+	today  *node    // in a snapshot: what this is a copy of
+	purged []string // in a snapshot: the names that a purge has taken
 
 	ino     uint64
 	names   []string        // all that it has had

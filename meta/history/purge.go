@@ -1,0 +1,95 @@
+package history
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/proto/adminpb"
+)
+
+// purgeBatch is how many files one proposal purges.
+const purgeBatch = 32
+
+// Purge removes the files that were at a path from all snapshots and the trash.
+func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
+	k.term.FlushBriefly(ctx) // a mount may just have removed the file
+	var copies meta.Copies
+	var place meta.Target
+	var snapshots []meta.Snapshot
+	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
+		if place, err = PlaceOf(v, req.Target); err == nil {
+			snapshots, err = v.SnapshotsFor(place)
+		}
+		if err == nil {
+			copies, err = v.CopiesOf(place, req.Recursive, ctx.Err)
+		}
+		return err
+	})
+	if err == nil && copies.Folders && !req.Recursive && len(copies.Inodes) == 0 {
+		return nil, status.Error(codes.InvalidArgument, "this is a folder: name each file, or add --recursive")
+	}
+	if err == nil && !req.DryRun {
+		if err = k.purgeAll(ctx, copies.Inodes); err == nil {
+			err = k.checkPurged(ctx, place, snapshots)
+		}
+	}
+	return &adminpb.PurgeReply{Snapshots: uint64(copies.Snapshots), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
+}
+
+func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
+	defer k.current.Store(false)
+	for batch := range slices.Chunk(inodes, purgeBatch) {
+		var ops []meta.Op
+		for _, ino := range batch {
+			ops = append(ops, &meta.Purge{Ino: ino})
+		}
+		if _, err := k.term.KeepAll(ops); err != nil { // checkPurged finds what the state has refused
+			return err
+		}
+	}
+	// Disk caches know no files, and may have the bytes from places that they have left since. So mounts empty them.
+	var epoch dfs.Epoch
+	err := k.group.Read(ctx, func(v meta.View) (err error) {
+		epoch, err = v.Epoch()
+		return err
+	})
+	if err == nil {
+		_, err = k.term.Keep(ctx, &meta.SetConfig{Name: dfs.PurgedSetting, Value: fmt.Sprint(uint64(epoch) + 1)})
+	}
+	if err != nil {
+		return err
+	}
+	return k.group.Failure(k.hurry())
+}
+
+// checkPurged reads the path in each snapshot as a program would, and fails if it still finds a file there or below.
+func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots []meta.Snapshot) error {
+	var left meta.LeftOut
+	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
+		for i := 0; i < len(snapshots) && err == nil; i++ {
+			s := &snapshots[i]
+			top, absent := v.Then(s.Number, place)
+			if _, err = duty.Verdict(absent); absent != nil {
+				continue
+			}
+			err = meta.Diff(v.At(s.Number), v, meta.Difference{Path: s.Name + ":" + place.Path(), Old: &top}, func(d meta.Difference) error {
+				if !d.Old.IsDir() {
+					left.Add(d.Path)
+				}
+				return ctx.Err()
+			})
+		}
+		return err
+	})
+	if err == nil && left.Count > 0 {
+		err = fmt.Errorf("snapshots still have %w. The files of a folder need --recursive", &left)
+	}
+	return err
+}

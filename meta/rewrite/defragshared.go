@@ -1,0 +1,186 @@
+package rewrite
+
+import (
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"time"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/meta"
+	"dfs/meta/repair"
+)
+
+// This file defragments windows whose bytes may have other users.
+
+// Bounds of that.
+const (
+	searchShare = 20        // searches for users take one such part of the time at most
+	gainLeast   = 3         // fetches that a move must save
+	largePiece  = 256 << 10 // a piece of this length gets a record of its own, so a move gains nothing
+)
+
+// sharing is what a Defrag knows of such windows.
+type sharing struct {
+	waiting map[window]bool   // for the next search
+	settled map[window]uint64 // no move pays while they have this sum, so readers cause no further search
+	next    time.Time         // of that search
+}
+
+// sharedWindow is a scattered window in one view.
+type sharedWindow struct {
+	window
+	runs   [][]dfs.FileExtent
+	shared bool
+	sum    uint64 // of its extents, and of the live bytes of their chunks, which fall when a user goes
+}
+
+func readWindow(v meta.View, at window) (w sharedWindow, err error) {
+	w.window = at
+	if w.runs, err = v.Scattered(at.ino, at.number); err != nil || len(w.runs) == 0 {
+		return w, err
+	}
+	// A file that is older than its inode may be a restored one. Below meta.ExactLevel its chunks got no mark.
+	attr, err := v.GetAttr(at.ino)
+	w.shared = attr.Mtime.Compare(attr.Btime) < 0
+	h, seen := fnv.New64a(), map[dfs.ChunkID]bool{}
+	for _, e := range slices.Concat(w.runs...) {
+		if fmt.Fprint(h, e.Off, e.Record, e.Start); !seen[e.Chunk] && err == nil {
+			var c meta.Chunk
+			c, _, err = v.Chunk(e.Chunk)
+			fmt.Fprint(h, uint64(c.ID), c.Live)
+			seen[e.Chunk], w.shared = true, w.shared || c.Shared
+		}
+	}
+	w.sum = h.Sum64()
+	return w, err
+}
+
+// postpone leaves a window to the next search. If too many wait, the next reader notes it again.
+func (s *sharing) postpone(w sharedWindow) {
+	if s.settled[w.window] != w.sum && len(s.waiting) < scatterWindows {
+		s.waiting[w.window] = true
+	}
+}
+
+// rewriteShared makes one search, and rewrites the windows whose users it has found.
+func (d *Defrag) rewriteShared() error {
+	s := &d.sharing
+	if len(s.waiting) == 0 || time.Now().Before(s.next) || !d.may() {
+		return nil
+	}
+	began := time.Now()
+	windows, pieces, err := d.findUsers()
+	s.next = began.Add(searchShare * time.Since(began))
+	moved := map[int]bool{}
+	for ; err == nil && len(windows) > 0 && d.may(); windows = windows[1:] {
+		d.left.Store(uint64(len(s.waiting)))
+		err = d.rewriteWindow(windows[0], pieces, moved)
+	}
+	return err
+}
+
+func (d *Defrag) findUsers() (windows []sharedWindow, pieces []repair.Piece, err error) {
+	err = d.term.Group().Node().Frozen(func(v meta.View) error {
+		ranks, extents := map[record]int{}, 0
+		for at := range d.sharing.waiting {
+			w, err := readWindow(v, at)
+			if err != nil {
+				return err
+			}
+			if len(w.runs) == 0 {
+				delete(d.sharing.waiting, at)
+				continue
+			}
+			for _, e := range slices.Concat(w.runs...) {
+				if _, has := ranks[recordOf(e.Extent)]; !has {
+					ranks[recordOf(e.Extent)] = len(windows)
+				}
+				extents++
+			}
+			if windows = append(windows, w); extents >= usersMax {
+				break
+			}
+		}
+		if len(windows) == 0 {
+			return nil
+		}
+		rows, done, err := usersOf(d.term.Context(), v, len(windows), func(r record) (int, bool) { rank, is := ranks[r]; return rank, is })
+		windows, pieces = windows[:done], repair.PiecesOf(rows)
+		return err
+	})
+	return windows, pieces, err
+}
+
+// rewriteWindow moves the file's own pieces and the shared ones apart, each if that pays. Else one clone's writes would
+// scatter the bytes of the others. moved has the pieces that other windows have moved since the search.
+func (d *Defrag) rewriteWindow(w sharedWindow, pieces []repair.Piece, moved map[int]bool) (err error) {
+	var own, shared []int
+	seen, began, cost := map[int]bool{}, time.Now(), uint64(0)
+	for _, e := range slices.Concat(w.runs...) {
+		switch i := repair.Holding(pieces, e.Extent); {
+		case moved[i]:
+			return nil // the next search sees what is left
+		case i < 0 || seen[i]:
+		case slices.ContainsFunc(pieces[i].Rows(), func(r meta.ExtentRow) bool { return r.Body != pieces[i].Rows()[0].Body }):
+			seen[i], shared = true, append(shared, i)
+		default:
+			seen[i], own = true, append(own, i)
+		}
+	}
+	delete(d.sharing.waiting, w.window)
+	if len(shared) == 0 {
+		own, cost, err = nil, costOf(w.runs), d.rewrite(w.runs)
+	}
+	for _, kind := range [...][]int{shared, own} {
+		var list []repair.Piece
+		kind = slices.DeleteFunc(kind, func(i int) bool { return pieces[i].Len >= largePiece })
+		for _, i := range kind {
+			list = append(list, pieces[i])
+		}
+		if err != nil || !movePays(list) {
+			continue
+		}
+		for _, i := range kind {
+			moved[i], cost = true, cost+uint64(max(int(pieces[i].Len), len(pieces[i].Rows())*dfs.PageBytes))
+		}
+		err = d.open()
+		for _, batch := range repair.Batches(list) {
+			if err == nil {
+				err = repair.MoveTogether(d.term.Context(), d.term.Group(), d.mover.CopyBytes, batch)
+			}
+		}
+	}
+	if cost == 0 {
+		if len(d.sharing.settled) >= scatterWindows {
+			clear(d.sharing.settled)
+		}
+		d.sharing.settled[w.window] = w.sum
+	}
+	d.done.Add(1)
+	wait.For(d.term.Context(), time.Until(began.Add(d.timeFor(cost))))
+	return err
+}
+
+// movePays reports whether one record for all pieces saves enough fetches. It counts only the records between which the
+// pieces of the very same users are divided. No move raises that number, so two clones cannot undo each other's moves.
+func movePays(pieces []repair.Piece) bool {
+	groups, bytes, gain := map[string]map[record]bool{}, 0, 0
+	for _, p := range pieces {
+		var bodies []dfs.Ino
+		for _, r := range p.Rows() {
+			bodies = append(bodies, r.Body)
+		}
+		slices.Sort(bodies)
+		users := fmt.Sprint(slices.Compact(bodies))
+		if groups[users] == nil {
+			groups[users] = map[record]bool{}
+		}
+		groups[users][recordOf(p.Extent)], bytes = true, bytes+int(p.Len)
+	}
+	for _, records := range groups {
+		gain += len(records) - 1
+	}
+	return gain >= gainLeast && gain*meta.SmallPiece >= bytes
+}

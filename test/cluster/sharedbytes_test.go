@@ -1,0 +1,84 @@
+package cluster
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"dfs"
+)
+
+func TestDefragmentationKeepsClonesShared(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		data, f, rng := content(1, 2<<20), u.file(dfs.RootIno, "image"), rand.New(rand.NewPCG(1, 2))
+		u.syncs(f, data, 0)
+		for range 30 {
+			u.age(f, data, rng, 8)
+		}
+		files, want := []dfs.Ino{f.Ino()}, map[string][]byte{"image": data}
+		for i := range 5 {
+			name := fmt.Sprint(i)
+			c.jobIs(c.startTree("/", cloneOf("/image", name)), "done")
+			files, want[name] = append(files, u.find(dfs.RootIno, name)), bytes.Clone(data)
+			if i > 0 { // nobody writes the first
+				u.age(u.open(files[i+1], oRDWR), want[name], rng, 3)
+			}
+		}
+		readAll := func() (places string) {
+			c.briefly(t, func(reader user) {
+				for name, data := range want {
+					reader.reads("/"+name, data)
+				}
+			})
+			time.Sleep(rested)
+			for _, ino := range files {
+				_, list := c.rowsOf(ino)
+				places += fmt.Sprint(list)
+			}
+			return places
+		}
+		if first := readAll(); readAll() != first {
+			t.Error("further reads move the bytes again")
+		}
+		if all, one := c.recordsOf(files...); all > one+one/20 {
+			t.Errorf("an image of %d bytes and its clones take %d", one, all)
+		}
+		if n := c.extentsOf(files[1]); n > 4 {
+			t.Errorf("the clone that nobody writes has %d extents", n)
+		}
+		c.sound()
+	})
+}
+
+func TestConversionKeepsClonesShared(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		top, data := u.mkdir(dfs.RootIno, "top"), content(1, 5<<20+100)
+		u.writeFile("/outside", data)
+		var files []dfs.Ino
+		for i := range 4 {
+			c.jobIs(c.startTree("/top", cloneOf("/outside", fmt.Sprint(i))), "done")
+			files = append(files, u.find(top, fmt.Sprint(i)))
+		}
+		c.snapshot("s")
+		u.syncs(u.open(files[1], oRDWR), data[5000:6000], 5000)
+		ec, _ := dfs.EC(2, 1)
+		u.ok("policy", u.fs.SetPolicy(t.Context(), root, top, ec))
+		c.jobIs(c.startJob("/top"), "done")
+		if all, one := c.recordsOf(files...); all != one+1000 {
+			t.Errorf("the clones of %d bytes take %d", one, all)
+		}
+		c.briefly(t, func(reader user) {
+			for i := range files {
+				reader.reads(fmt.Sprint("/top/", i), data)
+				is(u, "the layouts", fmt.Sprint(c.layoutsOf(fmt.Sprint("/top/", i))), fmt.Sprint(map[dfs.Layout]bool{ec: true}))
+			}
+			reader.reads("/top/.dfs-snapshots/s/1", data)
+		})
+		is(u, "a file with another policy is converted", c.layoutsOf("/outside")[ec], false)
+		c.sound()
+	})
+}

@@ -1,0 +1,157 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/disk"
+	"dfs/meta"
+	"dfs/proto/adminpb"
+)
+
+func (c *Cluster) entriesIn(table uint32) (n int) {
+	c.inspect(func(v meta.View) error {
+		list, err := v.Entries(table, 0, 100)
+		n = len(list)
+		return err
+	})
+	return n
+}
+
+func TestRestoreOutlivesItsCallerAndItsLeader(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		u, _ := c.away(t, "A")
+		const depth = 30
+		last := u.deepTree("/top", depth)
+		number := c.snapshot("s")
+		c.jobIs(c.startTree("/top", removalOf("d")), "done")
+		begin := func() (job string) {
+			c.ok(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+				ctx, leave := context.WithCancel(ctx)
+				defer leave()
+				stream, err := a.Restore(ctx, &adminpb.RestoreRequest{Target: &adminpb.Target{Path: []byte("/top")}, From: number})
+				if err != nil {
+					return err
+				}
+				reply, err := stream.Recv()
+				job = reply.GetJob()
+				return err
+			}))
+			time.Sleep(10 * timesLag)
+			is(u, "running restores", c.entriesIn(meta.RestoreTable), 1)
+			return job
+		}
+		job := begin()
+		c.ok(c.controlJob(job, adminpb.ControlJobRequest_CANCEL))
+		c.jobIs(job, "cancelled")
+		is(u, "restores after the cancellation", c.entriesIn(meta.RestoreTable), 0)
+		begin()
+		c.replaceLeader()
+		time.Sleep(30 * time.Second)
+		u.reads("/top/"+last, content(depth-1, 100))
+		is(u, "restores at the end", c.entriesIn(meta.RestoreTable), 0)
+		c.sound()
+	})
+}
+
+func TestRestoredFolderHasItsRulesAgain(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		top := u.mkdir(dfs.RootIno, "top")
+		old, layout := u.mkdir(top, "d"), u.attr(top).Layout
+		c.ok(c.tryQuota(old))
+		c.ok(c.tryScheduleOff(old))
+		c.setTrash(old, time.Hour)
+		u.writeFile("/top/d/f", []byte("data"))
+		number := c.snapshot("s")
+		c.jobIs(c.startTree("/top", removalOf("d")), "done")
+		ec, _ := dfs.EC(2, 1)
+		u.ok("policy", u.fs.SetPolicy(t.Context(), root, top, ec))
+		time.Sleep(5 * time.Second)
+		is(u, "freed folders with rules", c.entriesIn(meta.FormerRulesTable), 1)
+		c.ok(c.restore("/top", number))
+		is(u, "the policy", u.attr(top).Layout, layout)
+		heir := u.find(top, "d")
+		c.inspect(func(v meta.View) error {
+			q, _ := v.Quota(meta.QuotaID{Kind: meta.FolderQuota, Number: uint64(heir)})
+			s, _ := v.Schedule(heir)
+			rule, err := v.TrashRuleOf(heir)
+			if q == nil || q.Max != roomy || q.Used != (dfs.Use{Bytes: 4, Files: 2}) || !s.Own || rule.Keep != 3600 {
+				t.Errorf("quota %+v, schedule %+v, trash %+v", q, s, rule)
+			}
+			return err
+		})
+		c.removeSnapshot(number)
+		time.Sleep(5 * time.Second)
+		is(u, "rules that no restore needs", c.entriesIn(meta.FormerRulesTable), 0)
+		c.sound()
+	})
+}
+
+func TestPurgeTakesTreesAndEmptiesDiskCaches(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		u.writeFile("/top", []byte("a file at first"))
+		u.writeFile("/other", []byte("other"))
+		c.snapshot("file")
+		u.unlink(dfs.RootIno, "top")
+		last := u.deepTree("/top", 3)
+		top := u.find(dfs.RootIno, "top")
+		c.setTrash(top, time.Hour)
+		c.snapshot("tree")
+		young := u.mkdir(top, "young")
+		u.writeFile("/top/young/f", []byte("only in the trash"))
+		u.unlink(young, "f")
+		u.rmdir(top, "young")
+		purge := func(recursive bool) (r *adminpb.PurgeReply, err error) {
+			err = c.asks(func(ctx context.Context, a adminpb.AdminClient) (err error) {
+				r, err = a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/top")}, Recursive: recursive})
+				return err
+			})
+			return r, err
+		}
+		u.mentions(fmt.Sprint(errorOf(purge(false))), `"tree:/top/`+last)
+
+		isEmpty := func(u user, want bool) {
+			t.Helper()
+			time.Sleep(2 * time.Second)
+			is(u, "the cache is empty", client.DiskCacheOf(u.fs).Stats().Used == 0, want)
+		}
+		fill := func(u user) { isEmpty(u, true); u.reads("/top/"+last, content(2, 100)); isEmpty(u, false) }
+		stopped := disk.NewMem()
+		c.withDiskCache(t, stopped, fill)
+		c.withDiskCache(t, stopped, func(u user) { isEmpty(u, false) })
+		c.withDiskCache(t, disk.NewMem(), func(u user) {
+			fill(u)
+			if r, err := purge(true); err != nil || r.Inodes != 4 || r.Trashed != 1 {
+				t.Errorf("%v, %v", r, err)
+			}
+			isEmpty(u, true)
+		})
+		c.withDiskCache(t, stopped, fill)
+		u.want("the old file", errorOf(u.fs.Stat(t.Context(), "/.dfs-snapshots/tree/top/"+last)), dfs.ENOENT)
+		u.want("the removed file", errorOf(u.fs.Stat(t.Context(), "/top/.dfs-trash/young/f")), dfs.ENOENT)
+		u.reads("/.dfs-snapshots/tree/other", []byte("other"))
+		c.sound()
+	})
+}
+
+func TestListMarksASnapshotWithoutALateMount(t *testing.T) {
+	inMemory(t, Options{Masters: 1, SessionTTL: time.Minute, Wires: lagging(timesLag)}, func(t *testing.T, c *Cluster) {
+		u, wire := c.away(t, "A")
+		f := u.file(dfs.RootIno, "f")
+		c.snapshot("whole")
+		u.write(f, []byte("late"), 0)
+		wire.cut(true)
+		c.ok(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+			return errorOf(a.CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: "late", WithoutLate: true}))
+		}))
+		wire.mend()
+		is(u, "the marked snapshot", slices.IndexFunc(c.snapshots(), (*adminpb.Snapshot).GetUnflushed), 1)
+	})
+}
