@@ -105,7 +105,7 @@ var importers = map[string]string{
 	"google.golang.org/grpc":                 "csi/cluster csi/plugin csi/controller csi/node rpc internal/reach meta/objects meta/area meta/duty meta/history meta/quota meta/trees meta/certs meta/group meta/intake meta/witness meta/repair meta/server chunk/server client client/append cmd/dfs proto/* meta/check meta/refill meta/scrub meta/volumes internal/adminclient",
 	"github.com/prometheus":                  "s3/gateway internal/admin internal/mounthost rpc meta/server chunk/server client fuse cmd/*",
 	"github.com/spf13":                       "csi/cmd/* csi/cluster internal/cli s3/cmd/* cmd/*",
-	"google.golang.org/protobuf":             "csi/plugin csi/controller rpc meta/volumes meta/objects client/objects s3/gateway meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
+	"google.golang.org/protobuf":             "csi/plugin csi/controller rpc meta/volumes meta/objects client/objects s3/gateway meta/history meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
 	"go.yaml.in/yaml":                        "cmd/dfs",
 	"golang.org/x/sync":                      "s3/gateway rpc meta/volumes meta/copies cmd/dfs meta/repair meta/rewrite meta/server chunk/server chunk client client/append",
