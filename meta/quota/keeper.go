@@ -34,6 +34,8 @@ type Keeper struct {
 	soft             duty.Worklist[meta.QuotaID] // with soft limits, and perhaps with grants
 	linked           sync.Map                    // meta.Linked by meta.QuotaID, from the count until SetQuota reports it
 
+	overdrafts overdrafts
+
 	taking turn.Mutex // held while a caller looks for room and takes it, over reads of the store
 }
 

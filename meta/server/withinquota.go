@@ -7,6 +7,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/quota"
+	"dfs/rpc"
 )
 
 // needsRoom reports whether quotas may refuse a command. They never refuse the file in which packing holds its copies, because
@@ -19,6 +20,16 @@ func needsRoom(c meta.Command) bool {
 
 // lockWithinQuotas is lock, and reserves what the commands add to quotas. It refuses them if there is no room.
 func (m *mutation) lockWithinQuotas(ctx context.Context) error {
+	if area := rpc.Identity(ctx).Area; area != 0 && m.session != 0 && m.l.rules()&dfs.RuleQuotas != 0 {
+		refused, err := m.l.quotas.Overdraws(area, m.commands)
+		if err != nil {
+			return err
+		}
+		for _, i := range refused {
+			m.l.s.metrics.refused.WithLabelValues("over_quota").Inc()
+			m.refuse(&m.commands[i])
+		}
+	}
 	if m.req.Leased || m.l.rules()&dfs.RuleQuotas == 0 || !slices.ContainsFunc(m.commands, needsRoom) {
 		return m.lock(ctx)
 	}
@@ -35,16 +46,21 @@ func (m *mutation) lockWithinQuotas(ctx context.Context) error {
 	}
 	for i := range m.commands {
 		if c := &m.commands[i]; meta.Grows(c.Op) {
-			if create, ok := c.Op.(*meta.Create); ok {
-				m.l.released(m.session, create.Ino)
-			}
-			c.Op = &meta.Refuse{Errno: dfs.EDQUOT}
+			m.refuse(c)
 		}
 	}
 	if reserved == nil {
 		return m.lock(ctx)
 	}
 	return nil
+}
+
+// refuse replaces a command for which a quota has no room.
+func (m *mutation) refuse(c *meta.Command) {
+	if create, ok := c.Op.(*meta.Create); ok {
+		m.l.released(m.session, create.Ino)
+	}
+	c.Op = &meta.Refuse{Errno: dfs.EDQUOT}
 }
 
 // reserve reserves what the commands add beyond what it has reserved before. Only the first call waits. reserved is nil
