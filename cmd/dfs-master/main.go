@@ -136,7 +136,7 @@ func newCommand() *cobra.Command {
 	f.BoolVar(&insecure, "insecure", false, "with --bootstrap: make a cluster without certificates and encryption")
 	f.StringSliceVar(&join, "join", nil, "TOKEN@ADDRESS,...: to join the cluster of these masters with an empty folder; later addresses alone, to find masters that have moved")
 	f.StringVar(&peers, "peers", "", "with --bootstrap: all masters of the new cluster, NAME=ADDR,...; sets --expected")
-	f.IntVar(&cfg.Expected, "expected", 0, "number of masters that the cluster should have; dfs status warns about fewer")
+	f.IntVar(&cfg.Expected, "expected", 0, "number of masters that the cluster should have; dfs status warns about fewer, and the first token admits no more")
 	f.DurationVar(&cfg.SessionTTL, "session-ttl", server.DefaultSessionTTL, "end the session of a client that is silent this long")
 	f.DurationVar(&cfg.BackupEvery, "backup-every", server.DefaultBackupEvery, "how often to copy the metadata to chunk servers, for the loss of all masters")
 	f.DurationVar(&cfg.SnapshotEvery, "snapshot-every", dfs.DefaultSnapshotEvery, "with --bootstrap: how often the new cluster creates a snapshot; 0: never")
@@ -243,7 +243,7 @@ func run(cmd *cobra.Command, cfg server.Config, logLevel string, hook *health.Ho
 		defer hook.Follow(cmd.Context(), s.Health, logger)()
 	}
 	if founds {
-		go printToken(cmd, s, logger) // ends with the server
+		go printToken(cmd, s, cfg.Expected, logger) // ends with the server
 	}
 	select {
 	case <-cmd.Context().Done():

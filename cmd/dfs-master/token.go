@@ -19,7 +19,7 @@ const (
 )
 
 // printToken prints what the other machines need to join a new cluster.
-func printToken(cmd *cobra.Command, s *server.Server, logger *slog.Logger) {
+func printToken(cmd *cobra.Command, s *server.Server, expected int, logger *slog.Logger) {
 	if discarded(os.Stdout) {
 		return // a token that nobody sees would only stay open
 	}
@@ -31,7 +31,11 @@ func printToken(cmd *cobra.Command, s *server.Server, logger *slog.Logger) {
 	case err != nil:
 		logger.Warn("no token for other machines: run 'dfs auth token' for one", "err", err)
 	default:
-		fmt.Fprintf(cmd.OutOrStdout(), "join the others with:  %s@%s       (masters, chunk servers, mounts; valid for %.0f h)\n", token, s.Addr(), tokenValid.Hours())
+		roles := "masters, chunk servers, mounts"
+		if expected == 1 {
+			roles = "chunk servers, mounts"
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "join the others with:  %s@%s       (%s; valid for %.0f h)\n", token, s.Addr(), roles, tokenValid.Hours())
 	}
 }
 

@@ -28,14 +28,14 @@ func newAuth(g *global) *cobra.Command {
 		Short: "Manage join tokens and certificates, and read the audit log",
 		Long: `Each daemon, mount and admin has a certificate. A token gets the first one. On a machine
 of a master, root needs no token.`,
-	}, newAuthToken(g), newAuthCertificate(g), newAuthList(g), newAuthRevoke(g), newAuthStatus(g), newAuthEnable(g), newAuthRequire(g), newAuthOffer(g), newAuthLog(g))
+	}, newAuthToken(g), newAuthCertificate(g), newAuthList(g), newAuthRevoke(g), newAuthReadmit(g), newAuthStatus(g), newAuthEnable(g), newAuthRequire(g), newAuthOffer(g), newAuthLog(g))
 }
 
 // security calls the service for certificates.
 func (g *global) security(ctx context.Context, fn func(context.Context, authpb.AuthClient) error) error {
 	err := g.leader(ctx, "", func(ctx context.Context, conn *grpc.ClientConn) error { return fn(ctx, authpb.NewAuthClient(conn)) })
 	if status.Code(err) == codes.Unimplemented {
-		return cli.Refusedf("the leading master runs an older version of dfs, which knows no certificates: install this version on all masters first")
+		return cli.Refusedf("the leading master runs an older version of dfs, which knows no certificates or lacks this command: install this version on all masters first")
 	}
 	return err
 }
@@ -50,7 +50,7 @@ type tokenView struct {
 
 func newAuthToken(g *global) *cobra.Command {
 	var roles []string
-	var valid, name, path string
+	var valid, lifetime, name, path string
 	var uses uint32
 	var readOnly, squash bool
 	cmd := &cobra.Command{
@@ -80,10 +80,16 @@ certificate authority (CA), and so all rights.
 				return cli.Usagef("--path is empty: name a folder, or leave the flag out for a token that admits to all files")
 			}
 			limited := path != "" || readOnly || squash
-			if limited && !cmd.Flags().Changed("role") {
+			if (limited || lifetime != "") && !cmd.Flags().Changed("role") {
 				roles = []string{auth.Mount.String()}
 			}
 			req := &authpb.NewTokenRequest{Seconds: int64(d / time.Second), Uses: uses, Name: []byte(name)}
+			if cmd.Flags().Changed("lifetime") {
+				d, err := input.Duration(lifetime)
+				if req.Lifetime = int64(d / time.Second); err != nil || d < time.Second {
+					return cli.Usagef("--lifetime=%s: want a time, for example 90d", lifetime)
+				}
+			}
 			for _, text := range roles {
 				role, err := auth.ParseRole(strings.ToLower(strings.TrimSpace(text)))
 				if err != nil {
@@ -122,6 +128,9 @@ certificate authority (CA), and so all rights.
 			}); err != nil {
 				return err
 			}
+			if r.Lifetime != req.Lifetime {
+				return cli.Refusedf("the leading master runs an older version of dfs, which knows no --lifetime: install this version on all masters first")
+			}
 			v := tokenView{Schema: "dfs.auth.token/v1", Token: r.Token + "@" + strings.Join(r.Masters, ","), Masters: r.Masters, Ends: r.Ends}
 			return g.emit(cmd, v, table{columns: []string{"TOKEN"}, rows: [][]string{{v.Token}}}, func(out io.Writer) {
 				fmt.Fprintln(out, v.Token)
@@ -136,6 +145,7 @@ certificate authority (CA), and so all rights.
 	f := cmd.Flags()
 	f.StringSliceVar(&roles, "role", []string{"chunk", "mount"}, "what the token admits: master, chunk, mount, s3, csi, admin or viewer")
 	f.StringVar(&valid, "for", "24h", "how long the token is valid")
+	f.StringVar(&lifetime, "lifetime", "", "revoke each of its certificates after this time; needs --uses, and is not for masters or chunk servers (default: never)")
 	f.Uint32Var(&uses, "uses", 0, "how many programs it admits; 0, the default, is any number")
 	f.BoolVar(&readOnly, "ro", false, "mounts with it cannot change anything")
 	f.BoolVar(&squash, "root-squash", false, "root of a machine that mounts with it has the rights of nobody")
@@ -164,6 +174,9 @@ type certificateView struct {
 	Made    int64  `json:"made"`
 	Revoked int64  `json:"revoked,omitempty"`
 	Ended   bool   `json:"ended,omitempty"` // its authority does not count any more
+
+	Ends       int64 `json:"ends,omitempty"`       // of its lifetime
+	Readmitted bool  `json:"readmitted,omitempty"` // a revoked node that may come back with a new key
 }
 
 type tokenOpen struct {
@@ -184,7 +197,11 @@ type sessionClear struct {
 func (g *global) fetchAuth(ctx context.Context) (v authView, err error) {
 	var r *authpb.ListReply
 	err = g.security(ctx, func(ctx context.Context, c authpb.AuthClient) (err error) {
-		r, err = c.List(ctx, &authpb.ListRequest{})
+		const pageSize = 4096
+		r, err = c.List(ctx, &authpb.ListRequest{Limit: pageSize})
+		for page := r; page.GetNext() != 0; r.Certificates = append(r.Certificates, page.GetCertificates()...) {
+			page, err = c.List(ctx, &authpb.ListRequest{From: page.Next, Limit: pageSize})
+		}
 		return err
 	})
 	if err != nil {
@@ -202,7 +219,7 @@ func (g *global) fetchAuth(ctx context.Context) (v authView, err error) {
 	for _, c := range r.Certificates {
 		v.Certificates = append(v.Certificates, certificateView{
 			Name: string(c.Name), ID: fmt.Sprintf("%016x", c.Id), Role: auth.Role(c.Role).String(), Rights: rights(auth.Role(c.Role), dfs.Restrictions(c.Restrict), string(c.Path)),
-			Host: string(c.Host), Made: c.Made, Revoked: c.Revoked, Ended: hasEnded(c, r.Authorities),
+			Host: string(c.Host), Made: c.Made, Revoked: c.Revoked, Ended: hasEnded(c, r.Authorities), Ends: c.Ends, Readmitted: c.Readmitted,
 		})
 	}
 	for i, t := range r.Tokens {
@@ -274,6 +291,11 @@ func newAuthList(g *global) *cobra.Command {
 					state = "revoked " + day(c.Revoked)
 				} else if c.Ended {
 					state = "ended with its authority"
+				} else if c.Ends != 0 {
+					state = "valid until " + day(c.Ends)
+				}
+				if c.Readmitted {
+					state += ", readmitted"
 				}
 				t.rows = append(t.rows, []string{c.Name, c.Role, c.Rights, c.Host, day(c.Made), state, c.ID})
 			}
@@ -446,20 +468,20 @@ func (g *global) setSecurity(ctx context.Context, req *authpb.SetSecurityRequest
 }
 
 func newAuthRevoke(g *global) *cobra.Command {
-	var force bool
+	var force, nodes bool
 	var token uint32
 	cmd := &cobra.Command{
 		Use:     "revoke NAME | revoke --token NUMBER",
 		Short:   "Revoke a certificate or a token at once",
-		Long:    "NAME is a name or an id of 'dfs auth list'. The sessions of the certificate end.\nA revoked master or chunk server can join again with empty folders only.",
+		Long:    "NAME is a name or an id of 'dfs auth list'. The sessions of the certificate end.\nA revoked master or chunk server can join again with empty folders only.\nA revoked Kubernetes node needs 'dfs auth readmit'.",
 		Example: "  dfs auth revoke root@web-1\n  dfs auth revoke --token 4711",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			req := &authpb.RevokeRequest{Token: token, Force: force}
+			req := &authpb.RevokeRequest{Token: token, Force: force, Nodes: nodes}
 			if len(args) == 1 {
 				req.Name = args[0]
 			}
-			if (req.Name == "") == (token == 0) {
+			if (req.Name == "") == (token == 0) || nodes && token != 0 {
 				return cli.Usagef("want a NAME or --token NUMBER, see 'dfs auth list'")
 			}
 			var r *authpb.RevokeReply
@@ -486,9 +508,15 @@ func newAuthRevoke(g *global) *cobra.Command {
 			if r.Sessions > 0 {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s ended\n", count(int(r.Sessions), "session"))
 			}
+			if nodes && r.Admissions == nil {
+				return errors.New("the nodes keep their volumes, because the leading master runs an older version of dfs: revoke each by its name")
+			} else if nodes {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s to volumes ended. Each node needs a new key: %s\n", count(int(*r.Admissions), "admission"), newNodeKey)
+			}
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&nodes, "nodes", false, "with a stolen Kubernetes controller, also revoke the keys of all its nodes; their pods lose their volumes")
 	cmd.Flags().BoolVar(&force, "force", false, "also a daemon that the cluster uses, or an id that the list lacks")
 	cmd.Flags().Uint32Var(&token, "token", 0, "number of a token")
 	return cmd

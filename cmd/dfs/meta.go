@@ -330,6 +330,12 @@ stays on their disks.`,
 // afterRestore says what is left to do.
 func afterRestore(cmd *cobra.Command, c masterdir.Checked) {
 	fmt.Fprintln(cmd.ErrOrStderr(), "files may have lost bytes that were freed or moved since the backup: when all servers are up, 'dfs check --quick' names them")
+	if keys := c.Reopened.Keys; len(keys) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "these S3 keys are back; before gateways start, run 'dfs s3 key remove' for those that had ended: %s\n", cli.Printable(strings.Join(keys, ", ")))
+	}
+	if buckets := c.Reopened.Buckets; len(buckets) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "these buckets have their old policy or ACL again, which may let in guests that you have shut out since: %s\n", cli.Printable(strings.Join(buckets, ", ")))
+	}
 	if c.NewAuthority {
 		fmt.Fprintln(cmd.ErrOrStderr(), "all certificates have ended: when the master runs, start each master, chunk server and mount once with a token of 'dfs auth token --role ROLE'")
 	}

@@ -116,7 +116,7 @@ func (s *setup) run(cmd *cobra.Command, args []string) error {
 	if s.founds {
 		req := &authpb.NewTokenRequest{Seconds: 24 * 60 * 60, Roles: []uint32{uint32(auth.Chunk), uint32(auth.Mount)}}
 		if len(s.masters) > 1 {
-			req.Roles = append(req.Roles, uint32(auth.Master))
+			req.Roles, req.Masters = append(req.Roles, uint32(auth.Master)), uint32(len(s.masters)-1)
 		}
 		var err error
 		if s.token, err = s.makeToken(ctx, req); err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -42,34 +43,53 @@ func (s *Service) noteIn(ctx context.Context, table uint32, kept uint64, what st
 	if l == nil {
 		return
 	}
+	event := l.logged(l.event(ctx, rpc.Identity(ctx), l.placeOf(ctx), fmt.Sprintf("%.*s", eventRunes, what)))
+	if !s.keepsLog() {
+		return
+	}
+	var key uint64
+	if announced, is := ctx.Value(announcement{}).(*atomic.Uint64); is && table == meta.AuditTable {
+		key = announced.Swap(0)
+	}
+	_, err := l.putEvent(ctx, table, kept, key, event)
+	l.term.Log("cannot note an event", err)
+}
+
+// placeOf says where a call comes from.
+func (l *Leader) placeOf(ctx context.Context) string {
 	place := cmp.Or(rpc.HostName(ctx), l.s.cfg.Host, "this machine")
 	if login := rpc.Login(ctx); login != "" {
 		place += fmt.Sprintf(", login %q", login)
 	}
-	event := l.event(ctx, rpc.Identity(ctx), place, fmt.Sprintf("%.*s", eventRunes, what))
-	if !s.keepsLog() {
-		return
-	}
-	err := l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
-		last, err := v.LastEntry(table)
-		if err != nil {
-			return nil, err
-		}
-		e, err := entryOf(meta.Entry{Table: table, Key: last + 1}, event)
-		if err != nil {
-			return nil, err
-		}
-		old, err := oldEntries(v, table, last+1, kept)
-		return append(old, e), err
-	})
-	l.term.Log("cannot note an event", err)
+	return place
 }
 
-// event makes an event, and writes it to the log of this process.
+// putEvent adds an event to a table that keeps so many, or replaces the one with a key. A nil event removes that one.
+func (l *Leader) putEvent(ctx context.Context, table uint32, kept, replaces uint64, event *authpb.Event) (key uint64, err error) {
+	if table == meta.AuditTable {
+		l.noting.Lock()
+		defer l.noting.Unlock()
+	}
+	err = l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+		last, err := v.LastEntry(table)
+		key = cmp.Or(replaces, last+1)
+		have, haveErr := v.Entry(table, key)
+		e, encodeErr := entryOf(have, event)
+		old, oldErr := oldEntries(v, table, key, kept)
+		return append(old, e), cmp.Or(err, haveErr, encodeErr, oldErr)
+	})
+	return key, err
+}
+
 func (l *Leader) event(ctx context.Context, who auth.Identity, host, what string) *authpb.Event {
 	by := cmp.Or(l.nameOf(ctx, who), "a program") + " on " + cmp.Or(host, l.s.cfg.Host, "this machine")
-	l.s.cfg.Logger.Info("security", "by", by, "what", what)
 	return &authpb.Event{At: l.s.group.Now().Sec, Who: []byte(by), What: []byte(what)}
+}
+
+// logged writes an event to the log of this process.
+func (l *Leader) logged(e *authpb.Event) *authpb.Event {
+	l.s.cfg.Logger.Info("security", "by", string(e.Who), "what", string(e.What))
+	return e
 }
 
 // oldEntries returns the changes that remove the entries of a table which are too old, when last is its greatest key.
@@ -96,6 +116,7 @@ func (l *Leader) noteRefusals() {
 	for wait.For(l.term.Context(), refusalsEvery) {
 		l.term.Log("cannot note refused calls", l.WriteRefusals(l.term.Context()))
 		l.term.Log("cannot list all certificates", census{l}.take(l.term.Context()))
+		l.term.Log("cannot revoke expired certificates", l.endExpired(l.term.Context()))
 	}
 }
 
@@ -113,7 +134,7 @@ func (l *Leader) WriteRefusals(ctx context.Context) error {
 		if n += l.refused.rows[r].count; n > 1 {
 			what += fmt.Sprintf(" (%d times)", n)
 		}
-		events[r] = l.event(ctx, r.Caller, r.Host, what)
+		events[r] = l.logged(l.event(ctx, r.Caller, r.Host, what))
 	}
 	if !l.s.keepsLog() {
 		return nil

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -67,7 +68,7 @@ func (c census) working(v meta.View, m *dfs.ClusterMap, met map[auth.Identity]st
 		if m.Revoked(who.ID) {
 			continue
 		}
-		name := "unknown@" + host
+		name := cmp.Or(who.Node, "unknown@"+host)
 		if x := m.Server(dfs.NodeID(who.ID)); x != nil {
 			name = x.Name
 		}

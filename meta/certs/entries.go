@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/meta"
+	"dfs/proto/authpb"
 	"dfs/rpc"
 )
 
@@ -46,4 +47,41 @@ func (l *Leader) ChangeEntries(ctx context.Context, fn func(meta.View) ([]meta.E
 		}
 	}
 	return rpc.Unavailable("other changes were faster: try again")
+}
+
+// certificatesIn returns those of all certificates that are wanted.
+func certificatesIn(v meta.View, wanted func(*authpb.Certificate) bool) (list []*authpb.Certificate, err error) {
+	err = v.EachEntry(meta.CertificateTable, 0, func(e meta.Entry) (bool, error) {
+		c := &authpb.Certificate{}
+		err := proto.Unmarshal(e.Value, c)
+		if err == nil && wanted(c) {
+			list = append(list, c)
+		}
+		return true, err
+	})
+	return list, err
+}
+
+// certificates is certificatesIn the newest state. It holds up no change.
+func (l *Leader) certificates(ctx context.Context, wanted func(*authpb.Certificate) bool) (list []*authpb.Certificate, err error) {
+	err = l.s.group.ReadLong(ctx, func(v meta.View) (err error) {
+		list, err = certificatesIn(v, wanted)
+		return err
+	})
+	return list, err
+}
+
+// changedCertificate returns the change of a certificate's entry; none if the list lacks it.
+func changedCertificate(v meta.View, id uint64, change func(*authpb.Certificate)) ([]meta.Entry, error) {
+	have, err := v.Entry(meta.CertificateTable, id)
+	if err != nil || have.Revision == 0 {
+		return nil, err
+	}
+	c := &authpb.Certificate{}
+	if err := proto.Unmarshal(have.Value, c); err != nil {
+		return nil, err
+	}
+	change(c)
+	e, err := entryOf(have, c)
+	return []meta.Entry{e}, err
 }

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/auth"
@@ -37,48 +36,10 @@ func (s *Service) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*authp
 			return nil, err
 		}
 	}
-	out := &authpb.RevokeReply{}
-	var ended []uint64
-	err := l.ChangeEntries(ctx, func(v meta.View) (changes []meta.Entry, err error) {
-		out.Revoked, ended = nil, nil
-		if req.Token != 0 {
-			e, err := v.Entry(meta.TokenTable, uint64(req.Token))
-			if err != nil || e.Revision == 0 {
-				return nil, cmp.Or(err, status.Errorf(codes.NotFound, "no token has the number %d", req.Token))
-			}
-			out.Revoked = []string{fmt.Sprintf("token %d", req.Token)}
-			return []meta.Entry{{Table: e.Table, Key: e.Key, Revision: e.Revision + 1}}, nil
-		}
-		list, err := v.Entries(meta.CertificateTable, 0, EntriesAll)
-		for _, e := range list {
-			c := &authpb.Certificate{}
-			if err := proto.Unmarshal(e.Value, c); err != nil {
-				return nil, err
-			}
-			done := c.Revoked != 0 && s.group.Map().Revoked(c.Id) // else a leader has died in between
-			if done || string(c.Name) != req.Name && fmt.Sprintf("%016x", c.Id) != req.Name {
-				continue
-			}
-			role, err := memberRole(v, c.Id)
-			if err != nil {
-				return nil, err
-			}
-			if role != auth.Stranger && !req.Force {
-				return nil, status.Errorf(codes.FailedPrecondition, "the cluster uses %s %s, which can never come back with its data after this: remove it from the cluster first, or repeat with --force", role, c.Name)
-			}
-			c.Revoked = s.group.Now().Sec
-			next, err := entryOf(e, c)
-			if err != nil {
-				return nil, err
-			}
-			changes, ended = append(changes, next), append(ended, c.Id)
-			out.Revoked = append(out.Revoked, string(c.Name))
-		}
-		if err == nil && len(changes) == 0 {
-			err = status.Errorf(codes.NotFound, "no valid certificate is named %.100q: see 'dfs auth list'", req.Name)
-		}
-		return changes, err
-	})
+	if req.Token != 0 {
+		return l.revokeToken(ctx, req.Token)
+	}
+	list, err := l.toRevoke(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -86,15 +47,85 @@ func (s *Service) Revoke(ctx context.Context, req *authpb.RevokeRequest) (*authp
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), revokeTimeout)
 	defer cancel()
 	defer context.AfterFunc(l.term.Context(), cancel)()
-	for _, id := range ended {
-		if err := s.group.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}); err != nil {
-			return nil, s.group.Failure(err)
+	out := &authpb.RevokeReply{}
+	for _, c := range list {
+		sessions, err := l.end(ctx, c.Id, false)
+		if out.Revoked, out.Sessions = append(out.Revoked, string(c.Name)), out.Sessions+sessions; err != nil {
+			return nil, err
 		}
-		out.Sessions += l.cfg.EndSessionsOf(ctx, id)
+	}
+	for i := 0; req.Nodes && i < len(list); i++ {
+		if err := l.endNodes(ctx, list[i].Area, out); err != nil {
+			return nil, err
+		}
 	}
 	l.cfg.WakeServers() // a revoked chunk server counts as down
 	s.Note(ctx, "revoked %v", out.Revoked)
 	return out, nil
+}
+
+func (l *Leader) revokeToken(ctx context.Context, number uint32) (*authpb.RevokeReply, error) {
+	err := l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+		e, err := v.Entry(meta.TokenTable, uint64(number))
+		if err != nil || e.Revision == 0 {
+			return nil, cmp.Or(err, status.Errorf(codes.NotFound, "no token has the number %d", number))
+		}
+		return []meta.Entry{{Table: e.Table, Key: e.Key, Revision: e.Revision + 1}}, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	out := &authpb.RevokeReply{Revoked: []string{fmt.Sprintf("token %d", number)}}
+	l.s.Note(ctx, "revoked %v", out.Revoked)
+	return out, nil
+}
+
+// isNamed reports whether an admin means a certificate.
+func isNamed(c *authpb.Certificate, name string) bool {
+	return string(c.Name) == name || fmt.Sprintf("%016x", c.Id) == name
+}
+
+// hasEnded reports whether a revocation is complete. A leader may have died between its steps.
+func (s *Service) hasEnded(c *authpb.Certificate) bool {
+	return c.Revoked != 0 && s.group.Map().Revoked(c.Id)
+}
+
+// toRevoke finds the certificates of a request. A controller may be revoked already when an admin thinks of its nodes.
+func (l *Leader) toRevoke(ctx context.Context, req *authpb.RevokeRequest) ([]*authpb.Certificate, error) {
+	list, err := l.certificates(ctx, func(c *authpb.Certificate) bool {
+		return isNamed(c, req.Name) && (req.Nodes || c.Readmitted || !l.s.hasEnded(c))
+	})
+	if err != nil || len(list) == 0 {
+		return nil, cmp.Or(err, status.Errorf(codes.NotFound, "no valid certificate is named %.100q: see 'dfs auth list'", req.Name))
+	}
+	return list, l.s.group.ReadLong(ctx, func(v meta.View) error {
+		for _, c := range list {
+			switch role, err := memberRole(v, c.Id); {
+			case err != nil:
+				return err
+			case req.Nodes && c.Role != uint32(auth.CSI):
+				return status.Errorf(codes.InvalidArgument, "%s has the role %s, and only one with the role csi has nodes", c.Name, auth.Role(c.Role))
+			case role != auth.Stranger && !req.Force:
+				return status.Errorf(codes.FailedPrecondition, "the cluster uses %s %s, which can never come back with its data after this: remove it from the cluster first, or repeat with --force", role, c.Name)
+			}
+		}
+		return nil
+	})
+}
+
+// end revokes a certificate, and ends its sessions. With keyOnly, a node may come back with another key.
+func (l *Leader) end(ctx context.Context, id uint64, keyOnly bool) (sessions uint32, err error) {
+	g := l.s.group
+	err = l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+		return changedCertificate(v, id, func(c *authpb.Certificate) { c.Revoked, c.Readmitted = cmp.Or(c.Revoked, g.Now().Sec), keyOnly })
+	})
+	if err == nil {
+		err = g.Failure(g.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}))
+	}
+	if err != nil {
+		return 0, err
+	}
+	return l.cfg.EndSessionsOf(ctx, id), nil
 }
 
 // memberRole returns the role of the daemon with an id. It returns auth.Stranger if the cluster uses no such daemon.
@@ -141,36 +172,17 @@ func (s *Service) Remember(ctx context.Context, req *authpb.RememberRequest) (*a
 		if role == auth.Chunk && !s.witnesses.add(m, dfs.NodeID(id), dfs.NodeID(rpc.Identity(ctx).ID)) {
 			continue
 		}
-		if err := l.markRevoked(ctx, id); err != nil {
+		if _, err := l.end(ctx, id, false); err != nil {
 			return nil, err
 		}
-		if err := s.group.Carry(ctx, &meta.SetConfig{Name: dfs.RevokedSetting(id), Value: "1"}); err != nil {
-			return nil, s.group.Failure(err)
-		}
-		l.cfg.EndSessionsOf(ctx, id)
 		s.Note(ctx, "revoked %016x again, which the restored backup did not know", id)
 	}
 	return &authpb.RememberReply{}, nil
 }
 
-// markRevoked makes the list of certificates show one as revoked, if the list has it.
-func (l *Leader) markRevoked(ctx context.Context, id uint64) error {
-	return l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) { return RevokedEntry(v, id, l.s.group.Now().Sec) })
-}
-
-// RevokedEntry returns the change of markRevoked.
+// RevokedEntry returns the change by which the list of certificates shows one as revoked, if the list has it.
 func RevokedEntry(v meta.View, id uint64, now int64) ([]meta.Entry, error) {
-	have, err := v.Entry(meta.CertificateTable, id)
-	if err != nil || have.Revision == 0 {
-		return nil, err
-	}
-	c := &authpb.Certificate{}
-	if err := proto.Unmarshal(have.Value, c); err != nil {
-		return nil, err
-	}
-	c.Revoked = now
-	e, err := entryOf(have, c)
-	return []meta.Entry{e}, err
+	return changedCertificate(v, id, func(c *authpb.Certificate) { c.Revoked = now })
 }
 
 // witnesses knows which chunk servers remember that another one is revoked. They repeat it to each leader.
@@ -204,7 +216,7 @@ func (w *witnesses) add(m *dfs.ClusterMap, about, by dfs.NodeID) bool {
 	return agree > servers/2
 }
 
-// revokeTimeout bounds the steps of a revocation that follow the change of the list.
+// revokeTimeout bounds the steps of a revocation.
 const revokeTimeout = 30 * time.Second
 
 // revokedMax bounds the revocations in one request.

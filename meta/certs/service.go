@@ -74,6 +74,8 @@ type LeaderConfig struct {
 	WakeServers   func() // has the leader look at the chunk servers now
 	BeginArea     func(ctx context.Context, folder dfs.Ino) (was, numbered bool, err error)
 	Numbered      func() uint64 // counts the inodes that have got the number of an area
+	// WithdrawAll ends the admissions that the controllers of a folder have given.
+	WithdrawAll func(ctx context.Context, folder dfs.Ino) (ended uint32, err error)
 	// Reseal seals the secrets that the first authority can open for these authorities alone.
 	Reseal func(context.Context, ...*auth.Authority) error
 }
@@ -86,6 +88,9 @@ type Leader struct {
 	refused  refused
 	counted  atomic.Pointer[count] // nil: not yet
 	enabling turn.Mutex            // held while the security of the cluster changes, over proposals, which are bounded
+	noting   turn.Mutex            // held over the proposal of an event, so that events do not compete for one key
+
+	noLifetimes atomic.Bool // no valid certificate has an end
 }
 
 // Lead returns the Leader of a term.

@@ -103,6 +103,9 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 			if len(token.Name) > 0 {
 				c.Name = token.Name
 			}
+			if token.Lifetime != 0 {
+				c.Ends = c.Made + token.Lifetime
+			}
 			changes = append(changes, token.entry)
 		}
 		have, err := v.Entry(meta.CertificateTable, c.Id)
@@ -117,6 +120,9 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 	})
 	if err != nil {
 		return nil, err
+	}
+	if c.Ends != 0 {
+		l.noLifetimes.Store(false)
 	}
 	signed, err := authority.Sign(req.PublicKey, auth.Identity{ID: c.Id, Role: role, Cluster: s.group.Cluster(), Restrict: dfs.Restrictions(c.Restrict), Area: dfs.Ino(c.Area)})
 	if err != nil {
@@ -188,16 +194,17 @@ func (s *Service) itself(ctx context.Context, role auth.Role, id uint64) error {
 	return nil
 }
 
-// List returns the certificates and the tokens.
-func (s *Service) List(ctx context.Context, _ *authpb.ListRequest) (*authpb.ListReply, error) {
+// List returns a page of the certificates. The first page has the tokens and sessions too.
+func (s *Service) List(ctx context.Context, req *authpb.ListRequest) (*authpb.ListReply, error) {
 	security := s.group.Map().Security()
 	out := &authpb.ListReply{Offered: len(security.Authorities) > 0, Required: security.Required, TokensOnly: security.Tokens, Authorities: security.Authorities}
 	if l := s.cfg.Leader(); l != nil {
 		l.term.Log("cannot list all certificates", census{l}.take(ctx))
 	}
 	var certificates, tokens []meta.Entry
+	limit := int(min(cmp.Or(req.Limit, EntriesAll), EntriesAll))
 	err := s.group.Read(ctx, func(v meta.View) (err error) {
-		if certificates, err = v.Entries(meta.CertificateTable, 0, EntriesAll); err != nil {
+		if certificates, err = v.Entries(meta.CertificateTable, req.From, limit+1); err != nil {
 			return err
 		}
 		tokens, err = v.Entries(meta.TokenTable, 0, EntriesAll)
@@ -206,12 +213,18 @@ func (s *Service) List(ctx context.Context, _ *authpb.ListRequest) (*authpb.List
 	if err != nil {
 		return nil, err
 	}
+	if len(certificates) > limit {
+		certificates, out.Next = certificates[:limit], certificates[limit].Key
+	}
 	for _, e := range certificates {
 		c := &authpb.Certificate{}
 		if err := proto.Unmarshal(e.Value, c); err != nil {
 			return nil, err
 		}
 		out.Certificates = append(out.Certificates, c)
+	}
+	if req.From != 0 {
+		return out, nil
 	}
 	for _, e := range tokens {
 		t := &authpb.Token{}

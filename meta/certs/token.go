@@ -62,6 +62,7 @@ func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*a
 	now := s.group.Now().Sec
 	t := &authpb.Token{
 		Secret: sum[:], Roles: req.Roles, Uses: cmp.Or(req.Uses, unlimited), Ends: now + int64(valid/time.Second), Restrict: req.Restrict, Name: []byte(req.Name), Made: now, Area: req.Area, Path: []byte(path), Authority: authority.ID(),
+		Lifetime: req.Lifetime, Masters: req.Masters,
 	}
 	err = l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
 		have, err := v.Entry(meta.TokenTable, uint64(token.Number))
@@ -76,7 +77,7 @@ func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*a
 	}
 	s.Note(ctx, "token %d for %s", token.Number, describeToken(t))
 	masters, err := s.group.MasterAddrs()
-	return &authpb.NewTokenReply{Token: token.String(), Ends: t.Ends, Masters: masters}, err
+	return &authpb.NewTokenReply{Token: token.String(), Ends: t.Ends, Masters: masters, Lifetime: t.Lifetime}, err
 }
 
 // checkRoles refuses a token that would give more than its words say. Limits bind mounts only.
@@ -84,8 +85,13 @@ func checkRoles(req *authpb.NewTokenRequest) error {
 	if dfs.Restrictions(req.Restrict)&^(dfs.ReadOnly|dfs.SquashRoot) != 0 {
 		return status.Error(codes.InvalidArgument, "the leader does not know a limit of this token: update the masters")
 	}
+	if req.Lifetime != 0 && (req.Lifetime < 0 || req.Lifetime > int64(tokenMax/time.Second) || req.Uses == 0) {
+		return status.Error(codes.InvalidArgument, "a lifetime has ten years at most, and needs --uses, because the cluster map lists each certificate that has ended")
+	}
 	for _, n := range req.Roles {
 		switch {
+		case req.Lifetime != 0 && (n == uint32(auth.Master) || n == uint32(auth.Chunk)):
+			return status.Errorf(codes.InvalidArgument, "the role %s takes no lifetime, because it could never come back with its data", auth.Role(n))
 		case n == uint32(auth.CSI):
 			if req.Area == 0 || req.Restrict != 0 || len(req.Roles) > 1 {
 				return status.Error(codes.InvalidArgument, "the role csi needs a folder, and takes no other role or limit")
@@ -113,6 +119,9 @@ func describeToken(t *authpb.Token) string {
 	}
 	if dfs.Restrictions(t.Restrict)&dfs.SquashRoot != 0 {
 		words = append(words, "root is nobody")
+	}
+	if t.Lifetime != 0 {
+		words = append(words, fmt.Sprint("certificates for ", time.Duration(t.Lifetime)*time.Second))
 	}
 	return strings.Join(words, ", ")
 }
@@ -165,6 +174,15 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 	}
 	if t.Uses != unlimited {
 		t.Uses--
+	}
+	known, err := v.Entry(meta.CertificateTable, req.Id) // a master that has lost the reply counts once
+	if err != nil {
+		return usedToken{}, err
+	}
+	if role == auth.Master && t.Masters > 0 && known.Revision == 0 {
+		if t.Masters--; t.Masters == 0 {
+			t.Roles = slices.DeleteFunc(t.Roles, func(n uint32) bool { return n == uint32(auth.Master) })
+		}
 	}
 	e, err = entryOf(e, t)
 	return usedToken{t, e, role}, err

@@ -34,6 +34,7 @@ type Checked struct {
 	Problems []meta.Problem // rows that contradict each other
 	// NewAuthority says that all certificates end: each program needs a token once.
 	NewAuthority bool
+	Reopened     Reopened
 	authority    *auth.Authority // nil: the cluster has no certificates
 	masters      []string        // addresses of those in the backup
 }
@@ -265,6 +266,7 @@ func (c *Checked) restore(in io.Reader, o RestoreOptions, node dfs.NodeID) (err 
 	}
 	err = rows.View(func(r meta.Reader) error {
 		c.Problems = meta.Check(r)
+		c.Reopened, _ = reopenedBy(meta.NewView(r)) // an unreadable row is among the problems, and must not stop a restore
 		return nil
 	})
 	if err != nil {

@@ -41,7 +41,8 @@ func (l *leadership) addParts() {
 	l.defrag, l.jobs = rewrite.NewDefrag(l.Term, defrag), rewrite.NewJobs(l.Term, s.openMover)
 	l.certs = s.certs.Lead(l.Term, certs.LeaderConfig{
 		Sessions: l.connected, EndSessionsOf: l.endSessionsOf, WakeServers: l.keeper.WakeServers, BeginArea: l.areas.Begin, Numbered: l.areas.Numbered,
-		Reseal: func(ctx context.Context, to ...*auth.Authority) error { return l.objects.Reseal(ctx, to...) },
+		WithdrawAll: func(ctx context.Context, folder dfs.Ino) (uint32, error) { return l.volumes.WithdrawAll(ctx, folder) },
+		Reseal:      func(ctx context.Context, to ...*auth.Authority) error { return l.objects.Reseal(ctx, to...) },
 	})
 	l.objects, l.volumes = leadObjects(l), leadVolumes(l)
 }

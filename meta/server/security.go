@@ -54,7 +54,7 @@ func (g guard) Admit(caller auth.Identity, method string, req any) error {
 }
 
 // FirstToken waits until the new cluster works, and makes a token for the machines that are to join it. It returns none
-// if the cluster has members already.
+// if the cluster has members already. A master gets all rights, so the token admits only the expected ones, if their number is known.
 func (s *Server) FirstToken(ctx context.Context, valid time.Duration) (string, error) {
 	for s.leading.Load() == nil {
 		if !wait.For(ctx, memberRetry) {
@@ -64,9 +64,13 @@ func (s *Server) FirstToken(ctx context.Context, valid time.Duration) (string, e
 	if len(s.mapNow().Servers) > 0 || s.certs.Signer() == nil {
 		return "", nil
 	}
-	r, err := s.certs.NewToken(ctx, &authpb.NewTokenRequest{
-		Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}, Seconds: int64(valid / time.Second),
-	})
+	req := &authpb.NewTokenRequest{
+		Roles: []uint32{uint32(auth.Master), uint32(auth.Chunk), uint32(auth.Mount)}, Seconds: int64(valid / time.Second), Masters: uint32(max(s.cfg.Expected-1, 0)),
+	}
+	if s.cfg.Expected == 1 {
+		req.Roles = req.Roles[1:]
+	}
+	r, err := s.certs.NewToken(ctx, req)
 	if err != nil {
 		return "", err
 	}

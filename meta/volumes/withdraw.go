@@ -21,10 +21,11 @@ import (
 
 // Times and bounds of a withdrawal.
 const (
-	flushMax      = 15 * time.Second      // for the node to write back
-	closedPoll    = 50 * time.Millisecond // between looks whether the node has closed its sessions
-	forgetTimeout = time.Second           // for the chunk servers; one that is late forgets by itself
-	forgetAtOnce  = 64                    // chunk servers
+	flushMax       = 15 * time.Second      // for the node to write back
+	closedPoll     = 50 * time.Millisecond // between looks whether the node has closed its sessions
+	forgetTimeout  = time.Second           // for the chunk servers; one that is late forgets by itself
+	forgetAtOnce   = 64                    // chunk servers
+	withdrawAtOnce = 16                    // admissions
 )
 
 func (l *Leader) withdraw(ctx context.Context, req *volumepb.WithdrawRequest) (*volumepb.WithdrawReply, error) {
@@ -36,6 +37,19 @@ func (l *Leader) withdraw(ctx context.Context, req *volumepb.WithdrawRequest) (*
 		err = l.withdrawKey(ctx, keyOf(folder, req.Volume, req.Node))
 	}
 	return &volumepb.WithdrawReply{}, err
+}
+
+// WithdrawAll ends the admissions that the controllers of a folder have given.
+func (l *Leader) WithdrawAll(ctx context.Context, folder dfs.Ino) (ended uint32, _ error) {
+	var g errgroup.Group
+	g.SetLimit(withdrawAtOnce)
+	for _, a := range l.admitted.all() {
+		if dfs.Ino(a.Folder) == folder {
+			ended++
+			g.Go(func() error { return l.withdrawKey(ctx, a.key) })
+		}
+	}
+	return ended, g.Wait()
 }
 
 func (l *Leader) withdrawKey(ctx context.Context, key uint64) error {

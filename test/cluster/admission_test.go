@@ -170,6 +170,7 @@ func TestNodesFollowANewAuthorityAndCanBeRevoked(t *testing.T) {
 		c.ok(err)
 		is(a, "the identity", again.Identity, first.Identity)
 		c.revoke(again)
+		c.ok(errorOf(authpb.NewAuthClient(c.leaderFor(c.admin())).Readmit(t.Context(), &authpb.ReadmitRequest{Name: "a"})))
 		refuses(t, errorOf(k.sign("a", key)), codes.PermissionDenied, "revoked")
 		delete(k.nodes, "a")
 		k.pod(t, id, "a").reads("/f", []byte("before"))

@@ -1,0 +1,34 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"dfs"
+	"dfs/meta/copies"
+	"dfs/meta/masterdir"
+	"dfs/object"
+	"dfs/proto/metapb"
+)
+
+func TestRestoreNamesWhatItOpensAgain(t *testing.T) {
+	s := startMaster(t, func(*Config) {})
+	leads(t, s)
+	service, top := objectsService(s), uint64(dfs.RootIno)
+	_, err := service.AddAccessKey(t.Context(), &metapb.AccessKey{Name: "ann", Id: "ann", Secret: "a-secret", Folder: top, Actor: &metapb.Actor{Cred: &metapb.Cred{}}})
+	for name, settings := range map[string]map[string][]byte{"open": {object.PolicySetting: []byte("{}")}, "private": nil} {
+		_, failed := service.PutBucket(t.Context(), &metapb.PutBucketRequest{Folder: top, Bucket: &metapb.Bucket{Name: name, Settings: settings}})
+		err = cmp.Or(err, failed)
+	}
+	var b bytes.Buffer
+	if _, _, failed := copies.Write(&b, s.node, s.cfg.Version); cmp.Or(err, failed) != nil {
+		t.Fatal(err, failed)
+	}
+	c, err := masterdir.RestoreBackup(&b, masterdir.RestoreOptions{Dir: filepath.Join(t.TempDir(), "new"), Name: "master-9"})
+	if got := fmt.Sprint(c.Reopened); err != nil || got != "{[ann] [open]}" {
+		t.Errorf("got %s, %v", got, err)
+	}
+}
