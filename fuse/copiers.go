@@ -1,8 +1,9 @@
 package fuse
 
 import (
-	"bytes"
+	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"dfs"
@@ -11,23 +12,48 @@ import (
 )
 
 // A program that makes one tree like another deletes what the source lacks, also in a folder .trash that it takes for its
-// own. It may do so before it creates or sets anything there, with the same requests as rm. So only its name tells it apart.
-
-// copiers has such programs, as /proc names them.
-var copiers = []string{"rsync", "openrsync", "git", "tar", "bsdtar", "cpio", "cp", "rclone", "unison", "restic", "borg", "syncthing", "lftp"}
-
-func isCopier(thread uint32) bool {
-	name, _ := procfs.Read(thread, "comm")                     // a program that /proc does not show has no name
-	name, _, _ = bytes.Cut(bytes.TrimSpace(name), []byte("-")) // unison-2.53, git-clone
-	return slices.Contains(copiers, string(name))
-}
+// own. It may do so before it creates or sets anything there, with the same requests as rm. But it finds those names by itself, and
+// rm gets them from its user. So under the short name, a program frees only what its command line names.
 
 // underShortName reports whether a node is a hidden folder under its short name, or a folder in it.
 func underShortName(node uint64) bool { return isRoute(node) && route(node)&routeShort != 0 }
 
-// spares reports whether a request to take a name out of a hidden folder succeeds and frees nothing, because a copier sends
-// it. A caller that /proc does not show counts as rm, which has freed the trash by its short name since 0.2.0.
-func spares(thread uint32, folder uint64) bool { return underShortName(folder) && isCopier(thread) }
+var errSpared = errors.New("the program's command line does not name this entry, so it stays: remove it in .dfs-trash or .dfs-snapshots")
+
+// spares reports whether a request to take a name out of a hidden folder succeeds and frees nothing. In doubt it does, as for a
+// caller that /proc does not show.
+func (fs *fileSystem) spares(thread uint32, e entry) bool {
+	if !underShortName(e.folder) {
+		return false
+	}
+	path := e.name
+	for range route(e.folder) & routeDepth / routeStep {
+		above, _, _ := fs.places.find(e.folder, entry{})
+		e, path = above.entry, above.name+"/"+path
+	}
+	short := "/" + shortNameOf(fs.ino(e.folder)) + "/"
+	if isShortFolder(e.folder) && slices.ContainsFunc(procfs.Arguments(thread), func(arg string) bool {
+		_, named, found := strings.Cut(arg, short)
+		return found && strings.HasPrefix(path+"/", named+"/")
+	}) {
+		return false
+	}
+	fs.complain("remove", "none", errSpared)
+	return true
+}
+
+// followTime returns the snapshot for which a time in .dfs-snapshots stands. The leader has a symlink there, of which cp -a
+// would make a dead copy. The released short name keeps the symlink.
+func (fs *fileSystem) followTime(r *request, cred dfs.Cred, folder uint64, found dfs.Attr) (dfs.Attr, error) {
+	if hidden := fs.ino(folder); found.Type() != dfs.TypeLink || !hidden.IsHidden() || hidden.Slot() != dfs.SlotSnapshots || underShortName(folder) {
+		return found, nil
+	}
+	name, err := fs.client.Readlink(r, found.Ino)
+	if err != nil {
+		return found, err
+	}
+	return fs.client.Lookup(r, cred, fs.ino(folder), name)
+}
 
 // movesWithTheClock reports whether a name in .dfs-snapshots is a time such as @2h. Two lookups of it could find two
 // snapshots, so only the released short name has it.

@@ -8,6 +8,10 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
+// sharedAbove is the size of a source up to which the kernel copies the bytes. Sharing them waits for a commit, and cp would do
+// that for each file of a tree. Written bytes are committed later, for many files at once.
+const sharedAbove = 64 << 10
+
 // CopyFileRange is copy_file_range(2) within this mount. After EOPNOTSUPP the kernel copies the
 // bytes itself.
 func (fs *fileSystem) CopyFileRange(cancel <-chan struct{}, input *gofuse.CopyFileRangeIn) (written uint32, status gofuse.Status) {
@@ -19,6 +23,9 @@ func (fs *fileSystem) CopyFileRange(cancel <-chan struct{}, input *gofuse.CopyFi
 	}
 	if input.Flags != 0 {
 		return 0, gofuse.EINVAL
+	}
+	if size := from.KnownSize(); size > 0 && size <= sharedAbove {
+		return 0, gofuse.ENOTSUP
 	}
 	if err := fs.killSetID(r, &input.InHeader, to); err != nil {
 		return 0, r.status(err)

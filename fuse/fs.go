@@ -28,7 +28,8 @@ type fileSystem struct {
 	restrict dfs.Restrictions
 	logger   *slog.Logger
 
-	showsSetID bool // of files in snapshots: see unveil
+	showsSetID  bool // of files in snapshots: see unveil
+	strictClose bool // see Config.StrictClose
 
 	// For a mount with sync or dirsync.
 	dirSync   bool   // changes of names are durable before the reply
@@ -85,6 +86,7 @@ func newFileSystem(ctx context.Context, cfg Config, root dfs.Attr) *fileSystem {
 		restrict:      cfg.Restrict,
 		logger:        cfg.Logger.With("mountpoint", cfg.Mountpoint),
 		crowd:         cfg.Crowd,
+		strictClose:   cfg.StrictClose,
 		oldKernel:     cfg.OldKernel,
 		cleaning:      wait.NewKick(),
 		files:         map[uint64]*fileHandle{},

@@ -21,9 +21,23 @@ import (
 
 // unveil gives an inode of a snapshot its old mode. A mount that would honour set-id bits does not show them.
 func (fs *fileSystem) unveil(a *dfs.Attr) {
-	if a.Ino.InSnapshot() && (a.IsDir() || fs.showsSetID) {
+	if a.Ino.InSnapshot() && (a.IsDir() || fs.showsSetID && !(fs.runsUnseen(a) && fs.wasRemounted())) {
 		a.Mode = a.OldMode()
 	}
+}
+
+// runsUnseen reports whether a file had set-id bits, and could start without mayRun. The kernel may not keep its attributes, so it
+// asks for them before each start.
+func (fs *fileSystem) runsUnseen(a *dfs.Attr) bool {
+	return fs.unopened.on && a.IsFile() && (a.Mode|a.OldMode())&(setuid|setgid) != 0
+}
+
+// wasRemounted reports whether a mount that began with nosuid honours set-id bits now, also at another place.
+func (fs *fileSystem) wasRemounted() bool {
+	table, err := mountinfo.Read()
+	return err != nil || slices.ContainsFunc(table, func(m mountinfo.Mount) bool {
+		return m.Device == fs.callers.device && !slices.Contains(m.Flags, "nosuid")
+	})
 }
 
 // isGuarded reports whether the leader must check each user of a folder.

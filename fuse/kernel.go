@@ -162,7 +162,7 @@ const leasedKeep = time.Hour
 
 // keepInSnapshot is keepFor in a snapshot.
 func (fs *fileSystem) keepInSnapshot(a *dfs.Attr) time.Duration {
-	if isGuarded(a) {
+	if isGuarded(a) || fs.runsUnseen(a) {
 		return 0
 	}
 	if !a.IsFile() || !fs.root.InSnapshot() {

@@ -25,6 +25,9 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, header *gofuse.InHeader, na
 			return gofuse.OK // with node 0, which means that the name is absent
 		}
 	}
+	if err == nil && folder.IsHidden() {
+		attr, err = fs.followTime(r, fs.cred(header), header.NodeId, attr)
+	}
 	e := entry{header.NodeId, name}
 	if err != nil {
 		return fs.failLookup(r, e, r.status(err))

@@ -55,6 +55,10 @@ type Config struct {
 	Crowd      *Crowd                // for one of many mounts in this process, with Device and State; else nil
 	OldKernel  bool                  // do without what Linux 6.9 offers to a takeover; for tests
 
+	// StrictClose has the kernel report each close(2), at the cost of a request. Otherwise the close of a read-only descriptor
+	// from before a file's first lock does not end the fcntl locks of its process, as POSIX wants.
+	StrictClose bool
+
 	// For a mount that outlives its process.
 	Device *os.File // from Connect; Mountpoint is then the same as for Connect, without symlinks
 	State  *TakeoverState

@@ -95,7 +95,7 @@ func (fs *fileSystem) fillOpen(r *request, out *gofuse.OpenOut, f *client.File, 
 		// The kernel does not cache the bytes, so several programs can write to the file at once.
 		out.OpenFlags |= gofuse.FOPEN_DIRECT_IO | gofuse.FOPEN_PARALLEL_DIRECT_WRITES
 	}
-	if flags&unix.O_ACCMODE == unix.O_RDONLY && !f.MayBeLocked() {
+	if flags&unix.O_ACCMODE == unix.O_RDONLY && !fs.strictClose && !f.MayBeLocked() {
 		// The program writes nothing that close(2) could report as lost, and there is no lock that
 		// it could end.
 		out.OpenFlags |= gofuse.FOPEN_NOFLUSH

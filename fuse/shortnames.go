@@ -20,7 +20,7 @@ type shortNames struct {
 
 	// Hidden folders that programs have removed, to make room for a file. They have no short name while they are empty.
 	removed [1021]atomic.Uint64
-	// When a copier has removed one that is not empty, in seconds. It has no short name for sparedFor.
+	// When a program has removed one that is not empty, in seconds. It has no short name for sparedFor.
 	spared [1021]atomic.Int64
 }
 
@@ -252,7 +252,7 @@ func (s *shortNames) Link(cancel <-chan struct{}, in *gofuse.LinkIn, name string
 // remove is change for a request that takes a name out of a folder.
 func (s *shortNames) remove(cancel <-chan struct{}, h *gofuse.InHeader, node *uint64, name string, do func() gofuse.Status) gofuse.Status {
 	return s.change(cancel, h, node, name, false, func() gofuse.Status {
-		if spares(h.Pid, *node) {
+		if s.spares(h.Pid, entry{*node, name}) {
 			return gofuse.OK
 		}
 		return do()
@@ -263,7 +263,7 @@ func (s *shortNames) Unlink(cancel <-chan struct{}, h *gofuse.InHeader, name str
 	return s.remove(cancel, h, &h.NodeId, name, func() gofuse.Status { return s.fileSystem.Unlink(cancel, h, name) })
 }
 
-// Rmdir of a hidden folder succeeds if the caller has emptied it, because git and rsync remove it to make room for a file.
+// Rmdir of a hidden folder succeeds and frees nothing, because git and rsync remove it to make room for a file.
 func (s *shortNames) Rmdir(cancel <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
 	status := s.remove(cancel, h, &h.NodeId, name, func() gofuse.Status { return s.fileSystem.Rmdir(cancel, h, name) })
 	node := s.places.nodeAt(entry{h.NodeId, name})
@@ -272,9 +272,6 @@ func (s *shortNames) Rmdir(cancel <-chan struct{}, h *gofuse.InHeader, name stri
 	}
 	hidden, when := s.ino(node), int64(0)
 	if _, empty := s.isEmpty(cancel, h, hidden); !empty {
-		if !isCopier(h.Pid) {
-			return status
-		}
 		when = time.Now().Unix()
 	}
 	s.removedAs(hidden).Store(uint64(hidden))

@@ -38,6 +38,9 @@ func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, header *gofuse.InHeader, 
 	if name == dfs.XattrFlush {
 		return 0, r.status(fs.client.FlushInode(r, ino))
 	}
+	if name == procfs.XattrNeeded && header.Uid == noID {
+		return 0, gofuse.OK
+	}
 	if name == dfs.XattrWriteBack {
 		if !fs.writeBack(r) {
 			return 0, gofuse.EIO

@@ -77,3 +77,20 @@ func TestTrimDiscardsOnlyBuffersThatStayedFree(t *testing.T) {
 		t.Errorf("%d bytes are discarded, want one buffer", *discarded)
 	}
 }
+
+func TestLargerJournalHasRoomForMoreBytes(t *testing.T) {
+	const dirty, size = 3 * DirtyMax, 1 << shiftMax
+	mem, err := syscall.Mmap(-1, 0, int(BytesFor(dirty)), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_NORESERVE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Munmap(mem)
+	j := New(mem, nil)
+	begin(t, j, "[]", true)
+	var want []string
+	for i := range dirty / size {
+		want = append(want, fmt.Sprint(i))
+		put(j, want[i], size).Place()
+	}
+	begin(t, New(mem, nil), fmt.Sprint(want), true)
+}

@@ -33,6 +33,7 @@ type options struct {
 	rootSquash  bool
 	allowOther  bool
 	idmap       bool
+	strictClose bool
 	shortNames  bool
 	debug       bool
 	path        string
@@ -77,6 +78,7 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.rootSquash, "root-squash", o.rootSquash, "give root of this machine the rights of the user nobody (65534) only; the masters check")
 	f.BoolVar(&o.allowOther, "allow-other", o.allowOther, "let other users use the mount; needs user_allow_other in /etc/fuse.conf unless root mounts")
 	f.BoolVar(&o.idmap, "idmap", o.idmap, "allow idmapped mounts of this one, unless root is squashed; on for root outside a container")
+	f.BoolVar(&o.strictClose, "strict-close", o.strictClose, "let each close of a read-only descriptor end the process's fcntl locks on the file, as POSIX says; costs a request for each close")
 	f.BoolVar(&o.shortNames, "short-names", o.shortNames, "let .snapshots and .trash lead to the hidden folders, as .dfs-snapshots and .dfs-trash do")
 	f.StringVar(&o.path, "path", o.path, "which folder of the file system to mount")
 	f.StringVar(&o.at, "at", o.at, "mount a snapshot, read-only: its name, or a time such as 14:05 or 2026-12-20T14:05Z")

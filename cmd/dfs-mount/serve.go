@@ -159,6 +159,8 @@ func mountConfig(opts *options, w *supervisor.Worker, fs *client.FS, root dfs.In
 		Debug:      opts.debug,
 		Logger:     logger,
 		Registerer: registry,
+
+		StrictClose: opts.strictClose,
 	}
 	w.Attach(&cfg)
 	return cfg

@@ -56,6 +56,8 @@ func Examine(ctx context.Context) (found Findings) {
 			found.folders(ctx, s, settings.Folders())
 		}
 	}
+	mounted, _ := mountinfo.Read() // without it no export is known to be of dfs
+	found.exports(exportsTable, mounted, needsProc)
 	mounts, _ := Mounts(Table) // a container has no such file
 	for _, m := range mounts {
 		if m.Setuid {

@@ -112,6 +112,10 @@ func TestPastGivesNoRight(t *testing.T) {
 	h.run(bob, "test -u bin/.trash/again; ! bin/.trash/again")
 	h.dir = h.mount(t, "suid", "at=s").dir
 	h.run(bob, "test -u id; ! ./id", "! cat hr/f")
+	h.dir = h.mount(t, "at=s").dir
+	h.run(bob, "test -u id; test $(./id -u) = 1001")
+	command(t, "/", "mount", "-i", "-o", "remount,bind,ro,suid", h.dir)
+	h.run(bob, "test $(./id -u) = 1001")
 }
 
 func TestCommandsTakeThePathOfThen(t *testing.T) {

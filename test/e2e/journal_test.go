@@ -186,10 +186,12 @@ func TestDatabasesRunThroughTakeovers(t *testing.T) {
 	for _, mode := range []string{"wal", "delete"} {
 		command(t, a, sqlite, mode, "pragma journal_mode="+mode+"; create table t(n integer primary key, x)")
 	}
-	insert := strings.Repeat("begin immediate; insert into t select count(*), randomblob(900) from t; commit;", each)
+	const insert = "begin immediate; insert into t select count(*), randomblob(9000) from t; commit"
 	for _, db := range []string{a + "/wal", a + "/wal", a + "/delete", b + "/delete"} {
+		began := time.Now()
 		repeat(db, func() *exec.Cmd {
-			time.Sleep(100 * time.Millisecond) // SQLite's locks are not fair
+			time.Sleep(min(time.Since(began), time.Second)) // SQLite polls for locks, so each program leaves half of the time to the other
+			began = time.Now()
 			return exec.Command(sqlite, "-bail", "-cmd", ".timeout 60000", db, insert)
 		})
 	}
@@ -197,7 +199,7 @@ func TestDatabasesRunThroughTakeovers(t *testing.T) {
 	rounds := l.rounds()
 	t.Log("rounds of the programs:", rounds)
 	for i, db := range []string{"wal", "delete"} {
-		contains(t, command(t, b, sqlite, db, "pragma integrity_check; select count(*) from t"), fmt.Sprintf("ok\n%d\n", each*(rounds[2+2*i]+rounds[3+2*i])))
+		contains(t, command(t, b, sqlite, db, "pragma integrity_check; select count(*) from t"), fmt.Sprintf("ok\n%d\n", rounds[2+2*i]+rounds[3+2*i]))
 	}
 	p.ctl(m, "restart") // so that the checks read the files
 	p.run("pg_amcheck", "--install-missing", "bench")

@@ -73,11 +73,14 @@ func TestNoCopyOfATreeFreesTrash(t *testing.T) {
 	}
 	h.run(0, vault+"git init -q --bare repo; export GIT_DIR=$PWD/repo; git --work-tree file add .trash; git --work-tree $v checkout-index -af; diff -r file $v"+kept,
 		vault+"rsync -a $v/.trash/ rescued; test -f rescued/sub/gone; rm -r $v/.trash/gone $v/.trash/sub; test -z \"$(ls $v/.dfs-trash)\"")
+	h.run(0, vault+"cp $(command -v rsync) rm; ./rm -r --delete-before folder/ $v; diff -r folder $v"+kept,
+		vault+"(cd $v/.trash; rm gone sub/gone); test ! -e $v/.dfs-trash/gone -a ! -e $v/.dfs-trash/sub/gone")
 
 	// This mount sees no program in /proc.
 	h.dir = h.unseeingMount(t).dir
 	h.run(0, "cp -a folder cp; diff -r folder cp; cp -a file cp2; diff -r file cp2; mkdir -p new/.trash/x; test $(ls -A new) = .trash",
-		vault+"cp -a folder/. $v; diff -r folder $v"+kept, vault+"rm $v/.trash/gone; test ! -e $v/.dfs-trash/gone")
+		vault+"cp -a folder/. $v; diff -r folder $v"+kept, vault+"rsync -r --delete-before folder/ $v; diff -r folder $v"+kept,
+		vault+"rm $v/.trash/gone"+kept+"; rm $v/.dfs-trash/gone; test ! -e $v/.dfs-trash/gone")
 }
 
 // mkdir32 makes the folder .trash as a 32-bit program, and exits with the errno.
@@ -137,5 +140,6 @@ func TestResticBacksASnapshotUp(t *testing.T) {
 func TestRelativeTimesBelongToTheCommands(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, `echo a >f; dfs snapshot create s; sleep 1.1; test -f .snapshots/@1s/f; test ! -e .dfs-snapshots/@1s
-		test -f .dfs-snapshots/@$(date +%s)/f; dfs snapshot diff . --since 1s`)
+		test -f .dfs-snapshots/@$(date +%s)/f; dfs snapshot diff . --since 1s
+		cp -a .dfs-snapshots/@$(date +%s) back; diff -r back .dfs-snapshots/s; test -f back/f`)
 }

@@ -59,6 +59,22 @@ func TestStatfsWritesNothingBack(t *testing.T) {
 	}
 }
 
+// The chunk servers are paused, so a commit would not return.
+func TestCopyOfASmallFileWaitsForNoCommit(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	dir, data := c.mount(t, "op-timeout=10s").dir, random(10_000, 1)
+	for _, p := range c.chunks {
+		p.signal(unix.SIGSTOP)
+	}
+	defer c.resume(t)
+	must(t, os.WriteFile(dir+"/a", data, 0o644))
+	from, to := opened(t, dir+"/a", os.O_RDONLY), opened(t, dir+"/b", os.O_WRONLY)
+	_, err := unix.CopyFileRange(int(from.Fd()), nil, int(to.Fd()), nil, 1<<30, 0)
+	must(t, err)
+	sameFile(t, dir+"/b", data)
+}
+
 // Go's handlers make the kernel repeat an interrupted wait. So the test counts requests.
 func TestTimerKeepsNoProgramFromAFreeLock(t *testing.T) {
 	t.Parallel()

@@ -1,0 +1,111 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/client/journal"
+	"dfs/internal/receipt"
+)
+
+// succession is the processes of one mount without a kernel, so that a test can end each at a step of its choice.
+type succession struct {
+	user
+	c        *Cluster
+	mem      []byte
+	wire     *Wire
+	sessions []dfs.SessionID
+	estate   *client.Estate
+}
+
+func newSuccession(t *testing.T, c *Cluster) *succession {
+	mem, err := syscall.Mmap(-1, 0, journal.Bytes, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_NORESERVE)
+	c.ok(err)
+	s := &succession{user: user{t, "A", nil}, c: c, mem: mem}
+	t.Cleanup(func() { client.Abandon(s.fs) })
+	s.next(nil)()
+	return s
+}
+
+// next kills the process, and takes the next one as far as the end of the old sessions. The result does the rest.
+func (s *succession) next(opens []client.Adopted) (settle func() []*client.File) {
+	if s.fs != nil {
+		s.sessions = append(s.sessions, s.fs.Stats().Session)
+		client.Abandon(s.fs)
+	}
+	ctx, cfg := s.t.Context(), s.c.clientConfig(healthyTimeout)
+	s.wire = &Wire{under: cfg.Dialer, lag: 10 * time.Millisecond}
+	cfg.Dialer, cfg.Journal = s.wire.dial, journal.New(s.mem, func([]byte) {})
+	var err error
+	s.fs, err = client.Dial(ctx, cfg)
+	s.c.ok(err)
+	s.estate, err = client.Heir{Sessions: s.sessions}.OpenEstate(ctx, s.fs)
+	s.c.ok(err)
+	files, err := s.fs.Adopt(ctx, opens)
+	s.c.ok(err)
+	for _, id := range s.sessions {
+		s.c.ok(s.fs.TakeOver(ctx, id, map[dfs.Ino][]string{}))
+	}
+	return func() []*client.File {
+		s.c.ok(s.estate.Settle(ctx, opens, files))
+		s.sessions = nil
+		time.Sleep(time.Second) // until the first process has attached
+		return files
+	}
+}
+
+// The process dies before the leader has a change, before the reply, or after it.
+func TestReceiptSaysWhetherTheLeaderHasMadeAChange(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		s, b, unanswered := newSuccession(t, c), user{t, "B", c.Client()}, map[receipt.State]int{}
+		for i := range uint64(16) {
+			name, ended := fmt.Sprint("user.", i), make(chan error)
+			s.create(dfs.RootIno, name)
+			c.ok(s.fs.Sync(t.Context()))
+			if i == 0 {
+				s.wire.cut(true)
+			}
+			ctx, fs := context.WithValue(t.Context(), receipt.Key{}, s.estate.Receipts().Begin(i+1)), s.fs
+			go func() { ended <- fs.SetXattr(ctx, root, dfs.RootIno, name, nil, 0) }()
+			time.Sleep(time.Duration(2*i+1) * time.Millisecond)
+			s.next(nil)()
+			state := s.estate.Receipts().Begin(i + 1).State()
+			if <-ended != nil {
+				unanswered[state]++
+			}
+			_, err := b.fs.GetXattr(t.Context(), root, dfs.RootIno, name)
+			is(b, "the receipt of "+name, state, map[bool]receipt.State{true: receipt.Done, false: receipt.Begun}[err == nil])
+		}
+		if len(unanswered) != 2 {
+			t.Errorf("calls without a reply, by state: %v; try other times", unanswered)
+		}
+	})
+}
+
+// Two further processes die during their takeovers, while another mount waits for the file.
+func TestBytesAndLocksPassThroughFailedTakeovers(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		s, b := newSuccession(t, c), user{t, "B", c.Client()}
+		f, _, err := s.fs.Create(t.Context(), root, dfs.RootIno, "f", 0o644, oRDWR)
+		c.ok(err)
+		f.SetHandle(1)
+		lock := dfs.Lock{Kind: dfs.LockFile, Type: dfs.LockAlone, Owner: 1, End: dfs.LockEnd}
+		c.ok(f.SetLock(t.Context(), lock, false))
+		s.write(f, []byte("not synced"), 0)
+		opens, size := []client.Adopted{{Ino: f.Ino(), Flags: oRDWR, Cred: root, Lost: true, Locked: true, Handle: 1}}, make(chan uint64, 1)
+		s.next(opens)
+		go func() {
+			attr, _ := b.fs.GetAttr(t.Context(), f.Ino())
+			size <- attr.Size
+		}()
+		s.next(opens)
+		c.ok(s.next(opens)()[0].Fsync(t.Context(), false))
+		is(b, "the size during the takeovers", <-size, 10)
+		b.want("the lock", b.open(f.Ino(), oRDWR).SetLock(t.Context(), lock, false), dfs.EAGAIN)
+	})
+}

@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"dfs"
+	"dfs/client"
+	"dfs/proto/adminpb"
+)
+
+// A mount dies with fsyncs that only the chunk servers know of, and those stay away for minutes.
+func TestFileWaitsForItsLastFsyncs(t *testing.T) {
+	for _, how := range []string{"the leader stays", "power cut", "the servers are given up"} {
+		t.Run(how, func(t *testing.T) {
+			inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+				a, data := user{t, "A", c.Client()}, content(1, 20_000)
+				other, f := a.create(dfs.RootIno, "other"), a.file(dfs.RootIno, "wal")
+				for off := 0; off < len(data); off += 1000 {
+					a.syncs(f, data[off:off+1000], int64(off))
+				}
+				b := user{t, "B", c.Client()}
+				client.Abandon(a.fs)
+				servers := []string{"chunk-1", "chunk-2", "chunk-3"}
+				for _, name := range servers {
+					c.Kill(name)
+				}
+				if how == "power cut" {
+					c.Kill("master-1")
+					c.Restart("master-1")
+				}
+				time.Sleep(3 * time.Minute)
+				if attr, err := b.fs.GetAttr(t.Context(), f.Ino()); err == nil {
+					t.Errorf("another mount sees %d of %d synced bytes", attr.Size, len(data))
+				}
+				if _, err := b.fs.SetAttr(t.Context(), root, f.Ino(), client.SetAttr{Size: new(uint64(1))}); err == nil {
+					t.Error("another mount changes the file")
+				}
+				b.set(other, client.SetAttr{MtimeNow: true})
+				list, err := b.fs.ReadDir(t.Context(), root, dfs.RootIno, 0, 10, true)
+				is(b, "names in the folder", fmt.Sprint(len(list.Entries), err), "2 <nil>")
+				st, err := c.Status()
+				c.ok(err)
+				b.mentions(fmt.Sprint(st.Reasons), "the last fsyncs of the ended mount", "from chunk-1, chunk-2, chunk-3")
+				if how == "the servers are given up" {
+					for _, name := range servers {
+						c.AddChunkServer()
+						c.ok(c.change(&adminpb.SetServerRequest{Name: name, Change: adminpb.SetServerRequest_REMOVE, Force: true}))
+					}
+					c.Eventually("the removal of the file", func() error { return b.fs.Unlink(t.Context(), root, dfs.RootIno, "wal") })
+					return
+				}
+				for _, name := range servers {
+					c.Restart(name)
+				}
+				time.Sleep(10 * time.Second)
+				b.contents(f.Ino(), data)
+			})
+		})
+	}
+}
+
+func TestScheduleKeepsAMountedSnapshot(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		a, reader := user{t, "A", c.Client()}, c.Client()
+		c.setSetting("snapshot-every", "2s")
+		for i := range 3 {
+			a.writeFile("/f", []byte{byte(i)})
+			time.Sleep(3 * time.Second)
+		}
+		first := c.snapshots()[0]
+		top, err := reader.InSnapshot(t.Context(), first.Name, "/")
+		c.ok(err)
+		client.ServeOnly(reader, top.Ino)
+		for _, name := range []string{"all", "hourly", "daily"} {
+			c.setSetting("snapshot-keep-"+name, "1s")
+		}
+		time.Sleep(15 * time.Second)
+		if left := c.snapshots(); len(left) != 2 || left[0].Number != first.Number {
+			t.Errorf("want the mounted snapshot and the last one: %v", left)
+		}
+		c.ok(reader.Close())
+		time.Sleep(5 * time.Second)
+		is(a, "snapshots after the unmount", len(c.snapshots()), 1)
+	})
+}
