@@ -414,12 +414,13 @@ func (s *Server) ReadDir(ctx context.Context, req *metapb.ReadDirRequest) (*meta
 		return err
 	})
 	if err == nil && req.Plus {
-		more, err := l.leases.Read(ctx, dfs.SessionID(req.Session), inodes(&list)...)
+		inos := l.leases.Available(inodes(&list))
+		more, err := l.leases.Read(ctx, dfs.SessionID(req.Session), inos...)
 		if err != nil {
 			return nil, err
 		}
 		leases = append(leases, more...)
-		if err := s.attributes(ctx, &list, nil); err != nil {
+		if err := s.attributes(ctx, &list, func(ino dfs.Ino) bool { return len(inos) == len(list.Entries) || slices.Contains(inos, ino) }); err != nil {
 			return nil, err
 		}
 	}

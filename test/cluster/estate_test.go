@@ -9,7 +9,7 @@ import (
 
 	"dfs"
 	"dfs/client"
-	"dfs/client/journal"
+	mountjournal "dfs/client/journal"
 	"dfs/internal/receipt"
 )
 
@@ -24,7 +24,7 @@ type succession struct {
 }
 
 func newSuccession(t *testing.T, c *Cluster) *succession {
-	mem, err := syscall.Mmap(-1, 0, journal.Bytes, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_NORESERVE)
+	mem, err := syscall.Mmap(-1, 0, mountjournal.Bytes, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE|syscall.MAP_NORESERVE)
 	c.ok(err)
 	s := &succession{user: user{t, "A", nil}, c: c, mem: mem}
 	t.Cleanup(func() { client.Abandon(s.fs) })
@@ -40,7 +40,7 @@ func (s *succession) next(opens []client.Adopted) (settle func() []*client.File)
 	}
 	ctx, cfg := s.t.Context(), s.c.clientConfig(healthyTimeout)
 	s.wire = &Wire{under: cfg.Dialer, lag: 10 * time.Millisecond}
-	cfg.Dialer, cfg.Journal = s.wire.dial, journal.New(s.mem, func([]byte) {})
+	cfg.Dialer, cfg.Journal = s.wire.dial, mountjournal.New(s.mem, func([]byte) {})
 	var err error
 	s.fs, err = client.Dial(ctx, cfg)
 	s.c.ok(err)

@@ -26,7 +26,7 @@ func TestStrictCloseEndsTheLocksOfAProcess(t *testing.T) {
 // dfs doctor asks so about a mount that NFS exports.
 func TestMountSaysWhetherRequestsNameTheirUsers(t *testing.T) {
 	t.Parallel()
-	for option, want := range map[string]bool{"idmap": true, "idmap=false": false} {
+	for option, want := range map[string]bool{"idmap": kernelAtLeast(6, 12), "idmap=false": false} {
 		if _, err := unix.Getxattr(shared.get(t).mount(t, option).dir, procfs.XattrNeeded, nil); (err == nil) != want {
 			t.Errorf("%s: %v", option, err)
 		}

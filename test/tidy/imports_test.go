@@ -22,7 +22,7 @@ var table = []row{
 	{"internal/pieces", "internal/disk"},
 	{"internal/admin", "auth"},
 	{"internal/health", "internal/wait"},
-	{"internal/machine", "internal/input internal/disk internal/health internal/mountinfo internal/wait"},
+	{"internal/machine", "internal/procfs internal/input internal/disk internal/health internal/mountinfo internal/wait"},
 	{"internal/activity", ". proto/metapb"},
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
 	{"internal/mark", ". proto/chunkpb internal/disk internal/wait"},
@@ -40,6 +40,9 @@ var table = []row{
 	{"client/diskcache", ". rpc internal/disk internal/wait"},
 	{"client/fetch", ". internal/reach client/cache client/diskcache chunk/code chunk/record rpc proto/chunkpb internal/activity internal/wait"},
 	{"client/journal", ""},
+	{"internal/receipt", ". client/journal"},
+	{"internal/procfs", ""},
+	{"internal/throttle", "rpc proto/metapb internal/wait"},
 	{"client/append", ". client/journal placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
 	{"meta", ". object internal/format internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
@@ -77,7 +80,7 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". internal/era internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
+	{"client", ". internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/files", ". client internal/access"},
 	{"client/objects", ". object client client/append client/fetch rpc proto/metapb internal/activity internal/wait"},
 	{"s3/policy", ""},
@@ -90,7 +93,7 @@ var table = []row{
 	{"csi/node", ". auth client csi/kube csi/plugin internal/disk internal/mounthost internal/mountinfo internal/wait"},
 	{"csi/cluster", ". auth csi/kube proto/adminpb internal/adminclient internal/cli internal/wait"},
 	{"csi/cmd/*", "auth csi/* internal/*"},
-	{"fuse", ". internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
+	{"fuse", ". internal/procfs internal/receipt internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
 	{"cmd/*", ". object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 
