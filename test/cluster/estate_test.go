@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"net"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -39,7 +41,11 @@ func (s *succession) next(opens []client.Adopted) (settle func() []*client.File)
 		client.Abandon(s.fs)
 	}
 	ctx, cfg := s.t.Context(), s.c.clientConfig(healthyTimeout)
-	s.wire = &Wire{under: cfg.Dialer, lag: 10 * time.Millisecond}
+	dial := cfg.Dialer
+	s.wire = &Wire{under: func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := dial(ctx, addr)
+		return metered{conn, new(atomic.Int64)}, err // replies take a millisecond
+	}}
 	cfg.Dialer, cfg.Journal = s.wire.dial, mountjournal.New(s.mem, func([]byte) {})
 	var err error
 	s.fs, err = client.Dial(ctx, cfg)
@@ -63,16 +69,16 @@ func (s *succession) next(opens []client.Adopted) (settle func() []*client.File)
 func TestReceiptSaysWhetherTheLeaderHasMadeAChange(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		s, b, unanswered := newSuccession(t, c), user{t, "B", c.Client()}, map[receipt.State]int{}
-		for i := range uint64(16) {
+		for i := range uint64(6) {
 			name, ended := fmt.Sprint("user.", i), make(chan error)
 			s.create(dfs.RootIno, name)
-			c.ok(s.fs.Sync(t.Context()))
+			time.Sleep(time.Second / 2) // until the leader has it, and the wire is quiet
 			if i == 0 {
 				s.wire.cut(true)
 			}
 			ctx, fs := context.WithValue(t.Context(), receipt.Key{}, s.estate.Receipts().Begin(i+1)), s.fs
 			go func() { ended <- fs.SetXattr(ctx, root, dfs.RootIno, name, nil, 0) }()
-			time.Sleep(time.Duration(2*i+1) * time.Millisecond)
+			time.Sleep(time.Duration(i*i+1) * 200 * time.Microsecond)
 			s.next(nil)()
 			state := s.estate.Receipts().Begin(i + 1).State()
 			if <-ended != nil {

@@ -27,6 +27,8 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 					c.Kill(name)
 				}
 				if how == "power cut" {
+					c.AddChunkServer() // masters that have all started anew change nothing without one
+					time.Sleep(2 * time.Second)
 					c.Kill("master-1")
 					c.Restart("master-1")
 				}
