@@ -12,18 +12,19 @@ const (
 	lateMin    = 16               // late heartbeats in a round that are no accident,
 	lateShare  = 4                // if they are this part of all
 	lateRound  = leaseMax         // they count for so long
-	behindWait = 10 * time.Second // for a session whose recalled lease has expired
+	behindFor  = 10 * time.Second // after the last round with such heartbeats
+	behindWait = 2 * time.Minute  // at most, for a silent session. Dead clients send no late heartbeats, so they cause no wait
 )
 
 // lateness finds out that the heartbeats of many sessions come late. The leader or its network has too much to do then,
-// and a silent session is most likely alive. To end it would lose its changes. Table.mu guards it.
+// and a silent session is most likely alive. To end it would lose its changes and locks. Table.mu guards it.
 type lateness struct {
 	round     time.Time // its begin
 	all, late int       // heartbeats in this round
 	behind    time.Time // when the leader last was
 }
 
-// note counts a heartbeat that renews leases.
+// note counts a heartbeat.
 func (l *lateness) note(now time.Time, late bool) {
 	if now.Sub(l.round) > lateRound {
 		l.round, l.all, l.late = now, 0, 0
@@ -35,9 +36,9 @@ func (l *lateness) note(now time.Time, late bool) {
 	}
 }
 
-// spares reports whether the leader still waits for a session whose leases have expired at a time.
+// spares reports whether the leader still waits for a session whose leases or time to live have expired at a time.
 func (l *lateness) spares(now, expired time.Time) bool {
-	return now.Sub(l.behind) < behindWait && now.Sub(expired) < behindWait
+	return now.Sub(l.behind) < behindFor && now.Sub(expired) < behindWait
 }
 
 // KeepsBack reports whether a session's client sends fewer requests after a refusal. Each client that regains leases does.

@@ -175,3 +175,22 @@ func TestLeaderThatIsBehindWaitsLongerForASilentSession(t *testing.T) {
 		})
 	}
 }
+
+func TestLeaderThatIsBehindLetsNoSessionExpire(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		const ttl = 30 * time.Second
+		lt := table(t, 1)
+		lt.Heard(1)
+		for _, beat := range []time.Duration{4 * time.Second, time.Second} {
+			for range 15 {
+				time.Sleep(beat)
+				for id := range dfs.SessionID(2 * lateMin) {
+					lt.Attach(id+2, nil, nil)
+				}
+			}
+			if _, expires := lt.Expire(1, ttl); expires != (beat == time.Second) {
+				t.Errorf("with heartbeats every %v, a silent session expires: %v", beat, expires)
+			}
+		}
+	})
+}

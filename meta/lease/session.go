@@ -162,6 +162,9 @@ func (t *Table) Heard(id dfs.SessionID) {
 		s.met = true
 		t.stirLocked(s)
 	}
+	if s.state == sessionDetached && !s.phase.Rests() && time.Since(s.seen) > t.Longest() { // it has missed a grace period
+		t.lateness.note(time.Now(), true)
+	}
 	if s.seen = time.Now(); s.state == sessionGone {
 		t.setStateLocked(s, sessionDetached)
 	}
@@ -335,7 +338,7 @@ func (t *Table) Expire(id dfs.SessionID, ttl time.Duration) (done func(), ok boo
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s, now := t.sessions[id], time.Now()
-	if s == nil || now.Sub(s.seen) <= ttl {
+	if s == nil || now.Sub(s.seen) <= ttl || t.lateness.spares(now, s.seen.Add(ttl)) {
 		return nil, false
 	}
 	switch s.stateAt(now) {
