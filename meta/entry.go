@@ -33,6 +33,8 @@ const (
 
 	FormerRulesTable = 20 // by freed folder. The state writes it itself
 	RestoreTable     = 21 // by the hash of the request: the restores that have not ended
+
+	CutTable = 30 // by file: the truncation or hole that is between its steps
 )
 
 // Bounds of entries.

@@ -29,14 +29,27 @@ func (v View) Steps(c *Command) (steps []Command, last Op, err error) {
 	if t == nil || err != nil {
 		return nil, nil, err
 	}
-	cred := t.restrict.Squash(c.Cred)
+	return v.Within(t.area).stepsOf(c, t.restrict.Squash(c.Cred))
+}
+
+// RemainingSteps is Steps for a command of the masters that some steps have carried out in part. It is its own step if few
+// extents are left.
+func (v View) RemainingSteps(c *Command) ([]Command, error) {
+	steps, _, err := v.stepsOf(c, c.Cred)
+	if len(steps) == 0 {
+		steps = []Command{*c}
+	}
+	return steps, err
+}
+
+func (v View) stepsOf(c *Command, cred dfs.Cred) (steps []Command, last Op, err error) {
 	var ops []Op
 	switch op := c.Op.(type) {
 	case *SetAttr:
-		ops, err = op.steps(v.Within(t.area), &cred)
+		ops, err = op.steps(v, &cred)
 		last = op
 	case *Fallocate:
-		ops, err = op.steps(v.Within(t.area))
+		ops, err = op.steps(v)
 		last = &Fallocate{Ino: op.Ino, Mode: op.Mode, Off: op.Off, Len: 1}
 	}
 	if isVerdict(err) {

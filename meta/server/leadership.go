@@ -168,6 +168,9 @@ func (l *leadership) takeOver() error {
 	if err := l.volumes.Load(); err != nil {
 		return err
 	}
+	if err := l.resumeCuts(); err != nil {
+		return err
+	}
 	s.group.Refresh()
 	l.locks.Load(uses)
 	l.duties.NoteRules(rules)

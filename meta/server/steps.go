@@ -163,17 +163,22 @@ func (m *mutation) step(ctx context.Context, c *meta.Command, ino dfs.Ino) error
 		return l.s.failure(err)
 	}
 	m.ends = append(m.ends, end)
-	for i := range steps {
-		l.stepper.proposing.Lock()
-		replies, err := l.s.node.ProposeIn(l.ctx, l.term, steps[i:i+1])
-		l.stepper.proposing.Unlock()
-		if err != nil {
-			return l.s.failure(err)
-		}
-		if replies[0].Errno != dfs.OK {
-			return nil // the file is gone, and the command gets the same answer
-		}
+	whole, own := steps[len(steps)-1], *c
+	if _, hole := c.Op.(*meta.Fallocate); hole {
+		whole.Op = c.Op
 	}
-	c.Op = last
-	return nil
+	own.Op = last
+	add, remove, err := l.noteCut(ino, whole, own)
+	if err != nil {
+		return l.s.failure(err)
+	}
+	m.ends = append(m.ends, func() { _, _ = l.insist(remove) }) // after an error the next leader does it
+	if _, err := l.insist(add); err != nil {
+		return err
+	}
+	gone, err := l.insist(steps)
+	if !gone { // else the command gets the same answer
+		c.Op = last
+	}
+	return err
 }

@@ -299,7 +299,7 @@ func TestTruncationInStepsIsOneChange(t *testing.T) {
 			f, ino, data := a.sieve(name, 16*meta.StepMax)
 			var call sync.WaitGroup
 			call.Go(func() {
-				if _, err := a.fs.SetAttr(t.Context(), root, ino, client.SetAttr{Size: new(uint64(20))}); err != nil {
+				if _, err := a.fs.SetAttr(t.Context(), root, ino, client.SetAttr{Size: new(uint64(20))}); err != nil && name != "silent" {
 					t.Errorf("truncate: %v", err)
 				}
 			})
@@ -310,7 +310,9 @@ func TestTruncationInStepsIsOneChange(t *testing.T) {
 				return nil
 			})
 			meanwhile(ino)
-			call.Wait()
+			if call.Wait(); name == "silent" { // its session has ended
+				return
+			}
 			a.syncs(f, data[20:], 20)
 			time.Sleep(10 * time.Second) // no copy of the request may cut these bytes
 			b.contents(ino, data)
@@ -333,6 +335,13 @@ func TestTruncationInStepsIsOneChange(t *testing.T) {
 			wire.mend()
 		})
 		truncating("h", func(dfs.Ino) { c.replaceLeader() })
+		truncating("silent", func(ino dfs.Ino) { // only the next leader can finish it
+			wire.cut(true)
+			defer wire.mend()
+			c.replaceLeader()
+			is(b, "size after a failover", b.attr(ino).Size, 20)
+		})
+		is(a, "unfinished cuts", c.entriesIn(meta.CutTable), 0)
 		c.sound()
 	})
 }
