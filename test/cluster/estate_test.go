@@ -79,9 +79,10 @@ func TestReceiptSaysWhetherTheLeaderHasMadeAChange(t *testing.T) {
 			ctx, fs := context.WithValue(t.Context(), receipt.Key{}, s.estate.Receipts().Begin(i+1)), s.fs
 			go func() { ended <- fs.SetXattr(ctx, root, dfs.RootIno, name, nil, 0) }()
 			time.Sleep(time.Duration(i*i+1) * 200 * time.Microsecond)
+			was := receipt.Of(ctx).State()
 			s.next(nil)()
 			state := s.estate.Receipts().Begin(i + 1).State()
-			if <-ended != nil {
+			if <-ended; was == receipt.Sent {
 				unanswered[state]++
 			}
 			_, err := b.fs.GetXattr(t.Context(), root, dfs.RootIno, name)

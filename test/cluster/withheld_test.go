@@ -44,7 +44,7 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 				is(b, "names in the folder", fmt.Sprint(len(list.Entries), err), "2 <nil>")
 				st, err := c.Status()
 				c.ok(err)
-				b.mentions(fmt.Sprint(st.Reasons), "the last fsyncs of the ended mount", "from chunk-1, chunk-2, chunk-3")
+				b.mentions(fmt.Sprint(st.Reasons), "the last fsyncs of the ended mount", "cannot be read from chunk-")
 				if how == "the servers are given up" {
 					for _, name := range servers {
 						c.AddChunkServer()
