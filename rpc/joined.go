@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // Sizes below TLS. Larger buffers save no more processor time in BenchmarkCost.
@@ -21,6 +22,8 @@ type joined struct {
 	from io.Reader
 	to   io.Writer // mu guards it
 
+	carried atomic.Int64 // bytes in both directions, see keyBytes
+
 	// TLS lets one goroutine read at a time.
 	in     []byte // from Alloc, or nil
 	unread []byte // the end of in
@@ -36,6 +39,7 @@ func (j *joined) Read(p []byte) (int, error) {
 		j.in, j.unread = nil, nil
 		n, err := j.from.Read(p)
 		j.large = n >= recordBytesMax
+		j.carried.Add(int64(n))
 		return n, err
 	}
 	if len(j.unread) == 0 {
@@ -49,6 +53,7 @@ func (j *joined) Read(p []byte) (int, error) {
 	}
 	n := copy(p, j.unread)
 	j.unread = j.unread[n:]
+	j.carried.Add(int64(n))
 	return n, nil
 }
 
@@ -60,6 +65,10 @@ func (j *joined) begin(size int) {
 }
 
 func (j *joined) Write(p []byte) (int, error) {
+	if j.carried.Add(int64(len(p))) > keyBytes {
+		j.Conn.Close()
+		return 0, errKeyUsedUp
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if len(j.out)+len(p) > cap(j.out) {

@@ -209,6 +209,10 @@ func (ls *lines) grow() {
 // give takes a line back. If the line is broken, it closes all idle lines too, because they are probably
 // broken as well.
 func (ls *lines) give(l *line, broken bool) {
+	if !broken && isWorn(l.conn) {
+		ls.discard(l)
+		return
+	}
 	ls.mu.Lock()
 	if broken || ls.closed {
 		ls.mu.Unlock()
@@ -300,6 +304,9 @@ func (ls *lines) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.Cli
 	}
 	if err != nil {
 		return nil, status.Errorf(codes.Unavailable, "connect to %s: %v", ls.addr, err)
+	}
+	if method == chunkpb.Chunk_Append_FullMethodName {
+		allowSlowReader(l.conn, keepaliveTimeout)
 	}
 	o := opening{method: method}
 	o.md, _ = metadata.FromOutgoingContext(ctx)
@@ -400,6 +407,6 @@ func (s *clientStream) close() {
 // setUserTimeout makes a connection break if the other end does not acknowledge its data.
 func setUserTimeout(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		userTimeout(tcp)
+		userTimeout(tcp, keepaliveTimeout)
 	}
 }

@@ -14,10 +14,10 @@ import (
 
 // userTimeout limits how long the other machine may be silent. A kernel without this option relies on
 // keepalives.
-func userTimeout(conn *net.TCPConn) {
+func userTimeout(conn *net.TCPConn, silence time.Duration) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(keepaliveTimeout.Milliseconds()))
+			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(silence.Milliseconds()))
 		})
 	}
 }

@@ -5,9 +5,12 @@ package rpc
 import (
 	"io"
 	"net"
+	"time"
 )
 
-func userTimeout(*net.TCPConn) {}
+func userTimeout(*net.TCPConn, time.Duration) {}
+
+func allowSlowReader(net.Conn, time.Duration) {}
 
 func attentive(conn net.Conn) io.Reader { return conn }
 

@@ -17,6 +17,7 @@ type chunk struct {
 	id      dfs.ChunkID
 	session dfs.SessionID
 	epoch   dfs.Epoch // of the map that named the servers
+	era     uint64    // of its links, see eraRecords
 	queue   *layoutQueue
 	servers []dfs.NodeID // by position; 0: none
 	addrs   []string
@@ -152,7 +153,7 @@ func (a *Appender) openLocked(l *layoutQueue) bool {
 	a.ids = slices.Delete(a.ids, best, best+1)
 	id := dfs.MakeChunkID(l.layout, seq)
 	c := &chunk{
-		id: id, session: a.session, epoch: a.cluster.Epoch, queue: l,
+		id: id, session: a.session, epoch: a.cluster.Epoch, era: a.stats.Records / eraRecords, queue: l,
 		servers: servers, end: dfs.FirstRecord, acked: dfs.FirstRecord, used: now,
 	}
 	c.retry, c.chain = a.retryLocked(c, now), a.chainLocked(c)

@@ -34,7 +34,12 @@ var (
 type linkKey struct {
 	server  dfs.NodeID
 	chained bool
+	era     uint64
 }
+
+// eraRecords is after how many records new chunks take new links, and the old links become idle. That is 256 GiB at most.
+// Package rpc breaks a connection whose TLS key has encrypted much more, which would look like a failure of the server.
+const eraRecords = 256 << 30 / dfs.FragmentBytes
 
 // link is the stream to one chunk server.
 type link struct {
