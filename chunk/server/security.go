@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"time"
@@ -19,7 +20,7 @@ import (
 	"dfs/rpc"
 )
 
-// certificateFile is in each data folder.
+// certificateFile is in Config.KeyDir, or else in each data folder.
 const certificateFile = "certificate.pem"
 
 // guard decides by the cluster map what callers may do.
@@ -47,13 +48,23 @@ func (g guard) Admit(caller auth.Identity, method string, _ any) error {
 func (s *Server) openKeys() error {
 	s.ring = auth.NewRing()
 	defer func() { s.pool.Secure(s.ring) }()
-	for _, dir := range s.store.Dirs() {
+	dirs := s.store.Dirs()
+	if s.cfg.KeyDir != "" {
+		if err := disk.MkdirSync(s.disk(), s.cfg.KeyDir); err != nil {
+			return fmt.Errorf("the folder for the key: %w", err)
+		}
+		dirs = append([]string{s.cfg.KeyDir}, dirs...)
+	}
+	for _, dir := range dirs {
 		ring, err := disk.LoadSpared(s.disk(), filepath.Join(dir, certificateFile), auth.DecodeRing)
 		if err != nil {
 			return err
 		}
 		// A folder that was away may have the certificate of an older authority. The map says which ones count.
 		for _, k := range ring.All() {
+			if dir == s.cfg.KeyDir && k.ID != uint64(s.store.Node()) { // with empty data folders this is a new server
+				continue
+			}
 			if !s.ring.Trusts(k.AuthorityID()) {
 				s.ring = auth.NewRing(append(slices.Clone(s.ring.All()), k)...)
 			}
@@ -61,7 +72,7 @@ func (s *Server) openKeys() error {
 	}
 	if len(s.ring.All()) > 0 {
 		if err := s.keepKeys(); err != nil {
-			s.logger.Warn("the certificate cannot be copied to all data folders", "err", err)
+			s.logger.Warn("the certificate cannot be stored in all its folders, or removed from the others", "err", err)
 		}
 	}
 	return nil
@@ -72,7 +83,25 @@ func (s *Server) keepKeys() error {
 	if err != nil {
 		return err
 	}
-	return s.writeToAll(certificateFile, b)
+	if s.cfg.KeyDir == "" {
+		return s.writeToAll(certificateFile, b)
+	}
+	own := filepath.Join(s.cfg.KeyDir, certificateFile)
+	if err := disk.WriteSpared(s.disk(), own, b); err != nil {
+		return err
+	}
+	// The key may read from all servers, so a disk that leaves the machine must not have it.
+	for _, dir := range s.store.Dirs() {
+		if filepath.Clean(dir) == filepath.Clean(s.cfg.KeyDir) {
+			continue
+		}
+		for _, name := range []string{certificateFile + disk.SpareSuffix, certificateFile} {
+			if err := s.disk().Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				s.logger.Warn("a data folder may still have the private key", "dir", dir, "err", err)
+			}
+		}
+	}
+	return disk.WriteSpared(s.disk(), own, b) // it writes nothing, unless a data folder is the same one under another name
 }
 
 // certificate gets a certificate from the masters. It returns nil if the cluster has none.

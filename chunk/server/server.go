@@ -49,6 +49,7 @@ type Config struct {
 	// ReadFile reads the file with an admin's certificate that a master on this machine names; nil: none is read.
 	ReadFile func(name string) ([]byte, error)
 	Dirs     []string // data folders
+	KeyDir   string   // has the private key; empty: each data folder does
 	Zone     string   // failure domains
 	Host     string
 	Weight   uint32 // share of the data; 0: the capacity in GiB

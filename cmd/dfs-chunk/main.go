@@ -106,6 +106,7 @@ func newCommand() *cobra.Command {
 	f.StringVar(&cfg.Advertise, "advertise", "", "address by which clients and daemons reach this server (default: from --listen)")
 	f.StringVar(&masters, "masters", "", "addresses of the masters, separated by commas; one that answers is enough. The first start needs a token before them: TOKEN@ADDRESS,...")
 	f.StringSliceVar(&cfg.Dirs, "dir", nil, "data folder; give one for each disk")
+	f.StringVar(&cfg.KeyDir, "key-dir", "", "folder for this server's private key, so that no data disk has it (default: each data folder)")
 	f.StringVar(&cfg.Zone, "zone", "", "zone of the machine: room, rack or data centre")
 	f.StringVar(&cfg.Host, "host", host, "name of the machine")
 	f.Uint32Var(&cfg.Weight, "weight", 0, "share of the data, relative to other servers (default: size of the disks in GiB)")

@@ -98,7 +98,7 @@ func (g *global) addresses(ctx context.Context, path string) ([]string, error) {
 func (g *global) connect(addrs []string) *adminclient.Client {
 	cfg := adminclient.Config{Masters: addrs, Token: g.token, Keys: g.keys, Timeout: g.timeout, MasterDirs: masterDirs()}
 	if settings, err := machine.ReadVariables(machine.Chunk.Settings); err == nil && g.keys == nil { // only root may read them
-		cfg.Spare, _ = chunkKeys(settings.Folders()) // without them the masters say what to do
+		cfg.Spare, _ = chunkKeys(settings, settings.Folders()) // without them the masters say what to do
 	}
 	return adminclient.New(cfg)
 }

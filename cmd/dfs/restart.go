@@ -155,13 +155,16 @@ func (g *global) asDaemon(service machine.Service, settings machine.Variables) (
 		daemon.masters = settings["DFS_MASTERS"]
 	}
 	if service.Unit == machine.Chunk.Unit {
-		daemon.keys, err = chunkKeys(settings.Folders())
+		daemon.keys, err = chunkKeys(settings, settings.Folders())
 	}
 	return &daemon, err
 }
 
 // chunkKeys reads the certificate of a chunk server from the folders that work; nil: it has none.
-func chunkKeys(dirs []string) (keys *auth.Ring, err error) {
+func chunkKeys(settings machine.Variables, dirs []string) (keys *auth.Ring, err error) {
+	if dir := settings["DFS_KEY_DIR"]; dir != "" {
+		dirs = append([]string{dir}, dirs...)
+	}
 	for _, dir := range dirs {
 		if b, err := os.ReadFile(filepath.Join(dir, "certificate.pem")); err == nil {
 			if keys, err = auth.DecodeRing(b); err != nil {

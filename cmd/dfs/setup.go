@@ -336,7 +336,7 @@ func (s *setup) startChunk(ctx context.Context) error {
 		}
 	}
 	token := s.token
-	if keys, err := chunkKeys(dirs); err != nil {
+	if keys, err := chunkKeys(had, dirs); err != nil {
 		return err
 	} else if keys == nil {
 		if token, err = s.tokenFor(ctx, auth.Chunk); err != nil {

@@ -22,7 +22,7 @@ import (
 const (
 	sharedFlags = "admin-listen admin-open advertise dir gossip-advertise gossip-listen host listen log-level name reserve zone "
 	masterFlags = sharedFlags + "backup-every bootstrap expected format-level insecure join memory on-health page-certificate page-listen peers repair-after secure session-ttl snapshot-every"
-	chunkFlags  = sharedFlags + "masters repair-rate scrub-every scrub-rate weight"
+	chunkFlags  = sharedFlags + "key-dir masters repair-rate scrub-every scrub-rate weight"
 	s3Flags     = "admin-listen admin-open advertise dir domain host listen log-level masters op-timeout plain-http region tls-certificate trusted-proxies uploads-idle"
 )
 
@@ -140,7 +140,7 @@ func (s Service) unusable(ctx context.Context, name string, v Variables) string 
 		return ""
 	case "DFS_DIR":
 		paths = v.Folders() // the server starts without one that it cannot read
-	case "DFS_PAGE_CERTIFICATE", "DFS_TLS_CERTIFICATE", "DFS_ON_HEALTH":
+	case "DFS_KEY_DIR", "DFS_PAGE_CERTIFICATE", "DFS_TLS_CERTIFICATE", "DFS_ON_HEALTH":
 	default:
 		return ""
 	}
