@@ -10,7 +10,6 @@ import (
 	"dfs/auth"
 	"dfs/internal/disk"
 	"dfs/internal/turn"
-	"dfs/meta"
 	"dfs/meta/group"
 	"dfs/proto/authpb"
 	"dfs/rpc"
@@ -86,9 +85,8 @@ type Leader struct {
 	term     *group.Term
 	cfg      LeaderConfig
 	refused  refused
-	counted  atomic.Pointer[count] // nil: not yet
-	enabling turn.Mutex            // held while the security of the cluster changes, over proposals, which are bounded
-	noting   turn.Mutex            // held over the proposal of an event, so that events do not compete for one key
+	enabling turn.Mutex // held while the security of the cluster changes, over proposals, which are bounded
+	noting   turn.Mutex // held over the proposal of an event, so that events do not compete for one key
 
 	noLifetimes atomic.Bool // no valid certificate has an end
 }
@@ -102,25 +100,4 @@ func (s *Service) Lead(t *group.Term, cfg LeaderConfig) *Leader {
 func (l *Leader) Run() {
 	l.term.Go(l.enterMasters)
 	l.term.Go(l.noteRefusals)
-}
-
-// count is the number of certificates at some time.
-type count struct {
-	n  int
-	at time.Time
-}
-
-// Count returns the number of certificates, up to EntriesAll. It reads them once a minute at most.
-func (l *Leader) Count() int {
-	c := l.counted.Load()
-	if c == nil || time.Since(c.at) > time.Minute {
-		c = &count{at: time.Now()}
-		l.term.Log("cannot count the certificates", l.s.group.Node().Frozen(func(v meta.View) error {
-			list, err := v.Entries(meta.CertificateTable, 0, EntriesAll)
-			c.n = len(list)
-			return err
-		}))
-		l.counted.Store(c)
-	}
-	return c.n
 }

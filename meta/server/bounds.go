@@ -3,7 +3,6 @@ package server
 import (
 	"dfs"
 	"dfs/meta"
-	"dfs/meta/certs"
 	"dfs/meta/repair"
 	"dfs/placement"
 )
@@ -35,7 +34,6 @@ func (d *diagnosis) bounds(snap *overview) {
 		{"chunk servers", servers, repair.ServersMax, "give further disks to the servers that there are"},
 		{"bytes for servers in the cluster map", mapBytes, repair.ServersBytesMax, "give new servers short names, hosts and zones"},
 		{"bytes for placement groups in the cluster map", placement.HomesBytes(layouts, snap.m.Buckets), placement.HomesBytesMax, "give new folders a policy that is in use"},
-		{"certificates", l.certs.Count(), certs.EntriesAll, "let machines keep their certificates, instead of joining anew"},
 		{"named snapshots", snap.named, meta.SnapshotsMax, "remove some with 'dfs snapshot remove'"},
 	} {
 		if 100*b.used >= nearPercent*b.most {
