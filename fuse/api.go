@@ -4,7 +4,7 @@ import gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
 // These are the requests of the kernel's protocol that the package implements. Together with
 // docs/manual/posix.md it is the feature list. The embedded default answers all others with ENOSYS,
-// and Linux then does without: the kernel checks access(2) itself, and refuses ioctl(2).
+// and Linux then does without: the kernel checks access(2) itself.
 var _ interface {
 	gofuse.RawFileSystem
 
@@ -22,6 +22,7 @@ type attrOps interface {
 	SetAttr(cancel <-chan struct{}, input *gofuse.SetAttrIn, out *gofuse.AttrOut) gofuse.Status
 	Statx(cancel <-chan struct{}, input *gofuse.StatxIn, out *gofuse.StatxOut) gofuse.Status
 	StatFs(cancel <-chan struct{}, header *gofuse.InHeader, out *gofuse.StatfsOut) gofuse.Status
+	Ioctl(cancel <-chan struct{}, input *gofuse.IoctlIn, argument []byte, out *gofuse.IoctlOut, answer []byte) gofuse.Status
 	Forget(nodeid, nlookup uint64)
 }
 

@@ -47,6 +47,7 @@ const (
 	opCopyFileRange
 	opLseek
 	opRelease
+	opIoctl
 	opCount
 )
 
@@ -54,7 +55,7 @@ var opNames = [opCount]string{
 	"lookup", "getattr", "setattr", "readlink", "symlink", "mknod", "mkdir", "unlink", "rmdir", "rename", "link",
 	"open", "create", "read", "write", "flush", "fsync", "opendir", "readdir", "readdirplus",
 	"fsyncdir", "statfs", "statx", "getxattr", "setxattr", "listxattr", "removexattr", "getlk", "setlk", "setlkw", "tmpfile",
-	"fallocate", "copyfilerange", "lseek", "release",
+	"fallocate", "copyfilerange", "lseek", "release", "ioctl",
 }
 
 // opMetrics counts the requests of one kind.

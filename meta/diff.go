@@ -33,6 +33,8 @@ func Unchanged(from, to View, old, now *dfs.Attr) (bool, error) {
 	switch {
 	case old.Ino == 0 || now.Ino == 0 || old.Mode != now.Mode || old.UID != now.UID || old.GID != now.GID || old.XattrBytes != now.XattrBytes:
 		return false, nil
+	case old.IsFile() && (old.Flags^now.Flags)&dfs.FlagAside != 0: // it is an object in only one of them
+		return false, nil
 	case old.Ino == now.Ino && old.Change == now.Change, old.IsDir() && old.XattrBytes == 0:
 		return true, nil
 	case !old.IsDir() && (old.Size != now.Size || old.Mtime != now.Mtime || old.Rdev != now.Rdev):

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/lease"
@@ -28,6 +29,8 @@ var unchecked = dfs.Cred{Checked: true}
 // recovery makes a tree of today as it was in a snapshot, in place. It leaves what is unchanged, so quotas, open folders and
 // mounts stay. Another recovery continues where one was interrupted.
 type recovery struct {
+	protected error // names the first inode that chattr keeps as it is; the rest is restored all the same
+
 	k        *Keeper
 	ctx      context.Context
 	snapshot meta.Snapshot
@@ -79,7 +82,9 @@ func (k *Keeper) restore(ctx context.Context, j *restoreJob, report func(*adminp
 		}
 	}
 	if err = k.noteRestore(ctx, j.key, req); err == nil {
-		err = r.run(req)
+		if err = r.run(req); err == nil || errors.Is(err, meta.ErrLeftOut) {
+			err = cmp.Or(r.protected, err)
+		}
 	}
 	if err == nil {
 		err = k.group.ReadLong(ctx, func(v meta.View) error { return v.CheckRestore(req.From, r.place, began, ctx.Err) })
@@ -273,7 +278,7 @@ func (r *recovery) folder(dir *namePair) error {
 		dir.now, err = v.GetAttr(dir.now.Ino)
 		return err
 	})
-	if err == nil && (dir.now.Ino != dir.old.Ino || dir.now.Change != dir.old.Change) {
+	if err == nil && (dir.now.Ino != dir.old.Ino || dir.now.Change != dir.old.Change) && access.MayChange(&dir.now, access.Alters) == nil {
 		_, err = r.change(&meta.Recover{From: dir.old.Ino.In(r.snapshot.Slot()), Into: dir.now.Ino})
 	}
 	return err
@@ -287,7 +292,7 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 	for i := range page {
 		p := &page[i]
 		linked := r.links[p.old.Ino]
-		if p.same && p.old.Ino == 0 {
+		if r.spareProtected(dir, p); p.same && p.old.Ino == 0 {
 			r.spared++
 			continue
 		}
@@ -326,6 +331,18 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 		missing, err = r.copy(dir, missing)
 	}
 	return err
+}
+
+// spareProtected leaves a name out if the state would refuse its change. A copy that cannot take its place would stay behind.
+func (r *recovery) spareProtected(dir *dfs.Attr, p *namePair) {
+	folders := p.old.IsDir() && p.now.IsDir()
+	if p.same || access.MayChange(&p.now, access.Alters) == nil && (folders || access.MayChange(dir, p.now.Ino == 0) == nil) {
+		return
+	}
+	r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is, because it or its folder is immutable or append-only (see lsattr): %w", p.name, dfs.EPERM))
+	if !folders {
+		p.old, p.same = dfs.Attr{}, true
+	}
 }
 
 // copy copies old inodes into a folder. It leaves further names of the same file for the next call.

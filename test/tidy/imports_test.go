@@ -57,7 +57,7 @@ var table = []row{
 	{"meta/duty", ". meta meta/group meta/lease meta/repair proto/adminpb"},
 	{"meta/area", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/repair"},
 	{"meta/quota", ". meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
-	{"meta/history", ". meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
+	{"meta/history", ". internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
 	{"meta/rewrite", ". meta meta/duty meta/group meta/repair proto/adminpb internal/wait"},
 	{"meta/certs", ". auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
@@ -68,7 +68,7 @@ var table = []row{
 	{"meta/errand", ". meta meta/group meta/replica meta/store proto/metapb internal/wait"},
 	{"meta/check", ". meta meta/errand meta/group meta/repair meta/store proto/metapb proto/adminpb proto/chunkpb internal/wait"},
 	{"meta/copies", ". internal/era meta meta/backup meta/errand meta/group meta/masterdir meta/replica meta/store rpc proto/chunkpb proto/metapb internal/pieces internal/turn internal/disk internal/wait"},
-	{"meta/masterdir", ". internal/era auth proto/metapb meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
+	{"meta/masterdir", ". object internal/era auth proto/metapb meta meta/backup meta/certs meta/replica meta/store rpc internal/pieces internal/disk"},
 	// A server hands the operating system's disk to its store, and serves the admin
 	// address.
 	{"meta/refill", ". auth meta meta/masterdir meta/replica meta/store rpc proto/metapb internal/disk"},
@@ -108,7 +108,7 @@ var importers = map[string]string{
 	"google.golang.org/grpc":                 "csi/cluster csi/plugin csi/controller csi/node rpc internal/reach meta/objects meta/area meta/duty meta/history meta/quota meta/trees meta/certs meta/group meta/intake meta/witness meta/repair meta/server chunk/server client client/append cmd/dfs proto/* meta/check meta/refill meta/scrub meta/volumes internal/adminclient",
 	"github.com/prometheus":                  "s3/gateway internal/admin internal/mounthost rpc meta/server chunk/server client fuse cmd/*",
 	"github.com/spf13":                       "csi/cmd/* csi/cluster internal/cli s3/cmd/* cmd/*",
-	"google.golang.org/protobuf":             "csi/plugin csi/controller rpc meta/volumes meta/objects client/objects s3/gateway meta/history meta/trees meta/certs meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
+	"google.golang.org/protobuf":             "csi/plugin csi/controller rpc meta/volumes meta/objects client/objects s3/gateway meta/history meta/trees meta/certs meta/masterdir meta/replica meta/group meta/server chunk/server client cmd/* proto/*",
 	"google.golang.org/genproto":             "rpc",
 	"go.yaml.in/yaml":                        "cmd/dfs",
 	"golang.org/x/sync":                      "s3/gateway rpc meta/volumes meta/copies cmd/dfs meta/repair meta/rewrite meta/server chunk/server chunk client client/append",

@@ -1,0 +1,36 @@
+package e2e
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestBackupProgramsKeepObjects(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	_, client := c.localS3(t)
+	long := strings.Repeat("l", 300)
+	objects := map[string][]string{"z.js": {"Content-Encoding", "gzip", "X-Amz-Meta-Iv", "123"}, "bare": nil, long + "/" + long: nil}
+	for key, headers := range objects {
+		must(t, client.Put("box/from/"+key, []byte("text"), headers...))
+	}
+	command(t, c.mount(t).dir+"/box", "sh", "-ec", `cp -a from cp; rsync -aX from/ rsync; mkdir tar; tar -C from --xattrs -c . | tar -C tar --xattrs -x
+		export RESTIC_PASSWORD=x RESTIC_REPOSITORY="$0"; restic --no-cache init; (cd from; restic --no-cache backup .); restic --no-cache restore latest --target restic`, t.TempDir())
+	head := func(key string) (text string) {
+		h, err := client.Do(io.Discard, http.MethodHead, "box/"+key, nil, "X-Amz-Checksum-Mode", "ENABLED")
+		must(t, err)
+		for _, name := range []string{"ETag", "Content-Type", "Content-Encoding", "X-Amz-Meta-Iv", "X-Amz-Checksum-Crc64nvme"} {
+			text += h.Get(name) + " "
+		}
+		return text
+	}
+	for _, program := range []string{"cp", "rsync", "tar", "restic"} {
+		for key := range objects {
+			if got, want := head(program+"/"+key), head("from/"+key); got != want {
+				t.Errorf("%s: %.9s has %s, want %s", program, key, got, want)
+			}
+		}
+	}
+}
