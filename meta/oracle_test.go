@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dfs"
+	"dfs/internal/access"
 	"dfs/test/model"
 )
 
@@ -222,24 +223,24 @@ func (o *oracle) tmpfile(rt *rapid.T) {
 // setACL sets random lists, most of them valid.
 func (o *oracle) setACL(rt *rapid.T) {
 	perm := func(label string) uint16 { return rapid.SampledFrom([]uint16{0, 1, 3, 4, 5, 6, 7, 7}).Draw(rt, label) }
-	list := acl{{aclOwner, perm("owner"), 0}}
+	list := access.ACL{{Tag: access.TagOwner, Perm: perm("owner")}}
 	if rapid.Bool().Draw(rt, "user?") {
-		list = append(list, aclEntry{aclUser, perm("user"), drawUID.Draw(rt, "uid")})
+		list = append(list, access.Entry{Tag: access.TagUser, Perm: perm("user"), ID: drawUID.Draw(rt, "uid")})
 	}
-	list = append(list, aclEntry{aclGroup0, perm("group"), 0})
+	list = append(list, access.Entry{Tag: access.TagOwnGroup, Perm: perm("group")})
 	if rapid.Bool().Draw(rt, "other group?") {
-		list = append(list, aclEntry{aclGroup, perm("other group"), drawGID.Draw(rt, "gid")})
+		list = append(list, access.Entry{Tag: access.TagGroup, Perm: perm("other group"), ID: drawGID.Draw(rt, "gid")})
 	}
 	if len(list) > 2 || rapid.Bool().Draw(rt, "mask?") {
-		list = append(list, aclEntry{aclMask, perm("mask"), 0})
+		list = append(list, access.Entry{Tag: access.TagMask, Perm: perm("mask")})
 	}
-	list = append(list, aclEntry{aclOther, perm("others"), 0})
+	list = append(list, access.Entry{Tag: access.TagOther, Perm: perm("others")})
 	if rapid.IntRange(0, 9).Draw(rt, "odd list") == 0 {
 		i := rapid.IntRange(0, len(list)-1).Draw(rt, "without")
 		list = append(list[:i:i], list[i+1:]...)
 	}
 	op := &SetXattr{
-		Ino: o.ino(rt, "ino"), Name: rapid.SampledFrom([]string{dfs.XattrAccessACL, dfs.XattrDefaultACL}).Draw(rt, "name"), Value: list.encode(),
+		Ino: o.ino(rt, "ino"), Name: rapid.SampledFrom([]string{dfs.XattrAccessACL, dfs.XattrDefaultACL}).Draw(rt, "name"), Value: list.Encode(),
 		Flags: rapid.SampledFrom([]uint32{0, 0, 0, 1, 2, dfs.XattrKillSetgid}).Draw(rt, "flags"),
 	}
 	if rapid.IntRange(0, 19).Draw(rt, "odd bytes") == 0 {

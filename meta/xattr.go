@@ -73,7 +73,7 @@ func (o *SetXattr) apply(tx *tx) (Reply, error) {
 	case !old && !tx.hasMark(in, o.Name) && o.Flags&dfs.XattrReplace != 0:
 		return Reply{}, dfs.ENODATA
 	}
-	var list acl
+	var list access.ACL
 	isACL := aclFlag(o.Name) != 0
 	if isACL {
 		if list, err = o.checkACL(in); err != nil {
