@@ -76,10 +76,14 @@ func (sn snapshotter) flush(ctx context.Context, c *lease.Cut, ops []*meta.PutSn
 	flush, cancel := context.WithTimeout(ctx, sn.patience)
 	defer cancel()
 	defer context.AfterFunc(k.ctx, cancel)()
-	switch late := k.term.Leases.Flush(flush, c); {
+	late := k.term.Leases.Flush(flush, c)
+	abandoned := k.term.Leases.Abandoned(c)
+	switch late = append(late, abandoned...); {
 	case len(late) == 0:
 	case ctx.Err() != nil || k.ctx.Err() != nil:
 		return rpc.Unavailable("waiting for mounts to flush")
+	case !sn.withoutLate && len(abandoned) > 0:
+		return status.Errorf(codes.FailedPrecondition, "no snapshot was created: the last fsyncs of %s are on chunk servers that do not answer; see 'dfs status'", k.term.MountsText(abandoned))
 	case !sn.withoutLate:
 		return status.Errorf(codes.FailedPrecondition, "no snapshot was created: %s has not flushed within %v; its log says why", k.term.MountsText(late), sn.patience)
 	default:

@@ -91,6 +91,18 @@ func (t *Table) Available(inos []dfs.Ino) []dfs.Ino {
 	return slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return t.inodes[Present(ino)].refusal() != nil })
 }
 
+// Abandoned lists the sessions of a cut whose last fsyncs a snapshot would lack.
+func (t *Table) Abandoned(c *Cut) (ids []dfs.SessionID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, s := range t.sessions {
+		if s.state == sessionAbandoned && c.sees(s) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // Stuck lists the sessions that cannot end, because their intents cannot be read.
 func (t *Table) Stuck() (ids []dfs.SessionID) {
 	t.mu.Lock()

@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"dfs"
 	"dfs/client"
@@ -42,6 +45,10 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 				b.set(other, client.SetAttr{MtimeNow: true})
 				list, err := b.fs.ReadDir(t.Context(), root, dfs.RootIno, 0, 10, true)
 				is(b, "names in the folder", fmt.Sprint(len(list.Entries), err), "2 <nil>")
+				b.attr(dfs.RootIno)
+				b.mentions(fmt.Sprint(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+					return errorOf(adminpb.NewAdminClient(conn).CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: "s", Nonce: 1}))
+				})), "no snapshot was created: the last fsyncs")
 				st, err := c.Status()
 				c.ok(err)
 				b.mentions(fmt.Sprint(st.Reasons), "the last fsyncs of the ended mount", "cannot be read from chunk-")
