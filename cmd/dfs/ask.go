@@ -40,7 +40,7 @@ func (g *global) ask(ctx context.Context, path string, question *adminpb.Questio
 		}
 	})
 	switch {
-	case errors.Is(err, errNotMounted):
+	case errors.Is(err, errNotMounted), cli.Code(err) == cli.ExitTimeout: // these name the path
 		return err
 	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.ENODATA):
 		return errNotByMount
@@ -75,7 +75,7 @@ func onMount[T any](ctx context.Context, g *global, path string, call func() (T,
 		}
 		return e.result, e.err
 	case <-time.After(g.timeout):
-		return result, &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("%s: no answer from the mount within %v: 'dfs status' says whether the cluster works", path, g.timeout)}
+		return result, &cli.ExitCode{Code: cli.ExitTimeout, Err: fmt.Errorf("%s: no answer from the mount within %v: it may wait for the masters, or for chunk servers to take its writes; run 'dfs status'", path, g.timeout)}
 	case <-ctx.Done():
 		return result, errors.New("interrupted while waiting for the mount")
 	}

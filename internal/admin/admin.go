@@ -67,7 +67,7 @@ func Serve(cfg Config) (*Server, error) {
 	if l == nil {
 		var err error
 		if l, err = net.Listen("tcp", cfg.Addr); err != nil {
-			return nil, fmt.Errorf("admin address: %w", err)
+			return nil, fmt.Errorf("admin address (--admin-listen): %w", err)
 		}
 	}
 	mux := http.NewServeMux()

@@ -17,4 +17,13 @@ func addSpace(out *adminpb.StatusReply, snap *overview, u repair.Usage) {
 		StoredBytes: stored, OtherBytes: out.UsedBytes - stored, WritableBytes: usable(out.FreeBytes, snap.layout),
 		FileBytes: snap.counters.Bytes, HistoryBytes: u.Live - min(snap.counters.Bytes, u.Live),
 	}
+	up := 0
+	for _, s := range out.Servers {
+		if s.Alive && s.State != dfs.ServerDown.String() {
+			up++
+		}
+	}
+	if up < snap.layout.MinWrite() {
+		out.Space.WritableBytes = 0
+	}
 }
