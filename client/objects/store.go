@@ -7,7 +7,7 @@
 //
 // Lock order:
 //
-//	fuse.fileSystem.gate > fuse.appendOrder.turn > sender.mu
+//	fuse.appendOrder.turn > sender.mu
 package objects
 
 import (
