@@ -107,7 +107,7 @@ func mustWait(home []dfs.NodeID, holds map[dfs.NodeID]uint32, needed, position i
 		return false
 	}
 	for i := range home {
-		after := uint32(1) << i
+		after := uint32(0) // a server does not read the fragment that it replaces, so the others must be enough
 		for server, fragment := range holds {
 			if server != home[i] {
 				after |= 1 << fragment
