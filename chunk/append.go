@@ -234,6 +234,7 @@ func (s *Store) put(c *fragment, r *Record, done func(uint32, error)) (end uint3
 		c.volume.appendFailed(err)
 		return 0, ended, fmt.Errorf("write chunk %s: %w", c.id, verdict(err))
 	}
+	c.volume.refusals.succeeded()
 	s.stats.appends.Add(1)
 	s.stats.appendedBytes.Add(uint64(len(r.Data)))
 	c.zeroed = max(c.zeroed, end)

@@ -21,7 +21,7 @@ func (s *Store) Disks() (list []Disk) {
 			d.State = "unreadable"
 		case v.frozen.Load():
 			d.State = "read-only"
-		case v.refusals.steady(time.Now()):
+		case v.refuses(time.Now()):
 			d.State = "failing"
 		case v.spare() <= 0:
 			d.State = "full"

@@ -61,10 +61,13 @@ func (s *Store) Restore(l Lost, next func() (record.Header, []byte, error)) erro
 		err = s.replace(old, v, part, l)
 	}
 	if err != nil {
-		v.suspectAfter(err)
+		if v.suspectAfter(err); errors.As(err, new(*os.PathError)) { // not the error of a source
+			v.appendFailed(err)
+		}
 		_ = v.fs.Remove(part) // if it stays, the next start removes it
 		return fmt.Errorf("restore chunk %s: %w", l.Chunk, verdict(err))
 	}
+	v.refusals.succeeded()
 	return nil
 }
 

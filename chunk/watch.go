@@ -43,7 +43,7 @@ func (s *Store) Condition() Condition {
 		switch {
 		case v.hung.Load():
 			c.Hung = append(c.Hung, v.dir)
-		case !v.works(), v.refusals.steady(now):
+		case !v.works(), v.refuses(now):
 			c.Unreadable = append(c.Unreadable, v.dir)
 		}
 		reads = reads || v.reads()
@@ -94,6 +94,7 @@ func (s *Store) look(v *volume) {
 	err := v.look()
 	if frozen && !v.frozen.Load() {
 		s.thaw(v)
+		v.refusals.succeeded()
 	}
 	if err != nil && !failed && !frozen {
 		s.logger.Error("data folder does not work", "dir", v.dir, "err", err)

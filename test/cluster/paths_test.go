@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"dfs"
 	"dfs/client"
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
@@ -164,8 +166,8 @@ func TestDiskThatFailsOnlyAppendsIsNamed(t *testing.T) {
 	onPaths(t, Options{ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
 		u := p.mount(t, c, "anna")
 		var cures []func()
-		for _, s := range c.chunks[1:] {
-			cures = append(cures, s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpWrite, Path: "chunks/*/*", Err: syscall.EFBIG}))
+		for i, s := range c.chunks[1:] {
+			cures = append(cures, s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpWrite, Path: "chunks/*/*", Err: []error{syscall.EFBIG, syscall.ENOSPC}[i]}))
 		}
 		written := make(chan error)
 		go func() { written <- u.fs.WriteFile(t.Context(), root, "/f", content(1, 5000), 0o644) }()
@@ -174,7 +176,22 @@ func TestDiskThatFailsOnlyAppendsIsNamed(t *testing.T) {
 		for _, cure := range cures {
 			cure()
 		}
-		c.ok(<-written)
-		c.forgets()
+		if err := <-written; !errors.Is(err, dfs.ENOSPC) {
+			c.ok(err)
+		}
+		u.writeFile("/g", content(2, 5000))
+		c.ok(u.fs.Close())
+		c.WaitHealthy()
+	})
+}
+
+func TestDisksThatAreAllSlowAreNamed(t *testing.T) {
+	onPaths(t, Options{ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
+		u := p.mount(t, c, "anna")
+		for _, s := range c.chunks {
+			defer s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpSync, Path: "chunks/*/*", Delay: 3 * time.Second})()
+		}
+		u.keepsWriting(50*time.Second, time.Minute)
+		c.names("SERVER_SLOW", "chunk-1")
 	})
 }
