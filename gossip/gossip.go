@@ -189,12 +189,8 @@ func listConfig(cfg Config) *memberlist.Config {
 // Join contacts other nodes at their gossip addresses. It fails if none answers. The node then keeps
 // trying, for as long as it lives.
 func (n *Node) Join(addrs []string) error {
+	n.Seed(addrs)
 	n.mu.Lock()
-	for _, a := range addrs {
-		if a != "" && a != n.self.Gossip && !slices.Contains(n.seeds, a) && len(n.seeds) < seedsMax {
-			n.seeds = append(n.seeds, a)
-		}
-	}
 	self := n.self.Gossip
 	n.mu.Unlock()
 	others := slices.DeleteFunc(slices.Clone(addrs), func(a string) bool { return a == "" || a == self })
@@ -207,6 +203,17 @@ func (n *Node) Join(addrs []string) error {
 		return fmt.Errorf("gossip: none of %v answered: %w", others, err)
 	}
 	return nil
+}
+
+// Seed is Join without the first attempt, so it returns at once.
+func (n *Node) Seed(addrs []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, a := range addrs {
+		if a != "" && a != n.self.Gossip && !slices.Contains(n.seeds, a) && len(n.seeds) < seedsMax {
+			n.seeds = append(n.seeds, a)
+		}
+	}
 }
 
 // Members returns all known members, this one included, sorted by name and id. It lists a dead member for

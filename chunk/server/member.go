@@ -226,6 +226,7 @@ func (s *Server) update(ctx context.Context) {
 		node := s.gossip
 		s.mu.Unlock()
 		if node != nil {
+			node.Seed(s.masters.Gossip()) // a recovered master knows no other member
 			node.Update(s.figures())
 			node.Protect(s.secrecy())
 		}
