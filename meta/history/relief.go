@@ -19,10 +19,11 @@ import (
 
 // Times of relief.
 const (
-	reliefPause   = 20               // a look that has found nothing is repeated after so many times its length
-	reliefLag     = 15 * time.Second // until bytes that the leader has given up show as free space
-	reliefCompact = 10 * time.Minute // until freed rows show on the masters' disks
-	limitsEvery   = 5 * time.Second  // between looks at the limits of history
+	reliefPause    = 20               // a look that has found nothing is repeated after so many times its length
+	reliefLag      = 15 * time.Second // until bytes that the leader has given up show as free space
+	reliefCompact  = 10 * time.Minute // until freed rows show on the masters' disks
+	reliefPatience = 10 * time.Minute // while few servers are full and no writer waits: another program may have filled a disk for a moment
+	limitsEvery    = 5 * time.Second  // between looks at the limits of history
 )
 
 // relief shortens history when space is short, or an area is above its limit. Only its own goroutine uses it.
@@ -30,6 +31,7 @@ type relief struct {
 	k *Keeper
 
 	next, nextLimits time.Time
+	shortSince       time.Time           // zero: space is not short
 	coming           []comingSpace       // of the last reliefLag
 	taken            map[dfs.Ino]float64 // see meta.Shortening
 	takenAt          time.Time
@@ -52,6 +54,7 @@ func (r *relief) run() {
 		if k.SpaceIsShort() {
 			k.term.Log("cannot free old snapshots and trash", r.endShortage())
 		} else {
+			r.shortSince = time.Time{}
 			k.room.useless.Store(false)
 			k.room.atFloor.Store(nil)
 		}
@@ -118,8 +121,12 @@ func (r *relief) endShortage() error {
 		g.writers, g.gain, g.forecast = writers, maps.Clone(coming), k.cfg.Chunks.Forecast()
 		return &g
 	}
+	if r.shortSince.IsZero() {
+		r.shortSince = time.Now()
+	}
 	writers := refused && !base.short()
-	if goal(writers).Reached(false) {
+	mayPass := !refused && !masters && !base.mostlyFull() && time.Since(r.shortSince) < reliefPatience
+	if mayPass || goal(writers).Reached(false) {
 		k.room.useless.Store(false)
 		return r.hurryFor(nil)
 	}

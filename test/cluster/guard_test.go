@@ -176,6 +176,18 @@ func TestBrokenDiskIsNoShortage(t *testing.T) {
 	}
 }
 
+func TestOneDiskThatIsFullForAWhileCostsNoHistory(t *testing.T) {
+	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
+		gone := c.largeTrash(t)
+		c.leave(c.chunks[0], 0)
+		c.awaitStatus("SERVER_FULL")
+		c.briefly(t, func(u user) { u.writeFile("/f", content(2, 100)) })
+		if time.Sleep(30 * time.Second); gone() {
+			t.Error("the trash has gone, though two servers take the writes")
+		}
+	})
+}
+
 func TestRemovalFreesAFullClusterWithoutHistory(t *testing.T) {
 	inMemory(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
 		for _, s := range c.chunks {
