@@ -11,6 +11,9 @@ import (
 //
 // +checklocks:in.mu
 func (in *inode) cacheAttr(attr *dfs.Attr) {
+	if in.cached && attr.Btime != in.attr.Btime && !in.ino.IsHidden() && !in.fs.leases.valid() {
+		return // another file: see checkHistory
+	}
 	if in.cached && attr.Change < in.attr.Change {
 		return // a reply that came late
 	}

@@ -30,11 +30,11 @@ type beat struct {
 // beatLoop keeps the session alive, attaches to each new leader, and reports closed files.
 func (fs *FS) beatLoop() {
 	var b beat
-	for {
+	for !fs.isOfOtherHistory() {
 		s := fs.session.Load()
 		next := min(s.ttl/8, leaseBeat)
 		reply, err := fs.beat(fs.ctx, s, b)
-		if err == nil && !isWithdrawn(fs) {
+		if err == nil && IsRevoked(fs.revocation()) {
 			fs.revoked.Store(nil)
 		}
 		switch {

@@ -59,6 +59,9 @@ func (fs *FS) renew(ctx context.Context, old *session) (*session, error) {
 // replace opens a session in place of an expired one. Files stay open: a heartbeat lists them for
 // the leader before any other request uses the session.
 func (fs *FS) replace() error {
+	if fs.isOfOtherHistory() {
+		return errOtherHistory
+	}
 	if !isWithdrawn(fs) {
 		fs.cfg.Logger.Warn("the session has expired, opening another one")
 	}
@@ -85,6 +88,10 @@ func (fs *FS) replace() error {
 	reply, err := fs.beat(fs.ctx, s, beat{complete: true})
 	if err != nil && fs.ctx.Err() == nil {
 		fs.cfg.Logger.Warn("cannot report the open files to the leader", "err", err)
+	}
+	if err := fs.checkHistory(s); err != nil {
+		s.finish() // it expires
+		return err
 	}
 	fs.checkUncommitted(s, reply.GetLeaderTerm())
 	for _, a := range *fs.appenders.Load() {

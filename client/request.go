@@ -78,6 +78,9 @@ func callLeader(ctx context.Context, fs *FS, t *throttle.Throttle, try func(cont
 		if isWithdrawn(fs) { // the leader would have it wait for the next session
 			return nil, errWithdrawn
 		}
+		if fs.isOfOtherHistory() {
+			return nil, errOtherHistory
+		}
 		return try(ctx, conn)
 	})
 }

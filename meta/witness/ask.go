@@ -176,9 +176,10 @@ func (h *Hearing) note(p *peer, clock reading, answers bool) {
 
 // turnout says who has answered in this term.
 type turnout struct {
-	servers int
-	silent  []string // chunk servers that have not
-	awaited int      // daemons whose first question is under way
+	servers  int
+	silent   []string // chunk servers that have not
+	awaited  int      // daemons whose first question is under way
+	informed bool     // a server has answered that was not down before the others
 }
 
 // enough reports whether half of the chunk servers have answered. A single one may have been down since the copy was made.
@@ -196,6 +197,8 @@ func (h *Hearing) count() (t turnout) {
 		}
 		if t.servers++; !p.heard {
 			t.silent = append(t.silent, p.name)
+		} else if h.wereUp[p.id] || len(h.wereUp) == 0 {
+			t.informed = true
 		}
 	}
 	return t

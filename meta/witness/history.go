@@ -30,6 +30,11 @@ func (h *Hearing) findBase(m *dfs.ClusterMap) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	for _, x := range m.Servers {
+		if x.State == dfs.ServerUp {
+			h.wereUp[x.ID] = true
+		}
+	}
 	h.absent = parseAbsentees(m.Settings[absentSetting], h.base)
 }
 
@@ -129,7 +134,7 @@ func (h *Hearing) judgeHistory(heard turnout) error {
 	if err := h.noteAbsent(!h.checked && heard.enough() && (h.unchecked || !h.guard.Vouched())); err != nil || h.checked {
 		return err
 	}
-	vouched := h.guard.Vouched() || heard.servers == 0 || len(heard.silent) < heard.servers
+	vouched := h.guard.Vouched() || heard.enough() || heard.informed
 	value := ""
 	if !heard.enough() {
 		value = baseText(h.base)

@@ -27,7 +27,7 @@ const (
 var ErrOld = errors.New("the leader runs on old metadata, and changes nothing: run 'dfs status'")
 
 // ErrUnvouched says that the masters have started, and no chunk server has answered since.
-var ErrUnvouched = errors.New("the masters wait for a chunk server to confirm that their metadata is the newest: start one")
+var ErrUnvouched = errors.New("the masters wait for a chunk server to confirm that their metadata is the newest: start the chunk servers")
 
 // Config is what a Hearing needs of its master.
 type Config struct {
@@ -59,6 +59,7 @@ type Hearing struct {
 	mu      sync.Mutex
 	peers   map[dfs.NodeID]*peer // all of this term, also removed ones
 	absent  absentees            // as in the state; these get no marks
+	wereUp  map[dfs.NodeID]bool  // chunk servers, at the begin of the term
 	jumped  bool                 // the clock of a peer has jumped, so the readings of the others may be outdated too
 	ranTill time.Time            // the last leader ran until then, though it changed nothing
 	old     string               // the evidence of old metadata; empty: none
@@ -70,7 +71,7 @@ type Hearing struct {
 func New(t *group.Term, cfg Config) *Hearing {
 	h := &Hearing{
 		cfg: cfg, term: t, group: t.Group(), guard: t.Group().Guard(), answered: wait.NewKick(), slots: make(chan struct{}, askedAtOnce),
-		peers: map[dfs.NodeID]*peer{},
+		peers: map[dfs.NodeID]*peer{}, wereUp: map[dfs.NodeID]bool{},
 	}
 	h.guard.Raise(unheardKey, guard.Doubt{Awaited: true, Why: "master " + cfg.Name + " has not heard the other daemons yet", Next: "read its log"})
 	return h

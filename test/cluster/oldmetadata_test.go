@@ -204,3 +204,50 @@ func TestServerThatComesLateShowsThatTheOthersWereRolledBack(t *testing.T) {
 		}
 	})
 }
+
+func TestServerThatWasDownConfirmsNoMetadata(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		all := c.daemonNames()
+		c.lose("chunk-3")
+		c.Kill(all[0])
+		c.whileOff(all[1:3], func() {
+			c.Restart("chunk-3")
+			c.Restart(all[0])
+			c.opensNoSession(t)
+		})
+		c.briefly(t, func(u user) { u.mkdir(dfs.RootIno, "d") })
+	})
+}
+
+// All machines go back, so nobody can notice it. Then their newest disks return.
+func TestOpenFileDoesNotBecomeThatOfAnotherHistory(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		disks, secret := c.copyMasters(), content(1, 100)
+		for _, s := range c.chunks {
+			disks = append(disks, s.fs.(*disk.Mem).Kill())
+		}
+		swap := func() {
+			c.swapMasters(disks)
+			for i, s := range c.chunks {
+				s.fs, disks[1+i] = disks[1+i], s.fs
+			}
+		}
+		var ino dfs.Ino
+		c.briefly(t, func(u user) { u.writeFile("/secret", secret); ino = u.find(dfs.RootIno, "secret") })
+		c.whileOff(c.daemonNames(), swap)
+		u := user{t, "A", c.dialNow()}
+		defer u.fs.Close()
+		u.writeFile("/mine", content(2, 100))
+		is(u, "inode", u.find(dfs.RootIno, "mine"), ino)
+		f := u.open(ino, oRDWR)
+		c.whileOff(c.daemonNames(), swap)
+		time.Sleep(10 * time.Second)
+		if _, err := f.Read(t.Context(), make([]byte, 100), 0); !errors.Is(err, dfs.ESTALE) {
+			t.Errorf("a read: %v", err)
+		}
+		if err := errors.Join(errorOf(f.Write(t.Context(), []byte("junk"), 0)), f.Fsync(t.Context(), false)); !errors.Is(err, dfs.ESTALE) {
+			t.Errorf("a write: %v", err)
+		}
+		c.briefly(t, func(u user) { u.reads("/secret", secret) })
+	})
+}
