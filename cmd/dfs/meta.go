@@ -255,7 +255,7 @@ stays on their disks.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.Dir == "" || o.Name == "" {
-				return cli.Usagef("--dir and --name are missing: want the folder and the name of the first master")
+				return cli.Usagef("want both --dir and --name: the folder and the name of the first master")
 			}
 			if len(args) == 0 && len(from) == 0 {
 				return cli.Usagef("want a FILE or --from-chunk-servers")

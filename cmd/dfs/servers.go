@@ -79,16 +79,17 @@ func (g *global) awaitDrained(cmd *cobra.Command, name string) error {
 		if i < 0 || status.Servers[i].State != "drain" {
 			return fmt.Errorf("%s is no longer being drained", name)
 		}
-		if status.Servers[i].Groups == 0 {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s is safe to remove\n", name)
-			return nil
-		}
-		text := fmt.Sprintf("%s: %d placement groups to go", name, status.Servers[i].Groups)
+		more := ""
 		for _, r := range status.Reasons {
-			if _, why, waits := strings.Cut(r.Message, "; "); waits && r.Code == "SERVER_DRAINING" && strings.HasPrefix(r.Message, "chunk server "+status.Servers[i].Name+" ") {
-				text += "; " + why
+			if _, why, has := strings.Cut(r.Message, "; "); has && strings.HasPrefix(r.Code, "SERVER_DRAIN") && strings.HasPrefix(r.Message, "chunk server "+status.Servers[i].Name+" ") {
+				more = "; " + why
 			}
 		}
+		if status.Servers[i].Groups == 0 {
+			fmt.Fprintf(cmd.OutOrStdout(), "%s is safe to remove%s\n", name, more)
+			return nil
+		}
+		text := fmt.Sprintf("%s: %d placement groups to go%s", name, status.Servers[i].Groups, more)
 		if text != last {
 			fmt.Fprintln(cmd.ErrOrStderr(), text)
 			last = text

@@ -38,6 +38,8 @@ type copies struct {
 	failed time.Time // the last failure
 	why    error
 	moves  moves
+
+	holders []dfs.NodeID
 }
 
 func (c *copies) note(made time.Time, err error) {
@@ -52,7 +54,7 @@ func (c *copies) note(made time.Time, err error) {
 }
 
 // due reports whether it is time for a copy.
-func (c *copies) due(began time.Time, every time.Duration) bool {
+func (c *copies) due(began time.Time, every time.Duration, m *dfs.ClusterMap) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.failed) < min(every, backupRetry) {
@@ -61,7 +63,7 @@ func (c *copies) due(began time.Time, every time.Duration) bool {
 	if c.last.IsZero() {
 		return time.Since(began) >= min(every, backupRetry)
 	}
-	return time.Since(c.last) >= every
+	return time.Since(c.last) >= every || c.leaving(m)
 }
 
 // late reports whether the last copy is too old, with its time and the last error.
@@ -110,9 +112,10 @@ func (c *Copier) Note(made time.Time) { c.copies.note(made, nil) }
 // Run copies the metadata to chunk servers from time to time.
 func (c *Copier) Run() {
 	c.findCopies()
+	c.findHolders()
 	for wait.For(c.t.Context(), backupLook) {
 		early := c.copies.early()
-		if !early && !c.copies.due(c.began, c.maker.cfg.Every()) || len(c.g.Map().Servers) == 0 {
+		if !early && !c.copies.due(c.began, c.maker.cfg.Every(), c.g.Map()) || len(c.g.Map().Servers) == 0 {
 			continue
 		}
 		c.copies.setNoCopy(false)
@@ -121,6 +124,9 @@ func (c *Copier) Run() {
 		c.copies.tried(made, taken)
 		if c.copies.note(made, err); early {
 			c.copies.pause(max(c.maker.cfg.Pause, earlyShare*time.Since(made)))
+		}
+		if taken {
+			c.findHolders()
 		}
 		c.t.Log("cannot copy the metadata to chunk servers", err)
 		if err == nil && !early {

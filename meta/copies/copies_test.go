@@ -27,14 +27,14 @@ func TestCopyIsDueAfterItsTimeAndLateAfterThree(t *testing.T) {
 		if x.last != 0 {
 			c.note(ago(x.last), nil)
 		}
-		if got := c.due(ago(x.began), every); got != x.due {
+		if got := c.due(ago(x.began), every, nil); got != x.due {
 			t.Errorf("%s: due %v", x.what, got)
 		}
 		if _, _, got := c.late(ago(x.began), every); got != x.overdue {
 			t.Errorf("%s: late %v", x.what, got)
 		}
 		c.note(time.Time{}, dfs.EIO)
-		if c.due(ago(x.began), every) {
+		if c.due(ago(x.began), every, nil) {
 			t.Errorf("%s: due at once after a failure", x.what)
 		}
 	}

@@ -27,7 +27,8 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o m
 	var all []copyAt
 	var errs []error
 	var silent []string
-	for _, answer := range askAround(ctx, pool, addrs) {
+	answers := askAround(ctx, pool, addrs)
+	for _, answer := range answers {
 		addr, list, err := answer.addr, answer.list, answer.err
 		if err != nil {
 			errs, silent = append(errs, fmt.Errorf("%s: %w", addr, err)), append(silent, addr)
@@ -37,6 +38,9 @@ func RestoreFromServers(ctx context.Context, pool *rpc.Pool, addrs []string, o m
 		for _, info := range list.GetBackups() {
 			all = append(all, copyAt{addr, info})
 		}
+	}
+	if len(silent) == len(answers) {
+		return masterdir.Checked{}, errors.Join(append([]error{errors.New("no chunk server has answered: start them, and give --authority if the cluster has certificates")}, errs...)...)
 	}
 	if len(all) == 0 {
 		return masterdir.Checked{}, errors.Join(append([]error{errors.New("none of these chunk servers has a copy of the metadata: name further ones")}, errs...)...)

@@ -69,5 +69,10 @@ func (s *Server) ReportServer(ctx context.Context, req *metapb.ReportServerReque
 
 // SetServer changes the role of a chunk server.
 func (s *Server) SetServer(ctx context.Context, req *adminpb.SetServerRequest) (*adminpb.SetServerReply, error) {
+	if l, all := s.leading.Load(), s.mapNow().Servers; l != nil && req.Change == adminpb.SetServerRequest_REMOVE && !req.Force {
+		if i := repair.IndexByName(all, req.Name, repair.UsedName); i >= 0 && all[i].State == dfs.ServerDrain && l.copies.IsLastHolder(all[i].ID) {
+			return nil, status.Errorf(codes.FailedPrecondition, "chunk server %s has the last backup of the metadata: try again when the leader has made the next one", all[i].Name)
+		}
+	}
 	return askKeeper(ctx, s, (*repair.Keeper).SetServer, req)
 }

@@ -228,6 +228,9 @@ func (d *diagnosis) servers() {
 		switch {
 		case x.State == dfs.ServerDrain.String() && x.Groups > 0:
 			d.draining(l, x)
+		case x.State == dfs.ServerDrain.String() && d.s.keepsUnknown():
+			d.say("SERVER_DRAINED", warning, "dfs servers remove "+x.Name, "chunk server %s has no data of today's files; keep its disks until %s if you may still need what was there before the last restore or recovery",
+				x.Name, d.s.mapNow().Settings["keep-unknown-until"])
 		case x.State == dfs.ServerDrain.String():
 			d.say("SERVER_DRAINED", warning, "dfs servers remove "+x.Name, "chunk server %s has no data that is needed: it is safe to remove", x.Name)
 		case x.State == dfs.ServerDown.String() && x.Until > d.s.cfg.Now().Unix():
@@ -258,10 +261,12 @@ func (d *diagnosis) disks() {
 			d.say("DISK_HUNG", warning, "'dfs disks list' names it; look into the kernel's log there; replace the disk, or start dfs-chunk without its folder; "+keepOldDisk, "a disk of chunk server %s does not answer", x.Name)
 		}
 		if x.DiskUnreadable {
-			d.say("DISK_UNREADABLE", warning, "'dfs disks list' names it; is the disk mounted? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+keepOldDisk, "a disk of chunk server %s fails or is not mounted", x.Name)
+			d.say("DISK_UNREADABLE", warning, "'dfs disks list' names it; is the disk mounted, and has it free inodes? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+keepOldDisk, "a disk of chunk server %s fails or is not mounted", x.Name)
 		}
 		if usual, slow := slower(d.Servers, x); slow {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync that takes the others %v", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond), usual.Round(time.Microsecond))
+		} else if time.Duration(x.SyncNanos) >= slowAlone {
+			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond))
 		}
 	}
 }
@@ -361,6 +366,7 @@ const (
 	slowSync   = 100 * time.Millisecond
 	slowFactor = 10
 	slowOthers = 2
+	slowAlone  = 2 * time.Second // counts even if all are so slow, as on one sick storage array
 )
 
 // slower reports whether a server is slow, and what is usual for the rest.

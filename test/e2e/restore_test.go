@@ -62,7 +62,7 @@ func TestSecuredClusterIsRestored(t *testing.T) {
 	}
 
 	lose()
-	restore(1, "none of these chunk servers", "--from-chunk-servers", strings.Join(servers, ","))
+	restore(1, "give --authority", "--from-chunk-servers", strings.Join(servers, ","))
 	restore(0, "", "--from-chunk-servers", strings.Join(servers, ","), "--authority", authority)
 	must(t, c.masters[0].start())
 	whole()
