@@ -52,7 +52,7 @@ If all masters end because they cannot apply one entry of the log, their error n
 				return err
 			}
 			defer func() { err = errors.Join(err, s.Close()) }()
-			if len(s.Others) == 0 && s.Dropped == 0 && !renumber {
+			if len(s.Others) == 0 && s.Dropped == 0 && s.Unfit == "" && !renumber {
 				fmt.Fprintf(cmd.OutOrStdout(), "%s is the only master already: start it\n", cli.Printable(s.Name))
 				return nil
 			}
@@ -64,7 +64,7 @@ If all masters end because they cannot apply one entry of the log, their error n
 				return nil
 			}
 			if s.Unfit != "" && !renumber {
-				return cli.Refusedf("this folder is older than that of another master, or has wrong rows: recover that master; only if it is lost, add --renumber")
+				return cli.Refusedf("this folder is outdated or damaged: recover another master; only if none is left, add --renumber")
 			}
 			if err := confirm(cmd, yes); err != nil {
 				return err

@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"dfs"
@@ -38,6 +39,8 @@ type Config struct {
 
 // Group is one Raft group, as this master takes part in it. It serves metapb.RaftServer.
 type Group struct {
+	forks sync.Map // by master: when it was last refused for another history
+
 	metapb.UnimplementedRaftServer
 
 	cfg       Config

@@ -2,7 +2,9 @@ package group
 
 import (
 	"context"
+	"slices"
 	"strconv"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -14,8 +16,12 @@ import (
 // storedKey has, at the start of a stream of messages, the index up to which the receiver is known to have the log.
 const storedKey = "dfs-raft-stored"
 
+// landmarkKey has the replica.Node.Landmark of the sender.
+const landmarkKey = "dfs-raft-landmark"
+
 // expecting adds what this master knows of the receiver's log to a new stream.
 func (t *transport) expecting(ctx context.Context, to dfs.NodeID) context.Context {
+	ctx = metadata.AppendToOutgoingContext(ctx, landmarkKey, t.g.node.Landmark())
 	if t.g.cfg.Stored == nil {
 		return ctx
 	}
@@ -34,8 +40,23 @@ func (t *transport) refuseCopies(ctx context.Context) error {
 	}
 	for _, text := range metadata.ValueFromIncomingContext(ctx, storedKey) {
 		if index, err := strconv.ParseUint(text, 10, 64); err == nil {
-			return t.g.node.Expect(ctx, index)
+			if err := t.g.node.Expect(ctx, index); err != nil {
+				return err
+			}
 		}
 	}
+	if slices.ContainsFunc(metadata.ValueFromIncomingContext(ctx, landmarkKey), t.g.node.Contradicts) {
+		t.g.forks.Store(id, time.Now())
+		return status.Error(codes.FailedPrecondition, "these two masters have committed different changes, so one of them was rolled back: see 'dfs status'")
+	}
 	return nil
+}
+
+// forkShown is how long a refused stream counts. Its sender tries again much sooner.
+const forkShown = 15 * time.Second
+
+// Forked reports whether another master runs with a history that contradicts this master's.
+func (g *Group) Forked(id dfs.NodeID) bool {
+	at, is := g.forks.Load(id)
+	return is && time.Since(at.(time.Time)) < forkShown
 }

@@ -92,6 +92,9 @@ func (s *Survivor) read() (err error) {
 	}
 	unfit, _ := disk.ReadFile(s.fs, filepath.Join(s.dir, UnfitFile), 64<<10) // most folders have none
 	s.Change, s.Unfit, s.Unchecked = s.node.Change, string(unfit), settings[meta.UncheckedSetting] != ""
+	if s.node.LogDamage != nil {
+		s.Unfit = fmt.Sprintf("all changes after entry %d are lost: %v", s.node.Index, s.node.LogDamage)
+	}
 	counters, err := v.Counters()
 	s.Cluster, s.Name, s.Inodes, s.Dropped = s.id.Cluster, s.id.Name, counters.Inodes, s.node.Dropped
 	s.Index, s.Term, s.Unconfirmed, s.Time = s.node.Index, s.node.Term, s.node.Unconfirmed, time.Unix(s.node.Time.Sec, 0)

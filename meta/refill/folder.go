@@ -45,7 +45,8 @@ const (
 )
 
 // AloneAdvice is for a damaged master that has no others.
-const AloneAdvice = "keep this folder, and run 'dfs meta restore --from-chunk-servers ADDRESSES --dir NEW-FOLDER'"
+const AloneAdvice = "run 'dfs master recover --renumber --dir FOLDER' if only its Raft log is damaged; else keep this folder, and run " +
+	"'dfs meta restore --from-chunk-servers ADDRESSES --authority FOLDER/authority.pem --name NAME --dir NEW-FOLDER'"
 
 // Config says whose folder it is.
 type Config struct {

@@ -29,6 +29,7 @@ type storage struct {
 	backlog   backlog
 	holdBytes int // tests lower it
 	state     *raftpb.HardState
+	committed uint64                         // at the start; it never changes
 	position  atomic.Pointer[store.Position] // the membership that a snapshot would have now
 }
 
@@ -146,6 +147,7 @@ func (s *storage) load(r *replay, p store.Position) error {
 	// The commit index is written without a sync of its own, so it may be old. What the store has was committed.
 	s.state.Commit = proto.Uint64(min(max(s.state.GetCommit(), p.Index), last))
 	s.state.Term = proto.Uint64(max(s.state.GetTerm(), p.Term))
+	s.committed = s.state.GetCommit()
 	s.position.Store(&p)
 	if void {
 		// A crash came before the reset. Without it, the next entries would be joined with replaced ones.

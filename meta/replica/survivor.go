@@ -24,12 +24,14 @@ type Survivor struct {
 	Time        dfs.Time     // of the last change
 	Unconfirmed uint64       // entries that the node does not know as committed
 	Dropped     uint64       // entries after Index, which OpenSurvivorBefore has left out
+	LogDamage   error        // the log counts only up to this damage; nil: it is whole
 	Members     []dfs.NodeID // of the group, with and without a vote
 
 	store   *store.Store
 	batch   *store.Batch // nil after Found
 	hasLog  bool
-	termMax uint64 // that the node has seen
+	dropLog func() error // removes a damaged log
+	termMax uint64       // that the node has seen
 }
 
 // Entry names an entry of the log.
@@ -39,9 +41,16 @@ type Entry struct{ Term, Index uint64 }
 var ErrNoRows = errors.New("this master has never got the metadata: recover another one, or restore a backup")
 
 // OpenSurvivor reads the folder of a node. Only Found changes its rows.
-func OpenSurvivor(fs disk.FS, dir string) (*Survivor, error) { return OpenSurvivorBefore(fs, dir, 0) }
+func OpenSurvivor(fs disk.FS, dir string) (*Survivor, error) {
+	s, err := OpenSurvivorBefore(fs, dir, 0)
+	if err == nil && s.LogDamage != nil {
+		return nil, errors.Join(s.LogDamage, s.Close())
+	}
+	return s, err
+}
 
 // OpenSurvivorBefore is OpenSurvivor without the entry at an index, and without all later ones. Index 0 leaves out none.
+// It also takes a damaged log: see LogDamage.
 func OpenSurvivorBefore(fs disk.FS, dir string, index uint64) (*Survivor, error) {
 	return openSurvivor(fs, dir, index, meta.Apply)
 }
@@ -71,6 +80,11 @@ func (s *Survivor) replay(n *Node, fs disk.FS, dir string, before uint64) (err e
 		return err
 	}
 	log, err := openStorage(fs, filepath.Join(dir, "raft"), SegmentBytes, p)
+	if errors.Is(err, ErrCorrupt) {
+		s.LogDamage, s.hasLog = err, false
+		s.dropLog = func() error { return errors.Join(disk.RemoveAll(fs, filepath.Join(dir, "raft")), fs.SyncDir(dir)) }
+		log, err = openSoundPart(fs, filepath.Join(dir, "raft"), p)
+	}
 	if err != nil {
 		return err
 	}
@@ -135,7 +149,10 @@ func (s *Survivor) Found(id dfs.NodeID, jump uint64, at dfs.Time) error {
 	if err := s.store.Commit(batch, p); err != nil {
 		return err
 	}
-	return s.store.Flush()
+	if err := s.store.Flush(); err != nil || s.LogDamage == nil {
+		return err
+	}
+	return s.dropLog()
 }
 
 // Close closes the rows.

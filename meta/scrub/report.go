@@ -45,6 +45,10 @@ func (s *Scrubber) Reasons(masters []*adminpb.Master, say func(code, severity, n
 			disputedText, s.names(disputed...))
 	}
 	for _, m := range masters {
+		if s.g.Forked(dfs.NodeID(m.Id)) {
+			say("MASTERS_DIFFER", health.Critical, "stop all masters, keep their folders, and run 'dfs master recover' on the one whose files you want; that gives up the other side's changes",
+				"master %s and the leader have committed different changes: one side was put back from an old copy", m.Name)
+		}
 		switch c := conditions[dfs.NodeID(m.Id)]; {
 		case c == nil:
 		case len(c.Damage) > 0:

@@ -14,10 +14,12 @@ import (
 	"testing"
 	"time"
 
+	"dfs"
 	"dfs/auth"
 	"dfs/internal/disk"
 	"dfs/internal/virtualtime"
 	"dfs/meta"
+	"dfs/meta/masterdir"
 	"dfs/meta/replica"
 	"dfs/meta/store"
 	"dfs/proto/adminpb"
@@ -406,6 +408,18 @@ func TestSingleMasterKeepsItsDamagedLog(t *testing.T) {
 		if _, after := w.largest(0, "/m/raft", ".log"); !bytes.Equal(before, after) {
 			w.t.Error("the start has changed the log")
 		}
+		s, err := masterdir.OpenSurvivor(w.disks[0], "/m")
+		w.ok(err)
+		if !strings.Contains(s.Unfit, "are lost") {
+			w.t.Errorf("the plan warns of %q", s.Unfit)
+		}
+		_, err = s.Recover(time.Hour, "test")
+		w.ok(errors.Join(err, s.Close(), w.start(0)))
+		w.ok(w.leader().node.LocalRead(func(v meta.View) error {
+			_, err := v.GetXattr(dfs.Cred{}, dfs.RootIno, fmt.Sprint("user.", w.rows-1))
+			return err
+		}))
+		w.isWhole()
 	})
 }
 
@@ -502,5 +516,32 @@ func TestNewLeaderWithOtherRowsDeletesNothing(t *testing.T) {
 			}
 		}
 		w.awaitRefill(1)
+	})
+}
+
+// Two masters go back together, and use the same term and indexes for other changes.
+func TestMasterAppliesNoEntryOfAnotherHistory(t *testing.T) {
+	inWard(t, 3, func(w *ward) {
+		restart := func(masters int, between func()) {
+			for i := range w.masters {
+				w.stop(i)
+			}
+			between()
+			for i := range masters {
+				w.ok(w.start(i))
+			}
+		}
+		var old []*disk.Mem
+		restart(3, func() { old = []*disk.Mem{w.disks[0].Kill(), w.disks[1].Kill()} })
+		w.write(10)
+		time.Sleep(8 * time.Second)
+		applied := w.masters[2].node.Applied()
+		restart(2, func() { copy(w.disks, old) })
+		w.write(30)
+		w.ok(w.start(2))
+		w.awaitReason("MASTERS_DIFFER", 2)
+		if time.Sleep(10 * time.Second); w.masters[2].node.Applied() > applied || w.kept(2) {
+			w.t.Errorf("it has gone from entry %d to %d", applied, w.masters[2].node.Applied())
+		}
 	})
 }

@@ -80,7 +80,9 @@ func (s *Server) frozenStatus(ctx context.Context) (*adminpb.StatusReply, error)
 	members := s.members()
 	s.addMasters(out, snap, peers, members)
 	addServers(out, snap, members, nil)
-	h.Say((&diagnosis{out, s}).say)
+	d := &diagnosis{out, s}
+	h.Say(d.say)
+	s.scrubber.Reasons(out.Masters, d.say)
 	return out, nil
 }
 
