@@ -239,7 +239,7 @@ func (g *global) applyDry(cmd *cobra.Command, path string, fromRoot bool, where 
 	if err != nil {
 		return err
 	}
-	fs, err := client.Dial(cmd.Context(), client.Config{Masters: addrs})
+	fs, err := g.dial(cmd.Context(), client.Config{Masters: addrs})
 	if err != nil {
 		return err
 	}

@@ -103,6 +103,28 @@ func (g *global) connect(addrs []string) *adminclient.Client {
 	return adminclient.New(cfg)
 }
 
+// dial opens a session for a command. A client would take the certificate of any mount of this machine, which may be read-only
+// or revoked. So an admin's certificate comes first, if the command has found one, and else after a revoked one.
+func (g *global) dial(ctx context.Context, cfg client.Config) (*client.FS, error) {
+	isAdmin := func(r *auth.Ring) bool { return len(r.All()) > 0 && r.All()[0].Role == auth.Admin }
+	if isAdmin(g.used) {
+		cfg.Keys = g.used
+	}
+	fs, err := client.Dial(ctx, cfg)
+	if cfg.Keys != nil || !rpc.IsRevoked(err) {
+		return fs, err
+	}
+	c := g.connect(cfg.Masters)
+	defer c.Close()
+	bounded, cancel := context.WithTimeout(ctx, g.timeout)
+	defer cancel()
+	if _, failed := c.Pool(bounded); failed != nil || !isAdmin(c.Keys()) {
+		return nil, err
+	}
+	cfg.Keys = c.Keys()
+	return client.Dial(ctx, cfg)
+}
+
 // withExitCode gives the timeout of a call its exit code.
 func withExitCode(err error) error {
 	if late := new(adminclient.TimeoutError); errors.As(err, &late) {
@@ -193,7 +215,7 @@ func (g *global) lookUp(ctx context.Context, path string) (target, error) {
 	if err != nil {
 		return target{}, err
 	}
-	fs, err := client.Dial(ctx, client.Config{Masters: addrs, Token: g.token, OpTimeout: g.timeout})
+	fs, err := g.dial(ctx, client.Config{Masters: addrs, Token: g.token, OpTimeout: g.timeout})
 	if err != nil {
 		return target{}, err
 	}

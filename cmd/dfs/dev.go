@@ -20,6 +20,7 @@ import (
 	"dfs/client"
 	"dfs/fuse"
 	"dfs/internal/cli"
+	"dfs/internal/enroll"
 	"dfs/internal/loopback"
 	"dfs/internal/mountinfo"
 	"dfs/meta"
@@ -184,7 +185,7 @@ func (d *dev) startServers(ctx context.Context) error {
 			Security: metaserver.SecurityRequired, ReadFile: os.ReadFile,
 		}
 		cfg.Mover = func(ctx context.Context, masters []string) (metaserver.Mover, error) {
-			fs, err := client.Dial(ctx, client.Config{Masters: masters, Mountpoint: "jobs of " + name, Version: cfg.Version, Logger: cfg.Logger})
+			fs, err := client.Dial(ctx, client.Config{Masters: masters, Keys: enroll.OfMaster(cfg.Dir), Mountpoint: "jobs of " + name, Version: cfg.Version, Logger: cfg.Logger})
 			return client.Packer{FS: fs}, err
 		}
 		if i > 0 {

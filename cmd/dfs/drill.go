@@ -226,10 +226,10 @@ func (g *global) startProbe(ctx context.Context) (*probe, error) {
 		return nil, err
 	}
 	p := &probe{dir: fmt.Sprintf("/.dfs-drill-%d", time.Now().UnixNano())}
-	if p.writer, err = client.Dial(ctx, client.Config{Masters: addrs}); err != nil {
+	if p.writer, err = g.dial(ctx, client.Config{Masters: addrs}); err != nil {
 		return nil, err
 	}
-	if p.reader, err = client.Dial(ctx, client.Config{Masters: addrs, CacheBytes: 1}); err != nil {
+	if p.reader, err = g.dial(ctx, client.Config{Masters: addrs, CacheBytes: 1}); err != nil {
 		return nil, errors.Join(err, p.writer.Close())
 	}
 	if _, err := p.writer.MkdirAll(ctx, dfs.Cred{Checked: true}, p.dir, 0o700); err != nil {

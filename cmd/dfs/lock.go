@@ -183,7 +183,7 @@ func (o *lockRun) run(cmd *cobra.Command, g *global, name string, command []stri
 		return err
 	}
 	host, _ := os.Hostname()
-	fs, err := client.Dial(cmd.Context(), client.Config{Masters: addrs, Host: host, Version: cli.Version(), OpTimeout: g.timeout})
+	fs, err := g.dial(cmd.Context(), client.Config{Masters: addrs, Host: host, Version: cli.Version(), OpTimeout: g.timeout})
 	if err != nil {
 		return err
 	}

@@ -146,7 +146,7 @@ func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.L
 	if err != nil {
 		return err
 	}
-	fs, err := client.Dial(cmd.Context(), client.Config{Masters: addrs, OpTimeout: g.timeout})
+	fs, err := g.dial(cmd.Context(), client.Config{Masters: addrs, OpTimeout: g.timeout})
 	if err != nil {
 		return err
 	}

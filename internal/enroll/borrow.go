@@ -3,6 +3,8 @@ package enroll
 import (
 	"cmp"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"dfs/auth"
@@ -43,6 +45,17 @@ func (p *Program) checkGuess(list []found, keys *auth.Keys) error {
 		p.Lender = mounts[lender].mountpoint
 	}
 	return nil
+}
+
+// OfMaster returns the admin's certificate in the folder of a master; nil if there is none. The jobs of that master need it:
+// a mount of its machine may be read-only, or revoked.
+func OfMaster(dir string) *auth.Ring {
+	b, _ := os.ReadFile(filepath.Join(dir, "admin.pem")) // no bytes give no keys
+	keys, err := auth.DecodeKeys(b)
+	if err != nil {
+		return nil
+	}
+	return auth.NewRing(keys)
 }
 
 // inUse reports whether a folder is a mount point, now or at a boot.
