@@ -1,4 +1,8 @@
 // Package quota sets and counts quotas, and finds room in them for mounts and for the leader. The grants themselves are in meta/lease.
+//
+// Lock order:
+//
+//	meta/replica.Node.use, meta/store.Store.mu > overdrafts.mu
 package quota
 
 import (
