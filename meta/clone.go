@@ -253,13 +253,16 @@ func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
 	}
 	if in.IsDir() {
 		in.Nlink, in.Size, in.parent = 2, 0, parent
-		if (a.UID != from.UID || a.GID != from.GID) && c.tx.memo.level >= TrustLevel {
-			// As with cp -a, the folder stays sticky, and inherits setgid from the folder that the clone will be in.
+		if mode&(modeSetuid|modeSetgid|modeSticky) == 0 && c.tx.memo.level >= TrustLevel {
+			// As with cp -a, the folder stays sticky. It inherits setgid from the folder that the clone will be in, if the
+			// user could set that bit.
 			target, err := c.tx.stale(j.Folder)
 			if err != nil {
 				return nil, err
 			}
-			in.Mode |= from.Mode&modeSticky | target.Mode&modeSetgid
+			if in.Mode |= from.Mode & modeSticky; root(&j.Cred) || inGroup(&j.Cred, a.GID) {
+				in.Mode |= target.Mode & modeSetgid
+			}
 		}
 	}
 	j.Done.Files++
