@@ -329,7 +329,7 @@ stays on their disks.`,
 
 // afterRestore says what is left to do.
 func afterRestore(cmd *cobra.Command, c masterdir.Checked) {
-	fmt.Fprintln(cmd.ErrOrStderr(), "files may have lost bytes that were freed or moved since the backup: when all servers are up, 'dfs check --quick' names them")
+	fmt.Fprintln(cmd.ErrOrStderr(), "files may have lost bytes that were freed or moved since the backup: when all servers are up, 'dfs check --lost' names them")
 	if keys := c.Reopened.Keys; len(keys) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "these S3 keys are back; before gateways start, run 'dfs s3 key remove' for those that had ended: %s\n", cli.Printable(strings.Join(keys, ", ")))
 	}

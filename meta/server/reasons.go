@@ -118,7 +118,7 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 		return
 	}
 	if l.history.Shortened() {
-		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short: scheduled snapshots and trash go early, and the schedule pauses")
+		d.say("HISTORY_SHORTENED", note, "delete files, or add servers or disks", "space is short, or was within the last hour: in a shortage, scheduled snapshots and trash go early, and the schedule pauses")
 	}
 	for _, r := range l.history.AtFloor() {
 		d.say("HISTORY_AT_FLOOR", note, r.Next, "%s", r.Message)
