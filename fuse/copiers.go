@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -32,7 +33,11 @@ func (fs *fileSystem) spares(thread uint32, e entry) bool {
 		e, path = above.entry, above.name+"/"+path
 	}
 	short := "/" + shortNameOf(fs.ino(e.folder)) + "/"
-	if isShortFolder(e.folder) && slices.ContainsFunc(procfs.Arguments(thread), func(arg string) bool {
+	args := procfs.Arguments(thread)
+	if first := slices.IndexFunc(args, isOperand); first >= 0 && args[first] == fs.places.path(e.folder) {
+		return false // as for find. The target of a copy comes after its source
+	}
+	if isShortFolder(e.folder) && slices.ContainsFunc(args, func(arg string) bool {
 		_, named, found := strings.Cut(arg, short)
 		return found && strings.HasPrefix(path+"/", named+"/")
 	}) {
@@ -41,6 +46,8 @@ func (fs *fileSystem) spares(thread uint32, e entry) bool {
 	fs.complain("remove", "none", errSpared)
 	return true
 }
+
+func isOperand(arg string) bool { return !strings.HasPrefix(filepath.Base(arg), "-") }
 
 // followTime returns the snapshot for which a time in .dfs-snapshots stands. The leader has a symlink there, of which cp -a
 // would make a dead copy. The released short name keeps the symlink.

@@ -75,6 +75,8 @@ func TestNoCopyOfATreeFreesTrash(t *testing.T) {
 		vault+"rsync -a $v/.trash/ rescued; test -f rescued/sub/gone; rm -r $v/.trash/gone $v/.trash/sub; test -z \"$(ls $v/.dfs-trash)\"")
 	h.run(0, vault+"cp $(command -v rsync) rm; ./rm -r --delete-before folder/ $v; diff -r folder $v"+kept,
 		vault+"(cd $v/.trash; rm gone sub/gone); test ! -e $v/.dfs-trash/gone -a ! -e $v/.dfs-trash/sub/gone")
+	h.run(0, vault+"find $v/.trash -type f -delete; test ! -e $v/.dfs-trash/gone -a ! -e $v/.dfs-trash/sub/gone",
+		vault+"rsync -r --delete-before folder/.trash $v"+kept, vault+"rsync -r --delete-before folder/.trash/ $v/.trash/ || true"+kept)
 
 	// This mount sees no program in /proc.
 	h.dir = h.unseeingMount(t).dir
