@@ -37,7 +37,7 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 	}
 	if err == nil && !req.DryRun {
 		if err = k.purgeAll(ctx, copies.Inodes); err == nil {
-			err = k.checkPurged(ctx, place, snapshots)
+			err = k.checkPurged(ctx, place, snapshots, req.Recursive)
 		}
 	}
 	return &adminpb.PurgeReply{Snapshots: uint64(copies.Snapshots), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
@@ -69,14 +69,15 @@ func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
 	return k.group.Failure(k.hurry())
 }
 
-// checkPurged reads the path in each snapshot as a program would, and fails if it still finds a file there or below.
-func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots []meta.Snapshot) error {
+// checkPurged reads the path in each snapshot as a program would, and fails if it still finds a file there. A folder
+// counts only with below: the S3 key "a" can exist beside "a/b".
+func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots []meta.Snapshot, below bool) error {
 	var left meta.LeftOut
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
 		for i := 0; i < len(snapshots) && err == nil; i++ {
 			s := &snapshots[i]
 			top, absent := v.Then(s.Number, place)
-			if _, err = duty.Verdict(absent); absent != nil {
+			if _, err = duty.Verdict(absent); absent != nil || top.IsDir() && !below {
 				continue
 			}
 			err = meta.Diff(v.At(s.Number), v, meta.Difference{Path: s.Name + ":" + place.Path(), Old: &top}, func(d meta.Difference) error {
@@ -89,7 +90,7 @@ func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots [
 		return err
 	})
 	if err == nil && left.Count > 0 {
-		err = fmt.Errorf("snapshots still have %w. The files of a folder need --recursive", &left)
+		err = fmt.Errorf("snapshots still have %w", &left)
 	}
 	return err
 }

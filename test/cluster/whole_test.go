@@ -115,7 +115,9 @@ func TestPurgeTakesTreesAndEmptiesDiskCaches(t *testing.T) {
 			})
 			return r, err
 		}
-		u.mentions(fmt.Sprint(errorOf(purge(false))), `"tree:/top/`+last)
+		c.ok(errorOf(purge(false)))
+		u.mentions(fmt.Sprint(errorOf(purge(false))), "add --recursive")
+		u.reads("/.dfs-snapshots/tree/top/"+last, content(2, 100))
 
 		isEmpty := func(u user, want bool) {
 			t.Helper()
