@@ -66,7 +66,7 @@ func (l *Leader) placeOf(ctx context.Context) string {
 
 // putEvent adds an event to a table that keeps so many, or replaces the one with a key. A nil event removes that one.
 func (l *Leader) putEvent(ctx context.Context, table uint32, kept, replaces uint64, event *authpb.Event) (key uint64, err error) {
-	if table == meta.AuditTable {
+	if rpc.Identity(ctx).Role == auth.Admin { // many programs may join at once, and a queue would outlast their patience
 		l.noting.Lock()
 		defer l.noting.Unlock()
 	}

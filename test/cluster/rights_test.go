@@ -78,7 +78,10 @@ func TestTokensBoundLifetimesAndMasters(t *testing.T) {
 	volumesTest(t, Options{Masters: 1}, func(t *testing.T, c *Cluster, _ *controller) {
 		admin := authpb.NewAuthClient(c.leaderFor(c.admin()))
 		token := c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Master), uint32(auth.Mount)}, Masters: 1})
-		c.ok(errorOf(c.join(auth.Master, token)))
+		for range 2 { // the first reply may get lost
+			e := rpc.Enroll{Masters: c.Masters(), Token: token, Role: auth.Master, ID: 77, Dialer: c.dialer("client")}
+			c.ok(errorOf(e.Get(t.Context())))
+		}
 		if errorOf(c.join(auth.Master, token)) == nil {
 			t.Error("the token admits a second master")
 		}
