@@ -12,7 +12,9 @@ import (
 	"dfs/client/cache"
 	"dfs/client/fetch"
 	"dfs/internal/activity"
+	"dfs/internal/era"
 	"dfs/internal/reach"
+	"dfs/internal/skew"
 	"dfs/internal/throttle"
 	"dfs/internal/wait"
 	"dfs/rpc"
@@ -56,12 +58,13 @@ type FS struct {
 	leases      *leases
 	changes     *changeQueue
 	atimes      atimes
-	skew        atomic.Pointer[skew] // nil before the first heartbeat
-	beatAt      atomic.Int64         // Config.Clock before the last heartbeat that was answered
-	syncedNew   atomic.Int64         // Config.Clock at the last fsync of a new file
-	lockIDs     atomic.Uint64        // numbers open files and owners of locked names
-	asked       atomic.Uint64        // requests to the leader that change nothing
-	commitWaits atomic.Uint64        // see Stats
+	skew        skew.Skew
+	progress    era.Watch
+	beatAt      atomic.Int64  // Config.Clock before the last heartbeat that was answered
+	syncedNew   atomic.Int64  // Config.Clock at the last fsync of a new file
+	lockIDs     atomic.Uint64 // numbers open files and owners of locked names
+	asked       atomic.Uint64 // requests to the leader that change nothing
+	commitWaits atomic.Uint64 // see Stats
 	recalls     atomic.Uint64
 	mismatches  atomic.Uint64 // changes that the leader has not made as expected
 	invalidator atomic.Pointer[Invalidator]

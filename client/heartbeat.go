@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/skew"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -29,6 +30,7 @@ type beat struct {
 
 // beatLoop keeps the session alive, attaches to each new leader, and reports closed files.
 func (fs *FS) beatLoop() {
+	defer fs.rest.end(fs.ctx) // no call may wait for a heartbeat
 	var b beat
 	for !fs.isOfOtherHistory() {
 		s := fs.session.Load()
@@ -40,6 +42,8 @@ func (fs *FS) beatLoop() {
 		switch {
 		case fs.ctx.Err() != nil:
 			return
+		case errors.Is(err, errOtherHistory):
+			fs.cfg.Logger.Error("all calls fail", "err", err)
 		case IsRevoked(err):
 			fs.giveUp(err)
 			fs.rest.end(fs.ctx)
@@ -127,6 +131,9 @@ func (fs *FS) beat(ctx context.Context, s *session, b beat) (*metapb.HeartbeatRe
 	slices.Sort(h.request.Open)
 	fs.listLeases(h)
 	reply, err := fs.sendBeat(ctx, h)
+	if err == nil {
+		err = fs.checkProgress(reply)
+	}
 	if err == nil && !reply.Expired {
 		fs.applyBeat(h, reply)
 	}
@@ -264,57 +271,16 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	}
 }
 
-// skew is how the leader's wall clock compares with the clocks of this machine.
-type skew struct {
-	ahead  time.Duration // of the leader's wall clock before this machine's
-	offset int64         // of this machine's wall clock to Config.Clock at that time: it changes when a user sets the wall clock
-}
-
-// skewExact is the most that an exact heartbeat takes. A slower one changes the skew only if the
-// old value cannot be right.
-const skewExact = 10 * time.Millisecond
-
-// stepMin is the least step that counts as a wall clock that was set. Smaller steps between
-// heartbeats come from a clock that is made to run faster or slower.
-const stepMin = 10 * time.Millisecond
-
-// setSkew notes how far the leader's clock is ahead. The leader most likely read its clock in the
-// middle between request and reply.
+// setSkew notes how far the leader's clock is ahead.
 func (fs *FS) setSkew(sent time.Time, boot int64, clock *metapb.Time) {
-	if clock == nil {
-		return
+	if clock != nil {
+		fs.skew.Note(skew.Moment{Wall: sent, Boot: boot}, time.Duration(fs.cfg.Clock()-boot), time.Unix(clock.Sec, int64(clock.Nsec)))
 	}
-	took := time.Duration(fs.cfg.Clock() - boot)
-	leader := time.Unix(clock.Sec, int64(clock.Nsec))
-	now := &skew{ahead: leader.Sub(sent.Add(took / 2)), offset: sent.UnixNano() - boot}
-	if old := fs.skew.Load(); old != nil && took > skewExact {
-		known := old.ahead - old.step(now.offset)
-		if (now.ahead - known).Abs() <= took/2 {
-			return
-		}
-	}
-	if now.ahead.Abs() < took/2 {
-		now.ahead = 0 // within what can be measured
-	}
-	fs.skew.Store(now)
-}
-
-// step returns by how much this machine's wall clock was set forward since.
-func (s *skew) step(offset int64) time.Duration {
-	if d := time.Duration(offset - s.offset); d.Abs() >= stepMin {
-		return d
-	}
-	return 0
 }
 
 // leaderTime returns the leader's wall clock, as far as heartbeats report it.
 func (fs *FS) leaderTime() time.Time {
-	now := fs.cfg.Now()
-	s := fs.skew.Load()
-	if s == nil {
-		return now
-	}
-	return now.Add(s.ahead - s.step(now.UnixNano()-fs.cfg.Clock()))
+	return fs.skew.Leader(skew.Moment{Wall: fs.cfg.Now(), Boot: fs.cfg.Clock()})
 }
 
 // opening is called before the client asks the leader to open an inode: no heartbeat may say that

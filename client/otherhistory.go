@@ -7,39 +7,71 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dfs"
+	"dfs/internal/era"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
 var errOtherHistory = fmt.Errorf("the masters' folders were exchanged, so inode numbers name other files now: mount again: %w", dfs.ESTALE)
 
-// checkHistory ends a client whose open files the leader knows with other birth times. Masters on old folders give out inode
-// numbers a second time. When the newest folders are back, a program's descriptor would read and write somebody else's file.
+// Masters on old folders give out inode numbers a second time. A program's descriptor or working folder would then become
+// somebody else's, so the client ends.
+
+// checkProgress notices that the masters have gone back.
+func (fs *FS) checkProgress(r *metapb.HeartbeatReply) error {
+	now := era.Progress{Restores: r.MapEpoch / dfs.RestoreJump, Start: era.Start{Nonce: r.StartNonce, Change: r.StartChange}, Change: r.LastChange}
+	if fs.progress.RolledBack(now) {
+		return fs.leaveHistory()
+	}
+	return nil
+}
+
+// checkHistory compares the open files with those of a new session. So it notices that the newest folders have replaced old
+// ones. After a restore, it lets the files whose synced changes are lost report that.
 func (fs *FS) checkHistory(s *session) error {
+	restored := uint64(s.id)/dfs.RestoreJump != fs.leases.session()/dfs.RestoreJump
 	var all errgroup.Group
 	all.SetLimit(gatherAtOnce)
 	for _, in := range fs.snapshot() {
+		all.Go(func() error { return in.checkHistory(s, restored) })
+	}
+	if all.Wait() != nil || fs.isOfOtherHistory() {
+		return fs.leaveHistory()
+	}
+	return nil
+}
+
+func (in *inode) checkHistory(s *session, restored bool) error {
+	in.mu.Lock()
+	was, known := in.attr, in.cached && !in.ino.IsHidden()
+	in.mu.Unlock()
+	if !known {
+		return nil
+	}
+	reply, err := ask(in.fs.ctx, in.fs, metapb.MetaClient.GetAttr, func(uint64) *metapb.GetAttrRequest {
+		return &metapb.GetAttrRequest{Session: uint64(s.id), Ino: uint64(in.ino)}
+	})
+	switch now := rpc.AttrFromProto(reply.GetAttr()); {
+	case err == nil && now.Btime != was.Btime:
+		return errOtherHistory
+	case restored && err == nil && now.Change < was.Change:
+		in.loseWrites(dfs.EIO)
 		in.mu.Lock()
-		born, known := in.attr.Btime, in.cached && !in.ino.IsHidden()
-		in.mu.Unlock()
-		if known {
-			all.Go(func() error {
-				reply, err := ask(fs.ctx, fs, metapb.MetaClient.GetAttr, func(uint64) *metapb.GetAttrRequest {
-					return &metapb.GetAttrRequest{Session: uint64(s.id), Ino: uint64(in.ino)}
-				})
-				if err == nil && rpc.TimeFromProto(reply.Attr.GetBtime()) != born {
-					return errOtherHistory
-				}
-				return nil // the program's next call meets the same error
-			})
-		}
+		defer in.mu.Unlock()
+		in.attr.Change = 0 // else the older version would count as a late reply
+		in.cacheAttr(&now)
+	case restored && rpc.IsVerdict(err):
+		in.loseWrites(dfs.EIO)
 	}
-	err := all.Wait()
-	if err != nil {
-		fs.revoked.Store(&errOtherHistory)
-		loseAllWrites(fs)
-	}
-	return err
+	return nil
+}
+
+func (fs *FS) leaveHistory() error {
+	fs.revoked.Store(&errOtherHistory)
+	fs.leases.detach()
+	fs.leases.invalidateAll()
+	loseAllWrites(fs)
+	return errOtherHistory
 }
 
 func (fs *FS) isOfOtherHistory() bool { return errors.Is(fs.revocation(), errOtherHistory) }

@@ -160,7 +160,7 @@ func beatAtRest(fs *FS, s *session, term uint64) {
 	for next := time.Duration(0); fs.beating.Wait(fs.ctx, next) && !fs.rest.used.Load(); {
 		reply, err := fs.beat(fs.ctx, s, b)
 		switch next = beatPause; {
-		case IsRevoked(err) || fs.ctx.Err() != nil:
+		case IsRevoked(err) || fs.isOfOtherHistory() || fs.ctx.Err() != nil:
 			return
 		case err != nil:
 			fs.cfg.Logger.Warn("heartbeat failed", "err", err)

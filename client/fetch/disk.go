@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client/diskcache"
+	"dfs/internal/era"
 	"dfs/internal/wait"
 )
 
@@ -31,7 +32,7 @@ func (fr *Fetcher) onDisk(ctx context.Context, e dfs.Extent) (r diskcache.Record
 		return r, false, err
 	}
 	life := fnv.New64a()
-	fmt.Fprint(life, uint64(m.Epoch)/dfs.RestoreJump, " ", m.Settings[dfs.RestoredSetting])
+	fmt.Fprint(life, uint64(m.Epoch)/dfs.RestoreJump, " ", m.Settings[dfs.RestoredSetting], era.ParseStarts(m.Settings[era.StartsSetting]).Origin(e.Chunk.Seq()))
 	near = e.Chunk.Layout().Data() == 1 && slices.ContainsFunc(m.ActingOf(e.Chunk), fr.direct.here)
 	return diskcache.Record{Life: life.Sum64(), Chunk: e.Chunk, At: e.Record, Length: e.RecordLen}, near, fr.cfg.Revocation()
 }

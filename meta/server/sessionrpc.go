@@ -90,6 +90,8 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 	}
 	id := dfs.SessionID(req.Session)
 	out := &metapb.HeartbeatReply{LeaderTerm: l.term, Full: s.space.full.Load(), KeepsNamed: true, LeasesMax: lease.PerSessionMax, Understands: lease.Features}
+	start, change := s.hearing.Load().Progress()
+	out.LastChange, out.StartNonce, out.StartChange = change, start.Nonce, start.Change
 	// Only the leader can tell whether a session still exists, so this read is linearizable.
 	var restrict dfs.Restrictions
 	var phase meta.Phase
@@ -123,7 +125,8 @@ func (s *Server) Heartbeat(ctx context.Context, req *metapb.HeartbeatRequest) (*
 		if err := l.closeSession(ctx, id); err != nil {
 			return nil, s.failure(err)
 		}
-		return &metapb.HeartbeatReply{LeaderTerm: l.term, Expired: true}, nil
+		out.Expired = true
+		return out, nil
 	}
 	l.leases.Heard(id)
 	l.leases.NoteFeatures(id, req.Understands)

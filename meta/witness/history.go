@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/era"
 	"dfs/internal/mark"
 	"dfs/meta"
 	"dfs/meta/guard"
@@ -23,6 +24,8 @@ func (h *Hearing) findBase(m *dfs.ClusterMap) {
 	h.base = &chunkpb.Mark{Restores: uint64(m.Epoch) / dfs.RestoreJump}
 	h.base.RestoredAt, _ = strconv.ParseInt(m.Settings[dfs.RestoredSetting], 10, 64) // 0: never restored
 	h.base.Index, _ = h.group.Node().LastChange()
+	h.opened = h.base.Index
+	h.starts.Store(new(era.ParseStarts(m.Settings[era.StartsSetting])))
 	var was chunkpb.Mark
 	_, err := fmt.Sscan(m.Settings[meta.UncheckedSetting], &was.Restores, &was.RestoredAt, &was.Index)
 	if h.unchecked = err == nil && was.Restores == h.base.Restores && was.RestoredAt == h.base.RestoredAt; h.unchecked {
@@ -143,12 +146,17 @@ func (h *Hearing) judgeHistory(heard turnout) error {
 			why += "; new mounts wait for the first of them"
 		}
 		h.guard.Raise(unheardKey, guard.Doubt{
-			Awaited: true, Why: why, Next: "start those chunk servers; if they run, run 'dfs doctor' on the machine of " + h.cfg.Name,
+			Awaited: vouched, Why: why, Next: "start those chunk servers; if they run, run 'dfs doctor' on the machine of " + h.cfg.Name,
 		})
 	}
 	if h.unchecked != (value != "") {
 		// The clocks may not be judged yet, so this command leaves the stamp as it is.
 		if err := h.set(meta.UncheckedSetting, value, time.Unix(0, 0)); err != nil {
+			return err
+		}
+	}
+	if vouched && !h.guard.Vouched() && heard.servers > 0 {
+		if err := h.noteStart(); err != nil {
 			return err
 		}
 	}

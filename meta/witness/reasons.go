@@ -13,7 +13,7 @@ const (
 	stepShown = 24 * time.Hour
 
 	clockNext = "set the wrong clock, for example with 'timedatectl set-ntp true' on that machine"
-	oldNext   = "stop the masters, put their newest folders back, and start them; only if those are lost, " +
+	oldNext   = "stop masters and chunk servers, put the masters' newest folders back, and start all; only if those are lost, " +
 		"run 'dfs master recover --renumber --dir DIR' on one stopped master, which gives up the newer changes"
 )
 

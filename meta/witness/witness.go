@@ -6,9 +6,11 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
+	"dfs/internal/era"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/group"
@@ -47,6 +49,8 @@ type Hearing struct {
 	slots    chan struct{} // bounds the questions under way
 	asking   sync.WaitGroup
 	base     *chunkpb.Mark // no earlier leader of this history has left a newer mark; Open sets it
+	opened   uint64        // the last change before this term
+	starts   atomic.Pointer[era.Starts]
 
 	// Only Open, and then Run, use these.
 	unchecked bool // the state has meta.UncheckedSetting

@@ -222,16 +222,7 @@ func TestServerThatWasDownConfirmsNoMetadata(t *testing.T) {
 // All machines go back, so nobody can notice it. Then their newest disks return.
 func TestOpenFileDoesNotBecomeThatOfAnotherHistory(t *testing.T) {
 	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
-		disks, secret := c.copyMasters(), content(1, 100)
-		for _, s := range c.chunks {
-			disks = append(disks, s.fs.(*disk.Mem).Kill())
-		}
-		swap := func() {
-			c.swapMasters(disks)
-			for i, s := range c.chunks {
-				s.fs, disks[1+i] = disks[1+i], s.fs
-			}
-		}
+		swap, secret := c.copyAll(), content(1, 100)
 		var ino dfs.Ino
 		c.briefly(t, func(u user) { u.writeFile("/secret", secret); ino = u.find(dfs.RootIno, "secret") })
 		c.whileOff(c.daemonNames(), swap)
@@ -249,5 +240,58 @@ func TestOpenFileDoesNotBecomeThatOfAnotherHistory(t *testing.T) {
 			t.Errorf("a write: %v", err)
 		}
 		c.briefly(t, func(u user) { u.reads("/secret", secret) })
+	})
+}
+
+// copyAll copies the disks of a cluster with one master. swap exchanges them with the copies.
+func (c *Cluster) copyAll() (swap func()) {
+	disks := c.copyMasters()
+	for _, s := range c.chunks {
+		disks = append(disks, s.fs.(*disk.Mem).Kill())
+	}
+	return func() {
+		c.swapMasters(disks)
+		for i, s := range c.chunks {
+			s.fs, disks[1+i] = disks[1+i], s.fs
+		}
+	}
+}
+
+func TestMountOutlivesARestartButNoRollback(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.dialNow()}
+		defer u.fs.Close()
+		swap := c.copyAll()
+		for i, between := range []func(){func() {}, swap} {
+			u.writeFile(fmt.Sprint("/f", i), content(1, 100))
+			time.Sleep(3 * time.Second)
+			c.whileOff(c.daemonNames(), between)
+			time.Sleep(10 * time.Second)
+		}
+		if _, err := u.fs.GetAttr(t.Context(), dfs.RootIno); !errors.Is(err, dfs.ESTALE) {
+			t.Errorf("after the rollback: %v", err)
+		}
+	})
+}
+
+func TestOpenFileReportsWhatARecoveryHasLost(t *testing.T) {
+	guarded(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.dialNow()}
+		defer u.fs.Close()
+		u.writeFile("/log", []byte("AAAA"))
+		ino, disks := u.find(dfs.RootIno, "log"), c.copyMasters()
+		f := u.open(ino, oRDWR)
+		u.syncs(f, []byte("BBBB"), 4)
+		time.Sleep(8 * time.Second)
+		c.Kill("master-1")
+		c.swapMasters(disks)
+		c.recoverOn(c.masters[0])
+		time.Sleep(10 * time.Second)
+		is(u, "size", u.attr(ino).Size, 4)
+		if err := f.Fsync(t.Context(), false); !errors.Is(err, dfs.EIO) {
+			t.Errorf("the first fsync: %v", err)
+		}
+		u.syncs(f, []byte("CCCC"), 4)
+		u.reads("/log", []byte("AAAACCCC"))
 	})
 }

@@ -40,7 +40,7 @@ var table = []row{
 	{"auth", "."},
 	{"rpc", ". object auth proto/* internal/input internal/socket internal/wait"},
 	{"client/diskcache", ". rpc internal/disk internal/wait"},
-	{"client/fetch", ". internal/reach client/cache client/diskcache chunk/code chunk/record rpc proto/chunkpb internal/activity internal/wait"},
+	{"client/fetch", ". internal/era internal/reach client/cache client/diskcache chunk/code chunk/record rpc proto/chunkpb internal/activity internal/wait"},
 	{"client/journal", ""},
 	{"client/append", ". client/journal placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
 	{"meta", ". object internal/format internal/access placement internal/invariant"},
@@ -49,7 +49,7 @@ var table = []row{
 	{"meta/guard", "."},
 	{"meta/superseded", ". meta/group rpc proto/chunkpb internal/wait"},
 	{"meta/group", ". placement meta meta/guard meta/replica meta/store rpc proto/metapb internal/disk internal/mapchange internal/turn internal/wait"},
-	{"meta/witness", ". meta meta/group meta/guard proto/chunkpb proto/metapb internal/health internal/mark internal/wait"},
+	{"meta/witness", ". internal/era meta meta/group meta/guard proto/chunkpb proto/metapb internal/health internal/mark internal/wait"},
 	{"meta/repair", ". gossip meta meta/group meta/replica placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait"},
 	{"meta/fitness", ". meta meta/group meta/replica rpc proto/metapb internal/disk internal/reach internal/turn internal/wait"},
 	{"meta/lease", ". meta meta/group rpc proto/metapb internal/nonce internal/wait"},
@@ -79,7 +79,7 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". internal/era internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
+	{"client", ". internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/files", ". client internal/access"},
 	{"client/objects", ". object client client/append client/fetch rpc proto/metapb internal/activity internal/wait"},
 	{"s3/policy", ""},

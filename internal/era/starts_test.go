@@ -1,0 +1,29 @@
+package era
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestOnlyARollbackChangesTheOriginOfAChunk(t *testing.T) {
+	const chunk = 150
+	saved := Starts{}.With(Start{1, 10, 100})
+	if restarted := saved.With(Start{2, 20, 200}); restarted.Origin(chunk) != saved.Origin(chunk) || restarted.Origin(50) != "" {
+		t.Errorf("a restart has changed an origin: %v", restarted)
+	}
+	for _, next := range []uint64{100, 120} {
+		if back := saved.With(Start{3, 12, next}); back.Origin(chunk) == saved.Origin(chunk) {
+			t.Errorf("two chunks have one name: %v", back)
+		}
+	}
+}
+
+func TestStartsFitInASetting(t *testing.T) {
+	var list Starts
+	for i := range uint64(3 * startsMax) {
+		list = list.With(Start{1 << 40, 1 << 48, 1<<48 + i})
+	}
+	if text := list.String(); len(text) > 256 || !slices.Equal(ParseStarts(text), list) {
+		t.Errorf("%d bytes: %s", len(text), text)
+	}
+}
