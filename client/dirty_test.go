@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/internal/budget"
 )
 
 func TestDirtyListHoldsExactlyWhatWasWritten(t *testing.T) {
@@ -132,12 +133,12 @@ func TestExtentListAgreesWithAnArray(t *testing.T) {
 }
 
 func TestBudgetLetsTheFirstTakeAnything(t *testing.T) {
-	b := newBudget(10)
-	if !b.take(20) || b.take(1) {
+	b := budget.New(10, nil)
+	if !b.Take(20) || b.Take(1) {
 		t.Error("the first must get its bytes, the second none")
 	}
-	b.give(20)
-	if !b.take(10) || b.take(1) {
+	b.Give(20)
+	if !b.Take(10) || b.Take(1) {
 		t.Error("the bound does not hold")
 	}
 }

@@ -47,7 +47,7 @@
 //
 //	File.mu > FS.mu > inode.mu > leases.mu
 //	leases.mu > session.mu, changeQueue.mu, kernelNames.mu, extentCache.mu
-//	inode.mu > budget.mu, atimes.mu
+//	inode.mu > internal/budget.Budget.mu, atimes.mu
 //
 // The other mutexes stand alone.
 package client

@@ -12,6 +12,7 @@ import (
 	"dfs/client/cache"
 	"dfs/client/fetch"
 	"dfs/internal/activity"
+	"dfs/internal/budget"
 	"dfs/internal/era"
 	"dfs/internal/reach"
 	"dfs/internal/skew"
@@ -29,7 +30,7 @@ type FS struct {
 	app          *appender.Appender
 	fetcher      *fetch.Fetcher
 	extents      extentCache
-	memory       *budget // of dirty bytes
+	memory       *budget.Budget // of dirty bytes
 	near         near
 	polling      polling
 	old          snapshotCache
@@ -101,7 +102,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	}
 	fs := &FS{
 		cfg: cfg, pool: rpc.NewPool(0, cfg.Dialer),
-		memory:   newBudget(cfg.DirtyBytes),
+		memory:   budget.New(cfg.DirtyBytes, nil),
 		flushing: wait.NewKick(), beating: wait.NewKick(), mapSecures: wait.NewKick(), watched: wait.NewKick(),
 		inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{}, released: map[dfs.Ino]bool{}, unnamed: map[dfs.Ino]struct{}{},
 	}
@@ -109,7 +110,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	fs.leases, fs.changes = newLeases(fs), newChangeQueue(fs)
 	var sharedCache *cache.Cache
 	if cfg.Shared != nil {
-		fs.memory, sharedCache = &budget{max: cfg.DirtyBytes, all: cfg.Shared.dirty}, cfg.Shared.cache
+		fs.memory, sharedCache = budget.New(cfg.DirtyBytes, cfg.Shared.dirty), cfg.Shared.cache
 	}
 	shareMetadata(fs)
 	fs.masters = rpc.NewMasters(fs.pool, cfg.Masters, cfg.Logger)
@@ -263,7 +264,7 @@ func (fs *FS) writeBack(ctx context.Context, stores bool) error {
 }
 
 // Unwritten reports whether WriteBack has something to do.
-func (fs *FS) Unwritten() bool { return fs.memory.inUse() > 0 || !fs.changes.empty() }
+func (fs *FS) Unwritten() bool { return fs.memory.InUse() > 0 || !fs.changes.empty() }
 
 // synced flushes the change queue, and reports lost changes and lost writes.
 func (fs *FS) synced(ctx context.Context) error {
@@ -323,7 +324,7 @@ func (fs *FS) Stats() Stats {
 	fs.mu.RLock()
 	n := len(fs.inodes)
 	fs.mu.RUnlock()
-	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.inUse(), Inodes: n, Resting: fs.rest.asleep.Load()}
+	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.InUse(), Inodes: n, Resting: fs.rest.asleep.Load()}
 	if s := fs.session.Load(); s != nil {
 		st.Session = s.id
 	}

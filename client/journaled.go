@@ -8,6 +8,7 @@ import (
 	"dfs"
 	appender "dfs/client/append"
 	"dfs/client/journal"
+	"dfs/internal/budget"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -47,11 +48,11 @@ const (
 func nanos(t dfs.Time) uint64 { return uint64(t.Sec)*1e9 + uint64(t.Nsec) }
 
 // journalBuffer returns a buffer for dirty bytes in the journal.
-func journalBuffer(j *journal.Journal, memory *budget, n int) *appender.Buffer {
+func journalBuffer(j *journal.Journal, memory *budget.Budget, n int) *appender.Buffer {
 	e := j.Take(n)
 	b := appender.NewBuffer(e.Buffer, func(*appender.Buffer) {
 		e.Free()
-		memory.give(n)
+		memory.Give(n)
 	})
 	b.Entry = e
 	return b

@@ -266,7 +266,7 @@ func (in *inode) store(ctx context.Context, s stored) error {
 		return errors.Join(in.store(ctx, stored{off: s.off, data: s.data[:half], base: s.base[:half]}),
 			in.store(ctx, stored{off: s.off + int64(half), data: s.data[half:], base: s.base[half:]}))
 	}
-	for !fs.memory.take(len(s.data) + len(s.base)) {
+	for !fs.memory.Take(len(s.data) + len(s.base)) {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
@@ -319,7 +319,7 @@ func (in *inode) dropStores() {
 	defer in.mu.Unlock()
 	for _, s := range in.data.stores {
 		s.entry.Free()
-		in.fs.memory.give(len(s.data) + len(s.base))
+		in.fs.memory.Give(len(s.data) + len(s.base))
 	}
 	in.data.stores = nil
 }
@@ -411,6 +411,6 @@ func (in *inode) applyStores(ctx context.Context) error {
 		in.noteFile(false)
 		s.entry.Free()
 		in.mu.Unlock()
-		fs.memory.give(len(s.data) + len(s.base))
+		fs.memory.Give(len(s.data) + len(s.base))
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs/client/fetch"
+	"dfs/internal/budget"
 
 	"dfs"
 )
@@ -15,7 +16,7 @@ import (
 // mappings.
 func TestStoresAreAppliedOnce(t *testing.T) {
 	fs := &FS{
-		cfg: Config{OpTimeout: opTimeoutDefault, Clock: func() int64 { return 1 }, Now: time.Now}, memory: newBudget(1 << 30), flushing: make(chan struct{}, 1),
+		cfg: Config{OpTimeout: opTimeoutDefault, Clock: func() int64 { return 1 }, Now: time.Now}, memory: budget.New(1<<30, nil), flushing: make(chan struct{}, 1),
 		inodes: map[dfs.Ino]*inode{}, dirty: map[*inode]bool{},
 	}
 	fs.leases, fs.fetcher = newLeases(fs), fetch.New(t.Context(), fetch.Config{Activity: &fs.activity})
@@ -26,7 +27,7 @@ func TestStoresAreAppliedOnce(t *testing.T) {
 		in.extents.load(0, forever, nil)
 		for i := range stores {
 			in.data.stores = append(in.data.stores, stored{off: int64(i), data: []byte{byte(i + 1)}, base: []byte{0}})
-			fs.memory.take(2)
+			fs.memory.Take(2)
 		}
 		var both sync.WaitGroup
 		for range 2 {

@@ -97,7 +97,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 
 // named finds the inode with uncommitted bytes that had that name last, and holds it.
 func (fs *FS) named(parent dfs.Ino, name string) *inode {
-	if fs.memory.inUse() == 0 {
+	if fs.memory.InUse() == 0 {
 		return nil
 	}
 	if ino := fs.leases.child(parent, name); ino != 0 {

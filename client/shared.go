@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/client/cache"
 	"dfs/client/diskcache"
+	"dfs/internal/budget"
 	"dfs/internal/disk"
 	"dfs/rpc"
 )
@@ -20,7 +21,7 @@ import (
 // session that may not read the file. Names, attributes and extents stay with each client.
 type Shared struct {
 	cfg   SharedConfig
-	dirty *sharedBudget
+	dirty *budget.Shared
 	cache *cache.Cache
 
 	mu       sync.Mutex
@@ -46,7 +47,7 @@ type SharedConfig struct {
 func NewShared(cfg SharedConfig) *Shared {
 	cfg.CacheBytes, cfg.MetadataBytes = cmp.Or(cfg.CacheBytes, cacheBytesDefault), cmp.Or(cfg.MetadataBytes, metadataBytesDefault)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	return &Shared{cfg: cfg, dirty: &sharedBudget{max: cmp.Or(cfg.DirtyBytes, dirtyBytesDefault)}, cache: cache.New(cfg.CacheBytes, rpc.Free), metadata: map[*FS]int64{}}
+	return &Shared{cfg: cfg, dirty: budget.NewShared(cmp.Or(cfg.DirtyBytes, dirtyBytesDefault)), cache: cache.New(cfg.CacheBytes, rpc.Free), metadata: map[*FS]int64{}}
 }
 
 // Close ends the disk cache.
@@ -63,7 +64,7 @@ type SharedStats struct{ Dirty, Cache, Metadata int64 }
 
 // Stats returns the present use.
 func (s *Shared) Stats() SharedStats {
-	st := SharedStats{Dirty: s.dirty.used.Load(), Cache: s.cache.Stats().Bytes}
+	st := SharedStats{Dirty: s.dirty.InUse(), Cache: s.cache.Stats().Bytes}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st.Metadata = s.used
@@ -98,7 +99,7 @@ func (s *Shared) share(fs *FS, used int64) int64 {
 
 // leave forgets a client that has stopped.
 func (s *Shared) leave(fs *FS) {
-	fs.memory.leave()
+	fs.memory.Leave()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.used -= s.metadata[fs]

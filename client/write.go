@@ -227,7 +227,7 @@ func (in *inode) writeLocked(p []byte, off int64, kill bool, alloc func(int) *ap
 	in.data.killSuid = in.data.killSuid || kill
 	d, end := &in.data.dirty, off+int64(n)
 	in.noteDirty(off, end)
-	if len(d.segs) > segmentsMax || in.fs.memory.over() && d.bytes >= dfs.RecordBytes {
+	if len(d.segs) > segmentsMax || in.fs.memory.Over() && d.bytes >= dfs.RecordBytes {
 		in.submitLocked()
 		return n, true, first
 	}

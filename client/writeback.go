@@ -94,12 +94,12 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 func (fs *FS) awaitMemory(ctx context.Context) {
 	defer fs.activity.Wait(ctx, activity.Chunks).End()
 	fs.flushAll()
-	fs.memory.wait(ctx, memoryPause)
+	fs.memory.Wait(ctx, memoryPause)
 }
 
 // alloc returns a buffer for dirty bytes, or nil if Config.DirtyBytes are in use.
 func (fs *FS) alloc(n int) *appender.Buffer {
-	if !fs.memory.take(n) {
+	if !fs.memory.Take(n) {
 		return nil
 	}
 	return fs.buffer(n)
@@ -108,7 +108,7 @@ func (fs *FS) alloc(n int) *appender.Buffer {
 // allocOver is alloc for bytes that the budget has counted already. The caller gives those back
 // when they are in the buffer.
 func (fs *FS) allocOver(n int) *appender.Buffer {
-	fs.memory.exceed(n)
+	fs.memory.Exceed(n)
 	return fs.buffer(n)
 }
 
@@ -118,7 +118,7 @@ func (fs *FS) buffer(n int) *appender.Buffer {
 	}
 	return appender.NewBuffer(rpc.Alloc(n), func(b *appender.Buffer) {
 		rpc.Free(b.Bytes)
-		fs.memory.give(n)
+		fs.memory.Give(n)
 	})
 }
 
