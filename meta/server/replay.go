@@ -136,14 +136,16 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	layout, home := c.ID.Layout(), m.Home[c.ID.PG(m.Buckets)]
 	commit = meta.ChunkCommit{Chunk: c.ID, Committed: c.Committed, Servers: make([]dfs.NodeID, layout.Width())}
 	copies, expected := l.sealCopies(ctx, m, c)
-	answered := 0
+	answered, gapless := 0, 0
 	for i, x := range copies {
 		if x.err != nil {
 			err = x.err
 		}
 		if x.records != nil {
 			commit.Servers[i] = home[i]
-			answered++
+			if answered++; x.last() <= x.end {
+				gapless++
+			}
 		}
 	}
 	if answered < layout.Data() {
@@ -152,8 +154,11 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 		}
 		return nil, commit, false, err
 	}
+	if gapless < layout.Data() && err != nil { // the gap may be rot in a record that the silent servers have whole
+		return nil, commit, false, err
+	}
 	whole := readableEnd(copies, layout.Data())
-	for off, r := range commonRecords(copies) {
+	for off, r := range syncedRecords(copies, layout) {
 		if r.End > max(whole, c.Committed) {
 			continue
 		}
@@ -212,22 +217,38 @@ func (l *leadership) sealCopies(ctx context.Context, m *dfs.ClusterMap, c *meta.
 	return copies, expected
 }
 
-// commonRecords returns the records that all copies have, by offset. No other one can have been acknowledged.
-func commonRecords(copies []sealedCopy) map[uint32]*chunkpb.IntentsReply_Record {
-	var common map[uint32]*chunkpb.IntentsReply_Record
-	for _, x := range copies {
-		switch {
-		case x.records == nil:
-		case common == nil:
-			common = maps.Clone(x.records)
-		default:
-			maps.DeleteFunc(common, func(off uint32, r *chunkpb.IntentsReply_Record) bool {
-				o := x.records[off]
-				return o == nil || o.End != r.End || string(o.Intents) != string(r.Intents)
-			})
-		}
+// last returns where the last record with intents ends. If that is behind end, the copy has a gap.
+func (x *sealedCopy) last() (end uint32) {
+	for _, r := range x.records {
+		end = max(end, r.End)
 	}
-	return common
+	return end
+}
+
+// syncedRecords returns the records that may have been acknowledged, by offset. Such a record was on all copies, but one may
+// have rotted since. So a gap in a copy does not speak against it. Rot at the end of a copy looks like a record that never
+// came, and the record counts if enough others have it for a write.
+func syncedRecords(copies []sealedCopy, layout dfs.Layout) map[uint32]*chunkpb.IntentsReply_Record {
+	all, lasts := map[uint32]*chunkpb.IntentsReply_Record{}, make([]uint32, len(copies))
+	for i, x := range copies {
+		maps.Copy(all, x.records)
+		lasts[i] = x.last()
+	}
+	maps.DeleteFunc(all, func(off uint32, r *chunkpb.IntentsReply_Record) bool {
+		have, short := 0, 0
+		for i, x := range copies {
+			switch o := x.records[off]; {
+			case o != nil && (o.End != r.End || string(o.Intents) != string(r.Intents)):
+				return true
+			case o != nil:
+				have++
+			case x.records != nil && lasts[i] <= off:
+				short++
+			}
+		}
+		return have < layout.Data() || short > 0 && have < layout.MinWrite()
+	})
+	return all
 }
 
 // readableEnd returns the end up to which as many copies are whole as it takes to read the chunk. A record behind it was

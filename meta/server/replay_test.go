@@ -6,11 +6,12 @@ import (
 	"slices"
 	"testing"
 
+	"dfs"
 	"dfs/proto/chunkpb"
 )
 
 // The records of three copies: the second lacks the last record, and the third has a torn one before it.
-func TestReplayCountsOnlyWhatAllCopiesHave(t *testing.T) {
+func TestReplayCountsWhatMayHaveBeenSynced(t *testing.T) {
 	record := func(end uint32, intents string) *chunkpb.IntentsReply_Record {
 		return &chunkpb.IntentsReply_Record{End: end, Intents: []byte(intents)}
 	}
@@ -20,8 +21,11 @@ func TestReplayCountsOnlyWhatAllCopiesHave(t *testing.T) {
 		{records: map[uint32]*chunkpb.IntentsReply_Record{4: record(8, "a"), 8: record(12, "b")}, end: 12},
 		{records: map[uint32]*chunkpb.IntentsReply_Record{4: record(8, "a"), 8: record(12, "other"), 12: record(16, "c")}, end: 8},
 	}
-	if got := slices.Sorted(maps.Keys(commonRecords(copies))); fmt.Sprint(got) != "[4]" {
-		t.Errorf("common records at %v, want [4]", got)
+	for policy, want := range map[string]string{"copies=3": "[4 12]", "ec=2+2": "[4]"} {
+		layout, err := dfs.ParseLayout(policy)
+		if got := fmt.Sprint(slices.Sorted(maps.Keys(syncedRecords(copies, layout)))); err != nil || got != want {
+			t.Errorf("%s: the records at %s count, want %s: %v", policy, got, want, err)
+		}
 	}
 	if len(copies[0].records) != 3 {
 		t.Error("the records of the first copy have changed")

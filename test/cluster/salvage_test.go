@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client"
 	"dfs/internal/disk"
 	"dfs/proto/adminpb"
 )
@@ -75,4 +76,30 @@ func TestStatusKnowsOfALossThatTheCheckHasFound(t *testing.T) {
 		c.awaitStatus("CHUNKS_UNREADABLE")
 		c.briefly(t, func(u user) { u.unlink(dfs.RootIno, "f") })
 	})
+}
+
+func TestRotInOneCopyLosesNoLastFsync(t *testing.T) {
+	for name, x := range map[string]struct {
+		record int
+		alone  bool // the rotten copy answers first
+	}{"in the middle": {17, false}, "at the end": {19, false}, "before the others are back": {17, true}} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+				a, data, s := user{t, "A", c.Client()}, content(1, 20_000), c.chunks[0]
+				f := a.file(dfs.RootIno, "wal")
+				for off := 0; off < len(data); off += 1000 {
+					a.syncs(f, data[off:off+1000], int64(off))
+				}
+				client.Abandon(a.fs)
+				c.Kill(s.name)
+				c.whileOff([]string{"chunk-2", "chunk-3"}, func() {
+					is(a, "flips", c.rot(s.fs, path.Join(s.dir, "chunks"), data[x.record*1000:][:64]), 1)
+					if c.Restart(s.name); x.alone {
+						time.Sleep(40 * time.Second)
+					}
+				})
+				c.briefly(t, func(u user) { u.reads("/wal", data) })
+			})
+		})
+	}
 }
