@@ -27,6 +27,9 @@ func (fs *fileSystem) spares(thread uint32, e entry) bool {
 	if !underShortName(e.folder) {
 		return false
 	}
+	if isShortFolder(e.folder) && fs.ino(e.folder).Slot() == dfs.SlotSnapshots && !mayCopy(thread) {
+		return false // programs remove snapshots by rmdir, and must learn whether they may
+	}
 	path := e.name
 	for range route(e.folder) & routeDepth / routeStep {
 		above, _, _ := fs.places.find(e.folder, entry{})
@@ -45,6 +48,16 @@ func (fs *fileSystem) spares(thread uint32, e entry) bool {
 	}
 	fs.complain("remove", "none", errSpared)
 	return true
+}
+
+// copiers has programs that make one tree like another, as /proc names them.
+var copiers = []string{"rsync", "openrsync", "git", "tar", "bsdtar", "cpio", "cp", "rclone", "unison", "restic", "borg", "syncthing", "lftp"}
+
+// mayCopy reports whether a thread is one of copiers, or /proc does not show it.
+func mayCopy(thread uint32) bool {
+	comm, err := procfs.Read(thread, "comm")
+	name, _, _ := strings.Cut(strings.TrimSpace(string(comm)), "-") // unison-2.53, git-clone
+	return err != nil || slices.Contains(copiers, name)
 }
 
 func isOperand(arg string) bool { return !strings.HasPrefix(filepath.Base(arg), "-") }
