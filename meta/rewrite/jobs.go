@@ -29,6 +29,8 @@ type Mover interface {
 	CopyBytes(ctx context.Context, list []dfs.FileExtent, use func(holder dfs.Ino) error) error
 	// CopyBytesAs is CopyBytes with another layout for the copies.
 	CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout dfs.Layout, use func(holder dfs.Ino) error) error
+	// CanRead reports whether a mount could read all bytes of an extent.
+	CanRead(ctx context.Context, e dfs.FileExtent) (bool, error)
 	// Close ends the client. No other method may be called after it.
 	Close() error
 }

@@ -17,5 +17,5 @@ func (s *Server) Check(req *adminpb.CheckRequest, out adminpb.Admin_CheckServer)
 }
 
 func (s *Server) openSalvager(ctx context.Context) (check.Salvager, error) {
-	return s.openClient(ctx)
+	return s.openMover(ctx)
 }

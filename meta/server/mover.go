@@ -4,20 +4,14 @@ import (
 	"context"
 	"errors"
 
-	"dfs/meta/check"
 	"dfs/meta/rewrite"
 )
 
 // Mover moves the bytes of files.
-type Mover interface {
-	rewrite.Mover
-	check.Salvager
-}
+type Mover = rewrite.Mover
 
 // openMover returns a mover for this cluster.
-func (s *Server) openMover(ctx context.Context) (rewrite.Mover, error) { return s.openClient(ctx) }
-
-func (s *Server) openClient(ctx context.Context) (Mover, error) {
+func (s *Server) openMover(ctx context.Context) (Mover, error) {
 	if s.cfg.Mover == nil {
 		return nil, errors.New("this master cannot rewrite files")
 	}
