@@ -112,7 +112,8 @@ func (c *Copier) Note(made time.Time) { c.copies.note(made, nil) }
 // Run copies the metadata to chunk servers from time to time.
 func (c *Copier) Run() {
 	c.findCopies()
-	c.findHolders()
+	_, holders, _ := c.survey(c.t.Context())
+	c.copies.noteHolders(holders)
 	for wait.For(c.t.Context(), backupLook) {
 		early := c.copies.early()
 		if !early && !c.copies.due(c.began, c.maker.cfg.Every(), c.g.Map()) || len(c.g.Map().Servers) == 0 {
@@ -125,12 +126,14 @@ func (c *Copier) Run() {
 		if c.copies.note(made, err); early {
 			c.copies.pause(max(c.maker.cfg.Pause, earlyShare*time.Since(made)))
 		}
-		if taken {
-			c.findHolders()
-		}
 		c.t.Log("cannot copy the metadata to chunk servers", err)
+		if !taken {
+			continue
+		}
+		newest, holders, others := c.survey(c.t.Context())
+		c.copies.noteHolders(holders)
 		if err == nil && !early {
-			c.t.Log("cannot remove old copies of the metadata", c.expire(c.t.Context()))
+			c.t.Log("cannot remove old copies of the metadata", c.expire(c.t.Context(), newest, holders, others))
 		}
 	}
 }

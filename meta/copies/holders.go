@@ -8,11 +8,20 @@ import (
 
 // Three servers have the copies, and an admin may retire just these within one backup-every.
 
-// noteHolders notes the servers that have the newest copy.
-func (c *copies) noteHolders(servers []dfs.NodeID) {
+// noteHolders notes the servers that have the newest copy. One that is being retired counts only while no other has it.
+func (c *copies) noteHolders(holders []holding) {
+	var all, staying []dfs.NodeID
+	for _, h := range holders {
+		if all = append(all, h.server.ID); h.server.State == dfs.ServerUp {
+			staying = append(staying, h.server.ID)
+		}
+	}
+	if len(staying) > 0 {
+		all = staying
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.holders = servers
+	c.holders = all
 }
 
 // leaving reports whether a holder is being retired, or most are down.
@@ -39,19 +48,4 @@ func (c *Copier) IsLastHolder(server dfs.NodeID) bool {
 	return slices.Contains(c.copies.holders, server) && !slices.ContainsFunc(c.copies.holders, func(id dfs.NodeID) bool {
 		return id != server && m.Server(id) != nil && m.Server(id).State != dfs.ServerGone
 	})
-}
-
-// findHolders asks the servers. A holder that is being retired counts only while no other server has the copy.
-func (c *Copier) findHolders() {
-	_, holders, _ := c.survey(c.t.Context())
-	var all, staying []dfs.NodeID
-	for _, h := range holders {
-		if all = append(all, h.server.ID); h.server.State == dfs.ServerUp {
-			staying = append(staying, h.server.ID)
-		}
-	}
-	if len(staying) > 0 {
-		all = staying
-	}
-	c.copies.noteHolders(all)
 }

@@ -60,8 +60,7 @@ func (c *Copier) survey(ctx context.Context) (newest string, holders, others []h
 // expire removes the copies of servers that get no new ones, at the age at which a holder would have replaced them. A
 // restore that reached only such a server would go back by months. The newest copy has to be on enough servers, and whole.
 // Copies from before a restore stay, on all servers, for as long as the chunks that they name.
-func (c *Copier) expire(ctx context.Context) (err error) {
-	newest, holders, others := c.survey(ctx)
+func (c *Copier) expire(ctx context.Context, newest string, holders, others []holding) (err error) {
 	if len(holders) < min(backupCopies, max(len(c.g.Map().Servers), 1)) {
 		return nil
 	}
