@@ -9,6 +9,7 @@ import (
 
 	"dfs/auth"
 	"dfs/internal/mountinfo"
+	"dfs/rpc"
 )
 
 // usable leaves out the certificates that could give a mount other rights than it is meant to have.
@@ -50,7 +51,7 @@ func (p *Program) checkGuess(list []found, keys *auth.Keys) error {
 // OfMaster returns the admin's certificate in the folder of a master; nil if there is none. The jobs of that master need it:
 // a mount of its machine may be read-only, or revoked.
 func OfMaster(dir string) *auth.Ring {
-	b, _ := os.ReadFile(filepath.Join(dir, "admin.pem")) // no bytes give no keys
+	b, _ := os.ReadFile(filepath.Join(dir, rpc.AdminFile)) // no bytes give no keys
 	keys, err := auth.DecodeKeys(b)
 	if err != nil {
 		return nil
