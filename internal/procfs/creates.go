@@ -50,11 +50,7 @@ const (
 
 // CreatesName reports whether a thread is in a call that creates a path whose last part is name.
 func CreatesName(thread uint32, name string) (creates, known bool) {
-	text, err := Read(thread, "syscall")
-	for end := time.Now().Add(sleepWithin); err == nil && bytes.HasPrefix(text, []byte("running")) && time.Now().Before(end); {
-		time.Sleep(sleepPoll)
-		text, err = Read(thread, "syscall")
-	}
+	text, err := readCall(thread, sleepPoll, sleepWithin)
 	call, args, known := parseCall(string(text))
 	if err != nil || !known {
 		return false, false

@@ -72,14 +72,20 @@ const (
 	asleepPoll = 20 * time.Microsecond
 )
 
-// Call returns the number of the system call in which a thread waits for a reply, or -1, and its first arguments.
-func Call(thread uint32) (number int, args [4]uint64) {
+// readCall reads /proc/PID/syscall once the thread sleeps, or when the wait is over.
+func readCall(thread uint32, poll, within time.Duration) ([]byte, error) {
 	call, err := Read(thread, "syscall")
-	for end := time.Now().Add(asleepIn); bytes.HasPrefix(call, []byte("running")) && time.Now().Before(end); {
-		pause := unix.NsecToTimespec(int64(asleepPoll))
+	for end := time.Now().Add(within); bytes.HasPrefix(call, []byte("running")) && time.Now().Before(end); {
+		pause := unix.NsecToTimespec(int64(poll))
 		_ = unix.Nanosleep(&pause, nil) // time.Sleep would take a millisecond in an idle process
 		call, err = Read(thread, "syscall")
 	}
+	return call, err
+}
+
+// Call returns the number of the system call in which a thread waits for a reply, or -1, and its first arguments.
+func Call(thread uint32) (number int, args [4]uint64) {
+	call, err := readCall(thread, asleepPoll, asleepIn)
 	if err != nil || bytes.HasSuffix(call, []byte(" 0x0 0x0\n")) { // a worker of io_uring has no stack, and shows the call that made it
 		return -1, args
 	}
