@@ -98,7 +98,7 @@ func printRecovery(w io.Writer, s *masterdir.Survivor, keep time.Duration) {
 	} else if s.Unchecked {
 		fmt.Fprintln(w, "  WARNING     too few chunk servers have confirmed this history; if the folder was ever put back from a copy, prefer a master whose folder was not")
 	}
-	fmt.Fprintln(w, "  may be lost each later change, also one that a program has synced; each open file reports one error")
+	fmt.Fprintln(w, "  may be lost each later change, also one that a program has synced; each open file that has lost changes reports one error")
 	if s.Unconfirmed > 0 {
 		fmt.Fprintf(w, "  may appear  the changes of its last %d entries, whose programs may have got an error\n", s.Unconfirmed)
 	}
