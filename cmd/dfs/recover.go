@@ -205,6 +205,9 @@ func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *a
 	if err == nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s until you remove it\n", snapshotText(before))
 	}
+	if before.GetUnflushed() {
+		fmt.Fprintln(cmd.OutOrStdout(), "warning: that snapshot may lack the last changes of a mount that has not written back; the leader's log names the mount")
+	}
 	return err
 }
 

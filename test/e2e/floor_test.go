@@ -78,3 +78,23 @@ func TestOneCommandUndoesTheEncryptionOfAFullCluster(t *testing.T) {
 	c.says(t, 0, "of /data", "free-space", "--root", "--path", "/data", "--yes")
 	must(t, writeSynced(m.dir+"/new", random(size, 7)))
 }
+
+func TestRestoreSaysWhatItsUndoLacks(t *testing.T) {
+	t.Parallel() // it mostly waits
+	c := newCluster(t, options{masters: 1})
+	m, late := c.mount(t), c.mount(t, "op-timeout=5m")
+	mkdir(t, m.dir+"/data")
+	c.says(t, 0, "created", "snapshot", "create", "good")
+	mkdir(t, m.dir+"/data/new")
+	f, err := os.Create(late.dir + "/log")
+	must(t, err)
+	defer func() { must(t, errors.Join(f.Sync(), f.Close())) }()
+	must(t, f.Sync())
+	for _, p := range c.chunks {
+		p.signal(unix.SIGSTOP)
+		defer p.signal(unix.SIGCONT)
+	}
+	_, err = f.Write(random(100_000, 1))
+	must(t, err)
+	c.says(t, 0, "may lack the last changes of a mount", "snapshot", "restore", m.dir+"/data", "--at", "good", "--yes")
+}
