@@ -67,6 +67,7 @@ const keepMax = int64(20 * 365 * 24 * time.Hour)
 
 // Settings lists what can be set, in order of name.
 var Settings = []Setting{
+	{"any-storage-class", SettingSwitch, "on", 0, 0, "whether S3 stores an object of any storage class as STANDARD; off: it refuses other classes"},
 	{"backup-every", SettingDuration, "1h", int64(time.Second), int64(30 * 24 * time.Hour), "how often the masters copy the metadata to chunk servers"},
 	{"backup-keep", SettingNumber, "3", 1, 100, "how many copies of the metadata a chunk server keeps"},
 	{"defrag-rate", SettingBytes, "16MiB", 0, 1 << 40, "bytes a second at which the leader rewrites scattered ranges of files; 0: never"},
@@ -84,6 +85,7 @@ var Settings = []Setting{
 	{"snapshot-keep-all", SettingDuration, "24h", 0, keepMax, "how long all scheduled snapshots stay"},
 	{"snapshot-keep-daily", SettingDuration, "720h", 0, keepMax, "how long one scheduled snapshot of each day stays"},
 	{"snapshot-keep-hourly", SettingDuration, "168h", 0, keepMax, "how long one scheduled snapshot of each hour stays"},
+	{"time-symlinks", SettingSwitch, "on", 0, 0, "whether .dfs-snapshots/@TIME is a symlink to its snapshot; off: it is a folder, whose files cp -a copies"},
 }
 
 // FindSetting finds a setting by its name, in any case and with _ for -; nil when there is none.

@@ -113,7 +113,6 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		}
 	}
 	fs := newFileSystem(ctx, cfg, attr)
-	fs.places.top = mountpoint
 	srv, err := begin(ctx, fs, mountpoint, cfg)
 	if err != nil {
 		if again && cfg.State.journal != nil {

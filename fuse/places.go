@@ -5,16 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"unsafe"
-
-	gofuse "github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
 )
 
 // places is where the kernel has each folder that it knows. Unlike a file, a folder has one place there. When a lookup
 // finds it in another folder, the kernel moves it, or fails: see movedFolders.
 type places struct {
-	top string // the mount point; set before the first request
-
 	mu sync.RWMutex
 	of map[uint64]place // by node
 	at map[entry]uint64
@@ -169,16 +164,4 @@ func (p *places) above(node, folder uint64) bool {
 		folder = p.of[folder].folder
 	}
 	return folder == node
-}
-
-// path returns where the kernel has a folder on this machine; empty if that is not known.
-func (p *places) path(node uint64) (path string) {
-	for node != gofuse.FUSE_ROOT_ID {
-		at, known, _ := p.find(node, entry{})
-		if !known || len(path) > unix.PathMax {
-			return ""
-		}
-		node, path = at.folder, "/"+at.name+path
-	}
-	return p.top + path
 }

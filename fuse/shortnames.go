@@ -252,7 +252,13 @@ func (s *shortNames) Link(cancel <-chan struct{}, in *gofuse.LinkIn, name string
 // remove is change for a request that takes a name out of a folder.
 func (s *shortNames) remove(cancel <-chan struct{}, h *gofuse.InHeader, node *uint64, name string, do func() gofuse.Status) gofuse.Status {
 	return s.change(cancel, h, node, name, false, func() gofuse.Status {
-		if s.spares(h.Pid, entry{*node, name}) {
+		if !underShortName(*node) {
+			return do()
+		}
+		switch copier, err := isCopier(h.Pid); {
+		case err != nil:
+			return gofuse.EPERM
+		case copier:
 			return gofuse.OK
 		}
 		return do()

@@ -140,6 +140,7 @@ func newCommand() *cobra.Command {
 	f.IntVar(&cfg.Expected, "expected", 0, "number of masters that the cluster should have; dfs status warns about fewer, and the first token admits no more")
 	f.DurationVar(&cfg.SessionTTL, "session-ttl", server.DefaultSessionTTL, "end the session of a client that is silent this long")
 	f.DurationVar(&cfg.BackupEvery, "backup-every", server.DefaultBackupEvery, "how often to copy the metadata to chunk servers, for the loss of all masters")
+	cfg.NoLegacy = true
 	f.DurationVar(&cfg.SnapshotEvery, "snapshot-every", dfs.DefaultSnapshotEvery, "with --bootstrap: how often the new cluster creates a snapshot; 0: never")
 	f.Uint32Var(&cfg.FormatLevel, "format-level", meta.Level, "with --bootstrap: format level of the new cluster; a lower one lets masters of older versions join")
 	f.DurationVar(&cfg.RepairAfter, "repair-after", dfs.DefaultRepairAfter, "restore a chunk server's data on other servers after it has been down this long")

@@ -191,7 +191,7 @@ func (d *dev) startServers(ctx context.Context) error {
 		if i > 0 {
 			cfg.Join = addrs[:1]
 		} else {
-			cfg.Bootstrap, cfg.SnapshotEvery, cfg.FormatLevel = fresh, dfs.DefaultSnapshotEvery, meta.Level
+			cfg.Bootstrap, cfg.SnapshotEvery, cfg.FormatLevel, cfg.NoLegacy = fresh, dfs.DefaultSnapshotEvery, meta.Level, true
 		}
 		s, err := metaserver.Start(ctx, cfg)
 		if err != nil {

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -100,22 +98,6 @@ func Field(status []byte, name string) []byte {
 	_, rest, _ := bytes.Cut(status, []byte("\n"+name+":"))
 	line, _, _ := bytes.Cut(rest, []byte("\n"))
 	return line
-}
-
-// Arguments returns the arguments of a thread's program, each taken as a path from its working folder; none if they are unknown.
-func Arguments(thread uint32) []string {
-	line, err := Read(thread, "cmdline")
-	if err != nil {
-		return nil
-	}
-	here, _ := os.Readlink(fmt.Sprintf("/proc/%d/task/%[1]d/cwd", thread)) // it needs the right to trace the thread
-	args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")[1:]
-	for i, arg := range args {
-		if args[i] = filepath.Clean(arg); !filepath.IsAbs(arg) {
-			args[i] = filepath.Join("/", here, arg)
-		}
-	}
-	return args
 }
 
 // XattrNeeded is an attribute without a value. Each file has it on a mount that learns the users of programs only from /proc,

@@ -74,6 +74,9 @@ func found(ctx context.Context, s *Server) error {
 	return masterdir.NoteFounded(s.cfg.FS, s.cfg.Dir)
 }
 
+// legacySettings keep behaviour of 0.3.0 that misleads programs. They are on by default, so that an upgrade breaks no script.
+var legacySettings = []string{"any-storage-class", "short-names", "time-symlinks"}
+
 // foundingOps returns the commands of the founding that the rows lack.
 func foundingOps(s *Server, v meta.View) (ops []meta.Op, err error) {
 	m, err := v.Map()
@@ -108,6 +111,11 @@ func foundingOps(s *Server, v meta.View) (ops []meta.Op, err error) {
 	}
 	if c.Level >= meta.ExactLevel { // a cluster that begins at a lower level is as an upgraded one
 		set("snapshot-floor", dfs.DefaultSnapshotFloor)
+	}
+	if s.cfg.NoLegacy && c.Level >= meta.TrustLevel {
+		for _, name := range legacySettings {
+			ops = append(ops, &meta.SetConfig{Name: name, Value: "off"})
+		}
 	}
 	if c.SnapshotEvery > 0 {
 		set("snapshot-every", c.SnapshotEvery)

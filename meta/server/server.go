@@ -77,6 +77,7 @@ type Config struct {
 	Memory     uint64 // bytes of the process, of which the cache of the rows gets a share; 0: DefaultMemory
 
 	SnapshotEvery time.Duration // the setting snapshot-every of the new cluster, with Bootstrap; 0: no schedule
+	NoLegacy      bool          // a new cluster begins with the settings off that only serve scripts for 0.3.0
 	FormatLevel   uint32        // of the new cluster, with Bootstrap; 0: meta.BaseLevel
 
 	Security Security    // of the new cluster, with Bootstrap

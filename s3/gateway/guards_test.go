@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"context"
 	"crypto/md5"
 	"crypto/sha256"
 	"encoding/base64"
@@ -19,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"dfs/object"
+	"dfs/proto/adminpb"
 	"dfs/proto/metapb"
 	"dfs/test/s3client"
 )
@@ -121,6 +123,13 @@ func TestNothingIsAcceptedAndIgnored(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, Config{})
 	must(t, s.root.Put("box/k", nil, "X-Amz-Storage-Class", "STANDARD"), s.root.Put("box?policy", allowing("*", "s3:PutObject", "*")))
+	must(t, s.root.Put("box/k", nil, "X-Amz-Storage-Class", "GLACIER")) // as in an upgraded cluster
+	must(t, s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+		return errOf(a.SetConfig(ctx, &adminpb.SetConfigRequest{Name: "any-storage-class", Value: "off"}))
+	}))
+	for end := time.Now().Add(time.Minute); s.cfg.Client.ClusterMap().Setting("any-storage-class", 1) == 1 && time.Now().Before(end); {
+		time.Sleep(10 * time.Millisecond)
+	}
 	for _, class := range []string{"GLACIER", "REDUCED_REDUNDANCY"} {
 		refused(t, s.root.Put("box/k", nil, "X-Amz-Storage-Class", class), "InvalidStorageClass")
 		refused(t, s.root.Put("box/c", nil, "X-Amz-Storage-Class", class, "X-Amz-Copy-Source", "box/k"), "InvalidStorageClass")

@@ -18,9 +18,17 @@ type history struct {
 
 func newHistory(t *testing.T) history {
 	t.Helper()
+	return historyWith(t, "short-names=on")
+}
+
+func historyWith(t *testing.T, settings ...string) history {
+	t.Helper()
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1})
+	for _, setting := range settings {
+		c.do(t, "config", "set", setting)
+	}
 	h := history{c, t, c.mount(t).dir}
 	c.do(t, "trash", "set", h.dir, "1d", "--all")
 	return h
@@ -37,6 +45,23 @@ func (h history) run(user uint32, lines ...string) {
 			h.t.Error(err)
 		}
 	}
+}
+
+func TestShortNamesAreOrdinaryInANewCluster(t *testing.T) {
+	h := historyWith(t)
+	tool(t, "rsync", "rsync")
+	h.run(0, "cp $(command -v rsync) mirror; mkdir -p tree/.trash tree/.snapshots; echo own >tree/.trash/own; mkdir .dfs-snapshots/s")
+	for _, h.dir = range []string{h.dir, h.unseeingMount(t).dir} {
+		for _, line := range []string{"./mirror -r --delete-before tree/ $v", "tar -C tree -c . | tar -C $v -x", "cp -a tree/. $v",
+			"mkdir $v/.trash $v/.snapshots; cp tree/.trash/own $v/.trash"} {
+			h.run(0, "v=$(mktemp -dp .); touch $v/gone; rm $v/gone; "+line+"; diff -r tree $v; rm $v/.dfs-trash/gone; test ! -e $v/.dfs-trash/gone")
+		}
+		h.run(0, "./mirror -r --delete-before tree/.snapshots .; rmdir .snapshots; test -d .dfs-snapshots/s")
+	}
+	h.run(0, "sleep 1; date +@%s >time; cp -a tree/.dfs-snapshots/$(cat time) back; diff -r tree back")
+	h.do(t, "config", "set", "time-symlinks=") // as in an upgraded cluster
+	h.dir = h.mount(t).dir
+	h.run(0, "test -L .dfs-snapshots/$(cat time)")
 }
 
 func TestHiddenFoldersGiveWay(t *testing.T) {

@@ -123,10 +123,10 @@ func TestIdmappedMountSeesTheRightUser(t *testing.T) {
 	}
 
 	c.do(t, "snapshot", "create", "kept")
-	if err := shellAs(stranger, m.dir, "rmdir .snapshots/kept"); err == nil {
+	if err := shellAs(stranger, m.dir, "rmdir .dfs-snapshots/kept"); err == nil {
 		t.Error("an ordinary user removes a snapshot")
 	}
-	must(t, shellAs(0, m.dir, "rmdir .snapshots/kept"))
+	must(t, shellAs(0, m.dir, "rmdir .dfs-snapshots/kept"))
 	// Behind a map, any user of the machine could be root to the kernel, and the masters would not learn of it.
 	squashed := c.mount(t, "idmap", "root-squash")
 	if err := idmapped(t, squashed.dir, pod+"-squashed"); !errors.Is(err, unix.EINVAL) {

@@ -75,6 +75,7 @@ func TestTreeComesBackFromASnapshot(t *testing.T) {
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})
+	c.do(t, "config", "set", "short-names=on")
 	a, b := c.mount(t), c.mount(t)
 	top, there := filepath.Join(a.dir, "site"), filepath.Join(b.dir, "site")
 	site(t, top)
@@ -163,7 +164,7 @@ func TestSQLiteIsWholeInASnapshot(t *testing.T) {
 		must(t, errors.Join(input.Close(), writer.Wait()))
 		for i := range rounds {
 			name := fmt.Sprint(mode, i)
-			command(t, b.dir, "cp", "-r", filepath.Join(mode, ".snapshots", name), name)
+			command(t, b.dir, "cp", "-r", filepath.Join(mode, ".dfs-snapshots", name), name)
 			check := fmt.Sprintf("pragma integrity_check; select sum(money), count(*) = 2 * (select count(*) from moves), count(*) > %d from t", 2*101*i)
 			contains(t, command(t, filepath.Join(b.dir, name), sqlite, "db", check), "ok\n0|1|1")
 		}
@@ -174,6 +175,7 @@ func TestUserGetsATreeBackFromTheTrash(t *testing.T) {
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})
+	c.do(t, "config", "set", "short-names=on")
 	a, b := c.mount(t), c.mount(t)
 	home, there := filepath.Join(a.dir, "home"), filepath.Join(b.dir, "home")
 	site(t, filepath.Join(home, "site"))

@@ -73,7 +73,7 @@ func TestNoCopyOfATreeFreesTrash(t *testing.T) {
 	}
 	h.run(0, vault+"git init -q --bare repo; export GIT_DIR=$PWD/repo; git --work-tree file add .trash; git --work-tree $v checkout-index -af; diff -r file $v"+kept,
 		vault+"rsync -a $v/.trash/ rescued; test -f rescued/sub/gone; rm -r $v/.trash/gone $v/.trash/sub; test -z \"$(ls $v/.dfs-trash)\"")
-	h.run(0, vault+"cp $(command -v rsync) rm; ./rm -r --delete-before folder/ $v; diff -r folder $v"+kept,
+	h.run(0, vault+"(cd $v; find .trash/ -name gone -execdir rm {} +); test ! -e $v/.dfs-trash/gone",
 		vault+"(cd $v/.trash; rm gone sub/gone); test ! -e $v/.dfs-trash/gone -a ! -e $v/.dfs-trash/sub/gone")
 	h.run(0, vault+"find $v/.trash -type f -delete; test ! -e $v/.dfs-trash/gone -a ! -e $v/.dfs-trash/sub/gone",
 		vault+"rsync -r --delete-before folder/.trash $v"+kept, vault+"rsync -r --delete-before folder/.trash/ $v/.trash/ || true"+kept)
@@ -81,8 +81,8 @@ func TestNoCopyOfATreeFreesTrash(t *testing.T) {
 	// This mount sees no program in /proc.
 	h.dir = h.unseeingMount(t).dir
 	h.run(0, "cp -a folder cp; diff -r folder cp; cp -a file cp2; diff -r file cp2; mkdir -p new/.trash/x; test $(ls -A new) = .trash",
-		vault+"cp -a folder/. $v; diff -r folder $v"+kept, vault+"rsync -r --delete-before folder/ $v; diff -r folder $v"+kept,
-		vault+"rm $v/.trash/gone"+kept+"; rm $v/.dfs-trash/gone; test ! -e $v/.dfs-trash/gone")
+		vault+"cp -a folder/. $v; diff -r folder $v"+kept, vault+"rsync -r --delete-before folder/ $v || test $? = 23; diff -r folder $v"+kept,
+		vault+"rm $v/.trash/gone 2>&1 | grep -q permitted"+kept+"; rm $v/.dfs-trash/gone; test ! -e $v/.dfs-trash/gone")
 }
 
 // mkdir32 makes the folder .trash as a 32-bit program, and exits with the errno.

@@ -127,7 +127,7 @@ func TestCertificatesOfAMastersFolderCanBeRevoked(t *testing.T) {
 	c.says(t, 0, "", "snapshot", "create", "kept")
 
 	m := c.mount(t)
-	if err := os.Remove(filepath.Join(m.dir, ".snapshots", "kept")); !errors.Is(err, os.ErrPermission) {
+	if err := os.Remove(filepath.Join(m.dir, ".dfs-snapshots", "kept")); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("a mount on the machine of a master removes a snapshot: %v", err)
 	}
 	c.says(t, 0, "1 session ended", "auth", "revoke", "mount.pem@master-1")
