@@ -38,6 +38,9 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 	if removed, is := fs.removedFolder(node, err); is {
 		return removed, 0, nil
 	}
+	if fs.runsUnseen(&attr) {
+		fs.noteRemount(r.pid)
+	}
 	if fs.unveil(&attr); err != nil || isStandIn(node) {
 		return attr, 0, err
 	}

@@ -35,7 +35,19 @@ func (fs *fileSystem) runsUnseen(a *dfs.Attr) bool {
 // wasRemounted reports whether a mount that began with nosuid honours set-id bits now, also at another place.
 func (fs *fileSystem) wasRemounted() bool {
 	table, err := mountinfo.Read()
-	return err != nil || slices.ContainsFunc(table, func(m mountinfo.Mount) bool {
+	return err != nil || fs.unopened.suid.Load() || fs.honoursSetID(table)
+}
+
+// noteRemount looks for such a remount in the namespace of a caller. The bits then stay hidden from all callers, because
+// the kernel has one inode for all namespaces.
+func (fs *fileSystem) noteRemount(thread uint32) {
+	if table, err := procfs.Read(thread, "mountinfo"); err == nil && fs.honoursSetID(mountinfo.ParseTable(string(table))) {
+		fs.unopened.suid.Store(true)
+	}
+}
+
+func (fs *fileSystem) honoursSetID(table []mountinfo.Mount) bool {
+	return slices.ContainsFunc(table, func(m mountinfo.Mount) bool {
 		return m.Device == fs.callers.device && !slices.Contains(m.Flags, "nosuid")
 	})
 }

@@ -20,7 +20,8 @@ const noHandle = 0
 // unopened serves the reads of a mount of a snapshot. Its files never change, so the kernel opens and closes them without a
 // request, and keeps their pages (FUSE_NO_OPEN_SUPPORT).
 type unopened struct {
-	on bool // the mount answers OPEN with ENOSYS
+	on   bool        // the mount answers OPEN with ENOSYS
+	suid atomic.Bool // a caller has had the mount with suid, in its own mount namespace
 
 	mu    sync.Mutex
 	files map[dfs.Ino]*unopenedFile
