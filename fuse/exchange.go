@@ -134,7 +134,7 @@ func (x *exchange) answer(device int, protocol *gofuse.ProtocolServer) error {
 		body = rpc.Alloc(n)
 		defer rpc.Free(body)
 	}
-	x.in[0], x.out = x.request, [2][]byte{x.reply[:outHeaderLen], body}
+	x.in[0], x.out = x.maskRoot(), [2][]byte{x.reply[:outHeaderLen], body}
 	n, status := protocol.HandleRequest(x.in[:], x.out[:])
 	if !status.Ok() {
 		n, _ = binary.Encode(x.reply[:], binary.NativeEndian, gofuse.OutHeader{Length: outHeaderLen, Status: -int32(status), Unique: x.header().Unique}) // it fits

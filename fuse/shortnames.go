@@ -101,6 +101,7 @@ func (s *shortNames) makeReal(r *request, h *gofuse.InHeader, folder dfs.Ino, na
 
 // change carries out a request that changes a name in a folder, after follow.
 func (s *shortNames) change(cancel <-chan struct{}, h *gofuse.InHeader, node *uint64, name string, create bool, do func() gofuse.Status) gofuse.Status {
+	unmaskRoot(h)
 	if !isShortFolder(*node) {
 		return do()
 	}
@@ -152,6 +153,7 @@ func (s *shortNames) isEmpty(cancel <-chan struct{}, h *gofuse.InHeader, hidden 
 }
 
 func (s *shortNames) Lookup(cancel <-chan struct{}, h *gofuse.InHeader, name string, out *gofuse.EntryOut) gofuse.Status {
+	unmaskRoot(h)
 	if isShortFolder(h.NodeId) && name != "." && name != ".." {
 		if status := s.follow(cancel, h, &h.NodeId, false); !status.Ok() {
 			return status
@@ -211,6 +213,7 @@ func (s *shortNames) RemoveXAttr(cancel <-chan struct{}, h *gofuse.InHeader, nam
 }
 
 func (s *shortNames) GetXAttr(cancel <-chan struct{}, h *gofuse.InHeader, name string, dest []byte) (uint32, gofuse.Status) {
+	unmaskRoot(h)
 	if status := s.follow(cancel, h, &h.NodeId, false); !status.Ok() {
 		return 0, status
 	}
@@ -289,6 +292,7 @@ func (s *shortNames) Rename(cancel <-chan struct{}, in *gofuse.RenameIn, name, n
 	if newName == dfs.SnapshotsLongName || newName == dfs.TrashLongName {
 		return gofuse.EBUSY
 	}
+	unmaskRoot(&in.InHeader)
 	h, within := &in.InHeader, in.NodeId == in.Newdir
 	return s.change(cancel, h, &in.NodeId, name, false, func() gofuse.Status {
 		return s.change(cancel, h, &in.Newdir, newName, !within, func() gofuse.Status { return s.fileSystem.Rename(cancel, in, name, newName) })

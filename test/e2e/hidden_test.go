@@ -64,6 +64,14 @@ func TestShortNamesAreOrdinaryInANewCluster(t *testing.T) {
 	h.run(0, "test -L .dfs-snapshots/$(cat time)")
 }
 
+func TestNameOfTheFUSELibraryIsOrdinary(t *testing.T) {
+	h := historyWith(t)
+	h.run(0, `n=.go-fuse-epoll-hack; test ! -e $n; mkdir $n; rmdir $n; mkfifo $n; rm $n; ln -s $n $n; mv $n link; echo own >f; ln f $n; rm $n
+		echo own >$n; mv $n x$n; mv x$n $n; sync $n`)
+	h.dir = h.mount(t).dir
+	h.run(0, "cmp f link; cmp f .go-fuse-epoll-hack")
+}
+
 func TestHiddenFoldersGiveWay(t *testing.T) {
 	h := newHistory(t)
 	tool(t, "rsync", "rsync")
@@ -141,6 +149,8 @@ func TestPastGivesNoRight(t *testing.T) {
 	h.run(bob, "test -u id; test $(./id -u) = 1001")
 	command(t, "/", "mount", "-i", "-o", "remount,bind,ro,suid", h.dir)
 	h.run(bob, "test $(./id -u) = 1001")
+	h.dir = h.mount(t, "at=s").dir
+	h.run(0, `unshare -m sh -ec 'mount -i -o remount,bind,ro,suid "$PWD"; test $(setpriv --reuid 1001 ./id -u) = 1001'`)
 }
 
 func TestCommandsTakeThePathOfThen(t *testing.T) {
