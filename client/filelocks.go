@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dfs"
 	"dfs/client/journal"
+	"dfs/internal/wait"
 )
 
 // fileLocks is the locks that programs of this client have on one file or name. Under an exclusive
@@ -19,6 +21,7 @@ type fileLocks struct {
 	// The rest is guarded by leases.mu.
 	held   dfs.Locks
 	unsent bool           // the leader does not have held
+	listed dfs.Locks      // what the leader has while unsent; nil when a correction is on its way
 	waits  int            // calls that wait at the leader, which must learn then of each lock that goes
 	users  int            // calls
 	entry  *journal.Entry // has held; nil: none does
@@ -68,6 +71,10 @@ func (fl *fileLocks) tryLock() bool {
 
 func (fl *fileLocks) unlock() { <-fl.gate }
 
+// unlistDelay is how long the leader still lists a lock that was released in memory. Such a lock blocks nobody, but
+// misleads an admin who looks for a holder. With the delay, a busy file costs at most one commit a second.
+const unlistDelay = time.Second
+
 // setLockHere makes a change in memory. done is false if the leader has to make it.
 func (fs *FS) setLockHere(fl *fileLocks, s *lockChange) (done bool, err error) {
 	l := fs.leases
@@ -88,6 +95,18 @@ func (fs *FS) setLockHere(fl *fileLocks, s *lockChange) (done bool, err error) {
 	next := s.of(fl.held)
 	if len(next) > fileLocksMax {
 		return true, dfs.ENOLCK
+	}
+	if !fl.unsent {
+		fl.listed = fl.held
+	}
+	if slices.ContainsFunc(fl.listed, s.releases) {
+		fl.listed = nil
+		ino := s.ino
+		fs.wg.Go(func() {
+			if wait.For(fs.ctx, unlistDelay) {
+				fs.sendLocksOf(ino)
+			}
+		})
 	}
 	fl.held, fl.unsent, n.locksUnsent = next, true, true
 	fl.note(fs.cfg.Journal, s.ino)

@@ -35,6 +35,14 @@ func (c *lockChange) of(held dfs.Locks) dfs.Locks {
 // unlocks reports whether the change only takes locks away.
 func (c *lockChange) unlocks() bool { return c.closed || c.lock.Type == dfs.Unlocked }
 
+// releases reports whether the change takes a lock away, or a part of it.
+func (c *lockChange) releases(h dfs.Lock) bool {
+	if c.closed {
+		return h.File == c.lock.File
+	}
+	return c.unlocks() && h.Kind == c.lock.Kind && h.Owner == c.lock.Owner && h.Start <= c.lock.End && c.lock.Start <= h.End
+}
+
 // setLock makes a change, in memory if the client has the lease for that. It fails with EAGAIN when
 // another lock is in the way. If ctx or Config.OpTimeout ends first, no lock is set, but locks still go
 // as soon as that is possible.
