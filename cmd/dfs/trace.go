@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -47,8 +48,9 @@ func newTrace(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trace PATH | CLIENT",
 		Short: "Show each operation, and where its time went",
-		Long: `Prints each operation of a client, or below a path on all mounts, up to a second after its
-end. CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list'.
+		Long: `Prints each operation of a client, or below a path on all mounts, about two seconds after its
+end. The lines are sorted by start time, but a slow operation can appear late.
+CLIENT is a host, HOST:MOUNTPOINT or a session of 'dfs clients list'.
 
 TOOK is the time from the kernel's request to the answer. Its parts are:
 
@@ -84,21 +86,30 @@ A "recall" is a lease that the client has returned for another one.
 					fmt.Fprintf(out, traceLine, "TIME", "OPERATION", "TOOK", "KERNEL", "CLIENT", "LEADER", "CHUNKS", "DISK", "RESULT", "BYTES", "ON", "BY", "PATH")
 				}
 			})
-			return g.watchActivity(ctx, req, func(r *adminpb.WatchReply) error {
+			batches, printed := make(chan []operationView), make(chan error, 1)
+			go func() { // ends when batches is closed
+				defer cancel()
+				printed <- mergeByTime(batches, func(v operationView) error { return v.print(out, g.output == "json") })
+			}()
+			err = g.watchActivity(ctx, req, func(r *adminpb.WatchReply) error {
 				begin()
+				var batch []operationView
 				for _, op := range r.Operations {
-					if time.Duration(op.Nanos) < slower {
-						continue
+					if time.Duration(op.Nanos) >= slower {
+						batch = append(batch, operationOf(r.Session, op, users))
 					}
-					if err := operationOf(r.Session, op, users).print(out, g.output == "json"); err != nil {
-						return err
-					}
+				}
+				select {
+				case batches <- batch:
+				case <-ctx.Done():
 				}
 				if r.LeftOut > 0 {
 					fmt.Fprintf(cmd.ErrOrStderr(), "%d operations are left out, because too many came at once\n", r.LeftOut)
 				}
 				return nil
 			})
+			close(batches)
+			return errors.Join(err, <-printed)
 		},
 	}
 	s.register(cmd)
