@@ -190,6 +190,9 @@ back, the command says which and fails.`,
 	return cmd
 }
 
+// undoPrefix begins the name of a snapshot that undoes a restore.
+const undoPrefix = "before-restore-"
+
 // keepPresent creates the snapshot that undoes a restore. After a snapshot of a folder it keeps only the area of the target. A
 // mount that cannot flush does not stop it: full servers are a reason to restore.
 func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *adminpb.Snapshot, loses bool) error {
@@ -200,7 +203,7 @@ func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *a
 			return err
 		}
 	}
-	req := &adminpb.CreateSnapshotRequest{Name: time.Now().UTC().Format("before-restore-2006-01-02T15:04:05.000Z"), WithoutLate: true}
+	req := &adminpb.CreateSnapshotRequest{Name: undoPrefix + time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), WithoutLate: true}
 	before, err := g.createSnapshot(cmd.Context(), req, area, "")
 	if err == nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s until you remove it\n", snapshotText(before))

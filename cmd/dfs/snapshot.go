@@ -182,8 +182,10 @@ func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.S
 			return list[0], nil
 		}
 	}
-	for _, s := range slices.Backward(list) {
-		if !timeOf(s).After(t) {
+	for i, s := range slices.Backward(list) {
+		// A restore that is repeated within the named minute or day must not bring back what its first run replaced.
+		undo := i > 0 && strings.HasPrefix(s.Name, undoPrefix) && timeOf(s).After(begin)
+		if !undo && !timeOf(s).After(t) {
 			return s, nil
 		}
 	}

@@ -1,0 +1,19 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"dfs/proto/adminpb"
+)
+
+func TestRepeatedRestoreDoesNotPickItsUndoSnapshot(t *testing.T) {
+	const undo = "before-restore-2020-01-02T17:31:40.000Z"
+	at := func(second int) int64 { return time.Date(2020, 1, 2, 17, 31, second, 0, time.UTC).UnixNano() }
+	list := []*adminpb.Snapshot{{Name: "good", TimeNanos: at(5)}, {Name: undo, TimeNanos: at(40)}}
+	for when, want := range map[string]string{"2020-01-02T17:31Z": "good", "2020-01-02T17:32Z": undo, undo: undo} {
+		if got, err := pickSnapshot(list, when, false); err != nil || got.Name != want {
+			t.Errorf("--at %s picks %q, %v; want %q", when, got.GetName(), err, want)
+		}
+	}
+}
