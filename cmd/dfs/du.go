@@ -85,7 +85,7 @@ func (g *global) emitUsage(cmd *cobra.Command, path string, u *adminpb.UsageRepl
 		return err
 	}
 	if u.AreaHistory != nil && (g.output == "table" || g.output == "wide") {
-		fmt.Fprintf(cmd.OutOrStdout(), "The folder is an area. Snapshots keep %s of it.\n", text.Bytes(*u.AreaHistory))
+		fmt.Fprintf(cmd.OutOrStdout(), "The folder is a subvolume. Snapshots keep %s of it.\n", text.Bytes(*u.AreaHistory))
 	}
 	if u.Closed > 0 {
 		return fmt.Errorf("the sums lack %s that you may not list", count(int(u.Closed), "folder"))

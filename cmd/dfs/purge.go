@@ -145,7 +145,7 @@ With --path it takes only one folder of 'dfs snapshot usage' out of the snapshot
 				return err
 			}
 			if fmt.Fprintf(cmd.OutOrStdout(), "removed %s\n", what); reply.Kept > 0 && target != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "it stays in %s: named, held, or older than its border\n", count(int(reply.Kept), "more snapshot"))
+				fmt.Fprintf(cmd.ErrOrStderr(), "it stays in %s: named, held, or taken before its folder became a subvolume\n", count(int(reply.Kept), "more snapshot"))
 			} else if reply.Kept > 0 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "users have created %s: see 'dfs snapshot list --size'\n", count(int(reply.Kept), "more snapshot"))
 			}

@@ -113,7 +113,7 @@ func refusal(linked *meta.Linked) error {
 	if linked.Files == 0 {
 		return nil
 	}
-	return status.Errorf(codes.FailedPrecondition, "no hard link may cross the border of this folder, and these do: %v. "+
+	return status.Errorf(codes.FailedPrecondition, "no hard link may cross the boundary of this folder, and these do: %v. "+
 		"Replace each by a copy, or the folder by its 'dfs clone', and run the command again", &meta.LeftOut{Count: linked.Files, Paths: linked.Paths})
 }
 
@@ -128,7 +128,7 @@ func (k *Keeper) confirm(ctx context.Context, folder dfs.Ino) (ready bool, err e
 	}
 	if linked.Files > 0 {
 		_, err := k.End(ctx, folder)
-		k.term.Log("a folder keeps a border that a hard link crosses", err)
+		k.term.Log("a folder keeps a boundary that a hard link crosses", err)
 		return false, refusal(linked)
 	}
 	k.unconfirmed.Delete(folder)

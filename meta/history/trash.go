@@ -145,7 +145,7 @@ func (k *Keeper) Untrash(ctx context.Context, session dfs.SessionID, cred dfs.Cr
 		}
 	}
 	if len(entered) > 0 { // their folder has got a border since
-		k.term.Log("restored files share records with files outside their area", k.cfg.Areas.UnpackFiles(entered))
+		k.term.Log("restored files share records with files outside their subvolume", k.cfg.Areas.UnpackFiles(entered))
 	}
 	return out, err
 }

@@ -231,7 +231,7 @@ func (c *cloning) unpack(ctx context.Context) (err error) {
 			err, list = mover.Gather(ctx, list[:n]), list[n:]
 		}
 		if errors.Is(err, dfs.ENOSPC) {
-			return fmt.Errorf("small files of another area need bytes of their own: %w", dfs.ENOSPC)
+			return fmt.Errorf("small files of another subvolume need bytes of their own: %w", dfs.ENOSPC)
 		} else if err != nil {
 			return fmt.Errorf("cannot write the bytes of small files yet: %s", err.Error()) // no verdict: a chunk server may come back
 		}

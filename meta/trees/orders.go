@@ -284,7 +284,7 @@ func (t *Jobs) describe(j *meta.TreeJob) *adminpb.Job {
 	case j.Top == 0:
 		out.Text = "checks the rights and the room"
 	case j.Copied && j.Foreign:
-		out.Text = "writes small files again, because the target is in another area"
+		out.Text = "writes small files again, because the target is in another subvolume"
 	default:
 		out.Text = fmt.Sprintf("%d of %d files and folders cloned", done, j.Total.Files)
 	}
