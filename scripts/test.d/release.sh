@@ -58,6 +58,7 @@ part_long_hour() {
   for name in "$names/2" "$names/4" "$random"; do
     phase "an hour of $name" tests . -exec 'unshare --mount' -run "$name" ./test/e2e -full &
   done
+  phase "an hour of the local twin" tests . -exec 'unshare --mount' -run LocalTwin ./test/e2e -twin.seed 2 -twin.for 1h
 }
 
 part_fuzz() {

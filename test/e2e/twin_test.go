@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"hash/crc32"
@@ -23,6 +24,7 @@ import (
 var (
 	twinSeed   = flag.Uint64("twin.seed", 1, "the seed of TestAllFeaturesAgreeWithALocalTwin")
 	twinRounds = flag.Int("twin.rounds", 2, "how often it makes each kind of step")
+	twinFor    = flag.Duration("twin.for", 0, "it makes further rounds for so long")
 )
 
 // twin runs the same steps in a bucket's folder and on the local file system. There, cp -a stands for clones, snapshots and
@@ -54,17 +56,21 @@ func TestAllFeaturesAgreeWithALocalTwin(t *testing.T) {
 	must(t, shellAs(0, w.local, "chmod 755 . ..; mkdir now"))
 	w.both(0, "chmod 755 .; mkdir -p o t/a t/b t/c; chgrp 1001 t/b; chmod g+s t/b")
 	c.do(t, "trash", "set", w.onDFS("t/a"), "1d", "--all")
-	for round := range *twinRounds {
-		w.round(fmt.Sprint("s", round))
+	for round, began := 0, time.Now(); round < *twinRounds || time.Since(began) < *twinFor; round++ {
+		t.Logf("round %d of seed %d", round, *twinSeed)
+		w.round(fmt.Sprint("s", round), round%10 == 2)
 	}
 	c.do(t, "check")
 }
 
-func (w *twin) round(snapshot string) {
+// round makes each kind of step. Only a long one waits for defragmentation.
+func (w *twin) round(snapshot string, long bool) {
 	for _, top := range twinTops {
 		dir := w.newName(top)
 		w.both(w.user(), "mkdir %s %[1]s/empty; echo %[1]s >%[1]s/f; ln -s f %[1]s/sym", dir)
 	}
+	w.label()
+	w.scatter()
 	w.link()
 	w.quota()
 	w.putObjects()
@@ -73,7 +79,10 @@ func (w *twin) round(snapshot string) {
 	objects, own := maps.Clone(w.objects), w.top()
 	hasOwn := w.border(own, "snapshot", "create", "own", "--path", w.onDFS(own))
 
-	steps := []func(){w.link, w.link, w.move, w.scatter, w.quota, w.quota, w.clone, w.clone, w.remove, w.closeAndRemove, w.untrash, w.takeOver, w.writeObject}
+	steps := []func(){w.link, w.link, w.move, w.scatter, w.quota, w.quota, w.clone, w.clone, w.remove, w.closeAndRemove, w.untrash, w.takeOver, w.writeObject, w.label}
+	if long {
+		steps = append(steps, w.defragment)
+	}
 	w.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 	for _, step := range steps {
 		step()
@@ -110,6 +119,9 @@ func (w *twin) round(snapshot string) {
 	}
 	for len(w.paths(fs.ModeDir)) > 16 {
 		w.remove()
+	}
+	for len(w.paths(0)) > 48 {
+		w.both(w.user(), "rm %s", w.some(0))
 	}
 }
 
@@ -182,6 +194,9 @@ func (w *twin) compare(onDFS, local string, links bool) {
 			if mode.IsRegular() {
 				data, err := os.ReadFile(top + path)
 				content = fmt.Sprint(len(data), crc32.ChecksumIEEE(data), err)
+				label := make([]byte, 32)
+				n, err := unix.Getxattr(top+path, "user.label", label)
+				content += fmt.Sprintf(" %q %v %d", label[:max(n, 0)], err, min(st.Mtim.Sec, labelTimes))
 			}
 			if links && first[st.Ino] == "" {
 				first[st.Ino] = path
@@ -213,7 +228,39 @@ func (w *twin) across(verb string, call func(from, to string) error, from string
 func (w *twin) link() { w.across("link", unix.Link, w.some(0)) }
 func (w *twin) move() { w.across("rename", unix.Rename, w.some(fs.ModeDir)) }
 
-// scatter leaves work for defragmentation, which a longer run meets.
+// labelTimes is above each mtime that label sets. Later ones come from the clock, so they differ in the twin.
+const labelTimes = 1_000_000
+
+// label gives a file an extended attribute and an mtime, which copies must keep.
+func (w *twin) label() {
+	label, file := w.IntN(labelTimes), w.some(0)
+	w.t.Logf("label %s %d", file, label)
+	for _, path := range []string{w.onDFS(file), filepath.Join(w.local, "now", file)} {
+		must(w.t, unix.Setxattr(path, "user.label", fmt.Append(nil, label), 0))
+		must(w.t, os.Chtimes(path, time.Time{}, time.Unix(int64(label), 0)))
+	}
+}
+
+// defragment clones a scattered file, and reads all files until the leader has rewritten it and its clone.
+func (w *twin) defragment() {
+	dir := w.newName(w.top())
+	w.both(w.user(), "mkdir %s; seq 9000 >%[1]s/f; for i in $(seq 40); do echo $i | dd of=%[1]s/f bs=1000 seek=$i conv=notrunc,fsync; done", dir)
+	clone := w.newName(w.top())
+	w.each(w.user(), "dfs clone "+dir+" "+clone, "cp -a "+dir+" "+clone)
+	at := w.onDFS("")
+	for _, dir := range []string{dir, clone} {
+		must(w.t, eventually(3*time.Minute, "the defragmentation of "+dir, func() error {
+			time.Sleep(time.Second)
+			w.compare(at+"/t", "now/t", true)
+			if extents := w.c.do(w.t, "where", filepath.Join(at, dir, "f")); strings.Count(extents, "\n") > 20 {
+				return errors.New(extents)
+			}
+			return nil
+		}))
+	}
+}
+
+// scatter leaves work for defragmentation.
 func (w *twin) scatter() {
 	w.both(w.user(), "seq %d 400 | dd of=%s bs=100 iflag=fullblock oflag=sync conv=notrunc", w.IntN(100), w.some(0))
 }
