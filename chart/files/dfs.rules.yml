@@ -291,6 +291,14 @@ groups:
           description: Space is short, or the history of a folder is above its limit. Only the minimum retention (snapshot-floor) is left, which the leader does not free. Writers get "No space left on device" when the servers are full. A program may have overwritten or removed many files.
           next: look at 'dfs snapshot usage', and restore what you need; then add space, or run the 'dfs free-space' that 'dfs status' names
           summary: Space is short, or the history of a folder is above its limit
+      - alert: DfsSnapshotIncomplete
+        expr: (max by (job, code, severity) (dfs_health_reasons{code="SNAPSHOT_INCOMPLETE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SNAPSHOT_INCOMPLETE"}[1m]))) > 0
+        for: 180s
+        labels: {}
+        annotations:
+          description: Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule, or has lost history early. Each file belongs to one side, and scheduled snapshots of the other side lack its name.
+          next: 'the leader''s log has the names: replace each by a copy'
+          summary: Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule, or has lost history early
       - alert: DfsSnapshotOld
         expr: (max by (job, code, severity) (dfs_health_reasons{code="SNAPSHOT_OLD"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SNAPSHOT_OLD"}[1m]))) > 0
         for: 180s

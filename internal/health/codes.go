@@ -210,6 +210,11 @@ var Codes = []Code{
 		Next:    "look at 'dfs snapshot usage', and restore what you need; then add space, or run the 'dfs free-space' that 'dfs status' names",
 	},
 	{
+		Name: "SNAPSHOT_INCOMPLETE", Severity: Note, AlertAfter: 3 * time.Minute,
+		Meaning: "Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule, or has lost history early. Each file belongs to one side, and scheduled snapshots of the other side lack its name.",
+		Next:    "the leader's log has the names: replace each by a copy",
+	},
+	{
 		Name: "SNAPSHOT_OLD", Severity: Note, AlertAfter: 3 * time.Minute,
 		Meaning: "Files have changed, and the schedule has missed three snapshots or more in a row. Space may be short. What programs have written since the newest snapshot cannot come back.",
 		Next:    "free some space if it is short; else read the leader's log",

@@ -50,6 +50,7 @@ type Keeper struct {
 	restoring   atomic.Int32 // restores under way: the schedule removes no snapshot meanwhile
 	sweep       wait.Kick    // there may be old rows to free
 	rescheduled atomic.Bool  // the schedule of some area has changed
+	incomplete  atomic.Value // string: see Incomplete
 }
 
 // New returns the keeper of a term.
@@ -62,7 +63,7 @@ func New(t *duty.Term, cfg Config) *Keeper {
 
 // Run begins the duties, which end with the term.
 func (k *Keeper) Run() {
-	for _, run := range []func(){k.followSchedule, (&folderSchedules{k: k}).run, k.sweepOld, k.expireTrash, (&relief{k: k}).run} {
+	for _, run := range []func(){k.followSchedule, (&folderSchedules{k: k}).run, k.sweepOld, k.watchCrossings, k.expireTrash, (&relief{k: k}).run} {
 		k.term.Go(run)
 	}
 }
