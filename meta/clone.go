@@ -254,16 +254,16 @@ func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
 	if in.IsDir() {
 		in.Nlink, in.Size, in.parent = 2, 0, parent
 		if mode&(modeSetuid|modeSetgid|modeSticky) == 0 && c.tx.memo.level >= TrustLevel {
-			// As with cp -a, the folder stays sticky. It inherits setgid from the folder that the clone will be in, if the
-			// user could set that bit.
+			// As with cp -a, the folder stays sticky. It inherits setgid from the folder that the clone will be in.
 			target, err := c.tx.stale(j.Folder)
 			if err != nil {
 				return nil, err
 			}
-			if in.Mode |= from.Mode & modeSticky; root(&j.Cred) || inGroup(&j.Cred, a.GID) {
-				in.Mode |= target.Mode & modeSetgid
-			}
+			in.Mode |= from.Mode&modeSticky | target.Mode&modeSetgid
 		}
+	}
+	if c.tx.memo.level >= TrustLevel && !root(&j.Cred) && !inGroup(&j.Cred, a.GID) {
+		in.Mode &^= modeSetgid // chmod would not let this user set it
 	}
 	j.Done.Files++
 	c.tx.counts.files++

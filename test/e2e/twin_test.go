@@ -60,6 +60,10 @@ func TestAllFeaturesAgreeWithALocalTwin(t *testing.T) {
 		t.Logf("round %d of seed %d", round, *twinSeed)
 		w.round(fmt.Sprint("s", round), round%10 == 2)
 	}
+	// Few rounds meet this case: the owner of a setgid folder is not in its group.
+	w.both(1002, "mkdir t/b/guest")
+	w.each(1002, "dfs clone t/b/guest t/b/guest2", "cp -a t/b/guest t/b/guest2")
+	w.compare(w.onDFS("t"), "now/t", true)
 	c.do(t, "check")
 }
 
