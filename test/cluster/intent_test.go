@@ -246,7 +246,8 @@ func TestWhatWasSyncedBeforeAnotherFilesCommitOutlivesItsClient(t *testing.T) {
 
 // Power is lost everywhere while a client writes two records, which are not synced and so not acknowledged. The
 // second one reached the disks whole, and of the first one only the header. The torn record must not replace
-// the file's bytes, and the chunk can be restored.
+// the file's bytes, and the chunk can be restored. If two servers have it whole, it counts: the third copy could as well
+// have rotted after the acknowledgement.
 func TestWhatAPowerCutToreIsNotCommitted(t *testing.T) {
 	t.Run("everywhere", func(t *testing.T) { tornRecord(t, 3) })
 	t.Run("on one server", func(t *testing.T) { tornRecord(t, 1) })
@@ -283,6 +284,9 @@ func tornRecord(t *testing.T, servers int) {
 		}
 		return err
 	})
+	if servers == 1 {
+		synced = content(2, 9000)
+	}
 	user{t, "B", c.Client()}.contents(f, synced)
 	c.whole()
 }
