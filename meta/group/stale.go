@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -59,4 +60,27 @@ const forkShown = 15 * time.Second
 func (g *Group) Forked(id dfs.NodeID) bool {
 	at, is := g.forks.Load(id)
 	return is && time.Since(at.(time.Time)) < forkShown
+}
+
+// changeOf returns the index in the landmark of a stream's sender.
+func changeOf(ctx context.Context) (index uint64) {
+	for _, text := range metadata.ValueFromIncomingContext(ctx, landmarkKey) {
+		_, _ = fmt.Sscan(text, &index) // 0: it has none
+	}
+	return index
+}
+
+// Newest returns the running master that has committed the latest change, if this master lacks that change; else 0.
+// A leader lacks one only after a rollback.
+func (g *Group) Newest() (newest dfs.NodeID) {
+	most, _ := g.node.LastChange()
+	t := g.transport
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, c := range t.heard {
+		if c.change > most {
+			newest, most = id, c.change
+		}
+	}
+	return newest
 }

@@ -49,17 +49,19 @@ type transport struct {
 
 // caller is what a master says of itself when it opens a stream.
 type caller struct {
-	level uint32
-	addr  string
+	level  uint32
+	addr   string
+	change uint64 // the index of its last committed change; 0: not known
 }
 
 var _ replica.Transport = (*transport)(nil)
 
 // peer is another master and the messages to it.
 type peer struct {
-	id    dfs.NodeID
-	queue chan []*replica.Message
-	lost  atomic.Bool // a batch was dropped
+	id     dfs.NodeID
+	queue  chan []*replica.Message
+	lost   atomic.Bool // a batch was dropped
+	sought atomic.Bool // a search for its address is under way
 
 	stream  atomic.Pointer[metapb.Raft_MessagesClient] // nil while there is none
 	waiting atomic.Int32                               // batches that are queued or being sent
@@ -215,6 +217,9 @@ func (t *transport) run(p *peer) {
 	case <-t.ctx.Done():
 		return
 	}
+	if t.addrOf(p.id) == "" { // followers first talk to each other in an election, and a failed stream would drop the vote
+		t.refresh()
+	}
 	for t.ctx.Err() == nil {
 		err := t.stream(p)
 		if t.ctx.Err() != nil || t.g.cfg.ShutOut(err) {
@@ -223,8 +228,11 @@ func (t *transport) run(p *peer) {
 		t.g.cfg.Logger.Debug("no stream to a master", "node", p.id, "err", err)
 		t.g.node.Unreachable(p.id)
 		t.refresh() // it may have moved
-		if leader := t.g.node.Status().Leader; leader == 0 || leader == p.id {
-			t.search(p.id)
+		if leader := t.g.node.Status().Leader; (leader == 0 || leader == p.id) && !p.sought.Swap(true) {
+			t.wg.Go(func() { // an address that hangs must not keep an election's messages from this master
+				defer p.sought.Store(false)
+				t.search(p.id)
+			})
 		}
 		select {
 		case <-time.After(redialAfter):
@@ -340,7 +348,7 @@ func (t *transport) levels(ctx context.Context, id dfs.NodeID) (forget func()) {
 		}
 	}
 	_, addr := sender(ctx)
-	mine := caller{uint32(level), addr}
+	mine := caller{uint32(level), addr, changeOf(ctx)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if _, known := t.heard[id]; known || len(t.heard) < peersMax {

@@ -152,6 +152,7 @@ type Node struct {
 	changed  wait.News              // Status has changed
 	failure  error                  // why the node has stopped
 	sendings map[uint64]uint64      // indexes of snapshots under way, by receiver
+	resends  map[uint64]resend
 }
 
 // Start opens the node's state, and takes part in the group. A node without state waits until a leader adds it,
@@ -194,7 +195,7 @@ func Start(cfg Config) (*Node, error) {
 		cfg: cfg, logger: cfg.Logger, store: rows,
 		proposals: make(chan *proposal, queueMax), received: make(chan *raftpb.Message, queueMax),
 		control: make(chan func()), incoming: make(chan struct{}, 1), applies: make(chan applyJob, applyQueueMax),
-		heard: map[uint64]int64{}, waiting: map[uint64][]*proposal{}, sendings: map[uint64]uint64{},
+		heard: map[uint64]int64{}, waiting: map[uint64][]*proposal{}, sendings: map[uint64]uint64{}, resends: map[uint64]resend{},
 		marks: marks{readers: make(chan func(meta.Reader, store.Position))},
 	}
 	if err := n.open(); err != nil {

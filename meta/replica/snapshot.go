@@ -23,8 +23,25 @@ import (
 // outgoingDir is the folder, in a node's folder, of the checkpoints that are being sent and of the backlog.
 const outgoingDir = "outgoing"
 
-// damagedPause is the time between two tries to send rows that are damaged.
-const damagedPause = 5 * time.Second
+// Raft asks for another snapshot at once if one has not helped: the rows here may be damaged, or the receiver may have a
+// full disk or another history. Each try reads all rows, so the pause before the next one doubles.
+const (
+	resendMin = 50 * time.Millisecond
+	resendMax = 10 * time.Second
+)
+
+// resend is the last snapshot for one receiver.
+type resend struct {
+	ended time.Time
+	pause time.Duration // before it
+}
+
+func (r resend) nextPause() time.Duration {
+	if time.Since(r.ended) > resendMax {
+		return 0
+	}
+	return min(max(2*r.pause, resendMin), resendMax)
+}
 
 // ScratchDir returns a place in a node's folder that each start removes.
 func ScratchDir(dir, name string) string { return filepath.Join(dir, outgoingDir, name) }
@@ -46,6 +63,7 @@ func (n *Node) sendSnapshot(m *raftpb.Message) {
 	to := m.GetTo()
 	n.mu.Lock()
 	_, busy := n.sendings[to]
+	pause := n.resends[to].nextPause()
 	if !busy {
 		n.sendings[to] = m.GetSnapshot().GetMetadata().GetIndex()
 	}
@@ -55,6 +73,7 @@ func (n *Node) sendSnapshot(m *raftpb.Message) {
 	}
 	handed := n.raft.BasicStatus().Applied
 	n.wg.Go(func() {
+		wait.For(n.ctx, pause)
 		// A new member refuses rows that do not name it yet, and would need them all again.
 		err := n.applied.wait(n.ctx, n.ctx, handed)
 		if err == nil {
@@ -62,6 +81,7 @@ func (n *Node) sendSnapshot(m *raftpb.Message) {
 		}
 		n.mu.Lock()
 		delete(n.sendings, to)
+		n.resends[to] = resend{time.Now(), pause}
 		n.mu.Unlock()
 		status := raft.SnapshotFinish
 		if err != nil {
@@ -92,7 +112,6 @@ func (n *Node) sendCheckpoint(m *raftpb.Message) (err error) {
 	// The checksums of the transfer are made from these bytes, so they would cover up damage.
 	if err := store.VerifyCheckpoint(n.ctx, n.cfg.FS, dir); err != nil {
 		n.store.NoteDamage(err)
-		wait.For(n.ctx, damagedPause) // raft would ask again at once
 		return err
 	}
 	out := proto.Clone(m).(*raftpb.Message)

@@ -13,7 +13,7 @@ const (
 	stepShown = 24 * time.Hour
 
 	clockNext = "set the wrong clock, for example with 'timedatectl set-ntp true' on that machine"
-	oldNext   = "stop masters and chunk servers, put the masters' newest folders back, and start all; only if those are lost, " +
+	oldNext   = "stop masters and chunk servers, put the masters' newest folders back, and start all; a master that is down may have them; only if those are lost, " +
 		"run 'dfs master recover --renumber --dir DIR' on one stopped master, which gives up the newer changes"
 )
 
@@ -23,7 +23,7 @@ func (h *Hearing) Say(say func(code, severity, next, format string, args ...any)
 	old, v, step := h.old, h.verdict, h.notable
 	h.mu.Unlock()
 	if old != "" {
-		say("METADATA_OLD", health.Critical, oldNext, "master %s runs on old metadata, so it changes and deletes nothing, and programs wait: %s", h.cfg.Name, old)
+		say("METADATA_OLD", health.Critical, h.oldAdvice(), "master %s runs on old metadata, so it changes and deletes nothing, and programs wait: %s", h.cfg.Name, old)
 		return
 	}
 	for _, x := range v.wrong[:min(len(v.wrong), namedMax)] {
@@ -37,6 +37,17 @@ func (h *Hearing) Say(say func(code, severity, next, format string, args ...any)
 			"the cluster's time has jumped from %s to %s on master %s; trash and snapshots have not aged by that",
 			step.From.UTC().Format(time.RFC3339), step.To.UTC().Format(time.RFC3339), h.cfg.Name)
 	}
+}
+
+// oldAdvice names the master to recover, if one has newer metadata than the leader.
+func (h *Hearing) oldAdvice() string {
+	newest := h.group.Newest()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if p := h.peers[newest]; p != nil {
+		return fmt.Sprintf("%v has newer metadata: stop all masters, and run 'dfs master recover --dir DIR' on that one", p.daemon)
+	}
+	return oldNext
 }
 
 // describe says how a clock differs.
