@@ -60,6 +60,9 @@ func (d delegate) put(node *memberlist.Node, alive bool) {
 		n.members[m.ID] = r
 	}
 	m.Alive, m.Gossip = alive, node.Address()
+	if r.Sync < SlowSync {
+		r.slow = time.Now()
+	}
 	r.Member, r.round = m, d.round
 	if !alive {
 		r.died = time.Now()

@@ -138,7 +138,8 @@ type Node struct {
 type record struct {
 	Member
 	died  time.Time
-	round uint64 // of the list that has last met the member
+	slow  time.Time // its Sync has been SlowSync or more since then
+	round uint64    // of the list that has last met the member
 }
 
 // Start begins to gossip. The node is alone until Join.
@@ -230,6 +231,22 @@ func (n *Node) Members() []Member {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
 	return out
+}
+
+// SlowSync is the least time of a sync that can count as slow.
+const SlowSync = 100 * time.Millisecond
+
+// SlowFor returns for how long the syncs of another member have taken SlowSync or more. n may be nil.
+func (n *Node) SlowFor(id dfs.NodeID) time.Duration {
+	if n == nil {
+		return 0
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if r := n.members[id]; r != nil && r.Sync >= SlowSync {
+		return time.Since(r.slow)
+	}
+	return 0
 }
 
 // Changes returns a channel that gets a value when Members has changed. Changes in between count as one.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/gossip"
 	"dfs/internal/health"
 	"dfs/meta"
 	"dfs/meta/repair"
@@ -263,7 +264,7 @@ func (d *diagnosis) disks() {
 		if x.DiskUnreadable {
 			d.say("DISK_UNREADABLE", warning, "'dfs disks list' names it; is the disk mounted, and has it free inodes? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+keepOldDisk, "a disk of chunk server %s fails or is not mounted", x.Name)
 		}
-		if usual, slow := slower(d.Servers, x); slow {
+		if usual, slow := slower(d.Servers, x); slow && d.s.gossipNode().SlowFor(dfs.NodeID(x.Id)) >= slowFor {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync that takes the others %v", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond), usual.Round(time.Microsecond))
 		} else if time.Duration(x.SyncNanos) >= slowAlone {
 			d.say("SERVER_SLOW", warning, "look at its disks and what else uses them", "chunk server %s takes %v for a sync", x.Name, time.Duration(x.SyncNanos).Round(time.Millisecond))
@@ -363,7 +364,8 @@ func (d *diagnosis) policies(snap *overview) {
 // A server is slow when a sync takes at least slowSync, and slowFactor times as long as usual on at least
 // slowOthers servers.
 const (
-	slowSync   = 100 * time.Millisecond
+	slowSync   = gossip.SlowSync
+	slowFor    = 15 * time.Second // load slows all servers down at once, but their figures follow one by one
 	slowFactor = 10
 	slowOthers = 2
 	slowAlone  = 2 * time.Second // counts even if all are so slow, as on one sick storage array

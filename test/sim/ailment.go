@@ -135,7 +135,10 @@ func (b *badDay) slowDisk(d *daemon) ailment {
 	if a.names = b.ifAtWork(d); len(b.cluster.dirsOf(d)) > 1 {
 		a.names = nil // the open chunks may all be on its other disks
 	}
-	return a
+	return ailment{names: a.names, harmless: a.harmless, cure: func() {
+		a.cure()
+		time.Sleep(20 * time.Second) // the status goes by the last syncs, so the warning can come after the cure
+	}}
 }
 
 func (b *badDay) hangDisk(d *daemon) ailment {
