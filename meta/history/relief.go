@@ -22,7 +22,7 @@ const (
 	reliefPause    = 20               // a look that has found nothing is repeated after so many times its length
 	reliefLag      = 15 * time.Second // until bytes that the leader has given up show as free space
 	reliefCompact  = 10 * time.Minute // until freed rows show on the masters' disks
-	reliefPatience = 10 * time.Minute // while few servers are full and no writer waits: another program may have filled a disk for a moment
+	reliefPatience = 10 * time.Minute // while no writer waits: another program may have filled the disks for a moment
 	limitsEvery    = 5 * time.Second  // between looks at the limits of history
 )
 
@@ -31,7 +31,7 @@ type relief struct {
 	k *Keeper
 
 	next, nextLimits time.Time
-	shortSince       time.Time           // zero: space is not short
+	shortSince       time.Time           // the last look that found no shortage
 	coming           []comingSpace       // of the last reliefLag
 	taken            map[dfs.Ino]float64 // see meta.Shortening
 	takenAt          time.Time
@@ -46,15 +46,19 @@ type comingSpace struct {
 // run looks at the space and at the limits, until the term ends.
 func (r *relief) run() {
 	k := r.k
+	r.shortSince = time.Now()
 	for k.room.kick.Wait(k.ctx, yieldEvery) {
+		short := k.SpaceIsShort()
+		if !short {
+			r.shortSince = time.Now()
+		}
 		if !k.group.Guard().Allows() {
 			k.room.useless.Store(true)
 			continue
 		}
-		if k.SpaceIsShort() {
+		if short {
 			k.term.Log("cannot free old snapshots and trash", r.endShortage())
 		} else {
-			r.shortSince = time.Time{}
 			k.room.useless.Store(false)
 			k.room.atFloor.Store(nil)
 		}
@@ -121,11 +125,8 @@ func (r *relief) endShortage() error {
 		g.writers, g.gain, g.forecast = writers, maps.Clone(coming), k.cfg.Chunks.Forecast()
 		return &g
 	}
-	if r.shortSince.IsZero() {
-		r.shortSince = time.Now()
-	}
 	writers := refused && !base.short()
-	mayPass := !refused && !masters && !base.mostlyFull() && time.Since(r.shortSince) < reliefPatience
+	mayPass := !refused && !masters && time.Since(r.shortSince) < reliefPatience
 	if mayPass || goal(writers).Reached(false) {
 		k.room.useless.Store(false)
 		return r.hurryFor(nil)

@@ -50,12 +50,6 @@ func freeSpaceOf(g *gossip.Node, m *dfs.ClusterMap) (f freeSpace) {
 // short reports whether too few servers have room. Writers go round some full servers, so those alone are no shortage.
 func (f freeSpace) short() bool { return f.tooFew(repair.NearlyFull) }
 
-// mostlyFull reports whether most servers are short of space.
-func (f freeSpace) mostlyFull() bool {
-	f.width = 0
-	return f.short()
-}
-
 func (f freeSpace) tooFew(full func(gossip.Member) bool) bool {
 	n := 0
 	for _, m := range f.servers {

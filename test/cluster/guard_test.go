@@ -86,6 +86,7 @@ func TestGuardKeepsHistoryInAShortage(t *testing.T) {
 		for _, s := range c.chunks {
 			c.leave(s, 0)
 		}
+		time.Sleep(10 * time.Minute) // the shortage could pass
 		c.goesOnlyAfter(resume, gone)
 	})
 }
@@ -176,7 +177,7 @@ func TestBrokenDiskIsNoShortage(t *testing.T) {
 	}
 }
 
-func TestOneDiskThatIsFullForAWhileCostsNoHistory(t *testing.T) {
+func TestDisksThatAreFullForAWhileCostNoHistory(t *testing.T) {
 	guarded(t, Options{Masters: 1, Reserve: smallReserve}, func(t *testing.T, c *Cluster) {
 		gone := c.largeTrash(t)
 		c.leave(c.chunks[0], 0)
@@ -184,6 +185,10 @@ func TestOneDiskThatIsFullForAWhileCostsNoHistory(t *testing.T) {
 		c.briefly(t, func(u user) { u.writeFile("/f", content(2, 100)) })
 		if time.Sleep(30 * time.Second); gone() {
 			t.Error("the trash has gone, though two servers take the writes")
+		}
+		c.leave(c.chunks[1], 0)
+		if time.Sleep(30 * time.Second); gone() {
+			t.Error("the trash has gone, though nobody writes")
 		}
 	})
 }
