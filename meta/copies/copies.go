@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -40,6 +39,7 @@ type copies struct {
 	moves  moves
 
 	holders []dfs.NodeID
+	lost    bool // the newest copy is on fewer servers than it was
 }
 
 func (c *copies) note(made time.Time, err error) {
@@ -63,7 +63,7 @@ func (c *copies) due(began time.Time, every time.Duration, m *dfs.ClusterMap) bo
 	if c.last.IsZero() {
 		return time.Since(began) >= min(every, backupRetry)
 	}
-	return time.Since(c.last) >= every || c.leaving(m)
+	return time.Since(c.last) >= every || c.lost || c.leaving(m)
 }
 
 // late reports whether the last copy is too old, with its time and the last error.
@@ -74,7 +74,7 @@ func (c *copies) late(began time.Time, every time.Duration) (since time.Time, wh
 	if since.IsZero() {
 		since = began
 	}
-	return c.last, c.why, time.Since(since) > 3*every
+	return c.last, c.why, time.Since(since) > 3*every || c.lost && len(c.holders) == 0
 }
 
 // Config is what copies need of their master.
@@ -111,10 +111,12 @@ func (c *Copier) Note(made time.Time) { c.copies.note(made, nil) }
 
 // Run copies the metadata to chunk servers from time to time.
 func (c *Copier) Run() {
-	c.findCopies()
-	_, holders, _ := c.survey(c.t.Context())
-	c.copies.noteHolders(holders)
+	newest, asked := c.findCopies(), time.Now()
 	for wait.For(c.t.Context(), backupLook) {
+		if time.Since(asked) >= holdersEvery {
+			c.askHolders(newest)
+			asked = time.Now()
+		}
 		early := c.copies.early()
 		if !early && !c.copies.due(c.began, c.maker.cfg.Every(), c.g.Map()) || len(c.g.Map().Servers) == 0 {
 			continue
@@ -130,42 +132,29 @@ func (c *Copier) Run() {
 		if !taken {
 			continue
 		}
-		newest, holders, others := c.survey(c.t.Context())
-		c.copies.noteHolders(holders)
+		found := c.survey(c.t.Context())
+		newest = found.newest
+		c.copies.noteHolders(found.holders, false)
 		if err == nil && !early {
-			c.t.Log("cannot remove old copies of the metadata", c.expire(c.t.Context(), newest, holders, others))
+			c.t.Log("cannot remove old copies of the metadata", c.expire(c.t.Context(), newest, found.holders, found.others))
 		}
 	}
 }
 
 // findCopies finds the newest copy that earlier leaders have made.
-func (c *Copier) findCopies() {
+func (c *Copier) findCopies() (newest string) {
 	if c.g.LookAtMap() != nil { // the map of a master that has just started lags behind its log
-		return
+		return ""
 	}
-	m := c.g.Map()
-	var wg sync.WaitGroup
-	var possible atomic.Bool // that a server has one
-	for i := range m.Servers {
-		server := &m.Servers[i]
-		if server.State != dfs.ServerUp && server.State != dfs.ServerDrain {
-			if server.State == dfs.ServerDown {
-				possible.Store(true)
-			}
-			continue
+	found := c.survey(c.t.Context())
+	for _, h := range slices.Concat(found.holders, found.others) {
+		for _, b := range h.copies {
+			c.copies.note(madeAt(b), nil)
 		}
-		wg.Go(func() {
-			list, err := copiesOn(c.t.Context(), c.g.Pool(), m, server)
-			if len(list) > 0 || err != nil {
-				possible.Store(true)
-			}
-			for _, b := range list {
-				c.copies.note(time.Unix(int64(b.MadeUnix), 0), nil)
-			}
-		})
 	}
-	wg.Wait()
-	c.copies.setNoCopy(!possible.Load())
+	c.copies.noteHolders(found.holders, found.newest != "" && len(found.holders) < min(backupCopies, len(copyServers(c.g.Map()))))
+	c.copies.setNoCopy(found.newest == "" && found.complete)
+	return found.newest
 }
 
 // copiesOn lists the cluster's copies on one server.

@@ -26,8 +26,19 @@ type holding struct {
 	copies []*chunkpb.BackupInfo
 }
 
-// survey asks all servers that are up. It returns the name of the newest copy, the servers with it, and the other ones.
-func (c *Copier) survey(ctx context.Context) (newest string, holders, others []holding) {
+// stock is what the servers have.
+type stock struct {
+	newest          string    // the name of the newest copy
+	holders, others []holding // the servers with it, and those with only older ones
+	complete        bool      // no server is down or silent
+}
+
+func hasCopy(list []*chunkpb.BackupInfo, name string) bool {
+	return slices.ContainsFunc(list, func(b *chunkpb.BackupInfo) bool { return b.Name == name })
+}
+
+// survey asks all servers that are up.
+func (c *Copier) survey(ctx context.Context) (s stock) {
 	m := c.g.Map()
 	all := make([]holding, len(m.Servers))
 	var asking errgroup.Group
@@ -41,20 +52,20 @@ func (c *Copier) survey(ctx context.Context) (newest string, holders, others []h
 			})
 		}
 	}
-	_ = asking.Wait() // a silent server counts as one without copies
+	s.complete = asking.Wait() == nil && !slices.ContainsFunc(m.Servers, func(x dfs.Server) bool { return x.State == dfs.ServerDown })
 	for _, h := range all {
 		for _, b := range h.copies {
-			newest = max(newest, b.Name)
+			s.newest = max(s.newest, b.Name)
 		}
 	}
 	for _, h := range all {
-		if slices.ContainsFunc(h.copies, func(b *chunkpb.BackupInfo) bool { return b.Name == newest }) {
-			holders = append(holders, h)
+		if hasCopy(h.copies, s.newest) {
+			s.holders = append(s.holders, h)
 		} else if len(h.copies) > 0 {
-			others = append(others, h)
+			s.others = append(s.others, h)
 		}
 	}
-	return newest, holders, others
+	return s
 }
 
 // expire removes the copies of servers that get no new ones, at the age at which a holder would have replaced them. A
@@ -146,12 +157,12 @@ func (c *Copier) Verify(ctx context.Context, repair bool, report func(server, te
 // unusable returns why servers cannot send the newest copy, by their names.
 func (c *Copier) unusable(ctx context.Context) map[string]error {
 	bad := map[string]error{}
-	newest, holders, _ := c.survey(ctx)
-	for _, h := range holders {
-		if err := c.read(ctx, h.server, newest); err != nil {
+	found := c.survey(ctx)
+	for _, h := range found.holders {
+		if err := c.read(ctx, h.server, found.newest); err != nil {
 			// Newer copies may have replaced it meanwhile.
 			list, _ := copiesOn(ctx, c.g.Pool(), c.g.Map(), h.server)
-			if slices.ContainsFunc(list, func(b *chunkpb.BackupInfo) bool { return b.Name == newest }) {
+			if hasCopy(list, found.newest) {
 				bad[h.server.Name] = err
 			}
 		}
