@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -46,6 +48,8 @@ type Enroll struct {
 
 	// Get sets Borrowed when it returns keys from the folder of a master on this machine. That master renews them.
 	Borrowed bool
+
+	nonce string // see newKey
 }
 
 // Files in the folder of a master, with certificates for root of its machine.
@@ -175,7 +179,7 @@ func (e *Enroll) at(ctx context.Context, addr string) (*auth.Keys, error) {
 			trust = auth.NewRing(admin).Client
 		}
 	}
-	key, err := auth.NewKey()
+	key, err := e.newKey()
 	if err != nil {
 		return nil, err
 	}
@@ -197,6 +201,22 @@ func (e *Enroll) at(ctx context.Context, addr string) (*auth.Keys, error) {
 		return nil, err
 	}
 	return auth.NewKeys(key, reply.Certificate, reply.Authority)
+}
+
+// joinSecret is known to this process alone.
+var joinSecret = rand.Text()
+
+// newKey returns the key to join with. Each try with a token has the same one, so the leader can tell a program whose reply
+// was lost from a second program, and takes only one use of the token.
+func (e *Enroll) newKey() (ed25519.PrivateKey, error) {
+	if e.Token == nil {
+		return auth.NewKey()
+	}
+	if e.ID == 0 && e.nonce == "" { // a process can have many clients
+		e.nonce = rand.Text()
+	}
+	seed := sha256.Sum256(fmt.Appendf(nil, "%s %x %d %d %s", joinSecret, e.Token.Secret, e.Role, e.ID, e.nonce))
+	return ed25519.NewKeyFromSeed(seed[:]), nil
 }
 
 // withoutToken returns the keys that a program without a token uses as they are. If there are none, the program joins:

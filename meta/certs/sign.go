@@ -3,8 +3,8 @@ package certs
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"path/filepath"
 
 	"google.golang.org/grpc/codes"
@@ -23,6 +23,8 @@ import (
 const (
 	EntriesAll = 1 << 16 // certificates, tokens or events in one reply
 	authTries  = 8       // when two changes meet
+
+	repeatSeconds = 10 * 60 // so long a program may ask again for a certificate whose reply it has lost
 )
 
 // Describe says whether the cluster has certificates. On this machine it also says where that of an admin is.
@@ -83,15 +85,24 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 	default:
 		return nil, status.Error(codes.PermissionDenied, rpc.ErrNeedsToken.Error())
 	}
-	if req.Id == 0 {
-		req.Id = max(rand.Uint64(), 1)
+	sum := auth.Fingerprint(req.PublicKey)
+	if req.Id == 0 { // by the key, so that a repeated request finds its certificate
+		req.Id = max(binary.BigEndian.Uint64(sum[:]), 1)
 	}
 	c := &authpb.Certificate{
 		Id: req.Id, Role: req.Role, Name: req.Name, Host: req.Host, Restrict: req.Restrict, Made: s.group.Now().Sec, Authority: authority.ID(),
 	}
-	sum := auth.Fingerprint(req.PublicKey)
 	c.Fingerprint = sum[:]
 	err = l.ChangeEntries(ctx, func(v meta.View) ([]meta.Entry, error) {
+		old, err := certificate(v, c.Id)
+		if err != nil {
+			return nil, err
+		}
+		// The first reply was lost. The same certificate gives nobody a new right, so it takes no use of the token.
+		if string(old.Fingerprint) == string(sum[:]) && old.Authority == c.Authority && old.Revoked == 0 && c.Made-old.Made < repeatSeconds {
+			c, role = old, auth.Role(old.Role)
+			return nil, nil
+		}
 		var changes []meta.Entry
 		if req.Number != 0 {
 			token, err := useToken(v, req, authority.ID(), s.group.Now().Sec)
@@ -112,8 +123,8 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		if err != nil {
 			return nil, err
 		}
-		if old, err := certificate(v, c.Id); err != nil || have.Revision != 0 && (old.Role != c.Role || role != auth.Chunk && role != auth.Master) {
-			return nil, cmp.Or(err, status.Error(codes.PermissionDenied, "another program has a certificate with this id"))
+		if have.Revision != 0 && (old.Role != c.Role || role != auth.Chunk && role != auth.Master) {
+			return nil, status.Error(codes.PermissionDenied, "another program has a certificate with this id")
 		}
 		e, err := entryOf(have, c)
 		return append(changes, e), err
@@ -132,7 +143,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 	if req.Number != 0 {
 		by = fmt.Sprintf(", by token %d", req.Number)
 	}
-	s.Note(ctx, "a certificate for %s %s on %s%s", role, c.Name, req.Host, by)
+	s.Note(ctx, "a certificate for %s %s on %s%s", role, c.Name, c.Host, by)
 	return &authpb.JoinReply{Certificate: signed, Authority: authority.Certificate()}, nil
 }
 

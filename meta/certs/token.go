@@ -155,10 +155,6 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 	if role == auth.Admin && !slices.Contains(t.Roles, req.Role) && slices.Contains(t.Roles, uint32(auth.Viewer)) {
 		role = auth.Viewer // the dfs command cannot see which of the two its token is for
 	}
-	repeats, err := repeatsJoin(v, t, req, now)
-	if err != nil {
-		return usedToken{}, err
-	}
 	sum := sha256.Sum256(req.Secret)
 	switch {
 	case e.Revision == 0:
@@ -171,7 +167,7 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 		return refuse("is not valid any more")
 	case t.Uses == 0:
 		return refuse("was used already")
-	case !slices.Contains(t.Roles, uint32(role)) && !repeats:
+	case !slices.Contains(t.Roles, uint32(role)):
 		return refuse(fmt.Sprintf("does not admit the role %s", role))
 	case !role.IsClient() && role != auth.CSI && (t.Restrict != 0 || t.Area != 0): // an older leader has made it
 		return refuse("is limited, so it admits only mounts")
@@ -180,30 +176,14 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 		t.Uses--
 	}
 	switch {
-	case role != auth.Master || t.Masters == 0 || repeats:
+	case role != auth.Master || t.Masters == 0:
 	case t.Masters > 1:
 		t.Masters--
-	default: // Masters stays, for repeatsJoin
+	default:
 		t.Roles = slices.DeleteFunc(t.Roles, func(n uint32) bool { return n == uint32(auth.Master) })
 	}
 	e, err = entryOf(e, t)
 	return usedToken{t, e, role}, err
-}
-
-// repeatSeconds is how long a master may ask again for a certificate whose reply it has lost.
-const repeatSeconds = 10 * 60
-
-// repeatsJoin reports whether a token that counts masters has counted this one already, which is no member yet.
-func repeatsJoin(v meta.View, t *authpb.Token, req *authpb.JoinRequest, now int64) (bool, error) {
-	if t.Masters == 0 || req.Role != uint32(auth.Master) {
-		return false, nil
-	}
-	c, err := certificate(v, req.Id)
-	if err != nil {
-		return false, err
-	}
-	member, err := memberRole(v, req.Id)
-	return c.Role == req.Role && c.Made >= max(t.Made, now-repeatSeconds) && member == auth.Stranger, err
 }
 
 // unlimited is the number of uses of a token that has no bound.

@@ -85,6 +85,14 @@ func TestTokensBoundLifetimesAndMasters(t *testing.T) {
 		if errorOf(c.join(auth.Master, token)) == nil {
 			t.Error("the token admits a second master")
 		}
+		once := c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}, Uses: 1})
+		e := rpc.Enroll{Masters: c.Masters(), Token: once, Role: auth.Mount, Dialer: c.dialer("client")}
+		for range 2 {
+			c.ok(errorOf(e.Get(t.Context())))
+		}
+		if errorOf(c.join(auth.Mount, once)) == nil {
+			t.Error("a token for one use admits a second mount")
+		}
 		lasting, err := c.join(auth.Mount, token)
 		c.ok(err)
 		refuses(t, errorOf(admin.NewToken(t.Context(), &authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Chunk)}, Uses: 1, Lifetime: 90})), codes.InvalidArgument, "no lifetime")
