@@ -73,6 +73,8 @@ func (s *Server) MayUse(_ context.Context, req *metapb.MayUseRequest) (*metapb.M
 	areas := []dfs.Ino{dfs.Ino(req.Area)}
 	if req.Node {
 		areas, sessions = admittedAreas(l, sessions)
+	} else if err := s.certs.CheckFolder(req.Certificate, areas[0]); err != nil {
+		return nil, err
 	}
 	out := &metapb.MayUseReply{}
 	chunk := dfs.ChunkID(req.Chunk)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -35,7 +36,7 @@ func (g guard) Open() bool { return g.s.certs.Open() }
 func (g guard) Revoked(caller auth.Identity) bool { return g.s.mapNow().Revoked(caller.ID) }
 
 func (g guard) Admit(caller auth.Identity, method string, req any) error {
-	if err := rpc.Admit(g.s.mapNow(), caller, method); err != nil || !caller.Role.IsClient() {
+	if err := cmp.Or(rpc.Admit(g.s.mapNow(), caller, method), g.checkFolder(caller, req)); err != nil || !caller.Role.IsClient() {
 		return err
 	}
 	if r, ok := req.(interface{ GetSession() uint64 }); ok {
@@ -51,6 +52,22 @@ func (g guard) Admit(caller auth.Identity, method string, req any) error {
 		return g.s.confine(caller.Area, req)
 	}
 	return nil
+}
+
+// checkFolder checks the folder of a limited certificate, unless the opening of the request's session has done so.
+func (g guard) checkFolder(caller auth.Identity, req any) error {
+	if caller.Area == 0 || caller.Role == auth.Node || g.s.leading.Load() == nil { // a follower may lag, and serves no folder
+		return nil
+	}
+	switch r := req.(type) {
+	case *metapb.HelloRequest: // the program must find the leader to hear the reason
+		return nil
+	case interface{ GetSession() uint64 }:
+		if caller.Role.IsClient() && r.GetSession() != 0 {
+			return nil
+		}
+	}
+	return g.s.certs.CheckFolder(caller.ID, caller.Area)
 }
 
 // FirstToken waits until the new cluster works, and makes a token for the machines that are to join it. It returns none

@@ -26,18 +26,23 @@ func (c *Cluster) limitedTo(path string) (*auth.Keys, dfs.Ino) {
 	c.t.Helper()
 	attr, err := c.Client().Stat(c.t.Context(), path)
 	c.ok(err)
-	c.Eventually(path+" is ready", func() error {
+	return c.keysFor(attr.Ino), attr.Ino
+}
+
+func (c *Cluster) keysFor(folder dfs.Ino) *auth.Keys {
+	c.t.Helper()
+	c.Eventually("the folder is ready", func() error {
 		return c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
-			r, err := authpb.NewAuthClient(conn).PrepareArea(ctx, &authpb.PrepareAreaRequest{Ino: uint64(attr.Ino)})
+			r, err := authpb.NewAuthClient(conn).PrepareArea(ctx, &authpb.PrepareAreaRequest{Ino: uint64(folder)})
 			if err == nil && !r.Ready {
 				err = fmt.Errorf("%d numbered so far", r.Numbered)
 			}
 			return err
 		})
 	})
-	keys, err := c.join(auth.Mount, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}, Area: uint64(attr.Ino)}))
+	keys, err := c.join(auth.Mount, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Mount)}, Area: uint64(folder)}))
 	c.ok(err)
-	return keys, attr.Ino
+	return keys
 }
 
 // bobs is the content of the files in another folder.

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"dfs"
+	"dfs/auth"
 	"dfs/client"
 	"dfs/internal/disk"
 	"dfs/meta/masterdir"
@@ -293,5 +295,56 @@ func TestOpenFileReportsWhatARecoveryHasLost(t *testing.T) {
 		}
 		u.syncs(f, []byte("CCCC"), 4)
 		u.reads("/log", []byte("AAAACCCC"))
+	})
+}
+
+func TestCertificateGetsNoOtherFolderAfterARollback(t *testing.T) {
+	guarded(t, Options{Masters: 1, Security: metaserver.SecurityOffered}, func(t *testing.T, c *Cluster) {
+		c.certified(1)
+		c.require()
+		tenant := func(name string) (*auth.Keys, dfs.Ino) {
+			u := user{t, "A", c.owner()}
+			folder := u.mkdir(dfs.RootIno, name)
+			c.ok(u.fs.Close())
+			return c.keysFor(folder), folder
+		}
+		swap := c.copyAll()
+		ann, first := tenant("ann")
+		c.whileOff(c.daemonNames(), swap)
+		bob, second := tenant("bob")
+		if first != second {
+			t.Fatalf("the folders have the numbers %d and %d, so this test shows nothing", first, second)
+		}
+		if fs, err := c.dialAs(ann); err == nil {
+			t.Errorf("ann has mounted the folder of bob (%v)", fs.Close())
+		} else if !strings.Contains(err.Error(), "rolled back") {
+			t.Errorf("the refusal: %v", err)
+		}
+		fs, err := c.dialAs(bob)
+		c.ok(err)
+		c.ok(fs.Close())
+	})
+}
+
+// One master has lagged and one is rolled back. They elect a leader before the third, which has everything, is back.
+func TestAdviceNamesTheMasterWithTheNewestMetadata(t *testing.T) {
+	guarded(t, Options{Masters: 3}, func(t *testing.T, c *Cluster) {
+		c.Kill("master-3")
+		c.briefly(t, func(u user) { u.writeFile("/old", content(1, 100)) })
+		old := c.masters[0].fs.(*disk.Mem).Kill()
+		c.briefly(t, func(u user) { u.writeFile("/new", content(2, 100)) })
+		time.Sleep(8 * time.Second)
+		c.whileOff([]string{"master-2"}, func() {
+			c.whileOff([]string{"master-1"}, func() { c.masters[0].fs = old })
+			c.Restart("master-3")
+			c.awaitStatus("METADATA_OLD")
+		})
+		c.Eventually("the advice", func() error {
+			st, err := c.Status()
+			if text := fmt.Sprint(st.GetReasons()); !strings.Contains(text, "master master-2 has newer metadata") {
+				return fmt.Errorf("%s: %v", text, err)
+			}
+			return nil
+		})
 	})
 }
