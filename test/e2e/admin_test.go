@@ -158,7 +158,11 @@ func adminConfig(t *testing.T, c *cluster) {
 	}
 	c.says(t, 0, "", "config", "set", "scrub-every=")
 	c.asJSON(t, "dfs.config/v1", &v, "config", "list")
-	if len(v.Settings) < 5 || v.Settings[0].Set {
+	reset := false
+	for _, s := range v.Settings {
+		reset = reset || s.Name == "scrub-every" && !s.Set && s.Value == s.Default
+	}
+	if len(v.Settings) < 5 || !reset {
 		t.Errorf("%+v", v)
 	}
 	c.says(t, 1, "no duration", "config", "set", "scrub-every=soon")
