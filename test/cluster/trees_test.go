@@ -232,7 +232,7 @@ func TestUnfinishedCloneGivesALimitedMountNoRecord(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		var holds atomic.Bool
 		held, goOn := make(chan struct{}), make(chan struct{})
-		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true, Gathering: func(ctx context.Context) error {
+		c := Start(t, Options{Masters: 1, ChunkServers: 3, Mem: true, Security: metaserver.SecurityOffered, Gathering: func(ctx context.Context) error {
 			if holds.Swap(false) {
 				close(held)
 				select {
@@ -242,7 +242,9 @@ func TestUnfinishedCloneGivesALimitedMountNoRecord(t *testing.T) {
 			}
 			return ctx.Err()
 		}})
-		u, _ := c.away(t, "A")
+		c.certified(1)
+		c.require()
+		u := user{t, "A", c.owner()}
 		area := u.mkdir(dfs.RootIno, "ann")
 		u.writeFile("/secret", []byte("public"+bobs))
 		u.ok("sync", u.fs.Sync(t.Context()))
@@ -252,6 +254,7 @@ func TestUnfinishedCloneGivesALimitedMountNoRecord(t *testing.T) {
 		u.ok("copy", errorOf(secret.CopyRange(t.Context(), 0, public, 0, int64(len("public"))))) // a part of the secret's record
 		secret.Release()
 		c.setQuota(adminpb.Quota_FOLDER, uint64(area), dfs.Use{Bytes: 1 << 20, Files: 10})
+		ann := c.keysFor(area)
 
 		// readable returns the first extent of the clone, and whether a mount that is limited to the area may read its record.
 		readable := func() (e dfs.Extent, may bool) {
@@ -273,7 +276,7 @@ func TestUnfinishedCloneGivesALimitedMountNoRecord(t *testing.T) {
 				}
 				return err
 			})
-			r, err := c.Master(c.Leader()).MayUse(t.Context(), &metapb.MayUseRequest{Certificate: 7, Area: uint64(area), Chunk: uint64(e.Chunk), Ino: uint64(clone)})
+			r, err := c.Master(c.Leader()).MayUse(t.Context(), &metapb.MayUseRequest{Certificate: ann.ID, Area: uint64(area), Chunk: uint64(e.Chunk), Ino: uint64(clone)})
 			c.ok(err)
 			return e, slices.Contains(r.Records, e.Record)
 		}
