@@ -1,8 +1,10 @@
 package rewrite
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"time"
 
@@ -84,7 +86,9 @@ func (d *Defrag) rewriteShared() error {
 func (d *Defrag) findUsers() (windows []sharedWindow, pieces []repair.Piece, err error) {
 	err = d.term.Group().Node().Frozen(func(v meta.View) error {
 		ranks, extents := map[record]int{}, 0
-		for at := range d.sharing.waiting {
+		// The source of clones goes first. A written clone would leave out the pieces that it has overwritten.
+		byAge := func(a, b window) int { return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.number, b.number)) }
+		for _, at := range slices.SortedFunc(maps.Keys(d.sharing.waiting), byAge) {
 			w, err := readWindow(v, at)
 			if err != nil {
 				return err
