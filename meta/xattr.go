@@ -213,6 +213,7 @@ func decodeXattr(b []byte) ([]byte, error) {
 
 // ListXattr lists the names of the extended attributes that cred may see.
 func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
+	now := v
 	v, in, err := v.behind(ino)
 	if err != nil || in.XattrBytes == 0 && in.Flags&dfs.FlagObject == 0 {
 		return nil, err
@@ -225,10 +226,11 @@ func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
 		}
 		return true, nil
 	})
+	level, _, levelErr := now.Level() // an upgrade alone adds no attribute to a stored file
 	for _, name := range markXattrs {
-		if in.mark(name) != "" && !slices.Contains(names, name) {
+		if level >= TrustLevel && in.mark(name) != "" && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
-	return names, err
+	return names, cmp.Or(err, levelErr)
 }

@@ -24,7 +24,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dfs"
-	"dfs/object"
 )
 
 var writeReleased = flag.Bool("released.write", false, "write the surface and the manifest of a new release, which has none yet")
@@ -357,7 +356,7 @@ func attributesOf(path string) (string, error) {
 	slices.Sort(names)
 	var all strings.Builder
 	for _, name := range names {
-		if name == "" || strings.HasPrefix(name, "dfs.") || name == object.DigestXattr || name == object.LongXattr || name == object.ReplacedXattr {
+		if name == "" || strings.HasPrefix(name, "dfs.") {
 			continue
 		}
 		n, err := unix.Lgetxattr(path, name, buf)
