@@ -109,6 +109,9 @@ func TestCopiesAndChattrRaiseNoLevel(t *testing.T) {
 		tree := c.bucketFolder(u.fs)
 		c.ok(g.put("k", "text"))
 		u.copies(tree, "k", "copy", "BTX")
+		u.want("the digest, which this level does not list", errorOf(u.fs.GetXattr(t.Context(), kernelRoot, u.inBucket("copy").Ino, object.DigestXattr)), dfs.ENODATA)
+		digest, err := u.fs.GetXattr(t.Context(), kernelRoot, u.inBucket("k").Ino, object.DigestXattr)
+		u.ok("a backup from a higher level has it", cmp.Or(err, u.fs.SetXattr(t.Context(), kernelRoot, u.inBucket("copy").Ino, object.DigestXattr, digest, 0)))
 		o, err := g.Find(t.Context(), "copy", false)
 		if c.ok(err); o.Digest.ETag == "" {
 			t.Error("the metadata of the copy does not count")
