@@ -23,7 +23,11 @@ import (
 // outgoingDir is the folder, in a node's folder, of the checkpoints that are being sent and of the backlog.
 const outgoingDir = "outgoing"
 
-// Raft asks for another snapshot at once if one has not helped: the rows here may be damaged, or the receiver may have a
+// damagedPause is the least time between two tries to send rows that are damaged. Each checkpoint adds a table, and a few
+// of those start a compaction that can only fail.
+const damagedPause = 5 * time.Second
+
+// Raft asks for another snapshot at once if one has not helped: the receiver may have a
 // full disk or another history. Each try reads all rows, so the pause before the next one doubles.
 const (
 	resendMin = 50 * time.Millisecond
@@ -112,6 +116,7 @@ func (n *Node) sendCheckpoint(m *raftpb.Message) (err error) {
 	// The checksums of the transfer are made from these bytes, so they would cover up damage.
 	if err := store.VerifyCheckpoint(n.ctx, n.cfg.FS, dir); err != nil {
 		n.store.NoteDamage(err)
+		wait.For(n.ctx, damagedPause)
 		return err
 	}
 	out := proto.Clone(m).(*raftpb.Message)
