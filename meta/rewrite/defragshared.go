@@ -19,7 +19,7 @@ import (
 // Bounds of that.
 const (
 	searchShare = 20        // searches for users take one such part of the time at most
-	gainLeast   = 3         // fetches that a move must save
+	gainLeast   = 3         // fetches or extents that a move must save
 	largePiece  = 256 << 10 // a piece of this length gets a record of its own, so a move gains nothing
 )
 
@@ -167,11 +167,17 @@ func (d *Defrag) rewriteWindow(w sharedWindow, pieces []repair.Piece, moved map[
 	return err
 }
 
-// movePays reports whether one record for all pieces saves enough fetches. It counts only the records between which the
-// pieces of the very same users are divided. No move raises that number, so two clones cannot undo each other's moves.
+// movePays reports whether one record for all pieces, in their order, saves enough fetches or extents. Extents count too
+// because compaction, or one write-back of many small writes, leaves many pieces in few records.
+//
+// Two clones must not undo each other's moves. So it counts only what all users gain: the records between which the pieces
+// of the very same users are divided, and the neighbours that join in every file.
 func movePays(pieces []repair.Piece) bool {
-	groups, bytes, gain := map[string]map[record]bool{}, 0, 0
-	for _, p := range pieces {
+	groups, bytes, fetches, extents := map[string]map[record]bool{}, 0, 0, 0
+	for i, p := range pieces {
+		if i > 0 && moveJoins(pieces[i-1], p) {
+			extents++
+		}
 		var bodies []dfs.Ino
 		for _, r := range p.Rows() {
 			bodies = append(bodies, r.Body)
@@ -184,7 +190,32 @@ func movePays(pieces []repair.Piece) bool {
 		groups[users][recordOf(p.Extent)], bytes = true, bytes+int(p.Len)
 	}
 	for _, records := range groups {
-		gain += len(records) - 1
+		fetches += len(records) - 1
 	}
+	gain := max(fetches, extents)
 	return gain >= gainLeast && gain*meta.SmallPiece >= bytes
+}
+
+// moveJoins reports whether two pieces are stored apart, although b follows a in every file that has one of them.
+func moveJoins(a, b repair.Piece) bool {
+	if recordOf(a.Extent) == recordOf(b.Extent) && a.Start+a.Len == b.Start || a.Chunk.Layout() != b.Chunk.Layout() {
+		return false
+	}
+	return maps.Equal(placesOf(a, a.Start+a.Len), placesOf(b, b.Start))
+}
+
+// place is an offset in one version of a file.
+type place struct {
+	body dfs.Ino
+	last uint64 // see meta.ExtentRow
+	off  int64
+}
+
+// placesOf translates an offset in the record of a piece to each file that uses the piece.
+func placesOf(p repair.Piece, at uint32) map[place]bool {
+	places := map[place]bool{}
+	for _, r := range p.Rows() {
+		places[place{r.Body, r.Last, int64(r.Off) + int64(at) - int64(r.Start)}] = true
+	}
+	return places
 }

@@ -53,6 +53,28 @@ func TestDefragmentationKeepsClonesShared(t *testing.T) {
 	})
 }
 
+// One write-back puts all small writes into one record, as compaction does later with synced ones.
+func TestClonesWithManyExtentsInFewRecordsAreDefragmented(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		data, f := content(1, 1<<20), u.file(dfs.RootIno, "image")
+		u.syncs(f, data, 0)
+		u.age(f, data, rand.New(rand.NewPCG(1, 2)), 30)
+		c.jobIs(c.startTree("/", cloneOf("/image", "clone")), "done")
+		clone := u.find(dfs.RootIno, "clone")
+		is(u, "the clone is scattered", c.extentsOf(clone) > 30, true)
+		time.Sleep(rested)
+		if a, b := c.extentsOf(f.Ino()), c.extentsOf(clone); max(a, b) > 2 {
+			t.Errorf("the image has %d extents, and its clone %d", a, b)
+		}
+		if all, one := c.recordsOf(f.Ino(), clone); all != one {
+			t.Errorf("an image of %d bytes and its clone take %d", one, all)
+		}
+		c.briefly(t, func(reader user) { reader.reads("/clone", data) })
+		c.sound()
+	})
+}
+
 func TestConversionKeepsClonesShared(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		u := user{t, "A", c.Client()}
