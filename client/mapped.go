@@ -147,18 +147,10 @@ func (l *leases) coverStore(in *inode, u *pageUse) *cachedInode {
 // writeUnder takes over stored bytes under a lease, which stays meanwhile.
 func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int64, found uint64) (int, error) {
 	in, l := f.in, f.in.fs.leases
-	in.mu.Lock()
-	doubted := in.stale.doubts > 0
-	in.mu.Unlock()
-	if doubted && n.stripes == nil {
-		if err := in.refreshAttr(ctx, n); err != nil {
-			return 0, err
-		}
-	}
-	if err := in.checkStore(found); err != nil {
+	if err := in.refreshAttr(ctx, n); err != nil { // both checks below judge by the attributes
 		return 0, err
 	}
-	if err := in.refreshAttr(ctx, n); err != nil {
+	if err := in.checkStore(found); err != nil {
 		return 0, err
 	}
 	if err := in.mayChange(access.Alters); err != nil {

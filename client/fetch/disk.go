@@ -32,9 +32,24 @@ func (fr *Fetcher) onDisk(ctx context.Context, e dfs.Extent) (r diskcache.Record
 		return r, false, err
 	}
 	life := fnv.New64a()
-	fmt.Fprint(life, uint64(m.Epoch)/dfs.RestoreJump, " ", m.Settings[dfs.RestoredSetting], era.ParseStarts(m.Settings[era.StartsSetting]).Origin(e.Chunk.Seq()))
+	fmt.Fprint(life, uint64(m.Epoch)/dfs.RestoreJump, " ", m.Settings[dfs.RestoredSetting], fr.startsOf(m).Origin(e.Chunk.Seq()))
 	near = e.Chunk.Layout().Data() == 1 && slices.ContainsFunc(m.ActingOf(e.Chunk), fr.direct.here)
 	return diskcache.Record{Life: life.Sum64(), Chunk: e.Chunk, At: e.Record, Length: e.RecordLen}, near, fr.cfg.Revocation()
+}
+
+// parsedStarts is era.StartsSetting, which every read needs and which rarely changes.
+type parsedStarts struct {
+	text string
+	list era.Starts
+}
+
+func (fr *Fetcher) startsOf(m *dfs.ClusterMap) era.Starts {
+	p, text := fr.starts.Load(), m.Settings[era.StartsSetting]
+	if p == nil || p.text != text {
+		p = &parsedStarts{text, era.ParseStarts(text)}
+		fr.starts.Store(p)
+	}
+	return p.list
 }
 
 // load returns at least the bytes of a part. From the disk it takes no more, and from the servers [lo, hi) of the record.

@@ -62,6 +62,7 @@ type Fetcher struct {
 
 	disk    *diskcache.Cache  // nil: there is none
 	warming [61]chan struct{} // by record: has an element while Warm brings it
+	starts  atomic.Pointer[parsedStarts]
 
 	fetched, bytes, unforeseen atomic.Uint64
 }
