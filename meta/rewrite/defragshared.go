@@ -21,6 +21,7 @@ const (
 	searchShare = 20        // searches for users take one such part of the time at most
 	gainLeast   = 3         // fetches or extents that a move must save
 	largePiece  = 256 << 10 // a piece of this length gets a record of its own, so a move gains nothing
+	crumbShare  = 32        // shared bytes up to one such part of a window's runs are copied
 )
 
 // sharing is what a Defrag knows of such windows.
@@ -119,23 +120,32 @@ func (d *Defrag) findUsers() (windows []sharedWindow, pieces []repair.Piece, err
 
 // rewriteWindow moves the file's own pieces and the shared ones apart, each if that pays. Else one clone's writes would
 // scatter the bytes of the others. moved has the pieces that other windows have moved since the search.
+//
+// Crumbs of shared bytes between the file's own would keep it scattered for ever, and save next to no space. So the file
+// gets a copy of them. A clone into another subvolume leaves such crumbs: it shares only the records that it has whole.
 func (d *Defrag) rewriteWindow(w sharedWindow, pieces []repair.Piece, moved map[int]bool) (err error) {
 	var own, shared []int
 	seen, began, cost := map[int]bool{}, time.Now(), uint64(0)
+	isShared, allBytes, sharedBytes := map[int]bool{}, 0, 0
 	for _, e := range slices.Concat(w.runs...) {
-		switch i := repair.Holding(pieces, e.Extent); {
+		i := repair.Holding(pieces, e.Extent)
+		switch {
 		case moved[i]:
 			return nil // the next search sees what is left
 		case i < 0 || seen[i]:
 		case slices.ContainsFunc(pieces[i].Rows(), func(r meta.ExtentRow) bool { return r.Body != pieces[i].Rows()[0].Body }):
-			seen[i], shared = true, append(shared, i)
+			seen[i], isShared[i], shared = true, true, append(shared, i)
 		default:
 			seen[i], own = true, append(own, i)
 		}
+		if allBytes += int(e.Len); isShared[i] {
+			sharedBytes += int(e.Len)
+		}
 	}
 	delete(d.sharing.waiting, w.window)
-	if len(shared) == 0 {
-		own, cost, err = nil, costOf(w.runs), d.rewrite(w.runs)
+	if sharedBytes <= allBytes/crumbShare {
+		own, shared = nil, nil
+		cost, err = costOf(w.runs), d.rewrite(w.runs)
 	}
 	for _, kind := range [...][]int{shared, own} {
 		var list []repair.Piece

@@ -75,6 +75,32 @@ func TestClonesWithManyExtentsInFewRecordsAreDefragmented(t *testing.T) {
 	})
 }
 
+func TestCrumbsOfSharedBytesKeepNoFileScattered(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		const step, crumb = 1000, 3
+		u := user{t, "A", c.Client()}
+		data, f := content(1, 40*step), u.file(dfs.RootIno, "image")
+		u.syncs(f, data, 0)
+		for off := 0; off < len(data); off += step {
+			u.syncs(f, data[off:off+crumb], int64(off))
+		}
+		c.jobIs(c.startTree("/", cloneOf("/image", "clone")), "done")
+		clone := u.open(u.find(dfs.RootIno, "clone"), oRDWR)
+		for off := 0; off < len(data); off += step {
+			u.syncs(clone, data[off+crumb:off+step], int64(off+crumb))
+		}
+		time.Sleep(rested)
+		if a, b := c.extentsOf(f.Ino()), c.extentsOf(clone.Ino()); max(a, b) > 1 {
+			t.Errorf("the image has %d extents, and its clone %d", a, b)
+		}
+		c.briefly(t, func(reader user) {
+			reader.reads("/image", data)
+			reader.reads("/clone", data)
+		})
+		c.sound()
+	})
+}
+
 func TestConversionKeepsClonesShared(t *testing.T) {
 	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
 		u := user{t, "A", c.Client()}
