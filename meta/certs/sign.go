@@ -100,8 +100,10 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		}
 		// The first reply was lost. The same certificate gives nobody a new right, so it takes no use of the token.
 		if string(old.Fingerprint) == string(sum[:]) && old.Authority == c.Authority && old.Revoked == 0 && c.Made-old.Made < repeatSeconds {
-			c, role = old, auth.Role(old.Role)
-			return nil, nil
+			if c, role = old, auth.Role(old.Role); req.Number != 0 {
+				_, _, err = findToken(v, req)
+			}
+			return nil, err
 		}
 		var changes []meta.Entry
 		if req.Number != 0 {

@@ -138,29 +138,42 @@ type usedToken struct {
 	role  auth.Role // that the program gets
 }
 
-// useToken checks a token, and takes one use from it.
-func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64) (usedToken, error) {
+// refuseToken says why a token admits nobody.
+func refuseToken(req *authpb.JoinRequest, why string) error {
+	return status.Errorf(codes.PermissionDenied, "the token %s: run 'dfs auth token --role %s' for a new one", why, auth.Role(req.Role))
+}
+
+// findToken returns the token of a request, if the request has its secret.
+func findToken(v meta.View, req *authpb.JoinRequest) (*authpb.Token, meta.Entry, error) {
 	e, err := v.Entry(meta.TokenTable, uint64(req.Number))
 	if err != nil {
-		return usedToken{}, err
+		return nil, e, err
 	}
 	t := &authpb.Token{}
 	if err := proto.Unmarshal(e.Value, t); err != nil {
+		return nil, e, err
+	}
+	switch sum := sha256.Sum256(req.Secret); {
+	case e.Revision == 0:
+		return nil, e, refuseToken(req, "is not known, or was revoked")
+	case subtle.ConstantTimeCompare(sum[:], t.Secret) != 1:
+		return nil, e, refuseToken(req, "is wrong")
+	}
+	return t, e, nil
+}
+
+// useToken checks a token, and takes one use from it.
+func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64) (usedToken, error) {
+	t, e, err := findToken(v, req)
+	if err != nil {
 		return usedToken{}, err
 	}
-	refuse := func(why string) (usedToken, error) {
-		return usedToken{}, status.Errorf(codes.PermissionDenied, "the token %s: run 'dfs auth token --role %s' for a new one", why, auth.Role(req.Role))
-	}
+	refuse := func(why string) (usedToken, error) { return usedToken{}, refuseToken(req, why) }
 	role := auth.Role(req.Role)
 	if role == auth.Admin && !slices.Contains(t.Roles, req.Role) && slices.Contains(t.Roles, uint32(auth.Viewer)) {
 		role = auth.Viewer // the dfs command cannot see which of the two its token is for
 	}
-	sum := sha256.Sum256(req.Secret)
 	switch {
-	case e.Revision == 0:
-		return refuse("is not known, or was revoked")
-	case subtle.ConstantTimeCompare(sum[:], t.Secret) != 1:
-		return refuse("is wrong")
 	case t.Authority != authority:
 		return refuse("is of an authority that another one replaces")
 	case now >= t.Ends:

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"dfs"
@@ -36,7 +37,7 @@ func (g guard) Open() bool { return g.s.certs.Open() }
 func (g guard) Revoked(caller auth.Identity) bool { return g.s.mapNow().Revoked(caller.ID) }
 
 func (g guard) Admit(caller auth.Identity, method string, req any) error {
-	if err := cmp.Or(rpc.Admit(g.s.mapNow(), caller, method), g.checkFolder(caller, req)); err != nil || !caller.Role.IsClient() {
+	if err := cmp.Or(rpc.Admit(g.s.mapNow(), caller, method), g.checkFolder(caller, method, req)); err != nil || !caller.Role.IsClient() {
 		return err
 	}
 	if r, ok := req.(interface{ GetSession() uint64 }); ok {
@@ -55,17 +56,19 @@ func (g guard) Admit(caller auth.Identity, method string, req any) error {
 }
 
 // checkFolder checks the folder of a limited certificate, unless the opening of the request's session has done so.
-func (g guard) checkFolder(caller auth.Identity, req any) error {
-	if caller.Area == 0 || caller.Role == auth.Node || g.s.leading.Load() == nil { // a follower may lag, and serves no folder
+func (g guard) checkFolder(caller auth.Identity, method string, req any) error {
+	if caller.Area == 0 || caller.Role == auth.Node {
 		return nil
 	}
-	switch r := req.(type) {
-	case *metapb.HelloRequest: // the program must find the leader to hear the reason
+	if r, ok := req.(interface{ GetSession() uint64 }); ok && caller.Role.IsClient() && r.GetSession() != 0 {
 		return nil
-	case interface{ GetSession() uint64 }:
-		if caller.Role.IsClient() && r.GetSession() != 0 {
-			return nil
-		}
+	}
+	switch service, _, _ := strings.Cut(auth.ShortMethod(method), "."); service {
+	case "Auth", "Cluster", "Fitness", "Path": // they serve no folder, and followers answer them too
+		return nil
+	}
+	if g.s.leading.Load() == nil {
+		return g.s.notReady() // this master may lag now, and lead when the request reaches its handler
 	}
 	return g.s.certs.CheckFolder(caller.ID, caller.Area)
 }

@@ -90,6 +90,11 @@ func TestTokensBoundLifetimesAndMasters(t *testing.T) {
 		for range 2 {
 			c.ok(errorOf(e.Get(t.Context())))
 		}
+		guess := *once
+		guess.Secret[0]++
+		if e.Token = &guess; errorOf(e.Get(t.Context())) == nil {
+			t.Error("a repeated request needs no secret")
+		}
 		if errorOf(c.join(auth.Mount, once)) == nil {
 			t.Error("a token for one use admits a second mount")
 		}
