@@ -23,11 +23,12 @@ type RecordIntents struct {
 
 // IntentList is the intents of a fragment, or a part of them.
 type IntentList struct {
-	Fragment uint32
-	Session  dfs.SessionID // of the chunk
-	End      uint32        // where it was sealed
-	Next     uint32        // where the next part begins; 0: this is the last one
-	Records  []RecordIntents
+	Fragment  uint32
+	Session   dfs.SessionID // of the chunk
+	End       uint32        // where it was sealed
+	Next      uint32        // where the next part begins; 0: this is the last one
+	Recovered bool          // End comes from the disk, and not from the appends
+	Records   []RecordIntents
 }
 
 // Intents lists the intents in the records of a sealed chunk, from an offset on. It skips records that a
@@ -41,7 +42,7 @@ func (s *Store) Intents(id dfs.ChunkID, from uint32) (IntentList, error) {
 	}
 	c.mu.Lock()
 	sealed, durable := c.sealed && !c.deleted, c.sealDurable
-	out := IntentList{Fragment: c.fragment, Session: c.session, End: c.end}
+	out := IntentList{Fragment: c.fragment, Session: c.session, End: c.end, Recovered: c.recovered >= c.end}
 	c.mu.Unlock()
 	switch {
 	case c.damaged:

@@ -109,7 +109,7 @@ func (s *Server) Intents(_ context.Context, req *chunkpb.IntentsRequest) (*chunk
 		errno, text := verdict(err)
 		return &chunkpb.IntentsReply{Errno: errno, Error: text}, nil
 	}
-	out := &chunkpb.IntentsReply{Fragment: list.Fragment, Session: uint64(list.Session), End: list.End, Next: list.Next}
+	out := &chunkpb.IntentsReply{Fragment: list.Fragment, Session: uint64(list.Session), End: list.End, Next: list.Next, Recovered: list.Recovered}
 	for _, r := range list.Records {
 		out.Records = append(out.Records, &chunkpb.IntentsReply_Record{Record: r.Record, RecordLen: r.RecordLen, End: r.End, Intents: r.Intents})
 	}

@@ -131,6 +131,7 @@ func (s *Server) askRepairs(ctx context.Context) (work []*metapb.RepairsReply_Re
 	for _, id := range missing {
 		req.Lack = append(req.Lack, uint64(id))
 	}
+	req.DiskAway = len(missing) > 0 && len(s.store.Condition().Unreadable) > 0
 	for _, id := range holed {
 		req.Reclaimed = append(req.Reclaimed, uint64(id))
 	}
@@ -147,6 +148,11 @@ func (s *Server) askRepairs(ctx context.Context) (work []*metapb.RepairsReply_Re
 		m.claims[id] = true
 	}
 	m.restored, m.missing, m.holed = slices.Clone(m.restored[len(restored):]), slices.Clone(m.missing[len(missing):]), slices.Clone(m.holed[len(holed):])
+	for _, id := range reply.Later {
+		if !slices.Contains(m.missing, dfs.ChunkID(id)) {
+			m.missing = append(m.missing, dfs.ChunkID(id))
+		}
+	}
 	m.mu.Unlock()
 	return slices.DeleteFunc(reply.Repairs, func(r *metapb.RepairsReply_Repair) bool { return r.Fragment == nil }),
 		slices.DeleteFunc(reply.Reclaims, func(r *metapb.RepairsReply_Reclaim) bool { return r.Fragment == nil }), nil

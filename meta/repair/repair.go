@@ -170,10 +170,14 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 	server := dfs.NodeID(req.Server)
 	kp.cfg.Silent.Heard(server) // its next report of chunks may wait for many deletions
 	kp.repairs.noteScrub(server, req.Scrub)
+	later, err := kp.deferLosses(ctx, req)
+	if err != nil {
+		return nil, err
+	}
 	if err := kp.takeReport(ctx, server, req); err != nil {
 		return nil, kp.group.Failure(err)
 	}
-	out := &metapb.RepairsReply{}
+	out := &metapb.RepairsReply{Later: later}
 	most := asked(req)
 	wanted := kp.chunks.nextRepairs(server, most)
 	moving := kp.moves.next(server, most-len(wanted))
@@ -182,7 +186,7 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 		return out, nil
 	}
 	var moot []uint64
-	err := kp.group.Read(ctx, func(v meta.View) error {
+	err = kp.group.Read(ctx, func(v meta.View) error {
 		out.Repairs, moot = nil, nil
 		m, err := kp.group.MapOf(v)
 		if err != nil {
@@ -224,6 +228,33 @@ func (kp *Keeper) Repairs(ctx context.Context, req *metapb.RepairsRequest) (*met
 	kp.noteRestored(server, moot)
 	kp.addStrays(ctx, out.Repairs)
 	return out, err
+}
+
+// deferLosses takes the unsealed chunks out of the losses of a server whose disk may come back, and returns them. The loss of
+// such a fragment cannot be undone, and it may have fsyncs that only a replay will find. Repair waits for the seal anyway.
+func (kp *Keeper) deferLosses(ctx context.Context, req *metapb.RepairsRequest) (later []uint64, err error) {
+	if !req.DiskAway {
+		return nil, nil
+	}
+	open := map[uint64]bool{}
+	for page := range slices.Chunk(req.Lack, verdictPage) {
+		if err := kp.group.Read(ctx, func(v meta.View) error {
+			for _, id := range page {
+				c, ok, err := v.Chunk(dfs.ChunkID(id))
+				if err != nil {
+					return err
+				}
+				if ok && !c.Sealed && !open[id] {
+					open[id], later = true, append(later, id)
+				}
+			}
+			return nil
+		}); err != nil {
+			return nil, err
+		}
+	}
+	req.Lack = slices.DeleteFunc(req.Lack, func(id uint64) bool { return open[id] })
+	return later, nil
 }
 
 // takeReport takes over which fragments a server has restored and lost.

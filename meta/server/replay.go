@@ -135,7 +135,7 @@ func (l *leadership) unsent(ctx context.Context, id dfs.SessionID, files []meta.
 func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chunk) (files []meta.FileCommit, commit meta.ChunkCommit, all bool, err error) {
 	layout, home := c.ID.Layout(), m.Home[c.ID.PG(m.Buckets)]
 	commit = meta.ChunkCommit{Chunk: c.ID, Committed: c.Committed, Servers: make([]dfs.NodeID, layout.Width())}
-	copies, expected := l.sealCopies(ctx, m, c)
+	copies := l.sealCopies(ctx, m, c)
 	answered, gapless := 0, 0
 	for i, x := range copies {
 		if x.err != nil {
@@ -148,17 +148,16 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 			}
 		}
 	}
-	if answered < layout.Data() {
-		if expected == 0 { // none of its servers has the position any more, so no later attempt finds more
-			return nil, commit, true, nil
-		}
-		return nil, commit, false, err
+	if answered < layout.Data() && err == nil { // no later attempt finds more
+		l.s.logger.Error("an open chunk is lost, with any fsyncs that its session had not reported", "chunk", c.ID, "session", c.Owner)
+		return nil, commit, true, nil
 	}
-	if gapless < layout.Data() && err != nil { // the gap may be rot in a record that the silent servers have whole
+	records, doubt := syncedRecords(copies, layout)
+	if err != nil && (doubt || gapless < layout.Data()) { // the silent servers may have a record whole that has rotted here
 		return nil, commit, false, err
 	}
 	whole := readableEnd(copies, layout.Data())
-	for off, r := range syncedRecords(copies, layout) {
+	for off, r := range records {
 		if r.End > max(whole, c.Committed) {
 			continue
 		}
@@ -186,35 +185,36 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 
 // sealedCopy is what a server has of a chunk that the leader has sealed.
 type sealedCopy struct {
-	records map[uint32]*chunkpb.IntentsReply_Record // with intents, by offset; nil when the server has not answered
-	end     uint32                                  // of the records that follow the committed ones without a gap
-	err     error                                   // why it has not answered
+	records   map[uint32]*chunkpb.IntentsReply_Record // with intents, by offset; nil when the server has not answered
+	end       uint32                                  // of the records that follow the committed ones without a gap
+	recovered bool                                    // the server has restarted, so it may have had more records than it knows
+	err       error                                   // why it has not answered
 }
 
 // sealCopies seals a chunk on all servers that can be reached, and reads its intents there. The copies are in the order
-// of the chunk's home. expected is how many servers should have one.
-func (l *leadership) sealCopies(ctx context.Context, m *dfs.ClusterMap, c *meta.Chunk) (copies []sealedCopy, expected int) {
-	copies = make([]sealedCopy, c.ID.Layout().Width())
+// of the chunk's home.
+func (l *leadership) sealCopies(ctx context.Context, m *dfs.ClusterMap, c *meta.Chunk) []sealedCopy {
+	copies := make([]sealedCopy, c.ID.Layout().Width())
 	var wg sync.WaitGroup
 	for i, id := range m.Home[c.ID.PG(m.Buckets)] {
 		if i >= len(copies) || c.Present&(1<<i) == 0 {
 			continue
 		}
-		expected++
 		if !repair.Serves(m, id) {
 			copies[i].err = errors.New("its servers are down")
 			continue
 		}
 		server := m.Server(id)
 		wg.Go(func() {
-			x := &copies[i]
-			if x.records, x.end, x.err = l.sealedRecords(ctx, server, c); x.err != nil {
-				x.err = fmt.Errorf("server %s: %w", server.Name, x.err)
+			x, err := l.sealedRecords(ctx, server, c)
+			if err != nil {
+				x = sealedCopy{err: fmt.Errorf("server %s: %w", server.Name, err)}
 			}
+			copies[i] = x
 		})
 	}
 	wg.Wait()
-	return copies, expected
+	return copies
 }
 
 // last returns where the last record with intents ends. If that is behind end, the copy has a gap.
@@ -226,16 +226,16 @@ func (x *sealedCopy) last() (end uint32) {
 }
 
 // syncedRecords returns the records that may have been acknowledged, by offset. Such a record was on all copies, but one may
-// have rotted since. So a gap in a copy does not speak against it. Rot at the end of a copy looks like a record that never
-// came, and the record counts if enough others have it for a write.
-func syncedRecords(copies []sealedCopy, layout dfs.Layout) map[uint32]*chunkpb.IntentsReply_Record {
+// have lost it since. So a gap in a copy does not speak against it, and neither does one short copy on a server that has
+// restarted. doubt says that too few fragments of such a record were found.
+func syncedRecords(copies []sealedCopy, layout dfs.Layout) (all map[uint32]*chunkpb.IntentsReply_Record, doubt bool) {
 	all, lasts := map[uint32]*chunkpb.IntentsReply_Record{}, make([]uint32, len(copies))
 	for i, x := range copies {
 		maps.Copy(all, x.records)
 		lasts[i] = x.last()
 	}
 	maps.DeleteFunc(all, func(off uint32, r *chunkpb.IntentsReply_Record) bool {
-		have, short := 0, 0
+		have, short, never := 0, 0, false
 		for i, x := range copies {
 			switch o := x.records[off]; {
 			case o != nil && (o.End != r.End || string(o.Intents) != string(r.Intents)):
@@ -244,11 +244,13 @@ func syncedRecords(copies []sealedCopy, layout dfs.Layout) map[uint32]*chunkpb.I
 				have++
 			case x.records != nil && lasts[i] <= off:
 				short++
+				never = never || !x.recovered || short > 1
 			}
 		}
-		return have < layout.Data() || short > 0 && have < layout.MinWrite()
+		doubt = doubt || !never && short > 0 && have < layout.Data()
+		return have < layout.Data() || never && have < layout.MinWrite()
 	})
-	return all
+	return all, doubt
 }
 
 // readableEnd returns the end up to which as many copies are whole as it takes to read the chunk. A record behind it was
@@ -274,46 +276,46 @@ func tornCopies(copies []sealedCopy, committed uint32) (torn []int) {
 	return torn
 }
 
-// sealedRecords seals a chunk on one server, and returns its records with intents by offset. end is where the
-// records end that follow the committed ones without a gap.
-func (l *leadership) sealedRecords(ctx context.Context, server *dfs.Server, c *meta.Chunk) (records map[uint32]*chunkpb.IntentsReply_Record, end uint32, err error) {
+// sealedRecords seals a chunk on one server, and returns what that has of it.
+func (l *leadership) sealedRecords(ctx context.Context, server *dfs.Server, c *meta.Chunk) (x sealedCopy, err error) {
 	ctx, cancel := context.WithTimeout(ctx, replayTimeout)
 	defer cancel()
 	conn, err := l.s.pool.ConnTo(server.Addr, server.ID)
 	if err != nil {
-		return nil, 0, err
+		return x, err
 	}
 	client, cluster := chunkpb.NewChunkClient(conn), l.s.cluster.Load()
 	sealed, err := client.Seal(ctx, &chunkpb.SealRequest{Chunk: uint64(c.ID), Cluster: cluster}, grpc.WaitForReady(false))
 	if err != nil {
-		return nil, 0, err
+		return x, err
 	}
 	if e := dfs.Errno(sealed.Errno); e != dfs.OK {
-		return nil, 0, e
+		return x, e
 	}
-	out := map[uint32]*chunkpb.IntentsReply_Record{}
-	end = max(c.Committed, dfs.FirstRecord)
+	x.records = map[uint32]*chunkpb.IntentsReply_Record{}
+	x.end = max(c.Committed, dfs.FirstRecord)
 	for from := uint32(dfs.FirstRecord); ; {
 		r, err := client.Intents(ctx, &chunkpb.IntentsRequest{Chunk: uint64(c.ID), Cluster: cluster, From: from})
 		if err != nil {
-			return nil, 0, err
+			return x, err
 		}
 		if e := dfs.Errno(r.Errno); e != dfs.OK {
-			return nil, 0, fmt.Errorf("%s: %w", r.Error, e)
+			return x, fmt.Errorf("%s: %w", r.Error, e)
 		}
 		if dfs.SessionID(r.Session) != c.Owner {
-			return nil, 0, fmt.Errorf("the server says that the chunk is of session %d", r.Session)
+			return x, fmt.Errorf("the server says that the chunk is of session %d", r.Session)
 		}
 		for _, rec := range r.Records {
-			if rec.Record == end {
-				end = rec.End
+			if rec.Record == x.end {
+				x.end = rec.End
 			}
 			if len(rec.Intents) > 0 {
-				out[rec.Record] = rec
+				x.records[rec.Record] = rec
 			}
 		}
 		if r.Next <= from {
-			return out, end, nil
+			x.recovered = r.Recovered
+			return x, nil
 		}
 		from = r.Next
 	}

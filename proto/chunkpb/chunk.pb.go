@@ -673,6 +673,7 @@ type IntentsReply struct {
 	End           uint32                 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`         // bytes of the fragment file with whole records
 	Next          uint32                 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`       // value of from for the next request; 0: there are no more
 	Records       []*IntentsReply_Record `protobuf:"bytes,7,rep,name=records,proto3" json:"records,omitempty"`
+	Recovered     bool                   `protobuf:"varint,8,opt,name=recovered,proto3" json:"recovered,omitempty"` // the server knows the end only from its disk, which may have lost records
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -754,6 +755,13 @@ func (x *IntentsReply) GetRecords() []*IntentsReply_Record {
 		return x.Records
 	}
 	return nil
+}
+
+func (x *IntentsReply) GetRecovered() bool {
+	if x != nil {
+		return x.Recovered
+	}
+	return false
 }
 
 type StatRequest struct {
@@ -2589,7 +2597,7 @@ const file_chunk_proto_rawDesc = "" +
 	"\x0eIntentsRequest\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\x06R\x05chunk\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\x06R\acluster\x12\x12\n" +
-	"\x04from\x18\x03 \x01(\rR\x04from\"\xc0\x02\n" +
+	"\x04from\x18\x03 \x01(\rR\x04from\"\xde\x02\n" +
 	"\fIntentsReply\x12\x14\n" +
 	"\x05errno\x18\x01 \x01(\rR\x05errno\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x1a\n" +
@@ -2597,7 +2605,8 @@ const file_chunk_proto_rawDesc = "" +
 	"\asession\x18\x04 \x01(\x04R\asession\x12\x10\n" +
 	"\x03end\x18\x05 \x01(\rR\x03end\x12\x12\n" +
 	"\x04next\x18\x06 \x01(\rR\x04next\x12;\n" +
-	"\arecords\x18\a \x03(\v2!.dfs.chunk.v1.IntentsReply.RecordR\arecords\x1ak\n" +
+	"\arecords\x18\a \x03(\v2!.dfs.chunk.v1.IntentsReply.RecordR\arecords\x12\x1c\n" +
+	"\trecovered\x18\b \x01(\bR\trecovered\x1ak\n" +
 	"\x06Record\x12\x16\n" +
 	"\x06record\x18\x01 \x01(\rR\x06record\x12\x1d\n" +
 	"\n" +

@@ -30,20 +30,22 @@ type Feature int32
 
 const (
 	Feature_FEATURE_NONE         Feature = 0
-	Feature_FEATURE_RECALL_KINDS Feature = 1 // Recall.kind
-	Feature_FEATURE_TURNS        Feature = 2 // the queue for exclusive leases, and missed names
-	Feature_FEATURE_QUOTAS       Feature = 4 // grants, and the recalls RESUME and RETURN_GRANTS
-	Feature_FEATURE_REGAIN       Feature = 8 // of a leader: NearRequest.shared and exclusive
+	Feature_FEATURE_RECALL_KINDS Feature = 1  // Recall.kind
+	Feature_FEATURE_TURNS        Feature = 2  // the queue for exclusive leases, and missed names
+	Feature_FEATURE_QUOTAS       Feature = 4  // grants, and the recalls RESUME and RETURN_GRANTS
+	Feature_FEATURE_REGAIN       Feature = 8  // of a leader: NearRequest.shared and exclusive
+	Feature_FEATURE_PROTECTIONS  Feature = 16 // of a client: it only appends to an append-only file
 )
 
 // Enum value maps for Feature.
 var (
 	Feature_name = map[int32]string{
-		0: "FEATURE_NONE",
-		1: "FEATURE_RECALL_KINDS",
-		2: "FEATURE_TURNS",
-		4: "FEATURE_QUOTAS",
-		8: "FEATURE_REGAIN",
+		0:  "FEATURE_NONE",
+		1:  "FEATURE_RECALL_KINDS",
+		2:  "FEATURE_TURNS",
+		4:  "FEATURE_QUOTAS",
+		8:  "FEATURE_REGAIN",
+		16: "FEATURE_PROTECTIONS",
 	}
 	Feature_value = map[string]int32{
 		"FEATURE_NONE":         0,
@@ -51,6 +53,7 @@ var (
 		"FEATURE_TURNS":        2,
 		"FEATURE_QUOTAS":       4,
 		"FEATURE_REGAIN":       8,
+		"FEATURE_PROTECTIONS":  16,
 	}
 )
 
@@ -7071,6 +7074,7 @@ func (x *Acting) GetServers() []uint64 {
 type HelloRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	WrongClock    *bool                  `protobuf:"varint,1,opt,name=wrong_clock,json=wrongClock,proto3,oneof" json:"wrong_clock,omitempty"` // from the leader: whether this master's clock differs from the majority
+	LostTerm      uint64                 `protobuf:"varint,2,opt,name=lost_term,json=lostTerm,proto3" json:"lost_term,omitempty"`             // the caller has lost the leader of this term: a follower waits a moment for a later one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7110,6 +7114,13 @@ func (x *HelloRequest) GetWrongClock() bool {
 		return *x.WrongClock
 	}
 	return false
+}
+
+func (x *HelloRequest) GetLostTerm() uint64 {
+	if x != nil {
+		return x.LostTerm
+	}
+	return 0
 }
 
 type HelloReply struct {
@@ -8052,11 +8063,12 @@ func (x *ExpectReply) GetNext() uint64 {
 type RepairsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        uint64                 `protobuf:"fixed64,1,opt,name=server,proto3" json:"server,omitempty"`
-	Have          []uint64               `protobuf:"fixed64,2,rep,packed,name=have,proto3" json:"have,omitempty"`           // chunks whose fragment the server has repaired, or found whole
-	Lack          []uint64               `protobuf:"fixed64,3,rep,packed,name=lack,proto3" json:"lack,omitempty"`           // chunks whose fragment is missing or damaged
-	Reclaimed     []uint64               `protobuf:"fixed64,4,rep,packed,name=reclaimed,proto3" json:"reclaimed,omitempty"` // chunks whose dead records are freed, or cannot be freed
-	Scrub         *Scrub                 `protobuf:"bytes,5,opt,name=scrub,proto3" json:"scrub,omitempty"`                  // the scrub in progress
-	Wanted        uint32                 `protobuf:"varint,10,opt,name=wanted,proto3" json:"wanted,omitempty"`              // fragments that the server can restore before its next request; 0: as for one disk
+	Have          []uint64               `protobuf:"fixed64,2,rep,packed,name=have,proto3" json:"have,omitempty"`                  // chunks whose fragment the server has repaired, or found whole
+	Lack          []uint64               `protobuf:"fixed64,3,rep,packed,name=lack,proto3" json:"lack,omitempty"`                  // chunks whose fragment is missing or damaged
+	Reclaimed     []uint64               `protobuf:"fixed64,4,rep,packed,name=reclaimed,proto3" json:"reclaimed,omitempty"`        // chunks whose dead records are freed, or cannot be freed
+	Scrub         *Scrub                 `protobuf:"bytes,5,opt,name=scrub,proto3" json:"scrub,omitempty"`                         // the scrub in progress
+	Wanted        uint32                 `protobuf:"varint,10,opt,name=wanted,proto3" json:"wanted,omitempty"`                     // fragments that the server can restore before its next request; 0: as for one disk
+	DiskAway      bool                   `protobuf:"varint,11,opt,name=disk_away,json=diskAway,proto3" json:"disk_away,omitempty"` // a disk fails or is not mounted, so what the server lacks may come back
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8133,6 +8145,13 @@ func (x *RepairsRequest) GetWanted() uint32 {
 	return 0
 }
 
+func (x *RepairsRequest) GetDiskAway() bool {
+	if x != nil {
+		return x.DiskAway
+	}
+	return false
+}
+
 // Scrub is the progress of a server that checks all its data.
 type Scrub struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8206,6 +8225,7 @@ type RepairsReply struct {
 	state         protoimpl.MessageState  `protogen:"open.v1"`
 	Repairs       []*RepairsReply_Repair  `protobuf:"bytes,1,rep,name=repairs,proto3" json:"repairs,omitempty"`
 	Reclaims      []*RepairsReply_Reclaim `protobuf:"bytes,2,rep,name=reclaims,proto3" json:"reclaims,omitempty"`
+	Later         []uint64                `protobuf:"fixed64,3,rep,packed,name=later,proto3" json:"later,omitempty"` // of lack: the leader has not noted these, and the server reports them again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8250,6 +8270,13 @@ func (x *RepairsReply) GetRepairs() []*RepairsReply_Repair {
 func (x *RepairsReply) GetReclaims() []*RepairsReply_Reclaim {
 	if x != nil {
 		return x.Reclaims
+	}
+	return nil
+}
+
+func (x *RepairsReply) GetLater() []uint64 {
+	if x != nil {
+		return x.Later
 	}
 	return nil
 }
@@ -9651,10 +9678,11 @@ const file_meta_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\x06Acting\x12\x0e\n" +
 	"\x02pg\x18\x01 \x01(\rR\x02pg\x12\x18\n" +
-	"\aservers\x18\x02 \x03(\x06R\aservers\"D\n" +
+	"\aservers\x18\x02 \x03(\x06R\aservers\"a\n" +
 	"\fHelloRequest\x12$\n" +
 	"\vwrong_clock\x18\x01 \x01(\bH\x00R\n" +
-	"wrongClock\x88\x01\x01B\x0e\n" +
+	"wrongClock\x88\x01\x01\x12\x1b\n" +
+	"\tlost_term\x18\x02 \x01(\x04R\blostTermB\x0e\n" +
 	"\f_wrong_clock\"\xba\x02\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
@@ -9727,7 +9755,7 @@ const file_meta_proto_rawDesc = "" +
 	"\x05after\x18\x02 \x01(\x06R\x05after\"V\n" +
 	"\vExpectReply\x123\n" +
 	"\tfragments\x18\x01 \x03(\v2\x15.dfs.meta.v1.FragmentR\tfragments\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x06R\x04next\"\xb0\x01\n" +
+	"\x04next\x18\x02 \x01(\x06R\x04next\"\xcd\x01\n" +
 	"\x0eRepairsRequest\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\x06R\x06server\x12\x12\n" +
 	"\x04have\x18\x02 \x03(\x06R\x04have\x12\x12\n" +
@@ -9735,16 +9763,18 @@ const file_meta_proto_rawDesc = "" +
 	"\treclaimed\x18\x04 \x03(\x06R\treclaimed\x12(\n" +
 	"\x05scrub\x18\x05 \x01(\v2\x12.dfs.meta.v1.ScrubR\x05scrub\x12\x16\n" +
 	"\x06wanted\x18\n" +
-	" \x01(\rR\x06wanted\"s\n" +
+	" \x01(\rR\x06wanted\x12\x1b\n" +
+	"\tdisk_away\x18\v \x01(\bR\bdiskAway\"s\n" +
 	"\x05Scrub\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x04R\x04done\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12\x1d\n" +
 	"\n" +
 	"per_second\x18\x03 \x01(\x04R\tperSecond\x12!\n" +
-	"\flate_seconds\x18\x04 \x01(\x04R\vlateSeconds\"\xcb\x03\n" +
+	"\flate_seconds\x18\x04 \x01(\x04R\vlateSeconds\"\xe1\x03\n" +
 	"\fRepairsReply\x12:\n" +
 	"\arepairs\x18\x01 \x03(\v2 .dfs.meta.v1.RepairsReply.RepairR\arepairs\x12=\n" +
-	"\breclaims\x18\x02 \x03(\v2!.dfs.meta.v1.RepairsReply.ReclaimR\breclaims\x1a8\n" +
+	"\breclaims\x18\x02 \x03(\v2!.dfs.meta.v1.RepairsReply.ReclaimR\breclaims\x12\x14\n" +
+	"\x05later\x18\x03 \x03(\x06R\x05later\x1a8\n" +
 	"\x06Source\x12\x1a\n" +
 	"\bfragment\x18\x01 \x01(\rR\bfragment\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x1a\xb3\x01\n" +
@@ -9776,13 +9806,14 @@ const file_meta_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\x06R\x04node\x12\x14\n" +
 	"\x05proof\x18\x02 \x01(\fR\x05proof\" \n" +
 	"\fConfirmReply\x12\x10\n" +
-	"\x03own\x18\x01 \x01(\bR\x03own*p\n" +
+	"\x03own\x18\x01 \x01(\bR\x03own*\x89\x01\n" +
 	"\aFeature\x12\x10\n" +
 	"\fFEATURE_NONE\x10\x00\x12\x18\n" +
 	"\x14FEATURE_RECALL_KINDS\x10\x01\x12\x11\n" +
 	"\rFEATURE_TURNS\x10\x02\x12\x12\n" +
 	"\x0eFEATURE_QUOTAS\x10\x04\x12\x12\n" +
-	"\x0eFEATURE_REGAIN\x10\b*P\n" +
+	"\x0eFEATURE_REGAIN\x10\b\x12\x17\n" +
+	"\x13FEATURE_PROTECTIONS\x10\x10*P\n" +
 	"\n" +
 	"TrashTakes\x12\x11\n" +
 	"\rTRASH_UNKNOWN\x10\x00\x12\x11\n" +

@@ -2,7 +2,10 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path"
+	"syscall"
 	"testing"
 	"time"
 
@@ -10,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/disk"
 	"dfs/proto/adminpb"
 )
 
@@ -65,6 +69,66 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 				}
 				time.Sleep(10 * time.Second)
 				b.contents(f.Ino(), data)
+			})
+		})
+	}
+}
+
+// After a power cut, disks and servers come back one by one, and one of them may have lost the last record.
+func TestLastFsyncsOutliveASecondFault(t *testing.T) {
+	data, servers := content(1, 20_000), []string{"chunk-1", "chunk-2", "chunk-3"}
+	lateServer := func(c *Cluster) {
+		for i, s := range c.chunks {
+			if c.rot(s.fs, "/", data[19_100:19_200]) == 0 {
+				continue
+			}
+			c.Restart(s.name)
+			c.Restart(servers[(i+1)%3])
+			time.Sleep(time.Minute)
+			c.Restart(servers[(i+2)%3])
+			return
+		}
+		c.t.Fatal("no server has the last record")
+	}
+	lateDisks := func(c *Cluster) {
+		var mounts []func()
+		for _, s := range c.chunks {
+			dir := s.dir
+			if c.rot(s.fs, dir, data[:100])+c.rot(s.fs, dir, append([]byte{data[0] ^ 1}, data[1:100]...)) == 0 { // two flips only search
+				dir += "-disk-2"
+			}
+			mounts = append(mounts, s.fs.(*disk.Mem).Fail(disk.Rule{Path: path.Base(dir) + "/*", Err: syscall.EIO}))
+			c.Restart(s.name)
+		}
+		time.Sleep(time.Minute)
+		c.names("CHUNKS_UNREADABLE", "chunk-1")
+		c.whileOff(servers, func() {
+			for _, mount := range mounts {
+				mount()
+			}
+		})
+	}
+	for name, x := range map[string]struct {
+		policy string
+		start  func(*Cluster)
+	}{"rot": {"copies=3", lateServer}, "rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
+				a := user{t, "A", c.Client()}
+				layout, err := dfs.ParseLayout(x.policy)
+				c.ok(errors.Join(err, a.fs.SetPolicy(t.Context(), root, dfs.RootIno, layout)))
+				f := a.file(dfs.RootIno, "wal")
+				for off := 0; off < len(data); off += 1000 {
+					a.syncs(f, data[off:off+1000], int64(off))
+				}
+				client.Abandon(a.fs)
+				for _, name := range servers {
+					c.Kill(name)
+				}
+				x.start(c)
+				time.Sleep(30 * time.Second)
+				user{t, "B", c.Client()}.contents(f.Ino(), data)
+				c.whole()
 			})
 		})
 	}
