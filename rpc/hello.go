@@ -48,7 +48,8 @@ func (m *Masters) hello(ctx context.Context, addr string) (*metapb.HelloReply, e
 	return g.reply, nil
 }
 
-// greet returns the Hello that is under way on a connection, or begins one.
+// greet returns the Hello that is under way on a connection, or begins one. After a search without a result, followers
+// hold it until they have a new leader.
 func (m *Masters) greet(conn *grpc.ClientConn) *greeting {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -57,10 +58,14 @@ func (m *Masters) greet(conn *grpc.ClientConn) *greeting {
 	}
 	g := &greeting{done: make(chan struct{})}
 	m.greeting[conn] = g
+	req := &metapb.HelloRequest{}
+	if m.leader == "" && m.searched {
+		req.LostTerm = m.lastTerm
+	}
 	m.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(m.ctx, helloMax)
 		defer cancel()
-		g.reply, g.err = metapb.NewClusterClient(conn).Hello(ctx, &metapb.HelloRequest{})
+		g.reply, g.err = metapb.NewClusterClient(conn).Hello(ctx, req)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		delete(m.greeting, conn)

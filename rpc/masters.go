@@ -62,6 +62,8 @@ type Masters struct {
 	followed string                // by the last search: a leader with a majority, that has not answered
 	answered time.Time             // the last answer of leader to a try
 	term     uint64                // of leader; 0: not known
+	lastTerm uint64                // in which a master last said that it leads
+	searched bool                  // a search has ended since leader last changed
 	addrs    []string              // all known masters, seeds included
 	gossip   []string              // gossip addresses from Hello
 	trouble  map[string]string     // last failure by address
@@ -377,7 +379,7 @@ func (m *Masters) setLeaderLocked(addr string, term uint64) {
 			delete(m.running, t)
 		}
 	}
-	m.leader, m.doubted, m.answered = addr, false, time.Time{}
+	m.leader, m.doubted, m.searched, m.answered = addr, false, false, time.Time{}
 	if addr != "" && !slices.Contains(m.addrs, addr) && len(m.addrs) < mastersMax {
 		m.addrs = append(m.addrs, addr)
 	}
@@ -524,6 +526,7 @@ func (m *Masters) ask(addrs []string) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.searched = true
 	m.doubted = len(named) > 0 && !slices.Contains(named, m.leader)
 	if m.followed = silentLeader(hellos); m.followed != "" {
 		m.failed(m.followed)
@@ -559,6 +562,7 @@ func (m *Masters) elect(addr string, term uint64) {
 		return
 	}
 	delete(m.trouble, addr)
+	m.lastTerm = term
 	m.setLeaderLocked(addr, term)
 }
 

@@ -37,6 +37,8 @@ const (
 	attemptTimeout = 5 * connectTimeout    // of all steps
 	retryBase      = 50 * time.Millisecond // between attempts to connect
 	retryMax       = 200 * time.Millisecond
+	lazyBase       = time.Second // the same for a master that a client does not need just now
+	lazyMax        = 8 * time.Second
 
 	// TCP_USER_TIMEOUT finds a peer whose machine or network is gone. gRPC sets it to keepaliveTimeout.
 	// If nothing is sent, a ping finds it.
@@ -89,10 +91,7 @@ func DialOptions(cluster func() dfs.ClusterID, dialer Dialer) []grpc.DialOption 
 		grpc.WithStaticConnWindowSize(connWindowBytes),
 		grpc.WithWriteBufferSize(writeBufferBytes),
 		grpc.WithReadBufferSize(readBufferBytes),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: retryBase, Multiplier: 1.6, Jitter: 0.2, MaxDelay: retryMax},
-			MinConnectTimeout: attemptTimeout + patientTimeout,
-		}),
+		reconnects(false),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true,
 		}),
@@ -104,6 +103,17 @@ func DialOptions(cluster func() dfs.ClusterID, dialer Dialer) []grpc.DialOption 
 		grpc.WithChainUnaryInterceptor(largeStatus),
 		grpc.WithStreamInterceptor(sign.stream),
 	}
+}
+
+// reconnects says how often a broken connection is tried again. Those of clients to masters are lazy: they try at once
+// when a caller asks for them, and otherwise rarely and at random. Else all clients would bring their handshakes in the
+// same moment to a master that has restarted, and keep it from its part in Raft.
+func reconnects(lazy bool) grpc.DialOption {
+	pauses := backoff.Config{BaseDelay: retryBase, Multiplier: 1.6, Jitter: 0.2, MaxDelay: retryMax}
+	if lazy {
+		pauses = backoff.Config{BaseDelay: lazyBase, Multiplier: 2, Jitter: 0.5, MaxDelay: lazyMax}
+	}
+	return grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: attemptTimeout + patientTimeout})
 }
 
 // largeStatus lets the replies that list all sessions be larger than other messages.

@@ -64,13 +64,15 @@ type pooled struct {
 	target target
 	conn   *grpc.ClientConn
 	lines  *lines
+	lazy   bool      // see reconnects
 	used   time.Time // last call of Conn
 	failed error     // of the last attempt to connect
 	trust            // of the worst connection
 	tried  time.Time // to renew it
 
-	calls atomic.Int64 // under way, without the streams on lines
-	ended atomic.Int64 // the last one, in Unix nanoseconds
+	calls  atomic.Int64 // under way, without the streams on lines
+	ended  atomic.Int64 // the last one, in Unix nanoseconds
+	dialed atomic.Int64 // the last attempt to connect, likewise
 }
 
 func (c *pooled) endCall() {
@@ -135,6 +137,17 @@ func (p *Pool) ConnTo(addr string, id dfs.NodeID) (*grpc.ClientConn, error) {
 }
 
 func (p *Pool) conn(t target) (*grpc.ClientConn, error) {
+	c, err := p.entry(t)
+	if err != nil {
+		return nil, err
+	}
+	if c.lazy && c.conn.GetState() == connectivity.TransientFailure && time.Since(time.Unix(0, c.dialed.Load())) >= retryBase {
+		c.conn.ResetConnectBackoff()
+	}
+	return c.conn, nil
+}
+
+func (p *Pool) entry(t target) (*pooled, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -142,23 +155,24 @@ func (p *Pool) conn(t target) (*grpc.ClientConn, error) {
 	}
 	if c := p.conns[t]; c != nil {
 		c.used = time.Now()
-		return c.conn, nil
+		return c, nil
 	}
-	c := &pooled{pool: p, target: t, used: time.Now()}
+	c := &pooled{pool: p, target: t, used: time.Now(), lazy: t.role == auth.Master && p.identity.Load() == nil}
 	c.lines = newLines(t.addr, c.dial)
 	c.lines.resting = &p.resting
 	var err error
-	c.conn, err = Dial(t.addr, p.Cluster, c.dial, // does no I/O
+	c.conn, err = Dial(t.addr, p.Cluster, c.dial, reconnects(c.lazy), // does no I/O
 		grpc.WithChainUnaryInterceptor(c.countUnary, p.signUnary, c.lines.unary), grpc.WithChainStreamInterceptor(p.signStream, c.lines.stream, c.countStream))
 	if err != nil {
 		return nil, err
 	}
 	p.conns[t] = c
-	return c.conn, nil
+	return c, nil
 }
 
 // dial keeps the reason why an address cannot be reached, because gRPC returns only its text.
 func (c *pooled) dial(ctx context.Context, _ string) (net.Conn, error) {
+	c.dialed.Store(time.Now().UnixNano())
 	conn, how, err := c.pool.connect(ctx, c.target, c.pool.dialerTo(c.target.addr))
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()

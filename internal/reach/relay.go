@@ -71,7 +71,7 @@ func relayDialer(pool *rpc.Pool, via string) rpc.Dialer {
 		}
 		if err != nil {
 			end()
-			return nil, err
+			return nil, rpc.Unavailable("%s does not relay: %v", via, err) // gRPC gives the code to the calls, which must try again
 		}
 		near, far := net.Pipe()
 		c := &relayConn{Conn: near, end: end}

@@ -45,6 +45,34 @@ func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	return n.applied.wait(ctx, n.ctx, index+1)
 }
 
+// awaitLeaderMax is below the second that a client's search waits for an answer.
+const awaitLeaderMax = 700 * time.Millisecond
+
+// AwaitLeader returns Status once this node leads, or knows the leader of a term after lost, and at the latest after
+// awaitLeaderMax. With lost 0 it does not wait. So clients hear of a new leader at once, without polling the masters
+// that have to elect it.
+func (n *Node) AwaitLeader(ctx context.Context, lost uint64) Status {
+	if lost == 0 {
+		return n.Status()
+	}
+	ctx, cancel := context.WithTimeout(ctx, awaitLeaderMax)
+	defer cancel()
+	for {
+		changed := n.Changed()
+		st := n.Status()
+		if st.Leading || st.Leader != 0 && st.Term > lost {
+			return st
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return st
+		case <-n.ctx.Done():
+			return st
+		}
+	}
+}
+
 // publish updates Status, in raft's goroutine.
 func (n *Node) publish(s raft.SoftState) {
 	term := n.raft.BasicStatus().HardState.GetTerm()

@@ -357,6 +357,14 @@ func (n *Node) run() {
 			n.fail(err)
 			return
 		}
+		// Each proposal costs a sync. The handover that cures a slow disk must not queue behind them.
+		select {
+		case fn := <-n.control:
+			n.quiet = false
+			fn()
+			continue
+		default:
+		}
 		n.quiet = true
 		select {
 		case <-n.ctx.Done():

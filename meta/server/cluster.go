@@ -29,7 +29,7 @@ func (s *Server) Hello(ctx context.Context, req *metapb.HelloRequest) (*metapb.H
 		s.noteClock(*req.WrongClock)
 		s.trustLeader()
 	}
-	st := s.node.Status()
+	st := s.node.AwaitLeader(ctx, req.GetLostTerm())
 	out := &metapb.HelloReply{
 		Cluster: s.cluster.Load(), Node: uint64(s.id.Node), Name: s.cfg.Name, Version: s.cfg.Version,
 		Leader: uint64(st.Leader), LeaderAddr: s.group.AddrOf(st.Leader), Term: st.Term, Leading: st.Leading,
