@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/reach"
 	"dfs/meta"
 	"dfs/proto/metapb"
 )
@@ -25,6 +26,7 @@ const votersFor = 5 * time.Second
 // digest sums up the reports that one master has.
 type digest struct {
 	masters   []meta.Master
+	cutOff    map[dfs.SessionID]bool
 	unusable  []uint64
 	unreached []*metapb.Unreached
 }
@@ -53,8 +55,39 @@ func (s *Service) sumUp(v meta.View) (err error) {
 		}
 	}
 	d.unreached = worst(d.masters, against, reports)
+	if d.cutOff, err = s.cutOff(v, reports); err != nil {
+		return err
+	}
 	s.digest.Store(d)
 	return nil
+}
+
+// CutOff reports whether a session says that it cannot reach most of the chunk servers that are up.
+func (s *Service) CutOff(id dfs.SessionID) bool { return s.digest.Load().cutOff[id] }
+
+func (s *Service) cutOff(v meta.View, reports map[reporter]report) (map[dfs.SessionID]bool, error) {
+	if len(reports) == 0 {
+		return nil, nil
+	}
+	up, sessions := map[dfs.NodeID]bool{}, map[dfs.SessionID]bool{}
+	for _, x := range s.cfg.Group.Map().Servers {
+		if x.State == dfs.ServerUp {
+			up[x.ID] = true
+		}
+	}
+	for who, r := range reports {
+		lost := slices.DeleteFunc(slices.Clone(r.peers), func(id dfs.NodeID) bool { return !up[id] })
+		if who.daemon != 0 || 2*len(lost) <= min(len(up), reach.PeersMax) {
+			continue
+		}
+		if err := s.voters.read(v); err != nil {
+			return nil, err
+		}
+		if s.voters.owners[who.session] == who.certificate { // nobody speaks for the session of another
+			sessions[who.session] = true
+		}
+	}
+	return sessions, nil
 }
 
 // worst lists masters first, and then the chunk servers with the most reports.

@@ -35,6 +35,9 @@ type Config struct {
 	AwaitSteps func(ctx context.Context, inos ...dfs.Ino) error
 	// EndSession ends a session, however long it takes. Then it calls done.
 	EndSession func(id dfs.SessionID, done func(), why string)
+	// CutOff reports whether a session cannot reach the chunk servers. It cannot write back, so others do not wait
+	// recallMax for it. It may be nil.
+	CutOff func(id dfs.SessionID) bool
 	// GoOnWithout records which sessions the grace period ends without. It returns false when the term is over.
 	GoOnWithout func(sessions []dfs.SessionID) bool
 }

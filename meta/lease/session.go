@@ -220,7 +220,7 @@ func (t *Table) Attach(id dfs.SessionID, keep, named []uint64) (valid time.Durat
 		}
 	}
 	for _, h := range s.recalls {
-		if time.Since(h.recalled) > recallMax {
+		if waited := time.Since(h.recalled); waited > recallMax || waited > t.leaseTime() && t.cfg.CutOff != nil && t.cfg.CutOff(s.id) {
 			return 0, nil
 		}
 	}

@@ -85,6 +85,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	l.locks = lease.NewLocks(t)
 	l.leases = lease.NewTable(t, l.locks, lease.Config{
 		SessionTTL: s.cfg.SessionTTL, Most: leaseShare(s.cfg.Memory), Rules: l.rules, AwaitSteps: l.stepper.await, EndSession: l.endSession, GoOnWithout: l.revokeOld,
+		CutOff: s.fitness.CutOff,
 	})
 	l.copies = copies.New(t, s.errands.Maker)
 	l.checks.Copies = l.copies.Verify

@@ -3,13 +3,16 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"dfs"
 	"dfs/auth"
+	"dfs/client"
 	"dfs/internal/disk"
 	metaserver "dfs/meta/server"
 	"dfs/proto/authpb"
@@ -41,6 +44,51 @@ func TestMountWritesAroundAServerThatOnlyItCannotReach(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The storage network of one machine is down, and its mount has a write that it cannot send.
+func TestMountWithoutChunkServersHoldsNobodyUp(t *testing.T) {
+	onPaths(t, Options{Masters: 1, ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
+		a, b := p.mount(t, c, "anna"), p.mount(t, c, "bert")
+		f := a.file(dfs.RootIno, "f")
+		a.syncs(f, []byte("one"), 0)
+		for _, s := range c.chunks {
+			p.fail("anna", s.name, pathDrops)
+		}
+		a.write(f, []byte("two"), 3)
+		began := time.Now()
+		b.contents(f.Ino(), []byte("one"))
+		if took := time.Since(began); took > 15*time.Second {
+			t.Errorf("the healthy mount has waited for %v", took)
+		}
+		p.mend()
+		c.ok(f.Fsync(t.Context(), false))
+		b.contents(f.Ino(), []byte("onetwo"))
+	})
+}
+
+// An idle client neither polls the masters during an election, nor keeps calling the dead one. With a thousand
+// clients that would take the processor time which the election needs.
+func TestFailoverCostsAClientFewCalls(t *testing.T) {
+	inMemory(t, Options{Masters: 3}, func(t *testing.T, c *Cluster) {
+		var dials atomic.Int64
+		cfg := c.clientConfig(time.Minute)
+		dial := cfg.Dialer
+		cfg.Dialer = func(ctx context.Context, addr string) (net.Conn, error) {
+			dials.Add(1)
+			return dial(ctx, addr)
+		}
+		fs, err := client.Dial(t.Context(), cfg)
+		c.ok(err)
+		defer fs.Close()
+		time.Sleep(5 * time.Second)
+		dials.Store(0)
+		c.Kill(c.Leader())
+		c.ok(errorOf(fs.Mkdir(t.Context(), root, dfs.RootIno, "d", 0o755)))
+		if time.Sleep(30 * time.Second); dials.Load() > 30 {
+			t.Errorf("%d attempts to connect", dials.Load())
+		}
+	})
 }
 
 // names waits until one reason of the status has all these words.
