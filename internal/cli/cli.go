@@ -169,7 +169,7 @@ func Logger(w io.Writer, level string) (*slog.Logger, error) {
 	if err != nil {
 		return nil, Usagef("--log-level=%s: %w", level, err)
 	}
-	return slog.New(slog.NewTextHandler(Raw(w), &slog.HandlerOptions{Level: l})), nil
+	return slog.New(slog.NewTextHandler(LogWriter(Raw(w)), &slog.HandlerOptions{Level: l})), nil
 }
 
 // ParseLevel reads a level of the log.
