@@ -72,6 +72,9 @@ func (fs *FS) replace() error {
 	fs.leases.former.drop() // after a restore, the same version may stand for other names
 	fs.leases.mu.Unlock()
 	fs.leases.invalidateAll()
+	if fs.memory.InUse() > 0 { // the next session would take the leases for these writes, and hold other mounts up again
+		fs.peers.AwaitServers(fs.ctx)
+	}
 	s, err := fs.openSession(fs.ctx)
 	if err != nil {
 		return fmt.Errorf("cannot open a session: %w", err)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -55,9 +56,10 @@ type Config struct {
 
 // Watcher probes the peers that have failed a program. It is safe for concurrent use.
 type Watcher struct {
-	cfg  Config
-	kick wait.Kick
-	wg   sync.WaitGroup
+	cfg    Config
+	kick   wait.Kick
+	wg     sync.WaitGroup
+	cutOff atomic.Bool
 
 	// Only Run uses these.
 	failures map[Peer]int  // failed probes in a row
@@ -115,6 +117,7 @@ func (w *Watcher) Run(ctx context.Context) {
 	for w.awaitRound(ctx) {
 		began := time.Now()
 		w.probeAll(ctx)
+		w.noteCutOff()
 		if len(w.failures) == 0 && !w.reported {
 			wait.For(ctx, trustFor)
 			continue
@@ -122,6 +125,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		// A refused connection fails at once. A restart or an election should be over before that counts.
 		if wait.For(ctx, probeTime-time.Since(began)) {
 			w.report(ctx)
+			w.noteCutOff()
 		}
 	}
 }

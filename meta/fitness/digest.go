@@ -66,18 +66,9 @@ func (s *Service) sumUp(v meta.View) (err error) {
 func (s *Service) CutOff(id dfs.SessionID) bool { return s.digest.Load().cutOff[id] }
 
 func (s *Service) cutOff(v meta.View, reports map[reporter]report) (map[dfs.SessionID]bool, error) {
-	if len(reports) == 0 {
-		return nil, nil
-	}
-	up, sessions := map[dfs.NodeID]bool{}, map[dfs.SessionID]bool{}
-	for _, x := range s.cfg.Group.Map().Servers {
-		if x.State == dfs.ServerUp {
-			up[x.ID] = true
-		}
-	}
+	sessions := map[dfs.SessionID]bool{}
 	for who, r := range reports {
-		lost := slices.DeleteFunc(slices.Clone(r.peers), func(id dfs.NodeID) bool { return !up[id] })
-		if who.daemon != 0 || 2*len(lost) <= min(len(up), reach.PeersMax) {
+		if who.daemon != 0 || !reach.IsCutOff(s.cfg.Group.Map(), r.peers) {
 			continue
 		}
 		if err := s.voters.read(v); err != nil {

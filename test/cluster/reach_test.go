@@ -57,7 +57,10 @@ func TestMountWithoutChunkServersHoldsNobodyUp(t *testing.T) {
 		}
 		a.write(f, []byte("two"), 3)
 		began := time.Now()
-		b.contents(f.Ino(), []byte("one"))
+		for range 3 {
+			b.contents(f.Ino(), []byte("one"))
+			time.Sleep(100 * time.Millisecond)
+		}
 		if took := time.Since(began); took > 15*time.Second {
 			t.Errorf("the healthy mount has waited for %v", took)
 		}
