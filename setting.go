@@ -85,7 +85,6 @@ var Settings = []Setting{
 	{"snapshot-keep-all", SettingDuration, "24h", 0, keepMax, "how long all scheduled snapshots stay"},
 	{"snapshot-keep-daily", SettingDuration, "720h", 0, keepMax, "how long one scheduled snapshot of each day stays"},
 	{"snapshot-keep-hourly", SettingDuration, "168h", 0, keepMax, "how long one scheduled snapshot of each hour stays"},
-	{"time-symlinks", SettingSwitch, "on", 0, 0, "whether .dfs-snapshots/@TIME is a symlink to its snapshot; off: it is a folder, whose files cp -a copies"},
 }
 
 // FindSetting finds a setting by its name, in any case and with _ for -; nil when there is none.

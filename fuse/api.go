@@ -14,7 +14,7 @@ var _ interface {
 	dirOps
 	xattrOps
 	lockOps
-} = (*fileSystem)(nil)
+} = (*shortNames)(nil)
 
 type attrOps interface {
 	Lookup(cancel <-chan struct{}, header *gofuse.InHeader, name string, out *gofuse.EntryOut) gofuse.Status

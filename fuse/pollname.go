@@ -23,7 +23,7 @@ func (x *exchange) maskRoot() []byte {
 	return masked.request
 }
 
-// unmaskRoot undoes maskRoot, at the start of each handler that takes a name.
+// unmaskRoot undoes maskRoot.
 func unmaskRoot(h *gofuse.InHeader) {
 	if h.NodeId == maskedRoot {
 		h.NodeId = gofuse.FUSE_ROOT_ID

@@ -21,19 +21,22 @@ const (
 	direntsMax      = 4096 // most entries of one request
 )
 
-// ReadDir lists names, types and inode numbers.
-func (fs *fileSystem) ReadDir(cancel <-chan struct{}, input *gofuse.ReadIn, out *gofuse.DirEntryList) (status gofuse.Status) {
+// omit picks the entries that a listing leaves out. It may be nil.
+type omit func(dfs.Entry) bool
+
+// listNames lists names, types and inode numbers.
+func (fs *fileSystem) listNames(cancel <-chan struct{}, input *gofuse.ReadIn, out *gofuse.DirEntryList, omit omit) (status gofuse.Status) {
 	r := fs.begin(opReadDir, cancel, &input.InHeader)
 	defer r.end(&status)
-	return fs.readDir(r, input, false, func(e gofuse.DirEntry, _ *dfs.Attr, _ uint64) bool { return out.AddDirEntry(e) })
+	return fs.readDir(r, input, false, omit, func(e gofuse.DirEntry, _ *dfs.Attr, _ uint64) bool { return out.AddDirEntry(e) })
 }
 
-// ReadDirPlus lists with attributes. The kernel asks for them as long as programs call stat(2) on
+// listPlus lists with attributes. The kernel asks for them as long as programs call stat(2) on
 // what they list.
-func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, input *gofuse.ReadIn, out *gofuse.DirEntryList) (status gofuse.Status) {
+func (fs *fileSystem) listPlus(cancel <-chan struct{}, input *gofuse.ReadIn, out *gofuse.DirEntryList, omit omit) (status gofuse.Status) {
 	r := fs.begin(opReadDirPlus, cancel, &input.InHeader)
 	defer r.end(&status)
-	return fs.readDir(r, input, true, func(e gofuse.DirEntry, attr *dfs.Attr, lease uint64) bool {
+	return fs.readDir(r, input, true, omit, func(e gofuse.DirEntry, attr *dfs.Attr, lease uint64) bool {
 		entry := out.AddDirLookupEntry(e)
 		if entry == nil {
 			return false
@@ -47,7 +50,7 @@ func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, input *gofuse.ReadIn, 
 
 // readDir fills the kernel's buffer from the place that the request names. add reports whether an
 // entry fits. There is no state between two parts, because the next request names its place.
-func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, add func(gofuse.DirEntry, *dfs.Attr, uint64) bool) gofuse.Status {
+func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, omit omit, add func(gofuse.DirEntry, *dfs.Attr, uint64) bool) gofuse.Status {
 	ino := fs.ino(input.NodeId)
 	if ino.InSnapshot() {
 		if err := fs.mayList(r, &input.InHeader, ino); err != nil {
@@ -58,7 +61,7 @@ func (fs *fileSystem) readDir(r *request, input *gofuse.ReadIn, plus bool, add f
 	if keep {
 		fs.beginList(ino)
 	}
-	p := part{place: input.Offset, limit: int(input.Size) / direntBytes, plus: plus, add: add}
+	p := part{place: input.Offset, limit: int(input.Size) / direntBytes, plus: plus, omit: omit, add: add}
 	if plus {
 		p.limit = int(input.Size) / (direntBytes + direntPlusBytes)
 	}
@@ -80,6 +83,7 @@ type part struct {
 	place uint64 // of the next entry
 	limit int    // most entries that may fit
 	plus  bool
+	omit  omit
 	add   func(e gofuse.DirEntry, attr *dfs.Attr, lease uint64) bool
 	added int    // entries
 	lease uint64 // that covers all of them; 0: none does
@@ -92,7 +96,7 @@ func (fs *fileSystem) fill(r *request, cred dfs.Cred, ino dfs.Ino, p *part) erro
 		if p.place <= afterDotDot {
 			cookie = 0
 		}
-		list, err := fs.client.ReadDir(r, cred, ino, cookie, p.limit, p.plus)
+		list, err := fs.client.ReadDir(r, cred, ino, cookie, p.limit, p.plus || p.omit != nil)
 		if err != nil {
 			return err
 		}
@@ -115,12 +119,14 @@ func (fs *fileSystem) fill(r *request, cred dfs.Cred, ino dfs.Ino, p *part) erro
 		}
 		for i := range list.Entries {
 			e := &list.Entries[i]
-			if !p.put(gofuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie}, &e.Attr) {
+			if p.omit != nil && p.omit(*e) {
+				p.place = e.Cookie
+			} else if !p.put(gofuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Type, Off: e.Cookie}, &e.Attr) {
 				return nil
 			}
 		}
 		// A full buffer saves a request. But with attributes, the first ones would be old by then.
-		if list.End || len(list.Entries) == 0 || p.plus {
+		if list.End || len(list.Entries) == 0 || p.plus && p.added > 0 {
 			return nil
 		}
 	}

@@ -57,6 +57,7 @@ type request struct {
 
 // begin starts a request. The caller must end it.
 func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *request {
+	unmaskRoot(h)
 	if !fs.newRoot.known.Load() {
 		fs.newRoot.returned(h.Pid)
 	}

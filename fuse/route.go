@@ -45,6 +45,8 @@ func (fs *fileSystem) routeTo(e entry, ino dfs.Ino) uint64 {
 	switch above := route(e.folder); {
 	case isRoute(e.folder) && above&routeDepth != routeDepth:
 		return (above + routeStep).to(ino)
+	case inShortTrash(e.folder): // at any depth, because a removal there must free nothing
+		return above.to(ino)
 	case fs.ino(e.folder).IsHidden():
 		return fs.node(ino)
 	case e.name == dfs.SnapshotsName || e.name == dfs.TrashName:

@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	"dfs/internal/procfs"
+	"dfs/internal/recent"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -22,6 +23,9 @@ type shortNames struct {
 	removed [1021]atomic.Uint64
 	// When a program has removed one that is not empty, in seconds. It has no short name for sparedFor.
 	spared [1021]atomic.Int64
+
+	dismissed recent.Set[trashEntry]
+	visits    recent.Set[visit]
 }
 
 func (s *shortNames) removedAs(hidden dfs.Ino) *atomic.Uint64 {
@@ -101,7 +105,6 @@ func (s *shortNames) makeReal(r *request, h *gofuse.InHeader, folder dfs.Ino, na
 
 // change carries out a request that changes a name in a folder, after follow.
 func (s *shortNames) change(cancel <-chan struct{}, h *gofuse.InHeader, node *uint64, name string, create bool, do func() gofuse.Status) gofuse.Status {
-	unmaskRoot(h)
 	if !isShortFolder(*node) {
 		return do()
 	}
@@ -153,7 +156,6 @@ func (s *shortNames) isEmpty(cancel <-chan struct{}, h *gofuse.InHeader, hidden 
 }
 
 func (s *shortNames) Lookup(cancel <-chan struct{}, h *gofuse.InHeader, name string, out *gofuse.EntryOut) gofuse.Status {
-	unmaskRoot(h)
 	if isShortFolder(h.NodeId) && name != "." && name != ".." {
 		if status := s.follow(cancel, h, &h.NodeId, false); !status.Ok() {
 			return status
@@ -163,6 +165,10 @@ func (s *shortNames) Lookup(cancel <-chan struct{}, h *gofuse.InHeader, name str
 		return gofuse.ENOENT
 	}
 	status := s.fileSystem.Lookup(cancel, h, name, out)
+	if inShortTrash(h.NodeId) && status.Ok() && s.dismissed.Has(trashEntry{s.ino(out.NodeId), dfs.Time{Sec: int64(out.Ctime), Nsec: out.Ctimensec}}) {
+		s.Forget(out.NodeId, 1)
+		return gofuse.ENOENT
+	}
 	if !isShortFolder(out.NodeId) || !status.Ok() {
 		return status
 	}
@@ -213,7 +219,6 @@ func (s *shortNames) RemoveXAttr(cancel <-chan struct{}, h *gofuse.InHeader, nam
 }
 
 func (s *shortNames) GetXAttr(cancel <-chan struct{}, h *gofuse.InHeader, name string, dest []byte) (uint32, gofuse.Status) {
-	unmaskRoot(h)
 	if status := s.follow(cancel, h, &h.NodeId, false); !status.Ok() {
 		return 0, status
 	}
@@ -252,29 +257,13 @@ func (s *shortNames) Link(cancel <-chan struct{}, in *gofuse.LinkIn, name string
 	return s.change(cancel, &in.InHeader, &in.NodeId, name, true, func() gofuse.Status { return s.fileSystem.Link(cancel, in, name, out) })
 }
 
-// remove is change for a request that takes a name out of a folder.
-func (s *shortNames) remove(cancel <-chan struct{}, h *gofuse.InHeader, node *uint64, name string, do func() gofuse.Status) gofuse.Status {
-	return s.change(cancel, h, node, name, false, func() gofuse.Status {
-		if !underShortName(*node) {
-			return do()
-		}
-		switch copier, err := isCopier(h.Pid); {
-		case err != nil:
-			return gofuse.EPERM
-		case copier:
-			return gofuse.OK
-		}
-		return do()
-	})
-}
-
 func (s *shortNames) Unlink(cancel <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
-	return s.remove(cancel, h, &h.NodeId, name, func() gofuse.Status { return s.fileSystem.Unlink(cancel, h, name) })
+	return s.remove(opUnlink, cancel, h, name, func() gofuse.Status { return s.fileSystem.Unlink(cancel, h, name) })
 }
 
 // Rmdir of a hidden folder succeeds and frees nothing, because git and rsync remove it to make room for a file.
 func (s *shortNames) Rmdir(cancel <-chan struct{}, h *gofuse.InHeader, name string) gofuse.Status {
-	status := s.remove(cancel, h, &h.NodeId, name, func() gofuse.Status { return s.fileSystem.Rmdir(cancel, h, name) })
+	status := s.remove(opRmdir, cancel, h, name, func() gofuse.Status { return s.fileSystem.Rmdir(cancel, h, name) })
 	node := s.places.nodeAt(entry{h.NodeId, name})
 	if status != gofuse.ENOENT || !isShortFolder(node) {
 		return status
@@ -292,7 +281,6 @@ func (s *shortNames) Rename(cancel <-chan struct{}, in *gofuse.RenameIn, name, n
 	if newName == dfs.SnapshotsLongName || newName == dfs.TrashLongName {
 		return gofuse.EBUSY
 	}
-	unmaskRoot(&in.InHeader)
 	h, within := &in.InHeader, in.NodeId == in.Newdir
 	return s.change(cancel, h, &in.NodeId, name, false, func() gofuse.Status {
 		return s.change(cancel, h, &in.Newdir, newName, !within, func() gofuse.Status { return s.fileSystem.Rename(cancel, in, name, newName) })
@@ -300,15 +288,16 @@ func (s *shortNames) Rename(cancel <-chan struct{}, in *gofuse.RenameIn, name, n
 }
 
 func (s *shortNames) ReadDir(cancel <-chan struct{}, in *gofuse.ReadIn, out *gofuse.DirEntryList) gofuse.Status {
-	return s.list(cancel, in, func() gofuse.Status { return s.fileSystem.ReadDir(cancel, in, out) })
+	return s.list(cancel, in, out, s.listNames)
 }
 
 func (s *shortNames) ReadDirPlus(cancel <-chan struct{}, in *gofuse.ReadIn, out *gofuse.DirEntryList) gofuse.Status {
-	return s.list(cancel, in, func() gofuse.Status { return s.fileSystem.ReadDirPlus(cancel, in, out) })
+	return s.list(cancel, in, out, s.listPlus)
 }
 
 // list carries out a request for entries, after follow.
-func (s *shortNames) list(cancel <-chan struct{}, in *gofuse.ReadIn, do func() gofuse.Status) gofuse.Status {
+func (s *shortNames) list(cancel <-chan struct{}, in *gofuse.ReadIn, out *gofuse.DirEntryList,
+	do func(<-chan struct{}, *gofuse.ReadIn, *gofuse.DirEntryList, omit) gofuse.Status) gofuse.Status {
 	node := in.NodeId
 	if status := s.follow(cancel, &in.InHeader, &in.NodeId, false); !status.Ok() {
 		return status
@@ -316,5 +305,11 @@ func (s *shortNames) list(cancel <-chan struct{}, in *gofuse.ReadIn, do func() g
 	if in.NodeId != node {
 		s.kernel.server.InodeNotify(node, 0, 0) // the kernel must keep no listing of it
 	}
-	return do()
+	if inShortTrash(in.NodeId) {
+		return do(cancel, in, out, s.isDismissed)
+	}
+	if !s.noteVisit(&in.InHeader) {
+		return gofuse.EBUSY
+	}
+	return do(cancel, in, out, nil)
 }

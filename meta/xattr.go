@@ -226,11 +226,16 @@ func (v View) ListXattr(cred dfs.Cred, ino dfs.Ino) ([]string, error) {
 		}
 		return true, nil
 	})
-	level, _, levelErr := now.Level() // an upgrade alone adds no attribute to a stored file
+	stored := len(names)
 	for _, name := range markXattrs {
-		if level >= TrustLevel && in.mark(name) != "" && !slices.Contains(names, name) {
+		if in.mark(name) != "" && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
-	return names, cmp.Or(err, levelErr)
+	if err == nil && len(names) > stored {
+		if level, _, err := now.Level(); level < TrustLevel { // an upgrade alone adds no attribute to a stored file
+			return names[:stored], err
+		}
+	}
+	return names, err
 }

@@ -77,6 +77,14 @@ func CreatesName(thread uint32, name string) (creates, known bool) {
 	return strings.HasSuffix("/"+path, "/"+name), known
 }
 
+// ReadsLink reports whether a thread is known to be in readlink(2).
+func ReadsLink(thread uint32) bool {
+	const readlink = 89 // arm64 lacks it
+	text, _ := readCall(thread, sleepPoll, sleepWithin)
+	call, _, known := parseCall(string(text))
+	return known && (call == unix.SYS_READLINKAT || call == readlink && runtime.GOARCH == "amd64")
+}
+
 // parseCall reads /proc/PID/syscall. known is false if that line does not say what the request is for. The calls of a 32-bit
 // program have other numbers, and its stack lies low. Workers of io_uring and threads of the kernel show no stack.
 func parseCall(text string) (call int, args [6]uint64, known bool) {

@@ -74,9 +74,6 @@ func found(ctx context.Context, s *Server) error {
 	return masterdir.NoteFounded(s.cfg.FS, s.cfg.Dir)
 }
 
-// legacySettings keep behaviour of 0.3.0 that misleads programs. They are on by default, so that an upgrade breaks no script.
-var legacySettings = []string{"any-storage-class", "short-names", "time-symlinks"}
-
 // foundingOps returns the commands of the founding that the rows lack.
 func foundingOps(s *Server, v meta.View) (ops []meta.Op, err error) {
 	m, err := v.Map()
@@ -113,9 +110,7 @@ func foundingOps(s *Server, v meta.View) (ops []meta.Op, err error) {
 		set("snapshot-floor", dfs.DefaultSnapshotFloor)
 	}
 	if s.cfg.NoLegacy && c.Level >= meta.TrustLevel {
-		for _, name := range legacySettings {
-			ops = append(ops, &meta.SetConfig{Name: name, Value: "off"})
-		}
+		ops = append(ops, &meta.SetConfig{Name: "any-storage-class", Value: "off"}) // it is on by default, so that an upgrade fails no upload
 	}
 	if c.SnapshotEvery > 0 {
 		set("snapshot-every", c.SnapshotEvery)

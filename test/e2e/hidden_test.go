@@ -18,7 +18,7 @@ type history struct {
 
 func newHistory(t *testing.T) history {
 	t.Helper()
-	return historyWith(t, "short-names=on")
+	return historyWith(t)
 }
 
 func historyWith(t *testing.T, settings ...string) history {
@@ -47,8 +47,8 @@ func (h history) run(user uint32, lines ...string) {
 	}
 }
 
-func TestShortNamesAreOrdinaryInANewCluster(t *testing.T) {
-	h := historyWith(t)
+func TestShortNamesAreOrdinaryWhenTurnedOff(t *testing.T) {
+	h := historyWith(t, "short-names=off")
 	tool(t, "rsync", "rsync")
 	h.run(0, "cp $(command -v rsync) mirror; mkdir -p tree/.trash tree/.snapshots; echo own >tree/.trash/own; mkdir .dfs-snapshots/s")
 	for _, h.dir = range []string{h.dir, h.unseeingMount(t).dir} {
@@ -59,9 +59,9 @@ func TestShortNamesAreOrdinaryInANewCluster(t *testing.T) {
 		h.run(0, "./mirror -r --delete-before tree/.snapshots .; rmdir .snapshots; test -d .dfs-snapshots/s")
 	}
 	h.run(0, "sleep 1; date +@%s >time; cp -a tree/.dfs-snapshots/$(cat time) back; diff -r tree back")
-	h.do(t, "config", "set", "time-symlinks=") // as in an upgraded cluster
 	h.dir = h.mount(t).dir
-	h.run(0, "test -L .dfs-snapshots/$(cat time)")
+	h.run(0, `at=tree/.dfs-snapshots/$(cat time); name=$(readlink $at); cp -a $at again; diff -r tree/.dfs-snapshots/$name again
+		test $(realpath $at) = $PWD/tree/.dfs-snapshots/$name`)
 }
 
 func TestNameOfTheFUSELibraryIsOrdinary(t *testing.T) {
@@ -92,7 +92,7 @@ func TestHiddenFoldersGiveWay(t *testing.T) {
 		// The trash stays, also if the source has the mode and the times of the target.
 		"mkdir -p source/.trash source/sub/.trash; touch -r vault source/.trash; rsync -a --delete source/ vault; test -f vault/.dfs-trash/gone -a -f vault/sub/.dfs-trash/gone -a ! -e vault/.trash/gone",
 		"dfs trash list vault -o json | grep -q /.dfs-trash/gone",
-		"mkdir mine; cd mine; touch f; rm f; dfs trash list -o json | grep -q /.trash/f; rm .trash/f; test -z \"$(ls -A . .dfs-trash | grep -v :)\"; mkdir d; ! mv -T d .dfs-trash",
+		"mkdir mine; cd mine; touch f; rm f; dfs trash list -o json | grep -q /.trash/f; rm .trash/f; test -z \"$(ls -A . .trash | grep -v :)\"; mkdir d; ! mv -T d .dfs-trash",
 	)
 	h.run(0, "cd ..; mkdir -p .snapshots/short; mkdir .dfs-snapshots/long; test $(ls -A) = home")
 	contains(t, h.do(t, "snapshot", "list"), "short", "long")

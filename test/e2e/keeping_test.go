@@ -75,7 +75,6 @@ func TestTreeComesBackFromASnapshot(t *testing.T) {
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})
-	c.do(t, "config", "set", "short-names=on")
 	a, b := c.mount(t), c.mount(t)
 	top, there := filepath.Join(a.dir, "site"), filepath.Join(b.dir, "site")
 	site(t, top)
@@ -175,7 +174,6 @@ func TestUserGetsATreeBackFromTheTrash(t *testing.T) {
 	t.Parallel()
 	must(t, os.Chmod(binaries, 0o755))
 	c := newCluster(t, options{masters: 1, masterArgs: []string{"--secure"}})
-	c.do(t, "config", "set", "short-names=on")
 	a, b := c.mount(t), c.mount(t)
 	home, there := filepath.Join(a.dir, "home"), filepath.Join(b.dir, "home")
 	site(t, filepath.Join(home, "site"))
@@ -203,7 +201,7 @@ func TestUserGetsATreeBackFromTheTrash(t *testing.T) {
 		t.Errorf("the empty folder: %v, %v", info, err)
 	}
 
-	command(t, home, "sh", "-c", "cd site && rm index.html && mv .trash/index.html . && rm -r d1 && mv .trash/d1 .")
+	command(t, home, "sh", "-c", "cd site && rm index.html && mv .trash/index.html . && rm -r d1 && mv .dfs-trash/d1 .")
 	sameTree(t, "the tree after mv", files(there), want)
 	command(t, home, "rm", "-r", "site/d2")
 	if out, err := c.asUser(there, "trash", "empty", "--yes"); err != nil || !strings.Contains(out, "freed 19 names") {

@@ -66,23 +66,31 @@ func TestNoCopyOfATreeFreesTrash(t *testing.T) {
 	tool(t, "git", "git")
 	const vault = "v=$(mktemp -dp .); mkdir $v/sub; echo gone | tee $v/gone >$v/sub/gone; rm -r $v/gone $v/sub; "
 	const kept = "; test -f $v/.dfs-trash/gone -a -f $v/.dfs-trash/sub/gone"
-	h.run(0, "mkdir -p folder/.trash file; echo own | tee folder/.trash/own >file/.trash")
+	h.run(0, "cp $(command -v rsync) mirror; mkdir -p folder/.trash file; echo own | tee folder/.trash/own >file/.trash")
 	copies := []string{"-a --delete-before", "-a --delete-after", "-a --delete-delay", "-r --delete"}
 	for _, options := range copies {
-		h.run(0, vault+"rsync "+options+" folder/ $v; diff -r folder $v"+kept, vault+"rsync "+options+" file/ $v; diff -r file $v"+kept)
+		h.run(0, vault+"./mirror "+options+" folder/ $v; diff -r folder $v"+kept, vault+"./mirror "+options+" file/ $v; diff -r file $v"+kept)
 	}
 	h.run(0, vault+"git init -q --bare repo; export GIT_DIR=$PWD/repo; git --work-tree file add .trash; git --work-tree $v checkout-index -af; diff -r file $v"+kept,
-		vault+"rsync -a $v/.trash/ rescued; test -f rescued/sub/gone; rm -r $v/.trash/gone $v/.trash/sub; test -z \"$(ls $v/.dfs-trash)\"")
-	h.run(0, vault+"(cd $v; find .trash/ -name gone -execdir rm {} +); test ! -e $v/.dfs-trash/gone",
-		vault+"(cd $v/.trash; rm gone sub/gone); test ! -e $v/.dfs-trash/gone -a ! -e $v/.dfs-trash/sub/gone")
-	h.run(0, vault+"find $v/.trash -type f -delete; test ! -e $v/.dfs-trash/gone -a ! -e $v/.dfs-trash/sub/gone",
+		vault+"rsync -a $v/.trash/ rescued; test -f rescued/sub/gone; rm -r $v/.trash/gone $v/.trash/sub; test -z \"$(ls $v/.trash)\""+kept)
+	h.run(0, vault+"(cd $v; find .trash/ -name gone -execdir rm {} +); test ! -e $v/.trash/gone"+kept,
+		vault+"(cd $v/.trash; rm gone sub/gone); test ! -e $v/.trash/gone -a ! -e $v/.trash/sub/gone"+kept)
+	h.run(0, vault+"find $v/.trash -type f -delete; test ! -e $v/.trash/gone -a ! -e $v/.trash/sub/gone"+kept,
 		vault+"rsync -r --delete-before folder/.trash $v"+kept, vault+"rsync -r --delete-before folder/.trash/ $v/.trash/ || true"+kept)
+
+	h.run(0, vault+"rmdir $v/.trash/sub 2>&1 | grep -q 'not empty'; mv $v/.trash/sub $v; grep -q gone $v/sub/gone",
+		vault+"rm $v/.trash/gone; mv $v/.dfs-trash/gone $v; rm $v/gone; test -f $v/.trash/gone",
+		"mkdir many; cd many; touch $(seq 300) last; rm *; rm .trash/[0-9]*; test $(ls .trash) = last")
+
+	// A walk removes no snapshot, and a script that rotates them does.
+	h.run(0, "mkdir .snapshots/s; find .snapshots -mindepth 1 -maxdepth 2 -delete 2>&1 | grep -q 'not empty'; ls .snapshots/s",
+		"find .snapshots -maxdepth 1 -name s -delete; test ! -e .dfs-snapshots/s")
 
 	// This mount sees no program in /proc.
 	h.dir = h.unseeingMount(t).dir
 	h.run(0, "cp -a folder cp; diff -r folder cp; cp -a file cp2; diff -r file cp2; mkdir -p new/.trash/x; test $(ls -A new) = .trash",
-		vault+"cp -a folder/. $v; diff -r folder $v"+kept, vault+"rsync -r --delete-before folder/ $v || test $? = 23; diff -r folder $v"+kept,
-		vault+"rm $v/.trash/gone 2>&1 | grep -q permitted"+kept+"; rm $v/.dfs-trash/gone; test ! -e $v/.dfs-trash/gone")
+		vault+"cp -a folder/. $v; diff -r folder $v"+kept, vault+"rsync -r --delete-before folder/ $v; diff -r folder $v"+kept,
+		vault+"rm $v/.trash/gone; test ! -e $v/.trash/gone"+kept+"; rm $v/.dfs-trash/gone; test ! -e $v/.dfs-trash/gone")
 }
 
 // mkdir32 makes the folder .trash as a 32-bit program, and exits with the errno.
