@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/meta/retention"
 )
 
 // This file plans which history goes early. See docs/internals/snapshots.md.
@@ -262,7 +263,7 @@ func keepsBeside(top *holding, number uint64, others []uint64) bool {
 	return false
 }
 
-// floor returns the newest scheduled snapshot of an area, and those that a dayFloor picks for each day. For a day without
+// floor returns the newest scheduled snapshot of an area, and those that a retention.Day picks for each day. For a day without
 // a snapshot, the last one before counts.
 func (p *shortener) floor(top *holding) (floor []uint64) {
 	if p.Floor <= 0 {
@@ -289,11 +290,11 @@ func (p *shortener) floor(top *holding) (floor []uint64) {
 	days := int64((p.Floor + day - 1) / day)
 	var newest uint64
 	var keeps, ago int64
-	var d dayFloor
+	var d retention.Day
 	for i, n := range top.holders {
 		for _, x := range ending[i] {
-			if x.first <= d.steady.index {
-				d.lost += x.bytes
+			if x.first <= d.Steady.Index {
+				d.Lost += x.bytes
 			}
 		}
 		s := p.snapshots[n]
@@ -303,15 +304,15 @@ func (p *shortener) floor(top *holding) (floor []uint64) {
 		now := daysAgo(s.Time.Time())
 		if newest != 0 && now != ago {
 			if ago < days {
-				floor = append(floor, top.holders[d.steady.index], top.holders[d.most.index])
+				floor = append(floor, top.holders[d.Steady.Index], top.holders[d.Most.Index])
 			} else if now < days-1 {
 				floor = append(floor, newest)
 			}
 		}
-		if next := (candidate{i, keeps}); newest == 0 || now != ago {
-			d = dayFloor{most: next, steady: next}
+		if next := (retention.Candidate{Index: i, Keeps: keeps}); newest == 0 || now != ago {
+			d = retention.Day{Most: next, Steady: next}
 		} else {
-			d.add(next)
+			d.Add(next)
 		}
 		newest, ago = n, now
 	}
@@ -319,37 +320,7 @@ func (p *shortener) floor(top *holding) (floor []uint64) {
 		return nil
 	}
 	if ago < days {
-		floor = append(floor, top.holders[d.steady.index], top.holders[d.most.index])
+		floor = append(floor, top.holders[d.Steady.Index], top.holders[d.Most.Index])
 	}
 	return append(floor, newest)
-}
-
-// candidate is a snapshot by its place among the holders of an area, with the old bytes that it keeps.
-type candidate struct {
-	index int
-	keeps int64
-}
-
-// dayFloor picks the snapshots of one day that stay. Often its two picks are the same.
-type dayFloor struct {
-	// most differs most from the present, and is the oldest of equal ones. So it is the last good one when a program has
-	// begun to destroy all files.
-	most candidate
-	// steady gives way only to a snapshot that has nearly all of its bytes. So the damage itself cannot take its place, when
-	// that program writes larger files and then replaces those too.
-	steady candidate
-	lost   int64 // the bytes of steady that the next snapshot lacks
-}
-
-// steadyPart bounds what a snapshot may lack of the steady one, as a part of that one and of what the new one adds.
-const steadyPart = 16
-
-// add looks at the next snapshot of the day.
-func (d *dayFloor) add(next candidate) {
-	if next.keeps > d.most.keeps {
-		d.most = next
-	}
-	if gain := next.keeps - d.steady.keeps; gain > 0 && d.lost <= min(gain, d.steady.keeps)/steadyPart {
-		d.steady, d.lost = next, 0
-	}
 }
