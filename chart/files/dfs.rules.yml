@@ -296,7 +296,7 @@ groups:
         for: 180s
         labels: {}
         annotations:
-          description: Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule, or has lost history early. Each file belongs to one side, and scheduled snapshots of the other side lack its name.
+          description: Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule. Snapshots of only one side lack such files. So new scheduled snapshots above include the whole subvolume, which takes space, and a restore from them changes it too.
           next: 'the leader''s log has the names: replace each by a copy'
           summary: Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule, or has lost history early
       - alert: DfsSnapshotOld

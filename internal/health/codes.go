@@ -211,8 +211,8 @@ var Codes = []Code{
 	},
 	{
 		Name: "SNAPSHOT_INCOMPLETE", Severity: Note, AlertAfter: 3 * time.Minute,
-		Meaning: "Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule, or has lost history early. Each file belongs to one side, and scheduled snapshots of the other side lack its name.",
-		Next:    "the leader's log has the names: replace each by a copy",
+		Meaning: "Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule. Snapshots of only one side lack such files. So new scheduled snapshots above include the whole subvolume, which takes space, and a restore from them changes it too.",
+		Next:    "give the folder its schedule again: 'dfs snapshot schedule' then lists the links to replace by copies",
 	},
 	{
 		Name: "SNAPSHOT_OLD", Severity: Note, AlertAfter: 3 * time.Minute,

@@ -108,6 +108,20 @@ func (k *Keeper) RefuseLinked(ctx context.Context, folder dfs.Ino) error {
 	return refusal(linked)
 }
 
+// RefuseStrays is RefuseLinked for an area that is to leave existing snapshots. That may be urgent, so it reads no tree
+// in a cluster whose areas all began without hard links.
+func (k *Keeper) RefuseStrays(ctx context.Context, area dfs.Ino) error {
+	var may bool
+	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
+		may, err = v.MayHaveCrossings()
+		return err
+	})
+	if err != nil || !may {
+		return err
+	}
+	return k.RefuseLinked(ctx, area)
+}
+
 // refusal returns nil if there is no such file.
 func refusal(linked *meta.Linked) error {
 	if linked.Files == 0 {

@@ -148,6 +148,11 @@ func (k *Keeper) FreeHistory(ctx context.Context, req *adminpb.FreeHistoryReques
 	if !is {
 		return nil, status.Error(codes.FailedPrecondition, "this folder has no history of its own: name one of 'dfs snapshot usage'")
 	}
+	if area != 0 {
+		if err := k.cfg.Areas.RefuseStrays(ctx, area); err != nil {
+			return nil, err
+		}
+	}
 	r, err := k.freeHistory(ctx, area, time.Duration(req.KeepNanos), req.DryRun)
 	if !req.DryRun {
 		k.term.Audit(ctx, err, "freed %d scheduled snapshots and %d entries of the trash of %s", r.GetSnapshots(), r.GetTrashed(), duty.TargetText(req.Target))

@@ -2,6 +2,7 @@ package history
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -11,89 +12,154 @@ import (
 	"dfs/meta"
 )
 
-// A folder gets no schedule while a hard link crosses its border, but older versions allowed that. The leader can neither
-// split such a file nor overrule the schedule without harm, so it tells the admin which names the snapshots lack.
+// A folder gets no schedule while a hard link crosses its border, but older versions allowed that. Scheduled snapshots
+// above such a folder include it, because they would otherwise lack names outside of it.
+//
+// The search for these folders reads all names, so meta.CrossedTable keeps its result. It runs once after an upgrade, and
+// once more at meta.TrustLevel, when no older master can lead again. An admin who sets a schedule again clears its mark.
 
-// Times of the search for these names, which reads the whole file system.
-const (
-	crossingsEvery = 30 * time.Second
-	crossingsPause = 100 // times the length of the last search, at least
-)
+// crossedEvery is the time between two reads of the marks.
+const crossedEvery = 10 * time.Second
 
-// crossings is the names whose files belong to another area than their folders.
-type crossings struct {
-	some    bool
-	lacking meta.LeftOut // those that a scheduled snapshot of their folder lacks
-	border  dfs.Ino      // an area whose border one of these crosses
+// watchCrossed runs the search if it is due, and keeps Incomplete current, until the term ends.
+func (k *Keeper) watchCrossed() {
+	var told []meta.AreaSchedule
+	for wait.For(k.ctx, crossedEvery) {
+		if k.term.Rules()&meta.RuleAreaHistory == 0 {
+			continue
+		}
+		k.term.Log("cannot look for hard links that snapshots lack", k.markCrossed())
+		k.term.Log("cannot read which boundaries hard links cross", k.node.Frozen(func(v meta.View) error {
+			list, err := crossedSchedules(v)
+			if err != nil || slices.EqualFunc(list, told, func(a, b meta.AreaSchedule) bool { return a.Area == b.Area }) {
+				return err
+			}
+			message := ""
+			if told = list; len(list) > 0 {
+				folder, _ := freeCommand(v, list[0].Area)
+				message = fmt.Sprintf("hard links cross the boundary of %s, so the scheduled snapshots above include it despite its own schedule; such folders: %d", folder, len(list))
+			}
+			k.incomplete.Store(message)
+			return nil
+		}))
+	}
 }
 
-func findCrossings(v meta.View, stop func() error) (c crossings, err error) {
-	omitted := map[[2]dfs.Ino]bool{}
-	err = v.EachCrossing(stop, func(path string, ofName, ofFile dfs.Ino) (err error) {
-		sides := [2]dfs.Ino{ofName, ofFile}
-		if _, known := omitted[sides]; !known {
-			omitted[sides], err = omits(v, ofName, ofFile)
+// markCrossed searches and stores the result, unless a leader has done so.
+func (k *Keeper) markCrossed() error {
+	level, searched := []byte{byte(min(k.node.Level(), meta.TrustLevel))}, false
+	var crossed map[dfs.Ino]bool
+	err := k.node.Frozen(func(v meta.View) error {
+		if last, err := v.Entry(meta.CrossedTable, 0); err != nil || slices.Equal(last.Value, level) {
+			return err
 		}
-		if c.some = true; omitted[sides] {
-			c.lacking.Add(path)
-			c.border = cmp.Or(c.border, ofFile, ofName)
+		open, err := v.OpenAreas()
+		if searched = err == nil && len(open) == 0; searched { // the files of an open area would look like such links
+			crossed, err = findCrossed(v, k.ctx.Err)
 		}
 		return err
 	})
-	return c, err
-}
-
-// omits reports whether a scheduled snapshot has the area of a name, and lacks the area of its file.
-func omits(v meta.View, ofName, ofFile dfs.Ino) (bool, error) {
-	list, err := v.SnapshotsOf(ofName)
-	for i := range list {
-		if has, err := v.Covers(&list[i], ofFile); err != nil || !has && list[i].Scheduled() {
-			return true, err
+	for area := range crossed {
+		if err == nil {
+			err = k.putMark(k.ctx, area, []byte{1})
 		}
 	}
-	return false, err
+	if err != nil || !searched {
+		return err
+	}
+	return k.putMark(k.ctx, 0, level)
 }
 
-// watchCrossings searches until the term ends.
-func (k *Keeper) watchCrossings() {
-	var clean []dfs.Ino // no link crosses a border while these are the areas with links
-	for pause := crossingsEvery; wait.For(k.ctx, pause); {
-		began := time.Now()
-		k.term.Log("cannot look for hard links that snapshots lack", k.node.Frozen(func(v meta.View) error {
-			schedules, err := v.Schedules(0, 1)
-			var areas []dfs.Ino
-			if err == nil && len(schedules) > 0 {
-				areas, err = v.AreasWithLinks()
-			}
-			var found crossings
-			if err == nil && len(areas) > 0 && !slices.Equal(areas, clean) {
-				if found, err = findCrossings(v, k.ctx.Err); err == nil && !found.some {
-					clean = areas
-				}
-			}
-			if err == nil {
-				k.noteCrossings(v, found)
-			}
-			return err
-		}))
-		pause = max(crossingsEvery, crossingsPause*time.Since(began))
+// findCrossed returns the areas whose schedules keep a file out of the snapshots that have its name.
+func findCrossed(v meta.View, stop func() error) (map[dfs.Ino]bool, error) {
+	schedules, schedulesErr := v.Schedules(0, 1)
+	may, err := v.MayHaveCrossings()
+	if err = cmp.Or(err, schedulesErr); err != nil || !may || len(schedules) == 0 {
+		return nil, err
 	}
+	crossed, seen := map[dfs.Ino]bool{}, map[[2]dfs.Ino]bool{}
+	return crossed, v.EachCrossing(stop, func(ofName, ofFile dfs.Ino) error {
+		sides := [2]dfs.Ino{ofName, ofFile}
+		if seen[sides] {
+			return nil
+		}
+		seen[sides] = true
+		aboveName, nameErr := v.SchedulesBetween(ofName, ofFile)
+		aboveFile, err := v.SchedulesBetween(ofFile, ofName)
+		if len(aboveName) == 0 || aboveName[0].Every > 0 { // else the admin wants no snapshots of that name
+			for _, s := range append(aboveName, aboveFile...) {
+				crossed[s.Area] = true
+			}
+		}
+		return cmp.Or(nameErr, err)
+	})
 }
 
-// noteCrossings puts the names only into the log, because users can read the status.
-func (k *Keeper) noteCrossings(v meta.View, found crossings) {
-	message := ""
-	if found.lacking.Count > 0 {
-		folder, _ := freeCommand(v, found.border)
-		message = fmt.Sprintf("scheduled snapshots lack hard links that cross a subvolume boundary, such as that of %s: %d in all", folder, found.lacking.Count)
+// putMark writes an entry of meta.CrossedTable; nil removes it.
+func (k *Keeper) putMark(ctx context.Context, area dfs.Ino, value []byte) error {
+	var e meta.Entry
+	err := k.group.Read(ctx, func(v meta.View) (err error) {
+		e, err = v.Entry(meta.CrossedTable, uint64(area))
+		return err
+	})
+	if err != nil || slices.Equal(e.Value, value) {
+		return err
 	}
-	if message != "" && message != k.Incomplete() {
-		k.term.Logger().Warn("scheduled snapshots lack hard links", "names", fmt.Sprint(&found.lacking))
+	e.Revision, e.Value = e.Revision+1, value
+	if _, err = k.term.Keep(ctx, &meta.PutEntries{Entries: []meta.Entry{e}}); area != 0 {
+		k.NoteChange()
 	}
-	k.incomplete.Store(message)
+	return err
 }
 
-// Incomplete says which hard links the scheduled snapshots lack. It is empty if they lack none.
+// crossedSchedules lists the own schedules of the marked areas.
+func crossedSchedules(v meta.View) (list []meta.AreaSchedule, err error) {
+	err = v.EachEntry(meta.CrossedTable, 1, func(e meta.Entry) (bool, error) {
+		s, err := v.Schedule(dfs.Ino(e.Key))
+		if s.Own {
+			list = append(list, s)
+		}
+		return true, err
+	})
+	return list, err
+}
+
+// putSnapshots proposes snapshots. The same entry of the log ends the marked schedules below them, and begins these again.
+// That needs no new command, so it works at every level.
+func (k *Keeper) putSnapshots(snapshots []*meta.PutSnapshot) ([]meta.Reply, error) {
+	k.scheduling.Lock()
+	defer k.scheduling.Unlock()
+	var ops, after []meta.Op
+	err := k.node.Frozen(func(v meta.View) error {
+		list, err := crossedSchedules(v)
+		for _, s := range list {
+			below := slices.ContainsFunc(snapshots, func(op *meta.PutSnapshot) bool {
+				inside, failure := v.Inside(op.Area, &dfs.Attr{Area: s.Area})
+				err = cmp.Or(err, failure)
+				return inside && op.Area != s.Area && op.By == ""
+			})
+			if end, begin := (&meta.PutSchedule{Area: s.Area}), (&meta.PutSchedule{Area: s.Area, Own: true, Schedule: s.Schedule}); below {
+				// A write to the linked file marks only its own area as changed. The second end marks the one above.
+				ops, after = append(ops, end), append(after, begin, end, begin)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return nil, k.group.Failure(err)
+	}
+	first := len(ops)
+	for _, op := range snapshots {
+		ops = append(ops, op)
+	}
+	replies, err := k.term.KeepAll(append(ops, after...))
+	if err != nil {
+		return nil, err
+	}
+	return replies[first:len(ops)], nil
+}
+
+// Incomplete names a folder whose own schedule would leave hard links out. It is empty if there is none.
 func (k *Keeper) Incomplete() string {
 	message, _ := k.incomplete.Load().(string)
 	return message

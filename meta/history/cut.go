@@ -97,9 +97,8 @@ func (sn snapshotter) flush(ctx context.Context, c *lease.Cut, ops []*meta.PutSn
 
 func (sn snapshotter) propose(ctx context.Context, ops []*meta.PutSnapshot) ([]meta.Reply, error) {
 	k := sn.k
-	var commands []meta.Op
 	for _, op := range ops {
-		if commands = append(commands, op); op.Area == 0 {
+		if op.Area == 0 {
 			continue
 		}
 		err := k.node.Frozen(func(v meta.View) (err error) {
@@ -111,7 +110,7 @@ func (sn snapshotter) propose(ctx context.Context, ops []*meta.PutSnapshot) ([]m
 		}
 	}
 	defer k.cfg.HoldSteps(ctx)()
-	return k.term.KeepAll(commands)
+	return k.putSnapshots(ops)
 }
 
 // one is create for one snapshot. A refusal is a dfs.Errno.

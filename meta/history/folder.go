@@ -148,7 +148,12 @@ func (k *Keeper) putSchedule(ctx context.Context, op *meta.PutSchedule) error {
 	case k.term.Rules()&meta.RuleAreaHistory == 0: // no folder has a schedule, so this raises no level
 		return nil
 	}
+	k.scheduling.Lock()
+	defer k.scheduling.Unlock()
 	_, err := k.term.Keep(ctx, op)
+	if err == nil && op.Area != 0 {
+		err = k.putMark(ctx, op.Area, nil)
+	}
 	k.Reschedule()
 	return refusedForFolder(err)
 }

@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/gossip"
+	"dfs/internal/turn"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/area"
@@ -43,7 +44,8 @@ type Keeper struct {
 	ctx   context.Context
 	room  yielding
 
-	restores restores
+	restores   restores
+	scheduling turn.Mutex // held over the proposals that change schedules
 
 	current     atomic.Bool  // nothing has changed since the last scheduled snapshot
 	missed      atomic.Int32 // scheduled snapshots that were due since the last, and were not created
@@ -63,7 +65,7 @@ func New(t *duty.Term, cfg Config) *Keeper {
 
 // Run begins the duties, which end with the term.
 func (k *Keeper) Run() {
-	for _, run := range []func(){k.followSchedule, (&folderSchedules{k: k}).run, k.sweepOld, k.watchCrossings, k.expireTrash, (&relief{k: k}).run} {
+	for _, run := range []func(){k.followSchedule, (&folderSchedules{k: k}).run, k.sweepOld, k.watchCrossed, k.expireTrash, (&relief{k: k}).run} {
 		k.term.Go(run)
 	}
 }

@@ -12,7 +12,6 @@ const nearPercent = 80
 
 // bounds looks for the bounds that a growing cluster is about to reach. docs/manual/limits.md lists them.
 func (d *diagnosis) bounds(snap *overview) {
-	d.crossings()
 	l := d.s.leading.Load()
 	if l == nil {
 		return

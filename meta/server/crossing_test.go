@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -14,7 +15,7 @@ import (
 )
 
 // The test proposes the commands itself, as a leader of 0.3.0 did, because this leader refuses such a border.
-func TestStatusTellsOfHardLinksThatAnOlderScheduleOmits(t *testing.T) {
+func TestOlderScheduleTakesNoHardLinkOutOfSnapshots(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		s := startMaster(t, on(t, rpc.NewMemNetwork()), func(c *Config) { c.FormatLevel, c.Tick = dfs.FormatLevel, 100*time.Millisecond })
 		leads(t, s)
@@ -34,19 +35,42 @@ func TestStatusTellsOfHardLinksThatAnOlderScheduleOmits(t *testing.T) {
 		} {
 			propose(meta.Command{Session: dfs.SessionID(session.Session), Seq: uint64(i + 1), Op: op})
 		}
-		after := func(c meta.Command, want bool) {
+		propose(meta.Command{Op: &meta.PutArea{Ino: folder, Entries: []meta.Entrance{{Folder: folder, Name: "f", Ino: folder + 1}}, Done: true}})
+		propose(meta.Command{Op: &meta.PutSchedule{Area: folder, Own: true}})
+		snapshot := func(name, path string, has bool) {
 			t.Helper()
-			propose(c)
 			time.Sleep(40 * time.Second)
 			status, err := s.Status(t.Context(), &adminpb.StatusRequest{})
 			said := fmt.Sprint(status.GetReasons())
-			if err != nil || strings.Contains(said, "SNAPSHOT_INCOMPLETE") != want || strings.Contains(said, "/scratch: 1 in all") != want {
-				t.Fatalf("after %T: %s %v", c.Op, said, err)
+			if err != nil || strings.Contains(said, "SNAPSHOT_INCOMPLETE") != has || strings.Contains(said, "of /scratch,") != has {
+				t.Fatalf("before %s: %s %v", name, said, err)
+			}
+			made, err := s.leading.Load().history.Create(t.Context(), &meta.PutSnapshot{Name: name})
+			err = errors.Join(err, s.node.Frozen(func(v meta.View) error {
+				schedule, err := v.Schedule(folder)
+				if _, why := v.At(made.Number).Walk(dfs.RootIno, path); (why == nil) != has || !schedule.Own {
+					t.Errorf("%s in %s: %v; the schedule is %+v", path, name, why, schedule)
+				}
+				return err
+			}))
+			if err != nil {
+				t.Fatal(err)
 			}
 		}
-		after(meta.Command{Op: &meta.PutArea{Ino: folder, Entries: []meta.Entrance{{Folder: folder, Name: "f", Ino: folder + 1}}, Done: true}}, false)
-		after(meta.Command{Op: &meta.PutSchedule{Area: folder, Own: true}}, false)
-		after(meta.Command{Op: &meta.PutSnapshot{Name: "@2000-01-01T00:00Z"}}, true)
-		after(meta.Command{Session: dfs.SessionID(openSession(t, s, 8).Session), Seq: 1, Op: &meta.Unlink{Parent: dfs.RootIno, Name: "outside"}}, false)
+		if err := s.leading.Load().history.Remove(t.Context(), 1); err != nil { // the leader reads the rules after its own commands
+			t.Fatal(err)
+		}
+		snapshot("@first", "/outside", true)
+		snapshot("@second", "/outside", true)
+		_, err := s.FreeHistory(t.Context(), &adminpb.FreeHistoryRequest{Target: &adminpb.Target{Folder: uint64(folder)}})
+		if !strings.Contains(fmt.Sprint(err), `these do: "f"`) {
+			t.Errorf("freeing the folder's history: %v", err)
+		}
+		propose(meta.Command{Session: dfs.SessionID(openSession(t, s, 8).Session), Seq: 1, Op: &meta.Unlink{Parent: dfs.RootIno, Name: "outside"}})
+		snapshot("@no-second-search", "/scratch", true)
+		if _, err := s.FolderSchedule(t.Context(), &adminpb.FolderScheduleRequest{Folder: uint64(folder), Set: &adminpb.Schedule{}}); err != nil {
+			t.Fatal(err)
+		}
+		snapshot("@mended", "/scratch", false)
 	})
 }

@@ -124,6 +124,9 @@ func (d *diagnosis) keeping(quotas []*meta.Quota) {
 	for _, r := range l.history.AtFloor() {
 		d.say("HISTORY_AT_FLOOR", note, r.Next, "%s", r.Message)
 	}
+	if message := l.history.Incomplete(); message != "" {
+		d.say("SNAPSHOT_INCOMPLETE", note, "give the folder its schedule again: 'dfs snapshot schedule' then lists the links to replace by copies", "%s", message)
+	}
 	if n, many := l.history.Missed(); many {
 		d.say("SNAPSHOT_OLD", note, "free some space if it is short; else read the leader's log", "the schedule has missed its last %d snapshots%s", n, d.newestAge())
 	}
