@@ -12,6 +12,8 @@ import (
 // folderRules is these four rows of a folder; empty: it has none.
 type folderRules struct{ quota, schedule, limit, trash string }
 
+func (r folderRules) needBorder() bool { return r.quota+r.schedule+r.limit != "" }
+
 // rulesOf reads the rules that a folder has, or had when it was freed.
 func (v View) rulesOf(folder dfs.Ino) (folderRules, error) {
 	n := uint64(folder)
@@ -59,7 +61,7 @@ func (tx *tx) inheritRules(heir, old *inode) error {
 		rule, failure := decodeTrashRule([]byte(r.trash))
 		err = cmp.Or(err, failure, tx.putTrashRule(heir.Ino, rule, false))
 	}
-	if err != nil || r.quota+r.schedule+r.limit == "" {
+	if err != nil || !r.needBorder() {
 		return err
 	}
 	err = tx.t.Set(key1(kindArea, n), (&area{above: heir.Area, whole: true}).encode(nil))

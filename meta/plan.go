@@ -35,6 +35,7 @@ type planner struct {
 	stay      map[string]bool
 	missed    uint64
 	level     uint32
+	borders   map[string]dfs.Ino // by path: the old folders that come back as areas
 }
 
 // links counts the names of a file that a restore brings back or takes away.
@@ -42,6 +43,7 @@ type links struct {
 	path     string
 	seen, of uint32
 	replaced bool
+	area     dfs.Ino // of the first name, after the restore
 }
 
 func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
@@ -59,7 +61,7 @@ func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
 
 // PlanRestore plans to make a target as it was in a snapshot.
 func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
-	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}}
+	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}, borders: map[string]dfs.Ino{}}
 	cl, err := v.cluster()
 	if p.level = cl.level; err != nil {
 		return Plan{}, err
@@ -186,6 +188,11 @@ func (p *planner) add(d Difference, same bool) error {
 	var from, to charge
 	if d.Old != nil {
 		l := count(p.old, d.Old, name)
+		if area := p.areaAfter(name, d.area); l.seen == 1 {
+			l.area = area
+		} else if area != l.area && (l.replaced || !same) {
+			p.note("%s and %s were one file, and come back as two: a boundary lies between them now", l.path, name)
+		}
 		if l.replaced = l.replaced || !same; !same && l.seen == 1 {
 			to = chargeIn(d.Old, d.area)
 		}
@@ -208,13 +215,27 @@ func (p *planner) add(d Difference, same bool) error {
 	return p.growth.move(p.now, from, to)
 }
 
+// areaAfter returns what stands for the area of a name after the restore. today is that of the nearest folder that exists.
+func (p *planner) areaAfter(name string, today dfs.Ino) dfs.Ino {
+	for ; len(p.borders) > 0 && len(name) > 1; name = path.Dir(name) {
+		if area, is := p.borders[name]; is {
+			return area
+		}
+	}
+	return today
+}
+
 // lostBy notes what a folder lacks that comes back as a new inode.
 func (p *planner) lostBy(old *dfs.Attr, name string) error {
 	if !old.IsDir() {
 		return nil
 	}
 	if p.level >= TrustLevel {
-		if r, err := p.now.rulesOf(old.Ino); err != nil || old.Area != old.Ino {
+		r, err := p.now.rulesOf(old.Ino)
+		if r.needBorder() {
+			p.borders[name] = old.Ino
+		}
+		if err != nil || old.Area != old.Ino {
 			return err
 		} else if r != (folderRules{}) {
 			p.note("%s comes back as a new folder with its last rules: certificates that were limited to it do not reach it", name)

@@ -145,7 +145,7 @@ func newSnapshotDiff(g *global) *cobra.Command {
 
 func newSnapshotRestore(g *global) *cobra.Command {
 	var at string
-	var fromRoot, yes, dryRun bool
+	var fromRoot, yes, dryRun, force bool
 	cmd := &cobra.Command{
 		Use:   "restore PATH --at WHEN",
 		Short: "Roll a file or a folder back to a snapshot",
@@ -177,7 +177,7 @@ back, the command says which and fails.`,
 			if err := confirm(cmd, yes); err != nil {
 				return err
 			}
-			if err := g.keepPresent(cmd, target, picked[1], loses); err != nil {
+			if err := g.keepPresent(cmd, target, picked[1], loses, force); err != nil {
 				return err
 			}
 			return g.restore(cmd, path, &adminpb.RestoreRequest{Target: target, From: picked[1].Number})
@@ -186,6 +186,7 @@ back, the command says which and fails.`,
 	cmd.Flags().StringVar(&at, "at", "", "name of a snapshot, or a time")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would change")
+	cmd.Flags().BoolVar(&force, "force", false, "restore even if a mount cannot write back, so that an undo may lack its last changes")
 	rootFlag(cmd, &fromRoot)
 	return cmd
 }
@@ -193,9 +194,9 @@ back, the command says which and fails.`,
 // undoPrefix begins the name of a snapshot that undoes a restore.
 const undoPrefix = "before-restore-"
 
-// keepPresent creates the snapshot that undoes a restore. After a snapshot of a folder it keeps only the area of the target. A
-// mount that cannot flush does not stop it: full servers are a reason to restore.
-func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *adminpb.Snapshot, loses bool) error {
+// keepPresent creates the snapshot that undoes a restore. After a snapshot of a folder it keeps only the area of the target. With
+// force, a mount that cannot flush does not stop it: full servers are a reason to restore.
+func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *adminpb.Snapshot, loses, force bool) error {
 	var area uint64
 	if from.Area != 0 {
 		reply, err := g.askSnapshots(cmd.Context(), &adminpb.SnapshotsRequest{Target: target, Own: true})
@@ -205,6 +206,13 @@ func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *a
 	}
 	req := &adminpb.CreateSnapshotRequest{Name: undoPrefix + time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), WithoutLate: true}
 	before, err := g.createSnapshot(cmd.Context(), req, area, "")
+	if before.GetUnflushed() && !force {
+		err := g.admin(cmd.Context(), "", func(ctx context.Context, c adminpb.AdminClient) error {
+			_, err := c.RemoveSnapshot(ctx, &adminpb.RemoveSnapshotRequest{Number: before.Number})
+			return err
+		})
+		return errors.Join(cli.Refusedf("nothing was restored: a mount has not written back, so an undo could lack its last changes. The leader's log names the mount. Try again, or add --force"), err)
+	}
 	if err == nil {
 		fmt.Fprintf(cmd.OutOrStdout(), "the present state stays in snapshot %s until you remove it\n", snapshotText(before))
 	}

@@ -33,6 +33,7 @@ type snapshotter struct {
 	k           *Keeper
 	patience    time.Duration // for the mounts to flush
 	withoutLate bool          // else a late mount makes it fail
+	lacks       *bool         // is set if a mount was late, which a snapshot below meta.TrustLevel cannot store; may be nil
 	likely      []string      // names that the path of the area may have
 }
 
@@ -88,6 +89,9 @@ func (sn snapshotter) flush(ctx context.Context, c *lease.Cut, ops []*meta.PutSn
 		return status.Errorf(codes.FailedPrecondition, "no snapshot was created: %s has not flushed within %v; its log says why", k.term.MountsText(late), sn.patience)
 	default:
 		k.term.Logger().Warn("a snapshot lacks the last changes of mounts that have not flushed", "mounts", k.term.MountsText(late))
+		if sn.lacks != nil {
+			*sn.lacks = true
+		}
 		for _, op := range ops {
 			op.Unflushed = k.node.Level() >= meta.TrustLevel
 		}
@@ -116,6 +120,7 @@ func (sn snapshotter) propose(ctx context.Context, ops []*meta.PutSnapshot) ([]m
 // one is create for one snapshot. A refusal is a dfs.Errno.
 func (sn snapshotter) one(ctx context.Context, op *meta.PutSnapshot) (s meta.Snapshot, err error) {
 	var r meta.Reply
+	sn.lacks = new(bool)
 	for range 3 { // a program may rename the folder meanwhile
 		var replies []meta.Reply
 		if replies, err = sn.create(ctx, op); err != nil {
@@ -131,6 +136,7 @@ func (sn snapshotter) one(ctx context.Context, op *meta.PutSnapshot) (s meta.Sna
 	}
 	return s, sn.k.group.Read(ctx, func(v meta.View) (err error) {
 		s, err = v.Snapshot(r.Token)
+		s.Unflushed = s.Unflushed || *sn.lacks
 		return err
 	})
 }

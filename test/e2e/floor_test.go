@@ -96,5 +96,9 @@ func TestRestoreSaysWhatItsUndoLacks(t *testing.T) {
 	}
 	_, err = f.Write(random(100_000, 1))
 	must(t, err)
-	c.says(t, 0, "may lack the last changes of a mount", "snapshot", "restore", m.dir+"/data", "--at", "good", "--yes")
+	c.says(t, 5, "nothing was restored", "snapshot", "restore", m.dir+"/data", "--at", "good", "--yes")
+	c.says(t, 0, "may lack the last changes of a mount", "snapshot", "restore", m.dir+"/data", "--at", "good", "--yes", "--force")
+	if list := c.do(t, "snapshot", "list", "-o", "name"); strings.Count(list, "before-restore-") != 1 {
+		t.Errorf("the refused restore has left a snapshot: %s", list)
+	}
 }

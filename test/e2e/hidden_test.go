@@ -184,3 +184,9 @@ func TestTrashRestoreUndoesOneRemoval(t *testing.T) {
 		dfs trash restore app --since $(date -d '1 minute ago' +%F); test -e app/sent -a ! -e app/db-journal
 		dfs trash restore tree --all; test -e tree/sent`)
 }
+
+func TestRestoreNamesTheHardLinksThatABoundarySplits(t *testing.T) {
+	h := newHistory(t)
+	const restore = "dfs snapshot restore h --at s --yes >said 2>&1; grep 'were one file' said | grep /h/in/f | grep /h/out/f; cmp h/in/f h/out/f"
+	h.run(0, "mkdir -p h/in h/out; echo 1 >h/in/f; ln h/in/f h/out/f; dfs snapshot create s; mv h/out/f h/in/g; dfs quota set h/in 1G", restore, "rm -r h", restore)
+}
