@@ -6,6 +6,8 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/internal/format"
+	"dfs/proto/metapb"
 )
 
 // Packer is a client by which a master moves bytes, also those that only snapshots have.
@@ -28,11 +30,12 @@ func (p Packer) CopyBytesAs(ctx context.Context, list []dfs.FileExtent, layout d
 	if err != nil {
 		return err
 	}
-	f, attr, err := fs.Tmpfile(ctx, dfs.Cred{Checked: true}, dfs.RootIno, 0, flagExcl)
+	cred := dfs.Cred{Checked: true}
+	attr, _, err := fs.create(ctx, cred, &metapb.Create{Parent: uint64(dfs.RootIno), Mode: dfs.TypeFile, Rdev: format.HolderRdev, Excl: true, Open: true, Tmpfile: true})
 	if err != nil {
 		return err
 	}
-	defer f.Release()
+	defer fs.created(cred, attr, dfs.RootIno, "", flagExcl, true).Release()
 	m, at := &mover{fs: fs}, int64(0)
 	m.file = fs.app.NewFile(attr.Ino, m)
 	for i, e := range list {

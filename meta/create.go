@@ -1,6 +1,9 @@
 package meta
 
-import "dfs"
+import (
+	"dfs"
+	"dfs/internal/format"
+)
 
 func (o *Create) apply(tx *tx) (Reply, error) {
 	if err := tx.needSession(); err != nil {
@@ -135,6 +138,8 @@ func (o *Create) tmpfile(tx *tx) (Reply, error) {
 	in.Layout, in.Area, in.Nlink = parent.Layout, parent.Area, 0
 	if !o.Excl {
 		in.Flags |= dfs.FlagTmpfile
+	} else if o.Rdev == format.HolderRdev && o.Parent == dfs.RootIno && root(&tx.c.Cred) && tx.memo.level >= TrustLevel {
+		in.Rdev, in.expired = o.Rdev, true // the files whose data it holds count for quotas already
 	}
 	inheritGroup(in, parent, &tx.c.Cred)
 	if err := tx.inheritACL(in, parent, o.Umask); err != nil {

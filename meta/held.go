@@ -24,7 +24,7 @@ func (tx *tx) unhold(in *inode) error {
 
 // grows makes a removed file count again that a program writes to. It may be open since before the first quota.
 func (tx *tx) grows(in *inode) error {
-	if in.expired && tx.memo.level >= 9 {
+	if holder := in.Rdev != 0 && in.Area == 0 && tx.memo.level >= TrustLevel; in.expired && tx.memo.level >= 9 && !holder { // see Create.tmpfile
 		in.expired = false
 	}
 	if in.trashed == 0 || in.held {

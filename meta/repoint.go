@@ -96,9 +96,6 @@ func (o *Repoint) apply(tx *tx) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
-	if holder.Nlink == 0 && !holder.expired && tx.memo.level >= TrustLevel { // the files count for these bytes, so root must not
-		holder.expired, holder.dirty = true, true
-	}
 	left := repointParts
 	for _, r := range o.Rows {
 		if IsSeries(r.Extent) {

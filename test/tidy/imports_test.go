@@ -81,7 +81,7 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". internal/era internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
+	{"client", ". internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/files", ". client internal/access"},
 	{"client/objects", ". object client client/append client/fetch rpc proto/metapb internal/activity internal/wait"},
 	{"s3/policy", ""},
