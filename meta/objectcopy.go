@@ -14,6 +14,9 @@ import (
 
 var markXattrs = [...]string{object.DigestXattr, object.LongXattr, object.ReplacedXattr}
 
+// dataXattrs count only together with a digest.
+var dataXattrs = [...]string{object.XattrPrefix + "content-encoding", object.XattrPrefix + "meta", object.XattrPrefix + "parts", object.XattrPrefix + "sums"}
+
 // markFlags follow from the marks, so no row has them.
 const markFlags = dfs.FlagObject | dfs.FlagAside
 
@@ -93,6 +96,18 @@ func (tx *tx) setMark(in *inode, name, value string) error {
 		return failureOf(err)
 	}
 	return nil
+}
+
+// dropDataXattrs removes what described the data of an emptied object. cp -a would leave it, and bring a digest that makes it count.
+func (tx *tx) dropDataXattrs(in *inode) (err error) {
+	for i := 0; err == nil && i < len(dataXattrs) && tx.memo.level >= TrustLevel; i++ {
+		name, value := dataXattrs[i], ""
+		if value, err = tx.v.storedXattr(in, name); value != "" {
+			in.XattrBytes -= uint32(len(name)) + 1
+			err = tx.t.Delete(xattrKey(in.Ino, name))
+		}
+	}
+	return err
 }
 
 // noteEscaped follows a new entry whose name stands for another part of a key.

@@ -30,6 +30,11 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 		}
 	}
 	if o.Size != nil {
+		if *o.Size == 0 && (in.Size > 0 || in.s3.digest.ETag != "") {
+			if err := tx.dropDataXattrs(in); err != nil {
+				return Reply{}, err
+			}
+		}
 		if *o.Size != in.Size {
 			in.newBytes()
 		}
