@@ -120,7 +120,7 @@ each file stays as it is then, and readable. Another apply converts the rest.
 
 Exit codes with --wait: 0 all files have their policy, 1 the job was cancelled, or some
 files could not be converted.`,
-		Example: `  dfs policy set /mnt/dfs/archive ec=4+2
+		Example: `  dfs policy set --recursive /mnt/dfs/archive ec=4+2
   dfs policy apply /mnt/dfs/archive --yes --wait`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -130,6 +130,11 @@ files could not be converted.`,
 			}
 			if where.Type != "folder" && where.Type != "file" {
 				return fmt.Errorf("%s is a %s: only folders and files have a policy", args[0], where.Type)
+			}
+			if where.Type == "folder" {
+				if err := g.checkSubfolders(cmd, args[0], dfs.Ino(where.Ino)); err != nil {
+					return err
+				}
 			}
 			if dryRun {
 				return g.applyDry(cmd, args[0], fromRoot, where)

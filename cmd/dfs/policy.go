@@ -75,12 +75,13 @@ func newPolicyGet(g *global) *cobra.Command {
 }
 
 func newPolicySet(g *global) *cobra.Command {
-	var fromRoot, dryRun bool
+	var fromRoot, dryRun, recursive bool
 	cmd := &cobra.Command{
 		Use:   "set PATH POLICY",
 		Short: "Set the policy of a folder",
 		Long: `Sets the policy for files and folders that are created in PATH from now on. Refused if the
-cluster has too few chunk servers for it.`,
+cluster has too few chunk servers for it. Existing subfolders keep their policies, unless
+you add --recursive.`,
 		Example: `  dfs policy set /mnt/dfs/scratch copies=2
   dfs policy set --root /archive ec=4+2`,
 		Args: cobra.MinimumNArgs(2),
@@ -108,7 +109,7 @@ cluster has too few chunk servers for it.`,
 			}
 			v := newPolicyView(args[0], l)
 			if !dryRun {
-				if err := g.setPolicy(cmd, args[0], dfs.Ino(where.Ino), l); err != nil {
+				if err := g.setPolicy(cmd, args[0], dfs.Ino(where.Ino), l, recursive); err != nil {
 					return err
 				}
 			}
@@ -117,6 +118,7 @@ cluster has too few chunk servers for it.`,
 	}
 	rootFlag(cmd, &fromRoot)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only test whether the cluster can hold it")
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also set it on all existing folders below")
 	return cmd
 }
 
@@ -141,7 +143,7 @@ func upServers(status *statusView) int {
 	return n
 }
 
-func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.Layout) error {
+func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.Layout, recursive bool) error {
 	addrs, err := g.addresses(cmd.Context(), path)
 	if err != nil {
 		return err
@@ -151,6 +153,11 @@ func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.L
 		return err
 	}
 	err = fs.SetPolicy(cmd.Context(), dfs.Cred{}, ino, l)
+	if err == nil && recursive {
+		err = setPolicyBelow(cmd.Context(), fs, ino, path, l)
+	} else if err == nil {
+		noteOtherPolicies(cmd, fs, ino, path)
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w; the leader may still be placing the groups of a new policy: run this again", err)
 	}

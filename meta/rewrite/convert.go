@@ -45,13 +45,13 @@ func (c *conversion) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.mover.Close()) }()
+	if err := c.convertShared(ctx); err != nil {
+		return err
+	}
 	if job.Layout != 0 {
 		if err := c.file(ctx, job.Ino, job.Layout); err != nil {
 			return err
 		}
-	}
-	if err := c.convertShared(ctx); err != nil {
-		return err
 	}
 	if err := c.walk(ctx); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package rewrite
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -11,19 +12,23 @@ import (
 	"dfs/meta/repair"
 )
 
-// convertShared converts the bytes that several files of the job share, once for all that get the same layout. The walk
-// does the rest. A user outside the job keeps the old bytes, because its own policy says how safe they must be.
+// convertShared converts the bytes that files of the job share, once for all users that get the same layout. The walk does
+// the rest. A user outside the job with another policy keeps the old bytes, because that policy says how safe they must be.
 func (c *conversion) convertShared(ctx context.Context) error {
 	node := c.jobs.group.Node()
-	if node.Level() < meta.ExactLevel || c.now().Layout != 0 {
+	if node.Level() < meta.ExactLevel {
 		return nil
 	}
 	files, chunks, err := c.sharingFiles(ctx)
-	for err == nil && len(files) > 1 && len(chunks) > 0 {
+	outside := false // files has those outside the job too
+	for err == nil && len(chunks) > 0 {
 		var rows []meta.ExtentRow
 		done := 0
 		err = node.Frozen(func(v meta.View) (err error) {
 			rows, done, err = usersOf(ctx, v, len(chunks), func(r record) (int, bool) { return slices.BinarySearch(chunks, r.chunk) })
+			if err == nil && !outside && sharesOutside(rows, files) {
+				outside, err = true, addOutside(ctx, v, chunks, files)
+			}
 			return err
 		})
 		chunks = chunks[done:]
@@ -38,11 +43,72 @@ func (c *conversion) convertShared(ctx context.Context) error {
 	return err
 }
 
+// sharer is a file with shared bytes, and the layout that they may get. The zero value keeps its bytes.
+type sharer struct {
+	member
+	outside bool // its bytes move only together with those of the job's files
+}
+
+func (s sharer) ofJob() bool { return s.ino != 0 && !s.outside }
+
+// sharesOutside reports whether a file of the job has the same bytes as another file.
+func sharesOutside(rows []meta.ExtentRow, files map[dfs.Ino]sharer) bool {
+	return slices.ContainsFunc(repair.PiecesOf(rows), func(p repair.Piece) bool {
+		has := func(own bool) bool {
+			return slices.ContainsFunc(p.Rows(), func(r meta.ExtentRow) bool { return r.Last == 0 && files[r.Body].ofJob() == own })
+		}
+		return has(true) && has(false)
+	})
+}
+
+// addOutside adds the other files with bytes in some chunks that their own conversion would move. No row leads from a file
+// to its folder, so it reads all names.
+func addOutside(ctx context.Context, v meta.View, chunks []dfs.ChunkID, files map[dfs.Ino]sharer) error {
+	read := func(fn func(meta.View) error) error { return fn(v) }
+	for places := []meta.Place{{Ino: dfs.RootIno}}; ctx.Err() == nil; {
+		p, err := nextPart(read, places)
+		if err != nil || p == nil {
+			return err
+		}
+		for _, m := range p.files {
+			moves := false
+			err := v.EachExtentOf(m.ino, func(e dfs.Extent) error {
+				_, has := slices.BinarySearch(chunks, e.Chunk)
+				moves = moves || has && e.Chunk.Layout() != m.layout
+				return nil
+			})
+			if err == nil && moves {
+				err = addSharer(v, m, files)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		places = p.rest
+	}
+	return ctx.Err()
+}
+
+func addSharer(v meta.View, m member, files map[dfs.Ino]sharer) error {
+	attr, attrErr := v.GetAttr(m.ino)
+	body, err := v.BodyOf(m.ino)
+	// Nobody has ordered this file's conversion yet, and another name of it may ask for more redundancy.
+	safe := m.layout.Parity() >= attr.Layout.Parity() || m.layout.Parity() > 0 && attr.Nlink == 1
+	if _, has := files[body]; !has && safe {
+		files[body] = sharer{m, true}
+	}
+	return cmp.Or(attrErr, err)
+}
+
 // sharingFiles lists the files that have bytes to convert in shared chunks, by their bodies, and those chunks in order.
-func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]member, chunks []dfs.ChunkID, err error) {
-	files, known := map[dfs.Ino]member{}, sharedChunks{}
+func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]sharer, chunks []dfs.ChunkID, err error) {
+	files, known := map[dfs.Ino]sharer{}, sharedChunks{}
 	err = c.jobs.group.Node().Frozen(func(v meta.View) error {
-		found, err := c.misplaced(ctx, v)
+		var err error
+		found := []member{{c.now().Ino, c.now().Layout}}
+		if found[0].layout == 0 {
+			found, err = c.misplaced(ctx, v)
+		}
 		for i := 0; i < len(found) && err == nil; i++ {
 			m, shares := found[i], false
 			err = v.EachExtentOf(m.ino, func(e dfs.Extent) error {
@@ -56,7 +122,7 @@ func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]member
 			if shares && err == nil {
 				var body dfs.Ino
 				body, err = v.BodyOf(m.ino)
-				files[body] = m
+				files[body] = sharer{member: m}
 			}
 		}
 		return err
@@ -66,17 +132,18 @@ func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]member
 }
 
 // byLayout returns the pieces that several rows need in each layout. Old rows go along if no file stays behind.
-func byLayout(pieces []repair.Piece, files map[dfs.Ino]member) map[dfs.Layout][]repair.Piece {
+func byLayout(pieces []repair.Piece, files map[dfs.Ino]sharer) map[dfs.Layout][]repair.Piece {
 	moves := map[dfs.Layout][]repair.Piece{}
 	for _, p := range pieces {
-		layouts := map[dfs.Layout]bool{} // 0: some file stays
+		layouts := map[dfs.Layout]bool{} // true: the job wants it. Layout 0: some file stays
 		for _, r := range p.Rows() {
 			if r.Last == 0 {
-				layouts[files[r.Body].layout] = true
+				f := files[r.Body]
+				layouts[f.layout] = layouts[f.layout] || f.ofJob()
 			}
 		}
-		for layout := range layouts {
-			if layout == 0 || layout == p.Chunk.Layout() {
+		for layout, ordered := range layouts {
+			if !ordered || layout == p.Chunk.Layout() {
 				continue
 			}
 			parts := p.Only(func(r meta.ExtentRow) bool { return len(layouts) == 1 || r.Last == 0 && files[r.Body].layout == layout })
@@ -87,7 +154,7 @@ func byLayout(pieces []repair.Piece, files map[dfs.Ino]member) map[dfs.Layout][]
 }
 
 // convertPieces moves a batch. After some attempts that fail it skips the files, of which the walk would copy each.
-func (c *conversion) convertPieces(ctx context.Context, batch []repair.Piece, layout dfs.Layout, files map[dfs.Ino]member) error {
+func (c *conversion) convertPieces(ctx context.Context, batch []repair.Piece, layout dfs.Layout, files map[dfs.Ino]sharer) error {
 	write := func(ctx context.Context, list []dfs.FileExtent, use func(dfs.Ino) error) error {
 		return c.mover.CopyBytesAs(ctx, list, layout, use)
 	}
@@ -102,9 +169,9 @@ func (c *conversion) convertPieces(ctx context.Context, batch []repair.Piece, la
 	bytes := uint64(0)
 	for _, p := range batch {
 		for _, r := range p.Rows() {
-			if r.Last == 0 && err != nil {
+			if own := r.Last == 0 && files[r.Body].ofJob(); own && err != nil {
 				c.skip(files[r.Body].ino, err)
-			} else if r.Last == 0 {
+			} else if own {
 				bytes += uint64(r.Len)
 			}
 		}

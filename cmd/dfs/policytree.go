@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"dfs"
+	"dfs/client"
+	"dfs/internal/cli"
+)
+
+// A folder inherits its policy when it is created, so a new policy does not reach the subfolders that exist.
+
+// policyLook is how many names a command reads to find subfolders with another policy.
+const policyLook = 10_000
+
+var errManyNames = errors.New("there are too many")
+
+// eachSubfolder calls fn for a folder and those below it, the upper ones first. It skips those that programs remove.
+func eachSubfolder(ctx context.Context, fs *client.FS, top dfs.Ino, path string, names int, fn func(path string, a *dfs.Attr) error) error {
+	const page, leafLinks = 512, 2
+	type folder struct {
+		ino  dfs.Ino
+		path string
+	}
+	for todo := []folder{{top, path}}; len(todo) > 0; todo = todo[1:] {
+		at := todo[0]
+		attr, err := fs.GetAttr(ctx, at.ino)
+		if err == nil {
+			err = fn(at.path, &attr)
+		}
+		for cookie, end := uint64(0), attr.Nlink <= leafLinks; err == nil && !end && names >= 0; {
+			list, failure := fs.ReadDir(ctx, dfs.Cred{Checked: true}, at.ino, cookie, page, false)
+			for _, e := range list.Entries {
+				if cookie = e.Cookie; e.Type == dfs.TypeDir {
+					todo = append(todo, folder{e.Ino, filepath.Join(at.path, e.Name)})
+				}
+			}
+			names, end, err = names-len(list.Entries), list.End, failure
+		}
+		if err != nil && !errors.Is(err, dfs.ESTALE) {
+			return fmt.Errorf("%s: %w", cli.Printable(at.path), err)
+		}
+	}
+	if names < 0 {
+		return errManyNames
+	}
+	return nil
+}
+
+func setPolicyBelow(ctx context.Context, fs *client.FS, top dfs.Ino, path string, l dfs.Layout) error {
+	return eachSubfolder(ctx, fs, top, path, math.MaxInt, func(_ string, a *dfs.Attr) error {
+		if a.Layout == l {
+			return nil
+		}
+		return fs.SetPolicy(ctx, dfs.Cred{}, a.Ino, l)
+	})
+}
+
+// noteOtherPolicies names the first subfolders whose policy is not that of the top.
+func noteOtherPolicies(cmd *cobra.Command, fs *client.FS, top dfs.Ino, path string) {
+	const most = 5
+	var want dfs.Layout
+	named, out := 0, cmd.ErrOrStderr()
+	err := eachSubfolder(cmd.Context(), fs, top, path, policyLook, func(path string, a *dfs.Attr) error {
+		switch {
+		case a.Ino == top:
+			want = a.Layout
+		case a.Layout == want:
+		case named == most:
+			return errManyNames
+		default:
+			named++
+			fmt.Fprintf(out, "note: %s keeps the policy %s for its files\n", cli.Printable(path), a.Layout)
+		}
+		return nil
+	})
+	if err != nil {
+		fmt.Fprintln(out, "note: not all subfolders were checked, and each keeps its own policy")
+	}
+	if err != nil || named > 0 {
+		fmt.Fprintln(out, "note: 'dfs policy set --recursive' changes existing subfolders too")
+	}
+}
+
+// checkSubfolders is noteOtherPolicies with a client of its own.
+func (g *global) checkSubfolders(cmd *cobra.Command, path string, top dfs.Ino) error {
+	addrs, err := g.addresses(cmd.Context(), path)
+	if err != nil {
+		return err
+	}
+	fs, err := g.dial(cmd.Context(), client.Config{Masters: addrs, OpTimeout: g.timeout})
+	if err != nil {
+		return err
+	}
+	noteOtherPolicies(cmd, fs, top, path)
+	return fs.Close()
+}
