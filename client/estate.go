@@ -377,6 +377,11 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	}
 	e.judge(opens, files, gone)
 	fs.Reopen(ctx, opens, files)
+	for _, f := range files {
+		if f.flags&flagAccess != flagRead && e.receipts.PartEndsAt(f.Ino(), f.KnownSize()) { // an earlier part may follow
+			f.appended = f.KnownSize()
+		}
+	}
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -31,6 +32,15 @@ const (
 	failedCall  = time.Second           // the other parts of a failed call arrive within it
 	writtenMax  = 4 * backgroundMax     // parts
 )
+
+// inherit notes the parts that earlier processes have written, by their numbers.
+func (o *appendOrder) inherit(lengths map[uint64]int64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, unique := range slices.Sorted(maps.Keys(lengths)) {
+		o.written = append(o.written, writePart{unique: unique, len: lengths[unique]})
+	}
+}
 
 // inOrder writes a part. size returns the size of the file. write gets the length of the parts that have overtaken this one.
 func (o *appendOrder) inOrder(p writePart, size func() int64, write func(overtaken int64) (int, error)) (n int, err error) {

@@ -39,7 +39,7 @@ func (fs *fileSystem) attrFor(r *request, node uint64, byHandle bool) (attr dfs.
 		return removed, 0, nil
 	}
 	if fs.runsUnseen(&attr) {
-		fs.noteRemount(r.pid)
+		fs.noteRemount(r.pid, r.uid)
 	}
 	if fs.unveil(&attr); err != nil || isStandIn(node) {
 		return attr, 0, err

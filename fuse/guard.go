@@ -40,8 +40,9 @@ func (fs *fileSystem) wasRemounted() bool {
 
 // noteRemount looks for such a remount in the namespace of a caller. The bits then stay hidden from all callers, because
 // the kernel has one inode for all namespaces.
-func (fs *fileSystem) noteRemount(thread uint32) {
-	if table, err := procfs.Read(thread, "mountinfo"); err == nil && fs.honoursSetID(mountinfo.ParseTable(string(table))) {
+// A caller that /proc does not show may have one. Root gains nothing by that, and its backups need the bits.
+func (fs *fileSystem) noteRemount(thread, uid uint32) {
+	if table, err := procfs.Read(thread, "mountinfo"); err != nil && uid != 0 || fs.honoursSetID(mountinfo.ParseTable(string(table))) {
 		fs.unopened.suid.Store(true)
 	}
 }

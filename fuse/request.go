@@ -48,6 +48,7 @@ type request struct {
 	changes     bool                            // something may be unwritten after it
 	folder      dfs.Ino                         // whose names it changes; 0: none
 	pid         uint32                          // the calling thread; 0 when it is in another pid namespace
+	uid         uint32                          // of the caller, or noID
 	unique      uint64                          // the kernel's number
 	receipt     atomic.Pointer[receipt.Receipt] // see Value
 	facts       activity.Operation
@@ -68,7 +69,7 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 		fs.moved.endRun(h.Pid)
 		fs.last.end(h.Pid)
 	}
-	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid, unique: h.Unique &^ resent}
+	r := &request{fs: fs, op: &fs.metrics[op], interrupt: cancel, changes: changes[op], pid: h.Pid, uid: h.Uid, unique: h.Unique &^ resent}
 	if changesNames[op] {
 		r.folder = fs.ino(h.NodeId)
 	}

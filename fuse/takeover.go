@@ -247,6 +247,9 @@ func (fs *fileSystem) takeOver(ctx context.Context, adopted []client.Adopted, fi
 	})
 	for _, o := range adopted {
 		h := fs.file(o.Handle)
+		if o.Flags&unix.O_ACCMODE != unix.O_RDONLY {
+			h.appends.inherit(estate.Receipts().Parts(o.Ino))
+		}
 		h.dirtyMu.Lock()
 		h.unreported = o.Lost // the journal may have saved the bytes
 		h.dirtyMu.Unlock()

@@ -33,6 +33,9 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, input *gofuse.WriteIn, data 
 		n, err = h.WriteMapped(r, data, int64(input.Offset))
 	} else if input.Flags&unix.O_APPEND != 0 { // any other write may run twice: the lease stays until its call has ended
 		err = r.withReceipt(func(mine *receipt.Receipt) error {
+			if input.Flags&unix.O_DIRECT != 0 || h.direct {
+				mine.KeepAsPart()
+			}
 			n, err = fs.writeRest(r, h, *input, data, int(mine.Result()))
 			return err
 		})

@@ -99,6 +99,14 @@ func appendParts(file []byte, order []int, fails int) []byte {
 	return file
 }
 
+func TestPartGoesInFrontOfThoseThatTheLastProcessWrote(t *testing.T) {
+	var o appendOrder
+	o.inherit(map[uint64]int64{2: 1, 6: 10, 8: 100})
+	if overtaken, skip := o.find(writePart{unique: 4}); overtaken != 110 || skip {
+		t.Errorf("%d bytes belong behind it; skipped: %v", overtaken, skip)
+	}
+}
+
 func TestPartsOfAnAppendKeepTheirOrder(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		for _, before := range []string{"", "x", "xxxxxx"} {

@@ -245,6 +245,10 @@ func dial(ctx context.Context, opts *options, w *supervisor.Worker, logger *slog
 		DiskCacheBytes: int64(opts.diskBytes),
 	}
 	if cfg.Journal, err = w.Takeover.JournalFor(cfg.DirtyBytes); err != nil {
+		if !w.Takeover.Mounted() {
+			return nil, fmt.Errorf("no memory for the journal, which keeps writes and locks if this process dies: raise 'ulimit -f' and 'ulimit -v': %w", err)
+		}
+		// An older version has made this mount without one. To refuse would take it from its programs.
 		logger.Warn("the mount has no journal, so unsynced writes and locks end with this process: mount again, without limits on file size and address space", "err", err)
 	}
 	var mounted atomic.Pointer[client.FS]

@@ -48,6 +48,7 @@ const (
 	fieldSubject = 2 // Sent: the session. Appending: the file
 	fieldNumber  = 3 // Sent: the sequence number. Appending: the offset of the request's first byte. Begun: see Nonce
 	fieldRequest = 4 // the kernel's number; also of an entry with a queued change
+	fieldPart    = 5 // 1: see KeepAsPart
 )
 
 // Receipt is the record of one request, which calls one method at a time. A nil Receipt records nothing, and stays Begun.
@@ -144,6 +145,7 @@ type Book struct {
 	mu   sync.Mutex
 	open map[uint64]*Receipt // +checklocks:mu — of requests that this process has got
 	left map[uint64]*Receipt // +checklocks:mu — of earlier processes
+	kept []*Receipt          // +checklocks:mu — the last answered parts, the oldest first
 }
 
 // Open returns the book of a journal, and the receipts among the entries that earlier processes have left. The book frees them.
@@ -172,7 +174,7 @@ func (b *Book) Begin(request uint64) *Receipt {
 	r := b.left[request]
 	if delete(b.left, request); r == nil {
 		e := b.journal.Take(0)
-		for field := range fieldRequest {
+		for field := range journal.Fields {
 			e.Set(field, 0)
 		}
 		e.Set(fieldRequest, request)
@@ -194,7 +196,7 @@ func (b *Book) End(request uint64) {
 	if r := b.open[request]; r != nil {
 		delete(b.open, request)
 		b.count.Add(-1)
-		(*journal.Entry)(r).Free()
+		b.retireLocked(r)
 	}
 }
 

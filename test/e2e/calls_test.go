@@ -141,12 +141,15 @@ func TestAppendedLinesOfUnseenProgramsAreWhole(t *testing.T) {
 }
 
 // unseeingMount is a mount whose processes have a pid namespace of their own.
-func (c *cluster) unseeingMount(t *testing.T) *mount {
+func (c *cluster) unseeingMount(t *testing.T, options ...string) *mount {
 	t.Helper()
 	name := fmt.Sprintf("mount-%d", c.begun.Add(1))
 	dir := filepath.Join(c.dir, name)
 	mkdir(t, dir)
 	m := &mount{process: c.process(name, "dfs-mount", "-f", strings.Join(c.addrs, ","), dir), dir: dir}
+	for _, option := range options {
+		m.args = append(m.args, "-o", option)
+	}
 	m.args = append([]string{tool(t, "unshare", "util-linux"), "--pid", "--kill-child"}, m.args...)
 	must(t, m.start())
 	t.Cleanup(func() { must(t, m.umount(time.Minute)) })

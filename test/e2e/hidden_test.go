@@ -149,8 +149,9 @@ func TestPastGivesNoRight(t *testing.T) {
 	h.run(bob, "test -u id; test $(./id -u) = 1001")
 	command(t, "/", "mount", "-i", "-o", "remount,bind,ro,suid", h.dir)
 	h.run(bob, "test $(./id -u) = 1001")
-	h.dir = h.mount(t, "at=s").dir
-	h.run(0, `unshare -m sh -ec 'mount -i -o remount,bind,ro,suid "$PWD"; test $(setpriv --reuid 1001 ./id -u) = 1001'`)
+	for _, h.dir = range []string{h.mount(t, "at=s").dir, h.unseeingMount(t, "at=s").dir} {
+		h.run(0, "test -u id", `unshare -m sh -ec 'mount -i -o remount,bind,ro,suid "$PWD"; test $(setpriv --reuid 1001 ./id -u) = 1001'`)
+	}
 }
 
 func TestCommandsTakeThePathOfThen(t *testing.T) {
@@ -197,4 +198,10 @@ func TestConversionNamesSubfoldersWithAnotherPolicy(t *testing.T) {
 		"dfs policy set top copies=2 2>said; grep 'top/sub keeps the policy copies=3' said",
 		"dfs policy apply top --yes --wait 2>said; grep 'top/sub/deep keeps' said",
 		"dfs policy set -r top copies=2; dfs policy apply top --yes --wait 2>said; dfs policy get top/sub/deep/f | grep copies=2; ! grep note: said")
+}
+
+func TestNoMountBeginsWithoutAJournal(t *testing.T) {
+	h := newHistory(t)
+	dir := t.TempDir()
+	h.run(0, "prlimit --fsize=2147483648 timeout 20 dfs-mount -f "+h.addrs[0]+" "+dir+" 2>&1 | grep 'no memory for the journal'", "! mountpoint "+dir)
 }
