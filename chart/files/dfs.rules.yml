@@ -297,8 +297,8 @@ groups:
         labels: {}
         annotations:
           description: Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule. Snapshots of only one side lack such files. So new scheduled snapshots above include the whole subvolume, which takes space, and a restore from them changes it too.
-          next: 'the leader''s log has the names: replace each by a copy'
-          summary: Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule, or has lost history early
+          next: 'give the folder its schedule again: ''dfs snapshot schedule'' then lists the links to replace by copies'
+          summary: Hard links from before an upgrade cross the boundary of a subvolume that has its own schedule
       - alert: DfsSnapshotOld
         expr: (max by (job, code, severity) (dfs_health_reasons{code="SNAPSHOT_OLD"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="SNAPSHOT_OLD"}[1m]))) > 0
         for: 180s

@@ -11,6 +11,7 @@ import (
 	"dfs/internal/virtualtime"
 	"dfs/meta"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
@@ -66,7 +67,10 @@ func TestOlderScheduleTakesNoHardLinkOutOfSnapshots(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), `these do: "f"`) {
 			t.Errorf("freeing the folder's history: %v", err)
 		}
-		propose(meta.Command{Session: dfs.SessionID(openSession(t, s, 8).Session), Seq: 1, Op: &meta.Unlink{Parent: dfs.RootIno, Name: "outside"}})
+		if session, err = s.OpenSession(t.Context(), &metapb.OpenSessionRequest{Nonce: 8, Understands: uint32(metapb.Feature_FEATURE_QUOTAS)}); err != nil {
+			t.Fatal(err)
+		}
+		propose(meta.Command{Session: dfs.SessionID(session.Session), Seq: 1, Op: &meta.Unlink{Parent: dfs.RootIno, Name: "outside"}})
 		snapshot("@no-second-search", "/scratch", true)
 		if _, err := s.FolderSchedule(t.Context(), &adminpb.FolderScheduleRequest{Folder: uint64(folder), Set: &adminpb.Schedule{}}); err != nil {
 			t.Fatal(err)

@@ -83,7 +83,7 @@ func TestNoCopyOfATreeFreesTrash(t *testing.T) {
 		"mkdir many; cd many; touch $(seq 300) last; rm *; rm .trash/[0-9]*; test $(ls .trash) = last")
 
 	// A walk removes no snapshot, and a script that rotates them does.
-	h.run(0, "mkdir .snapshots/s; find .snapshots -mindepth 1 -maxdepth 2 -delete 2>&1 | grep -q 'not empty'; ls .snapshots/s",
+	h.run(0, "mkdir .dfs-snapshots/s; find .snapshots -mindepth 1 -maxdepth 2 -delete 2>&1 | grep -q 'not empty'; ls .snapshots/s",
 		"find .snapshots -maxdepth 1 -name s -delete; test ! -e .dfs-snapshots/s")
 
 	// This mount sees no program in /proc.
