@@ -3,10 +3,10 @@ package meta
 import (
 	"fmt"
 	"reflect"
-	"strings"
 	"unicode/utf8"
 
 	"dfs"
+	"dfs/internal/plain"
 )
 
 // rowKinds has the name of each kind of rows, and how to read it.
@@ -116,50 +116,7 @@ func Dump(k, b []byte) (DumpedRow, error) {
 	}
 	value, err := kind.read(k, b)
 	if err == nil && value != nil {
-		r.Value = plain(reflect.ValueOf(value))
+		r.Value = plain.Of(reflect.ValueOf(value))
 	}
 	return r, err
-}
-
-// plain converts a value into what JSON can show, with the names of the code. It omits zero fields. A text that is
-// not UTF-8 has its bytes beside it.
-func plain(v reflect.Value) any {
-	switch v.Kind() {
-	case reflect.Pointer:
-		if v.IsNil() {
-			return nil
-		}
-		return plain(v.Elem())
-	case reflect.Struct:
-		out := map[string]any{}
-		for i := range v.NumField() {
-			f, name := v.Field(i), strings.ToLower(v.Type().Field(i).Name)
-			if f.IsZero() {
-				continue
-			}
-			out[name] = plain(f)
-			if text, ok := out[name].(string); ok && !utf8.ValidString(text) {
-				out[name+"_bytes"] = []byte(text)
-			}
-		}
-		return out
-	case reflect.Slice:
-		if v.Type().Elem().Kind() == reflect.Uint8 {
-			return string(v.Bytes())
-		}
-		out := make([]any, v.Len())
-		for i := range out {
-			out[i] = plain(v.Index(i))
-		}
-		return out
-	case reflect.String:
-		return v.String()
-	case reflect.Bool:
-		return v.Bool()
-	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return v.Int()
-	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return v.Uint()
-	}
-	return v.Kind().String()
 }

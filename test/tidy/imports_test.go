@@ -45,7 +45,7 @@ var table = []row{
 	{"client/journal", ""},
 	{"client/append", ". client/journal placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
 	{"meta/retention", ""},
-	{"meta", ". meta/retention object internal/format internal/access placement internal/invariant"},
+	{"meta", ". meta/retention internal/plain object internal/format internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},
 	{"meta/replica", ". object meta meta/store proto/logpb internal/clock internal/disk internal/wait internal/turn"},
 	{"meta/guard", "."},

@@ -1,0 +1,51 @@
+// Package plain turns any value into one that JSON can show, with its unexported fields.
+package plain
+
+import (
+	"reflect"
+	"strings"
+	"unicode/utf8"
+)
+
+// Of converts a value into what JSON can show, with the names of the code. It omits zero fields. A text that is
+// not UTF-8 has its bytes beside it.
+func Of(v reflect.Value) any {
+	switch v.Kind() {
+	case reflect.Pointer:
+		if v.IsNil() {
+			return nil
+		}
+		return Of(v.Elem())
+	case reflect.Struct:
+		out := map[string]any{}
+		for i := range v.NumField() {
+			f, name := v.Field(i), strings.ToLower(v.Type().Field(i).Name)
+			if f.IsZero() {
+				continue
+			}
+			out[name] = Of(f)
+			if text, ok := out[name].(string); ok && !utf8.ValidString(text) {
+				out[name+"_bytes"] = []byte(text)
+			}
+		}
+		return out
+	case reflect.Slice:
+		if v.Type().Elem().Kind() == reflect.Uint8 {
+			return string(v.Bytes())
+		}
+		out := make([]any, v.Len())
+		for i := range out {
+			out[i] = Of(v.Index(i))
+		}
+		return out
+	case reflect.String:
+		return v.String()
+	case reflect.Bool:
+		return v.Bool()
+	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
+		return v.Int()
+	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
+		return v.Uint()
+	}
+	return v.Kind().String()
+}
