@@ -374,5 +374,5 @@ func openLog(opts *options, stderr io.Writer) (logger *slog.Logger, closeLog fun
 	if opts.debug {
 		level = min(level, slog.LevelDebug)
 	}
-	return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level})), closeLog, nil
+	return slog.New(slog.NewTextHandler(cli.LogWriter(out), &slog.HandlerOptions{Level: level})), closeLog, nil
 }
