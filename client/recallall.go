@@ -10,7 +10,7 @@ import (
 // This file answers the recalls that name no inode.
 
 // features is what this client understands.
-const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS | metapb.Feature_FEATURE_REGAIN)
+const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS | metapb.Feature_FEATURE_REGAIN | metapb.Feature_FEATURE_PROTECTIONS)
 
 // unusedBeats is how many heartbeats make a lease unused.
 const unusedBeats = 30

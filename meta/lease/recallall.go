@@ -46,6 +46,14 @@ func (r *sessionRecalls) next(rules dfs.Rules) *metapb.Recall {
 
 func (s *session) understands(f metapb.Feature) bool { return s.features&uint32(f) != 0 }
 
+// Understands reports whether the client of a session is known to have a feature.
+func (t *Table) Understands(id dfs.SessionID, f metapb.Feature) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.sessions[id]
+	return s != nil && s.understands(f)
+}
+
 // NoteFeatures notes what the client of a session understands.
 func (t *Table) NoteFeatures(id dfs.SessionID, features uint32) {
 	t.mu.Lock()

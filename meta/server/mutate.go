@@ -79,6 +79,9 @@ func (m *mutation) serve(ctx context.Context) (*metapb.MutateReply, error) {
 	if err := m.lockWithinQuotas(ctx); err != nil {
 		return nil, err
 	}
+	if err := m.keepAppendOnly(); err != nil {
+		return nil, err
+	}
 	allowed, refused, err := s.withinSpace(ctx, m.commands)
 	if err != nil {
 		return nil, err
