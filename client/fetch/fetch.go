@@ -166,11 +166,7 @@ func (fr *Fetcher) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to i
 		if err != nil {
 			return 0, nil, err
 		}
-		if e.Chunk.Layout().Data() == 1 {
-			off, data, err = fr.fetchCopy(ctx, m, e, from, to)
-		} else {
-			off, data, err = fr.fetchPieces(ctx, m, e, from, to)
-		}
+		off, data, err = fr.fetchRange(ctx, m, e, from, to)
 		if err == nil || errors.Is(err, ErrGone) || doubts && errors.Is(err, ErrLacking) && ctx.Err() == nil {
 			return off, data, err
 		}
@@ -181,6 +177,32 @@ func (fr *Fetcher) fetchRecord(ctx context.Context, e dfs.FileExtent, from, to i
 			return 0, nil, fmt.Errorf("chunk %s: %w: %w", e.Chunk, err, context.Cause(ctx))
 		}
 	}
+}
+
+// fetchRange is one attempt of fetchRecord. Servers can have different pages damaged, so a range that no server has
+// whole is read in halves.
+func (fr *Fetcher) fetchRange(ctx context.Context, m *dfs.ClusterMap, e dfs.FileExtent, from, to int) (off int, data []byte, err error) {
+	if e.Chunk.Layout().Data() == 1 {
+		off, data, err = fr.fetchCopy(ctx, m, e, from, to)
+	} else {
+		off, data, err = fr.fetchPieces(ctx, m, e, from, to)
+	}
+	first, last := from/dfs.PageBytes, (to-1)/dfs.PageBytes
+	if first >= last || !errors.Is(err, ErrGone) || !errors.Is(err, dfs.EIO) {
+		return off, data, err
+	}
+	middle := (first + last + 1) / 2 * dfs.PageBytes
+	data = rpc.Alloc(to - from)
+	for _, half := range [][2]int{{from, middle}, {middle, to}} {
+		at, got, err := fr.fetchRange(ctx, m, e, half[0], half[1])
+		if err != nil {
+			rpc.Free(data)
+			return 0, nil, err
+		}
+		copy(data[half[0]-from:], got[half[0]-at:half[1]-at])
+		rpc.Free(got)
+	}
+	return from, data, nil
 }
 
 // fetchCopy reads from one of the copies. If the first server takes long, it also tries the others,
@@ -223,7 +245,7 @@ func (fr *Fetcher) fetchCopy(ctx context.Context, m *dfs.ClusterMap, e dfs.FileE
 		return r.off, r.data, nil
 	}
 	if r.absent == len(all) {
-		return 0, nil, fmt.Errorf("%w: %w", ErrGone, r.err)
+		return 0, nil, fmt.Errorf("%w: %w", ErrGone, cmp.Or(r.damage, r.err))
 	}
 	if r.absent > 0 && ctx.Err() == nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrLacking, r.err)
@@ -265,6 +287,7 @@ type race struct {
 	data   []byte // of the first server that has answered
 	absent int    // servers that do not have the bytes
 	err    error  // the last one
+	damage error  // the last one about damaged bytes
 }
 
 // run tries servers that no other runner has tried, until one answers.
@@ -285,6 +308,9 @@ func (r *race) run(ctx context.Context) {
 		default:
 			if rpc.IsVerdict(err) {
 				r.absent++
+			}
+			if errors.Is(err, dfs.EIO) {
+				r.damage = err
 			}
 			if ctx.Err() == nil || r.err == nil {
 				r.err = err

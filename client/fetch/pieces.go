@@ -1,7 +1,9 @@
 package fetch
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -82,6 +84,7 @@ type pieces struct {
 	round  int      // those asked in earlier rounds are late
 	absent int      // servers that do not have their fragment
 	err    error    // the last one
+	damage error    // the last error about damaged bytes
 }
 
 // piece is an answer.
@@ -129,6 +132,9 @@ func (p *pieces) take(a piece) {
 	if rpc.IsVerdict(a.err) {
 		p.absent++
 	}
+	if errors.Is(a.err, dfs.EIO) {
+		p.damage = a.err
+	}
 	p.err = a.err
 }
 
@@ -151,7 +157,7 @@ func (p *pieces) failure(ctx context.Context) error {
 	layout := p.e.Chunk.Layout()
 	err := fmt.Errorf("%d of %d fragments can be read: %w", p.have, layout.Data(), p.err)
 	if p.absent > layout.Parity() {
-		return fmt.Errorf("%w: %w", ErrGone, err)
+		return fmt.Errorf("%w: %d of %d fragments can be read: %w", ErrGone, p.have, layout.Data(), cmp.Or(p.damage, p.err))
 	}
 	if p.absent > 0 && ctx.Err() == nil {
 		return fmt.Errorf("%w: %w", ErrLacking, err)
