@@ -63,7 +63,7 @@ func (s *Store) onAllDisks(count func(*volume) int, step func(v *volume, i int) 
 func (s *Store) listShard(v *volume, shard string) error {
 	dir := path.Join(v.dir, chunksName, shard)
 	list, err := v.fs.ReadDir(dir)
-	if err == nil && len(list) > 0 {
+	if err == nil && len(list) > 0 && !v.frozen.Load() {
 		err = v.fs.SyncDir(dir)
 	}
 	if err != nil {
@@ -75,7 +75,7 @@ func (s *Store) listShard(v *volume, shard string) error {
 		case ok && shardName(id) == shard:
 			s.listed(v, id, position)
 		case strings.HasSuffix(e.Name, partSuffix): // a crash cut off its restoration
-			if err := v.fs.Remove(path.Join(dir, e.Name)); err != nil {
+			if err := v.fs.Remove(path.Join(dir, e.Name)); err != nil && !v.frozen.Load() {
 				return err
 			}
 		default:

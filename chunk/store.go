@@ -211,6 +211,9 @@ func (s *Store) openVolumes(cfg Config) error {
 		if err != nil {
 			return fmt.Errorf("data folder %s: %w", v.dir, err)
 		}
+		if v.noteReadOnly() {
+			s.logger.Error("data folder is read-only: it serves what it has, and takes nothing", "dir", v.dir)
+		}
 		if v.reserve == 0 {
 			v.reserve = min(v.total.Load()/reservePart, reserveMax)
 		}

@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"dfs"
@@ -48,7 +49,7 @@ type volume struct {
 // openVolume locks a folder and reads its identity. ok is false if the folder is new. It changes nothing
 // but the lock file.
 func openVolume(fs *disk.Watch, dir string) (v *volume, ok bool, err error) {
-	if err := fs.MkdirAll(dir); err != nil {
+	if err := fs.MkdirAll(dir); err != nil && !Formatted(fs, dir) {
 		return nil, false, absentIfDenied(dir, err)
 	}
 	list, err := fs.ReadDir(dir)
@@ -146,6 +147,19 @@ func (v *volume) makeShards() error {
 		return err
 	}
 	return v.fs.SyncDir(v.dir)
+}
+
+// noteReadOnly freezes a volume whose disk is mounted read-only. It still serves its fragments, which may be the last ones.
+func (v *volume) noteReadOnly() (is bool) {
+	f, err := v.fs.OpenFile(path.Join(v.dir, lockName), os.O_RDWR)
+	if err == nil {
+		f.Close()
+	}
+	if is = errors.Is(err, syscall.EROFS); is {
+		v.suspect.Store(true)
+		v.frozen.Store(true)
+	}
+	return is
 }
 
 // look reads the free space. If a write has failed, it also tries to write.

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"errors"
 	"io"
 	iofs "io/fs"
 	"maps"
@@ -644,10 +645,15 @@ func (m *Mem) SyncDir(name string) error {
 
 // Lock implements FS.
 func (m *Mem) Lock(name string) (io.Closer, error) {
-	if err := m.fault(OpLock, name); err != nil {
+	if err := m.fault(OpLock, name); err != nil && err != syscall.EROFS {
 		return nil, fail("lock", name, err)
 	}
 	f, err := m.OpenFile(name, os.O_RDWR|os.O_CREATE)
+	if errors.Is(err, syscall.EROFS) {
+		if readable, failed := m.Open(name); failed == nil {
+			f, err = readable, nil
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -75,6 +76,11 @@ func (osFS) SyncDir(name string) error {
 // Lock writes the process id to the file, for the error message of the next process.
 func (osFS) Lock(name string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
+	if errors.Is(err, syscall.EROFS) { // flock needs no right to write
+		if readable, failed := os.Open(name); failed == nil {
+			f, err = readable, nil
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,7 @@ func obstacle(m *dfs.ClusterMap, mv *move, lost map[dfs.PG]int, full map[dfs.Nod
 	case lost[mv.pg] > 0:
 		return WaitsForChunks
 	case full[mv.to]:
-		return "chunk server " + m.Server(mv.to).Name + " is full"
+		return "chunk server " + m.Server(mv.to).Name + " is full, or its disks fail"
 	}
 	return ""
 }

@@ -2,15 +2,18 @@ package cluster
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
 	"dfs"
 	"dfs/client"
 	"dfs/internal/disk"
+	metaserver "dfs/meta/server"
 	"dfs/proto/adminpb"
 )
 
@@ -59,6 +62,49 @@ func TestPageThatIsBadInAllCopiesCostsOneFile(t *testing.T) {
 		c.briefly(t, func(u user) { u.unlink(dfs.RootIno, "f1") })
 		delete(files, "/f1")
 		c.whole()
+		c.readAll(files)
+	})
+}
+
+func TestOtherPageInEachCopyCostsNoFile(t *testing.T) {
+	for policy, places := range map[string][]int{"copies=3": {10_000, 30_000, 50_000}, "ec=2+1": {10_000, 170_000}} {
+		t.Run(policy, func(t *testing.T) {
+			inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+				data := content(1, 200_000)
+				c.briefly(t, func(u user) {
+					layout, err := dfs.ParseLayout(policy)
+					c.ok(errors.Join(err, u.fs.SetPolicy(t.Context(), root, dfs.RootIno, layout)))
+					u.writeFile("/f", data)
+				})
+				sound := slices.Clone(c.chunks)
+				for _, at := range places {
+					i := slices.IndexFunc(sound, func(s *chunk) bool { return c.rot(s.fs, path.Join(s.dir, "chunks"), data[at:][:64]) > 0 })
+					sound = slices.Delete(sound, i, i+1)
+				}
+				if got := c.lostFiles(); len(got) > 0 {
+					t.Errorf("the check lists %v", got)
+				}
+				c.check(&adminpb.CheckRequest{Repair: true, WaitNanos: int64(time.Second)})
+				c.whole()
+				c.readAll(map[string][]byte{"/f": data})
+			})
+		})
+	}
+}
+
+// An admin mounts a dying disk read-only, to save the last copies.
+func TestServerStartsOnAReadOnlyDisk(t *testing.T) {
+	inMemory(t, Options{Masters: 1, Security: metaserver.SecurityOffered}, func(t *testing.T, c *Cluster) {
+		files := map[string][]byte{"/f": content(1, 200_000)}
+		c.briefly(t, func(u user) { u.writeFile("/f", files["/f"]) })
+		id := dfs.ChunkID(c.where("/f")[0].Chunk)
+		for _, s := range c.chunks[1:] {
+			c.ok(s.server.Store().Delete(id))
+		}
+		c.whileOff([]string{"chunk-1", "chunk-2", "chunk-3"}, func() { c.chunks[0].fs.(*disk.Mem).Fail(disk.Rule{Path: "*", Err: syscall.EROFS}) })
+		c.names("DISK_UNREADABLE", "chunk-1")
+		time.Sleep(30 * time.Second)
+		c.Kill("chunk-1")
 		c.readAll(files)
 	})
 }
