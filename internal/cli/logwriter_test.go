@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"dfs/internal/virtualtime"
 )
 
 // frozenFile takes no write until it is thawed.
@@ -20,7 +22,7 @@ func (f *frozenFile) Write(b []byte) (int, error) {
 }
 
 func TestBlockedLogStopsNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		file := &frozenFile{thawed: make(chan struct{})}
 		logger, err := Logger(file, "info")
 		if err != nil {

@@ -32,7 +32,7 @@ type digest struct {
 }
 
 // sumUp makes a new digest.
-func (s *Service) sumUp(v meta.View) (err error) {
+func (s *Service) sumUp(v meta.View, cluster *dfs.ClusterMap) (err error) {
 	d := &digest{}
 	if d.masters, err = v.Masters(); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (s *Service) sumUp(v meta.View) (err error) {
 		}
 	}
 	d.unreached = worst(d.masters, against, reports)
-	if d.cutOff, err = s.cutOff(v, reports); err != nil {
+	if d.cutOff, err = s.cutOff(v, cluster, reports); err != nil {
 		return err
 	}
 	s.digest.Store(d)
@@ -65,10 +65,10 @@ func (s *Service) sumUp(v meta.View) (err error) {
 // CutOff reports whether a session says that it cannot reach most of the chunk servers that are up.
 func (s *Service) CutOff(id dfs.SessionID) bool { return s.digest.Load().cutOff[id] }
 
-func (s *Service) cutOff(v meta.View, reports map[reporter]report) (map[dfs.SessionID]bool, error) {
+func (s *Service) cutOff(v meta.View, m *dfs.ClusterMap, reports map[reporter]report) (map[dfs.SessionID]bool, error) {
 	sessions := map[dfs.SessionID]bool{}
 	for who, r := range reports {
-		if who.daemon != 0 || !reach.IsCutOff(s.cfg.Group.Map(), r.peers) {
+		if who.daemon != 0 || !reach.IsCutOff(m, r.peers) {
 			continue
 		}
 		if err := s.voters.read(v); err != nil {

@@ -134,7 +134,8 @@ func (s *Service) Run(ctx context.Context) {
 	wg.Go(func() { s.cfg.Disk.probe(ctx) })
 	wg.Go(func() { s.cfg.Disk.look(ctx, s.cfg.Group.Logger()) })
 	for more := true; more; more = wait.For(ctx, lookEvery) {
-		if err := s.cfg.Group.Node().LocalRead(s.sumUp); err != nil && ctx.Err() == nil {
+		m := s.cfg.Group.Map()
+		if err := s.cfg.Group.Node().LocalRead(func(v meta.View) error { return s.sumUp(v, m) }); err != nil && ctx.Err() == nil {
 			s.cfg.Group.Logger().Debug("cannot sum up the reports of unreachable daemons", "err", err)
 		}
 		s.askAll(ctx)

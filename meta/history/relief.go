@@ -345,7 +345,7 @@ func floorReason(v meta.View, below []meta.Cut) *adminpb.HealthReason {
 	}
 	of, command := freeCommand(v, area)
 	return &adminpb.HealthReason{
-		Message: "space is short, and the floor keeps the history of " + of + " that would make room",
+		Message: "space is short, and the minimum retention (snapshot-floor) keeps the history of " + of + " that would make room",
 		Next:    "restore what you need first; then run: " + command,
 	}
 }
@@ -354,7 +354,7 @@ func floorReason(v meta.View, below []meta.Cut) *adminpb.HealthReason {
 func limitReason(v meta.View, u *meta.HistoryUse, excess uint64) *adminpb.HealthReason {
 	of, command := freeCommand(v, u.Area)
 	return &adminpb.HealthReason{
-		Message: fmt.Sprintf("the history of %s stays %s above its limit of %s: the floor, or held, named or older snapshots keep it", of, text.Bytes(excess), text.Bytes(u.Limit)),
+		Message: fmt.Sprintf("the history of %s stays %s above its limit of %s: the minimum retention, or held, named or older snapshots keep it", of, text.Bytes(excess), text.Bytes(u.Limit)),
 		Next:    "raise the limit with 'dfs snapshot limit', or run: " + command,
 	}
 }

@@ -62,12 +62,12 @@ func (l *leadership) repairJobs() []*adminpb.Job {
 		return nil
 	}
 	j := &adminpb.Job{Id: "repair", Kind: "repair", State: "runs", Left: st.Bytes, Unit: "bytes", PerSecond: l.keeper.Rate()}
-	j.Text = fmt.Sprintf("%d chunks lack copies or fragments", st.Chunks)
+	j.Text = "copies or fragments are missing for " + chunkCount(st.Chunks)
 	if st.Waiting > 0 {
 		j.Text += fmt.Sprintf(", %d of these wait for a server", st.Waiting)
 	}
 	if st.Lost > 0 {
-		j.Text += fmt.Sprintf("; %d chunks cannot be read", st.Lost)
+		j.Text += fmt.Sprintf("; %s cannot be read", chunkCount(st.Lost))
 	}
 	if st.Bytes == 0 {
 		j.State = "waits"

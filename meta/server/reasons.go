@@ -25,16 +25,23 @@ const (
 	healthCritical = "critical"
 )
 
+func chunkCount(n uint64) string {
+	if n == 1 {
+		return "1 chunk"
+	}
+	return fmt.Sprintf("%d chunks", n)
+}
+
 // repairText says what is missing, and how long the repair takes.
 func repairText(r *adminpb.Repair) string {
-	text := fmt.Sprintf("%d chunks lack copies or fragments", r.Chunks)
+	text := "copies or fragments are missing for " + chunkCount(r.Chunks)
 	if r.Critical > 0 {
 		text += fmt.Sprintf(", %d of them cannot stand another loss", r.Critical)
 	}
 	if r.Bytes > 0 {
 		text += fmt.Sprintf("; %d MiB to restore", (r.Bytes+1<<20-1)>>20)
 		if r.BytesPerSecond > 0 {
-			text += fmt.Sprintf(" at %d MiB/s, done in about %v", r.BytesPerSecond>>20, time.Duration(r.Bytes/r.BytesPerSecond+1)*time.Second)
+			text += fmt.Sprintf(" at %.1f MiB/s, done in about %v", float64(r.BytesPerSecond)/(1<<20), time.Duration(r.Bytes/r.BytesPerSecond+1)*time.Second)
 		}
 	}
 	return text
@@ -190,12 +197,12 @@ func (d *diagnosis) groups(unused dfs.Layout) {
 func (d *diagnosis) repair(restored bool) {
 	down := slices.ContainsFunc(d.Servers, func(x *adminpb.Server) bool { return !x.Alive || x.State == dfs.ServerDown.String() })
 	if r := d.Repair; r.GetLost() > 0 && down {
-		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"bring the servers that are down back; dfs check --lost names the files", "%d chunks cannot be read as long as servers are down", r.Lost)
+		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"bring the servers that are down back; dfs check --lost names the files", "%s cannot be read as long as servers are down", chunkCount(r.Lost))
 	} else if r.GetLost() > 0 && restored {
 		d.say("CHUNKS_UNREADABLE", critical, "if repair does not find them and no disk is missing, they were freed after the backup: restore a newer one; dfs check --lost names the files",
-			"%d chunks of the restored metadata cannot be read, although all servers are up", r.Lost)
+			"%s of the restored metadata cannot be read, although all servers are up", chunkCount(r.Lost))
 	} else if r.GetLost() > 0 {
-		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"put back a disk that was replaced, removed or not mounted; if none was, dfs check --repair saves what can be read; dfs check --lost names the files", "%d chunks cannot be read, although all servers are up", r.Lost)
+		d.say("CHUNKS_UNREADABLE", critical, d.resumeAdvice()+"put back a disk that was replaced, removed or not mounted; if none was, dfs check --repair saves what can be read; dfs check --lost names the files", "%s cannot be read, although all servers are up", chunkCount(r.Lost))
 	}
 	if r := d.Repair; r.GetChunks() > 0 {
 		next := "nothing: they are restored by themselves"

@@ -23,7 +23,8 @@ func TestReplayCountsWhatMayHaveBeenSynced(t *testing.T) {
 	}
 	for policy, want := range map[string]string{"copies=3": "[4 12]", "ec=2+2": "[4]"} {
 		layout, err := dfs.ParseLayout(policy)
-		if got := fmt.Sprint(slices.Sorted(maps.Keys(syncedRecords(copies, layout)))); err != nil || got != want {
+		records, _ := syncedRecords(copies, layout)
+		if got := fmt.Sprint(slices.Sorted(maps.Keys(records))); err != nil || got != want {
 			t.Errorf("%s: the records at %s count, want %s: %v", policy, got, want, err)
 		}
 	}
