@@ -16,6 +16,13 @@ type Plan struct {
 	Notes  []string            // for the admin
 	Stay   map[string]bool     // the folders above what the snapshot leaves out, by their paths below the target
 	Missed uint64              // names for which the restore will fail
+	Usurps []Usurper
+}
+
+// Usurper is an area that would get the files of another folder, because it has taken that one's path.
+type Usurper struct {
+	Area, Of dfs.Ino
+	Path     string
 }
 
 // notesMax is how many notes a plan has about single names.
@@ -34,6 +41,7 @@ type planner struct {
 	old, gone map[dfs.Ino]*links
 	stay      map[string]bool
 	missed    uint64
+	usurps    []Usurper
 	level     uint32
 	borders   map[string]dfs.Ino // by path: the old folders that come back as areas
 }
@@ -99,7 +107,7 @@ func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
-	return Plan{p.growth, p.notes, p.stay, p.missed}, err
+	return Plan{p.growth, p.notes, p.stay, p.missed, p.usurps}, err
 }
 
 func (p *planner) note(format string, args ...any) {
@@ -121,6 +129,14 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 	if err != nil {
 		return d, err
 	}
+	for up := at.Top; len(up) > 1; {
+		up = path.Dir(up)
+		old, _ := p.now.Then(snapshot, Target{dfs.RootIno, "/", up[1:]}) // the snapshot may lack it
+		now, err := p.now.Walk(dfs.RootIno, up)
+		if err = cmp.Or(err, p.above(&old, &now, up)); err != nil {
+			return d, err
+		}
+	}
 	for i, names := 0, at.Names(); ; i++ {
 		old := way[i].Attr
 		d.Old = &old
@@ -138,7 +154,7 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 			p.note("%s is above the restored path, and comes back with the mode %04o: check who may enter it", path.Join(at.Top, at.Prefix(i).Below), old.Mode&modePerm)
 		}
 		if d.New != nil && d.New.IsDir() {
-			d.area = d.New.Area
+			d.area, err = d.New.Area, p.above(&old, d.New, at.Prefix(i).Path())
 		} else if err = p.growth.move(p.now, charge{}, chargeIn(&old, d.area)); err != nil {
 			return d, err
 		} else {
@@ -275,10 +291,33 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 	return err
 }
 
+// isOther reports whether today's folder at a path is neither the old one nor its heir, and notes an area.
+func (p *planner) isOther(old, now *dfs.Attr, name string) (bool, error) {
+	was, wasErr := p.then.inode(old.Ino)
+	is, err := p.now.inode(now.Ino)
+	other := was != nil && is != nil && was.family() != is.family()
+	if other && now.Area == now.Ino {
+		p.usurps = append(p.usurps, Usurper{now.Ino, old.Ino, name})
+	}
+	return other, cmp.Or(wasErr, err)
+}
+
+// above notes a folder on the way to the target that may admit other users than the old one did.
+func (p *planner) above(old, now *dfs.Attr, name string) error {
+	other, err := p.isOther(old, now, name)
+	if other && (old.UID != now.UID || old.GID != now.GID || now.Mode&^old.Mode != 0 || now.Flags&dfs.FlagAccessACL != 0) {
+		p.note("%s is another folder today, of user %d with the mode %04o: check who may enter it", name, now.UID, now.Mode&modePerm)
+	}
+	return err
+}
+
 // lacks notes what another folder had at a path. The restore fills today's folder.
 func (p *planner) lacks(old, now *dfs.Attr, name string) error {
 	if old.Ino == now.Ino {
 		return nil
+	}
+	if _, err := p.isOther(old, now, name); err != nil {
+		return err
 	}
 	if old.Area == old.Ino && now.Area != now.Ino {
 		p.note("%s is another folder today, without the quota of then, and certificates that were limited to it do not reach it: see 'dfs quota set'", name)

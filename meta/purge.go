@@ -147,9 +147,10 @@ func (v View) purged(ino dfs.Ino) bool {
 // Copies is where old versions of a path are.
 type Copies struct {
 	Inodes    []dfs.Ino
-	Snapshots int  // that have a file at the path, or a part of an upload to it
-	Trashed   int  // files in the trash
-	Folders   bool // the path was a folder too
+	Snapshots map[uint64]bool  // that have a file at the path, or a part of an upload to it
+	Trashed   int              // files in the trash
+	Folders   bool             // the path was a folder too
+	Present   map[dfs.Ino]bool // the folders that are at or below it today, also in the trash
 }
 
 // CopiesOf finds the files that were at a target. Each folder counts that was ever on the way there, in all snapshots and
@@ -229,7 +230,7 @@ func (v View) CopiesOf(p Target, below bool, stop func() error) (c Copies, err e
 			}
 		}
 	}
-	trashed := map[dfs.Ino]bool{}
+	trashed, present := map[dfs.Ino]bool{}, map[dfs.Ino]bool{}
 	for way, named := range ways {
 		if !named {
 			continue
@@ -242,12 +243,12 @@ func (v View) CopiesOf(p Target, below bool, stop func() error) (c Copies, err e
 			if folders = folders || t.Mode == dfs.TypeDir; t.Mode != dfs.TypeDir {
 				inodes[t.Ino], trashed[t.Ino] = true, true
 			} else {
-				bins[t.Ino] = true
+				present[t.Ino] = true
 			}
 		}
 	}
 	if below {
-		err = v.trashBelow(p, bins, trashed)
+		err = cmp.Or(v.trashBelow(p, present, trashed), v.trashBelow(p, bins, trashed))
 		maps.Copy(inodes, trashed)
 	}
 	for ino := range trashed {
@@ -256,7 +257,7 @@ func (v View) CopiesOf(p Target, below bool, stop func() error) (c Copies, err e
 	if err = cmp.Or(err, uploads.findParts()); err != nil {
 		return c, err
 	}
-	return Copies{slices.Sorted(maps.Keys(inodes)), len(having), len(trashed), folders}, nil
+	return Copies{slices.Sorted(maps.Keys(inodes)), having, len(trashed), folders, present}, nil
 }
 
 // trashBelow adds the files in the trash of some folders and of today's tree at a target, with those of removed folders there.

@@ -55,6 +55,11 @@ A removal is the names that one user has removed without a pause of 2 seconds, o
 			for _, path := range u.taken {
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: the folder %s stays in the trash, because its name is taken: rename what has it\n", cli.Printable(path))
 			}
+			for _, s := range u.steps {
+				if s.widens() {
+					fmt.Fprintf(cmd.ErrOrStderr(), "note: %s is another folder today, with another owner or a wider mode: check who may enter it\n", cli.Printable(s.folder))
+				}
+			}
 			if u.say(cmd, dryRun); dryRun {
 				return nil
 			}
@@ -101,6 +106,13 @@ type step struct {
 	folder  string
 	from    string // a removed folder that had the same path; empty: the folder's own trash
 	entries []*removed
+}
+
+// widens reports whether entries go into a folder that may admit other users than their own did.
+func (s step) widens() bool {
+	var old, now unix.Stat_t
+	return s.from != "" && slices.ContainsFunc(s.entries, func(e *removed) bool { return e.chosen }) &&
+		unix.Stat(s.from, &old) == nil && unix.Stat(s.folder, &now) == nil && (old.Uid != now.Uid || old.Gid != now.Gid || now.Mode&^old.Mode != 0)
 }
 
 // removed is an entry of the trash.

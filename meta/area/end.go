@@ -38,6 +38,9 @@ func (k *Keeper) End(ctx context.Context, folder dfs.Ino) (done bool, err error)
 	return r.Errno == dfs.EBUSY, k.group.Failure(err)
 }
 
+// Certified reports whether tokens or certificates are limited to an area.
+func (k *Keeper) Certified(v meta.View, area dfs.Ino) (bool, error) { return k.certified(v, area) }
+
 // emptyArea gives what an ending area has to the area above, until one frozen state has nothing left.
 func (k *Keeper) emptyArea(folder dfs.Ino) error {
 	for from := dfs.Ino(0); ; {

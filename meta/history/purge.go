@@ -3,7 +3,10 @@ package history
 import (
 	"context"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -30,6 +33,9 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 		if err == nil {
 			copies, err = v.CopiesOf(place, req.Recursive, ctx.Err)
 		}
+		if err == nil && req.Recursive {
+			snapshots, err = addSubfolders(ctx, v, place, snapshots, &copies)
+		}
 		return err
 	})
 	if err == nil && copies.Folders && !req.Recursive && len(copies.Inodes) == 0 {
@@ -40,7 +46,52 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 			err = k.checkPurged(ctx, place, snapshots, req.Recursive)
 		}
 	}
-	return &adminpb.PurgeReply{Snapshots: uint64(copies.Snapshots), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
+	return &adminpb.PurgeReply{Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
+}
+
+// wasBelow reports whether a snapshot is of a folder that lay below a target then.
+func wasBelow(s *meta.Snapshot, place meta.Target) bool {
+	return place.Top != "" && strings.HasPrefix(s.Path, strings.TrimSuffix(place.Path(), "/")+"/")
+}
+
+// addSubfolders adds the files to which the path of a target does not lead: those in the own snapshots of its subfolders, and
+// those that its present subfolders had under other paths. It returns all snapshots that it has read.
+func addSubfolders(ctx context.Context, v meta.View, place meta.Target, snapshots []meta.Snapshot, c *meta.Copies) ([]meta.Snapshot, error) {
+	own, err := v.AllAreaSnapshots(0, math.MaxInt)
+	above, files := len(snapshots), map[dfs.Ino]bool{}
+	snapshots = append(snapshots, slices.DeleteFunc(own, func(s meta.Snapshot) bool {
+		known := slices.ContainsFunc(snapshots, func(x meta.Snapshot) bool { return x.Number == s.Number })
+		return known || !c.Present[s.Area] && !wasBelow(&s, place)
+	})...)
+	present := slices.Sorted(maps.Keys(c.Present)) // most parents come first, so few folders are read twice
+	for i, s := range snapshots {
+		then, tops, seen := v.At(s.Number), present, map[dfs.Ino]bool{}
+		if i >= above {
+			tops = []dfs.Ino{s.Area}
+		}
+		for _, top := range tops {
+			if err != nil || seen[top] {
+				continue
+			}
+			_, err = duty.Verdict(then.Tree(top, func(ino dfs.Ino, dir bool) error {
+				if dir {
+					seen[ino] = true
+					return ctx.Err()
+				}
+				_, absent := then.GetAttr(ino)
+				if absent == nil {
+					files[ino], c.Snapshots[s.Number] = true, true
+				}
+				_, failure := duty.Verdict(absent)
+				return failure
+			}))
+		}
+	}
+	for _, ino := range c.Inodes {
+		files[ino] = true
+	}
+	c.Inodes = slices.Sorted(maps.Keys(files))
+	return snapshots, err
 }
 
 func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
@@ -77,10 +128,15 @@ func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots [
 		for i := 0; i < len(snapshots) && err == nil; i++ {
 			s := &snapshots[i]
 			top, absent := v.Then(s.Number, place)
+			path := place.Path()
+			if below && wasBelow(s, place) {
+				top, absent = v.At(s.Number).GetAttr(s.Area)
+				path = s.Path
+			}
 			if _, err = duty.Verdict(absent); absent != nil || top.IsDir() && !below {
 				continue
 			}
-			err = meta.Diff(v.At(s.Number), v, meta.Difference{Path: s.Name + ":" + place.Path(), Old: &top}, func(d meta.Difference) error {
+			err = meta.Diff(v.At(s.Number), v, meta.Difference{Path: s.Name + ":" + path, Old: &top}, func(d meta.Difference) error {
 				if !d.Old.IsDir() {
 					left.Add(d.Path)
 				}

@@ -262,6 +262,9 @@ func (r *recovery) page(v meta.View, dir *namePair, today bool, cookie uint64) (
 
 // folder makes all below a folder of today as it was, and then the folder's own attributes.
 func (r *recovery) folder(dir *namePair) error {
+	if err := r.narrow(dir); err != nil {
+		return err
+	}
 	err := r.pages(dir, func(page []namePair) error {
 		err := r.replace(&dir.now, page)
 		for i := range page {
@@ -281,6 +284,37 @@ func (r *recovery) folder(dir *namePair) error {
 	if err == nil && (dir.now.Ino != dir.old.Ino || dir.now.Change != dir.old.Change) && access.MayChange(&dir.now, access.Alters) == nil {
 		_, err = r.change(&meta.Recover{From: dir.old.Ino.In(r.snapshot.Slot()), Into: dir.now.Ino})
 	}
+	return err
+}
+
+// narrow leaves a folder only the permissions that it has both today and in the snapshot. It holds files of both times until
+// its restore ends.
+func (r *recovery) narrow(dir *namePair) error {
+	const permissions, ofOthers = 0o777, 0o077
+	old, now := &dir.old, &dir.now
+	if !old.IsDir() || access.MayChange(now, access.Alters) != nil {
+		return nil
+	}
+	mode := now.Mode &^ dfs.TypeMask &^ (permissions &^ old.Mode)
+	op, alike := &meta.SetAttr{Ino: now.Ino, Mode: &mode}, old.UID == now.UID && old.GID == now.GID
+	if alike && (old.Flags|now.Flags)&dfs.FlagAccessACL != 0 {
+		err := r.k.group.Read(r.ctx, func(v meta.View) (err error) {
+			alike, err = meta.Unchanged(v.At(r.snapshot.Number), v, old, now)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if !alike {
+		mode &^= ofOthers // that masks an ACL too
+	}
+	if old.UID != now.UID {
+		op.UID = new(uint32)
+	} else if mode == now.Mode&^dfs.TypeMask {
+		return nil
+	}
+	_, err := r.change(op)
 	return err
 }
 

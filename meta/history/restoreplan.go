@@ -1,7 +1,10 @@
 package history
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -18,16 +21,40 @@ func PlaceOf(v meta.View, t *adminpb.Target) (meta.Target, error) {
 	return v.TargetOf(max(dfs.Ino(t.GetFolder()), dfs.RootIno), string(t.GetPath()))
 }
 
+// spareTenants refuses to give a tenant the files of a folder that lives on elsewhere. If that folder is gone, the admin may
+// have made it again for the same tenant, so the plan only says so.
+func (k *Keeper) spareTenants(v meta.View, plan *meta.Plan) (refusal, err error) {
+	const notesMax = 50
+	for _, u := range plan.Usurps {
+		limited, err := k.cfg.Areas.Certified(v, u.Area)
+		old, oldErr := v.GetAttr(u.Of)
+		switch {
+		case err != nil || oldErr != nil && !errors.Is(oldErr, dfs.ESTALE):
+			return nil, cmp.Or(err, oldErr)
+		case limited && old.Nlink > 0:
+			path, err := v.Path(u.Of)
+			return status.Errorf(codes.FailedPrecondition, "the folder %q of the snapshot is %q today, and the mounts that are limited to today's %[1]q would get its files. Nothing was changed: rename the folders back first", u.Path, path), err
+		case limited && len(plan.Notes) < notesMax:
+			plan.Notes = append(plan.Notes, fmt.Sprintf("%s is another folder today: the mounts that are limited to it get the files of the old one", u.Path))
+		}
+	}
+	return nil, nil
+}
+
 // planRestore plans a restore, and reserves what it adds to quotas until done. It refuses a restore that does not fit.
 func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *adminpb.Target) (plan meta.Plan, done func(), err error) {
+	var refusal error
 	err = k.group.ReadLong(ctx, func(v meta.View) error {
 		place, err := PlaceOf(v, target)
 		if err == nil {
 			plan, err = v.PlanRestore(snapshot, place)
 		}
+		if err == nil {
+			refusal, err = k.spareTenants(v, &plan)
+		}
 		return err
 	})
-	if err != nil {
+	if err = cmp.Or(err, refusal); err != nil {
 		return plan, nil, err
 	}
 	err = k.cfg.Quotas.FindRoom(ctx, plan.Growth, true, func(left quota.Rooms, _ bool) error {

@@ -157,3 +157,30 @@ func TestListMarksASnapshotWithoutALateMount(t *testing.T) {
 		is(u, "the marked snapshot", slices.IndexFunc(c.snapshots(), (*adminpb.Snapshot).GetUnflushed), 1)
 	})
 }
+
+func TestRunningRestoreOpensNoFolder(t *testing.T) {
+	slowly(t, func(t *testing.T, c *Cluster) {
+		u, _ := c.away(t, "A")
+		u.deepTree("/top", 10)
+		top, then, today := u.find(dfs.RootIno, "top"), uint32(0o750), uint32(0o705)
+		u.set(top, client.SetAttr{Mode: &then})
+		number := c.snapshot("s")
+		c.jobIs(c.startTree("/top", removalOf("d")), "done")
+		u.set(top, client.SetAttr{Mode: &today})
+		u.ok("sync", u.fs.Sync(t.Context()))
+		done, modes := make(chan error, 1), []uint32{}
+		go func() { done <- c.restore("/top", number) }()
+		for over := false; !over; time.Sleep(timesLag) {
+			over = len(done) > 0
+			c.inspect(func(v meta.View) error {
+				attr, err := v.GetAttr(top)
+				if _, absent := v.Walk(top, "d"); absent == nil {
+					modes = append(modes, attr.Mode&0o777)
+				}
+				return err
+			})
+		}
+		c.ok(<-done)
+		is(u, "the modes above restored names", fmt.Sprintf("%o", slices.Compact(modes)), "[700 750]")
+	})
+}
