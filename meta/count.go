@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/meta/leftout"
 )
 
 // This file counts the use from before a quota began.
@@ -53,7 +54,7 @@ func (v View) StraysOf(folder dfs.Ino, stop func() error) (Linked, error) {
 	if err = cmp.Or(err, areaErr); err != nil || a == nil || a.whole {
 		return Linked{}, err
 	}
-	var strays LeftOut
+	var strays leftout.Names
 	err = v.walk(&walked{inode: top}, func(dir *walked, name string, in *inode) (*walked, error) {
 		if in.IsDir() && in.Ino != folder {
 			return &walked{inode: in, up: dir, name: name}, stop()

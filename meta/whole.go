@@ -4,42 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strings"
 
 	"dfs"
+	"dfs/meta/leftout"
 )
 
 // This file finds out what a job has left out. It reads other rows than the job's own walk, so that one mistake cannot
 // make both agree.
-
-// LeftOut is the names that a job cannot take, or has not taken. As an error it is an ENOENT.
-type LeftOut struct {
-	Count uint64
-	Paths []string // of the first ones
-}
-
-// leftOutPaths bounds LeftOut.Paths, so that they fit in the error of a job.
-const leftOutPaths = 5
-
-// Add adds a name.
-func (l *LeftOut) Add(path string) {
-	if l.Count++; len(l.Paths) < leftOutPaths {
-		l.Paths = append(l.Paths, path)
-	}
-}
-
-func (l *LeftOut) Error() string {
-	var quoted []string
-	for _, path := range l.Paths {
-		quoted = append(quoted, fmt.Sprintf("%.200q", path))
-	}
-	if more := l.Count - uint64(len(l.Paths)); more > 0 {
-		quoted = append(quoted, fmt.Sprintf("and %d more", more))
-	}
-	return strings.Join(quoted, ", ")
-}
-
-func (*LeftOut) Unwrap() error { return dfs.ENOENT }
 
 // eachAbsent calls fn for the names in a folder of a snapshot that lead to no inode: they are purged, or left out.
 func (v View) eachAbsent(dir dfs.Ino, fn func(e dentry, purged bool) error) error {
@@ -60,7 +31,7 @@ func (v View) eachAbsent(dir dfs.Ino, fn func(e dentry, purged bool) error) erro
 // explainMissing names the entries that the folders of a clone's source count, and that the walk has not met. A purged file
 // is no part of a snapshot that the user has named, but the present has it.
 func (v View) explainMissing(j *TreeJob, top *walked, missing uint64) error {
-	var lacks LeftOut
+	var lacks leftout.Names
 	search := func(dir *walked) error {
 		return v.eachAbsent(dir.Ino, func(e dentry, purged bool) error {
 			if missing--; !purged || !j.Source.IsHidden() {
@@ -119,7 +90,7 @@ func (d *Difference) missed() bool {
 	return d.leftOut && !d.purged && (d.Old != nil || d.New == nil || !d.New.IsDir())
 }
 
-// CheckRestore compares a target with its snapshot after a restore, and fails with a *LeftOut. What has changed since the
+// CheckRestore compares a target with its snapshot after a restore, and fails with a *leftout.Names. What has changed since the
 // restore began may be the work of programs, so it only has to exist, and to have the old size if it has the old mtime.
 func (v View) CheckRestore(snapshot uint64, at Target, began dfs.Time, stop func() error) error {
 	old, oldErr := v.Then(snapshot, at)
@@ -127,7 +98,7 @@ func (v View) CheckRestore(snapshot uint64, at Target, began dfs.Time, stop func
 	if err = cmp.Or(oldErr, err); err != nil {
 		return err
 	}
-	var left LeftOut
+	var left leftout.Names
 	err = compare(v.At(snapshot), v, Difference{Path: at.Path(), Old: &old, New: &now}, func(d Difference, same bool) error {
 		switch {
 		case d.missed():

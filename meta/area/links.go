@@ -11,6 +11,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/leftout"
 )
 
 // No hard link crosses a border: link(2) fails with EXDEV, and a folder gets no border while one of its files has a name
@@ -128,7 +129,7 @@ func refusal(linked *meta.Linked) error {
 		return nil
 	}
 	return status.Errorf(codes.FailedPrecondition, "no hard link may cross the boundary of this folder, and these do: %v. "+
-		"Replace each by a copy, or the folder by its 'dfs clone', and run the command again", &meta.LeftOut{Count: linked.Files, Paths: linked.Paths})
+		"Replace each by a copy, or the folder by its 'dfs clone', and run the command again", &leftout.Names{Count: linked.Files, Paths: linked.Paths})
 }
 
 // confirm looks at a new area again, because programs could make links until it was numbered. Such an area ends.

@@ -14,6 +14,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/leftout"
 	"dfs/proto/adminpb"
 )
 
@@ -123,7 +124,7 @@ func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
 // checkPurged reads the path in each snapshot as a program would, and fails if it still finds a file there. A folder
 // counts only with below: the S3 key "a" can exist beside "a/b".
 func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots []meta.Snapshot, below bool) error {
-	var left meta.LeftOut
+	var left leftout.Names
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
 		for i := 0; i < len(snapshots) && err == nil; i++ {
 			s := &snapshots[i]

@@ -15,6 +15,7 @@ import (
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/leftout"
 	"dfs/meta/repair"
 )
 
@@ -131,7 +132,7 @@ func (c *conversion) nameSkipped() error {
 		return nil
 	}
 	return c.jobs.group.Node().Frozen(func(v meta.View) error {
-		var left meta.LeftOut
+		var left leftout.Names
 		paths, err := v.Paths(over)
 		for _, path := range slices.Sorted(maps.Values(paths)) {
 			left.Add(path)

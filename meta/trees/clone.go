@@ -11,6 +11,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/area"
 	"dfs/meta/duty"
+	"dfs/meta/leftout"
 	"dfs/meta/quota"
 	"dfs/meta/repair"
 )
@@ -104,7 +105,7 @@ func (c *cloning) step(ctx context.Context, op meta.Op) error {
 func (c *cloning) plan(ctx context.Context) error {
 	t, j := c.t, c.job
 	snapshot, err := c.readSource(ctx, j.From)
-	if lacks := (*meta.LeftOut)(nil); errors.As(err, &lacks) && j.Snapshot == 0 {
+	if lacks := (*leftout.Names)(nil); errors.As(err, &lacks) && j.Snapshot == 0 {
 		// An older hard link leads into another area. A snapshot of the whole file system has that file too.
 		if err = c.dropSnapshot(ctx); err == nil {
 			snapshot, err = c.readSource(ctx, 0)

@@ -1,0 +1,38 @@
+// Package leftout has the error with which a job names what it has left out.
+package leftout
+
+import (
+	"fmt"
+	"strings"
+
+	"dfs"
+)
+
+// Names is the names that a job cannot take, or has not taken. As an error it is an ENOENT.
+type Names struct {
+	Count uint64
+	Paths []string // of the first ones
+}
+
+// pathsMax bounds Names.Paths, so that they fit in the error of a job.
+const pathsMax = 5
+
+// Add adds a name.
+func (l *Names) Add(path string) {
+	if l.Count++; len(l.Paths) < pathsMax {
+		l.Paths = append(l.Paths, path)
+	}
+}
+
+func (l *Names) Error() string {
+	var quoted []string
+	for _, path := range l.Paths {
+		quoted = append(quoted, fmt.Sprintf("%.200q", path))
+	}
+	if more := l.Count - uint64(len(l.Paths)); more > 0 {
+		quoted = append(quoted, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(quoted, ", ")
+}
+
+func (*Names) Unwrap() error { return dfs.ENOENT }
