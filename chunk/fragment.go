@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"dfs"
 	"dfs/internal/disk"
@@ -29,6 +30,7 @@ type fragment struct {
 	loading   chan struct{} // not nil: it stands in for a file that is being recovered; closed afterwards
 	unread    bool          // the recovery could not read the file behind end, so no seal may cut it there
 	cutAt     uint32        // see Info.CutAt
+	starved   error         // why the file could not be loaded, if IsStarved
 	recovered uint32        // of the records below this, a crash may have left the header only
 
 	users  atomic.Int32  // see Store.use
@@ -71,7 +73,7 @@ func (c *fragment) path() string { return c.volume.fragmentPath(c.id, c.fragment
 func (c *fragment) info() Info {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return Info{Chunk: c.id, Fragment: c.fragment, End: c.synced, CutAt: c.cutAt, Sealed: c.sealed, Damaged: c.damaged, Failing: c.volume.broken.Load(), Dir: c.volume.dir}
+	return Info{Chunk: c.id, Fragment: c.fragment, End: c.synced, CutAt: c.cutAt, Sealed: c.sealed, Damaged: c.damaged, Starved: c.starved, Failing: c.volume.broken.Load(), Dir: c.volume.dir}
 }
 
 // close refuses new appends. Those that wait go on.
@@ -252,6 +254,9 @@ func verdict(err error) error {
 	if isNoSpace(err) {
 		return fmt.Errorf("%w: %w", dfs.ENOSPC, err)
 	}
+	if IsStarved(err) { // as little a proof of damage as a disk that hangs
+		err = fmt.Errorf("%w: %w", ErrHung, err)
+	}
 	return fmt.Errorf("%w: %w", dfs.EIO, err)
 }
 
@@ -261,3 +266,8 @@ func isEIO(err error) bool {
 }
 
 func isNotExist(err error) bool { return errors.Is(err, iofs.ErrNotExist) }
+
+// IsStarved reports whether an error comes from a lack of file descriptors or memory, and says nothing about the disk.
+func IsStarved(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
+}

@@ -77,7 +77,9 @@ func (s *Store) loadFile(c *fragment) bool {
 		c.damaged = true
 		s.logger.Error("fragment file damaged; reads of this chunk fail on this server", "file", c.path(), "err", err)
 	case err != nil:
-		c.damaged, c.again = true, true
+		if c.damaged, c.again = true, true; IsStarved(err) {
+			c.starved = verdict(err)
+		}
 		s.logger.Error("fragment file cannot be read; its next use tries again", "file", c.path(), "err", err)
 	case !kept:
 		s.logger.Info("removed a fragment file that a crash left incomplete", "file", c.path())

@@ -1,6 +1,7 @@
 package chunk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -204,7 +205,7 @@ func (s *Store) Verify(id dfs.ChunkID, end uint32, pace func(bytes int) error) e
 	if c == nil {
 		return fmt.Errorf("chunk %s: %w", id, dfs.ENOENT)
 	}
-	if err := c.volume.answers(); err != nil {
+	if err := cmp.Or(c.volume.answers(), c.starved); err != nil {
 		return fmt.Errorf("chunk %s: %w", id, err)
 	}
 	if c.damaged {

@@ -87,6 +87,7 @@ type Info struct {
 	Failing  bool   // its disk does not work, so it has to be restored in another data folder
 	Unopened bool   // only from Peek: End, Sealed and Damaged are not known
 	Dir      string // its data folder
+	Starved  error  // not nil: Damaged only says that the process could not open the file
 }
 
 // Stats counts what a store has done since it was opened.

@@ -49,7 +49,7 @@ type volume struct {
 // openVolume locks a folder and reads its identity. ok is false if the folder is new. It changes nothing
 // but the lock file.
 func openVolume(fs *disk.Watch, dir string) (v *volume, ok bool, err error) {
-	if err := fs.MkdirAll(dir); err != nil && !Formatted(fs, dir) {
+	if err := fs.MkdirAll(dir); err != nil && !(errors.Is(err, syscall.EROFS) && Formatted(fs, dir)) {
 		return nil, false, absentIfDenied(dir, err)
 	}
 	list, err := fs.ReadDir(dir)
@@ -147,6 +147,13 @@ func (v *volume) makeShards() error {
 		return err
 	}
 	return v.fs.SyncDir(v.dir)
+}
+
+// Touch returns once the disk of a data folder has answered a read and a write. It ignores errors, which Open reports.
+func Touch(fs disk.FS, dir string) {
+	if Formatted(fs, dir) {
+		_ = (&volume{fs: disk.NewWatch(fs), dir: dir}).try()
+	}
 }
 
 // noteReadOnly freezes a volume whose disk is mounted read-only. It still serves its fragments, which may be the last ones.

@@ -24,7 +24,7 @@ func short(info chunk.Info, f *metapb.Fragment) bool {
 func (s *Server) lacks(f *metapb.Fragment) bool {
 	id := dfs.ChunkID(f.Chunk)
 	info, ok := s.store.Stat(id)
-	if info.Damaged && !info.Failing && s.store.Hung(id) != nil {
+	if info.Starved != nil || info.Damaged && !info.Failing && s.store.Hung(id) != nil {
 		return false // the store may just be unable to open it
 	}
 	return !ok || short(info, f)

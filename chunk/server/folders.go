@@ -35,8 +35,9 @@ func decodeMounts(b []byte) (*mountList, error) {
 type folders struct {
 	fs      disk.FS
 	dirs    []string
-	mounted []string // mount points
-	planned []string // mount points that a boot should have
+	hung    map[string]error // of dirs: these are not touched
+	mounted []string         // mount points
+	planned []string         // mount points that a boot should have
 }
 
 // machineFolders returns the folders as this machine has them. Without a table of mounts no folder counts as absent.
@@ -73,11 +74,18 @@ func (f folders) survey() (absent map[string]error, next *mountList) {
 	absent, next = map[string]error{}, &mountList{Version: 1, Points: map[string]string{}}
 	last := map[string]string{}
 	for _, dir := range f.dirs {
+		if f.hung[dir] != nil {
+			continue
+		}
 		if l, err := disk.LoadSpared(f.fs, filepath.Join(dir, mountsFile), decodeMounts); err == nil && l != nil { // a failing disk has none
 			maps.Copy(last, l.Points)
 		}
 	}
 	for _, dir := range f.dirs {
+		if err := f.hung[dir]; err != nil {
+			absent[dir], next.Points[dir] = err, last[dir]
+			continue
+		}
 		place := mountinfo.Resolve(dir)
 		now := pointOf(place, f.mounted)
 		next.Points[dir] = now
@@ -95,8 +103,10 @@ func (f folders) survey() (absent map[string]error, next *mountList) {
 func (s *Server) openStore() (err error) {
 	cfg := chunk.Config{Dirs: s.cfg.Dirs, FS: s.cfg.FS, Reserve: s.cfg.ReserveBytes, FilesMax: s.cfg.FilesMax, Logger: s.logger}
 	var list *mountList
-	if s.cfg.FS == nil {
-		cfg.Absent, list = machineFolders(s.cfg.Dirs).survey()
+	if cfg.Absent = s.hungFolders(); s.cfg.FS == nil {
+		all := machineFolders(s.cfg.Dirs)
+		all.hung = cfg.Absent
+		cfg.Absent, list = all.survey()
 	}
 	if s.store, err = chunk.Open(cfg); err != nil || list == nil {
 		return err

@@ -33,6 +33,8 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 		switch info, ok := s.store.Stat(id); {
 		case !ok:
 			err = fmt.Errorf("it is not here: %w", dfs.ENOENT)
+		case info.Starved != nil:
+			err = info.Starved
 		case f.End < dfs.FirstRecord:
 			err = fmt.Errorf("no fragment ends at %d: %w", f.End, dfs.EINVAL)
 		case s.lacks(&metapb.Fragment{Chunk: f.Chunk, Fragment: f.Fragment, End: f.End}):
@@ -48,6 +50,9 @@ func (s *Server) Verify(req *chunkpb.VerifyRequest, out grpc.ServerStreamingServ
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
+		}
+		if chunk.IsStarved(err) {
+			return status.Error(codes.Unavailable, err.Error())
 		}
 		if err != nil && req.Repair && !errors.Is(err, chunk.ErrHung) {
 			s.repairs.noteMissing(id)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -106,6 +107,36 @@ func TestServerStartsOnAReadOnlyDisk(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		c.Kill("chunk-1")
 		c.readAll(files)
+	})
+}
+
+func TestServerStartsBesideAHungDisk(t *testing.T) {
+	inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
+		thaw := make(chan struct{})
+		defer close(thaw)
+		c.whileOff([]string{"chunk-1"}, func() { c.chunks[0].fs.(*disk.Mem).Fail(disk.Rule{Path: "*-disk-2/*", Do: func() { <-thaw }}) })
+		c.names("DISK_UNREADABLE", "chunk-1")
+		c.Kill("chunk-2")
+		c.briefly(t, func(u user) { u.writeFile("/f", content(1, 5000)) })
+	})
+}
+
+func TestLackOfDescriptorsIsNoDamage(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		c.briefly(t, func(u user) { u.writeFile("/f", content(1, 5000)) })
+		c.whileOff([]string{"chunk-1"}, func() { // this one cannot even load the fragment
+			for _, s := range c.chunks {
+				s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpOpen, Path: "chunks/*/*", Err: syscall.EMFILE})
+			}
+		})
+		time.Sleep(10 * time.Second)
+		found, _ := c.check(&adminpb.CheckRequest{Repair: true, WaitNanos: int64(time.Second)})
+		if text := fmt.Sprint(found); strings.Contains(text, "damaged") || !strings.Contains(text, "too many open files") {
+			t.Errorf("the check finds %s", text)
+		}
+		if time.Sleep(10 * time.Second); c.reasons() != "" {
+			t.Errorf("the status says %s", c.reasons())
+		}
 	})
 }
 

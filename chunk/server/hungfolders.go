@@ -1,0 +1,44 @@
+package server
+
+import (
+	"fmt"
+	"time"
+
+	"dfs/chunk"
+)
+
+// startPatience is how long a start waits for one disk. It is generous, because disks are busy during a boot, and the
+// data of a disk that is left out is rebuilt at once.
+const startPatience = 40 * time.Second
+
+// hungFolders returns the data folders whose disks do not answer, with the reason. So one such disk does not keep the
+// others out of the cluster.
+func (s *Server) hungFolders() map[string]error {
+	if len(s.cfg.Dirs) < 2 {
+		return nil
+	}
+	hung, answers := map[string]error{}, make(chan string, len(s.cfg.Dirs))
+	for _, dir := range s.cfg.Dirs {
+		hung[dir] = fmt.Errorf("its disk has not answered for %v: restart dfs-chunk when it does, or without this folder", startPatience)
+		go func() { // no call can interrupt it
+			chunk.Touch(s.disk(), dir)
+			answers <- dir
+		}()
+	}
+	all, late := len(hung), time.After(startPatience)
+	for len(hung) > 0 && late != nil {
+		select {
+		case dir := <-answers:
+			delete(hung, dir)
+		case <-late:
+			late = nil
+			for dir := range hung {
+				s.logger.Error("disk does not answer", "dir", dir, "for", startPatience)
+			}
+			if len(hung) == all { // the cause is not one disk
+				return nil
+			}
+		}
+	}
+	return hung
+}
