@@ -156,13 +156,16 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 	if err != nil && (doubt || gapless < layout.Data()) { // the silent servers may have a record whole that has rotted here
 		return nil, commit, false, err
 	}
-	whole := readableEnd(copies, layout.Data())
+	whole, dropped := readableEnd(copies, layout.Data()), map[dfs.Ino]bool{}
 	for off, r := range records {
+		list, err := dfs.DecodeIntents(r.Intents)
 		if r.End > max(whole, c.Committed) {
+			for _, t := range list {
+				dropped[t.Ino] = true
+			}
 			continue
 		}
 		commit.Committed = max(commit.Committed, r.End)
-		list, err := dfs.DecodeIntents(r.Intents)
 		if err != nil {
 			l.s.logger.Error("intents of a record cannot be read", "chunk", c.ID, "record", off, "err", err)
 			continue
@@ -173,6 +176,10 @@ func (l *leadership) intents(ctx context.Context, m *dfs.ClusterMap, c *meta.Chu
 				Ino: t.Ino, Extents: []dfs.Extent{e}, SizeMin: e.End(), Mtime: t.Mtime, Ctime: t.Ctime, Seq: t.Seq, Prev: t.Prev,
 			})
 		}
+	}
+	if len(dropped) > 0 { // nothing tells these two causes apart
+		l.s.logger.Warn("the last writes to some files follow a record that no server has whole, and are dropped: a power cut tore it before its fsync, or all copies have rotted",
+			"session", c.Owner, "chunk", c.ID, "inodes", slices.Sorted(maps.Keys(dropped)))
 	}
 	// A torn copy is restored from the others, if they are enough for writes.
 	if torn := tornCopies(copies, commit.Committed); answered-len(torn) >= layout.MinWrite() {

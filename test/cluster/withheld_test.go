@@ -127,8 +127,8 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 				}
 				x.start(c)
 				time.Sleep(30 * time.Second)
-				user{t, "B", c.Client()}.contents(f.Ino(), data)
 				c.whole()
+				user{t, "B", c.Client()}.contents(f.Ino(), data)
 			})
 		})
 	}
