@@ -328,7 +328,8 @@ func (e *Estate) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.I
 func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) error {
 	fs, j := e.fs, e.fs.cfg.Journal
 	valid := int64(j.Get(journal.ValidUntil))
-	late := valid != 0 && fs.cfg.Clock() > valid // other clients may have got the leases
+	// Other clients may have got the leases that have expired, or that a new leader does not know.
+	late := valid != 0 && (fs.cfg.Clock() > valid || j.Get(journal.LeaseTerm) != fs.leases.lastTerm.Load())
 	open := map[uint64]bool{}
 	for _, f := range files {
 		open[f.id] = true

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/journal"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -25,8 +26,8 @@ type inherited struct {
 	attr     dfs.Attr
 }
 
-// inherit ends an earlier session of the mount, and takes over its leases for the estate, if there is one.
-func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest) (reply *metapb.CloseSessionReply, err error) {
+// inherit ends an earlier session of the mount, and takes over its leases for the estate, if there is one. names is that of TakeOver.
+func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names map[dfs.Ino][]string) (reply *metapb.CloseSessionReply, err error) {
 	e, l := fs.estate.Load(), fs.leases
 	if e != nil {
 		for ino, f := range e.files {
@@ -34,6 +35,7 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest) (repl
 				req.Files = append(req.Files, uint64(ino))
 			}
 		}
+		req.Reclaim = e.reclaim(req, names)
 		done := make(chan struct{})
 		e.inheriting.Store(&done)
 		defer close(done)
@@ -47,8 +49,8 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest) (repl
 	defer l.mu.Unlock()
 	for _, g := range reply.GetLeases() {
 		attr := g.Attr
-		if g.Stripes != nil { // such a lease covers no attributes
-			g.Attr = nil
+		if g.Stripes != nil { // such a lease covers no attributes, and no new write: a new leader does not know its stripes
+			g.Attr, g.Stripes = nil, &metapb.Stripes{}
 		}
 		if n := l.cacheLeaseLocked(at, g); n != nil && attr != nil && e != nil {
 			if n.exclusive {
@@ -58,6 +60,34 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest) (repl
 		}
 	}
 	return reply, err
+}
+
+// reclaim lists the leases of an earlier session for a new leader, which does not know them. Such a leader then stops waiting
+// for the session. So the result is nil while the kernel may use names that the list would not cover.
+func (e *Estate) reclaim(req *metapb.CloseSessionRequest, names map[dfs.Ino][]string) *metapb.Reclaim {
+	j := e.fs.cfg.Journal
+	if !e.whole {
+		return nil
+	}
+	r := &metapb.Reclaim{LeaseTerm: j.Get(journal.LeaseTerm)}
+	if names != nil && len(names) <= namedMax {
+		for folder := range names {
+			r.Named = append(r.Named, uint64(folder))
+		}
+	} else if e.fs.cfg.Clock() <= int64(j.Get(journal.ValidUntil))+int64(nameSlack) {
+		return nil
+	}
+	for _, ino := range req.Files {
+		// Bytes leave the journal before their lease is returned, so they prove that its session has the lease.
+		switch f := e.files[dfs.Ino(ino)]; {
+		case len(f.written) == 0 || req.Session != uint64(e.session):
+		case f.flags&fileStriped != 0:
+			r.Striped = append(r.Striped, ino)
+		default:
+			r.Keep = append(r.Keep, ino)
+		}
+	}
+	return r
 }
 
 // awaitLeases makes a recall wait for the reply that brings inherited leases. The estate may be nil.

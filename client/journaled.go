@@ -43,6 +43,7 @@ const (
 	fileStores                // there are stores in mappings, which older versions do not keep in the journal
 	fileLostBytes             // no fsync has reported a lost write
 	fileLostLocks
+	fileStriped // other clients may be writing other bytes
 )
 
 func nanos(t dfs.Time) uint64 { return uint64(t.Sec)*1e9 + uint64(t.Nsec) }
@@ -81,6 +82,9 @@ func (in *inode) noteFile(make bool) {
 	}
 	if len(in.data.stores) > 0 {
 		flags |= fileStores
+	}
+	if in.data.striped {
+		flags |= fileStriped
 	}
 	in.entry.Set(fieldIno, uint64(in.ino))
 	in.entry.Set(fileBase, in.data.base)

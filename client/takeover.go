@@ -143,7 +143,7 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 			}
 			continue
 		}
-		reply, err := inherit(ctx, fs, req)
+		reply, err := inherit(ctx, fs, req, names)
 		if err != nil || !reply.NoHeir {
 			return err
 		}

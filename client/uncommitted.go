@@ -26,6 +26,7 @@ type uncommitted struct {
 	mtime    dfs.Time // of the last write; zero when a program has set the time since
 	ctime    dfs.Time // of the last write
 	killSuid bool     // a write in dirty takes set-id bits away
+	striped  bool     // the last write was under a stripe lease
 
 	base       uint64 // the base version: Attr.Change of the file that the bytes are written over
 	submitBase uint64 // Attr.Change before the oldest submitted piece

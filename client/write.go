@@ -179,6 +179,7 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		var k int
 		var push, first bool
 		if !full {
+			in.data.striped = held != nil && held.stripes != nil
 			k, push, first = in.writeLocked(p[n:], off+int64(n), suid, in.fs.alloc)
 			receipt.Of(ctx).Reach(off + int64(n+k)) // before a commit can take the bytes out of the journal
 		}

@@ -28,7 +28,31 @@ func (t *Table) Inherit(from, heir dfs.SessionID, folders []dfs.Ino) bool {
 	return true
 }
 
-// Bequeath comes after Inherit. When the session ends, its heir gets its leases on some files. So no other session sees a file
+// Reclaim is Inherit for a session whose process died before it could attach to this leader. The heir says which leases it had.
+// The session stays awaited, so the grace period lasts until its last fsyncs are replayed. r may be nil.
+func (t *Table) Reclaim(from, heir dfs.SessionID, r *metapb.Reclaim) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	old, s := t.sessions[from], t.attachedLocked(heir)
+	if r == nil || s == nil || old == nil || old.state != sessionAwaited || r.LeaseTerm < old.revoked {
+		return false
+	}
+	old.heir = heir
+	t.keepStripesLocked(old, r.Striped)
+	for _, ino := range r.Keep {
+		if len(old.leases) < PerSessionMax {
+			t.grantLocked(old, dfs.Ino(ino), t.entryLocked(dfs.Ino(ino)), true)
+		}
+	}
+	for _, ino := range r.Named {
+		if len(s.leases) < PerSessionMax {
+			t.grantSharedLocked(s, dfs.Ino(ino))
+		}
+	}
+	return true
+}
+
+// Bequeath comes after Inherit or Reclaim. When the session ends, its heir gets its leases on some files. So no other session sees a file
 // before the heir has written the bytes in the mount's journal again. Not earlier, because the last fsyncs are replayed first.
 func (t *Table) Bequeath(from dfs.SessionID, files []uint64) {
 	t.mu.Lock()

@@ -112,8 +112,15 @@ func (t *Table) KeepStripes(id dfs.SessionID, inos []uint64) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if s := t.sessions[id]; s != nil && s.state == sessionAwaited && s.ends == 0 {
+		t.keepStripesLocked(s, inos)
+	}
+}
+
+// +checklocks:t.mu
+func (t *Table) keepStripesLocked(s *session, inos []uint64) {
 	for _, ino := range inos {
-		if s := t.sessions[id]; s != nil && s.state == sessionAwaited && s.ends == 0 && s.leases[dfs.Ino(ino)] == nil && len(s.leases) < PerSessionMax {
+		if s.leases[dfs.Ino(ino)] == nil && len(s.leases) < PerSessionMax {
 			t.addStripesLocked(s, dfs.Ino(ino), &metapb.Stripes{To: dfs.FileMax})
 		}
 	}

@@ -180,7 +180,7 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 		return nil, err
 	}
 	if heir != 0 && l.leases.Knows(id) {
-		if ok, err := l.inherit(id, heir); err != nil || !ok {
+		if ok, err := l.inherit(id, heir, req.Reclaim); err != nil || !ok {
 			return &metapb.CloseSessionReply{NoHeir: true}, err
 		}
 		l.leases.Bequeath(id, req.Files)
@@ -201,10 +201,13 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 
 // inherit gives the session of the process that took a mount over leases on the folders of the session before. The
 // kernel may have cached names there.
-func (l *leadership) inherit(from, heir dfs.SessionID) (ok bool, err error) {
+func (l *leadership) inherit(from, heir dfs.SessionID, r *metapb.Reclaim) (ok bool, err error) {
+	if err := group.Bound("leases to reclaim", len(r.GetKeep())+len(r.GetStriped())+len(r.GetNamed()), lease.PerSessionMax); err != nil {
+		return false, err
+	}
 	held, ok := l.leases.LeasedBy(from)
 	if !ok {
-		return false, nil
+		return l.leases.Reclaim(from, heir, r), nil
 	}
 	var folders []dfs.Ino
 	err = l.s.node.LocalRead(func(v meta.View) error {

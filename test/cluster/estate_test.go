@@ -116,3 +116,47 @@ func TestBytesAndLocksPassThroughFailedTakeovers(t *testing.T) {
 		b.want("the lock", b.open(f.Ino(), oRDWR).SetLock(t.Context(), lock, false), dfs.EAGAIN)
 	})
 }
+
+// The leader dies with the process, so only the journal knows the leases.
+func TestBytesPassThroughATakeoverDuringAFailover(t *testing.T) {
+	inMemory(t, Options{Masters: 3}, func(t *testing.T, c *Cluster) {
+		s, b := newSuccession(t, c), user{t, "B", c.Client()}
+		f := s.file(dfs.RootIno, "f")
+		f.SetHandle(1)
+		for off := range int64(4) { // the leader has to replay the last of them
+			s.syncs(f, []byte("o"), off)
+		}
+		s.write(f, []byte("new"), 4)
+		client.Abandon(s.fs)
+		c.Kill(c.Leader())
+		size := make(chan uint64, 1)
+		go func() {
+			attr, _ := b.fs.GetAttr(t.Context(), f.Ino())
+			size <- attr.Size
+		}()
+		settle := s.next([]client.Adopted{{Ino: f.Ino(), Flags: oRDWR, Cred: root, Lost: true, Handle: 1}})
+		time.Sleep(time.Second) // the other mount would be first
+		c.ok(settle()[0].Fsync(t.Context(), false))
+		is(b, "the size during the takeover", <-size, 7)
+		b.reads("/f", []byte("oooonew"))
+	})
+}
+
+func TestStripesPassThroughATakeoverDuringAFailover(t *testing.T) {
+	inMemory(t, Options{Masters: 3}, func(t *testing.T, c *Cluster) {
+		const record, records = 300, 64
+		s, b, want := newSuccession(t, c), user{t, "B", c.Client()}, content(1, record*records)
+		f := s.file(dfs.RootIno, "f")
+		f.SetHandle(1)
+		files := []*client.File{f, b.open(b.find(dfs.RootIno, "f"), oRDWR)}
+		for i := range records {
+			s.write(files[i%2], want[i*record:][:record], int64(i*record))
+		}
+		is(b, "both mounts have unwritten bytes", s.fs.Unwritten() && b.fs.Unwritten(), true)
+		client.Abandon(s.fs)
+		c.Kill(c.Leader())
+		c.ok(s.next([]client.Adopted{{Ino: f.Ino(), Flags: oRDWR, Cred: root, Lost: true, Handle: 1}})()[0].Fsync(t.Context(), false))
+		c.ok(files[1].Fsync(t.Context(), false))
+		b.reads("/f", want)
+	})
+}
