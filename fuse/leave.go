@@ -22,13 +22,19 @@ const replaceTimeout = 5 * time.Second
 // Yield stops serving, so that another process can take the mount over when this one has ended. It writes everything back,
 // because the next process may be of a version without the journal. Later requests wait for that process.
 func (s *Server) Yield(ctx context.Context) error {
-	fs := s.fs
+	fs, paused := s.fs, ctx
+	// The mount still serves during this first round. If that is stuck, all programs would wait for the second in vain.
+	if fs.client.WriteBack(ctx) != nil && fs.client.Unwritten() {
+		var cancel context.CancelFunc
+		paused, cancel = context.WithTimeout(ctx, replaceTimeout)
+		defer cancel()
+	}
 	if fs.state != nil {
 		fs.finishWrites(replaceTimeout)
 		fs.readers.stop(replaceTimeout)
 		defer func() { _ = unix.SetNonblock(fs.readers.device, false) }() // as each version expects the connection
 	}
-	err := fs.client.Sync(ctx)
+	err := fs.client.Sync(paused)
 	fs.markAllClean()
 	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()

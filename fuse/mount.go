@@ -207,7 +207,9 @@ func begin(ctx context.Context, fs *fileSystem, mountpoint string, cfg Config) (
 			return nil, fmt.Errorf("mount on %s: %w", mountpoint, err)
 		}
 		attr, err := cfg.FS.GetAttr(ctx, cfg.Root)
-		if err != nil {
+		if errors.Is(err, dfs.ESTALE) || errors.Is(err, dfs.ENOENT) { // it was removed: programs get that error, but umount needs a folder
+			attr = dfs.Attr{Ino: cfg.Root, Mode: syscall.S_IFDIR}
+		} else if err != nil {
 			return nil, fmt.Errorf("mount on %s: the root does not answer: %w", mountpoint, err)
 		}
 		fs.known.mu.Lock()

@@ -70,7 +70,9 @@ const (
 	codeRelease     = 18
 	codeGetXAttr    = 22
 	codeListXAttr   = 23
+	codeFlush       = 25
 	codeReadDir     = 28
+	codeReleaseDir  = 29
 	codeInterrupt   = 36
 	codeIoctl       = 39
 	codeBatchForget = 42

@@ -168,14 +168,7 @@ func (r *request) watchSignals() {
 	ticker := time.NewTicker(signalPoll)
 	defer ticker.Stop()
 	for {
-		grace := signalGrace
-		switch pendingSignal(r.pid) {
-		case signalKills:
-			grace = 0
-		case signalAsks:
-			grace = askedGrace
-		}
-		if time.Since(since) >= grace {
+		if time.Since(since) >= graceAfterSignal(r.pid) {
 			r.interrupted.Store(true)
 			r.Cancel()
 			return
@@ -186,6 +179,17 @@ func (r *request) watchSignals() {
 		case <-ticker.C:
 		}
 	}
+}
+
+// graceAfterSignal returns how long the request of a thread continues after its first signal.
+func graceAfterSignal(pid uint32) time.Duration {
+	switch pendingSignal(pid) {
+	case signalKills:
+		return 0
+	case signalAsks:
+		return askedGrace
+	}
+	return signalGrace
 }
 
 // status returns the errno for an error of the client: a verdict as it is, and for a failure the

@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -217,6 +218,13 @@ func dial(ctx context.Context, opts *options, w *supervisor.Worker, logger *slog
 		case <-done:
 		}
 	}()
+	var vacancy sync.WaitGroup
+	defer func() { cancel(); vacancy.Wait() }()
+	vacancy.Go(func() {
+		if err := w.Takeover.BoundCalls(ctx, w.Device, opts.opTimeout); err != nil {
+			logger.Warn("calls wait without a bound until the masters answer", "err", err)
+		}
+	})
 	host, err := os.Hostname()
 	if err != nil {
 		return nil, err

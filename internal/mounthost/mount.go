@@ -39,10 +39,7 @@ func (h *Host) dial(ctx context.Context, spec Spec, files supervisor.Files) (_ *
 	if err != nil {
 		return nil, err
 	}
-	if m.state, err = fuse.OpenTakeoverState(files.State); err != nil {
-		return nil, err
-	}
-	if err = m.state.KeepNames(files.Names); err != nil {
+	if err = m.openState(); err != nil {
 		return nil, err
 	}
 	if cfg.Journal, err = m.state.Journal(); err != nil {
@@ -60,6 +57,13 @@ func (h *Host) dial(ctx context.Context, spec Spec, files supervisor.Files) (_ *
 		return nil, err
 	}
 	return m, nil
+}
+
+func (m *mount) openState() (err error) {
+	if m.state, err = fuse.OpenTakeoverState(m.files.State); err != nil {
+		return err
+	}
+	return m.state.KeepNames(m.files.Names)
 }
 
 // serve takes the connection in m.files over, or mounts if there is none.

@@ -209,11 +209,15 @@ func (v *volume) inherit() {
 	defer close(v.settled)
 	tried := sync.OnceFunc(func() { close(v.tried) })
 	defer tried()
+	var vacant vacancy
+	defer vacant.end()
 	for pause, admitted := retryMin, time.Now(); ; pause = min(2*pause, retryMax) {
-		err := v.takeOver(v.ctx, tried)
+		vacant.begin(v)
+		err := v.takeOver(v.ctx, func() { vacant.end(); tried() })
 		if !errors.Is(err, client.ErrNotAdmitted) {
 			admitted = time.Now()
 		} else if time.Since(admitted) > cmp.Or(v.h.cfg.fencedFor, fencedFor) {
+			vacant.end()
 			err = v.giveUp(v.ctx, err)
 		}
 		if tried(); err == nil || v.ctx.Err() != nil {

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -77,6 +78,7 @@ type supervisor struct {
 	serving  bool     // the current worker is ready
 	signals  chan os.Signal
 	ending   bool // a signal asked the mount to end
+	fallback fallback
 
 	links []*link // of this worker, and of dead ones whose calls wait for the next
 }
@@ -97,6 +99,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	defer s.keys.Close()
+	defer s.fallback.close()
 	signal.Notify(s.signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(s.signals)
 	deaths := 0
@@ -107,7 +110,11 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		switch {
 		case err == nil:
 			return nil
-		case !errors.As(err, &exit) || !s.served && exit.Exited():
+		case !errors.As(err, &exit) && s.served && !s.ending && s.fallback.failures < failuresMax:
+			logger.Error("the next process of the mount cannot be started", "mountpoint", cfg.Mountpoint, "err", err)
+			s.fallback.failures = failuresMax
+			continue
+		case exit == nil || !s.served && exit.Exited():
 			s.detach() // in case it has mounted
 			return err // the worker has printed why
 		case !s.served || s.ending || s.gone():
@@ -121,13 +128,16 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		}
 		// Kills of a worker that served do not count. A crash counts: the kernel sends the request
 		// that caused it again.
-		killed := s.serving && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL
+		killed := exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL
+		if !s.serving && !killed {
+			s.fallback.failures++
+		}
 		if exit.ExitCode() == RemountCode {
 			if err := s.renew(); err != nil {
 				return err
 			}
 		}
-		if deaths++; killed || time.Since(start) > soonDead {
+		if deaths++; s.serving && killed || time.Since(start) > soonDead {
 			deaths = 0
 		}
 		logger.Error("the process that serves the mount has died: starting another one", "mountpoint", cfg.Mountpoint, "how", exit.String(), "words", s.crashed)
@@ -226,15 +236,19 @@ func (s *supervisor) run(ctx context.Context) error {
 		files = append(files, s.ready)
 	}
 	files = append(files, s.names, crash, s.keys)
+	cmd, name := s.cfg.Command(), ""
+	if path := s.fallback.path(); path != "" {
+		s.logger.Error("the installed program does not take the mount over: starting the last one that has served it", "mountpoint", s.cfg.Mountpoint, "installed", cmd.Path)
+		cmd.Path, name = path, filepath.Base(cmd.Path)
+	}
 	state, err := json.Marshal(State{
-		Paths:  s.cfg.Paths,
+		Paths: s.cfg.Paths, Name: name,
 		Device: s.device != nil, Notifies: true, Ustat: true, NotifyMax: NotifyMax,
 		NamesFD: fdControl + len(files) - 3, Crash: fdControl + len(files) - 2, KeysFD: fdControl + len(files) - 1,
 	})
 	if err != nil {
 		return err
 	}
-	cmd := s.cfg.Command()
 	cmd.Env = append(cmd.Env, workerEnv+"="+string(state))
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.ExtraFiles = files
@@ -254,7 +268,7 @@ func (s *supervisor) run(ctx context.Context) error {
 	heard, done := make(chan struct{}), make(chan error, 1)
 	go func() { // ends with the worker, and run waits for it
 		defer close(heard)
-		ours.receive(func(msg []byte, fds []int) { s.hear(ours, msg, fds) })
+		ours.receive(func(msg []byte, fds []int) { s.hear(ours, cmd.Process.Pid, msg, fds) })
 	}()
 	go func() { done <- cmd.Wait() }() // ends with the worker, and run waits for it
 	for {
@@ -275,7 +289,7 @@ func (s *supervisor) run(ctx context.Context) error {
 }
 
 // hear carries out a message of a worker.
-func (s *supervisor) hear(worker *link, msg []byte, fds []int) {
+func (s *supervisor) hear(worker *link, pid int, msg []byte, fds []int) {
 	if msg[0] == sayMounted && len(fds) == 1 {
 		s.device = os.NewFile(uintptr(fds[0]), "/dev/fuse")
 		return
@@ -287,6 +301,7 @@ func (s *supervisor) hear(worker *link, msg []byte, fds []int) {
 			s.cfg.Serves()
 		}
 		s.served, s.serving = true, true
+		s.fallback.served(pid)
 	case msg[0] == sayNotify && s.device != nil && len(msg) >= sayHead:
 		worker.notify(msg, int(s.device.Fd()), func() {})
 	case msg[0] == sayUstat && len(msg) >= sayHead+4:

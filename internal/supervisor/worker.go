@@ -27,6 +27,8 @@ type State struct {
 	NotifyMax int  // bytes of such a message, which may be several notifications; 0: one of 256 bytes
 	NamesFD   int  // the descriptor of the log of names; 0: there is none
 	KeysFD    int  // the descriptor of the file with the mount's certificates; 0: there is none
+
+	Name string // for a process that the kernel names after a descriptor: see fallback
 }
 
 // Worker is the worker's side of Run.
@@ -51,6 +53,9 @@ func AsWorker() (*Worker, error) {
 	unix.CloseOnExec(fdTakeover)
 	if err := json.Unmarshal([]byte(text), &w.State); err != nil {
 		return nil, fmt.Errorf("%s: %w", workerEnv, err)
+	}
+	if w.State.Name != "" {
+		_ = os.WriteFile("/proc/self/comm", []byte(w.State.Name), 0) // only ps and pgrep need it
 	}
 	if w.State.Crash != 0 {
 		f := os.NewFile(uintptr(w.State.Crash), "crash")
