@@ -167,7 +167,8 @@ func (c *cluster) client() *client.FS {
 
 // reportIdle reports what both daemons take while nothing happens.
 func (c *cluster) reportIdle() {
-	const idle = 10 * time.Second
+	const idle = 30 * time.Second
+	time.Sleep(25 * time.Second) // until the scrub of the metadata has begun
 	master, chunk := c.master.processor(), c.chunk.processor()
 	time.Sleep(idle)
 	c.report(100*(c.master.processor()-master)/idle.Seconds(), "%core-idle-master")
