@@ -80,7 +80,7 @@ func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *
 	set := SetAttr{Size: new(uint64), Handle: flags&flagAccess != flagRead}
 	alone := cred.Checked && in.fs.leases.exclusive(in.ino)
 	in.mu.Lock()
-	if alone && in.size() == 0 && in.attr.Flags&dfs.FlagCapability == 0 {
+	if alone && in.size() == 0 && in.attr.XattrBytes == 0 { // a truncation takes some attributes away
 		set = SetAttr{MtimeNow: true} // the same result, without a wait for the leader
 	}
 	in.mu.Unlock()

@@ -24,11 +24,17 @@ const crossedEvery = 10 * time.Second
 // watchCrossed runs the search if it is due, and keeps Incomplete current, until the term ends.
 func (k *Keeper) watchCrossed() {
 	var told []meta.AreaSchedule
+	var searched uint32 // the level for which that is done
 	for wait.For(k.ctx, crossedEvery) {
 		if k.term.Rules()&meta.RuleAreaHistory == 0 {
 			continue
 		}
-		k.term.Log("cannot look for hard links that snapshots lack", k.markCrossed())
+		if level := min(k.node.Level(), meta.TrustLevel); level != searched {
+			done, err := k.markCrossed([]byte{byte(level)})
+			if k.term.Log("cannot look for hard links that snapshots lack", err); done && err == nil {
+				searched = level
+			}
+		}
 		k.term.Log("cannot read which boundaries hard links cross", k.node.Frozen(func(v meta.View) error {
 			list, err := crossedSchedules(v)
 			if err != nil || slices.EqualFunc(list, told, func(a, b meta.AreaSchedule) bool { return a.Area == b.Area }) {
@@ -45,16 +51,14 @@ func (k *Keeper) watchCrossed() {
 	}
 }
 
-// markCrossed searches and stores the result, unless a leader has done so.
-func (k *Keeper) markCrossed() error {
-	level, searched := []byte{byte(min(k.node.Level(), meta.TrustLevel))}, false
+// markCrossed searches and stores the result, unless a leader has done so at this level. It reports false while an area is
+// being numbered, whose files would look like such links.
+func (k *Keeper) markCrossed(level []byte) (done bool, err error) {
 	var crossed map[dfs.Ino]bool
-	err := k.node.Frozen(func(v meta.View) error {
-		if last, err := v.Entry(meta.CrossedTable, 0); err != nil || slices.Equal(last.Value, level) {
-			return err
-		}
+	err = k.node.Frozen(func(v meta.View) error {
+		last, lastErr := v.Entry(meta.CrossedTable, 0)
 		open, err := v.OpenAreas()
-		if searched = err == nil && len(open) == 0; searched { // the files of an open area would look like such links
+		if done, err = len(open) == 0, cmp.Or(lastErr, err); done && err == nil && !slices.Equal(last.Value, level) {
 			crossed, err = findCrossed(v, k.ctx.Err)
 		}
 		return err
@@ -64,13 +68,13 @@ func (k *Keeper) markCrossed() error {
 			err = k.putMark(k.ctx, area, []byte{1})
 		}
 	}
-	if err != nil || !searched {
-		return err
+	if err != nil || crossed == nil {
+		return done, err
 	}
-	return k.putMark(k.ctx, 0, level)
+	return true, k.putMark(k.ctx, 0, level)
 }
 
-// findCrossed returns the areas whose schedules keep a file out of the snapshots that have its name.
+// findCrossed returns the areas whose schedules keep a file out of the snapshots that have its name; nil if it needed no walk.
 func findCrossed(v meta.View, stop func() error) (map[dfs.Ino]bool, error) {
 	schedules, schedulesErr := v.Schedules(0, 1)
 	may, err := v.MayHaveCrossings()

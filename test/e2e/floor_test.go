@@ -61,7 +61,7 @@ func TestOneCommandUndoesTheEncryptionOfAFullCluster(t *testing.T) {
 		return nil
 	}))
 	c.says(t, 0, "/data", "snapshot", "usage")
-	c.says(t, 0, "restored", "snapshot", "restore", data, "--at", good, "--yes")
+	c.says(t, 0, "restored", "snapshot", "restore", data, "--at", good, "--yes", "--force") // the mount may have writes that wait for space
 	for i := range files {
 		got, err := os.ReadFile(path(i))
 		if must(t, err); !bytes.Equal(got, random(size, uint64(i))) {

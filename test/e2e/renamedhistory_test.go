@@ -4,7 +4,7 @@ import "testing"
 
 func TestRestoreIntoAnotherFolderSaysWhoGetsTheFiles(t *testing.T) {
 	h := newHistory(t)
-	h.run(0, `dfs auth require --yes; mkdir -p tn/x/d tn/y/d; echo x >tn/x/d/f; echo y >tn/y/d/f; dfs auth token --path tn/x; dfs auth token --path tn/y
+	h.run(0, `dfs auth require; mkdir -p tn/x/d tn/y/d; echo x >tn/x/d/f; echo y >tn/y/d/f; dfs auth token --path tn/x; dfs auth token --path tn/y
 		mkdir -m700 own; echo secret >own/f; dfs snapshot create s; mv tn/x tn/z; mv tn/y tn/x; mv tn/z tn/y`,
 		"for p in tn tn/x/d/f; do dfs snapshot restore $p --at s --yes 2>&1 | grep 'rename the folders back'; done; grep y tn/x/d/f",
 		"rm -r tn/y; dfs snapshot restore tn/x --at s --dry-run 2>&1 | grep 'limited to it get the files'",
