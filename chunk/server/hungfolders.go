@@ -2,6 +2,8 @@ package server
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"dfs/chunk"
@@ -25,11 +27,13 @@ func (s *Server) hungFolders() map[string]error {
 			answers <- dir
 		}()
 	}
-	all, late := len(hung), time.After(startPatience)
+	all, slow, late := len(hung), time.After(startPatience/8), time.After(startPatience)
 	for len(hung) > 0 && late != nil {
 		select {
 		case dir := <-answers:
 			delete(hung, dir)
+		case <-slow:
+			s.logger.Warn("the start waits for disks that do not answer", "dirs", slices.Sorted(maps.Keys(hung)), "at most", startPatience)
 		case <-late:
 			late = nil
 			for dir := range hung {

@@ -34,6 +34,10 @@ func (w *Watcher) findDetour(ctx context.Context) {
 	next := w.detour
 	if next.to != w.leader || next.via == "" {
 		next = detour{w.leader, others[rand.IntN(len(others))]}
+		// If large packets get lost there too, the relay would block the connection that carries the reports.
+		if w.probeApart(ctx, Peer{Master: next.via}, nil) != nil {
+			return
+		}
 	}
 	dialer := relayDialer(w.cfg.Pool, next.via)
 	if err := w.probeApart(ctx, Peer{Master: next.to}, dialer); err != nil {

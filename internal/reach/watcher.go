@@ -63,7 +63,6 @@ type Watcher struct {
 
 	// Only Run uses these.
 	failures map[Peer]int  // failed probes in a row
-	probed   map[Peer]bool // these have failed a probe of the last round
 	reported bool          // the masters have a report that names peers
 	took     time.Duration // the last report
 	leader   string        // by the reply to it
@@ -75,7 +74,7 @@ type Watcher struct {
 
 // NewWatcher returns a Watcher, which does nothing until Run.
 func NewWatcher(cfg Config) *Watcher {
-	w := &Watcher{cfg: cfg, kick: wait.NewKick(), failures: map[Peer]int{}, probed: map[Peer]bool{}, suspects: map[Peer]int{}}
+	w := &Watcher{cfg: cfg, kick: wait.NewKick(), failures: map[Peer]int{}, suspects: map[Peer]int{}}
 	if cfg.Finder != nil {
 		cfg.Finder.OnFailure(func(addr string) { w.Suspect(Peer{Master: addr}) })
 	}
@@ -206,9 +205,8 @@ func (w *Watcher) probeAll(ctx context.Context) {
 		}
 	}
 	all.Wait()
-	clear(w.probed)
 	for i, p := range peers {
-		if w.probed[p] = errs[i] != nil; errs[i] == nil {
+		if errs[i] == nil {
 			w.forget(p)
 		} else if w.failures[p]++; w.failures[p] == probesLeast {
 			w.cfg.Logger.Warn("a daemon does not answer large messages from this machine", "addr", w.addrOf(p), "err", errs[i])
@@ -230,7 +228,7 @@ func (w *Watcher) probe(ctx context.Context, p Peer) (err error) {
 	switch addr := w.addrOf(p); {
 	case addr == "":
 		return nil
-	case w.failures[p] > 0 && (w.probed[p] || w.cfg.Finder == nil):
+	case w.failures[p] > 0:
 		return w.probeApart(ctx, p, nil)
 	case p.Server != 0:
 		conn, err = w.cfg.Pool.ConnTo(addr, p.Server)
@@ -314,7 +312,7 @@ func (w *Watcher) learn(reply *metapb.ReportPeersReply) {
 		w.forgetMasters(probesLeast - 1)
 	case w.failures[leader] == 1: // a handover helps only if the other masters are better
 		for _, addr := range reply.Masters {
-			w.add(Peer{Master: addr}, 1)
+			w.add(Peer{Master: addr}, 1) // so probed apart: the reports need the connections that are there
 		}
 	}
 }

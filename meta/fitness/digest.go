@@ -32,7 +32,7 @@ type digest struct {
 }
 
 // sumUp makes a new digest.
-func (s *Service) sumUp(v meta.View, cluster *dfs.ClusterMap) (err error) {
+func (s *Service) sumUp(v meta.View, cluster *dfs.ClusterMap, stranded []dfs.NodeID) (err error) {
 	d := &digest{}
 	if d.masters, err = v.Masters(); err != nil {
 		return err
@@ -50,7 +50,7 @@ func (s *Service) sumUp(v meta.View, cluster *dfs.ClusterMap) (err error) {
 				return err
 			}
 		}
-		if mostMasters(d.masters, against[m.ID]) || s.voters.most(against[m.ID]) {
+		if mostMasters(d.masters, against[m.ID]) || s.voters.most(against[m.ID]) || slices.Contains(stranded, m.ID) {
 			d.unusable = append(d.unusable, uint64(m.ID))
 		}
 	}

@@ -37,7 +37,7 @@ const (
 	SlowDisk Flaw = 1 << iota
 	WrongClock
 	FullDisk
-	Unreachable // for most clients, or for most other masters
+	Unreachable // cut off from most clients, masters or chunk servers
 	HungDisk
 )
 
@@ -135,7 +135,8 @@ func (s *Service) Run(ctx context.Context) {
 	wg.Go(func() { s.cfg.Disk.look(ctx, s.cfg.Group.Logger()) })
 	for more := true; more; more = wait.For(ctx, lookEvery) {
 		m := s.cfg.Group.Map()
-		if err := s.cfg.Group.Node().LocalRead(func(v meta.View) error { return s.sumUp(v, m) }); err != nil && ctx.Err() == nil {
+		stranded := s.stranded(ctx, m)
+		if err := s.cfg.Group.Node().LocalRead(func(v meta.View) error { return s.sumUp(v, m, stranded) }); err != nil && ctx.Err() == nil {
 			s.cfg.Group.Logger().Debug("cannot sum up the reports of unreachable daemons", "err", err)
 		}
 		s.askAll(ctx)

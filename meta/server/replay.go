@@ -215,6 +215,7 @@ func (l *leadership) sealCopies(ctx context.Context, m *dfs.ClusterMap, c *meta.
 		wg.Go(func() {
 			x, err := l.sealedRecords(ctx, server, c)
 			if err != nil {
+				l.s.fitness.Suspect(id)
 				x = sealedCopy{err: fmt.Errorf("server %s: %w", server.Name, err)}
 			}
 			copies[i] = x

@@ -27,6 +27,7 @@ const (
 	pathResets     pathFault = "reset"
 	pathDrops      pathFault = "drop"
 	pathDropsNew   pathFault = "drops new connections"
+	pathDropsCalls pathFault = "drops the sender's own connections"
 	pathDropsLarge pathFault = "drop large"
 )
 
@@ -54,7 +55,7 @@ func (p *paths) wire(from string) *Wire {
 			switch p.fault(from, to) {
 			case pathResets:
 				return nil, syscall.ECONNREFUSED
-			case pathDrops, pathDropsNew:
+			case pathDrops, pathDropsNew, pathDropsCalls:
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
@@ -86,7 +87,11 @@ func (c *pathConn) loses(f pathFault, bytes int) bool {
 }
 
 func (c *pathConn) Write(b []byte) (int, error) {
-	if c.loses(c.p.fault(c.from, c.to), len(b)) {
+	f := c.p.fault(c.from, c.to)
+	if f == pathDropsCalls {
+		f = pathDrops
+	}
+	if c.loses(f, len(b)) {
 		return len(b), nil
 	}
 	return c.Conn.Write(b)

@@ -70,6 +70,45 @@ func TestMountWithoutChunkServersHoldsNobodyUp(t *testing.T) {
 	})
 }
 
+// Only its old connections to the followers still carry the report, because a handshake needs large packets.
+func TestStatusNamesAMountThatLosesAllLargePackets(t *testing.T) {
+	onPaths(t, Options{Masters: 3, ChunkServers: 3, Security: metaserver.SecurityOffered}, func(t *testing.T, c *Cluster, p *paths) {
+		a := p.mount(t, c, "anna")
+		a.keepsWriting(5*time.Second, 5*time.Second)
+		for _, name := range c.daemonNames() {
+			p.fail("anna", name, pathDropsLarge)
+			p.fail(name, "anna", pathDropsLarge)
+		}
+		var wg sync.WaitGroup
+		defer time.Sleep(30 * time.Second) // the mount reconnects
+		defer wg.Wait()
+		defer p.mend()
+		wg.Go(func() { _ = a.fs.WriteFile(t.Context(), root, "/f", content(1, 5000), 0o644) })
+		wg.Go(func() { _, _ = a.fs.ReadDir(t.Context(), root, dfs.RootIno, 0, 1000, true) })
+		time.Sleep(20 * time.Second)
+		c.names("PEER_UNREACHABLE", "anna")
+		time.Sleep(time.Minute)
+		c.names("PEER_UNREACHABLE", "anna")
+	})
+}
+
+func TestLeaderWithoutChunkServersHandsOverForAReplay(t *testing.T) {
+	onPaths(t, Options{Masters: 3, ChunkServers: 3}, func(t *testing.T, c *Cluster, p *paths) {
+		a, b, data := user{t, "A", c.Client()}, p.mount(t, c, "bert"), content(1, 10_000)
+		time.Sleep(10 * time.Second)
+		f, leader := a.file(dfs.RootIno, "wal"), c.Leader()
+		for off := 0; off < len(data); off += 1000 {
+			a.syncs(f, data[off:off+1000], int64(off))
+		}
+		client.Abandon(a.fs)
+		for _, s := range c.chunks {
+			p.fail(leader, s.name, pathDropsCalls)
+		}
+		b.contents(f.Ino(), data)
+		c.names("PEER_UNREACHABLE", leader)
+	})
+}
+
 // An idle client neither polls the masters during an election, nor keeps calling the dead one. With a thousand
 // clients that would take the processor time which the election needs.
 func TestFailoverCostsAClientFewCalls(t *testing.T) {
