@@ -29,24 +29,27 @@ type failedLookups struct {
 }
 
 type failedLookup struct {
-	folder uint64
+	entry
+	armed  bool // the next request of the thread is taken for the repeat
 	status gofuse.Status
 	at     time.Time
 }
 
 const (
-	repeatsWithin = time.Second // a program repeats an interrupted call
-	sparesEINTR   = 39          // of protocol 7: Linux 6.6. Some older kernels spare a name only after ENOMEM
+	repeatsWithin     = time.Second // a program repeats an interrupted call
+	repeatFailsWithin = time.Minute // and that repeat fails
+	sparesEINTR       = 39          // of protocol 7: Linux 6.6. Some older kernels spare a name only after ENOMEM
 )
 
-// add notes a failed lookup of a thread.
-func (f *failedLookups) add(thread uint32, folder uint64, status gofuse.Status) {
+// add notes a failed lookup of a thread. EIO can concern one file, and a program such as ls goes on with the next one. So
+// that error is handed on only once the thread has repeated the name.
+func (f *failedLookups) add(thread uint32, e entry, status gofuse.Status) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.of == nil {
 		f.of = map[uint32]failedLookup{}
 	}
-	f.of[thread] = failedLookup{folder, status, time.Now()}
+	f.of[thread] = failedLookup{e, status != gofuse.EIO || f.of[thread].entry == e, status, time.Now()}
 	f.count.Store(int64(len(f.of)))
 }
 
@@ -61,9 +64,9 @@ func (f *failedLookups) take(thread uint32, node uint64, silent func() bool) gof
 	defer f.mu.Unlock()
 	status := gofuse.OK
 	for id, l := range f.of {
-		if time.Since(l.at) > repeatsWithin {
+		if age := time.Since(l.at); age > repeatFailsWithin || l.armed && age > repeatsWithin {
 			delete(f.of, id)
-		} else if id == thread && (all || l.folder == node) {
+		} else if l.armed && id == thread && (all || l.folder == node) {
 			delete(f.of, id)
 			status = l.status
 		}
@@ -84,7 +87,7 @@ func (fs *fileSystem) failLookup(r *request, e entry, status gofuse.Status) gofu
 	case !spared || fs.ino(e.folder).IsHidden(): // the kernel would not ask about a hidden folder again
 		return gofuse.Status(syscall.ENOMEM)
 	}
-	fs.failed.add(r.pid, e.folder, status)
+	fs.failed.add(r.pid, e, status)
 	fs.askAgain(e.folder, repeatsWithin)
 	return gofuse.EINTR
 }
