@@ -75,7 +75,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 	case role == auth.CSI:
 		return nil, status.Error(codes.PermissionDenied, "a controller needs a token: run 'dfs auth token --role csi --path FOLDER'")
 	case rpc.Identity(ctx).Role == auth.Admin:
-		if err := s.genuine(ctx); err != nil {
+		if err := s.mayIssue(ctx); err != nil {
 			return nil, err
 		}
 	case s.trustsStrangers() && (role.IsClient() || role == auth.Chunk || role == auth.Master):

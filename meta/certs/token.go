@@ -33,7 +33,7 @@ func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*a
 	if err != nil {
 		return nil, err
 	}
-	if err := s.genuine(ctx); err != nil {
+	if err := s.mayIssue(ctx); err != nil {
 		return nil, err
 	}
 	valid := time.Duration(req.Seconds) * time.Second
@@ -78,6 +78,18 @@ func (s *Service) NewToken(ctx context.Context, req *authpb.NewTokenRequest) (*a
 	s.Note(ctx, "token %d for %s", token.Number, describeToken(t))
 	masters, err := s.group.MasterAddrs()
 	return &authpb.NewTokenReply{Token: token.String(), Ends: t.Ends, Masters: masters, Lifetime: t.Lifetime}, err
+}
+
+// mayIssue refuses an admin whose certificate has a lifetime, because a token or another certificate would outlive it.
+func (s *Service) mayIssue(ctx context.Context) error {
+	var c *authpb.Certificate
+	if err := s.group.Read(ctx, func(v meta.View) (err error) { c, err = certificate(v, rpc.Identity(ctx).ID); return err }); err != nil {
+		return err
+	}
+	if c.GetEnds() != 0 {
+		return status.Error(codes.PermissionDenied, "a certificate with a lifetime cannot make tokens or certificates: ask an admin without one, or run this as root on a master's machine")
+	}
+	return s.genuine(ctx)
 }
 
 // checkRoles refuses a token that would give more than its words say. Limits bind mounts only.

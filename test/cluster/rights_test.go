@@ -112,6 +112,10 @@ func TestTokensBoundLifetimesAndMasters(t *testing.T) {
 		if errorOf(c.dialAs(brief)) == nil {
 			t.Error("an expired certificate opens a session")
 		}
+		guest, err := c.join(auth.Admin, c.token(&authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Admin)}, Uses: 1, Lifetime: 90}))
+		c.ok(err)
+		_, err = authpb.NewAuthClient(c.leaderFor(auth.NewRing(guest))).NewToken(t.Context(), &authpb.NewTokenRequest{Roles: []uint32{uint32(auth.Admin)}})
+		refuses(t, err, codes.PermissionDenied, "with a lifetime")
 
 		whole, err := admin.List(t.Context(), &authpb.ListRequest{})
 		c.ok(err)
