@@ -103,6 +103,14 @@ func (t *Table) Abandoned(c *Cut) (ids []dfs.SessionID) {
 	return ids
 }
 
+// WasPassedOver reports whether the grace period waits for a session that an earlier leader has already gone on without.
+func (t *Table) WasPassedOver(id dfs.SessionID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.sessions[id]
+	return s != nil && s.state == sessionAwaited && s.revoked != 0
+}
+
 // Stuck lists the sessions that cannot end, because their intents cannot be read.
 func (t *Table) Stuck() (ids []dfs.SessionID) {
 	t.mu.Lock()

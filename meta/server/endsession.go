@@ -36,7 +36,7 @@ func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
 	}
 	defer done()
 	if err := l.replay(ctx, id); err != nil {
-		if l.leases.StuckFor(id, time.Now()) < replayMax || ctx.Err() != nil {
+		if l.leases.StuckFor(id, time.Now()) < replayMax && !l.leases.WasPassedOver(id) && !l.leases.IsAbandoned(id) || ctx.Err() != nil {
 			return err
 		}
 		return l.abandon(id, err)

@@ -40,6 +40,10 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 					c.Restart("master-1")
 				}
 				time.Sleep(3 * time.Minute)
+				if how == "power cut" { // the next leader does not wait again
+					c.whileOff([]string{"master-1"}, func() {})
+					time.Sleep(10 * time.Second)
+				}
 				if attr, err := b.fs.GetAttr(t.Context(), f.Ino()); err == nil {
 					t.Errorf("another mount sees %d of %d synced bytes", attr.Size, len(data))
 				}
