@@ -14,6 +14,7 @@ import (
 	"dfs/internal/activity"
 	"dfs/internal/budget"
 	"dfs/internal/era"
+	"dfs/internal/polling"
 	"dfs/internal/reach"
 	"dfs/internal/skew"
 	"dfs/internal/throttle"
@@ -32,7 +33,7 @@ type FS struct {
 	extents      extentCache
 	memory       *budget.Budget // of dirty bytes
 	near         near
-	polling      polling
+	polling      polling.Detector
 	old          snapshotCache
 	returning    returnQueue
 	recalled     fetch.Streams[bool] // by whether the leader wanted shared leases

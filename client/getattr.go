@@ -41,7 +41,7 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, certain bool, err error) {
 	kept := fs.leases.keptSerial(ino)
 	at, reply, err := query(ctx, fs, subject{ino: ino}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
-		awaits, expects := fs.polling.awaited(ino)
+		awaits, expects := fs.polling.Awaited(ino)
 		return &metapb.GetAttrRequest{Ino: uint64(ino), Session: session, NamesOf: kept, Turn: turn, Awaits: awaits, Expects: expects}
 	})
 	if err != nil {

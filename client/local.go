@@ -39,7 +39,7 @@ func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *leases, at d
 	c.bytes += 256
 	l.countQueued(c)
 	l.streak.note(c.mutation)
-	fs.polling.end(folderOf(c.mutation))
+	fs.polling.End(folderOf(c.mutation))
 	for _, n := range c.cached {
 		n.turn.use()
 	}

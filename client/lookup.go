@@ -19,7 +19,7 @@ func (fs *FS) Lookup(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 // result, also that the name is absent: see TellName. 0: there is none.
 func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
 	attr, lease, err = fs.lookupReal(ctx, cred, parent, name)
-	fs.polling.lookedUp(nameIn{parent, name}, errors.Is(err, dfs.ENOENT))
+	fs.polling.LookedUp(parent, name, errors.Is(err, dfs.ENOENT))
 	if errors.Is(err, dfs.ENOENT) && isHiddenName(name) && !parent.IsHidden() {
 		attr, err = fs.lookupHiddenFolder(ctx, cred, parent, name)
 		return attr, 0, err

@@ -124,7 +124,7 @@ func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
 // awaitTurnToChange is awaitTurn before a change of names. A turn pays if more changes follow: in a streak, and when a
 // program makes and opens a file. The leader makes other changes itself.
 func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool) bool {
-	fs.polling.end(folder)
+	fs.polling.End(folder)
 	if !fs.mayChangeHere(cred) || folder.IsHidden() {
 		return false
 	}

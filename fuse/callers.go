@@ -57,7 +57,7 @@ func (c *callers) userOf(thread uint32) uint32 { return c.find(thread, true).UID
 
 func (c *callers) find(thread uint32, prefersMap bool) dfs.Cred {
 	status, err := procfs.Read(thread, "status")
-	if err != nil || !hasProgram(status) { // a thread of the kernel, such as the NFS server's, acts for users that /proc does not show
+	if err != nil || !procfs.HasProgram(status) { // a thread of the kernel, such as the NFS server's, acts for users that /proc does not show
 		return nobody
 	}
 	own, ok := callerIn(status)

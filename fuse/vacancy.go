@@ -13,6 +13,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"dfs/internal/procfs"
 	"dfs/internal/wait"
 )
 
@@ -118,9 +119,9 @@ func (v *vacancy) failDue() {
 		case r.code == codeRelease || r.code == codeReleaseDir: // no program waits, and the takeover has to close the file
 		case time.Since(r.came) >= v.timeout:
 			v.fail(unique, unix.ETIMEDOUT)
-		case r.code == codeFlush && withoutProgram(r.pid):
+		case r.code == codeFlush && procfs.WithoutProgram(r.pid):
 			v.fail(unique, unix.EINTR)
-		case r.signalCame.IsZero() || time.Since(r.signalCame) < graceAfterSignal(r.pid):
+		case r.signalCame.IsZero() || time.Since(r.signalCame) < procfs.GraceAfterSignal(r.pid):
 		case unique&resent != 0: // it may have had its effect, and programs repeat a call after EINTR
 			v.fail(unique, unix.EIO)
 		default:

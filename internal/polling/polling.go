@@ -1,4 +1,5 @@
-package client
+// Package polling notices that programs wait for a name by looking it up again and again.
+package polling
 
 import (
 	"sync"
@@ -14,8 +15,13 @@ const (
 	pollPause = 50 * time.Millisecond // a program that looks less often has other work, and must not wait
 )
 
-// polling notices that programs do nothing in a folder but look for one absent name. See docs/internals/sharing.md.
-type polling struct {
+type nameIn struct {
+	parent dfs.Ino
+	name   string
+}
+
+// Detector notices that programs do nothing in a folder but look for one absent name. See docs/internals/sharing.md.
+type Detector struct {
 	folder atomic.Uint64 // of at; lookups elsewhere need no lock
 
 	mu    sync.Mutex
@@ -28,15 +34,16 @@ type polling struct {
 	found   time.Time
 }
 
-// lookedUp notes the result of a lookup.
-func (p *polling) lookedUp(at nameIn, absent bool) {
+// LookedUp notes the result of a lookup.
+func (p *Detector) LookedUp(parent dfs.Ino, name string, absent bool) {
+	at := nameIn{parent, name}
 	if !absent && p.folder.Load() != uint64(at.parent) {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !absent {
-		if p.end(at.parent); at == p.at {
+		if p.End(at.parent); at == p.at {
 			p.foundIn, p.found = at.parent, time.Now()
 		}
 		return
@@ -48,12 +55,12 @@ func (p *polling) lookedUp(at nameIn, absent bool) {
 	p.times, p.last = p.times+1, time.Now()
 }
 
-// end notes that a program does something else in a folder.
-func (p *polling) end(folder dfs.Ino) { p.folder.CompareAndSwap(uint64(folder), 0) }
+// End notes that a program does something else in a folder.
+func (p *Detector) End(folder dfs.Ino) { p.folder.CompareAndSwap(uint64(folder), 0) }
 
-// awaited returns the name that programs poll for in a folder; nil if there is none. expects says that they have just
+// Awaited returns the name that programs poll for in a folder; nil if there is none. expects says that they have just
 // found the one before.
-func (p *polling) awaited(folder dfs.Ino) (name []byte, expects bool) {
+func (p *Detector) Awaited(folder dfs.Ino) (name []byte, expects bool) {
 	if p.folder.Load() != uint64(folder) {
 		return nil, false
 	}
