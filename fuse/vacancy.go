@@ -30,7 +30,8 @@ const (
 type vacancy struct {
 	device  int
 	timeout time.Duration
-	inbox   *inbox // nil: the kernel sends requests again
+	errno   unix.Errno // after that time
+	inbox   *inbox     // nil: the kernel sends requests again
 	buffer  *requestBuffer
 	held    map[uint64]*heldRequest // by the kernel's number
 }
@@ -47,7 +48,16 @@ func (t *TakeoverState) BoundCalls(ctx context.Context, device *os.File, timeout
 	if !t.Mounted() || !wait.For(ctx, vacancyAfter) {
 		return nil
 	}
-	v := &vacancy{device: int(device.Fd()), timeout: cmp.Or(timeout, vacancyTimeout), held: map[uint64]*heldRequest{}}
+	return (&vacancy{timeout: cmp.Or(timeout, vacancyTimeout), errno: unix.ETIMEDOUT}).run(ctx, t, device)
+}
+
+// RefuseCalls is BoundCalls for a mount whose certificate is revoked: all calls fail with EACCES.
+func (t *TakeoverState) RefuseCalls(ctx context.Context, device *os.File) error {
+	return (&vacancy{errno: unix.EACCES}).run(ctx, t, device)
+}
+
+func (v *vacancy) run(ctx context.Context, t *TakeoverState, device *os.File) error {
+	v.device, v.held = int(device.Fd()), map[uint64]*heldRequest{}
 	err := unix.SetNonblock(v.device, true) // attachTo undoes it
 	switch {
 	case err != nil:
@@ -118,7 +128,7 @@ func (v *vacancy) failDue() {
 		switch {
 		case r.code == codeRelease || r.code == codeReleaseDir: // no program waits, and the takeover has to close the file
 		case time.Since(r.came) >= v.timeout:
-			v.fail(unique, unix.ETIMEDOUT)
+			v.fail(unique, v.errno)
 		case r.code == codeFlush && procfs.WithoutProgram(r.pid):
 			v.fail(unique, unix.EINTR)
 		case r.signalCame.IsZero() || time.Since(r.signalCame) < procfs.GraceAfterSignal(r.pid):

@@ -57,9 +57,15 @@ func dead(err error) bool {
 
 // serve mounts, calls ready, and serves until the mount is gone or a signal arrives.
 func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.Writer, ready func()) error {
+	// A mount that is in use matters more than its log, metrics and pid file. So a takeover goes on without them.
+	inUse := w.Device != nil
 	logger, closeLog, err := openLog(opts, stderr)
 	if err != nil {
-		return err
+		if !inUse {
+			return err
+		}
+		logger, closeLog = newLogger(opts, stderr), func() {}
+		logger.Error("the mount goes on without its log file", "err", err)
 	}
 	defer closeLog()
 	limitMemory(opts)
@@ -69,7 +75,9 @@ func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.W
 	defer signal.Stop(signals)
 
 	fs, err := dial(ctx, opts, w, logger, signals)
-	if err != nil {
+	if inUse && client.IsRevoked(err) {
+		return serveRevoked(ctx, opts, w, logger, signals)
+	} else if err != nil {
 		return err
 	}
 	closed := false
@@ -90,11 +98,15 @@ func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.W
 		srv, err := admin.Serve(admin.Config{
 			Addr: opts.adminListen, Registry: registry, Health: func() error { return nil }, Ring: ownKeys(fs), Guard: guard{fs}, Open: opts.adminOpen,
 		})
-		if err != nil {
+		switch {
+		case err == nil:
+			defer srv.Close()
+			logger.Info("admin", "address", srv.Addr())
+		case inUse:
+			logger.Error("the mount goes on without its metrics", "err", err)
+		default:
 			return err
 		}
-		defer srv.Close()
-		logger.Info("admin", "address", srv.Addr())
 	}
 	cfg := mountConfig(opts, w, fs, root, logger, registry)
 	alone := make(chan struct{})
@@ -116,7 +128,9 @@ func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.W
 	}
 	goesOn := false // in the next process, which writes the pid file again
 	if opts.pidFile != "" {
-		if err := os.WriteFile(opts.pidFile, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644); err != nil {
+		if err := writePid(opts.pidFile); err != nil && inUse {
+			logger.Error("the mount goes on without its pid file", "err", err)
+		} else if err != nil {
 			_ = mount.Detach()
 			return fmt.Errorf("pid file: %w", err)
 		}
@@ -142,6 +156,10 @@ func serve(ctx context.Context, opts *options, w *supervisor.Worker, stderr io.W
 		return fmt.Errorf("some written bytes could not reach the servers and are lost: %w", err)
 	}
 	return nil
+}
+
+func writePid(path string) error {
+	return os.WriteFile(path, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644)
 }
 
 // mountConfig says how the file system is mounted, with what the supervisor keeps for this process.
@@ -378,9 +396,13 @@ func openLog(opts *options, stderr io.Writer) (logger *slog.Logger, closeLog fun
 		}
 		out, closeLog = f, func() { _ = f.Close() }
 	}
+	return newLogger(opts, out), closeLog, nil
+}
+
+func newLogger(opts *options, out io.Writer) *slog.Logger {
 	level := opts.logLevel
 	if opts.debug {
 		level = min(level, slog.LevelDebug)
 	}
-	return slog.New(slog.NewTextHandler(cli.LogWriter(out), &slog.HandlerOptions{Level: level})), closeLog, nil
+	return slog.New(slog.NewTextHandler(cli.LogWriter(out), &slog.HandlerOptions{Level: level}))
 }

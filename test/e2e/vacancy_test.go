@@ -104,3 +104,24 @@ func TestMountServesWhileItsUpgradeWaitsForChunkServers(t *testing.T) {
 	served(t, m.log, before)
 	sameFile(t, m.dir+"/f", []byte("stuck\n"))
 }
+
+func TestRevokedMountRefusesCallsAfterATakeover(t *testing.T) {
+	t.Parallel()
+	c, cache, run := newCluster(t, options{masters: 1}), t.TempDir(), t.TempDir()
+	m := c.mount(t, c.token(t, "--role", "mount", "--name", "lost"), "disk-cache="+cache, "pid-file="+run+"/pid")
+	served(t, m.log, 0)
+	must(t, os.RemoveAll(run)) // a takeover needs no pid file
+	m.replace(t, unix.SIGHUP)
+	must(t, writeSynced(m.dir+"/f", []byte("secret")))
+	c.do(t, "cache", "warm", m.dir+"/f")
+	must(t, shellAs(0, cache, "grep -rq secret ."))
+	must(t, unix.Kill(m.worker(), unix.SIGSTOP)) // so it does not hear of the revocation
+	out, _ := c.admin(t, "auth", "revoke", "lost")
+	must(t, unix.Kill(m.worker(), unix.SIGKILL))
+	contains(t, out, "is revoked")
+	must(t, eventually(time.Minute, "an empty cache", func() error { return shellAs(0, cache, "! grep -rq secret .") }))
+	if err := os.Mkdir(m.dir+"/d", 0o755); !errors.Is(err, unix.EACCES) {
+		t.Errorf("mkdir: %v, want EACCES", err)
+	}
+	must(t, umount(m.dir, time.Minute))
+}
