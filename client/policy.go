@@ -13,6 +13,12 @@ func (fs *FS) SetPolicy(ctx context.Context, cred dfs.Cred, ino dfs.Ino, layout 
 	if !layout.Valid() {
 		return dfs.EINVAL
 	}
+	if in := fs.find(ino); in != nil { // a replay expects the last fsyncs of a file in chunks of its layout
+		defer in.release()
+		if err := in.flush(ctx); err != nil {
+			return err
+		}
+	}
 	reply, _, err := fs.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetPolicy{
 		SetPolicy: &metapb.SetPolicy{Ino: uint64(ino), Layout: uint32(layout)},
 	}}, ino)

@@ -60,8 +60,9 @@ type session struct {
 	ends  int       // attempts to end it that are under way
 	stuck time.Time // since when it cannot be ended, because its intents cannot be read
 
-	withheld map[dfs.Ino]dfs.SessionID // who has synced its files last, when it was abandoned
-	unknown  bool                      // it was abandoned with leases of the last leader: see claim
+	unread   []dfs.Layout           // see Withhold
+	withheld map[dfs.Ino]lastWriter // who has synced its files last, when it was abandoned
+	unknown  bool                   // it was abandoned with leases of the last leader: see claim
 
 	changes int       // requests under way with changes that it made under leases
 	fences  int       // while there are any, no such request begins
@@ -394,7 +395,7 @@ func (t *Table) Abandon(id dfs.SessionID) bool {
 // +checklocks:t.mu
 func (t *Table) revokeLocked(s *session, state sessionState) {
 	for ino, h := range s.leases {
-		if s.withheld[ino] == s.id {
+		if s.withholds(s.withheld[ino]) {
 			t.inodes[ino].changed.Wake()
 		} else {
 			t.removeLocked(ino, h)

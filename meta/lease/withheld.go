@@ -2,6 +2,7 @@ package lease
 
 import (
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,12 +13,27 @@ import (
 
 // An abandoned session may have acknowledged fsyncs that only chunk servers know of, and those do not answer. A reader would see
 // such a file too short, and a writer would make its replay impossible. So the session keeps its exclusive lease on each file
-// that it has synced last, until the replay. A request that needs such a lease fails, and all other files go on.
+// that it has synced last, until the replay. A request that needs such a lease waits or fails, and all other files go on.
 //
 // A new leader does not know the leases of the last one. It gives the session such a lease when a request asks for the file.
 
-// Withhold comes before Abandon. It chooses the leases that the session keeps.
-func (t *Table) Withhold(id dfs.SessionID) error {
+// withheldWait is how long requests for such files are told to try again. Their servers may only be restarting.
+const withheldWait = 2 * time.Minute
+
+// lastWriter is the session whose intents could go on with a file, and the layout of the chunks that would have them.
+type lastWriter struct {
+	session dfs.SessionID
+	layout  dfs.Layout
+}
+
+// withholds reports whether a file may lack fsyncs of this session.
+func (s *session) withholds(w lastWriter) bool {
+	return w.session == s.id && (s.unread == nil || slices.Contains(s.unread, w.layout))
+}
+
+// Withhold comes before Abandon. It chooses the leases that the session keeps. unread has the layouts whose replay has
+// failed; nil: all.
+func (t *Table) Withhold(id dfs.SessionID, unread []dfs.Layout) error {
 	var inos []dfs.Ino
 	t.mu.Lock()
 	s := t.recordLocked(id)
@@ -33,7 +49,7 @@ func (t *Table) Withhold(id dfs.SessionID) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s.withheld = writers; s.state == sessionAwaited && !s.unknown {
+	if s.withheld, s.unread = writers, unread; s.state == sessionAwaited && !s.unknown {
 		s.unknown = true
 		t.unknown.Add(1)
 	}
@@ -41,18 +57,25 @@ func (t *Table) Withhold(id dfs.SessionID) error {
 }
 
 // writersOf returns the sessions whose intents could go on with some files.
-func (t *Table) writersOf(inos []dfs.Ino) (map[dfs.Ino]dfs.SessionID, error) {
-	writers, g := map[dfs.Ino]dfs.SessionID{}, t.term.Group()
+func (t *Table) writersOf(inos []dfs.Ino) (map[dfs.Ino]lastWriter, error) {
+	writers, g := map[dfs.Ino]lastWriter{}, t.term.Group()
 	return writers, g.Failure(g.Node().LocalRead(func(v meta.View) error {
 		for _, ino := range inos {
 			if ino = Present(ino); ino.IsHidden() {
 				continue
 			}
-			if id, _, err := v.Writer(ino); err != nil {
+			id, _, err := v.Writer(ino)
+			if err != nil {
 				return err
-			} else if id != 0 {
-				writers[ino] = id
 			}
+			if id == 0 {
+				continue
+			}
+			attr, err := v.GetAttr(ino)
+			if err != nil {
+				return err
+			}
+			writers[ino] = lastWriter{id, attr.Layout}
 		}
 		return nil
 	}))
@@ -67,8 +90,8 @@ func (t *Table) claim(inos []dfs.Ino) error {
 	writers, err := t.writersOf(inos)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for ino, id := range writers {
-		if s, le := t.sessions[id], t.inodes[ino]; s != nil && s.unknown && (le == nil || len(le.leases) == 0) {
+	for ino, w := range writers {
+		if s, le := t.sessions[w.session], t.inodes[ino]; s != nil && s.unknown && s.withholds(w) && (le == nil || len(le.leases) == 0) {
 			t.addLocked(s, ino, t.entryLocked(ino)).exclusive = true
 		}
 	}
@@ -80,7 +103,11 @@ func (le *leaseEntry) refusal() error {
 	if le == nil || len(le.leases) == 0 || le.leases[0].session.state != sessionAbandoned {
 		return nil
 	}
-	return status.Errorf(codes.FailedPrecondition, "the last fsyncs of inode %d may be on chunk servers that do not answer: see 'dfs status'", le.leases[0].ino)
+	code := codes.FailedPrecondition
+	if time.Since(le.leases[0].session.stuck) < withheldWait {
+		code = codes.Aborted
+	}
+	return status.Errorf(code, "the last fsyncs of inode %d may be on chunk servers that do not answer: see 'dfs status'", le.leases[0].ino)
 }
 
 // Available removes the inodes for which Read would fail.
@@ -101,14 +128,6 @@ func (t *Table) Abandoned(c *Cut) (ids []dfs.SessionID) {
 		}
 	}
 	return ids
-}
-
-// WasPassedOver reports whether the grace period waits for a session that an earlier leader has already gone on without.
-func (t *Table) WasPassedOver(id dfs.SessionID) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s := t.sessions[id]
-	return s != nil && s.state == sessionAwaited && s.revoked != 0
 }
 
 // Stuck lists the sessions that cannot end, because their intents cannot be read.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -36,7 +37,7 @@ func (l *leadership) closeSession(ctx context.Context, id dfs.SessionID) error {
 	}
 	defer done()
 	if err := l.replay(ctx, id); err != nil {
-		if l.leases.StuckFor(id, time.Now()) < replayMax && !l.leases.WasPassedOver(id) && !l.leases.IsAbandoned(id) || ctx.Err() != nil {
+		if l.leases.StuckFor(id, time.Now()) < replayMax || ctx.Err() != nil {
 			return err
 		}
 		return l.abandon(id, err)
@@ -51,14 +52,16 @@ func (l *leadership) abandon(id dfs.SessionID, why error) error {
 		if l.s.node.Level() >= meta.LevelOf(&meta.VoidLeases{}) && !l.revokeBefore(l.term+1, []dfs.SessionID{id}) {
 			return l.s.notReady()
 		}
-		if err := l.leases.Withhold(id); err != nil {
+		var unread unreadError
+		errors.As(why, &unread)
+		if err := l.leases.Withhold(id, unread.layouts); err != nil {
 			return err
 		}
 	}
 	if l.closeAll(id); !l.leases.Abandon(id) {
 		return nil
 	}
-	l.s.logger.Error("session abandoned: calls on the files that it has synced last fail until its chunk servers are back", "session", id, "err", why)
+	l.s.logger.Error("session abandoned: calls on the files that it has synced last wait or fail until its chunk servers are back", "session", id, "err", why)
 	l.locks.Drop(id)
 	l.Go(func() {
 		for wait.For(l.ctx, replayPause) && l.leases.IsAbandoned(id) {
@@ -82,13 +85,21 @@ func (d *diagnosis) stuckSessions(l *leadership) bool {
 		}
 		return err
 	})
-	names := map[string]bool{}
+	names, failing := map[string]bool{}, map[string]bool{}
 	for _, c := range chunks {
 		for i, id := range m.Home[c.ID.PG(m.Buckets)] {
 			if server := m.Server(id); server != nil && c.Present&(1<<i) != 0 {
 				names[server.Name] = true
 			}
 		}
+	}
+	for _, x := range d.Servers {
+		if names[x.Name] && (!x.Alive || x.DiskHung || x.DiskUnreadable) {
+			failing[x.Name] = true
+		}
+	}
+	if len(failing) > 0 {
+		names = failing
 	}
 	d.say("CHUNKS_UNREADABLE", critical, "start these chunk servers with all their disks; only if a disk is lost for good, start its server without that folder, or run 'dfs servers remove NAME --force': that gives those fsyncs up",
 		"the last fsyncs of the ended mount %s:%s (1 of %d such mounts) cannot be read from %s: calls on its files wait or fail",

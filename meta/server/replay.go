@@ -25,7 +25,7 @@ import (
 // Times and bounds of a replay.
 const (
 	replayTimeout = 3 * time.Second // for one chunk server
-	replayMax     = 2 * time.Minute // then the leader abandons the session
+	replayMax     = 3 * time.Second // then the leader abandons the session
 	replayPause   = time.Second     // between its attempts from then on
 	replayFiles   = 1024            // in one command
 	replayTries   = 5
@@ -46,6 +46,12 @@ func (l *leadership) replay(ctx context.Context, id dfs.SessionID) error {
 			return nil
 		}
 	}
+}
+
+// unreadError says that the chunks of some layouts cannot be read. The files of all other layouts have been replayed.
+type unreadError struct {
+	error
+	layouts []dfs.Layout
 }
 
 // replayOnce is replay by one look at the state. It is refused when a change that the session had sent before is
@@ -70,17 +76,22 @@ func (l *leadership) replayOnce(ctx context.Context, id dfs.SessionID) (refused 
 	}
 	var files []meta.FileCommit
 	var commits []meta.ChunkCommit
+	var unread unreadError
 	few := l.s.node.Level() >= meta.LevelOf(&meta.Replay{Few: true})
 	for i := range chunks {
 		found, commit, all, err := l.intents(ctx, m, &chunks[i])
 		if err != nil {
-			return dfs.OK, fmt.Errorf("the last fsyncs of session %s: chunk %s: %w", id, chunks[i].ID, err)
+			unread = unreadError{fmt.Errorf("the last fsyncs of session %s: chunk %s: %w", id, chunks[i].ID, err), append(unread.layouts, chunks[i].ID.Layout())}
+			continue
 		}
 		few = few && all
 		if len(found) > 0 {
 			files, commits = append(files, found...), append(commits, commit)
 		}
 	}
+	// The pieces of one file can be in several chunks of its layout.
+	files = slices.DeleteFunc(files, func(f meta.FileCommit) bool { return slices.Contains(unread.layouts, f.Extents[0].Chunk.Layout()) })
+	commits = slices.DeleteFunc(commits, func(c meta.ChunkCommit) bool { return slices.Contains(unread.layouts, c.Chunk.Layout()) })
 	if files, err = l.unsent(ctx, id, files); err != nil {
 		return dfs.OK, err
 	}
@@ -97,6 +108,9 @@ func (l *leadership) replayOnce(ctx context.Context, id dfs.SessionID) (refused 
 		if n := len(batch) - len(r.Skipped); n > 0 {
 			l.s.logger.Info("committed from intents what a session had synced and not sent", "session", id, "pieces", n)
 		}
+	}
+	if unread.error != nil {
+		return dfs.OK, unread
 	}
 	return dfs.OK, nil
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -76,6 +78,37 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 			})
 		})
 	}
+}
+
+// One machine dies with its mount, the leader, and the only copy of a scratch file.
+func TestScratchFileHoldsNoOtherFileUp(t *testing.T) {
+	inMemory(t, Options{Masters: 3}, func(t *testing.T, c *Cluster) {
+		a, b, data := user{t, "A", c.Client()}, user{t, "B", c.Client()}, content(1, 10_000)
+		dir := a.mkdir(dfs.RootIno, "scratch")
+		one, err := dfs.ParseLayout("copies=1")
+		c.ok(errors.Join(err, a.fs.SetPolicy(t.Context(), root, dir, one)))
+		scratch, wal := a.file(dir, "f"), a.file(dfs.RootIno, "wal")
+		for off := 0; off < len(data); off += 1000 {
+			a.syncs(scratch, data[off:off+1000], int64(off))
+			a.syncs(wal, data[off:off+1000], int64(off))
+		}
+		client.Abandon(a.fs)
+		holder := slices.MaxFunc(c.chunks, func(x, y *chunk) int { return len(x.server.Store().Chunks()) - len(y.server.Store().Chunks()) })
+		c.Kill(holder.name)
+		c.Kill(c.Leader())
+		began := time.Now()
+		if b.contents(wal.Ino(), data); time.Since(began) > 15*time.Second {
+			t.Errorf("a file with three copies has waited for %v", time.Since(began))
+		}
+		c.names("cannot be read from " + holder.name + ":")
+		var restart sync.WaitGroup
+		defer restart.Wait()
+		restart.Go(func() {
+			time.Sleep(10 * time.Second)
+			c.Restart(holder.name)
+		})
+		b.contents(scratch.Ino(), data)
+	})
 }
 
 // After a power cut, disks and servers come back one by one, and one of them may have lost the last record.
