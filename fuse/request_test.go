@@ -13,6 +13,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/procfs"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
