@@ -196,6 +196,9 @@ func untilUnmounted(mount *fuse.Server, fs *client.FS, opts *options, logger *sl
 		case s := <-signals:
 			if s == syscall.SIGHUP && alone != nil {
 				return true
+			} else if s == syscall.SIGHUP {
+				logger.Error("no other program can take over without the supervisor: to upgrade, unmount and mount again")
+				continue
 			}
 			logger.Info("received a signal, unmounting", "signal", s.String())
 			unmount(mount, fs, opts, logger, signals)

@@ -73,6 +73,14 @@ func TestDamagedUpgradeLeavesTheMountWithItsLastProgram(t *testing.T) {
 		must(t, errors.Join(err, f.Sync()))
 		contains(t, command(t, "/", "sh", "-c", "cat /proc/$(cat "+pidFile+")/comm"), "dfs-mount")
 	}
+	// Without the supervisor, the worker refuses the upgrade.
+	for _, step := range [][2]string{{"kill -KILL $(cut -d' ' -f4 /proc/$w/stat)", "the supervisor has ended"}, {"kill -HUP $w", "without the supervisor"}} {
+		command(t, "/", "sh", "-ec", "w=$(cat "+pidFile+"); "+step[0])
+		must(t, eventually(time.Minute, step[1], func() error { return exec.Command("grep", "-q", step[1], log).Run() }))
+	}
+	if !mounted(dir) {
+		t.Fatal("the mount is gone")
+	}
 	must(t, errors.Join(f.Close(), umount(dir, time.Minute)))
 }
 
