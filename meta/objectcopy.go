@@ -15,7 +15,7 @@ import (
 var markXattrs = [...]string{object.DigestXattr, object.LongXattr, object.ReplacedXattr}
 
 // dataXattrs count only together with a digest.
-var dataXattrs = [...]string{object.XattrPrefix + "content-encoding", object.XattrPrefix + "meta", object.XattrPrefix + "parts", object.XattrPrefix + "sums"}
+var dataXattrs = [...]string{object.XattrPrefix + "content-encoding", object.XattrPrefix + "meta", object.XattrPrefix + "parts", object.XattrPrefix + "sums", object.XattrPrefix + "acl"}
 
 // markFlags follow from the marks, so no row has them.
 const markFlags = dfs.FlagObject | dfs.FlagAside

@@ -19,10 +19,10 @@ type Plan struct {
 	Usurps []Usurper
 }
 
-// Usurper is an area that would get the files of another folder, because it has taken that one's path.
+// Usurper is a folder that would get the files of another folder, because it has taken that one's path.
 type Usurper struct {
-	Area, Of dfs.Ino
-	Path     string
+	Folder, Of dfs.Ino
+	Path       string
 }
 
 // notesMax is how many notes a plan has about single names.
@@ -195,6 +195,8 @@ func (p *planner) add(d Difference, same bool) error {
 	if d.folders() {
 		if d.Old.Layout != d.New.Layout && p.level < TrustLevel {
 			p.policies++
+		} else if d.Old.Layout != d.New.Layout {
+			p.note("%s gets the policy %v back, and converted data stays as it is: see 'dfs policy apply'", name, d.Old.Layout)
 		}
 		if err := p.lacks(d.Old, d.New, name); err != nil {
 			return err
@@ -291,12 +293,12 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 	return err
 }
 
-// isOther reports whether today's folder at a path is neither the old one nor its heir, and notes an area.
+// isOther reports whether today's folder at a path is neither the old one nor its heir, and notes it then.
 func (p *planner) isOther(old, now *dfs.Attr, name string) (bool, error) {
 	was, wasErr := p.then.inode(old.Ino)
 	is, err := p.now.inode(now.Ino)
 	other := was != nil && is != nil && was.family() != is.family()
-	if other && now.Area == now.Ino {
+	if other {
 		p.usurps = append(p.usurps, Usurper{now.Ino, old.Ino, name})
 	}
 	return other, cmp.Or(wasErr, err)
@@ -305,8 +307,8 @@ func (p *planner) isOther(old, now *dfs.Attr, name string) (bool, error) {
 // above notes a folder on the way to the target that may admit other users than the old one did.
 func (p *planner) above(old, now *dfs.Attr, name string) error {
 	other, err := p.isOther(old, now, name)
-	if other && (old.UID != now.UID || old.GID != now.GID || now.Mode&^old.Mode != 0 || now.Flags&dfs.FlagAccessACL != 0) {
-		p.note("%s is another folder today, of user %d with the mode %04o: check who may enter it", name, now.UID, now.Mode&modePerm)
+	if old.IsDir() && (old.UID != now.UID || old.GID != now.GID || now.Mode&^old.Mode != 0 || other && now.Flags&dfs.FlagAccessACL != 0) {
+		p.note("%s has other permissions today, user %d and mode %04o: check who may enter it", name, now.UID, now.Mode&modePerm)
 	}
 	return err
 }

@@ -205,7 +205,7 @@ func (v View) CopiesOf(p Target, below bool, stop func() error) (c Copies, err e
 	}
 	starts := slices.Collect(maps.Keys(ways))
 	having := map[uint64]bool{}
-	uploads := uploadSearch{ids: map[string]bool{}, inodes: inodes, having: having}
+	uploads := uploadSearch{below: below, ids: map[string]bool{}, inodes: inodes, having: having}
 	bins := map[dfs.Ino]bool{} // the folders at the target and below it, whose trash goes
 	for _, s := range snapshots {
 		then, walked := v.At(s.Number), map[dfs.Ino]bool{}

@@ -10,6 +10,7 @@ import (
 
 // uploadSearch finds what snapshots have of the uploads to a path. The parts have the same bytes as the object.
 type uploadSearch struct {
+	below  bool // the uploads below the path count too
 	ids    map[string]bool
 	users  []uploadsOfUser
 	inodes map[dfs.Ino]bool
@@ -52,7 +53,7 @@ func (s *uploadSearch) noteBucket(then View, folder dfs.Ino, path string) error 
 	return k.each(KeyQuery{Delimiter: "/"}, func(user ListedKey) error {
 		s.users = append(s.users, uploadsOfUser{k, user.Key})
 		return k.each(KeyQuery{Prefix: user.Key + object.RecordPrefix + key}, func(record ListedKey) error {
-			if u, ok := object.UploadOf(record.Key); ok && (whole && u.Key == key || object.Path(u.Key) == path) {
+			if u, ok := object.UploadOf(record.Key); ok && (whole && u.Key == key || object.Path(u.Key) == path || s.below && strings.HasPrefix(object.Path(u.Key), path+"/")) {
 				s.ids[u.ID] = true
 			}
 			return nil

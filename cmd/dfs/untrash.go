@@ -403,6 +403,14 @@ func (u *untrashing) say(cmd *cobra.Command, dryRun bool) {
 	if u.stay > 0 {
 		fmt.Fprintf(hints, "It leaves %s of earlier removals or of programs in the trash: --since TIME or --all takes more.\n", count(u.stay, "name"))
 	}
+	shared := false
+	u.each(func(e *removed, _ string) bool {
+		shared = shared || e.chosen && e.isDir() && int(e.Uid) != os.Geteuid()
+		return e.chosen
+	})
+	if shared && os.Geteuid() != 0 {
+		fmt.Fprintln(hints, "note: another user removed a folder, so you see only your own files in it. Files of others stay in the trash, until they or root restore them.")
+	}
 	if u.warning != "" {
 		fmt.Fprintln(hints, u.warning)
 	}

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -36,6 +37,9 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 		}
 		if err == nil && req.Recursive {
 			snapshots, err = addSubfolders(ctx, v, place, snapshots, &copies)
+		}
+		if err == nil {
+			err = addPresent(ctx, v, place, snapshots, &copies, req.Recursive)
 		}
 		return err
 	})
@@ -93,6 +97,33 @@ func addSubfolders(ctx context.Context, v meta.View, place meta.Target, snapshot
 	}
 	c.Inodes = slices.Sorted(maps.Keys(files))
 	return snapshots, err
+}
+
+// addPresent adds the files that are at a target today, if snapshots have them under other names.
+func addPresent(ctx context.Context, v meta.View, place meta.Target, snapshots []meta.Snapshot, c *meta.Copies, below bool) error {
+	top, absent := v.Walk(place.Folder, place.Below)
+	if _, err := duty.Verdict(absent); absent != nil || top.IsDir() && !below {
+		return err
+	}
+	var files []dfs.Ino
+	err := v.Tree(top.Ino, func(ino dfs.Ino, dir bool) error {
+		if _, known := slices.BinarySearch(c.Inodes, ino); !dir && !known {
+			files = append(files, ino)
+		}
+		return ctx.Err()
+	})
+	found := map[dfs.Ino]bool{}
+	for _, s := range snapshots {
+		then := v.At(s.Number)
+		for i := 0; i < len(files) && err == nil; i++ {
+			old, absent := then.GetAttr(files[i])
+			if _, err = duty.Verdict(cmp.Or(ctx.Err(), absent)); old.Nlink > 0 {
+				found[old.Ino], c.Snapshots[s.Number] = true, true
+			}
+		}
+	}
+	c.Inodes = slices.AppendSeq(c.Inodes, maps.Keys(found))
+	return err
 }
 
 func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {

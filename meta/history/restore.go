@@ -37,6 +37,7 @@ type recovery struct {
 	links    map[dfs.Ino]dfs.Ino // the files of today for old ones with several names
 	packed   map[dfs.Ino]bool    // areas that have got extents from before they were areas
 	spared   int                 // names that stay, because the snapshot leaves them out
+	kept     int                 // those that exist today and are no areas, which have permissions of their own
 	progress *adminpb.RestoreReply
 	report   func(*adminpb.RestoreReply)
 	place    meta.Target
@@ -262,10 +263,19 @@ func (r *recovery) page(v meta.View, dir *namePair, today bool, cookie uint64) (
 
 // folder makes all below a folder of today as it was, and then the folder's own attributes.
 func (r *recovery) folder(dir *namePair) error {
-	if err := r.narrow(dir); err != nil {
+	op, widens, err := r.narrowing(dir)
+	if op != nil && access.MayChange(&dir.now, access.Alters) != nil {
+		r.kept++
+		r.protected = cmp.Or(r.protected, fmt.Errorf("%q stays as it is with all below, because it is immutable or append-only, and had stricter permissions (see lsattr): %w", r.nameOf(dir), dfs.EPERM))
+		return nil
+	} else if op != nil {
+		_, err = r.change(op)
+	}
+	if err != nil {
 		return err
 	}
-	err := r.pages(dir, func(page []namePair) error {
+	kept := r.kept
+	err = r.pages(dir, func(page []namePair) error {
 		err := r.replace(&dir.now, page)
 		for i := range page {
 			if err == nil && page[i].old.IsDir() {
@@ -277,6 +287,10 @@ func (r *recovery) folder(dir *namePair) error {
 	if err != nil || !dir.old.IsDir() {
 		return err
 	}
+	if widens && r.kept > kept {
+		r.protected = cmp.Or(r.protected, fmt.Errorf("%q does not get its old permissions, which would open files of today that stay below it: check these, and use chmod or chown: %w", r.nameOf(dir), dfs.EPERM))
+		return nil
+	}
 	err = r.k.group.Read(r.ctx, func(v meta.View) (err error) {
 		dir.now, err = v.GetAttr(dir.now.Ino)
 		return err
@@ -287,35 +301,35 @@ func (r *recovery) folder(dir *namePair) error {
 	return err
 }
 
-// narrow leaves a folder only the permissions that it has both today and in the snapshot. It holds files of both times until
-// its restore ends.
-func (r *recovery) narrow(dir *namePair) error {
+func (r *recovery) nameOf(dir *namePair) string { return cmp.Or(dir.name, r.place.Path()) }
+
+// narrowing returns the change that leaves a folder only the permissions that it has both today and in the snapshot, or nil.
+// It holds files of both times until its restore ends. widens says that the old permissions may admit further users.
+func (r *recovery) narrowing(dir *namePair) (op *meta.SetAttr, widens bool, err error) {
 	const permissions, ofOthers = 0o777, 0o077
 	old, now := &dir.old, &dir.now
-	if !old.IsDir() || access.MayChange(now, access.Alters) != nil {
-		return nil
+	if !old.IsDir() {
+		return nil, false, nil
 	}
 	mode := now.Mode &^ dfs.TypeMask &^ (permissions &^ old.Mode)
-	op, alike := &meta.SetAttr{Ino: now.Ino, Mode: &mode}, old.UID == now.UID && old.GID == now.GID
+	alike := old.UID == now.UID && old.GID == now.GID
 	if alike && (old.Flags|now.Flags)&dfs.FlagAccessACL != 0 {
-		err := r.k.group.Read(r.ctx, func(v meta.View) (err error) {
+		err = r.k.group.Read(r.ctx, func(v meta.View) (err error) {
 			alike, err = meta.Unchanged(v.At(r.snapshot.Number), v, old, now)
 			return err
 		})
-		if err != nil {
-			return err
-		}
 	}
 	if !alike {
 		mode &^= ofOthers // that masks an ACL too
 	}
-	if old.UID != now.UID {
-		op.UID = new(uint32)
-	} else if mode == now.Mode&^dfs.TypeMask {
-		return nil
+	switch widens = old.UID != now.UID || old.Mode&^mode&ofOthers != 0; {
+	case err != nil:
+	case old.UID != now.UID:
+		op = &meta.SetAttr{Ino: now.Ino, Mode: &mode, UID: new(uint32)}
+	case mode != now.Mode&^dfs.TypeMask:
+		op = &meta.SetAttr{Ino: now.Ino, Mode: &mode}
 	}
-	_, err := r.change(op)
-	return err
+	return op, widens, err
 }
 
 // replace makes the names of a page as they were. Folders come back empty. One rename replaces each file, so that no
@@ -327,7 +341,9 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 		p := &page[i]
 		linked := r.links[p.old.Ino]
 		if r.spareProtected(dir, p); p.same && p.old.Ino == 0 {
-			r.spared++
+			if r.spared++; p.now.Ino != 0 && p.now.Area != p.now.Ino {
+				r.kept++
+			}
 			continue
 		}
 		if p.now.IsDir() && !p.old.IsDir() {

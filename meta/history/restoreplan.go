@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -25,17 +26,30 @@ func PlaceOf(v meta.View, t *adminpb.Target) (meta.Target, error) {
 // have made it again for the same tenant, so the plan only says so.
 func (k *Keeper) spareTenants(v meta.View, plan *meta.Plan) (refusal, err error) {
 	const notesMax = 50
+	bucket, bucketErr := v.LastEntry(meta.BucketTable)
+	key, err := v.LastEntry(meta.AccessKeyTable)
+	if err = cmp.Or(err, bucketErr); err != nil {
+		return nil, err
+	}
+	noted := map[string]bool{} // with the folders below
 	for _, u := range plan.Usurps {
-		limited, err := k.cfg.Areas.Certified(v, u.Area)
+		limited, _, err := v.Area(u.Folder)
+		if limited {
+			limited, err = k.cfg.Areas.Certified(v, u.Folder)
+		}
 		old, oldErr := v.GetAttr(u.Of)
 		switch {
 		case err != nil || oldErr != nil && !errors.Is(oldErr, dfs.ESTALE):
 			return nil, cmp.Or(err, oldErr)
 		case limited && old.Nlink > 0:
-			path, err := v.Path(u.Of)
-			return status.Errorf(codes.FailedPrecondition, "the folder %q of the snapshot is %q today, and the mounts that are limited to today's %[1]q would get its files. Nothing was changed: rename the folders back first", u.Path, path), err
+			today, err := v.Path(u.Of)
+			return status.Errorf(codes.FailedPrecondition, "the folder %q of the snapshot is %q today, and the mounts that are limited to today's %[1]q would get its files. Nothing was changed: rename the folders back first", u.Path, today), err
 		case limited && len(plan.Notes) < notesMax:
 			plan.Notes = append(plan.Notes, fmt.Sprintf("%s is another folder today: the mounts that are limited to it get the files of the old one", u.Path))
+		case bucket|key != 0 && old.Nlink > 0: // these belong to a path, whichever folder has it
+			if noted[u.Path] = true; !noted[path.Dir(u.Path)] && len(plan.Notes) < notesMax {
+				plan.Notes = append(plan.Notes, fmt.Sprintf("%s is another folder today: S3 keys and buckets at this path get the files of the renamed one", u.Path))
+			}
 		}
 	}
 	return nil, nil

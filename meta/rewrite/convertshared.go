@@ -131,7 +131,8 @@ func (c *conversion) sharingFiles(ctx context.Context) (files map[dfs.Ino]sharer
 	return files, slices.Sorted(maps.Keys(known)), err
 }
 
-// byLayout returns the pieces that several rows need in each layout. Old rows go along if no file stays behind.
+// byLayout returns the pieces that several rows need in each layout. Old rows go along if no file stays behind, but
+// those of other files never to a single copy.
 func byLayout(pieces []repair.Piece, files map[dfs.Ino]sharer) map[dfs.Layout][]repair.Piece {
 	moves := map[dfs.Layout][]repair.Piece{}
 	for _, p := range pieces {
@@ -146,7 +147,12 @@ func byLayout(pieces []repair.Piece, files map[dfs.Ino]sharer) map[dfs.Layout][]
 			if !ordered || layout == p.Chunk.Layout() {
 				continue
 			}
-			parts := p.Only(func(r meta.ExtentRow) bool { return len(layouts) == 1 || r.Last == 0 && files[r.Body].layout == layout })
+			parts := p.Only(func(r meta.ExtentRow) bool {
+				if r.Last != 0 {
+					return len(layouts) == 1 && (layout.Parity() > 0 || files[r.Body].ofJob())
+				}
+				return files[r.Body].layout == layout
+			})
 			moves[layout] = append(moves[layout], slices.DeleteFunc(parts, func(p repair.Piece) bool { return len(p.Rows()) == 1 })...)
 		}
 	}

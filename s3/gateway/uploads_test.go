@@ -151,6 +151,12 @@ func TestPurgeTakesThePartsToo(t *testing.T) {
 			t.Errorf("the parts of %s: %s, %v", key, text, err)
 		}
 	}
+	must(t, s.admin(func(ctx context.Context, a adminpb.AdminClient) error {
+		return errOf(a.Purge(ctx, &adminpb.PurgeRequest{Target: &adminpb.Target{Path: []byte("/box/d")}, Recursive: true}))
+	}))
+	if text, err := s.root.Get("box--mid/d/secret2?uploadId=" + ids["d/secret2"]); err != nil || bytes.Contains(text, []byte("<Part>")) {
+		t.Errorf("the parts below a purged folder: %s, %v", text, err)
+	}
 }
 
 func TestPurgeFindsKeysThatAreNoPaths(t *testing.T) {

@@ -3,8 +3,10 @@ package cluster
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"dfs"
+	"dfs/meta"
 )
 
 func TestClonesThatAreConvertedOneByOneStayShared(t *testing.T) {
@@ -31,5 +33,25 @@ func TestClonesThatAreConvertedOneByOneStayShared(t *testing.T) {
 		is(u, "the bytes of all clones", all, one)
 		is(u, "a file with another policy is converted", c.layoutsOf("/image")[ec], false)
 		c.sound()
+	})
+}
+
+func TestScratchCloneTakesNoCopyFromTheSnapshotOfItsSource(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		u := user{t, "A", c.Client()}
+		scratch := u.mkdir(dfs.RootIno, "scratch")
+		u.writeFile("/f", content(1, 5000))
+		source, number := u.find(dfs.RootIno, "f"), c.snapshot("s")
+		c.jobIs(c.startTree("/scratch", cloneOf("/f", "f")), "done")
+		u.unlink(dfs.RootIno, "f")
+		one, _ := dfs.ParseLayout("copies=1")
+		u.ok("policy", u.fs.SetPolicy(t.Context(), root, scratch, one))
+		time.Sleep(10 * time.Second) // until the source is freed
+		c.jobIs(c.startJob("/scratch"), "done")
+		c.inspect(func(v meta.View) error {
+			list, _, err := v.At(number).Extents(source, 0, 1)
+			is(u, "the snapshot has its copies", len(list) == 1 && list[0].Chunk.Layout() == dfs.DefaultLayout, true)
+			return err
+		})
 	})
 }

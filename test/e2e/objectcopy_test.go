@@ -16,7 +16,9 @@ func TestBackupProgramsKeepObjects(t *testing.T) {
 	for key, headers := range objects {
 		must(t, client.Put("box/from/"+key, []byte("text"), headers...))
 	}
-	command(t, c.mount(t).dir+"/box", "sh", "-ec", `mkdir cp; cp -a from/z.js cp/bare; cp -a from/. cp; rsync -aX from/ rsync; mkdir tar; tar -C from --xattrs -c . | tar -C tar --xattrs -x
+	command(t, c.mount(t).dir+"/box", "sh", "-ec", `mkdir cp; cp -a from/z.js cp/bare; cp -a from/. cp
+		cp -a from/bare edited; printf T | dd of=edited conv=notrunc; touch -r from/bare edited
+		rsync -aX from/ rsync; mkdir tar; tar -C from --xattrs -c . | tar -C tar --xattrs -x
 		export RESTIC_PASSWORD=x RESTIC_REPOSITORY="$0"; restic --no-cache init; (cd from; restic --no-cache backup .); restic --no-cache restore latest --target restic`, t.TempDir())
 	head := func(key string) (text string) {
 		h, err := client.Do(io.Discard, http.MethodHead, "box/"+key, nil, "X-Amz-Checksum-Mode", "ENABLED")
@@ -25,6 +27,9 @@ func TestBackupProgramsKeepObjects(t *testing.T) {
 			text += h.Get(name) + " "
 		}
 		return text
+	}
+	if etag := strings.Fields(head("edited"))[0]; strings.HasPrefix(head("from/bare"), etag) {
+		t.Errorf("an edited copy keeps the ETag %s", etag)
 	}
 	for _, program := range []string{"cp", "rsync", "tar", "restic"} {
 		for key := range objects {
