@@ -60,6 +60,9 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 			if err = purge(false); err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "purged %s\n", what)
 			}
+			if err == nil && recursive {
+				fmt.Fprintln(cmd.ErrOrStderr(), "note: what was below this path only between two snapshots is known by its other paths alone: purge those too")
+			}
 			return err
 		},
 	}
