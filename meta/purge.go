@@ -37,7 +37,7 @@ func (o *Purge) apply(tx *tx) (Reply, error) {
 		return Reply{}, dfs.EISDIR
 	}
 	for from := k; from != nil; {
-		if from, err = tx.purgeRows(k, from, tx.memo.lastSnapshot); err != nil {
+		if from, _, err = tx.purgeRows(k, from, tx.memo.lastSnapshot); err != nil {
 			return Reply{}, err
 		}
 	}
@@ -53,6 +53,8 @@ func (o *Purge) apply(tx *tx) (Reply, error) {
 	return Reply{}, err
 }
 
+const purgeSeeks = 4 // what a file costs a sweep beside its rows
+
 // purging is the row of extents or xattrs that are being removed from snapshots.
 type purging struct {
 	upTo uint64 // later snapshots keep them
@@ -67,26 +69,29 @@ func decodePurging(b []byte) (*purging, error) {
 	return p, d.done()
 }
 
-// sweepPurged continues a purge, and reports whether there was one.
+// sweepPurged continues a purge, and reports whether there was one. From TrustLevel on, it takes many small files at once.
 func (tx *tx) sweepPurged() (swept bool, err error) {
-	k, b, err := tx.t.Last(key0(kindPurge), key0(kindPurge+1))
-	if err != nil || k == nil {
-		return false, err
+	for hi, work := key0(kindPurge+1), 0; err == nil && (!swept || work < sweepMax && tx.memo.level >= TrustLevel); swept = true {
+		k, b, failure := tx.t.Last(key0(kindPurge), hi)
+		if failure != nil || k == nil {
+			return swept, failure
+		}
+		p, failure := decodePurging(b)
+		if hi = bytes.Clone(k); failure != nil {
+			return true, failure
+		}
+		var rows int
+		if p.from, rows, err = tx.purgeRows(hi[1:], p.from, p.upTo); err == nil && p.from != nil {
+			return true, tx.t.Set(hi, p.encode(nil))
+		}
+		work, err = work+rows+purgeSeeks, cmp.Or(err, tx.t.Delete(hi))
 	}
-	k = bytes.Clone(k)
-	p, err := decodePurging(b)
-	if err == nil {
-		p.from, err = tx.purgeRows(k[1:], p.from, p.upTo)
-	}
-	if err != nil || p.from == nil {
-		return true, cmp.Or(err, tx.t.Delete(k))
-	}
-	return true, tx.t.Set(k, p.encode(nil))
+	return true, err
 }
 
 // purgeRows takes some rows whose keys begin with prefix out of the snapshots up to a number. It returns the key at which
-// it continues; nil: it is done.
-func (tx *tx) purgeRows(prefix, from []byte, upTo uint64) (next []byte, err error) {
+// it continues; nil: it is done. rows is about how many it has read.
+func (tx *tx) purgeRows(prefix, from []byte, upTo uint64) (next []byte, rows int, err error) {
 	type version struct {
 		keyed
 		last uint64 // math.MaxUint64: the present row
@@ -123,7 +128,7 @@ func (tx *tx) purgeRows(prefix, from []byte, upTo uint64) (next []byte, err erro
 			err = tx.dropOld(v.k, v.last)
 		}
 	}
-	return next, err
+	return next, len(found) + seen, err
 }
 
 // plain returns the table without the keeper.

@@ -3,7 +3,6 @@ package meta
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -15,14 +14,10 @@ import (
 
 // Bounds of a plan.
 const (
-	blameHalf   = 6 * time.Hour // history that is so much older counts half as a cause
-	blamedAreas = 1024          // that lose history alone, before shared snapshots go
+	blamedAreas = 1024 // that lose history alone, before shared snapshots go
 	day         = 24 * time.Hour
 	dayBegins   = time.Minute // after midnight UTC, because the snapshot at midnight ends a day
 )
-
-// Faded returns the part that a cause still counts after some time.
-func Faded(age time.Duration) float64 { return math.Exp2(-float64(max(age, 0)) / float64(blameHalf)) }
 
 // A Goal is what a plan is to achieve.
 type Goal interface {
@@ -70,7 +65,7 @@ func (h *Holdings) Plan(s Shortening, goal Goal) ([]Cut, error) {
 		a.emptied, blame[a] = 0, s.Taken[a.area]
 		for part, x := range a.parts {
 			x.keepers = part.end - part.first + min(part.batch, 1)
-			blame[a] += float64(x.bytes) * (Faded(s.Now.Sub(p.since(a, part).Time())) + 1e-9)
+			blame[a] += float64(x.bytes) * (retention.Faded(s.Now.Sub(p.since(a, part).Time())) + 1e-9)
 		}
 	}
 	order := slices.SortedFunc(maps.Keys(blame), func(a, b *holding) int { return cmp.Or(cmp.Compare(blame[b], blame[a]), cmp.Compare(a.area, b.area)) })

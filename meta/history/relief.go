@@ -14,6 +14,7 @@ import (
 	"dfs/internal/text"
 	"dfs/meta"
 	"dfs/meta/repair"
+	"dfs/meta/retention"
 	"dfs/proto/adminpb"
 )
 
@@ -75,7 +76,7 @@ func (r *relief) shortening() meta.Shortening {
 	calendar := r.k.group.Guard().Calendar()
 	now := calendar.Now
 	for area := range r.taken {
-		if r.taken[area] *= meta.Faded(now.Sub(r.takenAt)); r.taken[area] < dfs.PageBytes {
+		if r.taken[area] *= retention.Faded(now.Sub(r.takenAt)); r.taken[area] < dfs.PageBytes {
 			delete(r.taken, area)
 		}
 	}

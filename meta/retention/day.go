@@ -1,4 +1,5 @@
-// Package retention picks the snapshots of a day that no shortage may take. See docs/internals/snapshots.md.
+// Package retention weighs history in a shortage, and picks the snapshots of a day that must stay.
+// See docs/internals/snapshots.md.
 package retention
 
 // Candidate is a snapshot by its place among the holders of an area, with the old bytes that it keeps.

@@ -59,7 +59,7 @@ var table = []row{
 	{"meta/duty", ". meta meta/group meta/lease meta/repair proto/adminpb"},
 	{"meta/area", ". meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/repair"},
 	{"meta/quota", ". meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
-	{"meta/history", ". meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
+	{"meta/history", ". meta/retention meta/leftout internal/access meta meta/guard meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text auth gossip meta/quota meta/repair"},
 	{"meta/trees", ". meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn meta/history meta/quota meta/repair"},
 	{"meta/rewrite", ". meta/leftout meta meta/duty meta/group meta/repair proto/adminpb internal/wait"},
 	{"meta/certs", ". auth gossip meta meta/group meta/replica rpc proto/authpb proto/metapb internal/disk internal/turn internal/wait"},
