@@ -27,6 +27,7 @@ var table = []row{
 	{"internal/page", ". proto/adminpb internal/disk internal/health internal/text internal/wait"},
 	{"internal/mark", ". proto/chunkpb internal/disk internal/wait"},
 	{"internal/reach", ". rpc proto/metapb internal/wait"},
+	{"internal/polling", "."},
 	{"internal/budget", "internal/wait"},
 	{"internal/mapchange", ". rpc proto/metapb"},
 	{"internal/supervisor", "fuse internal/wait"},
@@ -82,7 +83,7 @@ var table = []row{
 	// certificates are revoked.
 	{"chunk/server", ". internal/era internal/reach object auth chunk chunk/* gossip placement rpc proto/authpb proto/chunkpb proto/metapb internal/address internal/disk internal/admin internal/daemon internal/mapchange internal/mark internal/mountinfo internal/pieces internal/turn internal/wait"},
 	// chunk/record: a client on the machine of a chunk server reads its files.
-	{"client", ". internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
+	{"client", ". internal/polling internal/format internal/budget internal/era internal/skew internal/receipt internal/throttle internal/access internal/reach object auth internal/disk internal/enroll client/* placement chunk/code chunk/record rpc proto/metapb proto/chunkpb internal/activity internal/clock internal/input internal/mapchange internal/nonce internal/wait"},
 	{"client/files", ". client internal/access"},
 	{"client/objects", ". object client client/append client/fetch rpc proto/metapb internal/activity internal/wait"},
 	{"s3/policy", ""},
