@@ -149,11 +149,9 @@ func (v *volume) makeShards() error {
 	return v.fs.SyncDir(v.dir)
 }
 
-// Touch returns once the disk of a data folder has answered a read and a write. It ignores errors, which Open reports.
-func Touch(fs disk.FS, dir string) {
-	if Formatted(fs, dir) {
-		_ = (&volume{fs: disk.NewWatch(fs), dir: dir}).try()
-	}
+// Touch reads and writes a data folder, and reports whether that has worked. It leaves a new folder alone.
+func Touch(fs disk.FS, dir string) bool {
+	return !Formatted(fs, dir) || (&volume{fs: disk.NewWatch(fs), dir: dir}).try() == nil
 }
 
 // noteReadOnly freezes a volume whose disk is mounted read-only. It still serves its fragments, which may be the last ones.

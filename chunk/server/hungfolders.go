@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,18 +14,28 @@ import (
 // data of a disk that is left out is rebuilt at once.
 const startPatience = 40 * time.Second
 
+// ErrDiskBack ends a server that has started without a disk, once that disk answers. The caller starts it again.
+var ErrDiskBack = errors.New("a disk that hung at the start answers now")
+
 // hungFolders returns the data folders whose disks do not answer, with the reason. So one such disk does not keep the
 // others out of the cluster.
-func (s *Server) hungFolders() map[string]error {
+func (s *Server) hungFolders() (hung map[string]error) {
 	if len(s.cfg.Dirs) < 2 {
 		return nil
 	}
 	hung, answers := map[string]error{}, make(chan string, len(s.cfg.Dirs))
+	decided := make(chan struct{})
+	defer close(decided)
 	for _, dir := range s.cfg.Dirs {
-		hung[dir] = fmt.Errorf("its disk has not answered for %v: restart dfs-chunk when it does, or without this folder", startPatience)
+		hung[dir] = fmt.Errorf("its disk has not answered for %v, and is left out until it does", startPatience)
 		go func() { // no call can interrupt it
 			chunk.Touch(s.disk(), dir)
 			answers <- dir
+			<-decided
+			// A disk that only fails or crawls would be left out again at each start.
+			if began := time.Now(); hung[dir] != nil && chunk.Touch(s.disk(), dir) && time.Since(began) < startPatience/2 {
+				s.Fail(ErrDiskBack)
+			}
 		}()
 	}
 	all, slow, late := len(hung), time.After(startPatience/8), time.After(startPatience)

@@ -142,7 +142,13 @@ func run(ctx context.Context, cfg server.Config) error {
 	select {
 	case <-ctx.Done():
 	case <-s.Done():
-		err = s.Err()
+		if err = s.Err(); errors.Is(err, server.ErrDiskBack) {
+			cfg.Logger.Warn("starting again", "because", err)
+			if err := s.Close(); err != nil {
+				return err
+			}
+			return run(ctx, cfg)
+		}
 		cli.MustEnd(cfg.Logger, os.Exit)
 	}
 	if e := s.Close(); err == nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dfs"
+	chunkserver "dfs/chunk/server"
 	"dfs/client"
 	"dfs/internal/disk"
 	metaserver "dfs/meta/server"
@@ -113,11 +114,14 @@ func TestServerStartsOnAReadOnlyDisk(t *testing.T) {
 func TestServerStartsBesideAHungDisk(t *testing.T) {
 	inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
 		thaw := make(chan struct{})
-		defer close(thaw)
 		c.whileOff([]string{"chunk-1"}, func() { c.chunks[0].fs.(*disk.Mem).Fail(disk.Rule{Path: "*-disk-2/*", Do: func() { <-thaw }}) })
 		c.names("DISK_UNREADABLE", "chunk-1")
 		c.Kill("chunk-2")
 		c.briefly(t, func(u user) { u.writeFile("/f", content(1, 5000)) })
+		close(thaw)
+		if time.Sleep(time.Second); !errors.Is(c.ChunkServer("chunk-1").Err(), chunkserver.ErrDiskBack) {
+			t.Error("the server does not ask for a restart with the disk")
+		}
 	})
 }
 
