@@ -62,6 +62,14 @@ func (fs *FS) openSession(ctx context.Context) (*session, error) {
 	last := fs.session.Load()
 	writes := last != nil && last.writes.Load() // files may be open for writing
 	req := &metapb.OpenSessionRequest{Host: fs.cfg.Host, Mountpoint: fs.cfg.Mountpoint, Version: fs.cfg.Version, Nonce: nonce.New(!writes), Restrict: uint32(fs.cfg.Restrict), Understands: features, Volume: fs.cfg.Volume}
+	if last == nil { // a cluster with several masters is meant to go on without any one machine
+		if _, err := fs.masters.Leader(ctx); err == nil && len(fs.masters.Addrs()) > 2 {
+			fs.app.BeCautious()
+		}
+	}
+	if fs.app.Cautious() {
+		req.Nonce = nonce.Cautious(req.Nonce)
+	}
 	var reply *metapb.OpenSessionReply
 	err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).OpenSession(ctx, req)

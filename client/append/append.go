@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -195,6 +196,8 @@ type Config struct {
 
 // Appender writes for one session after another. It is safe for concurrent use.
 type Appender struct {
+	cautious atomic.Bool
+
 	cfg    Config
 	ctx    context.Context // ends at Close
 	cancel context.CancelFunc

@@ -26,6 +26,15 @@ func (f *File) Track() {
 	f.a.mu.Unlock()
 }
 
+// BeCautious gives no intents to chunks without redundancy, so that no single server is needed for a replay. Call it
+// before the first session.
+func (a *Appender) BeCautious() { a.cautious.Store(true) }
+
+// Cautious reports whether BeCautious was called.
+func (a *Appender) Cautious() bool { return a.cautious.Load() }
+
+func (a *Appender) takesIntents(l dfs.Layout) bool { return l.Parity() > 0 || !a.Cautious() }
+
 // Unmark is called before the leader changes the file's bytes in another way than by a Commit:
 // later pieces do not follow the last committed one.
 func (f *File) Unmark() {
@@ -159,6 +168,9 @@ func (a *Appender) dueLocked(f *File) {
 //
 // +checklocks:a.mu
 func (a *Appender) addIntentsLocked(r *record) {
+	if !a.takesIntents(r.chunk.queue.layout) {
+		return
+	}
 	list := make([]dfs.Intent, 0, len(r.pieces))
 	for _, p := range r.pieces {
 		if !p.file.tracked || p.KillSuid {

@@ -18,5 +18,27 @@ func New(reader bool) uint64 {
 	return rand.Uint64() | 1
 }
 
-// OfReader reports whether a nonce carries the promise.
-func OfReader(n uint64) bool { return n != 0 && n&readerBits == 0 }
+// The readerBits of a session that also promises to answer no fsync early from a chunk without redundancy. Older masters
+// take both for a writer without promises, which is safe.
+const (
+	cautiousWriter = 2
+	cautiousReader = 4
+)
+
+// Cautious adds that promise to a nonce.
+func Cautious(n uint64) uint64 {
+	if OfReader(n) {
+		return n | cautiousReader
+	}
+	return n&^readerBits | 1<<63 | cautiousWriter
+}
+
+// IsCautious reports whether the replay of a session can leave out its chunks without redundancy.
+func IsCautious(n uint64) bool {
+	return n>>63 == 1 && (n&readerBits == cautiousWriter || n&readerBits == cautiousReader)
+}
+
+// OfReader reports whether a nonce carries the promise of a reader.
+func OfReader(n uint64) bool {
+	return n != 0 && n&readerBits == 0 || IsCautious(n) && n&readerBits == cautiousReader
+}

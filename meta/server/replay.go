@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/internal/nonce"
 	"dfs/meta"
 	"dfs/meta/repair"
 	"dfs/proto/chunkpb"
@@ -79,6 +80,9 @@ func (l *leadership) replayOnce(ctx context.Context, id dfs.SessionID) (refused 
 	var unread unreadError
 	few := l.s.node.Level() >= meta.LevelOf(&meta.Replay{Few: true})
 	for i := range chunks {
+		if nonce.IsCautious(session.Nonce) && chunks[i].ID.Layout().Parity() == 0 {
+			continue
+		}
 		found, commit, all, err := l.intents(ctx, m, &chunks[i])
 		if err != nil {
 			unread = unreadError{fmt.Errorf("the last fsyncs of session %s: chunk %s: %w", id, chunks[i].ID, err), append(unread.layouts, chunks[i].ID.Layout())}

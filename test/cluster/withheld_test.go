@@ -82,7 +82,12 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 
 // One machine dies with its mount, the leader, and the only copy of a scratch file.
 func TestScratchFileHoldsNoOtherFileUp(t *testing.T) {
-	inMemory(t, Options{Masters: 3}, func(t *testing.T, c *Cluster) {
+	t.Run("three masters", func(t *testing.T) { scratchFile(t, 3) })
+	t.Run("one master", func(t *testing.T) { scratchFile(t, 1) })
+}
+
+func scratchFile(t *testing.T, masters int) {
+	inMemory(t, Options{Masters: masters}, func(t *testing.T, c *Cluster) {
 		a, b, data := user{t, "A", c.Client()}, user{t, "B", c.Client()}, content(1, 10_000)
 		dir := a.mkdir(dfs.RootIno, "scratch")
 		one, err := dfs.ParseLayout("copies=1")
@@ -95,12 +100,19 @@ func TestScratchFileHoldsNoOtherFileUp(t *testing.T) {
 		client.Abandon(a.fs)
 		holder := slices.MaxFunc(c.chunks, func(x, y *chunk) int { return len(x.server.Store().Chunks()) - len(y.server.Store().Chunks()) })
 		c.Kill(holder.name)
-		c.Kill(c.Leader())
+		c.whileOff([]string{c.Leader()}, func() {})
 		began := time.Now()
 		if b.contents(wal.Ino(), data); time.Since(began) > 15*time.Second {
 			t.Errorf("a file with three copies has waited for %v", time.Since(began))
 		}
-		c.names("cannot be read from " + holder.name + ":")
+		if masters == 1 {
+			c.names("cannot be read from " + holder.name + ":")
+		} else { // the session has ended, and nothing is withheld
+			is(b, "size of the scratch file", b.attr(scratch.Ino()).Size, uint64(len(data)))
+			c.ok(c.Call(func(ctx context.Context, conn *grpc.ClientConn) error {
+				return errorOf(adminpb.NewAdminClient(conn).CreateSnapshot(ctx, &adminpb.CreateSnapshotRequest{Name: "s", Nonce: 1}))
+			}))
+		}
 		var restart sync.WaitGroup
 		defer restart.Wait()
 		restart.Go(func() {

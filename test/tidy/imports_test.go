@@ -76,7 +76,7 @@ var table = []row{
 	// address.
 	{"meta/refill", ". auth meta meta/masterdir meta/replica meta/store rpc proto/metapb internal/disk"},
 	{"meta/scrub", ". meta meta/group meta/guard meta/refill meta/replica meta/store rpc proto/adminpb proto/metapb internal/disk internal/health internal/turn internal/wait"},
-	{"meta/server", ". object internal/access internal/reach auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
+	{"meta/server", ". internal/nonce object internal/access internal/reach auth proto/authpb proto/volumepb meta meta/* gossip placement rpc proto/metapb proto/adminpb proto/chunkpb internal/address internal/clock internal/disk internal/admin internal/daemon internal/health internal/page internal/text internal/turn internal/wait"},
 	{"chunk", ". chunk/record internal/disk internal/invariant internal/turn"},
 	{"chunk/scrub", ". chunk"},
 	// proto/metapb: a chunk server reports to the masters that it is up and what it stores. proto/authpb: and which
