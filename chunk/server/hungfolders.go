@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"dfs/chunk"
+	"dfs/internal/wait"
 )
 
 // startPatience is how long a start waits for one disk. It is generous, because disks are busy during a boot, and the
@@ -16,6 +18,15 @@ const startPatience = 40 * time.Second
 
 // ErrDiskBack ends a server that has started without a disk, once that disk answers. The caller starts it again.
 var ErrDiskBack = errors.New("a disk that hung at the start answers now")
+
+// CloseForRestart follows ErrDiskBack, and returns the configuration for the next start. The server goes on serving
+// while a disk in use hangs, because it could not close that one.
+func (s *Server) CloseForRestart(ctx context.Context, cfg Config) (Config, error) {
+	for len(s.store.Condition().Hung) > 0 && wait.For(ctx, time.Second) {
+	}
+	cfg.hanging = slices.DeleteFunc(slices.Clone(s.cfg.Dirs), func(dir string) bool { _, is := s.answered.Load(dir); return is })
+	return cfg, s.Close()
+}
 
 // hungFolders returns the data folders whose disks do not answer, with the reason. So one such disk does not keep the
 // others out of the cluster.
@@ -30,6 +41,7 @@ func (s *Server) hungFolders() (hung map[string]error) {
 		hung[dir] = fmt.Errorf("its disk has not answered for %v, and is left out until it does", startPatience)
 		go func() { // no call can interrupt it
 			chunk.Touch(s.disk(), dir)
+			s.answered.Store(dir, true)
 			answers <- dir
 			<-decided
 			// A disk that only fails or crawls would be left out again at each start.
@@ -39,8 +51,12 @@ func (s *Server) hungFolders() (hung map[string]error) {
 		}()
 	}
 	all, slow, late := len(hung), time.After(startPatience/8), time.After(startPatience)
-	for len(hung) > 0 && late != nil {
+	brief := time.After(time.Second) // for the disks that hung at the last start too
+	isNew := func(dir string) bool { return hung[dir] != nil && !slices.Contains(s.cfg.hanging, dir) }
+	for len(hung) > 0 && late != nil && (brief != nil || slices.ContainsFunc(s.cfg.Dirs, isNew)) {
 		select {
+		case <-brief:
+			brief = nil
 		case dir := <-answers:
 			delete(hung, dir)
 		case <-slow:

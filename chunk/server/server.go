@@ -78,6 +78,8 @@ type Config struct {
 	HopTimeout     time.Duration // for a reply of the next server of a chain; 0: 3 s
 
 	Now func() time.Time // the wall clock; nil: the machine's
+
+	hanging []string // of Dirs: see CloseForRestart
 }
 
 // Server is a running chunk server.
@@ -125,6 +127,8 @@ type Server struct {
 	secret filesSecret
 
 	files *rpc.FileServer // only member uses it until that has ended; nil: none
+
+	answered sync.Map // the data folders whose disks have answered since the start
 }
 
 // Start opens the store and begins to serve. It does not wait for masters. ctx limits the start only. The

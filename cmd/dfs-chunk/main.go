@@ -144,10 +144,11 @@ func run(ctx context.Context, cfg server.Config) error {
 	case <-s.Done():
 		if err = s.Err(); errors.Is(err, server.ErrDiskBack) {
 			cfg.Logger.Warn("starting again", "because", err)
-			if err := s.Close(); err != nil {
+			next, err := s.CloseForRestart(ctx, cfg)
+			if err != nil || ctx.Err() != nil {
 				return err
 			}
-			return run(ctx, cfg)
+			return run(ctx, next)
 		}
 		cli.MustEnd(cfg.Logger, os.Exit)
 	}
