@@ -27,7 +27,9 @@ func TestStrictCloseEndsTheLocksOfAProcess(t *testing.T) {
 func TestMountSaysWhetherRequestsNameTheirUsers(t *testing.T) {
 	t.Parallel()
 	for option, want := range map[string]bool{"idmap": kernelAtLeast(6, 12), "idmap=false": false} {
-		if _, err := unix.Getxattr(shared.get(t).mount(t, option).dir, procfs.XattrNeeded, nil); (err == nil) != want {
+		dir := shared.get(t).mount(t, option).dir
+		must(t, unix.Statfs(dir, new(unix.Statfs_t))) // a call that begins before the reply to INIT always names its user
+		if _, err := unix.Getxattr(dir, procfs.XattrNeeded, nil); (err == nil) != want {
 			t.Errorf("%s: %v", option, err)
 		}
 	}
