@@ -47,7 +47,9 @@ func TestReleasedDataAndCommands(t *testing.T) {
 			onlyFormat := errors.Is(err, fs.ErrNotExist) // no release, but the first version with a format
 			c, admins := openReleased(t, archive)
 			m := c.mount(t, "suid", "dev")
-			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotaLines(t, c), volumeLines(t, c)), true)
+			must(t, unix.Stat(m.dir, new(unix.Stat_t))) // waits for the replay of the last fsyncs
+			quotas := quotaLines(t, c)                  // early: that of a removed folder goes when the dead sessions expire
+			sameLines(t, filepath.Join(release, "manifest"), slices.Concat(manifest(t, m.dir), snapshotLines(t, c, m.dir), folderHistoryLines(t, c, m.dir), trashLines(t, c, m.dir), quotas, volumeLines(t, c)), true)
 			line := c.line("admin", []string{"dfs", "--masters", strings.Join(c.addrs, ","), "check"})
 			command(t, "/", line[0], line[1:]...)
 			if onlyFormat {
