@@ -185,7 +185,7 @@ groups:
         labels: {}
         annotations:
           description: A disk of a master or a chunk server does not answer. Another master leads in place of such a master. A chunk server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.
-          next: read the kernel's log there; replace the disk, or start dfs-chunk without its folder
+          next: read the kernel's log there; replace the disk, or take its folder out of the settings, and reboot that machine
           summary: A disk of a master or a chunk server does not answer
       - alert: DfsDiskUnreadable
         expr: (max by (job, code, severity) (dfs_health_reasons{code="DISK_UNREADABLE"}) or on (job, code) max by (job, code, severity) (last_over_time(dfs_health_reasons{code="DISK_UNREADABLE"}[1m]))) > 0

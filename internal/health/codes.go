@@ -142,7 +142,7 @@ var Codes = []Code{
 	{
 		Name: "DISK_HUNG", Severity: Warning, AlertAfter: 3 * time.Minute,
 		Meaning: "A disk of a master or a chunk server does not answer. Another master leads in place of such a master. A chunk server uses its other disks. After 10 minutes (repair-after) the data of this disk is restored elsewhere.",
-		Next:    "read the kernel's log there; replace the disk, or start dfs-chunk without its folder",
+		Next:    "read the kernel's log there; replace the disk, or take its folder out of the settings, and reboot that machine",
 	},
 	{
 		Name: "DISK_UNREADABLE", Severity: Warning, AlertAfter: 3 * time.Minute,

@@ -269,7 +269,7 @@ func (d *diagnosis) disks() {
 			continue
 		}
 		if x.DiskHung {
-			d.say("DISK_HUNG", warning, "'dfs disks list' names it; look into the kernel's log there; replace the disk, or start dfs-chunk without its folder; "+keepOldDisk, "a disk of chunk server %s does not answer", x.Name)
+			d.say("DISK_HUNG", warning, "'dfs disks list' names it; look into the kernel's log there; replace the disk, or take its folder out of the settings, and then reboot that machine, because dfs-chunk cannot end while a disk hangs; "+keepOldDisk, "a disk of chunk server %s does not answer", x.Name)
 		}
 		if x.DiskUnreadable {
 			d.say("DISK_UNREADABLE", warning, "'dfs disks list' names it; is the disk mounted, and has it free inodes? Read the log of dfs-chunk there; mount or replace the disk, and restart dfs-chunk; "+keepOldDisk, "a disk of chunk server %s fails or is not mounted", x.Name)
