@@ -143,12 +143,17 @@ func upServers(status *statusView) int {
 	return n
 }
 
-func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.Layout, recursive bool) error {
-	addrs, err := g.addresses(cmd.Context(), path)
+// dialClusterOf opens a client of the cluster that a path is on.
+func (g *global) dialClusterOf(ctx context.Context, path string) (*client.FS, error) {
+	addrs, err := g.addresses(ctx, path)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	fs, err := g.dial(cmd.Context(), client.Config{Masters: addrs, OpTimeout: g.timeout})
+	return g.dial(ctx, client.Config{Masters: addrs, OpTimeout: g.timeout})
+}
+
+func (g *global) setPolicy(cmd *cobra.Command, path string, ino dfs.Ino, l dfs.Layout, recursive bool) error {
+	fs, err := g.dialClusterOf(cmd.Context(), path)
 	if err != nil {
 		return err
 	}

@@ -90,11 +90,7 @@ func noteOtherPolicies(cmd *cobra.Command, fs *client.FS, top dfs.Ino, path stri
 
 // checkSubfolders is noteOtherPolicies with a client of its own.
 func (g *global) checkSubfolders(cmd *cobra.Command, path string, top dfs.Ino) error {
-	addrs, err := g.addresses(cmd.Context(), path)
-	if err != nil {
-		return err
-	}
-	fs, err := g.dial(cmd.Context(), client.Config{Masters: addrs, OpTimeout: g.timeout})
+	fs, err := g.dialClusterOf(cmd.Context(), path)
 	if err != nil {
 		return err
 	}
