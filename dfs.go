@@ -283,6 +283,8 @@ const (
 	// FlagAside marks a folder that has had an object under an escaped name, and such an object once a file under the usual
 	// name has replaced it.
 	FlagAside
+	// FlagOwnPolicy marks a folder whose storage policy was chosen for it, and not only inherited.
+	FlagOwnPolicy
 )
 
 // File type bits of Attr.Mode, as in Linux.

@@ -5762,8 +5762,9 @@ func (x *DiffRequest) GetPlan() bool {
 type DiffReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Differences   []*Difference          `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
-	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`                     // what a restore would not bring back, for people
-	LeftOut       uint64                 `protobuf:"varint,3,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // names for which a restore would fail
+	Notes         []string               `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`                             // what a restore would not bring back, for people
+	LeftOut       uint64                 `protobuf:"varint,3,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`         // names for which a restore would fail
+	NewReaders    []string               `protobuf:"bytes,4,rep,name=new_readers,json=newReaders,proto3" json:"new_readers,omitempty"` // who could not reach the files in the snapshot, and would get them; for people
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5817,6 +5818,13 @@ func (x *DiffReply) GetLeftOut() uint64 {
 		return x.LeftOut
 	}
 	return 0
+}
+
+func (x *DiffReply) GetNewReaders() []string {
+	if x != nil {
+		return x.NewReaders
+	}
+	return nil
 }
 
 type Difference struct {
@@ -6760,6 +6768,7 @@ type TrashReply struct {
 	Rule          *TrashRule             `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
 	Entries       []*Trashed             `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
 	Cookie        uint64                 `protobuf:"varint,3,opt,name=cookie,proto3" json:"cookie,omitempty"` // of the next page; 0: there is none
+	Unseen        []*Trashed             `protobuf:"bytes,4,rep,name=unseen,proto3" json:"unseen,omitempty"`  // missing names that the user may not see: only when and by whom they were removed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6813,6 +6822,13 @@ func (x *TrashReply) GetCookie() uint64 {
 		return x.Cookie
 	}
 	return 0
+}
+
+func (x *TrashReply) GetUnseen() []*Trashed {
+	if x != nil {
+		return x.Unseen
+	}
+	return nil
 }
 
 type Trashed struct {
@@ -8367,11 +8383,13 @@ const file_admin_proto_rawDesc = "" +
 	"\x06target\x18\x01 \x01(\v2\x14.dfs.admin.v1.TargetR\x06target\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x12\n" +
-	"\x04plan\x18\x04 \x01(\bR\x04plan\"x\n" +
+	"\x04plan\x18\x04 \x01(\bR\x04plan\"\x99\x01\n" +
 	"\tDiffReply\x12:\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x18.dfs.admin.v1.DifferenceR\vdifferences\x12\x14\n" +
 	"\x05notes\x18\x02 \x03(\tR\x05notes\x12\x19\n" +
-	"\bleft_out\x18\x03 \x01(\x04R\aleftOut\"H\n" +
+	"\bleft_out\x18\x03 \x01(\x04R\aleftOut\x12\x1f\n" +
+	"\vnew_readers\x18\x04 \x03(\tR\n" +
+	"newReaders\"H\n" +
 	"\n" +
 	"Difference\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -8439,12 +8457,13 @@ const file_admin_proto_rawDesc = "" +
 	"\x04rule\x18\x02 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\"\x0f\n" +
 	"\rSetTrashReply\"&\n" +
 	"\fTrashRequest\x12\x16\n" +
-	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\x82\x01\n" +
+	"\x06cookie\x18\x01 \x01(\x04R\x06cookie\"\xb1\x01\n" +
 	"\n" +
 	"TrashReply\x12+\n" +
 	"\x04rule\x18\x01 \x01(\v2\x17.dfs.admin.v1.TrashRuleR\x04rule\x12/\n" +
 	"\aentries\x18\x02 \x03(\v2\x15.dfs.admin.v1.TrashedR\aentries\x12\x16\n" +
-	"\x06cookie\x18\x03 \x01(\x04R\x06cookie\"\xeb\x01\n" +
+	"\x06cookie\x18\x03 \x01(\x04R\x06cookie\x12-\n" +
+	"\x06unseen\x18\x04 \x03(\v2\x15.dfs.admin.v1.TrashedR\x06unseen\"\xeb\x01\n" +
 	"\aTrashed\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
@@ -8750,96 +8769,97 @@ var file_admin_proto_depIdxs = []int32{
 	98,  // 50: dfs.admin.v1.SetTrashRequest.rule:type_name -> dfs.admin.v1.TrashRule
 	98,  // 51: dfs.admin.v1.TrashReply.rule:type_name -> dfs.admin.v1.TrashRule
 	103, // 52: dfs.admin.v1.TrashReply.entries:type_name -> dfs.admin.v1.Trashed
-	3,   // 53: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
-	3,   // 54: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
-	106, // 55: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
-	106, // 56: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
-	13,  // 57: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
-	23,  // 58: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
-	32,  // 59: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
-	20,  // 60: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
-	42,  // 61: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
-	44,  // 62: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
-	46,  // 63: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
-	48,  // 64: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
-	50,  // 65: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
-	53,  // 66: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
-	55,  // 67: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
-	62,  // 68: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
-	65,  // 69: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
-	67,  // 70: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
-	37,  // 71: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
-	40,  // 72: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
-	60,  // 73: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
-	57,  // 74: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
-	71,  // 75: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
-	73,  // 76: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
-	74,  // 77: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
-	76,  // 78: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
-	78,  // 79: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
-	80,  // 80: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
-	82,  // 81: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
-	85,  // 82: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
-	87,  // 83: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
-	89,  // 84: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
-	91,  // 85: dfs.admin.v1.Admin.FreeHistory:input_type -> dfs.admin.v1.FreeHistoryRequest
-	92,  // 86: dfs.admin.v1.Admin.History:input_type -> dfs.admin.v1.HistoryRequest
-	94,  // 87: dfs.admin.v1.Admin.LimitHistory:input_type -> dfs.admin.v1.LimitHistoryRequest
-	96,  // 88: dfs.admin.v1.Admin.HoldSnapshot:input_type -> dfs.admin.v1.HoldSnapshotRequest
-	99,  // 89: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
-	107, // 90: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
-	109, // 91: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
-	18,  // 92: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
-	10,  // 93: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
-	14,  // 94: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
-	16,  // 95: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
-	4,   // 96: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
-	6,   // 97: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
-	24,  // 98: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
-	33,  // 99: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
-	21,  // 100: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
-	43,  // 101: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
-	45,  // 102: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
-	47,  // 103: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
-	49,  // 104: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
-	51,  // 105: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
-	54,  // 106: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
-	56,  // 107: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
-	63,  // 108: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
-	66,  // 109: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
-	68,  // 110: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
-	38,  // 111: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
-	41,  // 112: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
-	61,  // 113: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
-	58,  // 114: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
-	72,  // 115: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
-	70,  // 116: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
-	70,  // 117: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
-	77,  // 118: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
-	79,  // 119: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
-	81,  // 120: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
-	83,  // 121: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
-	86,  // 122: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
-	88,  // 123: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
-	90,  // 124: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
-	90,  // 125: dfs.admin.v1.Admin.FreeHistory:output_type -> dfs.admin.v1.FreeSpaceReply
-	93,  // 126: dfs.admin.v1.Admin.History:output_type -> dfs.admin.v1.HistoryReply
-	95,  // 127: dfs.admin.v1.Admin.LimitHistory:output_type -> dfs.admin.v1.LimitHistoryReply
-	97,  // 128: dfs.admin.v1.Admin.HoldSnapshot:output_type -> dfs.admin.v1.HoldSnapshotReply
-	100, // 129: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
-	108, // 130: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
-	110, // 131: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
-	19,  // 132: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
-	11,  // 133: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
-	15,  // 134: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
-	17,  // 135: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
-	5,   // 136: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
-	7,   // 137: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
-	98,  // [98:138] is the sub-list for method output_type
-	58,  // [58:98] is the sub-list for method input_type
-	58,  // [58:58] is the sub-list for extension type_name
-	58,  // [58:58] is the sub-list for extension extendee
-	0,   // [0:58] is the sub-list for field type_name
+	103, // 53: dfs.admin.v1.TrashReply.unseen:type_name -> dfs.admin.v1.Trashed
+	3,   // 54: dfs.admin.v1.Quota.kind:type_name -> dfs.admin.v1.Quota.Kind
+	3,   // 55: dfs.admin.v1.SetQuotaRequest.kind:type_name -> dfs.admin.v1.Quota.Kind
+	106, // 56: dfs.admin.v1.SetQuotaReply.quota:type_name -> dfs.admin.v1.Quota
+	106, // 57: dfs.admin.v1.QuotasReply.quotas:type_name -> dfs.admin.v1.Quota
+	13,  // 58: dfs.admin.v1.WatchReply.Row.work:type_name -> dfs.admin.v1.Work
+	23,  // 59: dfs.admin.v1.Admin.Status:input_type -> dfs.admin.v1.StatusRequest
+	32,  // 60: dfs.admin.v1.Admin.Where:input_type -> dfs.admin.v1.WhereRequest
+	20,  // 61: dfs.admin.v1.Admin.Locks:input_type -> dfs.admin.v1.LocksRequest
+	42,  // 62: dfs.admin.v1.Admin.AddMaster:input_type -> dfs.admin.v1.AddMasterRequest
+	44,  // 63: dfs.admin.v1.Admin.RemoveMaster:input_type -> dfs.admin.v1.RemoveMasterRequest
+	46,  // 64: dfs.admin.v1.Admin.SetServer:input_type -> dfs.admin.v1.SetServerRequest
+	48,  // 65: dfs.admin.v1.Admin.TransferLeader:input_type -> dfs.admin.v1.TransferLeaderRequest
+	50,  // 66: dfs.admin.v1.Admin.Config:input_type -> dfs.admin.v1.ConfigRequest
+	53,  // 67: dfs.admin.v1.Admin.SetConfig:input_type -> dfs.admin.v1.SetConfigRequest
+	55,  // 68: dfs.admin.v1.Admin.Backup:input_type -> dfs.admin.v1.BackupRequest
+	62,  // 69: dfs.admin.v1.Admin.Jobs:input_type -> dfs.admin.v1.JobsRequest
+	65,  // 70: dfs.admin.v1.Admin.StartJob:input_type -> dfs.admin.v1.StartJobRequest
+	67,  // 71: dfs.admin.v1.Admin.ControlJob:input_type -> dfs.admin.v1.ControlJobRequest
+	37,  // 72: dfs.admin.v1.Admin.StartTreeJob:input_type -> dfs.admin.v1.TreeJobRequest
+	40,  // 73: dfs.admin.v1.Admin.Usage:input_type -> dfs.admin.v1.UsageRequest
+	60,  // 74: dfs.admin.v1.Admin.Drill:input_type -> dfs.admin.v1.DrillRequest
+	57,  // 75: dfs.admin.v1.Admin.Check:input_type -> dfs.admin.v1.CheckRequest
+	71,  // 76: dfs.admin.v1.Admin.Snapshots:input_type -> dfs.admin.v1.SnapshotsRequest
+	73,  // 77: dfs.admin.v1.Admin.CreateSnapshot:input_type -> dfs.admin.v1.CreateSnapshotRequest
+	74,  // 78: dfs.admin.v1.Admin.CreateFolderSnapshot:input_type -> dfs.admin.v1.CreateFolderSnapshotRequest
+	76,  // 79: dfs.admin.v1.Admin.FolderSchedule:input_type -> dfs.admin.v1.FolderScheduleRequest
+	78,  // 80: dfs.admin.v1.Admin.FolderSchedules:input_type -> dfs.admin.v1.FolderSchedulesRequest
+	80,  // 81: dfs.admin.v1.Admin.RemoveSnapshot:input_type -> dfs.admin.v1.RemoveSnapshotRequest
+	82,  // 82: dfs.admin.v1.Admin.Diff:input_type -> dfs.admin.v1.DiffRequest
+	85,  // 83: dfs.admin.v1.Admin.Restore:input_type -> dfs.admin.v1.RestoreRequest
+	87,  // 84: dfs.admin.v1.Admin.Purge:input_type -> dfs.admin.v1.PurgeRequest
+	89,  // 85: dfs.admin.v1.Admin.FreeSpace:input_type -> dfs.admin.v1.FreeSpaceRequest
+	91,  // 86: dfs.admin.v1.Admin.FreeHistory:input_type -> dfs.admin.v1.FreeHistoryRequest
+	92,  // 87: dfs.admin.v1.Admin.History:input_type -> dfs.admin.v1.HistoryRequest
+	94,  // 88: dfs.admin.v1.Admin.LimitHistory:input_type -> dfs.admin.v1.LimitHistoryRequest
+	96,  // 89: dfs.admin.v1.Admin.HoldSnapshot:input_type -> dfs.admin.v1.HoldSnapshotRequest
+	99,  // 90: dfs.admin.v1.Admin.SetTrash:input_type -> dfs.admin.v1.SetTrashRequest
+	107, // 91: dfs.admin.v1.Admin.SetQuota:input_type -> dfs.admin.v1.SetQuotaRequest
+	109, // 92: dfs.admin.v1.Admin.Quotas:input_type -> dfs.admin.v1.QuotasRequest
+	18,  // 93: dfs.admin.v1.Admin.RestartTurn:input_type -> dfs.admin.v1.RestartTurnRequest
+	10,  // 94: dfs.admin.v1.Admin.Disks:input_type -> dfs.admin.v1.DisksRequest
+	14,  // 95: dfs.admin.v1.Admin.Watch:input_type -> dfs.admin.v1.WatchRequest
+	16,  // 96: dfs.admin.v1.Admin.PageLink:input_type -> dfs.admin.v1.PageLinkRequest
+	4,   // 97: dfs.admin.v1.Admin.Evict:input_type -> dfs.admin.v1.EvictRequest
+	6,   // 98: dfs.admin.v1.Admin.Mute:input_type -> dfs.admin.v1.MuteRequest
+	24,  // 99: dfs.admin.v1.Admin.Status:output_type -> dfs.admin.v1.StatusReply
+	33,  // 100: dfs.admin.v1.Admin.Where:output_type -> dfs.admin.v1.WhereReply
+	21,  // 101: dfs.admin.v1.Admin.Locks:output_type -> dfs.admin.v1.LocksReply
+	43,  // 102: dfs.admin.v1.Admin.AddMaster:output_type -> dfs.admin.v1.AddMasterReply
+	45,  // 103: dfs.admin.v1.Admin.RemoveMaster:output_type -> dfs.admin.v1.RemoveMasterReply
+	47,  // 104: dfs.admin.v1.Admin.SetServer:output_type -> dfs.admin.v1.SetServerReply
+	49,  // 105: dfs.admin.v1.Admin.TransferLeader:output_type -> dfs.admin.v1.TransferLeaderReply
+	51,  // 106: dfs.admin.v1.Admin.Config:output_type -> dfs.admin.v1.ConfigReply
+	54,  // 107: dfs.admin.v1.Admin.SetConfig:output_type -> dfs.admin.v1.SetConfigReply
+	56,  // 108: dfs.admin.v1.Admin.Backup:output_type -> dfs.admin.v1.BackupPart
+	63,  // 109: dfs.admin.v1.Admin.Jobs:output_type -> dfs.admin.v1.JobsReply
+	66,  // 110: dfs.admin.v1.Admin.StartJob:output_type -> dfs.admin.v1.StartJobReply
+	68,  // 111: dfs.admin.v1.Admin.ControlJob:output_type -> dfs.admin.v1.ControlJobReply
+	38,  // 112: dfs.admin.v1.Admin.StartTreeJob:output_type -> dfs.admin.v1.TreeJobReply
+	41,  // 113: dfs.admin.v1.Admin.Usage:output_type -> dfs.admin.v1.UsageReply
+	61,  // 114: dfs.admin.v1.Admin.Drill:output_type -> dfs.admin.v1.DrillReply
+	58,  // 115: dfs.admin.v1.Admin.Check:output_type -> dfs.admin.v1.CheckReply
+	72,  // 116: dfs.admin.v1.Admin.Snapshots:output_type -> dfs.admin.v1.SnapshotsReply
+	70,  // 117: dfs.admin.v1.Admin.CreateSnapshot:output_type -> dfs.admin.v1.Snapshot
+	70,  // 118: dfs.admin.v1.Admin.CreateFolderSnapshot:output_type -> dfs.admin.v1.Snapshot
+	77,  // 119: dfs.admin.v1.Admin.FolderSchedule:output_type -> dfs.admin.v1.FolderScheduleReply
+	79,  // 120: dfs.admin.v1.Admin.FolderSchedules:output_type -> dfs.admin.v1.FolderSchedulesReply
+	81,  // 121: dfs.admin.v1.Admin.RemoveSnapshot:output_type -> dfs.admin.v1.RemoveSnapshotReply
+	83,  // 122: dfs.admin.v1.Admin.Diff:output_type -> dfs.admin.v1.DiffReply
+	86,  // 123: dfs.admin.v1.Admin.Restore:output_type -> dfs.admin.v1.RestoreReply
+	88,  // 124: dfs.admin.v1.Admin.Purge:output_type -> dfs.admin.v1.PurgeReply
+	90,  // 125: dfs.admin.v1.Admin.FreeSpace:output_type -> dfs.admin.v1.FreeSpaceReply
+	90,  // 126: dfs.admin.v1.Admin.FreeHistory:output_type -> dfs.admin.v1.FreeSpaceReply
+	93,  // 127: dfs.admin.v1.Admin.History:output_type -> dfs.admin.v1.HistoryReply
+	95,  // 128: dfs.admin.v1.Admin.LimitHistory:output_type -> dfs.admin.v1.LimitHistoryReply
+	97,  // 129: dfs.admin.v1.Admin.HoldSnapshot:output_type -> dfs.admin.v1.HoldSnapshotReply
+	100, // 130: dfs.admin.v1.Admin.SetTrash:output_type -> dfs.admin.v1.SetTrashReply
+	108, // 131: dfs.admin.v1.Admin.SetQuota:output_type -> dfs.admin.v1.SetQuotaReply
+	110, // 132: dfs.admin.v1.Admin.Quotas:output_type -> dfs.admin.v1.QuotasReply
+	19,  // 133: dfs.admin.v1.Admin.RestartTurn:output_type -> dfs.admin.v1.RestartTurnReply
+	11,  // 134: dfs.admin.v1.Admin.Disks:output_type -> dfs.admin.v1.DisksReply
+	15,  // 135: dfs.admin.v1.Admin.Watch:output_type -> dfs.admin.v1.WatchReply
+	17,  // 136: dfs.admin.v1.Admin.PageLink:output_type -> dfs.admin.v1.PageLinkReply
+	5,   // 137: dfs.admin.v1.Admin.Evict:output_type -> dfs.admin.v1.EvictReply
+	7,   // 138: dfs.admin.v1.Admin.Mute:output_type -> dfs.admin.v1.MuteReply
+	99,  // [99:139] is the sub-list for method output_type
+	59,  // [59:99] is the sub-list for method input_type
+	59,  // [59:59] is the sub-list for extension type_name
+	59,  // [59:59] is the sub-list for extension extendee
+	0,   // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_admin_proto_init() }
