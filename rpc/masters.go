@@ -29,6 +29,7 @@ const (
 	tryMax       = 16 * time.Second       // longest try
 	suspectAfter = 600 * time.Millisecond // a try that takes longer starts a search for another leader
 	aliveFor     = 2 * suspectAfter       // a leader that has answered a later try is not suspected for so long
+	settleTime   = 8 * time.Second        // a new leader is slow for so long without being suspected: see blameLocked
 	helloTimeout = time.Second            // one search
 	backoffMin   = 10 * time.Millisecond
 	backoffMax   = 200 * time.Millisecond
@@ -63,6 +64,8 @@ type Masters struct {
 	answered time.Time             // the last answer of leader to a try
 	term     uint64                // of leader; 0: not known
 	lastTerm uint64                // in which a master last said that it leads
+	seenTerm uint64                // the highest that any master has named
+	election time.Time             // when that last rose
 	searched bool                  // a search has ended since leader last changed
 	addrs    []string              // all known masters, seeds included
 	gossip   []string              // gossip addresses from Hello
@@ -319,12 +322,26 @@ func (m *Masters) suspect(t *running) {
 	m.mu.Lock()
 	_, on := m.running[t]
 	alive := m.answered.After(t.began) && time.Since(m.answered) < aliveFor
-	m.mu.Unlock()
 	if on && (!alive || time.Since(t.began) > aliveFor) {
-		m.failed(t.addr)
+		m.blameLocked(t.addr)
 	}
+	next := suspectAfter
+	if time.Since(m.election) < settleTime {
+		next = tryTimeout
+	}
+	m.mu.Unlock()
 	if on && (alive || m.startSearch(t.addr) != nil) {
-		time.AfterFunc(suspectAfter, func() { m.suspect(t) })
+		time.AfterFunc(next, func() { m.suspect(t) })
+	}
+}
+
+// blameLocked has the path to a master tested, except just after an election. Calls are slow then because all clients
+// arrive at once, and the probes and handshakes of all of them would multiply the pause.
+//
+// +checklocks:m.mu
+func (m *Masters) blameLocked(addr string) {
+	if time.Since(m.election) >= settleTime {
+		m.failed(addr)
 	}
 }
 
@@ -348,8 +365,8 @@ func (m *Masters) judge(addr string, err error) (again, now bool) {
 		return true, false
 	}
 	m.note(addr, m.describe(addr, err))
-	m.failed(addr)
 	m.mu.Lock()
+	m.blameLocked(addr)
 	slow := isTimeout(err) && !m.doubted
 	m.mu.Unlock()
 	if !slow {
@@ -529,7 +546,7 @@ func (m *Masters) ask(addrs []string) error {
 	m.searched = true
 	m.doubted = len(named) > 0 && !slices.Contains(named, m.leader)
 	if m.followed = silentLeader(hellos); m.followed != "" {
-		m.failed(m.followed)
+		m.blameLocked(m.followed)
 	}
 	if h := hearsay.hello; h != nil && m.leader == "" {
 		// No master says that it leads. The one that they name may be slow or gone. A try at it costs little.
@@ -582,6 +599,10 @@ func (m *Masters) learn(a answer) {
 //
 // +checklocks:m.mu
 func (m *Masters) learnLocked(h *metapb.HelloReply) {
+	if h.Term > m.seenTerm && m.seenTerm != 0 {
+		m.election = time.Now()
+	}
+	m.seenTerm = max(m.seenTerm, h.Term)
 	for _, addr := range h.Masters {
 		if addr != "" && !slices.Contains(m.addrs, addr) && len(m.addrs) < mastersMax {
 			m.addrs = append(m.addrs, addr)

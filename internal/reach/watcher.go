@@ -256,7 +256,7 @@ func (w *Watcher) report(ctx context.Context) {
 		brief, cancel := context.WithTimeout(ctx, time.Millisecond)
 		leader, err := w.cfg.Finder.Leader(brief)
 		if cancel(); err == nil && w.failures[Peer{Master: leader}] == 0 {
-			w.forgetMasters(1)
+			w.forgetMasters()
 		}
 		if len(w.failures) == 0 && !w.reported {
 			return
@@ -287,10 +287,10 @@ func (w *Watcher) report(ctx context.Context) {
 	w.learn(reply)
 }
 
-// forgetMasters forgets the masters that have failed so many probes at most.
-func (w *Watcher) forgetMasters(failures int) {
+// forgetMasters forgets the masters that are only suspects.
+func (w *Watcher) forgetMasters() {
 	for p, n := range w.failures {
-		if p.Master != "" && n <= failures {
+		if p.Master != "" && n < probesLeast {
 			w.forget(p)
 		}
 	}
@@ -308,8 +308,8 @@ func (w *Watcher) learn(reply *metapb.ReportPeersReply) {
 	}
 	switch {
 	case w.cfg.Finder == nil:
-	case reply.Leader == "":
-		w.forgetMasters(probesLeast - 1)
+	case w.failures[leader] == 0: // none leads, or a new one
+		w.forgetMasters()
 	case w.failures[leader] == 1: // a handover helps only if the other masters are better
 		for _, addr := range reply.Masters {
 			w.add(Peer{Master: addr}, 1) // so probed apart: the reports need the connections that are there
