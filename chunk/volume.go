@@ -149,9 +149,13 @@ func (v *volume) makeShards() error {
 	return v.fs.SyncDir(v.dir)
 }
 
-// Touch reads and writes a data folder, and reports whether that has worked. It leaves a new folder alone.
+// Touch reads and writes a data folder, and reports whether Open could use it. It leaves a new folder alone.
 func Touch(fs disk.FS, dir string) bool {
-	return !Formatted(fs, dir) || (&volume{fs: disk.NewWatch(fs), dir: dir}).try() == nil
+	if !Formatted(fs, dir) {
+		return true
+	}
+	err := (&volume{fs: disk.NewWatch(fs), dir: dir}).try()
+	return err == nil || errors.Is(err, syscall.EROFS)
 }
 
 // noteReadOnly freezes a volume whose disk is mounted read-only. It still serves its fragments, which may be the last ones.

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,11 +37,22 @@ const (
 	backupsKeepMax  = 100
 )
 
-// backups lets one backup arrive at a time.
+// backups is what the server remembers of its backups.
 type backups struct {
+	folders sync.Map    // *backupFolder by data folder
+	damaged atomic.Bool // a read has found damage since the last copy
+}
+
+// backupFolder takes one backup at a time. Each disk has its own lock, which the disk keeps if it hangs.
+type backupFolder struct {
+	pieces.Shelf
 	mu       turn.Mutex           // held while one is written
 	verified map[string]time.Time // when each piece of the last copy was written or read, by its hash
-	damaged  atomic.Bool          // a read has found damage since the last copy
+}
+
+func (s *Server) backupFolder(dir string) *backupFolder {
+	f, _ := s.backups.folders.LoadOrStore(dir, &backupFolder{Shelf: pieces.Shelf{FS: s.disk(), Dir: filepath.Join(dir, backupsDir)}})
+	return f.(*backupFolder)
 }
 
 // backupName returns the name of a backup's file. Names sort by time.
@@ -84,17 +96,22 @@ func (s *Server) admitBackup(ctx context.Context, receive func() (*chunkpb.PutBa
 	return first, s.fromMaster(ctx)
 }
 
-// shelf prepares the folder for a new backup.
-func (s *Server) shelf() (pieces.Shelf, error) {
+// onShelf prepares a folder for a new backup, and holds it while put runs.
+func (s *Server) onShelf(put func(*backupFolder) error) error {
 	dirs := s.store.Dirs()
 	if len(dirs) == 0 {
-		return pieces.Shelf{}, fmt.Errorf("no data folder works: %w", dfs.EIO)
+		return fmt.Errorf("no data folder works: %w", dfs.EIO)
 	}
-	shelf := pieces.Shelf{FS: s.disk(), Dir: filepath.Join(dirs[0], backupsDir)}
+	shelf := s.backupFolder(dirs[0])
+	shelf.mu.Lock()
+	defer shelf.mu.Unlock()
 	if err := disk.MkdirSync(shelf.FS, shelf.Dir); err != nil {
-		return shelf, err
+		return err
 	}
-	return shelf, s.pruneBackups(shelf.FS, shelf.Dir, backupPart, 0) // left by a server that was killed
+	if err := s.pruneBackups(shelf.FS, shelf.Dir, backupPart, 0); err != nil { // left by a server that was killed
+		return err
+	}
+	return put(shelf)
 }
 
 // PutBackup keeps a backup of the metadata, and removes the oldest ones beyond the number to keep.
@@ -103,12 +120,10 @@ func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
 	if err != nil {
 		return err
 	}
-	s.backups.mu.Lock()
-	defer s.backups.mu.Unlock()
-	shelf, err := s.shelf()
-	if err != nil {
-		return err
-	}
+	return s.onShelf(func(shelf *backupFolder) error { return s.putBackup(shelf, first, in) })
+}
+
+func (s *Server) putBackup(shelf *backupFolder, first *chunkpb.PutBackupPart, in chunkpb.Chunk_PutBackupServer) error {
 	d, dir := shelf.FS, shelf.Dir
 	name := filepath.Join(dir, backupName(first.Info))
 	_, free := s.store.Usage()
@@ -125,7 +140,7 @@ func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
 		return err
 	}
 	s.sweepPieces(shelf, nil)
-	s.backups.verified = nil
+	shelf.verified = nil
 	s.backups.damaged.Store(false)
 	return in.SendAndClose(&chunkpb.PutBackupReply{})
 }

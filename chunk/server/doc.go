@@ -6,5 +6,5 @@
 // A Server owns all goroutines that it starts. Close ends them in reverse order.
 //
 // No lock is held while another one is taken, nor during I/O, with two exceptions. stream.sendMu is held
-// while gRPC takes a reply. backups.mu is held while a backup is written.
+// while gRPC takes a reply. backupFolder.mu is held while a backup is written.
 package server

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"dfs/internal/pieces"
 	"dfs/proto/chunkpb"
 )
 
@@ -14,21 +13,26 @@ func (s *Server) ExpireBackups(ctx context.Context, req *chunkpb.ExpireBackupsRe
 	if err := s.fromMaster(ctx); err != nil {
 		return nil, err
 	}
-	s.backups.mu.Lock()
-	defer s.backups.mu.Unlock()
-	s.backups.verified = nil
 	for _, dir := range s.store.Dirs() {
-		shelf := pieces.Shelf{FS: s.disk(), Dir: filepath.Join(dir, backupsDir)}
-		names, err := backupFiles(shelf.FS, shelf.Dir, backupSuffix)
-		for _, name := range names {
-			if err == nil && slices.Contains(req.Names, name) {
-				err = shelf.FS.Remove(filepath.Join(shelf.Dir, name))
-			}
-		}
-		if err != nil {
+		if err := s.expireBackups(s.backupFolder(dir), req.Names); err != nil {
 			return nil, err
 		}
-		s.sweepPieces(shelf, nil)
 	}
 	return &chunkpb.ExpireBackupsReply{}, nil
+}
+
+func (s *Server) expireBackups(shelf *backupFolder, expired []string) error {
+	shelf.mu.Lock()
+	defer shelf.mu.Unlock()
+	shelf.verified = nil
+	names, err := backupFiles(shelf.FS, shelf.Dir, backupSuffix)
+	for _, name := range names {
+		if err == nil && slices.Contains(expired, name) {
+			err = shelf.FS.Remove(filepath.Join(shelf.Dir, name))
+		}
+	}
+	if err == nil {
+		s.sweepPieces(shelf, nil)
+	}
+	return err
 }

@@ -19,11 +19,24 @@ const startPatience = 40 * time.Second
 // ErrDiskBack ends a server that has started without a disk, once that disk answers. The caller starts it again.
 var ErrDiskBack = errors.New("a disk that hung at the start answers now")
 
-// CloseForRestart follows ErrDiskBack, and returns the configuration for the next start. The server goes on serving
-// while a disk in use hangs, because it could not close that one.
-func (s *Server) CloseForRestart(ctx context.Context, cfg Config) (Config, error) {
-	for len(s.store.Condition().Hung) > 0 && wait.For(ctx, time.Second) {
+// awaitHungFolders ends the server with ErrDiskBack. The server goes on while a disk in use hangs, because it could not
+// close that one.
+func (s *Server) awaitHungFolders(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-s.diskBack:
 	}
+	for len(s.store.Condition().Hung) > 0 {
+		if !wait.For(ctx, time.Second) {
+			return
+		}
+	}
+	s.Fail(ErrDiskBack)
+}
+
+// CloseForRestart follows ErrDiskBack, and returns the configuration for the next start.
+func (s *Server) CloseForRestart(cfg Config) (Config, error) {
 	cfg.hanging = slices.DeleteFunc(slices.Clone(s.cfg.Dirs), func(dir string) bool { _, is := s.answered.Load(dir); return is })
 	return cfg, s.Close()
 }
@@ -46,7 +59,7 @@ func (s *Server) hungFolders() (hung map[string]error) {
 			<-decided
 			// A disk that only fails or crawls would be left out again at each start.
 			if began := time.Now(); hung[dir] != nil && chunk.Touch(s.disk(), dir) && time.Since(began) < startPatience/2 {
-				s.Fail(ErrDiskBack)
+				s.diskBack.Wake()
 			}
 		}()
 	}

@@ -33,23 +33,21 @@ func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
 	if err != nil {
 		return err
 	}
-	s.backups.mu.Lock()
-	defer s.backups.mu.Unlock()
-	shelf, err := s.shelf()
-	if err != nil {
-		return err
-	}
+	return s.onShelf(func(shelf *backupFolder) error { return s.putPieces(shelf, first, in) })
+}
+
+func (s *Server) putPieces(shelf *backupFolder, first *chunkpb.PutBackupPart, in chunkpb.Chunk_PutPiecesServer) error {
 	data := &partsIn{in: in}
 	list, err := pieces.ReadList(data)
 	if err != nil {
 		return err
 	}
 	s.sweepPieces(shelf, list.Pieces)
-	known, trusted := s.backups.verified, trustOf(list.Pieces)
+	known, trusted := shelf.verified, trustOf(list.Pieces)
 	if s.backups.damaged.Load() {
 		known = nil
 	}
-	s.backups.verified = map[string]time.Time{}
+	shelf.verified = map[string]time.Time{}
 	_, room := s.store.Usage()
 	for i, p := range list.Pieces {
 		verified := known[string(p.Sum)]
@@ -70,7 +68,7 @@ func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
 		if err != nil {
 			return err
 		}
-		s.backups.verified[string(p.Sum)] = verified
+		shelf.verified[string(p.Sum)] = verified
 	}
 	if err := shelf.PutList(backupName(first.Info), list); err != nil {
 		return err
@@ -81,7 +79,7 @@ func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
 }
 
 // sweepPieces removes the pieces that no copy needs. A failure only costs room, and must not stop new copies.
-func (s *Server) sweepPieces(shelf pieces.Shelf, coming []pieces.Piece) {
+func (s *Server) sweepPieces(shelf *backupFolder, coming []pieces.Piece) {
 	lists, err := backupFiles(shelf.FS, shelf.Dir, backupSuffix)
 	if err == nil {
 		err = shelf.Sweep(lists, coming)

@@ -128,7 +128,8 @@ type Server struct {
 
 	files *rpc.FileServer // only member uses it until that has ended; nil: none
 
-	answered sync.Map // the data folders whose disks have answered since the start
+	answered sync.Map  // the data folders whose disks have answered since the start
+	diskBack wait.Kick // one that was left out answers
 }
 
 // Start opens the store and begins to serve. It does not wait for masters. ctx limits the start only. The
@@ -151,7 +152,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	cfg.ScrubEvery = cmp.Or(cfg.ScrubEvery, defaultScrubEvery)
 	s := &Server{
 		Life: daemon.Begin(), cfg: cfg, logger: cfg.Logger, reading: newReadShares(len(cfg.Dirs)),
-		mapChanged: wait.NewKick(), mapSecures: wait.NewKick(), secret: newFilesSecret(),
+		mapChanged: wait.NewKick(), mapSecures: wait.NewKick(), diskBack: wait.NewKick(), secret: newFilesSecret(),
 	}
 	for range dfs.CopiesMax - 1 {
 		s.appending = append(s.appending, newShare(appendBytesMax))
@@ -226,6 +227,7 @@ func (s *Server) start(ctx context.Context) error {
 		}
 	})
 	s.wg.Go(func() { s.marks.Run(loops) })
+	s.wg.Go(func() { s.awaitHungFolders(loops) })
 	s.wg.Go(func() { s.member(loops) })
 	s.wg.Go(func() { s.peers.Run(loops) })
 	total, free := s.store.Usage()

@@ -144,7 +144,7 @@ func run(ctx context.Context, cfg server.Config) error {
 	case <-s.Done():
 		if err = s.Err(); errors.Is(err, server.ErrDiskBack) {
 			cfg.Logger.Warn("starting again", "because", err)
-			next, err := s.CloseForRestart(ctx, cfg)
+			next, err := s.CloseForRestart(cfg)
 			if err != nil || ctx.Err() != nil {
 				return err
 			}

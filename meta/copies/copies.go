@@ -22,9 +22,11 @@ import (
 
 const (
 	backupCopies      = 3
-	backupLook        = time.Second        // between looks whether a copy is due
-	backupRetry       = time.Minute        // after a failure, at most
-	backupTimeout     = 10 * time.Minute   // to send one part of a copy
+	backupLook        = time.Second      // between looks whether a copy is due
+	backupRetry       = time.Minute      // after a failure, at most
+	backupTimeout     = 45 * time.Second // to send one part of a copy
+	backupSync        = time.Second / 4  // more for each earlier part, which the receiver may have yet to sync
+	backupStallMax    = 10 * time.Minute
 	backupRenew       = 7 * 24 * time.Hour // no scrub reads a copy, so even a current one is offered anew
 	backupKeep        = 3
 	backupListTimeout = 5 * time.Second

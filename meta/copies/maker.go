@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -153,14 +154,17 @@ type progress struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	stalled *time.Timer
+	parts   atomic.Int64
 }
 
 func watchProgress(ctx context.Context) *progress {
 	ctx, cancel := context.WithCancel(ctx)
-	return &progress{ctx, cancel, time.AfterFunc(backupTimeout, cancel)}
+	return &progress{ctx: ctx, cancel: cancel, stalled: time.AfterFunc(backupTimeout, cancel)}
 }
 
-func (p *progress) made() { p.stalled.Reset(backupTimeout) }
+func (p *progress) made() {
+	p.stalled.Reset(min(backupTimeout+time.Duration(p.parts.Add(1))*backupSync, backupStallMax))
+}
 
 func (p *progress) end() {
 	p.stalled.Stop()

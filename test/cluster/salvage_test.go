@@ -184,3 +184,18 @@ func TestRotInOneCopyLosesNoLastFsync(t *testing.T) {
 		})
 	}
 }
+
+func TestBackupsGoAroundAHungDisk(t *testing.T) {
+	inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
+		thaw, s := make(chan struct{}), c.chunks[0]
+		defer close(thaw)
+		c.setSetting("backup-every", "10s")
+		s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpSync, Path: path.Base(s.dir) + "/backups/*", Do: func() { <-thaw }})
+		time.Sleep(15 * time.Second) // so a backup is under way
+		s.fs.(*disk.Mem).Fail(disk.Rule{Op: disk.OpSync, Path: path.Base(s.dir) + "/*", Do: func() { <-thaw }})
+		time.Sleep(2 * time.Minute)
+		if list, err := s.fs.ReadDir(s.dir + "-disk-2/backups"); len(list) == 0 {
+			t.Errorf("the other disk has no backup: %v", err)
+		}
+	})
+}
