@@ -8,6 +8,7 @@ import (
 
 	"dfs"
 	"dfs/client/journal"
+	"dfs/internal/throttle"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -43,6 +44,9 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names
 	at := l.requestTime()
 	err = fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).CloseSession(ctx, req)
+		if throttle.IsRefusal(err) { // the leader cannot replay the last fsyncs, but the journal may show that none is left
+			req.Clean = req.Reclaim != nil && req.Session == uint64(e.session) && len(req.Reclaim.Keep)+len(req.Reclaim.Striped) == 0
+		}
 		return err
 	})
 	l.mu.Lock()
@@ -66,7 +70,7 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names
 // for the session. So the result is nil while the kernel may use names that the list would not cover.
 func (e *Estate) reclaim(req *metapb.CloseSessionRequest, names map[dfs.Ino][]string) *metapb.Reclaim {
 	j := e.fs.cfg.Journal
-	if !e.whole {
+	if !e.whole || len(req.Files) == inheritMax {
 		return nil
 	}
 	r := &metapb.Reclaim{LeaseTerm: j.Get(journal.LeaseTerm)}

@@ -81,7 +81,11 @@ func callLeader(ctx context.Context, fs *FS, t *throttle.Throttle, try func(cont
 		if fs.isOfOtherHistory() {
 			return nil, errOtherHistory
 		}
-		return try(ctx, conn)
+		reply, err := try(ctx, conn)
+		if fs.estate.Load() != nil && throttle.IsWithheld(err) { // during a takeover the whole mount would wait for this file
+			err = errWithheld
+		}
+		return reply, err
 	})
 }
 

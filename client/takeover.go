@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -15,6 +17,8 @@ import (
 
 // adoptMany is how many files of a dead process are opened at the same time.
 const adoptMany = 16
+
+var errWithheld = fmt.Errorf("the last fsyncs of the file are on chunk servers that do not answer: %w", dfs.EIO)
 
 // Adopted is a file that a program has open through an earlier process of the mount.
 type Adopted struct {
@@ -76,7 +80,7 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 		turns <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-turns }()
-			if err := in.open(ctx, opens[i].Cred, opens[i].Flags&^flagTrunc); err != nil {
+			if err := in.open(ctx, opens[i].Cred, opens[i].Flags&^flagTrunc); err != nil && !errors.Is(err, errWithheld) { // its next call waits
 				fs.cfg.Logger.Error("cannot open a file again that a program has open", "inode", uint64(in.ino), "err", err)
 				mu.Lock()
 				lost[in] = true

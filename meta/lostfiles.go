@@ -44,11 +44,15 @@ type formerName struct {
 	lifetime
 }
 
+// WriterTest picks files by the session that has written them last: see View.Writer.
+type WriterTest func(dfs.Ino, dfs.SessionID, dfs.Layout) bool
+
 // FilesWith returns, by chunk, the paths at which programs find the extents for which match holds. A file whose present
 // bytes match appears with each of its names, or with its place in the trash. If only an older version matches, the path
 // leads into the newest snapshot with that version. It reads all extents, inodes and names.
-func (v View) FilesWith(match func(dfs.Extent) bool) (map[dfs.ChunkID][]string, error) {
-	files, err := v.usesByFile(match)
+// The files for which also holds, unless it is nil, appear under chunk 0.
+func (v View) FilesWith(match func(dfs.Extent) bool, also WriterTest) (map[dfs.ChunkID][]string, error) {
+	files, err := v.usesByFile(match, also)
 	if err != nil || len(files) == 0 {
 		return nil, err
 	}
@@ -82,7 +86,7 @@ func (v View) FilesWith(match func(dfs.Extent) bool) (map[dfs.ChunkID][]string, 
 }
 
 // usesByFile finds out when each file had matching extents in each chunk.
-func (v View) usesByFile(match func(dfs.Extent) bool) (map[dfs.Ino]map[dfs.ChunkID][]lifetime, error) {
+func (v View) usesByFile(match func(dfs.Extent) bool, also WriterTest) (map[dfs.Ino]map[dfs.ChunkID][]lifetime, error) {
 	bodies := map[uint64]map[chunkUse]bool{}
 	err := v.eachLifetime(kindExtent, func(k, row []byte, l lifetime) error {
 		return eachRecord(k, row, func(body dfs.Ino, e dfs.Extent) error {
@@ -95,18 +99,24 @@ func (v View) usesByFile(match func(dfs.Extent) bool) (map[dfs.Ino]map[dfs.Chunk
 			return nil
 		})
 	})
-	if err != nil || len(bodies) == 0 {
+	if err != nil || len(bodies) == 0 && also == nil {
 		return nil, err
 	}
 	files := map[dfs.Ino]map[dfs.ChunkID][]lifetime{}
+	note := func(ino dfs.Ino, chunk dfs.ChunkID, l lifetime) {
+		if files[ino] == nil {
+			files[ino] = map[dfs.ChunkID][]lifetime{}
+		}
+		files[ino][chunk] = append(files[ino][chunk], l)
+	}
 	return files, v.eachLifetime(kindInode, func(k, row []byte, l lifetime) error {
 		in, err := decodeInode(dfs.Ino(number(k, 0)), row)
+		if err == nil && also != nil && l.last == stillPresent && in.writer.session != 0 && also(in.Ino, in.writer.session, in.Layout) {
+			note(in.Ino, 0, l)
+		}
 		for use := range bodies[in.bodyOf()] {
 			if both := (lifetime{max(l.born, use.born), min(l.last, use.last)}); both.born < both.last {
-				if files[in.Ino] == nil {
-					files[in.Ino] = map[dfs.ChunkID][]lifetime{}
-				}
-				files[in.Ino][use.chunk] = append(files[in.Ino][use.chunk], both)
+				note(in.Ino, use.chunk, both)
 			}
 		}
 		return err

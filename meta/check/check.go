@@ -55,6 +55,7 @@ type checking struct {
 	firstLost dfs.ChunkID
 	copies    VerifyCopies
 	salvager  OpenSalvager
+	withheld  func() meta.WriterTest
 
 	mu     sync.Mutex
 	silent map[dfs.NodeID]error // servers that do not answer
@@ -74,7 +75,8 @@ type VerifyCopies func(ctx context.Context, repair bool, report func(server, tex
 
 // Checker runs one check at a time.
 type Checker struct {
-	Copies VerifyCopies
+	Copies   VerifyCopies
+	Withheld func() meta.WriterTest // see lease.Table
 
 	running sync.Mutex // held while a check runs
 }
@@ -98,7 +100,7 @@ func (k *Checker) Run(t *group.Term, trees Trees, masters Masters, salvager Open
 	defer cancel()
 	defer context.AfterFunc(t.Context(), cancel)()
 	c := &checking{g: t.Group(), trees: trees, masters: masters, salvager: salvager, req: req, out: out, next: dfs.ChunkID(req.After), silent: map[dfs.NodeID]error{}}
-	c.lost, c.copies = map[dfs.ChunkID]*loss{}, k.Copies
+	c.lost, c.copies, c.withheld = map[dfs.ChunkID]*loss{}, k.Copies, k.Withheld
 	err := c.run(ctx)
 	var errno dfs.Errno
 	if errors.As(err, &errno) && (req.Path != "" || req.Ino != 0) {

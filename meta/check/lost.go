@@ -47,6 +47,8 @@ func (l *loss) hits(e dfs.Extent) bool {
 func (l *loss) finding(id dfs.ChunkID) *adminpb.Finding {
 	f := &adminpb.Finding{Kind: "lost", Chunk: uint64(id), Text: "these files cannot be read"}
 	switch {
+	case id == 0: // l is nil
+		f.Text += ", because a mount has ended whose last fsyncs are on servers that do not answer; if you give those servers up, these files may lack their last writes"
 	case len(l.holes) > 0:
 		f.Text += ", because their bytes were freed after the backup of the metadata"
 	case l.readable != nil:
@@ -104,13 +106,17 @@ func (c *checking) noteLosses(ctx context.Context, m *dfs.ClusterMap, bad []brok
 
 // sendLosses reports the files that cannot be read.
 func (c *checking) sendLosses(ctx context.Context) error {
-	if len(c.lost) == 0 {
+	var withheld meta.WriterTest
+	if c.req.Path == "" && c.req.Ino == 0 {
+		withheld = c.withheld()
+	}
+	if len(c.lost) == 0 && withheld == nil {
 		return nil
 	}
 	c.salvage(ctx)
 	var files map[dfs.ChunkID][]string
 	err := errand.Read(ctx, c.g.Node(), func(rows meta.Reader, _ store.Position) (err error) {
-		files, err = meta.NewView(rows).FilesWith(func(e dfs.Extent) bool { l := c.lost[e.Chunk]; return l != nil && l.hits(e) })
+		files, err = meta.NewView(rows).FilesWith(func(e dfs.Extent) bool { l := c.lost[e.Chunk]; return l != nil && l.hits(e) }, withheld)
 		return err
 	})
 	for _, id := range slices.Sorted(maps.Keys(files)) {
@@ -119,7 +125,7 @@ func (c *checking) sendLosses(ctx context.Context) error {
 		if err != nil || len(files[id]) == 0 || f.Kind == "doubtful" && !c.req.Lost {
 			continue
 		}
-		if len(c.lost[id].holes) == 0 {
+		if id != 0 && len(c.lost[id].holes) == 0 {
 			f.at.chunk = id // a server may come back during --repair
 		}
 		f.Id, f.Files = uint32(len(c.found)), files[id]

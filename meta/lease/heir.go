@@ -54,11 +54,14 @@ func (t *Table) Reclaim(from, heir dfs.SessionID, r *metapb.Reclaim) bool {
 
 // Bequeath comes after Inherit or Reclaim. When the session ends, its heir gets its leases on some files. So no other session sees a file
 // before the heir has written the bytes in the mount's journal again. Not earlier, because the last fsyncs are replayed first.
-func (t *Table) Bequeath(from dfs.SessionID, files []uint64) {
+//
+// journaled lists the files with uncommitted bytes, if the journal has all of those. The heir then needs no replay, and gets the
+// leases also if the session is abandoned.
+func (t *Table) Bequeath(from dfs.SessionID, files, journaled []uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := t.sessions[from]; s != nil {
-		s.bequest = files
+		s.bequest, s.journaled = files, slices.Sorted(slices.Values(journaled))
 	}
 }
 
@@ -67,6 +70,11 @@ func (t *Table) Bequeath(from dfs.SessionID, files []uint64) {
 // +checklocks:t.mu
 func (t *Table) passLeasesLocked(old *session) {
 	heir := t.attachedLocked(old.heir)
+	if heir != nil {
+		if heir.forebear = old.forebear; old.withheld != nil {
+			heir.forebear = old
+		}
+	}
 	for _, file := range old.bequest {
 		ino := dfs.Ino(file)
 		h := old.leases[ino]

@@ -51,6 +51,7 @@ type session struct {
 	features    uint32        // of its client: see metapb.Feature
 	heir        dfs.SessionID // of the process that has taken its mount over
 	bequest     []uint64      // files whose leases the heir gets when this session ends
+	journaled   []uint64      // see Bequeath; sorted
 	top         dfs.Ino       // its programs reach only what is below this folder; 0: all
 
 	reader  bool   // it has changed nothing in memory under the leases of the last leader
@@ -62,7 +63,8 @@ type session struct {
 
 	unread   []dfs.Layout           // see Withhold
 	withheld map[dfs.Ino]lastWriter // who has synced its files last, when it was abandoned
-	unknown  bool                   // it was abandoned with leases of the last leader: see claim
+	unknown  bool                   // it was abandoned with leases of the last leader, or its heir has them: see claim
+	forebear *session               // an abandoned session whose files this one has inherited; nil: none
 
 	changes int       // requests under way with changes that it made under leases
 	fences  int       // while there are any, no such request begins
@@ -385,7 +387,10 @@ func (t *Table) Abandon(id dfs.SessionID) bool {
 	if s.seen = time.Now(); s.state == sessionAbandoned {
 		return false
 	}
-	s.bequest = nil // its heir goes on without the leases
+	if s.journaled != nil {
+		t.passLeasesLocked(s)
+	}
+	s.bequest = nil
 	t.revokeLocked(s, sessionAbandoned)
 	return true
 }
@@ -395,10 +400,11 @@ func (t *Table) Abandon(id dfs.SessionID) bool {
 // +checklocks:t.mu
 func (t *Table) revokeLocked(s *session, state sessionState) {
 	for ino, h := range s.leases {
-		if s.withholds(s.withheld[ino]) {
+		if s.withholds(ino, s.withheld[ino]) {
 			t.inodes[ino].changed.Wake()
 		} else {
 			t.removeLocked(ino, h)
+			t.withholdAgainLocked(ino, s.forebear)
 		}
 	}
 	for account := range s.grants {

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/internal/throttle"
 	"dfs/meta"
 )
 
@@ -27,7 +27,10 @@ type lastWriter struct {
 }
 
 // withholds reports whether a file may lack fsyncs of this session.
-func (s *session) withholds(w lastWriter) bool {
+func (s *session) withholds(ino dfs.Ino, w lastWriter) bool {
+	if _, unsent := slices.BinarySearch(s.journaled, uint64(ino)); s.journaled != nil && !unsent {
+		return false
+	}
 	return w.session == s.id && (s.unread == nil || slices.Contains(s.unread, w.layout))
 }
 
@@ -49,7 +52,7 @@ func (t *Table) Withhold(id dfs.SessionID, unread []dfs.Layout) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s.withheld, s.unread = writers, unread; s.state == sessionAwaited && !s.unknown {
+	if s.withheld, s.unread = writers, unread; (s.state == sessionAwaited || s.journaled != nil) && !s.unknown {
 		s.unknown = true
 		t.unknown.Add(1)
 	}
@@ -91,11 +94,21 @@ func (t *Table) claim(inos []dfs.Ino) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for ino, w := range writers {
-		if s, le := t.sessions[w.session], t.inodes[ino]; s != nil && s.unknown && s.withholds(w) && (le == nil || len(le.leases) == 0) {
+		if s, le := t.sessions[w.session], t.inodes[ino]; s != nil && s.unknown && s.withholds(ino, w) && (le == nil || len(le.leases) == 0) {
 			t.addLocked(s, ino, t.entryLocked(ino)).exclusive = true
 		}
 	}
 	return err
+}
+
+// withholdAgainLocked gives a lease back to an abandoned session, because its heir has ended, perhaps before it could
+// commit the bytes. Requests that waited for the heir are past their claim. s may be nil.
+//
+// +checklocks:t.mu
+func (t *Table) withholdAgainLocked(ino dfs.Ino, s *session) {
+	if le := t.inodes[ino]; s != nil && s.withholds(ino, s.withheld[ino]) && (le == nil || len(le.leases) == 0) {
+		t.addLocked(s, ino, t.entryLocked(ino)).exclusive = true
+	}
 }
 
 // refusal returns the error for a request that needs the lease of an abandoned session. le may be nil.
@@ -107,7 +120,20 @@ func (le *leaseEntry) refusal() error {
 	if time.Since(le.leases[0].session.stuck) < withheldWait {
 		code = codes.Aborted
 	}
-	return status.Errorf(code, "the last fsyncs of inode %d may be on chunk servers that do not answer: see 'dfs status'", le.leases[0].ino)
+	return throttle.Withheld(code, uint64(le.leases[0].ino))
+}
+
+// Withheld returns a test for the files whose last fsyncs cannot be read; nil if there are none.
+func (t *Table) Withheld() meta.WriterTest {
+	if len(t.Abandoned(nil)) == 0 {
+		return nil
+	}
+	return func(ino dfs.Ino, id dfs.SessionID, layout dfs.Layout) bool {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		s := t.sessions[id]
+		return s != nil && s.state == sessionAbandoned && s.withholds(ino, lastWriter{id, layout}) && (s.unknown || s.leases[ino] != nil)
+	}
 }
 
 // Available removes the inodes for which Read would fail.

@@ -89,6 +89,7 @@ func (s *Server) serveTerm(t *group.Term) {
 	})
 	l.copies = copies.New(t, s.errands.Maker)
 	l.checks.Copies = l.copies.Verify
+	l.checks.Withheld = func() meta.WriterTest { return l.leases.Withheld() }
 	l.keeper = newKeeper(l)
 	defer l.keeper.Close()
 	l.addParts()

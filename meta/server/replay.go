@@ -106,6 +106,8 @@ func (l *leadership) replayOnce(ctx context.Context, id dfs.SessionID) (refused 
 			return dfs.OK, err
 		case r.StaleMap:
 			return dfs.OK, fmt.Errorf("session %s: too few servers of its chunks are up", id)
+		case r.Errno != dfs.OK && unread.error != nil: // the session must stay for that chunk, and all its files wait
+			return dfs.OK, unreadError{error: unread.error}
 		case r.Errno != dfs.OK:
 			return r.Errno, nil
 		}

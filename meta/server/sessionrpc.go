@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -183,13 +184,15 @@ func (s *Server) CloseSession(ctx context.Context, req *metapb.CloseSessionReque
 		if ok, err := l.inherit(id, heir, req.Reclaim); err != nil || !ok {
 			return &metapb.CloseSessionReply{NoHeir: true}, err
 		}
-		l.leases.Bequeath(id, req.Files)
+		l.leases.Bequeath(id, req.Files, req.Reclaim.GetKeep())
 	}
 	end := l.closeSession
-	if req.Clean {
+	if req.Clean && (heir == 0 || l.leases.Knows(id)) { // the client of an abandoned session may have dropped its bytes
 		end = l.dropSession
 	}
-	if err := end(ctx, id); err != nil {
+	if err := end(ctx, id); errors.As(err, &unreadError{}) {
+		return nil, status.Error(codes.Aborted, err.Error()) // the caller tries again until the session is abandoned
+	} else if err != nil {
 		return nil, s.failure(err)
 	}
 	held := l.leases.HeldOf(heir, req.Files) // also for a repeated request

@@ -62,6 +62,8 @@ func TestFileWaitsForItsLastFsyncs(t *testing.T) {
 				st, err := c.Status()
 				c.ok(err)
 				b.mentions(fmt.Sprint(st.Reasons), "the last fsyncs of the ended mount", "cannot be read from chunk-")
+				found, _ := c.check(&adminpb.CheckRequest{Quick: true, Lost: true})
+				b.mentions(fmt.Sprint(found[0].Text, found[0].Files), "may lack their last writes[/wal]")
 				if how == "the servers are given up" {
 					for _, name := range servers {
 						c.AddChunkServer()
@@ -206,4 +208,59 @@ func TestScheduleKeepsAMountedSnapshot(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		is(a, "snapshots after the unmount", len(c.snapshots()), 1)
 	})
+}
+
+// A worker dies together with all servers of a file that it syncs. The next one needs no replay, because it has the journal.
+func TestTakeoverDoesNotWaitForAReplay(t *testing.T) {
+	for _, how := range []string{"unsent fsyncs", "all sent", "the servers return at once", "the heir dies too", "a reader"} {
+		t.Run(how, func(t *testing.T) {
+			inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+				s, b, data := newSuccession(t, c), user{t, "B", c.Client()}, content(1, 10_000)
+				writer := s.user
+				if how == "a reader" {
+					writer = user{t, "C", c.Client()}
+				}
+				f := writer.file(dfs.RootIno, "wal")
+				f.SetHandle(1)
+				for off := 0; off < len(data); off += 1000 {
+					writer.syncs(f, data[off:off+1000], int64(off))
+				}
+				if how == "all sent" {
+					time.Sleep(time.Second)
+				}
+				client.Abandon(writer.fs)
+				c.whileOff([]string{"chunk-1", "chunk-2", "chunk-3"}, func() {
+					if how == "a reader" {
+						time.Sleep(time.Minute)
+					}
+					began := time.Now()
+					f = s.next([]client.Adopted{{Ino: f.Ino(), Flags: oRDWR, Cred: root, Handle: 1}})()[0]
+					if s.mkdir(dfs.RootIno, "d"); time.Since(began) > 6*time.Second {
+						t.Errorf("the mount has stood for %v", time.Since(began))
+					}
+					switch how {
+					case "all sent":
+						is(b, "size", b.attr(f.Ino()).Size, uint64(len(data)))
+					case "unsent fsyncs":
+						for range 3 {
+							c.AddChunkServer()
+						}
+						time.Sleep(20 * time.Second)
+					case "the heir dies too":
+						client.Abandon(s.fs)
+						if attr, err := b.fs.GetAttr(t.Context(), f.Ino()); err == nil {
+							t.Errorf("another mount sees %d of %d synced bytes", attr.Size, len(data))
+						}
+					}
+				})
+				if how != "the heir dies too" {
+					data = append(data[:9500], content(2, 1000)...) // a late replay must not undo this
+					s.syncs(f, data[9500:], 9500)
+					time.Sleep(10 * time.Second)
+					s.contents(f.Ino(), data)
+				}
+				b.contents(f.Ino(), data)
+			})
+		})
+	}
 }

@@ -56,7 +56,7 @@ var table = []row{
 	{"meta/witness", ". internal/era meta meta/group meta/guard proto/chunkpb proto/metapb internal/health internal/mark internal/wait"},
 	{"meta/repair", ". gossip meta meta/group meta/replica placement rpc proto/adminpb proto/chunkpb proto/metapb internal/turn internal/wait"},
 	{"meta/fitness", ". meta meta/group meta/replica rpc proto/metapb internal/disk internal/reach internal/turn internal/wait"},
-	{"meta/lease", ". meta meta/group rpc proto/metapb internal/nonce internal/wait"},
+	{"meta/lease", ". meta meta/group rpc proto/metapb internal/nonce internal/throttle internal/wait"},
 	{"meta/duty", ". meta meta/group meta/lease meta/repair proto/adminpb"},
 	{"meta/area", ". meta/leftout meta meta/duty meta/group meta/replica rpc internal/wait meta/repair"},
 	{"meta/quota", ". meta meta/duty meta/errand meta/store meta/group meta/replica rpc internal/wait meta/area meta/lease proto/adminpb proto/metapb internal/turn internal/text"},
