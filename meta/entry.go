@@ -30,6 +30,7 @@ const (
 	RemovedVolumeTable  = 10 // by Volume.Top: a marker, until ForgetVolume
 	VolumeSnapshotTable = 11 // by the hash of folder and name
 	AdmissionTable      = 12 // by the hash of folder, volume and node
+	DriverTable         = 13 // by folder: the name of the driver that owns it
 
 	FormerRulesTable = 20 // by freed folder. The state writes it itself
 	RestoreTable     = 21 // by the hash of the request: the restores that have not ended
