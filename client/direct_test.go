@@ -33,7 +33,7 @@ func (c *cluster) handOut(bad func(*chunkServer) bool) (stop func()) {
 		var f *rpc.FileServer
 		eventually(c.t, 20*time.Second, func() (ok bool) { // another run of this test may use the name
 			var err error
-			f, err = rpc.ServeFiles(rpc.FragmentFiles(testCluster, s.id), func(key []byte) (*os.File, error) {
+			f, err = rpc.ServeFiles(rpc.FragmentFiles(c.Pool.Cluster(), c.ChunkServer(s.name).ID()), func(key []byte) (*os.File, error) {
 				id, fragment, err := rpc.ParseFragmentKey(key)
 				if err != nil {
 					return nil, err
@@ -53,10 +53,10 @@ func copyName(dir string, id dfs.ChunkID, fragment uint32, bad bool) string {
 
 // copyOut copies all fragment files from the disk in memory, each as it is and as a bad one.
 func (s *chunkServer) copyOut(dir string) {
-	t := s.c.t
+	t, store := s.c.t, s.c.ChunkServer(s.name).Store()
 	t.Helper()
-	s.store.List(func(info chunk.Info) bool {
-		in := must[disk.File](t)(s.disk.OpenFile(must[string](t)(s.store.Path(info.Chunk, info.Fragment)), os.O_RDONLY))
+	store.List(func(info chunk.Info) bool {
+		in := must[disk.File](t)(s.disk.OpenFile(must[string](t)(store.Path(info.Chunk, info.Fragment)), os.O_RDONLY))
 		defer in.Close()
 		b := must[[]byte](t)(io.ReadAll(io.NewSectionReader(in, 0, dfs.ChunkBytes)))
 		for _, bad := range []bool{false, true} {
@@ -79,7 +79,7 @@ func (c *cluster) serverReads() (n int64) {
 }
 
 func TestReadsFilesOfServersOnThisMachine(t *testing.T) {
-	c := newCluster(t, clusterOptions{})
+	c := newCluster(t, clusterOptions{realTime: true})
 	data := random(10<<20+123, 1)
 	f := create(t, c.dial(), "x")
 	writeAt(t, f, data, 0)

@@ -135,7 +135,7 @@ func (fs *FS) withUncommitted(at requestTime, attr dfs.Attr, cache func(*inode, 
 //
 // +checklocks:in.mu
 func (in *inode) certain() bool {
-	return !in.data.shown() || in.fs.leases.valid() || in.fs.leases.noLeases.Load()
+	return !in.data.shown() || in.fs.leases.valid()
 }
 
 // tracksFrom is the fsync of a file after which its records carry intents: most files are synced

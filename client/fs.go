@@ -179,6 +179,7 @@ func (fs *FS) Close() error {
 		fs.cfg.Logger.Debug("cannot send access times", "err", aerr)
 	}
 	fs.app.Seal()
+	defer fs.leases.detach() // later calls must not get answers from memory
 	if cerr := fs.closeSession(ctx); cerr != nil && !IsRevoked(cerr) {
 		fs.cfg.Logger.Warn("cannot close the session: the masters end it when it expires", "err", cerr)
 	}

@@ -249,16 +249,9 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	l.takesTurns.Store(reply.Understands&uint32(metapb.Feature_FEATURE_TURNS) != 0)
 	l.former.offered.Store(reply.Understands&uint32(metapb.Feature_FEATURE_REGAIN) != 0)
 	fs.setSkew(h.sent, h.boot, reply.Time)
-	if !h.attach || reply.LeaderTerm != h.term {
+	if !h.attach || reply.LeaderTerm != h.term || reply.LeaseNanos <= 0 {
 		return
 	}
-	if reply.LeaseNanos <= 0 {
-		if reply.LeaseNanos == 0 && l.validUntil.Load() == 0 {
-			l.noLeases.Store(true)
-		}
-		return
-	}
-	l.noLeases.Store(false)
 	until := h.boot + reply.LeaseNanos
 	if !h.attaches {
 		l.renew(h.term, until)

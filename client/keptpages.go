@@ -186,7 +186,7 @@ func (in *inode) pagesAwaitLease() bool {
 	size, written := in.attr.Size, in.attr.Written
 	in.mu.Unlock()
 	l := in.fs.leases
-	if size < keptBytes || in.fs.cfg.Atime == StrictAtime || l.noLeases.Load() || in.ino.IsHidden() {
+	if size < keptBytes || in.fs.cfg.Atime == StrictAtime || in.ino.IsHidden() {
 		return false
 	}
 	l.mu.Lock()

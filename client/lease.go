@@ -3,7 +3,6 @@ package client
 import (
 	"container/list"
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +21,6 @@ import (
 // anything of the inode: another client may have seen a state that this one has not heard of.
 type leases struct {
 	fs         *FS
-	noLeases   atomic.Bool  // the leader grants no leases at all
 	takesTurns atomic.Bool  // the leader understands metapb.Feature_FEATURE_TURNS
 	granted    atomic.Int64 // the most leases that the leader grants; 0: it does not say
 	validUntil atomic.Int64 // by Config.Clock; 0: the client is not attached
@@ -126,7 +124,7 @@ func (fs *FS) Silent() bool {
 	if fs.rest.asleep.Load() {
 		return fs.cfg.Clock() > fs.beatAt.Load()+int64(restBeat+restLate)
 	}
-	return fs.leases.remaining() == 0 && !fs.leases.noLeases.Load()
+	return fs.leases.remaining() == 0
 }
 
 // cacheLeases takes over leases that came with a reply.
@@ -240,9 +238,6 @@ func (l *leases) exclusive(ino dfs.Ino) bool {
 
 // changeable reports whether the inode may be changed in memory.
 func (n *cachedInode) changeable() bool { return n.exclusive && !n.recalled && n.cached && n.busy == 0 }
-
-// errNoLeases says that the leader grants no leases, so that it makes all changes itself.
-var errNoLeases = errors.New("the masters grant no leases")
 
 func (l *leases) session() uint64 {
 	if s := l.fs.session.Load(); s != nil {

@@ -89,7 +89,7 @@ func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error
 // writeStored is WriteMapped for bytes that have room. It ends the spending of the grant, which may be nil.
 func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *grant) (int, error) {
 	in, l := f.in, f.in.fs.leases
-	defer func() { l.endSpending(spent) }()
+	defer l.endSpending(spent)
 	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageStore}
 	bounded, cancel := in.fs.bound(ctx)
 	defer cancel()
@@ -108,7 +108,7 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 	if doubted {
 		defer in.fs.wg.Go(in.endDoubt)
 	}
-	for !l.noLeases.Load() {
+	for {
 		if n := l.coverStore(in, u); n != nil {
 			return f.writeUnder(bounded, n, p, off, found)
 		}
@@ -127,9 +127,6 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 			return 0, err
 		}
 	}
-	l.endSpending(spent)
-	spent = nil
-	return f.WriteWith(ctx, p, off, WriteOptions{})
 }
 
 // coverStore covers a store with the lease that is there, even if it is on its way back.
@@ -342,12 +339,10 @@ func (in *inode) flushStoresWriting(ctx context.Context) error {
 	bounded, cancel := in.fs.bound(ctx)
 	defer cancel()
 	held, err := in.fs.leases.pin(bounded, in)
-	if err != nil && !errors.Is(err, errNoLeases) {
+	if err != nil {
 		return err
 	}
-	if err == nil {
-		defer in.fs.leases.unpin(held, nil)
-	}
+	defer in.fs.leases.unpin(held, nil)
 	return in.applyStores(bounded)
 }
 

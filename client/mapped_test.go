@@ -20,7 +20,7 @@ func TestStoresAreAppliedOnce(t *testing.T) {
 		inodes: map[dfs.Ino]*inode{}, dirty: map[*inode]bool{},
 	}
 	fs.leases, fs.fetcher = newLeases(fs), fetch.New(t.Context(), fetch.Config{Activity: &fs.activity})
-	fs.leases.noLeases.Store(true)
+	fs.leases.validUntil.Store(2)
 	const stores = 100
 	for range 200 {
 		in := &inode{fs: fs, ino: 2, applying: make(chan struct{}, 1), data: newUncommitted(), cached: true, attr: dfs.Attr{Ino: 2, Size: stores}, extents: (&extentCache{max: 1 << 20}).newFile()}

@@ -83,7 +83,7 @@ func (l *leases) uncover(u *pageUse) {
 func (l *leases) leavePages(in *inode, u *pageUse) {
 	l.mu.Lock()
 	in.pages.remove(u)
-	kept := !u.reads() || l.noLeases.Load() || l.coversPages(in, u)
+	kept := !u.reads() || l.coversPages(in, u)
 	if !kept {
 		in.pages.dropped = time.Now()
 	}
@@ -114,7 +114,7 @@ func (l *leases) coversPages(in *inode, u *pageUse) bool {
 // coverMax, the read goes on without a lease.
 func (l *leases) coverRead(ctx context.Context, in *inode, u *pageUse, state pageState) (covered bool, err error) {
 	asked := 0
-	for end := time.Now().Add(coverMax); time.Now().Before(end) && !l.noLeases.Load(); {
+	for end := time.Now().Add(coverMax); time.Now().Before(end); {
 		l.mu.Lock()
 		n := l.inodes[in.ino]
 		switch {

@@ -49,9 +49,6 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 		// queue behind clients that wait for this write.
 		keeps := n != nil && n.exclusive && !l.valid() && n.parts.awaited()
 		l.mu.Unlock()
-		if l.noLeases.Load() {
-			return nil, errNoLeases
-		}
 		if !keeps {
 			if n, err := l.acquire(ctx, in, nil); n != nil || err != nil {
 				return n, err

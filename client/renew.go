@@ -153,7 +153,7 @@ func (fs *FS) checkUncommitted(s *session, term uint64) {
 // file.
 func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 	l := fs.leases
-	if l.valid() || l.noLeases.Load() {
+	if l.valid() {
 		return nil
 	}
 	defer fs.activity.Wait(ctx, activity.Leader).End()
@@ -164,7 +164,7 @@ func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 	defer in.release()
 	ctx, cancel := fs.bound(ctx)
 	defer cancel()
-	for !l.valid() && !l.noLeases.Load() {
+	for !l.valid() {
 		in.mu.Lock()
 		written := in.data.shown()
 		in.mu.Unlock()

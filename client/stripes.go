@@ -161,7 +161,7 @@ func (in *inode) writesAlone() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[in.ino]
-	return l.noLeases.Load() || n != nil && n.exclusive && n.stripes == nil && (!n.recalled || n.parts != nil)
+	return n != nil && n.exclusive && n.stripes == nil && (!n.recalled || n.parts != nil)
 }
 
 // striped reports whether the client has a stripe lease on the file.

@@ -138,7 +138,7 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 	for {
 		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.leases.session()}
 		wait := time.Duration(until - fs.cfg.Clock())
-		if wait <= 0 || fs.leases.noLeases.Load() {
+		if wait <= 0 {
 			return fs.EndSession(ctx, id)
 		}
 		if !fs.leases.valid() || !fs.keepsNamed.Load() {

@@ -111,7 +111,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 // memory, and the session has ended meanwhile: another client may have changed the file.
 var errLeaseGone = errors.New("the lease ended during the write")
 
-// writeLeased is write under the exclusive lease, if the leader grants leases. The caller holds
+// writeLeased is write under the exclusive lease. The caller holds
 // in.writing.
 func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
 	in := f.in
@@ -120,12 +120,12 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 	bounded, cancel := in.fs.bound(ctx)
 	held, err := f.striping.pin(bounded, in, span{off, off + int64(len(p))}, &w)
 	cancel()
-	if err != nil && !errors.Is(err, errNoLeases) {
+	if err != nil {
 		return 0, false, err
 	}
-	readsWait := held != nil && in.fs.leases.beginWrite(ctx, in, u, held)
+	readsWait := in.fs.leases.beginWrite(ctx, in, u, held)
 	var spent *grant
-	if err = in.mayChange(access.Change(w.Append)); err == nil && (held == nil || held.stripes == nil) {
+	if err = in.mayChange(access.Change(w.Append)); err == nil && held.stripes == nil {
 		err = in.applyStores(ctx)
 	}
 	if err == nil {
@@ -140,18 +140,16 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 		in.fs.leases.endSpending(spent)
 	}
 	in.fs.leases.endWrite(in, readsWait)
-	if held != nil {
-		var more *moreParts
-		// A later part that has to wait for a grant still comes before the writes of other clients.
-		if w.GoesOn != nil && (n == len(p) || !w.Begins && errors.As(err, new(*lack))) {
-			more = &moreParts{by: f, more: w.GoesOn, until: time.Now().Add(writePartMax)}
-		}
-		in.fs.leases.unpin(held, more)
+	var more *moreParts
+	// A later part that has to wait for a grant still comes before the writes of other clients.
+	if w.GoesOn != nil && (n == len(p) || !w.Begins && errors.As(err, new(*lack))) {
+		more = &moreParts{by: f, more: w.GoesOn, until: time.Now().Add(writePartMax)}
 	}
+	in.fs.leases.unpin(held, more)
 	return n, kill, err
 }
 
-// write makes p dirty as long as the client has the lease held; nil: there are no leases. The
+// write makes p dirty as long as the client has the lease held. The
 // caller holds in.writing. kill says that set-id bits or the capability must go before write(2)
 // returns.
 func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64, killSuid bool) (n int, kill bool, err error) {
@@ -169,7 +167,7 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 			in.mu.Unlock()
 			return n, kill, err
 		}
-		if held != nil && !in.fs.leases.stillHeld(held) {
+		if !in.fs.leases.stillHeld(held) {
 			in.mu.Unlock()
 			return n, kill, errLeaseGone
 		}
@@ -179,7 +177,7 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		var k int
 		var push, first bool
 		if !full {
-			in.data.striped = held != nil && held.stripes != nil
+			in.data.striped = held.stripes != nil
 			k, push, first = in.writeLocked(p[n:], off+int64(n), suid, in.fs.alloc)
 			receipt.Of(ctx).Reach(off + int64(n+k)) // before a commit can take the bytes out of the journal
 		}

@@ -32,7 +32,7 @@ func (fs *FS) GetXattrKept(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name
 		return value, true, err
 	}
 	for range keptTries {
-		if value, kept, err = fs.getXattr(ctx, cred, ino, name); kept || fs.leases.noLeases.Load() || ctx.Err() != nil {
+		if value, kept, err = fs.getXattr(ctx, cred, ino, name); kept || ctx.Err() != nil {
 			break
 		}
 		if _, aerr := fs.GetAttr(ctx, ino); aerr != nil {

@@ -85,6 +85,8 @@ type Options struct {
 	// Mem puts networks and disks in memory, so that the whole cluster can run in a bubble of testing/synctest,
 	// with virtual time.
 	Mem bool
+	// RealTime says that such a cluster runs outside a bubble.
+	RealTime bool
 	// Wires are the networks of the daemons, by name. A daemon without one has a network that always works.
 	// Only with Mem.
 	Wires map[string]*Wire
@@ -411,7 +413,7 @@ func (c *Cluster) close() {
 	if line := c.saying.firstBug(); line != "" {
 		c.t.Errorf("a program has found a bug in dfs: %s", line)
 	}
-	if c.o.Mem {
+	if c.o.Mem && !c.o.RealTime {
 		time.Sleep(healthyTimeout) // memberlist's goroutines end with their timers; time is virtual
 	}
 }
@@ -442,6 +444,12 @@ func (c *Cluster) ChunkServer(name string) *chunkserver.Server {
 		}
 	}
 	return nil
+}
+
+// Disk is the disk of a chunk server, with Options.Mem.
+func (c *Cluster) Disk(name string) *disk.Mem {
+	_, s := c.find(name)
+	return s.fs.(*disk.Mem)
 }
 
 // Leader waits for a leading master and returns its name.
