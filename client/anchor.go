@@ -57,7 +57,7 @@ func (in *inode) queueAnchor() *anchor {
 	if in.syncs > 0 || in.attr.Size > 0 || !u.isDirty() || len(u.submitted) > 0 || u.killSuid || u.truncateAt != forever || u.end > dfs.RecordBytes {
 		return nil
 	}
-	if now := fs.cfg.Clock(); now-fs.syncedNew.Swap(now) > int64(anchorGap) {
+	if now := fs.cfg.Clock(); now-fs.syncedNew.Swap(now) > int64(anchorGap) || !useAnchors.on() {
 		return nil
 	}
 	a := &anchor{}

@@ -99,6 +99,7 @@ func (l *leases) replace(next func(old map[dfs.Ino]*cachedInode)) {
 	l.inodes, l.names, l.evicted, l.kept = map[dfs.Ino]*cachedInode{}, 0, nil, nil
 	l.order.Init()
 	l.keptPages.endAll()
+	l.fs.advice.forgetAll()
 	for _, n := range old {
 		n.closed.reset()
 	}

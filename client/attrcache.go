@@ -147,9 +147,7 @@ func (l *leases) lookup(parent dfs.Ino, name string) (attr dfs.Attr, err error, 
 	if child == nil || !child.cached || !child.usable() {
 		return dfs.Attr{}, nil, false
 	}
-	if child.cameWith == parent {
-		n.turn.use()
-	}
+	l.fs.advice.Found(parent, ino)
 	return child.attr, nil, true
 }
 

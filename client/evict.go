@@ -168,6 +168,7 @@ func (l *leases) evictLeaseLocked(n *cachedInode) *metapb.Returned {
 // +checklocks:l.mu
 func (l *leases) removeLocked(n *cachedInode) {
 	l.keptPages.end(n, l.remaining() > 0)
+	l.fs.advice.forget(n.ino)
 	l.names -= len(n.names)
 	l.order.Remove(n.place)
 	delete(l.inodes, n.ino)

@@ -34,11 +34,12 @@ type File struct {
 	noAtime  atomic.Bool
 	fenced   atomic.Bool               // it has lost locks of an earlier process, whose owners and bytes are unknown
 	timedOut atomic.Pointer[time.Time] // the last ReadPages that has waited in vain
-	ahead    readAhead
-	striping striping
-	appended int64 // where the last append through it ended; in.writing guards it
+	striping striping                  // in.writing guards it
+	callEnd  int64                     // of the call that has begun under a stripe lease; 0: none has
+	appended int64                     // where the last append through it ended; in.writing guards it
 
 	mu              sync.Mutex
+	ahead           readAhead
 	reported        uint64 // lost writes up to this one were reported by fsync
 	reportedByClose uint64 // and up to this one by a close of a descriptor
 }

@@ -88,7 +88,7 @@ func (f *former) take(ino dfs.Ino) (taken map[dfs.Ino]*formerInode) {
 // regain requests the leases on a former inode and on those beside it. It reports whether the inode may be cached now.
 func regain(ctx context.Context, fs *FS, ino dfs.Ino) bool {
 	l := fs.leases
-	if !l.valid() && !fs.rest.asleep.Load() {
+	if !useRegain.on() || !l.valid() && !fs.rest.asleep.Load() {
 		return false
 	}
 	l.mu.Lock()

@@ -36,8 +36,7 @@ type FS struct {
 	polling      polling.Detector
 	old          snapshotCache
 	returning    returnQueue
-	recalled     fetch.Streams[bool] // by whether the leader wanted shared leases
-	returned     returned
+	advice       advisor // +checklocks:leases.mu
 	room         roomAsks
 	rest         resting
 	readThrottle throttle.Throttle

@@ -229,7 +229,7 @@ func (fs *FS) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) t
 	}
 	now := fs.cfg.Clock()
 	valid := min(l.remaining(), nameTime)
-	if n.turn != nil && time.Since(n.turn.began) < sharedQuiet || l.acquiring[folder] > 0 {
+	if fs.advice.turnWithin(folder, sharedQuiet) || l.acquiring[folder] > 0 {
 		return 0 // a recall is likely, and would have to expire the name
 	}
 	if !n.exclusive {

@@ -49,19 +49,16 @@ type leases struct {
 	since    requestTime        // when the client attached
 	revoked  bool               // the leader has said since that the session has no leases
 	stamped  dfs.Time           // the latest time that a change in memory got
-	streak   streak
 	timeouts Timeouts
 	beats    uint32    // counts heartbeats
 	news     wait.News // a pin goes, or the reply to a change comes
 
 	acquiring map[dfs.Ino]int // requests for exclusive leases that are under way
 	grants    grants
-	wishes    wishes
 	kept      []*keptNames // the oldest first
 	pages     listingPages
 	keptPages keptPages
 	former    former
-	missedIn  [4]dfs.Ino // the folders of the last lookups that the leader had to answer
 }
 
 // cachedInode is an inode that this client has a lease on, with what is cached of it.
@@ -80,8 +77,6 @@ type cachedInode struct {
 	entries       int                // names that are not absent
 	pins          int                // writes in progress
 	parts         *moreParts         // a write whose next part is to come; no other session may see the file before
-	turn          *turn              // nil: no other client wanted the lease when it became exclusive
-	cameWith      dfs.Ino            // the folder whose lease has brought this one, see turn; 0: none
 	used          uint32             // leases.beats at the last use
 	queued        int                // queued changes of it
 	queuedCommits int                // those that are commits: the client does not know the result before the reply
@@ -94,7 +89,6 @@ type cachedInode struct {
 	shownMtime    dfs.Time           // the mtime that the kernel was sent last
 	asks          uint64             // reads that have asked, since mtime is asksOf, whether their pages are valid
 	asksOf        dfs.Time
-	listing       listing      // of a folder
 	extents       []dfs.Extent // all extents of a small file
 	extentsOf     uint64       // the Attr.Change that they are of; 0: not cached
 	unread        bool         // they were prefetched, and no program has used them yet
@@ -173,7 +167,7 @@ func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode 
 		}
 		n.serial, n.by = max(n.serial, g.Serial), at
 		if g.Exclusive && g.Contested && !n.exclusive {
-			n.turn = n.turn.next(g.Polled)
+			l.fs.advice.Contested(ino, g.Polled)
 		}
 		n.exclusive = n.exclusive || g.Exclusive
 		if g.Exclusive {

@@ -38,15 +38,8 @@ func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *leases, at d
 	c.mutation.Time = rpc.TimeToProto(at)
 	c.bytes += 256
 	l.countQueued(c)
-	l.streak.note(c.mutation)
+	fs.advice.changedHere(c.mutation, c.inos, c.named)
 	fs.polling.End(folderOf(c.mutation))
-	for _, n := range c.cached {
-		n.turn.use()
-	}
-	if dir := l.inodes[folderOf(c.mutation)]; dir != nil && (dir.turn != nil || l.streak.goesOn()) {
-		dir.turn.named(c.named)
-		l.wishes.add(dir.ino)
-	}
 	fs.changes.add(c)
 	l.wakeEvictLocked()
 	return true

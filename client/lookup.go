@@ -19,7 +19,7 @@ func (fs *FS) Lookup(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 // result, also that the name is absent: see TellName. 0: there is none.
 func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
 	attr, lease, err = fs.lookupReal(ctx, cred, parent, name)
-	fs.polling.LookedUp(parent, name, errors.Is(err, dfs.ENOENT))
+	fs.polling.LookedUp(parent, name, errors.Is(err, dfs.ENOENT) && usePolling.on())
 	if errors.Is(err, dfs.ENOENT) && isHiddenName(name) && !parent.IsHidden() {
 		attr, err = fs.lookupHiddenFolder(ctx, cred, parent, name)
 		return attr, 0, err
@@ -61,7 +61,7 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 			return attr, lease, err
 		}
 	}
-	defer fs.leases.holdTurn(parent)()
+	defer fs.holdTurn(parent)()
 	reads := fs.near.reads.Add(-1) >= 0
 	for about := (subject{ino: parent, name: name}); ; about = anything {
 		at, reply, err := askFlushed(ctx, fs, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
@@ -90,7 +90,7 @@ func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 
 // cacheLookup caches what the leader has found under a name: an inode, or the errno err.
 func (fs *FS) cacheLookup(at requestTime, parent dfs.Ino, name string, reply *metapb.LookupReply, err error) {
-	fs.leases.countLookup(parent, reply.Cookie)
+	fs.countLookup(parent, reply.Cookie)
 	switch {
 	case !nameable(name):
 	case err == nil:

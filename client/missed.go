@@ -26,7 +26,6 @@ type keptNames struct {
 	serial  uint64 // of that lease
 	names   map[string]dfs.Ino
 	entries int
-	listing listing
 	lookups int
 }
 
@@ -41,10 +40,7 @@ func (l *leases) keepNames(n *cachedInode, serial uint64) bool {
 		return false // the leader still notes changes since the earlier lease
 	}
 	l.dropKept(n.ino)
-	if n.whole() {
-		n.listing.times = 0 // the lists have helped
-	}
-	l.kept = append(l.kept, &keptNames{folder: n.ino, serial: serial, names: n.names, entries: n.entries, listing: n.listing})
+	l.kept = append(l.kept, &keptNames{folder: n.ino, serial: serial, names: n.names, entries: n.entries})
 	_, namesMax := l.bounds()
 	for i, names := len(l.kept)-1, 0; i >= 0; i-- { // the newest stay
 		if names += len(l.kept[i].names); names > namesMax/keptShare || len(l.kept)-i > keptFolders {
@@ -124,7 +120,7 @@ func (fs *FS) cacheMissed(at requestTime, folder dfs.Ino, serial uint64, reply *
 			fs.leases.cacheExtents(at, &attr, f.Extents)
 		}
 		fs.noteAttr(attr)
-		fs.leases.joinTurn(attr.Ino, folder)
+		fs.joinTurn(attr.Ino, folder)
 	}
 }
 
@@ -147,7 +143,7 @@ func (l *leases) resumeNames(at requestTime, folder dfs.Ino, serial uint64, miss
 	newer := n.names
 	l.names += len(k.names) - len(newer)
 	n.names, n.entries = k.names, k.entries
-	n.listing.asked, n.listing.times = n.listing.asked+k.listing.asked, k.listing.times
+	l.fs.advice.Resumed(folder)
 	for _, m := range missed.Names {
 		if name := string(m.Name); nameable(name) {
 			l.setName(n, name, dfs.Ino(m.Ino))

@@ -132,7 +132,7 @@ func (fs *FS) change(ctx context.Context, inos []dfs.Ino, build func(ctx context
 		m, err := build(ctx, s)
 		if err == nil {
 			var reply *metapb.MutateReply
-			reply, alone, err = fs.mutateAlone(ctx, s, m, append(fs.leases.want(m), inos...), losses)
+			reply, alone, err = fs.mutateAlone(ctx, s, m, append(fs.want(m), inos...), losses)
 			if err == nil {
 				r = reply.Replies[0]
 				return r, alone, rpc.Errno(r.Errno)

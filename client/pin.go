@@ -45,6 +45,9 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 			}
 			return n, nil
 		}
+		if n != nil && n.recalled {
+			l.fs.advice.Used(n.ino)
+		}
 		// Between two parts of a write the client keeps the lease, also under the next leader. A request would wait in the
 		// queue behind clients that wait for this write.
 		keeps := n != nil && n.exclusive && !l.valid() && n.parts.awaited()
@@ -115,7 +118,7 @@ func (l *leases) unpin(n *cachedInode, more *moreParts) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n.pins--
-	n.turn.use()
+	l.fs.advice.Used(n.ino)
 	if more != nil {
 		n.parts = more
 	}

@@ -50,80 +50,144 @@ type listing struct {
 	steps  int    // lookups in a row that have followed the order of the listing
 }
 
-// countLookup counts a lookup that the leader has answered. cookie is that of the name; 0: it has none.
-func (l *leases) countLookup(parent dfs.Ino, cookie uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	again := slices.Contains(l.missedIn[:], parent)
+// leasedFolder is what the client knows of a folder. The zero value says that it has no lease.
+type leasedFolder struct {
+	leased  bool
+	entries uint64
+	crowded bool // new leases soon make the client evict old ones
+}
+
+// lookedUp counts a lookup that the leader has answered. cookie is that of the name; 0: it has none.
+func (a *advisor) lookedUp(parent dfs.Ino, f leasedFolder, cookie uint64) {
+	again := slices.Contains(a.missedIn[:], parent)
 	if !again {
-		copy(l.missedIn[1:], l.missedIn[:])
-		l.missedIn[0] = parent
+		copy(a.missedIn[1:], a.missedIn[:])
+		a.missedIn[0] = parent
 	}
-	n := l.inodes[parent]
-	if n == nil {
+	if !f.leased || !useLists.on() {
 		return
 	}
-	s := &n.listing
-	if !again && l.crowded() {
+	s := &a.hintsOf(parent).listing
+	if !again && f.crowded {
 		s.asked = 0 // a program that jumps between folders would not use the list before it is evicted
 	}
 	s.asked++
 	// Cookies are hashes of 63 bits, so they are spread evenly.
-	if s.steps++; n.attr.Size <= listMost || cookie <= s.cookie || cookie-s.cookie > math.MaxInt64/n.attr.Size*listStep {
+	if s.steps++; f.entries <= listMost || cookie <= s.cookie || cookie-s.cookie > math.MaxInt64/f.entries*listStep {
 		s.steps = 0
 	}
 	s.cookie = cookie
 }
 
+// beginList reports whether listing a whole folder pays, when the client is about to look a name up. endList must follow.
+func (a *advisor) beginList(parent dfs.Ino, f leasedFolder) bool {
+	h := a.of[parent]
+	if h == nil || h.listing.running || f.entries > listMost {
+		return false
+	}
+	s := &h.listing
+	if f.crowded && (s.asked < listFirst || !slices.Contains(a.missedIn[:], parent)) {
+		return false // see lookedUp
+	}
+	if s.asked+1 < max(listFirst, int(f.entries)/listPays)<<min(s.times, listTired) {
+		return false
+	}
+	*s = listing{times: s.times + 1, running: true}
+	return true
+}
+
+// beginPage reports whether a program looks names up in the order of a large folder's listing. endList must follow.
+func (a *advisor) beginPage(parent dfs.Ino) (cookie uint64, follows bool) {
+	h := a.of[parent]
+	if h == nil || h.listing.steps < listSteps || h.listing.running {
+		return 0, false
+	}
+	h.listing.running = true
+	return h.listing.cookie, true
+}
+
+// endList notes how far the folder was listed.
+func (a *advisor) endList(parent dfs.Ino, cookie uint64, more bool) {
+	if h := a.of[parent]; h != nil {
+		if h.listing.running, h.listing.cookie = false, cookie; !more {
+			h.listing.steps = 0
+		}
+	}
+}
+
+// keepListing keeps the counts of a folder whose names outlive its lease. whole says that the lists have helped.
+func (a *advisor) keepListing(folder dfs.Ino, whole bool) {
+	const most = 256
+	s := a.hintsOf(folder).listing
+	if whole {
+		s.times = 0
+	}
+	if a.kept == nil || len(a.kept) >= most {
+		a.kept = map[dfs.Ino]listing{}
+	}
+	a.kept[folder] = s
+}
+
+// Resumed goes on with those counts under the next lease.
+func (a *advisor) Resumed(folder dfs.Ino) {
+	s := &a.hintsOf(folder).listing
+	s.asked, s.times = s.asked+a.kept[folder].asked, a.kept[folder].times
+	delete(a.kept, folder)
+}
+
+// countLookup tells the advisor of a lookup that the leader has answered.
+func (fs *FS) countLookup(parent dfs.Ino, cookie uint64) {
+	l := fs.leases
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var f leasedFolder
+	if n := l.inodes[parent]; n != nil {
+		f = leasedFolder{leased: true, entries: n.attr.Size, crowded: l.crowded()}
+	}
+	fs.advice.lookedUp(parent, f, cookie)
+}
+
 // beginList reports whether listing a folder pays, when the client is about to look a name up
 // there. inline says that the list replaces the lookup. endList must follow.
-func (l *leases) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
+func (fs *FS) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
+	l := fs.leases
 	if !l.valid() {
 		return false, false, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[parent]
-	if n == nil || n.recalled || n.listing.running {
+	if n == nil || n.recalled {
 		return false, false, false
 	}
-	if l.crowded() && (n.listing.asked < listFirst || !slices.Contains(l.missedIn[:], parent)) {
-		return false, false, false // see countLookup
-	}
-	entries := 0
+	f := leasedFolder{leased: true, crowded: l.crowded()}
 	if n.cached {
-		if n.attr.Size > listMost {
-			return false, false, false
-		}
-		entries = int(n.attr.Size)
+		f.entries = n.attr.Size
 	}
-	if n.listing.asked+1 < max(listFirst, entries/listPays)<<min(n.listing.times, listTired) {
+	if !fs.advice.beginList(parent, f) {
 		return false, false, false
 	}
-	n.listing = listing{times: n.listing.times + 1, running: true}
 	// A program that removes the files it goes through would change the folder during a list in the
 	// background, and nothing of that could be cached.
-	inTurn = n.turnLeft(turnMax) > 0
-	return entries <= listInline || n.queued > 0 || inTurn, inTurn, true
+	inTurn = fs.turnLeft(parent, true) > 0
+	return f.entries <= listInline || n.queued > 0 || inTurn, inTurn, true
 }
 
-func (l *leases) endList(parent dfs.Ino) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if n := l.inodes[parent]; n != nil {
-		n.listing.running = false
-	}
+func (fs *FS) endList(parent dfs.Ino, cookie uint64, more bool) {
+	fs.leases.mu.Lock()
+	defer fs.leases.mu.Unlock()
+	fs.advice.endList(parent, cookie, more)
 }
 
 // prefetchNames lists a folder if a program goes through its names. It reports whether the name may
 // be cached now.
 func (fs *FS) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
-	inline, inTurn, pays := fs.leases.beginList(parent)
+	inline, inTurn, pays := fs.beginList(parent)
 	if !pays {
 		return fs.prefetchNext(ctx, cred, parent)
 	}
 	list := func(ctx context.Context) {
-		defer fs.leases.endList(parent)
+		defer fs.endList(parent, 0, false)
 		for cookie, more := uint64(0), true; more && ctx.Err() == nil; {
 			// In a turn another client waits for the folder, and the leader would grant no speculative lease.
 			cookie, more = fs.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: !inTurn, Hint: !inTurn}, cred)
@@ -132,12 +196,12 @@ func (fs *FS) prefetchNames(ctx context.Context, cred dfs.Cred, parent dfs.Ino) 
 	if inline {
 		ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 		defer cancel()
-		defer fs.leases.holdTurn(parent)()
+		defer fs.holdTurn(parent)()
 		list(ctx) // a lookup follows if the list does not have the name
 		return true
 	}
 	if !fs.fetcher.Aside(list) {
-		fs.leases.endList(parent)
+		fs.endList(parent, 0, false)
 	}
 	return false
 }
@@ -159,11 +223,9 @@ func (fs *FS) prefetchPage(ctx context.Context, req *metapb.ReadDirRequest, cred
 func (fs *FS) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) bool {
 	l := fs.leases
 	l.mu.Lock()
-	n := l.inodes[parent]
-	follows := n != nil && !n.recalled && n.listing.steps >= listSteps && !n.listing.running
-	var cookie uint64
-	if follows {
-		n.listing.running, cookie = true, n.listing.cookie
+	cookie, follows := uint64(0), false
+	if n := l.inodes[parent]; n != nil && !n.recalled {
+		cookie, follows = fs.advice.beginPage(parent)
 	}
 	l.mu.Unlock()
 	if !follows {
@@ -172,11 +234,7 @@ func (fs *FS) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) b
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
 	cookie, more := fs.prefetchPage(ctx, &metapb.ReadDirRequest{Ino: uint64(parent), Cookie: cookie, Plus: true}, cred)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if n.listing.running, n.listing.cookie = false, cookie; !more {
-		n.listing.steps = 0
-	}
+	fs.endList(parent, cookie, more)
 	return true
 }
 
@@ -200,7 +258,7 @@ type nearFlight struct {
 // goes through them. It reports whether they may be cached now.
 func (fs *FS) prefetchNear(ctx context.Context, ino dfs.Ino) bool {
 	w := dfs.Ino(fs.near.streams.Advise(struct{}{}, int64(ino), nearSpan, nearFirst, 4, nearMost))
-	if w == 0 || !fs.leases.valid() {
+	if w == 0 || !useNear.on() || !fs.leases.valid() {
 		return false
 	}
 	fs.leases.mu.Lock()

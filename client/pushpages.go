@@ -16,7 +16,7 @@ const pushBytes = 128 << 10
 func (f *File) PushPages(store func([]byte) bool) bool {
 	in, l := f.in, f.in.fs.leases
 	size := f.KnownSize()
-	if size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
+	if !usePushPages.on() || size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
 		return false
 	}
 	if attr, _ := l.attr(in.ino); in.fs.cfg.Atime == Relatime && in.fs.cfg.Restrict&dfs.ReadOnly == 0 && attr.AtimeDue(in.fs.time()) {

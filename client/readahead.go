@@ -3,11 +3,9 @@ package client
 import (
 	"context"
 	"slices"
-	"sync"
-
-	"dfs/client/fetch"
 
 	"dfs"
+	"dfs/client/fetch"
 )
 
 // Bounds of read-ahead.
@@ -20,7 +18,6 @@ const (
 
 // readAhead notices that a program reads a file from front to back, also at several places in turn.
 type readAhead struct {
-	mu     sync.Mutex
 	places []aheadPlace // the last one that was read comes first
 }
 
@@ -39,11 +36,9 @@ func (p aheadPlace) continues(off int64) bool {
 
 // advise takes over a read, and returns what to fetch ahead. The windows of all places share limit.
 func (ra *readAhead) advise(off int64, n int, limit int64) (from, to int64) {
-	if n == 0 {
+	if n == 0 || !useReadAhead.on() {
 		return 0, 0
 	}
-	ra.mu.Lock()
-	defer ra.mu.Unlock()
 	end := off + int64(n)
 	i := slices.IndexFunc(ra.places, func(p aheadPlace) bool { return p.continues(off) })
 	if i < 0 {
@@ -75,8 +70,6 @@ func (ra *readAhead) advise(off int64, n int, limit int64) (from, to int64) {
 
 // stopped notes that the fetches for an advice up to to have ended early. The next read tries the rest again.
 func (ra *readAhead) stopped(at, to int64) {
-	ra.mu.Lock()
-	defer ra.mu.Unlock()
 	if i := slices.IndexFunc(ra.places, func(p aheadPlace) bool { return p.upto == to }); i >= 0 {
 		ra.places[i].upto = at
 	}
@@ -86,7 +79,9 @@ func (ra *readAhead) stopped(at, to int64) {
 func (f *File) readAhead(off int64, n int) {
 	in := f.in
 	fs := in.fs
+	f.mu.Lock()
 	from, advised := f.ahead.advise(off, n, fs.cfg.CacheBytes/4)
+	f.mu.Unlock()
 	if from >= advised {
 		return
 	}
@@ -95,15 +90,21 @@ func (f *File) readAhead(off int64, n int) {
 	list, end := in.extents.in(from, to)
 	in.mu.Unlock()
 	if end < to {
-		defer f.ahead.stopped(end, advised)
+		defer f.stopAhead(end, advised)
 		fs.fetcher.Aside(func(ctx context.Context) { _ = in.load(ctx, end, &requested{}) }) // for the next call
 	}
 	for run := range fetch.Runs(list, func(e dfs.Extent) dfs.Extent { return e }) {
 		e, last := run[0], run[len(run)-1]
 		e.Len = last.Start + last.Len - e.Start
 		if !fs.fetcher.Aside(func(ctx context.Context) { fs.fetcher.Prefetch(ctx, dfs.FileExtent{Ino: in.ino, Extent: e}) }) {
-			f.ahead.stopped(from, advised)
+			f.stopAhead(from, advised)
 			return
 		}
 	}
+}
+
+func (f *File) stopAhead(at, to int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.ahead.stopped(at, to)
 }

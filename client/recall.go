@@ -115,7 +115,7 @@ func (fs *FS) answerRecall(lease *metapb.Lease) {
 	defer fs.activity.Recalled(op)
 	r := &recall{fs: fs, ctx: fs.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued, sameBytes: lease.SameBytes}
 	fs.estate.Load().awaitLeases()
-	fs.leases.finishTurn(r)
+	r.finishTurn()
 	if !r.begin() {
 		r.answerUnknown()
 		return
@@ -295,7 +295,9 @@ func (r *recall) end() bool {
 	if !gone && r.inUse() && r.fs.ctx.Err() == nil {
 		return false
 	}
-	n.recalls--
+	if n.recalls--; !gone {
+		r.fs.advice.returned(r.ino)
+	}
 	switch {
 	case gone && (r.downgrade || r.keepsPages): // another recall has left a page lease, or has dropped the pages
 		r.downgrade, r.keepsPages = false, r.keepsPages || l.keptPages.leased[r.ino] != 0
@@ -304,7 +306,9 @@ func (r *recall) end() bool {
 	case r.downgrade:
 		n.exclusive, n.quietSince = false, r.fs.cfg.Clock()
 	default:
-		r.keepsNames = l.keepNames(n, r.serial)
+		if r.keepsNames = useMissed.on() && l.keepNames(n, r.serial); r.keepsNames {
+			r.fs.advice.keepListing(r.ino, n.whole())
+		}
 		valid := l.keptPages.valid(n)
 		l.removeLocked(n)
 		if r.keepsPages {
@@ -314,9 +318,6 @@ func (r *recall) end() bool {
 		}
 	}
 	if !gone {
-		if n.turn != nil && !n.turn.changed {
-			l.wishes.end(r.ino) // a client that only looks into the folder needs no turns
-		}
 		l.clock.recalled(r.ino, r.serial)
 		n.recalled = n.recalls > 0
 	}

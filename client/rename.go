@@ -82,7 +82,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 		}
 		return false, err
 	}
-	if in != nil && fs.leases.passesFiles(newParent) {
+	if in != nil && fs.passesFiles(newParent) {
 		fs.app.Push() // another client is likely to wait for this name
 	}
 	if victim != 0 {

@@ -2,10 +2,10 @@ package client
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"dfs"
+	"dfs/client/fetch"
 	"dfs/proto/metapb"
 )
 
@@ -18,9 +18,9 @@ const (
 	returnAgain = 50 * time.Millisecond // before the client looks at the same ones again: many recalls can come at once
 )
 
-// returned is the inode numbers that the client has looked at last.
-type returned struct {
-	mu       sync.Mutex
+// recallWalk is the inode numbers that the client has looked at last.
+type recallWalk struct {
+	streams  fetch.Streams[bool] // by whether the leader wanted shared leases
 	from, to dfs.Ino
 	at       time.Time
 	last     [8]recalledFile // the latest recalls
@@ -32,9 +32,7 @@ type recalledFile struct {
 }
 
 // repeats reports whether one of the latest recalls was of the same file. Two mounts that share a log do not walk.
-func (r *returned) repeats(ino dfs.Ino, downgrade bool) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (r *recallWalk) repeats(ino dfs.Ino, downgrade bool) bool {
 	if slices.Contains(r.last[:], recalledFile{ino, downgrade}) {
 		return true
 	}
@@ -43,33 +41,33 @@ func (r *returned) repeats(ino dfs.Ino, downgrade bool) bool {
 	return false
 }
 
-// begin reports whether it is time to look at the numbers around ino.
-func (r *returned) begin(ino, from, to dfs.Ino) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now := time.Now(); ino < r.from || ino >= r.to || now.Sub(r.at) > returnAgain {
-		r.from, r.to, r.at = from, to, now
-		return true
+// nextRecalls notes the recall of a file, and returns the inode numbers that another client is likely to want next.
+func (a *advisor) nextRecalls(ino dfs.Ino, downgrade bool) (from, to dfs.Ino) {
+	r := &a.walk
+	if !useReturnNear.on() || r.repeats(ino, downgrade) {
+		return 0, 0
 	}
-	return false
+	w := dfs.Ino(r.streams.Advise(downgrade, int64(ino), nearSpan, returnFirst, 4, nearMost))
+	if w == 0 || r.from <= ino && ino < r.to && time.Since(r.at) <= returnAgain {
+		return 0, 0
+	}
+	r.from, r.to, r.at = ino-min(ino, w/4), ino+w, time.Now()
+	return r.from, r.to
 }
 
 // returnNear returns leases on files with inode numbers near the recalled one, or makes them shared, as the leader wants
 // that one.
 func (r *recall) returnNear() {
 	fs := r.fs
+	var from, to dfs.Ino
 	fs.leases.mu.Lock()
-	leaf := r.lease.leaf
+	if r.lease.leaf {
+		from, to = fs.advice.nextRecalls(r.ino, r.downgrade)
+	}
 	fs.leases.mu.Unlock()
-	if !leaf || fs.returned.repeats(r.ino, r.downgrade) {
-		return
+	if from < to {
+		fs.returnLeases(fs.giveUpLeases(idleFiles(fs.leases, from, to), r.downgrade)...)
 	}
-	w := dfs.Ino(fs.recalled.Advise(r.downgrade, int64(r.ino), nearSpan, returnFirst, 4, nearMost))
-	from, to := r.ino-min(r.ino, w/4), r.ino+w
-	if w == 0 || !fs.returned.begin(r.ino, from, to) {
-		return
-	}
-	fs.returnLeases(fs.giveUpLeases(fs.leases.idleFiles(from, to), r.downgrade)...)
 }
 
 // giveUpLeases ends leases or makes them shared, except those on inodes in use. The caller returns the result to the leader.
@@ -81,7 +79,7 @@ func (fs *FS) giveUpLeases(inos []dfs.Ino, downgrade bool) []*metapb.Returned {
 }
 
 // idleFiles lists small files with numbers in [from, to) whose leases no program needs now.
-func (l *leases) idleFiles(from, to dfs.Ino) (list []dfs.Ino) {
+func idleFiles(l *leases, from, to dfs.Ino) (list []dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ino := from; ino < to; ino++ {

@@ -18,7 +18,7 @@ const (
 )
 
 // streak notices that programs make one change after the other. When the leader has to make one of them,
-// the client asks for the leases that the next ones need. leases.mu guards it.
+// the client asks for the leases that the next ones need.
 type streak struct {
 	last    time.Time
 	changes int
@@ -50,24 +50,44 @@ func folderOf(m *metapb.Mutation) dfs.Ino {
 // goesOn reports whether programs are likely to make more changes.
 func (s *streak) goesOn() bool { return s.changes >= streakMin && time.Since(s.last) <= streakGap }
 
+// changedHere notes a change in memory of some inodes. named is the one that a rename or link gives a name; 0: none.
+func (a *advisor) changedHere(m *metapb.Mutation, inos []dfs.Ino, named dfs.Ino) {
+	a.streak.note(m)
+	for _, ino := range inos {
+		a.Used(ino)
+	}
+	if folder := folderOf(m); folder != 0 && (a.hasTurns(folder) || a.streak.goesOn()) {
+		a.turnOf(folder).named(named)
+		a.wishes.add(folder)
+	}
+}
+
+// changedThere notes a change that the leader is about to make. It returns the files that programs are likely to change
+// next, and whether they will change the same folders. neighbours lists candidates.
+func (a *advisor) changedThere(m *metapb.Mutation, neighbours func(most int) []dfs.Ino) (files []dfs.Ino, folders bool) {
+	s := &a.streak
+	s.note(m)
+	if a.turnOf(folderOf(m)).named(0); !useStreaks.on() {
+		return nil, false
+	}
+	if s.swept >= sweepMin {
+		files = neighbours(min(s.swept*sweepFactor, sweepMost))
+		s.swept -= (len(files) + sweepFactor - 1) / sweepFactor
+	}
+	return files, s.changes >= streakMin
+}
+
 // want counts a change that the leader is about to make, and names in it the inodes that programs are likely to change next.
-func (l *leases) want(m *metapb.Mutation) (inos []dfs.Ino) {
+func (fs *FS) want(m *metapb.Mutation) (inos []dfs.Ino) {
 	names := namesOf(m)
 	if len(names) == 0 && m.GetSetAttr() == nil {
 		return nil
 	}
+	l := fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := &l.streak
-	s.note(m)
-	if dir := l.inodes[folderOf(m)]; dir != nil {
-		dir.turn.named(0)
-	}
-	if s.swept >= sweepMin {
-		inos = l.neighbours(m, min(s.swept*sweepFactor, sweepMost))
-		s.swept -= (len(inos) + sweepFactor - 1) / sweepFactor
-	}
-	if s.changes >= streakMin {
+	inos, folders := fs.advice.changedThere(m, func(most int) []dfs.Ino { return neighbours(l, m, most) })
+	if folders {
 		for _, name := range names {
 			inos = append(inos, name.parent)
 		}
@@ -83,7 +103,7 @@ func (l *leases) want(m *metapb.Mutation) (inos []dfs.Ino) {
 // or those with numbers near a file whose attributes change.
 //
 // +checklocks:l.mu
-func (l *leases) neighbours(m *metapb.Mutation, most int) (inos []dfs.Ino) {
+func neighbours(l *leases, m *metapb.Mutation, most int) (inos []dfs.Ino) {
 	lacks := func(n *cachedInode) bool { return n.leaf && !n.exclusive && n.idle() && n.attr.Size <= nearBytes }
 	if dir := l.inodes[dfs.Ino(m.GetUnlink().GetParent())]; dir != nil {
 		looked := 0

@@ -17,12 +17,9 @@ const (
 
 // striping lets a program write its own parts of a file while programs on other mounts write theirs. It foresees where the
 // writes of one File go, and asks for a lease on those bytes alone. See docs/internals/sharing.md.
-//
-// inode.writing guards it.
 type striping struct {
 	run, last span  // bytes that were written in a row: the present ones, and those before
 	step      int64 // between the beginnings of the last three runs, if they follow a pattern; else 0
-	callEnd   int64 // of the call that has begun under a stripe lease; 0: none has
 
 	uses, tries int // writes under the last lease, and leases since one has paid
 	pause       time.Time
@@ -43,10 +40,16 @@ func (s *striping) note(w span) {
 	s.last, s.run = s.run, w
 }
 
+// inRun reports whether an offset lies behind the start of the present run.
+func (s *striping) inRun(off int64) bool { return off > s.run.from }
+
+// wrote counts a write under a stripe lease.
+func (s *striping) wrote() { s.uses++ }
+
 // foreseen returns the stripes that a write belongs to; nil if the program shows no pattern, or stripes have not paid.
 func (s *striping) foreseen(w span) *metapb.Stripes {
 	switch {
-	case s.step == 0 && w.from-s.run.from < stripesRun, time.Now().Before(s.pause):
+	case s.step == 0 && w.from-s.run.from < stripesRun, time.Now().Before(s.pause), !useStripes.on():
 		return nil
 	case s.step == 0:
 		return &metapb.Stripes{From: uint64(w.from)}
@@ -78,28 +81,29 @@ func within(s span, stripes *metapb.Stripes) bool {
 // pin is leases.pin for a part of a write, with a stripe lease where that serves. It clears w.GoesOn for a last part.
 //
 // The whole call must lie in the stripes: between two leases another client could see one half of it.
-func (s *striping) pin(ctx context.Context, in *inode, part span, w *WriteOptions) (n *cachedInode, err error) {
-	l, call := in.fs.leases, part
-	goesOn := !w.Begins && part.from > s.run.from && part.to <= s.callEnd
+func (f *File) pin(ctx context.Context, part span, w *WriteOptions) (n *cachedInode, err error) {
+	in, s, call := f.in, &f.striping, part
+	goesOn := !w.Begins && s.inRun(part.from) && part.to <= f.callEnd
 	want := s.foreseen(part)
 	switch {
 	case w.Append || w.Direct || w.Sync || part.from < 0:
 	case goesOn:
-		call.to = s.callEnd
+		call.to = f.callEnd
 		n, err = in.pinStripes(ctx, call)
 	case want != nil && !in.writesAlone() && !in.mayBeMapped():
 		if call.to = w.end(part); call.to >= part.to {
-			n, err = s.begin(ctx, in, call, want)
+			n, err = f.beginStripes(ctx, call, want)
 		}
 	}
-	if s.callEnd = 0; n == nil && err == nil {
+	if f.callEnd = 0; n == nil && err == nil {
 		if in.striped() {
 			in.endParts(nil) // the leader recalls that lease first
 		}
-		return l.pin(ctx, in)
+		return in.fs.leases.pin(ctx, in)
 	}
 	if n != nil && n.stripes != nil {
-		if s.callEnd, s.uses = call.to, s.uses+1; part.to == call.to {
+		s.wrote()
+		if f.callEnd = call.to; part.to == call.to {
 			w.GoesOn = nil
 		}
 	}
@@ -117,10 +121,11 @@ func (w *WriteOptions) end(part span) int64 {
 	return part.from + w.Length()
 }
 
-// begin pins a lease for a new call, if the client has fitting stripes or the leader grants a lease at once.
-func (s *striping) begin(ctx context.Context, in *inode, call span, want *metapb.Stripes) (*cachedInode, error) {
+// beginStripes pins a lease for a new call, if the client has fitting stripes or the leader grants a lease at once.
+func (f *File) beginStripes(ctx context.Context, call span, want *metapb.Stripes) (*cachedInode, error) {
+	in := f.in
 	n, err := in.pinStripes(ctx, call)
-	if want.To = uint64(call.to); n == nil && err == nil && within(call, want) && s.mayAsk() {
+	if want.To = uint64(call.to); n == nil && err == nil && within(call, want) && f.striping.mayAsk() {
 		if err = announce(ctx, in.fs); err == nil {
 			n, err = in.fs.leases.acquire(ctx, in, want)
 		}

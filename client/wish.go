@@ -13,7 +13,7 @@ import (
 // wishTime is how long after a change in a folder the client asks for a turn as soon as it needs the folder again.
 const wishTime = time.Second
 
-// wishes is the folders in which programs are likely to change names again. leases.mu guards it.
+// wishes is the folders in which programs are likely to change names again.
 type wishes [4]struct {
 	folder dfs.Ino
 	at     time.Time
@@ -51,18 +51,32 @@ func (w *wishes) end(folder dfs.Ino) {
 	}
 }
 
+// wantsFolder reports whether programs are likely to change names in a folder.
+func (a *advisor) wantsFolder(folder dfs.Ino) bool {
+	return a.wishes.has(folder) && useFolderTurns.on()
+}
+
+// aboutToChange notes a change of names that lacks the lease. A turn pays if more changes follow: in a streak, and when a
+// program makes and opens a file.
+func (a *advisor) aboutToChange(folder dfs.Ino, opens bool) {
+	if opens || a.streak.goesOn() {
+		a.wishes.add(folder)
+	}
+}
+
 // wantsTurn reports whether the client should wait for the exclusive lease on a folder.
 //
 // A request that waits may hold the folder's lock in the kernel. So the kernel must have no names of the folder: the
 // client would need that lock to return the lease to the clients before it in the queue.
 //
-// +checklocks:l.mu
-func (l *leases) wantsTurn(folder dfs.Ino) bool {
-	if !l.wishes.has(folder) || !l.takesTurns.Load() || !l.valid() || l.busy[folder] > 0 {
+// +checklocks:fs.leases.mu
+func (fs *FS) wantsTurn(folder dfs.Ino) bool {
+	l := fs.leases
+	if !fs.advice.wantsFolder(folder) || !l.takesTurns.Load() || !l.valid() || l.busy[folder] > 0 {
 		return false
 	}
 	n := l.inodes[folder]
-	return (n == nil || !n.exclusive || n.recalled) && !l.fs.names.has(l.fs.cfg.Clock(), folder)
+	return (n == nil || !n.exclusive || n.recalled) && !fs.names.has(fs.cfg.Clock(), folder)
 }
 
 // awaitTurn gets the exclusive lease on a folder, if the client wants a turn. It reports whether the caller should look
@@ -70,7 +84,10 @@ func (l *leases) wantsTurn(folder dfs.Ino) bool {
 func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
 	l := fs.leases
 	l.mu.Lock()
-	if !l.wantsTurn(folder) {
+	if n := l.inodes[folder]; n != nil && n.recalled {
+		fs.advice.Used(folder)
+	}
+	if !fs.wantsTurn(folder) {
 		l.mu.Unlock()
 		return false
 	}
@@ -81,7 +98,7 @@ func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
 	for n := l.inodes[folder]; (n != nil && n.recalled || l.acquiring[folder] > 0) && l.waitLocked(ctx) == nil; {
 		n = l.inodes[folder]
 	}
-	asks := ctx.Err() == nil && l.wantsTurn(folder)
+	asks := ctx.Err() == nil && fs.wantsTurn(folder)
 	if asks {
 		l.acquiring[folder]++
 	}
@@ -109,20 +126,19 @@ func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
 	}
 	l := fs.leases
 	l.mu.Lock()
-	turns := l.inodes[folder] != nil && l.inodes[folder].turn != nil
+	turns := fs.advice.hasTurns(folder)
 	l.mu.Unlock()
 	if !turns {
 		return true
 	}
-	defer l.holdTurn(folder)()
+	defer fs.holdTurn(folder)()
 	defer fs.activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
 	return (inos == nil || s.awaitGrant(ctx, fs, inos) == nil) && fs.changes.awaitRoom(ctx) == nil
 }
 
-// awaitTurnToChange is awaitTurn before a change of names. A turn pays if more changes follow: in a streak, and when a
-// program makes and opens a file. The leader makes other changes itself.
+// awaitTurnToChange is awaitTurn before a change of names. Without a turn, the leader makes the change.
 func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens bool) bool {
 	fs.polling.End(folder)
 	if !fs.mayChangeHere(cred) || folder.IsHidden() {
@@ -130,9 +146,7 @@ func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.I
 	}
 	l := fs.leases
 	l.mu.Lock()
-	if opens || l.streak.goesOn() {
-		l.wishes.add(folder)
-	}
+	fs.advice.aboutToChange(folder, opens)
 	l.mu.Unlock()
 	return fs.awaitTurn(ctx, folder)
 }

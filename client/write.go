@@ -118,7 +118,7 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 	// The lease keeps other clients out while the file is between two states. It also says where
 	// the file ends.
 	bounded, cancel := in.fs.bound(ctx)
-	held, err := f.striping.pin(bounded, in, span{off, off + int64(len(p))}, &w)
+	held, err := f.pin(bounded, span{off, off + int64(len(p))}, &w)
 	cancel()
 	if err != nil {
 		return 0, false, err
