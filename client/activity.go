@@ -16,7 +16,7 @@ import (
 const reportEvery = time.Second
 
 // Activity returns what counts the requests of a mount, for dfs top and dfs trace. It is for package fuse.
-func (fs *FS) Activity() *activity.Recorder { return &fs.activity }
+func (fs *FS) Activity() *activity.Recorder { return &fs.life.activity }
 
 // chunkWait is a wait until the chunk servers have the pieces of a file.
 type chunkWait struct {
@@ -28,12 +28,12 @@ type chunkWait struct {
 
 // waitForChunks begins such a wait of the operation in ctx.
 func (in *inode) waitForChunks(ctx context.Context) chunkWait {
-	return chunkWait{in.fs.activity.Wait(ctx, activity.Chunks), in, ctx, in.file.DiskTime()}
+	return chunkWait{in.fs.life.activity.Wait(ctx, activity.Chunks), in, ctx, in.file.DiskTime()}
 }
 
 // End ends the wait.
 func (w chunkWait) End() {
-	w.in.fs.activity.Disk(w.ctx, w.in.file.DiskTime()-w.disk)
+	w.in.fs.life.activity.Disk(w.ctx, w.in.file.DiskTime()-w.disk)
 	w.Waiting.End()
 }
 
@@ -45,10 +45,10 @@ func (fs *FS) reportLoop() {
 		case <-fs.ctx.Done():
 			return
 		}
-		reporter := activity.Reporter{Recorder: &fs.activity, Find: fs.leases.findPlaces}
+		reporter := activity.Reporter{Recorder: &fs.life.activity, Find: fs.leases.findPlaces}
 		for watched := true; watched && wait.For(fs.ctx, reportEvery); {
-			watched = fs.activity.Watched()
-			if report := reporter.Next(time.Until(fs.leaderTime())); report != nil && watched {
+			watched = fs.life.activity.Watched()
+			if report := reporter.Next(time.Until(fs.link.leaderTime())); report != nil && watched {
 				fs.report(report)
 			}
 		}
@@ -58,8 +58,8 @@ func (fs *FS) reportLoop() {
 func (fs *FS) report(report *metapb.Activity) {
 	ctx, cancel := context.WithTimeout(fs.ctx, 2*reportEvery)
 	defer cancel()
-	report.Session = uint64(fs.session.Load().id)
-	if err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	report.Session = uint64(fs.link.current.Load().id)
+	if err := fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := metapb.NewMetaClient(conn).ReportActivity(ctx, report)
 		return err
 	}); err != nil {

@@ -57,7 +57,7 @@ func (in *inode) queueAnchor() *anchor {
 	if in.syncs > 0 || in.attr.Size > 0 || !u.isDirty() || len(u.submitted) > 0 || u.killSuid || u.truncateAt != forever || u.end > dfs.RecordBytes {
 		return nil
 	}
-	if now := fs.cfg.Clock(); now-fs.syncedNew.Swap(now) > int64(anchorGap) || !useAnchors.on() {
+	if now := fs.cfg.Clock(); now-fs.files.syncedNew.Swap(now) > int64(anchorGap) || !useAnchors.on() {
 		return nil
 	}
 	a := &anchor{}
@@ -67,7 +67,7 @@ func (in *inode) queueAnchor() *anchor {
 	var attr dfs.Attr
 	if !fs.local(nil, dfs.Cred{Checked: true}, func(l *leases, _ dfs.Time) *change {
 		n := l.inode(in.ino)
-		if n == nil || n.attr.Nlink == 0 || n.attr.Flags&dfs.FlagCapability != 0 || fs.full.Load() {
+		if n == nil || n.attr.Nlink == 0 || n.attr.Flags&dfs.FlagCapability != 0 || fs.link.full.Load() {
 			return nil
 		}
 		n.attr.Change++

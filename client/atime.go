@@ -93,7 +93,7 @@ func (f *File) ReadUnseen() bool {
 
 // accessedIno is Accessed for an inode whose attributes may be cached.
 func (fs *FS) accessedIno(ino dfs.Ino) bool {
-	attr, ok := fs.leases.attr(ino)
+	attr, ok := fs.cachedAttr(ino)
 	if !ok {
 		return fs.Accessed(&dfs.Attr{Ino: ino})
 	}
@@ -123,7 +123,7 @@ func (fs *FS) atimeLoop() {
 		case <-fs.ctx.Done():
 			return
 		}
-		fs.sleep(atimeEvery)
+		fs.life.sleep(atimeEvery)
 		if err := fs.sendAtimes(fs.ctx); err != nil && fs.ctx.Err() == nil {
 			fs.cfg.Logger.Debug("cannot send access times", "err", err)
 			fs.atimes.wake.Wake()
@@ -151,7 +151,7 @@ func (fs *FS) sendAtimes(ctx context.Context) error {
 			return err
 		}
 		// It is not sent again under another session: only the time of a read would be lost.
-		reply, err := fs.mutate(ctx, fs.session.Load(), &metapb.Mutation{Op: &metapb.Mutation_Access{Access: m}})
+		reply, err := fs.link.mutate(ctx, fs.link.current.Load(), &metapb.Mutation{Op: &metapb.Mutation_Access{Access: m}})
 		if err == nil {
 			err = rpc.Errno(reply.Replies[0].Errno)
 		}
@@ -168,7 +168,7 @@ func (fs *FS) sendAtimes(ctx context.Context) error {
 func (fs *FS) sentAtime(ino dfs.Ino, at dfs.Time) {
 	l := fs.leases
 	l.mu.Lock()
-	if n := l.inodes[ino]; n != nil && n.cached {
+	if n := l.entry(ino); n != nil && n.cached {
 		n.attr.Accessed(at, at)
 	}
 	l.mu.Unlock()

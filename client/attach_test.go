@@ -7,48 +7,10 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/virtualtime"
 	"dfs/proto/metapb"
+	"dfs/rpc"
 )
-
-// A hypervisor that pauses a virtual machine stops its clocks, too. By them the client's leases are
-// valid afterwards, though the leader has ended the session long ago.
-func TestRevokedLeasesAreNotUsed(t *testing.T) {
-	const term, ino = 3, dfs.Ino(7)
-	now := int64(1e9)
-	fs := &FS{cfg: Config{Clock: func() int64 { return now }}, beating: make(chan struct{}, 1), inodes: map[dfs.Ino]*inode{}}
-	fs.leases = newLeases(fs)
-	l := fs.leases
-	none := []*metapb.Lease{{}}
-	before := l.requestTime() // requested before the client has attached, and replied to after that
-	attach := func() {
-		t.Helper()
-		l.attach(term, now+int64(5*time.Second), l.requestTime(), nil)
-		l.cacheLeases(l.requestTime(), []*metapb.Lease{{Ino: uint64(ino), Serial: term<<termShift + 1}})
-		if !l.leased(ino) {
-			t.Fatal("the client has no lease")
-		}
-	}
-	attach()
-	l.cacheLeases(before, none)
-	if !l.leased(ino) {
-		t.Error("an answer of before the client has come to the leader ends its leases")
-	}
-
-	l.cacheLeases(l.requestTime(), none)
-	if l.leased(ino) {
-		t.Error("the client answers from memory although the leader has said that it has no leases")
-	}
-	select {
-	case <-fs.beating:
-	default:
-		t.Error("no heartbeat is sent to find out what has become of the session")
-	}
-	l.renew(term, now+int64(5*time.Second)) // by a heartbeat whose reply is from before the pause
-	if l.leased(ino) || l.attachedTo(term) {
-		t.Error("an answer of before the pause makes the leases good again")
-	}
-	attach()
-}
 
 // forgetful is a kernel that reports in which folders it has to look names up again.
 type forgetful struct{ folders chan dfs.Ino }
@@ -68,24 +30,23 @@ func TestKernelForgetsNamesWithTheLeases(t *testing.T) {
 		drop func(fs *FS)
 		want []dfs.Ino
 	}{
-		{"the session has expired", func(fs *FS) { fs.leases.invalidateAll() }, []dfs.Ino{folder, kept}},
+		{"the session has expired", func(fs *FS) { fs.kernel.invalidateAll() }, []dfs.Ino{folder, kept}},
 		{"the leader keeps one lease, and grants another one later", func(fs *FS) {
-			again := []*metapb.Lease{{Ino: uint64(kept), Serial: term<<termShift + 1}}
-			fs.leases.attach(term, now+int64(5*time.Second), fs.leases.requestTime(), again)
-			fs.leases.cacheLeases(fs.leases.requestTime(), []*metapb.Lease{{Ino: uint64(folder), Serial: term<<termShift + 2}})
-			fs.expireUncovered(again)
+			again := []*metapb.Lease{{Ino: uint64(kept), Serial: 1}}
+			fs.leases.attach(term, now+int64(5*time.Second), fs.leases.requestTime(), again, fs.forgetAll)
+			fs.leases.cacheLeases(fs.leases.requestTime(), []*metapb.Lease{{Ino: uint64(folder), Serial: 2}})
+			fs.kernel.expireUncovered(again)
 		}, []dfs.Ino{folder}},
 	} {
-		t.Run(x.name, func(t *testing.T) {
-			fs := &FS{ctx: t.Context(), cfg: Config{Clock: func() int64 { return now }}, beating: make(chan struct{}, 1), inodes: map[dfs.Ino]*inode{}}
-			fs.leases = newLeases(fs)
+		virtualtime.Test(t, func(t *testing.T) {
+			fs := unconnected(t, Config{Clock: func() int64 { return now }})
 			kernel := forgetful{make(chan dfs.Ino, 10)}
 			fs.SetInvalidator(kernel)
 			for _, ino := range []dfs.Ino{folder, kept} {
-				fs.names.add(now, ino, "name", nameTime, false)
+				fs.kernel.inheritNames(map[dfs.Ino][]string{ino: {"name"}})
 			}
 			x.drop(fs)
-			fs.wg.Wait()
+			time.Sleep(time.Second)
 			close(kernel.folders)
 			var got []dfs.Ino
 			for ino := range kernel.folders {
@@ -93,7 +54,7 @@ func TestKernelForgetsNamesWithTheLeases(t *testing.T) {
 			}
 			slices.Sort(got)
 			if !slices.Equal(got, x.want) {
-				t.Errorf("the kernel forgets the names in %v, want %v", got, x.want)
+				t.Errorf("%s: the kernel forgets the names in %v, want %v", x.name, got, x.want)
 			}
 		})
 	}
@@ -104,14 +65,24 @@ func TestRecallExpiresNamesThatALateThreadMayHaveTaken(t *testing.T) {
 	const folder = dfs.Ino(7)
 	for late, want := range map[time.Duration]int{2 * time.Second: 1, time.Minute: 0} {
 		now := int64(time.Hour)
-		fs := &FS{ctx: t.Context(), cfg: Config{Clock: func() int64 { return now }}}
-		fs.leases = newLeases(fs)
+		fs := unconnected(t, Config{Clock: func() int64 { return now }})
 		kernel := forgetful{make(chan dfs.Ino, 1)}
 		fs.SetInvalidator(kernel)
-		fs.names.add(now, folder, "name", nameTimeShared, false)
-		now += int64(nameTimeShared + late)
-		if fs.expireNames(folder); len(kernel.folders) != want {
+		forgotten := fs.kernel.inheritNames(map[dfs.Ino][]string{folder: {"name"}})
+		now = forgotten + int64(late)
+		if fs.kernel.expireNames(folder); len(kernel.folders) != want {
 			t.Errorf("%v after the name's time: %d expiries, want %d", late, len(kernel.folders), want)
 		}
 	}
+}
+
+// unconnected returns a client without a session.
+func unconnected(t *testing.T, cfg Config) *FS {
+	cfg.Masters, cfg.Dialer = []string{"nobody:1"}, rpc.NewMemNetwork().Dialer("client")
+	if err := cfg.complete(); err != nil {
+		t.Fatal(err)
+	}
+	fs := newFS(cfg)
+	t.Cleanup(fs.stop)
+	return fs
 }

@@ -110,9 +110,6 @@ func (n *cachedInode) find(name string) (ino dfs.Ino, known bool) {
 
 // attr returns cached attributes.
 func (l *leases) attr(ino dfs.Ino) (dfs.Attr, bool) {
-	if f := l.fs.old.file(snapshotLease(l.fs, ino), ino); f != nil {
-		return f.attr, true
-	}
 	if !l.valid() {
 		return dfs.Attr{}, false
 	}
@@ -147,7 +144,7 @@ func (l *leases) lookup(parent dfs.Ino, name string) (attr dfs.Attr, err error, 
 	if child == nil || !child.cached || !child.usable() {
 		return dfs.Attr{}, nil, false
 	}
-	l.fs.advice.Found(parent, ino)
+	l.seen.Found(parent, ino)
 	return child.attr, nil, true
 }
 

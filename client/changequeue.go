@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -38,8 +39,13 @@ var errLost = fmt.Errorf("the session ended before the masters had these changes
 //
 // leases.mu is locked before changeQueue.mu.
 type changeQueue struct {
-	fs  *FS
-	due wait.Kick // wakes run
+	life        *life
+	link        *link
+	leases      *leases
+	on          queueEvents
+	commitWaits atomic.Uint64 // counts waits until the leader has the queued changes
+	mismatches  atomic.Uint64 // counts changes that the leader has not made as expected
+	due         wait.Kick     // wakes run
 
 	mu       sync.Mutex
 	queue    []*change
@@ -75,28 +81,54 @@ type change struct {
 	answered func(*metapb.MutateReply, error) // gets the reply, or why there is none; nil: no caller waits
 }
 
-func newChangeQueue(fs *FS) *changeQueue { return &changeQueue{fs: fs, due: wait.NewKick()} }
+// queueEvents is what a queue tells and asks its client.
+type queueEvents struct {
+	pending   func(bool)                       // see client.Config.OnPending; may be nil
+	orphans   func(inos []uint64)              // have lost their last name
+	differ    func([]dfs.Ino)                  // are not what programs were shown
+	unknown   func([]dfs.Ino)                  // may have changed without a reply
+	closed    func([]dfs.Ino) []dfs.Ino        // returns those that are not open
+	alsoWants func(*metapb.Mutation) []dfs.Ino // asks in a change for the leases on further inodes, and returns them
+}
+
+// newChangeQueue returns an empty queue, which sends nothing until run.
+func newChangeQueue(lf *life, k *link, l *leases, on queueEvents) *changeQueue {
+	return &changeQueue{life: lf, link: k, leases: l, on: on, due: wait.NewKick()}
+}
+
+// inheritLoss notes that an earlier process has lost changes.
+func (q *changeQueue) inheritLoss() {
+	q.noteLoss(0)
+	q.finish(0, errLost)
+}
+
+// inheritNone notes that the leader has the changes of an earlier process.
+func (q *changeQueue) inheritNone() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.reportIdle()
+}
 
 // open reports whether changes can be made in memory now.
-func (l *changeQueue) open() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.queue) < queueMax && !l.refusing()
+func (q *changeQueue) open() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.queue) < queueMax && !q.refusing()
 }
 
 // crowded reports whether the queue is full, or will be within one batch.
-func (l *changeQueue) crowded() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.added-l.done >= queueMax
+func (q *changeQueue) crowded() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.added-q.done >= queueMax
 }
 
 // awaitRoom waits while the queue is crowded.
-func (l *changeQueue) awaitRoom(ctx context.Context) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for l.added-l.done >= queueMax {
-		if err := l.progress.Wait(ctx, &l.mu); err != nil {
+func (q *changeQueue) awaitRoom(ctx context.Context) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for q.added-q.done >= queueMax {
+		if err := q.progress.Wait(ctx, &q.mu); err != nil {
 			return err
 		}
 	}
@@ -105,46 +137,49 @@ func (l *changeQueue) awaitRoom(ctx context.Context) error {
 
 // add queues a change. The caller holds leases.mu, so that the order is that of the changes in
 // memory.
-func (l *changeQueue) add(c *change) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.queue) == 0 {
-		l.since = time.Now()
+//
+// +checklocks:q.leases.mu
+func (q *changeQueue) add(c *change) {
+	c.cached = q.leases.countQueued(c.inos, c.commit)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.queue) == 0 {
+		q.since = time.Now()
 	}
-	c.note(l.fs.cfg.Journal)
-	l.queue = append(l.queue, c)
-	l.added++
+	c.note(q.life.journal)
+	q.queue = append(q.queue, c)
+	q.added++
 	if !c.commit {
-		if l.lastName == 0 && l.fs.cfg.OnPending != nil {
-			l.fs.cfg.OnPending(true)
+		if q.lastName == 0 && q.on.pending != nil {
+			q.on.pending(true)
 		}
-		l.lastName = l.added
+		q.lastName = q.added
 	}
 	switch {
 	case c.lazy:
-		l.lazy = l.added
+		q.lazy = q.added
 	case c.urgent:
-		l.urgent = l.added
+		q.urgent = q.added
 	}
-	if len(l.queue) == 1 || c.lazy || c.urgent || len(l.queue) == queueMany {
-		l.due.Wake()
+	if len(q.queue) == 1 || c.lazy || c.urgent || len(q.queue) == queueMany {
+		q.due.Wake()
 	}
 }
 
 // flush waits until all changes that are queued now are answered or lost.
-func (l *changeQueue) flush(ctx context.Context) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	target := l.added
-	if l.done >= target {
+func (q *changeQueue) flush(ctx context.Context) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	target := q.added
+	if q.done >= target {
 		return nil
 	}
-	defer l.fs.activity.Wait(ctx, activity.Leader).End()
-	l.fs.commitWaits.Add(1)
-	l.urgent = max(l.urgent, target)
-	l.due.Wake()
-	for l.done < target {
-		if err := l.progress.Wait(ctx, &l.mu); err != nil {
+	defer q.life.activity.Wait(ctx, activity.Leader).End()
+	q.commitWaits.Add(1)
+	q.urgent = max(q.urgent, target)
+	q.due.Wake()
+	for q.done < target {
+		if err := q.progress.Wait(ctx, &q.mu); err != nil {
 			return err
 		}
 	}
@@ -152,123 +187,123 @@ func (l *changeQueue) flush(ctx context.Context) error {
 }
 
 // hurry sends lazy commits at once, because a caller is about to wait for a commit.
-func (l *changeQueue) hurry() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.lazy > max(l.done, l.urgent) {
-		l.urgent = l.lazy
-		l.due.Wake()
+func (q *changeQueue) hurry() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.lazy > max(q.done, q.urgent) {
+		q.urgent = q.lazy
+		q.due.Wake()
 	}
 }
 
 // empty reports whether no change is queued or waits for its reply.
-func (l *changeQueue) empty() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.done >= l.added
+func (q *changeQueue) empty() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.done >= q.added
 }
 
 // flushInTime is flush within Config.OpTimeout.
-func (l *changeQueue) flushInTime(ctx context.Context) error {
-	if l.empty() {
+func (q *changeQueue) flushInTime(ctx context.Context) error {
+	if q.empty() {
 		return nil
 	}
-	ctx, cancel := l.fs.bound(ctx)
+	ctx, cancel := q.life.bound(ctx)
 	defer cancel()
-	return l.flush(ctx)
+	return q.flush(ctx)
 }
 
 // sync is flushInTime, and reports lost changes.
-func (l *changeQueue) sync(ctx context.Context) error {
-	if err := l.flushInTime(ctx); err != nil {
+func (q *changeQueue) sync(ctx context.Context) error {
+	if err := q.flushInTime(ctx); err != nil {
 		return err
 	}
-	return l.reportLost(ctx)
+	return q.reportLost(ctx)
 }
 
 // reportLost returns an error once after changes were lost.
-func (l *changeQueue) reportLost(context.Context) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	err := l.lost
-	l.lost = nil
+func (q *changeQueue) reportLost(context.Context) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	err := q.lost
+	q.lost = nil
 	if err != nil {
-		l.fs.cfg.Journal.Set(journal.Lost, 0)
-		l.reportIdle()
+		q.life.journal.Set(journal.Lost, 0)
+		q.reportIdle()
 	}
 	return err
 }
 
 // noteLoss notes that changes were lost. The next change is refused, and so are further ones for a while.
-func (l *changeQueue) noteLoss(refuse time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.losses++
-	l.refused = false
-	l.refuse = time.Now().Add(refuse)
+func (q *changeQueue) noteLoss(refuse time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.losses++
+	q.refused = false
+	q.refuse = time.Now().Add(refuse)
 }
 
 // refuses returns an error for a change that follows lost ones. The program does not know of the
 // loss: it might remove the old version of a file whose new version is gone. losses is lossCount
 // from before the change began, or anyLosses.
-func (l *changeQueue) refuses(losses uint64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if losses == anyLosses || l.losses == losses && !l.refusing() {
+func (q *changeQueue) refuses(losses uint64) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if losses == anyLosses || q.losses == losses && !q.refusing() {
 		return nil
 	}
-	l.refused = true
+	q.refused = true
 	return errLost
 }
 
-// +checklocks:l.mu
-func (l *changeQueue) refusing() bool {
-	return l.losses > 0 && (!l.refused || time.Now().Before(l.refuse))
+// +checklocks:q.mu
+func (q *changeQueue) refusing() bool {
+	return q.losses > 0 && (!q.refused || time.Now().Before(q.refuse))
 }
 
 // anyLosses is for changes that losses do not matter to.
 const anyLosses = math.MaxUint64
 
-func (l *changeQueue) lossCount() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.losses
+func (q *changeQueue) lossCount() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.losses
 }
 
 // reportIdle calls OnPending if nothing would be lost silently when this process dies.
 //
-// +checklocks:l.mu
-func (l *changeQueue) reportIdle() {
-	if l.lastName == 0 && l.lost == nil && l.fs.cfg.OnPending != nil {
-		l.fs.cfg.OnPending(false)
+// +checklocks:q.mu
+func (q *changeQueue) reportIdle() {
+	if q.lastName == 0 && q.lost == nil && q.on.pending != nil {
+		q.on.pending(false)
 	}
 }
 
 // take waits until changes are due, and takes a batch of them.
-func (l *changeQueue) take() []*change {
+func (q *changeQueue) take() []*change {
 	for {
-		l.mu.Lock()
-		n := len(l.queue)
-		due := n > 0 && (l.done < l.urgent || n >= queueMany)
-		wait := queueDelay - time.Since(l.since)
-		if l.done < l.lazy {
+		q.mu.Lock()
+		n := len(q.queue)
+		due := n > 0 && (q.done < q.urgent || n >= queueMany)
+		wait := queueDelay - time.Since(q.since)
+		if q.done < q.lazy {
 			wait -= queueDelay - queueLazy
 		}
 		if due || n > 0 && wait <= 0 {
 			k, bytes := 0, 0
-			for k < n && k < queueBatch && bytes < queueBytes && l.queue[k].session == l.queue[0].session {
-				bytes += l.queue[k].bytes
+			for k < n && k < queueBatch && bytes < queueBytes && q.queue[k].session == q.queue[0].session {
+				bytes += q.queue[k].bytes
 				k++
 			}
-			batch := l.queue[:k:k]
-			l.queue = l.queue[k:]
-			if len(l.queue) == 0 {
-				l.queue = nil
+			batch := q.queue[:k:k]
+			q.queue = q.queue[k:]
+			if len(q.queue) == 0 {
+				q.queue = nil
 			}
-			l.mu.Unlock()
+			q.mu.Unlock()
 			return batch
 		}
-		l.mu.Unlock()
+		q.mu.Unlock()
 		var timer <-chan time.Time
 		if n > 0 {
 			t := time.NewTimer(wait)
@@ -276,48 +311,48 @@ func (l *changeQueue) take() []*change {
 			timer = t.C
 		}
 		select {
-		case <-l.due:
+		case <-q.due:
 		case <-timer:
-		case <-l.fs.ctx.Done():
+		case <-q.life.ctx.Done():
 			return nil
 		}
 	}
 }
 
 // run sends one batch after the other.
-func (l *changeQueue) run() {
+func (q *changeQueue) run() {
 	for {
-		batch := l.take()
+		batch := q.take()
 		if batch == nil {
-			l.fail(l.rest(), rpc.ErrClosed)
+			q.fail(q.rest(), rpc.ErrClosed)
 			return
 		}
-		reply, err := l.send(batch)
+		reply, err := q.send(batch)
 		if err != nil {
-			l.fail(batch, err)
+			q.fail(batch, err)
 			continue
 		}
-		l.conclude(batch, reply)
+		q.conclude(batch, reply)
 	}
 }
 
-func (l *changeQueue) rest() []*change {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	rest := l.queue
-	l.queue = nil
+func (q *changeQueue) rest() []*change {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	rest := q.queue
+	q.queue = nil
 	return rest
 }
 
 // send sends a batch until it is answered.
-func (l *changeQueue) send(batch []*change) (answer *metapb.MutateReply, _ error) {
-	fs, s := l.fs, batch[0].session
-	if fs.session.Load() != s {
+func (q *changeQueue) send(batch []*change) (answer *metapb.MutateReply, _ error) {
+	s := batch[0].session
+	if q.link.current.Load() != s {
 		return nil, errExpired
 	}
-	req := &metapb.MutateRequest{Session: uint64(s.id), Leased: true, LeaseTerm: fs.leases.lastTerm.Load(), Mutations: make([]*metapb.Mutation, len(batch))}
+	req := &metapb.MutateRequest{Session: uint64(s.id), Leased: true, LeaseTerm: q.leases.lastTerm.Load(), Mutations: make([]*metapb.Mutation, len(batch))}
 	for i, c := range batch {
-		seq, err := s.begin(fs.ctx)
+		seq, err := s.begin(q.life.ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -326,13 +361,13 @@ func (l *changeQueue) send(batch []*change) (answer *metapb.MutateReply, _ error
 		req.Mutations[i] = c.mutation
 	}
 	defer func() {
-		forgetChanges(fs.cfg.Journal, batch, answer)
+		forgetChanges(q.life.journal, batch, answer)
 		for _, c := range batch {
 			s.end(c.seq)
 		}
 	}()
 	var reply *metapb.MutateReply
-	err := fs.masters.Call(fs.ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := q.link.masters.Call(q.life.ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		req.Acked = s.acked()
 		reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req)
 		return err
@@ -351,32 +386,32 @@ func (l *changeQueue) send(batch []*change) (answer *metapb.MutateReply, _ error
 // countQueued has the inodes of a change count it, until uncountQueued.
 //
 // +checklocks:l.mu
-func (l *leases) countQueued(c *change) {
-	for _, ino := range c.inos {
+func (l *leases) countQueued(inos []dfs.Ino, commit bool) (counted []*cachedInode) {
+	for _, ino := range inos {
 		n := l.inodes[ino]
-		n.queued++
-		if c.commit {
+		if n.queued++; commit {
 			n.queuedCommits++
 		}
-		c.cached = append(c.cached, n)
+		counted = append(counted, n)
 		l.clock.changed(ino)
 	}
+	return counted
 }
 
-func (l *changeQueue) finish(n int, lost error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.done += uint64(n)
-	if len(l.queue) > 0 {
-		l.since = time.Now()
+func (q *changeQueue) finish(n int, lost error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.done += uint64(n)
+	if len(q.queue) > 0 {
+		q.since = time.Now()
 	}
 	if lost != nil {
-		l.lost = lost
-		l.fs.cfg.Journal.Set(journal.Lost, 1)
+		q.lost = lost
+		q.life.journal.Set(journal.Lost, 1)
 	}
-	if l.lastName != 0 && l.done >= l.lastName {
-		l.lastName = 0
-		l.reportIdle()
+	if q.lastName != 0 && q.done >= q.lastName {
+		q.lastName = 0
+		q.reportIdle()
 	}
-	l.progress.Wake()
+	q.progress.Wake()
 }

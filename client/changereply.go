@@ -11,24 +11,23 @@ import (
 )
 
 // conclude takes over the reply to a batch.
-func (l *changeQueue) conclude(batch []*change, reply *metapb.MutateReply) {
-	fs := l.fs
-	fs.noteOrphans(reply.Opened)
-	wrong, inos := fs.leases.conclude(batch, reply)
+func (q *changeQueue) conclude(batch []*change, reply *metapb.MutateReply) {
+	q.on.orphans(reply.Opened)
+	wrong, inos := q.cacheReplies(batch, reply)
 	var lost error
 	for _, m := range wrong {
-		if err := fs.disagreed(m); err != nil {
+		if err := q.disagreed(m); err != nil {
 			lost = err
 		}
 	}
-	fs.invalidateOpen(inos)
-	fs.leases.evictNameless()
+	q.on.differ(inos)
+	q.leases.evictNameless(q.on.closed)
 	for i, c := range batch {
 		if c.answered != nil {
 			c.answered(&metapb.MutateReply{Replies: reply.Replies[i : i+1], Leases: reply.Leases}, nil)
 		}
 	}
-	l.finish(len(batch), lost)
+	q.finish(len(batch), lost)
 }
 
 // mismatch is a change that the leader has not made as the client expected.
@@ -37,31 +36,24 @@ type mismatch struct {
 	reply  *metapb.MutationReply
 }
 
-// conclude caches what the leader has replied to a batch. It returns the mismatches, and the inodes of
+// cacheReplies caches what the leader has replied to a batch. It returns the mismatches, and the inodes of
 // them: nothing of those is cached any more.
-func (l *leases) conclude(batch []*change, reply *metapb.MutateReply) (wrong []mismatch, inos []dfs.Ino) {
+func (q *changeQueue) cacheReplies(batch []*change, reply *metapb.MutateReply) (wrong []mismatch, inos []dfs.Ino) {
+	l := q.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, g := range reply.Leases {
-		if n := l.inodes[dfs.Ino(g.Ino)]; n != nil {
-			n.serial = max(n.serial, g.Serial)
-			if g.Attr != nil && n.cached {
-				attr := rpc.AttrFromProto(g.Attr)
-				n.cacheAttr(&attr)
-			}
-		}
-	}
+	l.confirm(reply.Leases)
 	for i, c := range batch {
 		r := reply.Replies[i]
-		agrees := l.agrees(c, r)
+		agrees := q.agrees(c, r)
 		c.made = agrees && r.Errno == 0 && r.Attr != nil
 		if !agrees {
 			wrong = append(wrong, mismatch{c, r})
 			if r.Errno == uint32(dfs.ENOSPC) {
-				l.fs.full.Store(true) // until a heartbeat says otherwise
+				q.link.full.Store(true) // until a heartbeat says otherwise
 			}
 		}
-		for _, n := range l.uncountQueued(c) {
+		for _, n := range l.uncountQueued(c.cached, c.commit) {
 			if c.commit {
 				n.cacheCommit(r, reply.Leases)
 			}
@@ -69,9 +61,7 @@ func (l *leases) conclude(batch []*change, reply *metapb.MutateReply) (wrong []m
 				inos = append(inos, n.ino)
 				l.invalidate(n)
 			}
-			if n.queued == 0 && n.cached && n.attr.Nlink == 0 {
-				l.nameless = append(l.nameless, n.ino)
-			}
+			l.noteNameless(n)
 		}
 	}
 	l.news.Wake()
@@ -81,13 +71,14 @@ func (l *leases) conclude(batch []*change, reply *metapb.MutateReply) (wrong []m
 // agrees reports whether the leader has made a change as the client expected. It caches the
 // leader's access time, which may count reads by other clients.
 //
-// +checklocks:l.mu
-func (l *leases) agrees(c *change, r *metapb.MutationReply) bool {
+// +checklocks:q.leases.mu
+func (q *changeQueue) agrees(c *change, r *metapb.MutationReply) bool {
+	l := q.leases
 	agrees := c.answered != nil || r.Errno == 0
 	if c.attr != nil && r.Attr != nil {
 		got := rpc.AttrFromProto(r.Attr)
 		agrees = agrees && c.expected(got)
-		if n := l.inodes[got.Ino]; n != nil && n.cached && n.attr.Atime == c.attr.Atime {
+		if n := l.entry(got.Ino); n != nil && n.cached && n.attr.Atime == c.attr.Atime {
 			n.attr.Atime = got.Atime
 		}
 	}
@@ -96,9 +87,9 @@ func (l *leases) agrees(c *change, r *metapb.MutationReply) bool {
 
 // disagreed reports a mismatch: programs have seen another result than what happened. It returns an
 // error if a change is lost.
-func (fs *FS) disagreed(m mismatch) error {
-	fs.mismatches.Add(1)
-	fs.cfg.Logger.Error("the masters made a change with another result than this client has shown to programs; please report this", "change", m.change.mutation.String(), "expected", m.change.attr, "answer", m.reply.String())
+func (q *changeQueue) disagreed(m mismatch) error {
+	q.mismatches.Add(1)
+	q.life.logger.Error("the masters made a change with another result than this client has shown to programs; please report this", "change", m.change.mutation.String(), "expected", m.change.attr, "answer", m.reply.String())
 	if m.reply.Errno == 0 {
 		return nil
 	}
@@ -133,12 +124,12 @@ func (n *cachedInode) cacheCommit(r *metapb.MutationReply, leases []*metapb.Leas
 }
 
 // fail gives up a batch.
-func (l *changeQueue) fail(batch []*change, err error) {
+func (q *changeQueue) fail(batch []*change, err error) {
 	if len(batch) == 0 {
 		return
 	}
-	fs, ls := l.fs, l.fs.leases
-	forgetChanges(fs.cfg.Journal, batch, nil)
+	ls := q.leases
+	forgetChanges(q.life.journal, batch, nil)
 	var lost error
 	silent := 0
 	for _, c := range batch {
@@ -146,37 +137,37 @@ func (l *changeQueue) fail(batch []*change, err error) {
 			silent++
 		}
 	}
-	if silent > 0 && fs.ctx.Err() == nil {
+	if silent > 0 && q.life.ctx.Err() == nil {
 		lost = errLost
-		fs.cfg.Logger.Error("changes of names and attributes are lost: the next fsync fails, and so does the next change", "changes", silent, "err", err)
-		l.noteLoss(fs.cfg.OpTimeout) // or until there is another session
+		q.life.logger.Error("changes of names and attributes are lost: the next fsync fails, and so does the next change", "changes", silent, "err", err)
+		q.noteLoss(q.life.opTimeout) // or until there is another session
 	}
 	ls.mu.Lock()
 	for _, c := range batch {
-		for _, n := range ls.uncountQueued(c) {
+		for _, n := range ls.uncountQueued(c.cached, c.commit) {
 			ls.invalidate(n)
 		}
 	}
 	ls.news.Wake()
 	ls.mu.Unlock()
 	for _, c := range batch {
-		fs.invalidateOpen(c.inos)
+		q.on.differ(c.inos)
 	}
 	for _, c := range batch {
 		if c.answered != nil {
 			c.answered(nil, err)
 		}
 	}
-	l.finish(len(batch), lost)
+	q.finish(len(batch), lost)
 	if errors.Is(err, errExpired) {
-		if _, rerr := fs.renew(fs.ctx, batch[0].session); rerr != nil && fs.ctx.Err() == nil {
-			fs.cfg.Logger.Warn("cannot open another session", "err", rerr)
+		if _, rerr := q.link.renew(q.life.ctx, batch[0].session); rerr != nil && q.life.ctx.Err() == nil {
+			q.life.logger.Warn("cannot open another session", "err", rerr)
 		}
 	}
 	if lost != nil {
-		l.mu.Lock()
-		l.refuse = time.Now().Add(lossPause)
-		l.mu.Unlock()
+		q.mu.Lock()
+		q.refuse = time.Now().Add(lossPause)
+		q.mu.Unlock()
 	}
 }
 
@@ -200,14 +191,14 @@ func (fs *FS) noteOrphans(inos []uint64) {
 	if len(inos) == 0 {
 		return
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
 	for _, n := range inos {
 		ino := dfs.Ino(n)
-		if in := fs.inodes[ino]; in != nil && in.opens > 0 {
+		if in := fs.files.inodes[ino]; in != nil && in.opens > 0 {
 			in.registered = true
 		} else {
-			fs.released[ino] = true
+			fs.files.released[ino] = true
 		}
 	}
 }
@@ -216,12 +207,34 @@ func (fs *FS) noteOrphans(inos []uint64) {
 // leases. After those were lost, there may be new ones that know nothing of the change.
 //
 // +checklocks:l.mu
-func (l *leases) uncountQueued(c *change) []*cachedInode {
-	for _, n := range c.cached {
+func (l *leases) uncountQueued(counted []*cachedInode, commit bool) []*cachedInode {
+	for _, n := range counted {
 		n.queued--
-		if c.commit {
+		if commit {
 			n.queuedCommits--
 		}
 	}
-	return slices.DeleteFunc(c.cached, func(n *cachedInode) bool { return l.inodes[n.ino] != n })
+	return slices.DeleteFunc(counted, func(n *cachedInode) bool { return l.inodes[n.ino] != n })
+}
+
+// confirm takes over the leases in the reply to queued changes. The client has had them all the time.
+//
+// +checklocks:l.mu
+func (l *leases) confirm(granted []*metapb.Lease) {
+	for _, g := range granted {
+		if n := l.inodes[dfs.Ino(g.Ino)]; n != nil {
+			if n.serial = max(n.serial, g.Serial); g.Attr != nil && n.cached {
+				n.cacheAttr(new(rpc.AttrFromProto(g.Attr)))
+			}
+		}
+	}
+}
+
+// noteNameless notes an inode for evictNameless, once the leader knows that it has no name.
+//
+// +checklocks:l.mu
+func (l *leases) noteNameless(n *cachedInode) {
+	if n.queued == 0 && n.cached && n.attr.Nlink == 0 {
+		l.nameless = append(l.nameless, n.ino)
+	}
 }

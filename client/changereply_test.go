@@ -35,26 +35,3 @@ func TestOnlyReadsMayDifferFromWhatWasExpected(t *testing.T) {
 		})
 	}
 }
-
-// A change was made under leases that are lost before the reply. The inodes that are cached by
-// then, under new leases, do not count it.
-func TestChangeUnderLostLeasesIsNotCounted(t *testing.T) {
-	l := newLeases(&FS{cfg: Config{Clock: func() int64 { return 0 }}})
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.addLocked(7)
-	c := &change{inos: []dfs.Ino{7}, commit: true}
-	l.countQueued(c)
-	now := l.addLocked(7)
-	if still := l.uncountQueued(c); len(still) != 0 || now.queued != 0 || now.queuedCommits != 0 {
-		t.Errorf("%d inodes, %d changes and %d commits pending, want none", len(still), now.queued, now.queuedCommits)
-	}
-	c = &change{inos: []dfs.Ino{7}}
-	l.countQueued(c)
-	if now.queued != 1 {
-		t.Errorf("%d changes pending, want 1", now.queued)
-	}
-	if still := l.uncountQueued(c); len(still) != 1 || now.queued != 0 {
-		t.Errorf("%d inodes, %d changes pending, want 1 and none", len(still), now.queued)
-	}
-}

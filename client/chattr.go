@@ -15,8 +15,8 @@ func (fs *FS) Chattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint
 	}
 	if in := fs.find(ino); in != nil { // the leader would refuse earlier writes afterwards
 		defer in.release()
-		if fs.invalidator.Load() != nil && in.mapped(false) {
-			fs.dropPages(in, everything, dropMax)
+		if fs.kernel.present() && in.mapped(false) {
+			fs.kernel.dropPages(&in.pages, everything, dropMax)
 		}
 		if err := in.lockWriting(ctx); err != nil {
 			return err

@@ -15,11 +15,14 @@ import (
 )
 
 // masters is the FS as the appender sees it.
-type masters struct{ fs *FS }
+type masters struct {
+	*link
+	fs *FS
+}
 
 // ChunkIDs returns the first grant of the session, then requests more.
-func (m masters) ChunkIDs(ctx context.Context) (dfs.SessionID, uint64, uint64, error) {
-	s := m.fs.session.Load()
+func (k *link) ChunkIDs(ctx context.Context) (dfs.SessionID, uint64, uint64, error) {
+	s := k.current.Load()
 	if s == nil {
 		return 0, 0, 0, errExpired
 	}
@@ -31,24 +34,24 @@ func (m masters) ChunkIDs(ctx context.Context) (dfs.SessionID, uint64, uint64, e
 		return s.id, r.from, r.to, nil
 	}
 	for {
-		r, err := m.fs.grant(ctx, s, &metapb.GrantIDs{Chunks: true})
+		r, err := k.grant(ctx, s, &metapb.GrantIDs{Chunks: true})
 		if err == nil {
 			return s.id, r.from, r.to, nil
 		}
 		if !errors.Is(err, errExpired) {
 			return 0, 0, 0, err
 		}
-		if s, err = m.fs.renew(ctx, s); err != nil {
+		if s, err = k.renew(ctx, s); err != nil {
 			return 0, 0, 0, err
 		}
 	}
 }
 
 // Report asks the leader to check a server.
-func (m masters) Report(ctx context.Context, server dfs.NodeID, reason string) (bool, dfs.Epoch, error) {
-	m.fs.peers.Suspect(reach.Peer{Server: server})
+func (k *link) Report(ctx context.Context, server dfs.NodeID, reason string) (bool, dfs.Epoch, error) {
+	k.peers.Suspect(reach.Peer{Server: server})
 	var reply *metapb.ReportServerReply
-	err := m.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := k.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewClusterClient(conn).ReportServer(ctx, &metapb.ReportServerRequest{Server: uint64(server), Reason: reason})
 		return err
 	})
@@ -59,10 +62,10 @@ func (m masters) Report(ctx context.Context, server dfs.NodeID, reason string) (
 }
 
 // Refresh requests the map.
-func (m masters) Refresh(ctx context.Context) error {
+func (k *link) Refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	return m.fs.refresh(ctx)
+	return k.refresh(ctx)
 }
 
 // Commit sends a batch until it is answered; in parts, if it replaces very many extents.
@@ -102,7 +105,7 @@ func (m masters) Commit(ctx context.Context, b *appender.Batch) (appender.Result
 // commit sends one Commit. If it is divisible, the leader may refuse it with cuts: see divide.
 func (m masters) commit(ctx context.Context, b *appender.Batch, divisible bool) (_ appender.Result, cuts []uint64, _ error) {
 	fs := m.fs
-	s := fs.session.Load()
+	s := fs.link.current.Load()
 	if s == nil || s.id != b.Session {
 		return appender.Result{}, nil, appender.ErrExpired
 	}
@@ -110,15 +113,15 @@ func (m masters) commit(ctx context.Context, b *appender.Batch, divisible bool) 
 	for i := range b.Files {
 		inos[i] = b.Files[i].Ino
 	}
-	fs.leases.noteCommitting(inos)
+	fs.noteCommitting(inos)
 	mutation := &metapb.Mutation{Op: &metapb.Mutation_Commit{Commit: commitToProto(b)}}
 	mutation.GetCommit().Divisible = divisible
-	reply, err := fs.commitHere(ctx, s, mutation, inos, b.Lazy)
+	reply, err := fs.changes.commitHere(ctx, s, mutation, inos, b.Lazy)
 	if reply == nil && err == nil {
-		reply, _, err = fs.mutateAlone(ctx, s, mutation, inos, anyLosses)
+		reply, _, err = fs.changes.mutateAlone(ctx, s, mutation, inos, anyLosses)
 	}
 	if errors.Is(err, errExpired) {
-		if _, err := fs.renew(ctx, s); err != nil {
+		if _, err := fs.link.renew(ctx, s); err != nil {
 			return appender.Result{}, nil, err
 		}
 		return appender.Result{}, nil, appender.ErrExpired
@@ -146,26 +149,25 @@ func (m masters) commit(ctx context.Context, b *appender.Batch, divisible bool) 
 
 // commitHere queues a commit of files with exclusive leases, behind the changes that made the
 // files. It returns nil, nil if the client lacks such a lease.
-func (fs *FS) commitHere(ctx context.Context, s *session, m *metapb.Mutation, inos []dfs.Ino, lazy bool) (*metapb.MutateReply, error) {
+func (q *changeQueue) commitHere(ctx context.Context, s *session, m *metapb.Mutation, inos []dfs.Ino, lazy bool) (*metapb.MutateReply, error) {
 	type answer struct {
 		reply *metapb.MutateReply
 		err   error
 	}
 	answers := make(chan answer, 1)
-	l := fs.leases
+	l := q.leases
 	l.mu.Lock()
 	ok := l.valid()
 	for _, ino := range inos {
 		// A recalled lease stays exclusive until the recall has flushed the queue.
-		n := l.inodes[ino]
-		ok = ok && n != nil && n.exclusive && n.busy == 0
+		n := l.entry(ino)
+		ok = ok && n != nil && n.writes() && n.busy == 0
 	}
 	if ok {
 		c := &change{session: s, mutation: m, inos: inos, commit: true, urgent: !lazy, lazy: lazy, bytes: 256 * len(inos), answered: func(r *metapb.MutateReply, err error) {
 			answers <- answer{r, err}
 		}}
-		l.countQueued(c)
-		fs.changes.add(c)
+		q.add(c)
 	}
 	l.mu.Unlock()
 	if !ok {

@@ -64,7 +64,7 @@ func (fs *FS) created(cred dfs.Cred, attr dfs.Attr, parent dfs.Ino, name string,
 		in.extents.load(0, forever, nil)
 	}
 	in.mu.Unlock()
-	fs.leases.setOwn(&attr)
+	fs.kernel.setOwn(&attr)
 	return newFile(in, cred, flags, registered)
 }
 
@@ -97,7 +97,7 @@ func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (at
 			attr, ok, ungranted = fs.makeLocal(ctx, cred, c)
 		}
 		if ungranted {
-			if _, err := fs.askGrant(ctx, attr.Account(), dfs.Use{Files: 1}); err == nil { // else the leader decides
+			if _, err := fs.grants.askGrant(ctx, attr.Account(), dfs.Use{Files: 1}); err == nil { // else the leader decides
 				attr, ok, _ = fs.makeLocal(ctx, cred, c)
 			}
 		}
@@ -110,8 +110,8 @@ func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (at
 func (fs *FS) create(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, existed bool, err error) {
 	var tried uint64 // the number under which the leader may have made it before the session expired
 	parent := dfs.Ino(c.Parent)
-	reply, alone, err := fs.change(ctx, []dfs.Ino{parent}, func(ctx context.Context, s *session) (*metapb.Mutation, error) {
-		ino, err := fs.takeIno(ctx, s)
+	reply, alone, err := fs.changes.request(ctx, []dfs.Ino{parent}, func(ctx context.Context, s *session) (*metapb.Mutation, error) {
+		ino, err := fs.link.takeIno(ctx, s)
 		if err != nil {
 			return nil, err
 		}

@@ -34,7 +34,7 @@ func DiskCacheOf(fs *FS) *DiskCache {
 // startDiskCache gives a client its disk cache, once it knows its cluster.
 func startDiskCache(fs *FS) error {
 	if s := fs.cfg.Shared; s != nil {
-		c, err := s.join(fs.ctx, fs.pool.Cluster())
+		c, err := s.join(fs.ctx, fs.link.pool.Cluster())
 		if c != nil {
 			fs.fetcher.UseDisk(c)
 		}
@@ -42,7 +42,7 @@ func startDiskCache(fs *FS) error {
 	}
 	if cfg := &fs.cfg; cfg.DiskCache != "" {
 		fs.fetcher.UseDisk(diskcache.Start(fs.ctx, diskcache.Config{
-			FS: cmp.Or(cfg.Disk, disk.OS()), Dir: cfg.DiskCache, Cluster: fs.pool.Cluster(), Bytes: cfg.DiskCacheBytes, Logger: cfg.Logger,
+			FS: cmp.Or(cfg.Disk, disk.OS()), Dir: cfg.DiskCache, Cluster: fs.link.pool.Cluster(), Bytes: cfg.DiskCacheBytes, Logger: cfg.Logger,
 		}))
 	}
 	return nil
@@ -61,7 +61,7 @@ func (c *DiskCache) Warm(ctx context.Context, f *File, off int64, w diskcache.Wa
 	if f.flags&flagAccess == flagWrite || off < 0 {
 		return 0, dfs.EINVAL
 	}
-	ctx, cancel := in.fs.bound(ctx)
+	ctx, cancel := in.fs.life.bound(ctx)
 	defer cancel()
 	if err := in.fs.FlushInode(ctx, in.ino); err != nil {
 		return 0, err

@@ -15,10 +15,10 @@ const movedMax = 256
 
 // overwrites reports whether a batch has bytes before the committed end of a file.
 func (fs *FS) overwrites(b *appender.Batch) bool {
-	fs.mu.RLock()
-	defer fs.mu.RUnlock()
+	fs.files.mu.RLock()
+	defer fs.files.mu.RUnlock()
 	return slices.ContainsFunc(b.Files, func(f appender.FileCommit) bool {
-		in := fs.inodes[f.Ino]
+		in := fs.files.inodes[f.Ino]
 		if in == nil || f.Move {
 			return false
 		}

@@ -45,7 +45,7 @@
 //
 // Lock order:
 //
-//	File.mu > FS.mu > inode.mu > leases.mu
+//	File.mu > openFiles.mu > inode.mu > leases.mu
 //	leases.mu > session.mu, changeQueue.mu, kernelNames.mu, extentCache.mu
 //	inode.mu > internal/budget.Budget.mu, atimes.mu
 //

@@ -27,24 +27,24 @@ var everything = span{0, forever}
 // The kernel waits for locked pages. So dropPages leaves out the pages of reads that wait for a
 // lease: these are empty, and get no reply before the lease is gone. If more reads arrive
 // meanwhile, it begins again without their pages, and leaves the first attempt to end when it can.
-func (fs *FS) dropPages(in *inode, within span, patience time.Duration) bool {
-	l := fs.leases
-	ctx, cancel := context.WithTimeout(fs.ctx, patience)
+func (k *kernelCache) dropPages(g *pageGuard, within span, patience time.Duration) bool {
+	l := k.leases
+	ctx, cancel := context.WithTimeout(k.life.ctx, patience)
 	defer cancel()
 	l.mu.Lock()
-	in.pages.drop(within)
-	for in.pages.uncover() && ctx.Err() == nil {
+	g.drop(within)
+	for g.uncover() && ctx.Err() == nil {
 		_ = l.waitLocked(ctx)
 	}
 	l.mu.Unlock()
 	for late := dropLate; ; late = min(2*late, dropLateMax) {
 		l.mu.Lock()
-		held, alone := in.pages.empty()
-		entered := in.pages.started
+		held, alone := g.empty()
+		entered := g.started
 		l.mu.Unlock()
 		// The page of a write is locked and empty, or has old bytes.
-		others, single := fs.dropping(ctx, in.ino, rest(within, held)), fs.dropping(ctx, in.ino, alone)
-		switch l.awaitDropped(ctx, in, others, entered, late) {
+		others, single := k.dropping(ctx, g.ino, rest(within, held)), k.dropping(ctx, g.ino, alone)
+		switch k.awaitDropped(ctx, g, others, entered, late) {
 		case dropAgain:
 			continue
 		case dropFailed:
@@ -69,11 +69,12 @@ const (
 
 // awaitDropped waits until the pages are dropped, or until the kernel may be waiting for the page
 // of a new request.
-func (l *leases) awaitDropped(ctx context.Context, in *inode, dropped <-chan struct{}, entered uint64, grace time.Duration) int {
+func (k *kernelCache) awaitDropped(ctx context.Context, g *pageGuard, dropped <-chan struct{}, entered uint64, grace time.Duration) int {
+	l := k.leases
 	var late <-chan time.Time
 	for {
 		l.mu.Lock()
-		if late == nil && in.pages.started != entered {
+		if late == nil && g.started != entered {
 			t := time.NewTimer(grace)
 			defer t.Stop()
 			late = t.C
@@ -93,21 +94,21 @@ func (l *leases) awaitDropped(ctx context.Context, in *inode, dropped <-chan str
 }
 
 // dropping begins to drop pages. The channel is closed when they are gone.
-func (fs *FS) dropping(ctx context.Context, ino dfs.Ino, spans []span) <-chan struct{} {
+func (k *kernelCache) dropping(ctx context.Context, ino dfs.Ino, spans []span) <-chan struct{} {
 	done := make(chan struct{})
 	if len(spans) == 0 {
 		close(done)
 		return done
 	}
-	fs.wg.Go(func() {
+	k.life.wg.Go(func() {
 		defer close(done)
-		fs.dropSpans(ctx, ino, spans)
+		k.dropSpans(ctx, ino, spans)
 	})
 	return done
 }
 
-func (fs *FS) dropSpans(ctx context.Context, ino dfs.Ino, spans []span) {
-	i := fs.invalidator.Load()
+func (k *kernelCache) dropSpans(ctx context.Context, ino dfs.Ino, spans []span) {
+	i := k.invalidator.Load()
 	for _, s := range spans {
 		if i == nil || ctx.Err() != nil {
 			return
@@ -124,14 +125,14 @@ func (fs *FS) dropSpans(ctx context.Context, ino dfs.Ino, spans []span) {
 // go. It waits for dropDetach at most. The rest goes on in the background. With spare, the
 // next leader will lease files again: the pages of those that programs only read stay.
 func (fs *FS) dropAllPages(spare bool) {
-	if fs.invalidator.Load() == nil {
+	if !fs.kernel.present() {
 		return
 	}
 	l := fs.leases
 	var drop []*inode
 	for _, in := range fs.snapshot() {
 		l.mu.Lock()
-		covered := l.inodes[in.ino] != nil || l.keptPages.guarded(in.ino)
+		covered := l.entry(in.ino) != nil || fs.kernel.keptPages.guarded(in.ino)
 		l.mu.Unlock()
 		if covered && in.mapped(false) && !(spare && in.sparePages()) {
 			in.doubtPages()
@@ -139,15 +140,15 @@ func (fs *FS) dropAllPages(spare bool) {
 		}
 	}
 	done := make(chan struct{})
-	fs.wg.Go(func() {
+	fs.life.wg.Go(func() {
 		defer close(done)
 		turns := make(chan struct{}, dropMany)
 		for _, in := range drop {
 			turns <- struct{}{}
-			fs.wg.Go(func() {
+			fs.life.wg.Go(func() {
 				defer func() { <-turns }()
-				if fs.dropPages(in, everything, dropDetach) {
-					fs.wg.Go(in.endDoubt)
+				if fs.kernel.dropPages(&in.pages, everything, dropDetach) {
+					fs.life.wg.Go(in.endDoubt)
 				} else {
 					in.dropLate()
 				}
@@ -168,8 +169,8 @@ func (fs *FS) dropAllPages(spare bool) {
 // mapped reports whether programs may have mapped the file; with toStore, whether they may store in
 // a mapping. The kernel does not say so, but a program needs an open file for that.
 func (in *inode) mapped(toStore bool) bool {
-	in.fs.mu.RLock()
-	defer in.fs.mu.RUnlock()
+	in.fs.files.mu.RLock()
+	defer in.fs.files.mu.RUnlock()
 	return in.storers > 0 || !toStore && in.readers > 0
 }
 

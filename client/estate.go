@@ -61,7 +61,7 @@ type leftFile struct {
 }
 
 // PrepareEstate does what OpenEstate and Settle would wait for, while the last process still serves. It may fail: they do it then.
-func PrepareEstate(ctx context.Context, fs *FS) { _ = announce(ctx, fs) }
+func PrepareEstate(ctx context.Context, fs *FS) { _ = fs.link.announce(ctx) }
 
 // OpenEstate makes this client the user of its journal, and sends the changes that the last process had queued. It also gets the locks.
 func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) { return Heir{}.OpenEstate(ctx, fs) }
@@ -82,6 +82,7 @@ func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 		e.entries = slices.DeleteFunc(e.entries, func(x *journal.Entry) bool { return x.Kind() == journal.Receipt })
 	}
 	fs.estate.Store(e)
+	fs.link.takingOver.Store(true)
 	if e.lost = !e.whole || j.Get(journal.Lost) != 0; e.session == 0 {
 		e.whole, e.lost = false, h.Pending
 	}
@@ -96,12 +97,12 @@ func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 			changes = append(changes, x)
 		}
 	}
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
-	if err := fs.rest.enter(ctx); err != nil { // the client may have waited for long
+	if err := fs.link.rest.enter(ctx); err != nil { // the client may have waited for long
 		return nil, err
 	}
-	defer fs.rest.leave()
+	defer fs.link.rest.leave()
 	if err := e.resolve(ctx, receipts); err != nil {
 		return nil, err
 	}
@@ -203,7 +204,7 @@ func (e *Estate) send(ctx context.Context, all []*metapb.Mutation) (made bool, e
 func (e *Estate) mutate(ctx context.Context, session dfs.SessionID, acked uint64, all ...*metapb.Mutation) ([]*metapb.MutationReply, error) {
 	req := &metapb.MutateRequest{Session: uint64(session), Leased: true, LeaseTerm: e.fs.cfg.Journal.Get(journal.LeaseTerm), Acked: acked, Mutations: all}
 	var reply *metapb.MutateReply
-	err := e.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := e.fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req)
 		return err
 	})
@@ -300,7 +301,7 @@ func (e *Estate) gatherLocks(ctx context.Context, inos []dfs.Ino) error {
 
 // moveLocks has the leader give an earlier session's locks of some files to this client.
 func (e *Estate) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.Ino) error {
-	s, skip := e.fs.session.Load(), uint64(0)
+	s, skip := e.fs.link.current.Load(), uint64(0)
 	if from != e.session {
 		skip = beyondTakeover
 	}
@@ -313,7 +314,7 @@ func (e *Estate) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.I
 		defer s.end(seq)
 		req.Locks = append(req.Locks, &metapb.LockMove{Ino: uint64(ino), Seq: skip + e.nextSeq(), HeirSeq: seq})
 	}
-	return e.fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	return e.fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		reply, err := metapb.NewMetaClient(conn).CloseSession(ctx, req)
 		for _, ino := range inos {
 			if f := e.files[ino]; reply.GetMoved() && uint64(from) == cmp.Or(f.locks.Get(locksHolder), uint64(e.session)) {
@@ -344,7 +345,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 		}
 		f.held = slices.DeleteFunc(f.held, func(l dfs.Lock) bool { return !open[l.File] })
 		group.Go(func() error {
-			if !e.relock(ctx, ino, f) && len(f.held) > 0 {
+			if !fs.locks.relock(ctx, ino, f.held, f.heir) && len(f.held) > 0 {
 				f.flags |= fileLostLocks
 			}
 			return nil
@@ -389,16 +390,16 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	if e.lost {
 		fs.LostChanges()
 	} else if e.heir.Pending {
-		fs.changes.mu.Lock()
-		fs.changes.reportIdle()
-		fs.changes.mu.Unlock()
+		fs.changes.inheritNone()
 	}
-	fs.journaled.Store(true)
-	noteSession(fs, fs.session.Load()) // first, because the new entries of locks are of this session
+	fs.life.journaled.Store(true)
+	fs.link.noteSession(fs.link.current.Load()) // first, because the new entries of locks are of this session
+	fs.leases.noteInJournal()
 	for _, x := range e.entries {
 		x.Free()
 	}
 	j.Mended()
+	fs.link.takingOver.Store(false)
 	fs.estate.Store(nil)
 	close(e.settled)
 	return nil
@@ -440,30 +441,30 @@ func (e *Estate) judge(opens []Adopted, files []*File, gone map[dfs.Ino]bool) {
 }
 
 // relock takes over the locks of a file, and ends those that no program has any more. It reports whether no other client
-// can have had them.
-func (e *Estate) relock(ctx context.Context, ino dfs.Ino, left *leftFile) bool {
-	fs, l, held := e.fs, e.fs.leases, left.held
-	ctx, cancel := fs.bound(ctx)
+// can have had them. heir is the session that has got the locks; nil: none has.
+func (t *lockTable) relock(ctx context.Context, ino dfs.Ino, held dfs.Locks, heir *session) bool {
+	l := t.leases
+	ctx, cancel := t.life.bound(ctx)
 	defer cancel()
-	fl := l.enterLocks(ino)
-	defer l.leaveLocks(ino, fl)
+	fl := t.enterLocks(ino)
+	defer t.leaveLocks(ino, fl)
 	if fl.lock(ctx) != nil {
 		return false
 	}
 	defer fl.unlock()
-	ok := left.heir == fs.session.Load()
+	ok := heir == t.link.current.Load()
 	if ok {
-		reply, err := fs.mutate(ctx, left.heir, putLocks(ino, held))
+		reply, err := t.link.mutate(ctx, heir, putLocks(ino, held))
 		ok = err == nil && reply.Replies[0].Errno == 0
 	}
 	l.mu.Lock()
 	if fl.unsent = !ok; ok {
 		fl.held = held
-		fl.note(fs.cfg.Journal, ino)
+		fl.note(t.life.journal, ino)
 	}
 	l.mu.Unlock()
 	if !ok {
-		fs.wg.Go(func() { fs.sendLocksOf(ino) }) // the leader may have set them
+		t.life.wg.Go(func() { t.sendLocksOf(ino) }) // the leader may have set them
 	}
 	return ok
 }
@@ -479,7 +480,7 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *leftFile) error
 	if !e.whole || left.flags&fileLostLocks != 0 { // another program may have the locks
 		return dfs.EIO
 	}
-	ctx, cancel := e.fs.bound(ctx)
+	ctx, cancel := e.fs.life.bound(ctx)
 	defer cancel()
 	cred := dfs.Cred{Checked: true}
 	in := e.fs.use(ino)
@@ -493,7 +494,7 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *leftFile) error
 
 // writeTo writes the bytes under one exclusive lease. It returns what the file was before.
 func (left *leftFile) writeTo(ctx context.Context, in *inode) (attr dfs.Attr, err error) {
-	if err := announce(ctx, in.fs); err != nil {
+	if err := in.fs.link.announce(ctx); err != nil {
 		return attr, err
 	}
 	if err := in.lockWriting(ctx); err != nil {
@@ -504,7 +505,7 @@ func (left *leftFile) writeTo(ctx context.Context, in *inode) (attr dfs.Attr, er
 	if left.lease != nil && left.lease.pinned {
 		held = left.lease.cachedInode
 		in.fs.noteAttr(left.lease.attr)
-	} else if held, err = in.fs.leases.pin(ctx, in); err != nil {
+	} else if held, err = in.fs.pin(ctx, in); err != nil {
 		return attr, err
 	} else {
 		defer in.fs.leases.unpin(held, nil)
@@ -580,11 +581,11 @@ func (left *leftFile) follows(attr *dfs.Attr) bool {
 }
 
 // noteSession makes a session that of the journal, if this client uses that by now.
-func noteSession(fs *FS, s *session) {
-	if !fs.journaled.Load() {
+func (k *link) noteSession(s *session) {
+	if !k.life.journaled.Load() {
 		return
 	}
-	j, old := fs.cfg.Journal, fs.session.Load()
+	j, old := k.life.journal, k.current.Load()
 	old.mu.Lock()
 	old.journal = nil
 	old.mu.Unlock()
@@ -594,22 +595,20 @@ func noteSession(fs *FS, s *session) {
 	j.Set(journal.NextSeq, max(s.next, j.Get(journal.NextSeq))) // first: a number that is too high harms neither session
 	j.Set(journal.Session, uint64(s.id))
 	j.Set(journal.NextSeq, s.next)
-	j.Set(journal.LeaseTerm, fs.leases.lastTerm.Load())
-	j.Set(journal.ValidUntil, uint64(fs.leases.validUntil.Load()))
 }
 
 // SendLocks sends the locks that were set in memory, before Abandon. A new leader may not take them from the next process.
 func SendLocks(ctx context.Context, fs *FS) {
-	_ = wait.Run(ctx, &fs.wg, fs.sendAllLocks) // the next process tries again
+	_ = wait.Run(ctx, &fs.life.wg, fs.locks.sendAllLocks) // the next process tries again
 }
 
 // Abandon stops a client without ending its session. The next process of the mount does that, when the kernel has
 // forgotten what the leases cover.
 func Abandon(fs *FS) {
-	fs.mu.Lock()
-	closed := fs.closed
-	fs.closed = true
-	fs.mu.Unlock()
+	fs.files.mu.Lock()
+	closed := fs.files.closed
+	fs.files.closed = true
+	fs.files.mu.Unlock()
 	if !closed {
 		fs.cfg.Journal.Freeze()
 		fs.stop()

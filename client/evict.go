@@ -20,7 +20,7 @@ const (
 // bounds returns how many inodes and names the client caches. It leaves room for as many leases again:
 // the leader counts them until it hears of the eviction.
 func (l *leases) bounds() (inodes, names int) {
-	inodes = int(max(l.fs.metadata.Load()-l.fs.extents.used.Load(), 0) / inodeBytes)
+	inodes = int(max(l.metadata.Load()-l.on.extentBytes(), 0) / inodeBytes)
 	return min(inodes, int(cmp.Or(l.granted.Load(), grantedOld)/2)), inodes * inodeNames
 }
 
@@ -36,17 +36,17 @@ func (l *leases) wakeEvictLocked() {
 
 // idle reports whether nothing needs the lease.
 func (n *cachedInode) idle() bool {
-	return n.pins == 0 && !n.parts.awaited() && n.queued == 0 && n.busy == 0 && !n.locksUnsent && !n.recalled && n.serial != 0
+	return n.pins == 0 && !n.parts.awaited() && n.queued == 0 && n.busy == 0 && !n.locksUnsent && !n.recalled() && n.serial != 0
 }
 
 // evictLoop evicts the least recently used leases when there are too many, and those of inodes
 // without a name.
 func (fs *FS) evictLoop() {
 	for trimmed, next := time.Now(), evictEvery; fs.leases.evicting.Wait(fs.ctx, next); {
-		if next = evictEvery; fs.rest.asleep.Load() {
+		if next = evictEvery; fs.link.rest.asleep.Load() {
 			next = restBeat // it has no leases
 		}
-		if shareMetadata(fs); fs.journaled.Load() && time.Since(trimmed) > trimEvery {
+		if shareMetadata(fs); fs.life.journaled.Load() && time.Since(trimmed) > trimEvery {
 			fs.cfg.Journal.Trim()
 			trimmed = time.Now()
 		}
@@ -95,7 +95,7 @@ func (l *leases) leastUsed() (old []dfs.Ino) {
 //
 // +checklocks:l.mu
 func (l *leases) evictable(n *cachedInode) bool {
-	return n.idle() && (n.leaf || !l.fs.names.has(l.fs.cfg.Clock(), n.ino))
+	return n.idle() && (n.leaf || !l.on.hasNames(n.ino))
 }
 
 // evict evicts leases, except those on inodes in use. The caller returns the result to the leader.
@@ -104,17 +104,17 @@ func (fs *FS) evict(inos []dfs.Ino) (back []*metapb.Returned) {
 		return nil
 	}
 	l, folders := fs.leases, false
-	fs.mu.RLock() // until the leases are gone: no file may be opened meanwhile whose pages the kernel has under them
-	inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return fs.inodes[ino] != nil })
+	fs.files.mu.RLock() // until the leases are gone: no file may be opened meanwhile whose pages the kernel has under them
+	inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return fs.files.inodes[ino] != nil })
 	l.mu.Lock()
 	for _, ino := range inos {
-		if n := l.inodes[ino]; n != nil && l.evictable(n) {
+		if n := l.entry(ino); n != nil && l.evictable(n) {
 			folders = folders || !n.leaf
 			back = append(back, l.evictLeaseLocked(n))
 		}
 	}
 	l.mu.Unlock()
-	fs.mu.RUnlock()
+	fs.files.mu.RUnlock()
 	for _, ino := range inos { // a program may have opened it just now
 		if in := fs.find(ino); in != nil {
 			in.invalidate()
@@ -122,7 +122,7 @@ func (fs *FS) evict(inos []dfs.Ino) (back []*metapb.Returned) {
 		}
 	}
 	if len(inos) > 0 {
-		fs.invalidateKernel(folders, inos...)
+		fs.kernel.invalidateKernel(folders, inos...)
 	}
 	return back
 }
@@ -135,8 +135,8 @@ func (l *leases) takeEvicted() (back []*metapb.Returned) {
 	return back
 }
 
-// evictNameless evicts leases on inodes without a name, unless they are open.
-func (l *leases) evictNameless() {
+// evictNameless evicts leases on inodes without a name, as far as closed returns them.
+func (l *leases) evictNameless(closed func([]dfs.Ino) []dfs.Ino) {
 	l.mu.Lock()
 	gone := l.nameless
 	l.nameless = nil
@@ -144,9 +144,7 @@ func (l *leases) evictNameless() {
 	if len(gone) == 0 {
 		return
 	}
-	l.fs.mu.RLock()
-	gone = slices.DeleteFunc(gone, func(ino dfs.Ino) bool { in := l.fs.inodes[ino]; return in != nil && in.opens > 0 })
-	l.fs.mu.RUnlock()
+	gone = closed(gone)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, ino := range gone {
@@ -160,15 +158,17 @@ func (l *leases) evictNameless() {
 //
 // +checklocks:l.mu
 func (l *leases) evictLeaseLocked(n *cachedInode) *metapb.Returned {
-	l.removeLocked(n)
-	l.clock.recalled(n.ino, n.serial)
+	l.removeLocked(n, n.serial)
 	return &metapb.Returned{Ino: uint64(n.ino), Serial: n.serial}
 }
 
+// removeLocked ends a lease. serial is as in downgrade.
+//
 // +checklocks:l.mu
-func (l *leases) removeLocked(n *cachedInode) {
-	l.keptPages.end(n, l.remaining() > 0)
-	l.fs.advice.forget(n.ino)
+func (l *leases) removeLocked(n *cachedInode, serial uint64) {
+	l.clock.recalled(n.ino, serial)
+	l.on.ending(n)
+	n.step(stepEnd)
 	l.names -= len(n.names)
 	l.order.Remove(n.place)
 	delete(l.inodes, n.ino)

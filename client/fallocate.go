@@ -60,7 +60,7 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 		Ino: uint64(in.ino), Mode: mode, Off: uint64(off), Len: uint64(n),
 	}}}
 	for {
-		reply, _, err := in.fs.apply(ctx, m, in.ino)
+		reply, _, err := in.fs.changes.apply(ctx, m, in.ino)
 		if err != nil {
 			return err
 		}
@@ -82,13 +82,12 @@ func (in *inode) fitsQuotas(ctx context.Context, s span) error {
 	in.mu.Unlock()
 	l := in.fs.leases
 	l.mu.Lock()
-	h := l.grants.of[account]
-	fits := need <= 0 || h != nil && h.left.Bytes >= need
+	fits := need <= 0 || in.fs.grants.has(account, need)
 	l.mu.Unlock()
 	if fits {
 		return nil
 	}
-	got, err := in.fs.askGrant(ctx, account, dfs.Use{Bytes: min(need, askedMax)})
+	got, err := in.fs.grants.askGrant(ctx, account, dfs.Use{Bytes: min(need, askedMax)})
 	if err == nil && !got.all {
 		err = dfs.EDQUOT
 	}
@@ -101,7 +100,7 @@ const askedMax = 1 << 40
 // changed caches the attributes after the leader has changed bytes of a file.
 func (in *inode) changed(reply *metapb.MutationReply) {
 	fs := in.fs
-	fs.leases.disown(in.ino)
+	fs.kernel.disown(in.ino)
 	in.mu.Lock()
 	in.extents.reset()
 	in.mu.Unlock()

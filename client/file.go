@@ -55,7 +55,7 @@ func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	seq, version := in.data.errSeq, in.attr.Change
 	in.noteFile(flags&flagAccess > flagWrite && in.cached) // the next process needs the version of mapped pages
 	in.mu.Unlock()
-	f := &File{in: in, version: version, id: in.fs.lockIDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
+	f := &File{in: in, version: version, id: in.fs.locks.lockIDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
 	f.SetNoAtime(flags&flagNoAtime != 0)
 	return f
 }
@@ -94,9 +94,9 @@ func (f *File) failure(closing bool) error {
 	}
 	f.reported = seq
 	f.in.noteReported(seq)
-	f.in.fs.mu.Lock()
-	delete(f.in.fs.lostWrites, f.in.ino)
-	f.in.fs.mu.Unlock()
+	f.in.fs.files.mu.Lock()
+	delete(f.in.fs.files.lostWrites, f.in.ino)
+	f.in.fs.files.mu.Unlock()
 	return err
 }
 

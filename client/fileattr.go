@@ -116,9 +116,9 @@ func (fs *FS) withUncommitted(at requestTime, attr dfs.Attr, cache func(*inode, 
 	if !attr.IsFile() {
 		return fs.withAtime(attr), true
 	}
-	fs.mu.RLock()
-	in := fs.inodes[attr.Ino]
-	fs.mu.RUnlock()
+	fs.files.mu.RLock()
+	in := fs.files.inodes[attr.Ino]
+	fs.files.mu.RUnlock()
 	if in == nil {
 		// Bytes that were uncommitted then may have been committed and forgotten since.
 		return fs.withAtime(attr), !fs.leases.committedSince(attr.Ino, at)

@@ -30,23 +30,25 @@ type fileLocks struct {
 }
 
 // enterLocks finds or makes the locks of a file. leaveLocks must follow.
-func (l *leases) enterLocks(ino dfs.Ino) *fileLocks {
+func (t *lockTable) enterLocks(ino dfs.Ino) *fileLocks {
+	l := t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	fl := l.locks[ino]
+	fl := t.files[ino]
 	if fl == nil {
 		fl = &fileLocks{gate: make(chan struct{}, 1)}
-		l.locks[ino] = fl
+		t.files[ino] = fl
 	}
 	fl.users++
 	return fl
 }
 
-func (l *leases) leaveLocks(ino dfs.Ino, fl *fileLocks) {
+func (t *lockTable) leaveLocks(ino dfs.Ino, fl *fileLocks) {
+	l := t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if fl.users--; fl.users == 0 && len(fl.held) == 0 && !fl.unsent {
-		delete(l.locks, ino)
+		delete(t.files, ino)
 	}
 }
 
@@ -76,8 +78,8 @@ func (fl *fileLocks) unlock() { <-fl.gate }
 const unlistDelay = time.Second
 
 // setLockHere makes a change in memory. done is false if the leader has to make it.
-func (fs *FS) setLockHere(fl *fileLocks, s *lockChange) (done bool, err error) {
-	l := fs.leases
+func (t *lockTable) setLockHere(fl *fileLocks, s *lockChange) (done bool, err error) {
+	l := t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s.unlocks() && len(fl.held) == 0 && !fl.unsent {
@@ -102,21 +104,22 @@ func (fs *FS) setLockHere(fl *fileLocks, s *lockChange) (done bool, err error) {
 	if slices.ContainsFunc(fl.listed, s.releases) {
 		fl.listed = nil
 		ino := s.ino
-		fs.wg.Go(func() {
-			if wait.For(fs.ctx, unlistDelay) {
-				fs.sendLocksOf(ino)
+		t.life.wg.Go(func() {
+			if wait.For(t.life.ctx, unlistDelay) {
+				t.sendLocksOf(ino)
 			}
 		})
 	}
 	fl.held, fl.unsent, n.locksUnsent = next, true, true
-	fl.note(fs.cfg.Journal, s.ino)
+	fl.note(t.life.journal, s.ino)
 	l.news.Wake()
 	return true, nil
 }
 
 // awaitClosing waits a moment, as long as all locks of concern belong to files that are being
 // closed. Later closes cannot prolong that for ever: each child of a program closes the descriptors that it has inherited.
-func (l *leases) awaitClosing(ctx context.Context, fl *fileLocks, concerns func(dfs.Lock) bool) error {
+func (t *lockTable) awaitClosing(ctx context.Context, fl *fileLocks, concerns func(dfs.Lock) bool) error {
+	l := t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for began := time.Now(); len(fl.closing) > 0 && time.Since(began) < dfs.LockClosing; {
@@ -147,14 +150,14 @@ func (l *leases) awaitClosing(ctx context.Context, fl *fileLocks, concerns func(
 }
 
 // lockable reports whether locks may be set in memory.
-func (n *cachedInode) lockable() bool { return n.exclusive && n.unlocked && !n.recalled }
+func (n *cachedInode) lockable() bool { return n.writes() && n.unlocked && !n.recalled() }
 
 // convertsLock reports whether the owner has a lock of the other type.
-func (fs *FS) convertsLock(ino dfs.Ino, lock dfs.Lock) bool {
-	l := fs.leases
+func (t *lockTable) convertsLock(ino dfs.Ino, lock dfs.Lock) bool {
+	l := t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if fl := l.locks[ino]; fl != nil {
+	if fl := t.files[ino]; fl != nil {
 		for _, h := range fl.held {
 			if h.Kind == lock.Kind && h.Owner == lock.Owner {
 				return h.Type != lock.Type
@@ -165,11 +168,11 @@ func (fs *FS) convertsLock(ino dfs.Ino, lock dfs.Lock) bool {
 }
 
 // anyLocks reports whether a file has such a lock, or may have one.
-func (fs *FS) anyLocks(ino dfs.Ino, is func(dfs.Lock) bool) bool {
-	l := fs.leases
+func (t *lockTable) anyLocks(ino dfs.Ino, is func(dfs.Lock) bool) bool {
+	l := t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	fl := l.locks[ino]
+	fl := t.files[ino]
 	if fl == nil {
 		return false
 	}

@@ -26,21 +26,9 @@ const (
 // former is what the client had cached under leases that have ended. It answers nothing from it. leases.mu guards it.
 type former struct {
 	offered atomic.Bool    // the leader understands metapb.Feature_FEATURE_REGAIN
-	order   []*formerInode // as programs have used them; nil: taken
+	order   []*cachedInode // as programs have used them; nil: taken
 	places  map[dfs.Ino]int
 	batch   int
-}
-
-// formerInode is the part of a cachedInode that stays right while its version does.
-type formerInode struct {
-	ino       dfs.Ino
-	change    uint64
-	ctime     dfs.Time
-	exclusive bool
-	names     map[string]dfs.Ino
-	target    string
-	extents   []dfs.Extent
-	extentsOf uint64
 }
 
 // keep adds cached inodes. Their leases must be valid: an expired one may have newer attributes than names.
@@ -50,10 +38,10 @@ func (f *former) keep(cached *list.List) {
 			if i, has := f.places[n.ino]; has {
 				f.order[i] = nil
 			}
-			f.order = append(f.order, &formerInode{n.ino, n.attr.Change, n.attr.Ctime, n.exclusive, maps.Clone(n.names), n.target, n.extents, n.extentsOf})
+			f.order = append(f.order, n.stale(maps.Clone(n.names)))
 		}
 	}
-	f.order = slices.DeleteFunc(f.order, func(x *formerInode) bool { return x == nil })
+	f.order = slices.DeleteFunc(f.order, func(x *cachedInode) bool { return x == nil })
 	f.places, f.batch = make(map[dfs.Ino]int, len(f.order)), regainFirst
 	for i, x := range f.order {
 		f.places[x.ino] = i
@@ -62,13 +50,16 @@ func (f *former) keep(cached *list.List) {
 
 func (f *former) drop() { f.order, f.places = nil, nil }
 
-// take removes an inode, and those that programs have used at about the same time.
-func (f *former) take(ino dfs.Ino) (taken map[dfs.Ino]*formerInode) {
+// takeFormer removes an inode, and those that programs have used at about the same time.
+func (l *leases) takeFormer(ino dfs.Ino) (taken map[dfs.Ino]*cachedInode) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := &l.former
 	at, has := f.places[ino]
 	if !has || !f.offered.Load() {
 		return nil
 	}
-	taken = map[dfs.Ino]*formerInode{}
+	taken = map[dfs.Ino]*cachedInode{}
 	from := at
 	for from > max(at-f.batch/2, 0) && f.order[from-1] != nil {
 		from--
@@ -88,18 +79,16 @@ func (f *former) take(ino dfs.Ino) (taken map[dfs.Ino]*formerInode) {
 // regain requests the leases on a former inode and on those beside it. It reports whether the inode may be cached now.
 func regain(ctx context.Context, fs *FS, ino dfs.Ino) bool {
 	l := fs.leases
-	if !useRegain.on() || !l.valid() && !fs.rest.asleep.Load() {
+	if !useRegain.on() || !l.valid() && !fs.link.rest.asleep.Load() {
 		return false
 	}
-	l.mu.Lock()
-	taken := l.former.take(ino)
-	l.mu.Unlock()
+	taken := l.takeFormer(ino)
 	if taken == nil {
 		return false
 	}
 	req := &metapb.NearRequest{}
 	for ino, x := range taken {
-		if x.exclusive {
+		if x.writes() {
 			req.Exclusive = append(req.Exclusive, uint64(ino))
 		} else {
 			req.Shared = append(req.Shared, uint64(ino))
@@ -107,28 +96,28 @@ func regain(ctx context.Context, fs *FS, ino dfs.Ino) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
-	req.Session = l.session()
+	req.Session = fs.link.id()
 	at, reply, err := query(ctx, fs, anything, metapb.MetaClient.Near, func(uint64) *metapb.NearRequest { return req })
-	if err != nil || req.Session != l.session() {
+	if err != nil || req.Session != fs.link.id() {
 		return false
 	}
 	for _, file := range reply.Files {
 		attr := rpc.AttrFromProto(file.Attr)
 		l.cacheAttr(at, &attr)
 		fs.noteAttr(attr)
-		if x := taken[attr.Ino]; x != nil && x.change == attr.Change && x.ctime == attr.Ctime {
-			x.resume(l, at)
+		if x := taken[attr.Ino]; x != nil && x.attr.Change == attr.Change && x.attr.Ctime == attr.Ctime {
+			l.resume(x, at)
 		}
 	}
 	return true
 }
 
 // resume caches the inode again. The reply to the request from at has shown its version.
-func (x *formerInode) resume(l *leases, at requestTime) {
+func (l *leases) resume(x *cachedInode, at requestTime) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[x.ino]
-	if !l.cacheable(x.ino, at) || !n.cached || n.queued > 0 || n.attr.Change != x.change {
+	if !l.cacheable(x.ino, at) || !n.cached || n.queued > 0 || n.attr.Change != x.attr.Change {
 		return
 	}
 	for name, ino := range x.names {

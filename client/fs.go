@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -11,88 +12,63 @@ import (
 	appender "dfs/client/append"
 	"dfs/client/cache"
 	"dfs/client/fetch"
-	"dfs/internal/activity"
 	"dfs/internal/budget"
-	"dfs/internal/era"
 	"dfs/internal/polling"
-	"dfs/internal/reach"
-	"dfs/internal/skew"
-	"dfs/internal/throttle"
 	"dfs/internal/wait"
-	"dfs/rpc"
 )
 
 // FS is a file system as one client sees it. Safe for concurrent use.
 type FS struct {
-	cfg          Config
-	pool         *rpc.Pool
-	masters      *rpc.Masters
-	peers        *reach.Watcher
-	app          *appender.Appender
-	fetcher      *fetch.Fetcher
-	extents      extentCache
-	memory       *budget.Budget // of dirty bytes
-	near         near
-	polling      polling.Detector
-	old          snapshotCache
-	returning    returnQueue
-	advice       advisor // +checklocks:leases.mu
-	room         roomAsks
-	rest         resting
-	readThrottle throttle.Throttle
-	activity     activity.Recorder
-	watched      wait.Kick       // wakes reportLoop
-	ctx          context.Context // ends at Close
-	cancel       context.CancelFunc
-	wg           sync.WaitGroup
+	cfg  Config
+	life *life
+	ctx  context.Context // that of life
 
+	link    *link
+	leases  *leases
+	changes *changeQueue
+	locks   *lockTable
+	grants  *grants
+	kernel  *kernelCache
+	advice  advisor // +checklocks:leases.mu
+
+	app       *appender.Appender
 	appenders atomic.Pointer[[]*appender.Appender] // app, and that of a gateway. They follow the sessions and the maps
+	fetcher   *fetch.Fetcher
+	extents   extentCache
+	memory    *budget.Budget // of dirty bytes
 
-	cluster     atomic.Pointer[dfs.ClusterMap] // nil before the first
-	session     atomic.Pointer[session]
-	root        atomic.Uint64          // see Root; 0: the root of the file system
-	top         atomic.Uint64          // see ServeOnly
-	metadata    atomic.Int64           // the present bound of Config.MetadataBytes: see shareMetadata
-	estate      atomic.Pointer[Estate] // that is not settled yet
-	journaled   atomic.Bool            // Config.Journal is this client's: see Estate
-	topSnapshot atomic.Uint64          // the number of the snapshot that top is in; 0: not known yet
-	leases      *leases
-	changes     *changeQueue
-	atimes      atimes
-	skew        skew.Skew
-	progress    era.Watch
-	beatAt      atomic.Int64  // Config.Clock before the last heartbeat that was answered
-	syncedNew   atomic.Int64  // Config.Clock at the last fsync of a new file
-	lockIDs     atomic.Uint64 // numbers open files and owners of locked names
-	asked       atomic.Uint64 // requests to the leader that change nothing
-	commitWaits atomic.Uint64 // see Stats
-	recalls     atomic.Uint64
-	mismatches  atomic.Uint64 // changes that the leader has not made as expected
-	invalidator atomic.Pointer[Invalidator]
-	names       kernelNames
-	keepsNamed  atomic.Bool // the leader grants leases again on folders whose names the kernel has
-	trashes     trashes
-	ruleBits    atomic.Uint32         // dfs.Rules
-	holdUntil   atomic.Int64          // Config.Clock until which a snapshot may be under way: see metapb.Recall.hold
-	full        atomic.Bool           // the masters have no room for new names: the client asks for each
-	revoked     atomic.Pointer[error] // the refusal of the last heartbeat, if that was because the certificate is revoked
-	flushing    wait.Kick             // wakes flushLoop
-	beating     wait.Kick             // wakes beatLoop
-	mapSecures  wait.Kick             // wakes followSecurity
+	files     openFiles
+	near      near
+	polling   polling.Detector
+	old       snapshotCache
+	returning returnQueue
+	trashes   trashes
+	atimes    atimes
+	watched   wait.Kick              // wakes reportLoop
+	estate    atomic.Pointer[Estate] // that is not settled yet
+}
 
-	renewMu sync.Mutex
-	renewal *renewal // under way; nil: there is none
-	leaving bool     // the session is being closed: the client opens no other one
+// openFiles has the inodes that are open or have uncommitted bytes.
+type openFiles struct {
+	flushing  wait.Kick    // wakes flushLoop
+	syncedNew atomic.Int64 // Config.Clock at the last fsync of a new file
 
 	mu         sync.RWMutex
-	inodes     map[dfs.Ino]*inode   // open, or with uncommitted bytes
+	inodes     map[dfs.Ino]*inode
 	dirty      map[*inode]bool      // with dirty bytes
 	lostWrites map[dfs.Ino]error    // that no fsync or close has reported
 	released   map[dfs.Ino]bool     // closed for the last time, and the leader has not heard of it
 	unnamed    map[dfs.Ino]struct{} // without a name, not open, and known to the kernel
 	releasing  map[dfs.Ino]bool     // released, in the heartbeat under way
 	beatDone   chan struct{}        // closed when that heartbeat is over
-	closed     bool
+	closed     bool                 // the client is
+}
+
+// notOpen removes the open ones from some inodes.
+func (o *openFiles) notOpen(inos []dfs.Ino) []dfs.Ino {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return o.inodes[ino] != nil && o.inodes[ino].opens > 0 })
 }
 
 // Dial connects to the cluster and opens a session.
@@ -100,33 +76,8 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
-	fs := &FS{
-		cfg: cfg, pool: rpc.NewPool(0, cfg.Dialer),
-		memory:   budget.New(cfg.DirtyBytes, nil),
-		flushing: wait.NewKick(), beating: wait.NewKick(), mapSecures: wait.NewKick(), watched: wait.NewKick(),
-		inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{}, released: map[dfs.Ino]bool{}, unnamed: map[dfs.Ino]struct{}{},
-	}
-	fs.atimes.wake, fs.atimes.times = wait.NewKick(), map[dfs.Ino]dfs.Time{}
-	fs.leases, fs.changes = newLeases(fs), newChangeQueue(fs)
-	var sharedCache *cache.Cache
-	if cfg.Shared != nil {
-		fs.memory, sharedCache = budget.New(cfg.DirtyBytes, cfg.Shared.dirty), cfg.Shared.cache
-	}
-	shareMetadata(fs)
-	fs.masters = rpc.NewMasters(fs.pool, cfg.Masters, cfg.Logger)
-	fs.masters.Shun(func(id dfs.NodeID) bool { return fs.cluster.Load().Revoked(uint64(id)) })
-	fs.ctx, fs.cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
-	fs.peers = newWatcher(fs)
-	fs.wg.Go(func() { fs.peers.Run(fs.ctx) })
-	fs.rest.beating = fs.beating
-	fs.rest.end(fs.ctx)
-	fs.fetcher = fetch.New(fs.ctx, fetch.Config{
-		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Cache: sharedCache, Pool: fs.pool, Activity: &fs.activity, Logger: cfg.Logger,
-		Map: fs.waitMap, Root: fs.Root, Revocation: fs.revocation, Peers: fs.peers,
-	})
-	fs.app = appender.New(appender.Config{Masters: masters{fs}, Pool: fs.pool, Logger: cfg.Logger, Host: cfg.Host})
-	fs.appenders.Store(&[]*appender.Appender{fs.app})
-	ctx, cancel := fs.bound(ctx)
+	fs := newFS(cfg)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
 	err := fs.enroll(ctx)
 	if err != nil {
@@ -138,40 +89,44 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 		fs.stop()
 		return nil, err
 	}
-	if k := fs.cfg.Keys.Of(fs.pool.Cluster()); k != nil {
+	if k := fs.cfg.Keys.Of(fs.link.pool.Cluster()); k != nil {
 		fs.cfg.Restrict |= k.Restrict // the leader does so too
 	}
-	fs.session.Store(s)
+	fs.link.readOnly = fs.cfg.Restrict&dfs.ReadOnly != 0
+	fs.link.current.Store(s)
 	if err := startDiskCache(fs); err != nil {
-		_ = fs.closeSession(ctx) // else it expires
+		_ = fs.link.closeSession(ctx, fs.app.Empty) // else it expires
 		fs.stop()
 		return nil, err
 	}
-	fs.beatAt.Store(fs.cfg.Clock())
+	fs.link.beatAt.Store(fs.cfg.Clock())
 	fs.app.Reset(s.id)
-	fs.wg.Go(fs.watchLoop)
-	fs.wg.Go(fs.followSecurity)
-	fs.wg.Go(fs.beatLoop)
-	fs.wg.Go(fs.changes.run)
-	fs.wg.Go(fs.recallLoop)
-	fs.wg.Go(fs.evictLoop)
-	fs.wg.Go(fs.flushLoop)
-	fs.wg.Go(fs.atimeLoop)
-	fs.wg.Go(fs.reportLoop)
+	fs.life.wg.Go(func() {
+		fs.fetcher.Disk().NoteMap(fs.link.cluster.Load()) // that map may be older than the cache
+		fs.link.watchLoop()
+	})
+	fs.life.wg.Go(fs.followSecurity)
+	fs.life.wg.Go(fs.beatLoop)
+	fs.life.wg.Go(fs.changes.run)
+	fs.life.wg.Go(fs.recallLoop)
+	fs.life.wg.Go(fs.evictLoop)
+	fs.life.wg.Go(fs.flushLoop)
+	fs.life.wg.Go(fs.atimeLoop)
+	fs.life.wg.Go(fs.reportLoop)
 	return fs, nil
 }
 
 // Close writes back all files, within Config.OpTimeout, and ends the session. The error says what
 // could not be written.
 func (fs *FS) Close() error {
-	fs.mu.Lock()
-	if fs.closed {
-		fs.mu.Unlock()
+	fs.files.mu.Lock()
+	if fs.files.closed {
+		fs.files.mu.Unlock()
 		return nil
 	}
-	fs.closed = true
-	fs.mu.Unlock()
-	ctx, cancel := fs.bound(fs.ctx)
+	fs.files.closed = true
+	fs.files.mu.Unlock()
+	ctx, cancel := fs.life.bound(fs.ctx)
 	defer cancel()
 	err := fs.Sync(ctx)
 	if aerr := fs.sendAtimes(ctx); aerr != nil {
@@ -179,7 +134,7 @@ func (fs *FS) Close() error {
 	}
 	fs.app.Seal()
 	defer fs.leases.detach() // later calls must not get answers from memory
-	if cerr := fs.closeSession(ctx); cerr != nil && !IsRevoked(cerr) {
+	if cerr := fs.link.closeSession(ctx, fs.app.Empty); cerr != nil && !IsRevoked(cerr) {
 		fs.cfg.Logger.Warn("cannot close the session: the masters end it when it expires", "err", cerr)
 	}
 	fs.stop()
@@ -188,26 +143,26 @@ func (fs *FS) Close() error {
 
 // stop ends all goroutines and connections.
 func (fs *FS) stop() {
-	fs.cancel()
-	if s := fs.session.Load(); s != nil {
+	fs.life.cancel()
+	if s := fs.link.current.Load(); s != nil {
 		s.finish()
 	}
 	_ = fs.app.Close()
-	_ = fs.masters.Close()
+	_ = fs.link.masters.Close()
 	fs.fetcher.Wait()
-	fs.wg.Wait()
+	fs.life.wg.Wait()
 	fs.fetcher.Close()
 	if s := fs.cfg.Shared; s != nil {
 		s.leave(fs)
 	}
-	if err := fs.pool.Close(); err != nil {
+	if err := fs.link.pool.Close(); err != nil {
 		fs.cfg.Logger.Debug("closing connections", "err", err)
 	}
 }
 
 // bound limits an operation to Config.OpTimeout.
-func (fs *FS) bound(ctx context.Context) (context.Context, context.CancelFunc) {
-	return wait.Bound(ctx, fs.cfg.OpTimeout)
+func (lf *life) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	return wait.Bound(ctx, lf.opTimeout)
 }
 
 // Sync writes back all files. It reports lost writes that no fsync or close has reported.
@@ -228,7 +183,7 @@ func (fs *FS) writeBack(ctx context.Context, stores bool) error {
 		in  *inode
 		seq uint64
 	}
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
 	var all []waiter
 	var errs []error
@@ -272,11 +227,11 @@ func (fs *FS) synced(ctx context.Context) error {
 	if err := fs.changes.sync(ctx); err != nil {
 		return err
 	}
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	n := len(fs.lostWrites)
-	for ino, err := range fs.lostWrites {
-		fs.lostWrites = map[dfs.Ino]error{}
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
+	n := len(fs.files.lostWrites)
+	for ino, err := range fs.files.lostWrites {
+		fs.files.lostWrites = map[dfs.Ino]error{}
 		return fmt.Errorf("writes to %d files are lost, one is inode %d: %w", n, ino, err)
 	}
 	return nil
@@ -284,10 +239,10 @@ func (fs *FS) synced(ctx context.Context) error {
 
 // snapshot lists the inodes that are open or have uncommitted bytes.
 func (fs *FS) snapshot() []*inode {
-	fs.mu.RLock()
-	defer fs.mu.RUnlock()
-	all := make([]*inode, 0, len(fs.inodes))
-	for _, in := range fs.inodes {
+	fs.files.mu.RLock()
+	defer fs.files.mu.RUnlock()
+	all := make([]*inode, 0, len(fs.files.inodes))
+	for _, in := range fs.files.inodes {
 		all = append(all, in)
 	}
 	return all
@@ -322,24 +277,23 @@ type Timeouts struct {
 
 // Stats returns the use so far.
 func (fs *FS) Stats() Stats {
-	fs.mu.RLock()
-	n := len(fs.inodes)
-	fs.mu.RUnlock()
-	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.InUse(), Inodes: n, Resting: fs.rest.asleep.Load()}
-	if s := fs.session.Load(); s != nil {
+	fs.files.mu.RLock()
+	n := len(fs.files.inodes)
+	fs.files.mu.RUnlock()
+	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.InUse(), Inodes: n, Resting: fs.link.rest.asleep.Load()}
+	if s := fs.link.current.Load(); s != nil {
 		st.Session = s.id
 	}
-	fs.leases.mu.Lock()
-	st.Leases, st.Timeouts = len(fs.leases.inodes), fs.leases.timeouts
-	fs.leases.mu.Unlock()
+	counts := fs.leases.counts()
+	st.Leases, st.Timeouts = counts.inodes, Timeouts{Pages: fs.kernel.lateDrops.Load(), Writes: counts.lateParts}
 	read := fs.fetcher.Stats()
 	st.Cache, st.Fetched, st.Direct = read.Cache, read.Fetched, read.Direct
 	st.FetchedBytes, st.Unforeseen = read.Bytes, read.Unforeseen
-	st.Asked, st.CommitWaits, st.Recalls = fs.asked.Load(), fs.commitWaits.Load(), fs.recalls.Load()
-	st.Surprises = fs.mismatches.Load()
+	st.Asked, st.CommitWaits, st.Recalls = fs.link.asked.Load(), fs.changes.commitWaits.Load(), fs.returning.recalls.Load()
+	st.Surprises = fs.changes.mismatches.Load()
 	return st
 }
 
 // ClusterMap returns the latest cluster map, nil before the first has arrived. The caller must not
 // change it.
-func (fs *FS) ClusterMap() *dfs.ClusterMap { return fs.cluster.Load() }
+func (fs *FS) ClusterMap() *dfs.ClusterMap { return fs.link.cluster.Load() }

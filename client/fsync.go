@@ -50,7 +50,7 @@ func (fs *FS) FlushInode(ctx context.Context, ino dfs.Ino) error {
 		if seq > 0 {
 			fs.app.Push()
 			fs.changes.hurry()
-			bounded, cancel := fs.bound(ctx)
+			bounded, cancel := fs.life.bound(ctx)
 			defer cancel()
 			if err := in.file.Wait(bounded, seq); err != nil && bounded.Err() != nil {
 				return err

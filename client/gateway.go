@@ -22,17 +22,17 @@ func GatewayOf(fs *FS) Gateway { return Gateway{fs} }
 
 // Bound limits an operation to Config.OpTimeout.
 func (g Gateway) Bound(ctx context.Context) (context.Context, context.CancelFunc) {
-	return g.fs.bound(ctx)
+	return g.fs.life.bound(ctx)
 }
 
 // Fetcher returns what reads extents.
 func (g Gateway) Fetcher() *fetch.Fetcher { return g.fs.fetcher }
 
 // Session returns the present session.
-func (g Gateway) Session() dfs.SessionID { return g.fs.session.Load().id }
+func (g Gateway) Session() dfs.SessionID { return g.fs.link.current.Load().id }
 
 // AwaitRoom waits a moment while the leader frees space. It reports false if the chunk servers stay full.
-func (g Gateway) AwaitRoom(ctx context.Context) bool { return g.fs.awaitRoom(ctx) }
+func (g Gateway) AwaitRoom(ctx context.Context) bool { return g.fs.link.awaitRoom(ctx) }
 
 // Committer takes the place of appender.Masters.Commit. chunks is the part of the batch that is about chunks.
 type Committer func(ctx context.Context, batch *appender.Batch, chunks *metapb.Commit) (appender.Result, error)
@@ -49,10 +49,10 @@ func (c committing) Commit(ctx context.Context, b *appender.Batch) (appender.Res
 // StartAppender starts a second appender, which follows the sessions and maps of the client. Call it once, right after Dial.
 func (g Gateway) StartAppender(commit Committer) *appender.Appender {
 	fs := g.fs
-	a := appender.New(appender.Config{Masters: committing{masters{fs}, commit}, Pool: fs.pool, Logger: fs.cfg.Logger, Host: fs.cfg.Host, Crowded: true})
+	a := appender.New(appender.Config{Masters: committing{masters{fs.link, fs}, commit}, Pool: fs.link.pool, Logger: fs.cfg.Logger, Host: fs.cfg.Host, Crowded: true})
 	fs.appenders.Store(&[]*appender.Appender{fs.app, a})
 	a.Reset(g.Session())
-	if m := fs.cluster.Load(); m != nil {
+	if m := fs.link.cluster.Load(); m != nil {
 		a.SetMap(m)
 	}
 	return a
@@ -60,21 +60,21 @@ func (g Gateway) StartAppender(commit Committer) *appender.Appender {
 
 // Call sends a request to the leader until it is answered.
 func (g Gateway) Call(ctx context.Context, fn func(ctx context.Context, c metapb.ObjectsClient, session uint64) error) error {
-	g.fs.asked.Add(1)
-	return callLeader(ctx, g.fs, &g.fs.readThrottle, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
+	g.fs.link.asked.Add(1)
+	return g.fs.link.callLeader(ctx, &g.fs.link.readThrottle, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
 		return nil, fn(ctx, metapb.NewObjectsClient(conn), uint64(g.Session()))
 	})
 }
 
 // NewIno takes an unused inode number of a session.
 func (g Gateway) NewIno(ctx context.Context, id dfs.SessionID) (dfs.Ino, error) {
-	s := g.fs.session.Load()
+	s := g.fs.link.current.Load()
 	if s.id != id {
 		return 0, appender.ErrExpired
 	}
-	ctx, cancel := g.fs.bound(ctx)
+	ctx, cancel := g.fs.life.bound(ctx)
 	defer cancel()
-	return g.fs.takeIno(ctx, s)
+	return g.fs.link.takeIno(ctx, s)
 }
 
 // Change has the leader make changes under a session. Each takes effect once at most. After an error it may have.
@@ -88,11 +88,11 @@ func (g Gateway) ChangeShared(ctx context.Context, id dfs.SessionID, changes ...
 }
 
 func (g Gateway) change(ctx context.Context, id dfs.SessionID, changes []*metapb.ObjectChange, shared bool) (_ []*metapb.MutationReply, err error) {
-	s := g.fs.session.Load()
+	s := g.fs.link.current.Load()
 	if s.id != id {
 		return nil, appender.ErrExpired
 	}
-	ctx, cancel := g.fs.bound(ctx)
+	ctx, cancel := g.fs.life.bound(ctx)
 	defer cancel()
 	for _, c := range changes {
 		if c.Seq, err = s.begin(ctx); err != nil {
@@ -101,7 +101,7 @@ func (g Gateway) change(ctx context.Context, id dfs.SessionID, changes []*metapb
 		defer s.end(c.Seq)
 	}
 	var reply *metapb.MutateReply
-	err = callLeader(ctx, g.fs, &s.throttle, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
+	err = g.fs.link.callLeader(ctx, &s.throttle, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
 		reply, err = metapb.NewObjectsClient(conn).ChangeObjects(ctx, &metapb.ChangeObjectsRequest{Session: uint64(id), Acked: s.acked(), Changes: changes, Shared: shared})
 		return reply, err
 	})
@@ -109,7 +109,7 @@ func (g Gateway) change(ctx context.Context, id dfs.SessionID, changes []*metapb
 	case err != nil:
 		return nil, err
 	case reply.Expired:
-		_, err := g.fs.renew(ctx, s)
+		_, err := g.fs.link.renew(ctx, s)
 		return nil, errors.Join(appender.ErrExpired, err)
 	case len(reply.Replies) != len(changes):
 		return nil, fmt.Errorf("the master answered %d changes instead of %d", len(reply.Replies), len(changes))

@@ -12,7 +12,7 @@ import (
 func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 	for first := true; ; first = false {
 		at := fs.leases.now()
-		if attr, ok := fs.leases.attr(ino); ok {
+		if attr, ok := fs.cachedAttr(ino); ok {
 			if attr, certain := fs.withUncommitted(at, attr, (*inode).cacheLeased); certain {
 				return attr, nil
 			}
@@ -52,4 +52,12 @@ func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, 
 	}
 	attr, certain := fs.withUncommitted(at, rpc.AttrFromProto(reply.Attr), (*inode).cacheAttr)
 	return attr, certain, nil
+}
+
+// cachedAttr returns attributes from memory, without uncommitted bytes.
+func (fs *FS) cachedAttr(ino dfs.Ino) (dfs.Attr, bool) {
+	if f := fs.old.file(snapshotLease(fs, ino), ino); f != nil {
+		return f.attr, true
+	}
+	return fs.leases.attr(ino)
 }

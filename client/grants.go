@@ -14,13 +14,54 @@ import (
 // This file keeps programs within quotas. The client spends a grant before write(2) or a create in memory returns, so the
 // leader never has to refuse what a program has done. See docs/internals/quotas.md.
 
-// grants is the room in quotas that the leader has promised. leases.mu guards it.
+// grants is the room in quotas that the leader has promised. leases.mu guards all but its first fields.
 type grants struct {
+	life   *life
+	link   *link
+	leases *leases
+
 	of     map[dfs.Account]*grant
 	number uint64 // of the last RETURN_GRANTS
 	writes int    // that are spending a grant which is dropped
 
 	overdrafts map[dfs.Account]*overdraft
+}
+
+// newGrants returns the grants of a client that has none.
+func newGrants(lf *life, k *link, l *leases) *grants { return &grants{life: lf, link: k, leases: l} }
+
+// has reports whether the grant of an account has so many bytes.
+func (g *grants) has(account dfs.Account, bytes int64) bool {
+	return g.of[account] != nil && g.of[account].left.Bytes >= bytes
+}
+
+// isFree reports whether an account's user and group are known to have no quota.
+func (g *grants) isFree(account dfs.Account) bool { return g.of[account] != nil && g.of[account].free }
+
+// spendBytes takes bytes from the grant of an account; nil if it has too few. endSpending must follow.
+func (g *grants) spendBytes(account dfs.Account, bytes int64) *grant {
+	if !g.has(account, bytes) {
+		return nil
+	}
+	h := g.of[account]
+	h.left.Bytes -= bytes
+	h.writes++
+	return h
+}
+
+// giveBack drops the grants that the leader recalls, and waits until the writes under them have made their bytes dirty.
+func (g *grants) giveBack(r *metapb.Recall) {
+	g.leases.mu.Lock()
+	defer g.leases.mu.Unlock()
+	g.number = max(g.number, r.Number)
+	for _, a := range r.Accounts {
+		g.drop(rpc.AccountFromProto(a))
+	}
+	if r.AllAccounts {
+		g.dropAll()
+	}
+	for g.writes > 0 && g.leases.waitLocked(g.life.ctx) == nil {
+	}
 }
 
 // grant is what is left for one account.
@@ -50,12 +91,12 @@ func (g *grants) dropAll() {
 
 // spendFile takes one inode from the grant of an account, if there are quotas.
 //
-// +checklocks:l.mu
-func (l *leases) spendFile(account dfs.Account) bool {
-	if l.fs.Rules()&dfs.RuleQuotas == 0 {
+// +checklocks:g.leases.mu
+func (g *grants) spendFile(account dfs.Account) bool {
+	if g.link.rules()&dfs.RuleQuotas == 0 {
 		return true
 	}
-	h := l.grants.of[account]
+	h := g.of[account]
 	if h == nil || h.left.Files < 1 {
 		return false
 	}
@@ -79,8 +120,7 @@ func newAccount(fs *FS, set *SetAttr, attr *dfs.Attr) (account dfs.Account, move
 // +checklocks:fs.leases.mu
 func (fs *FS) movesUse(set *SetAttr, attr *dfs.Attr) bool {
 	account, moves := newAccount(fs, set, attr)
-	h := fs.leases.grants.of[account]
-	return moves && (h == nil || !h.free)
+	return moves && !fs.grants.isFree(account)
 }
 
 // learnOwner asks whether the new owner of an inode has a quota, if the client could otherwise make the change in memory.
@@ -92,13 +132,13 @@ func learnOwner(ctx context.Context, fs *FS, ino dfs.Ino, set *SetAttr) {
 	l.mu.Lock()
 	var account dfs.Account
 	unknown := false
-	if n := l.inodes[ino]; n != nil && n.changeable() {
+	if n := l.entry(ino); n != nil && n.changeable() {
 		account, unknown = newAccount(fs, set, &n.attr)
-		unknown = unknown && l.grants.of[account] == nil
+		unknown = unknown && !fs.grants.has(account, 0)
 	}
 	l.mu.Unlock()
 	if unknown {
-		_, _ = fs.askGrant(ctx, account, dfs.Use{}) // without an answer the leader makes the change
+		_, _ = fs.grants.askGrant(ctx, account, dfs.Use{}) // without an answer the leader makes the change
 	}
 }
 
@@ -142,25 +182,24 @@ func (in *inode) spend(n int, off int64, atEnd bool) (*grant, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := l.grants.of[account]
-	if h == nil || h.left.Bytes < need {
+	h := in.fs.grants.spendBytes(account, need)
+	if h == nil {
 		return nil, &lack{account, off, holes, unknown}
 	}
 	in.overwritten = requested{}
-	h.left.Bytes -= need
-	h.writes++
 	return h, nil
 }
 
 // endSpending says that the bytes are dirty. The grant may be nil.
-func (l *leases) endSpending(h *grant) {
+func (g *grants) endSpending(h *grant) {
+	l := g.leases
 	if h == nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if h.writes--; h.dropped {
-		l.grants.writes--
+		g.writes--
 		l.news.Wake()
 	}
 }
@@ -202,7 +241,7 @@ func (in *inode) holesLocked(s span) (holes []span, unknown int64) {
 // It fails with EDQUOT when not even the first byte fits.
 func (in *inode) findRoom(ctx context.Context, lack *lack, p []byte) ([]byte, error) {
 	// It asks for the whole write, because the leader may recall the present grant to make room.
-	got, err := in.fs.askGrant(ctx, lack.account, dfs.Use{Bytes: lengthOf(lack.holes)})
+	got, err := in.fs.grants.askGrant(ctx, lack.account, dfs.Use{Bytes: lengthOf(lack.holes)})
 	switch {
 	case err != nil || got.all:
 		return p, err
@@ -229,12 +268,12 @@ type granted struct {
 }
 
 // askGrant requests more of a grant.
-func (fs *FS) askGrant(ctx context.Context, account dfs.Account, need dfs.Use) (granted, error) {
-	l := fs.leases
+func (g *grants) askGrant(ctx context.Context, account dfs.Account, need dfs.Use) (granted, error) {
+	l := g.leases
 	l.mu.Lock()
 	round := l.round
 	l.mu.Unlock()
-	reply, err := ask(ctx, fs, metapb.MetaClient.Grant, func(session uint64) *metapb.GrantRequest {
+	reply, err := ask(ctx, g.link, metapb.MetaClient.Grant, func(session uint64) *metapb.GrantRequest {
 		return &metapb.GrantRequest{Session: session, Account: rpc.AccountToProto(account), Bytes: need.Bytes, Files: need.Files}
 	})
 	if err != nil {
@@ -243,10 +282,9 @@ func (fs *FS) askGrant(ctx context.Context, account dfs.Account, need dfs.Use) (
 	got := dfs.Use{Bytes: reply.Bytes, Files: reply.Files}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g := &l.grants
-	if l.round != round || reply.Number < g.number || reply.Number>>termShift != l.term&termMask {
+	if l.round != round || reply.Number < g.number || !l.ofTerm(reply.Number) {
 		l.mu.Unlock()
-		err := l.pauseFor(ctx, time.Millisecond)
+		err := pauseFor(ctx, time.Millisecond)
 		l.mu.Lock()
 		return granted{all: got != dfs.Use{}}, err
 	}
@@ -269,30 +307,19 @@ const grantMax = 1 << 60
 // answerReturnGrants drops grants, and sends the leader all that has used them. It also reports closed files, so that the
 // leader can free the removed ones. It does not answer if that fails.
 func (fs *FS) answerReturnGrants(r *metapb.Recall) {
-	l := fs.leases
-	l.mu.Lock()
-	l.grants.number = max(l.grants.number, r.Number)
-	for _, a := range r.Accounts {
-		l.grants.drop(rpc.AccountFromProto(a))
-	}
-	if r.AllAccounts {
-		l.grants.dropAll()
-	}
-	for l.grants.writes > 0 && l.waitLocked(fs.ctx) == nil {
-	}
-	l.mu.Unlock()
+	fs.grants.giveBack(r)
 	err := fs.changes.flushInTime(fs.ctx)
 	if err == nil && (r.AllAccounts || len(r.Accounts) > 0) {
 		err = fs.writeBack(fs.ctx, false)
 	}
-	fs.mu.RLock()
-	closed := len(fs.released) > 0 || len(fs.releasing) > 0
-	fs.mu.RUnlock()
+	fs.files.mu.RLock()
+	closed := len(fs.files.released) > 0 || len(fs.files.releasing) > 0
+	fs.files.mu.RUnlock()
 	if err == nil && closed {
-		_, err = fs.beat(fs.ctx, fs.session.Load(), beat{})
+		_, err = fs.beat(fs.ctx, fs.link.current.Load(), beat{})
 	}
 	if err == nil {
-		fs.sendReturn(&metapb.ReturnRequest{Settled: r.Number})
+		fs.link.sendReturn(&metapb.ReturnRequest{Settled: r.Number})
 	} else if fs.ctx.Err() == nil {
 		fs.cfg.Logger.Warn("cannot return this mount's part of a quota", "err", err)
 	}

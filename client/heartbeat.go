@@ -19,7 +19,7 @@ import (
 const releasedMany = 16 << 10
 
 // beatNow sends the next heartbeat early.
-func (fs *FS) beatNow() { fs.beating.Wake() }
+func (k *link) beatNow() { k.beating.Wake() }
 
 // beat is what a heartbeat has to do besides keeping the session alive.
 type beat struct {
@@ -30,14 +30,14 @@ type beat struct {
 
 // beatLoop keeps the session alive, attaches to each new leader, and reports closed files.
 func (fs *FS) beatLoop() {
-	defer fs.rest.end(fs.ctx) // no call may wait for a heartbeat
+	defer fs.link.rest.end(fs.ctx) // no call may wait for a heartbeat
 	var b beat
-	for !fs.isOfOtherHistory() {
-		s := fs.session.Load()
+	for !fs.link.isOfOtherHistory() {
+		s := fs.link.current.Load()
 		next := min(s.ttl/8, leaseBeat)
 		reply, err := fs.beat(fs.ctx, s, b)
-		if err == nil && IsRevoked(fs.revocation()) {
-			fs.revoked.Store(nil)
+		if err == nil && IsRevoked(fs.link.revocation()) {
+			fs.link.revoked.Store(nil)
 		}
 		switch {
 		case fs.ctx.Err() != nil:
@@ -46,14 +46,14 @@ func (fs *FS) beatLoop() {
 			fs.cfg.Logger.Error("all calls fail", "err", err)
 		case IsRevoked(err):
 			fs.giveUp(err)
-			fs.rest.end(fs.ctx)
+			fs.link.rest.end(fs.ctx)
 		case err != nil:
 			fs.cfg.Logger.Warn("heartbeat failed", "err", err)
 			next = beatPause
 		case reply.Expired:
 			b = beat{}
-			fs.rest.end(fs.ctx)
-			_, err := fs.renew(fs.ctx, s)
+			fs.link.rest.end(fs.ctx)
+			_, err := fs.link.renew(fs.ctx, s)
 			switch {
 			case err == nil:
 				continue
@@ -76,15 +76,15 @@ func (fs *FS) beatLoop() {
 			next = beatPause
 		default:
 			b = beat{term: reply.LeaderTerm, attach: true}
-			if m := fs.cluster.Load(); m == nil || reply.MapEpoch > uint64(m.Epoch) {
-				fs.mapLate(reply.MapEpoch)
+			if m := fs.link.cluster.Load(); m == nil || reply.MapEpoch > uint64(m.Epoch) {
+				fs.link.mapLate(reply.MapEpoch)
 			}
-			fs.rest.end(fs.ctx)
+			fs.link.rest.end(fs.ctx)
 			if b.complete = restIfDue(fs, s, reply); b.complete {
 				continue
 			}
 		}
-		if !fs.beating.Wait(fs.ctx, next) {
+		if !fs.link.beating.Wait(fs.ctx, next) {
 			return
 		}
 	}
@@ -95,14 +95,13 @@ func (fs *FS) beatLoop() {
 // again on folders and files whose names or pages the kernel has.
 func (fs *FS) leaveLeader(keepsNamed bool) bool {
 	fs.leases.detach()
-	fs.dropAllPages(keepsNamed && fs.cfg.Clock() < fs.leases.wasValidUntil.Load())
-	fs.sendAllLocks()
+	fs.dropAllPages(keepsNamed && fs.leases.wasValid())
+	fs.locks.sendAllLocks()
 	if err := fs.changes.flush(fs.ctx); err != nil {
 		return false
 	}
-	now := fs.cfg.Clock()
-	if !keepsNamed || fs.names.inherited.Load() > now || len(fs.names.folders(now)) > namedMax {
-		fs.expireAllNames()
+	if folders, all := fs.kernel.namedFolders(); !keepsNamed || !all || len(folders) > namedMax {
+		fs.kernel.expireAllNames()
 	}
 	return true
 }
@@ -123,7 +122,7 @@ type heartbeat struct {
 
 // beat sends one heartbeat. When it fails, the next one lists the closed files again.
 func (fs *FS) beat(ctx context.Context, s *session, b beat) (*metapb.HeartbeatReply, error) {
-	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Phase: s.phase.Load(), Understands: features, Top: fs.top.Load(), Work: fs.activity.Total()}}
+	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Phase: s.phase.Load(), Understands: features, Top: fs.old.top.Load(), Work: fs.life.activity.Total()}}
 	if err := fs.listOpen(ctx, h); err != nil {
 		return nil, err
 	}
@@ -144,37 +143,37 @@ func (fs *FS) beat(ctx context.Context, s *session, b beat) (*metapb.HeartbeatRe
 // listOpen lists the files that were closed, and all open ones if the leader wants them. It waits
 // while another heartbeat lists files, that of a session which is being replaced. endBeat must follow.
 func (fs *FS) listOpen(ctx context.Context, h *heartbeat) error {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	for fs.beatDone != nil {
-		done := fs.beatDone
-		fs.mu.Unlock()
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
+	for fs.files.beatDone != nil {
+		done := fs.files.beatDone
+		fs.files.mu.Unlock()
 		var err error
 		select {
 		case <-done:
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}
-		fs.mu.Lock()
+		fs.files.mu.Lock()
 		if err != nil {
 			return err
 		}
 	}
-	fs.beatDone, fs.releasing, fs.released = make(chan struct{}), fs.released, map[dfs.Ino]bool{}
-	for ino := range fs.releasing {
-		switch in := fs.inodes[ino]; {
+	fs.files.beatDone, fs.files.releasing, fs.files.released = make(chan struct{}), fs.files.released, map[dfs.Ino]bool{}
+	for ino := range fs.files.releasing {
+		switch in := fs.files.inodes[ino]; {
 		case in != nil && in.opens > 0: // again, under a lease. Its return may have registered the file already
-			delete(fs.releasing, ino)
+			delete(fs.files.releasing, ino)
 			in.unreleased = true
 		case in != nil && in.opening > 0:
-			delete(fs.releasing, ino)
-			fs.released[ino] = true
+			delete(fs.files.releasing, ino)
+			fs.files.released[ino] = true
 		default:
 			h.request.Released = append(h.request.Released, uint64(ino))
 		}
 	}
 	if h.complete {
-		for ino, in := range fs.inodes {
+		for ino, in := range fs.files.inodes {
 			if in.opens > 0 {
 				in.registered = true
 				h.request.Open = append(h.request.Open, uint64(ino))
@@ -187,18 +186,18 @@ func (fs *FS) listOpen(ctx context.Context, h *heartbeat) error {
 // endBeat lets the next heartbeat list files. After a failure, that one lists again what was closed and
 // is not open now.
 func (fs *FS) endBeat(failed bool) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
 	if failed {
-		maps.Copy(fs.released, fs.releasing)
-		for ino := range fs.released {
-			if in := fs.inodes[ino]; in != nil && in.opens > 0 {
-				delete(fs.released, ino)
+		maps.Copy(fs.files.released, fs.files.releasing)
+		for ino := range fs.files.released {
+			if in := fs.files.inodes[ino]; in != nil && in.opens > 0 {
+				delete(fs.files.released, ino)
 			}
 		}
 	}
-	close(fs.beatDone)
-	fs.releasing, fs.beatDone = nil, nil
+	close(fs.files.beatDone)
+	fs.files.releasing, fs.files.beatDone = nil, nil
 }
 
 // listLeases lists the leases that the client keeps when it attaches to a leader.
@@ -211,14 +210,15 @@ func (fs *FS) listLeases(h *heartbeat) {
 	if !h.attaches {
 		return
 	}
-	h.request.Keep, h.request.Striped = fs.leases.leasesToKeep()
+	h.request.Keep, h.request.Striped = fs.leasesToKeep()
 	h.request.LeaseTerm = fs.leases.lastTerm.Load()
-	for _, ino := range fs.names.folders(fs.cfg.Clock()) {
+	folders, _ := fs.kernel.namedFolders()
+	for _, ino := range folders {
 		h.request.Named = append(h.request.Named, uint64(ino))
 	}
 	fs.leases.mu.Lock()
 	defer fs.leases.mu.Unlock()
-	for ino := range fs.leases.keptPages.spared {
+	for ino := range fs.kernel.keptPages.spared {
 		h.request.Named = append(h.request.Named, uint64(ino))
 	}
 }
@@ -227,7 +227,7 @@ func (fs *FS) listLeases(h *heartbeat) {
 func (fs *FS) sendBeat(ctx context.Context, h *heartbeat) (reply *metapb.HeartbeatReply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, max(h.session.ttl, 10*time.Second))
 	defer cancel()
-	err = fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		h.sent, h.boot = fs.cfg.Now(), fs.cfg.Clock()
 		reply, err = metapb.NewMetaClient(conn).Heartbeat(ctx, h.request)
 		return err
@@ -238,17 +238,15 @@ func (fs *FS) sendBeat(ctx context.Context, h *heartbeat) (reply *metapb.Heartbe
 // applyBeat takes over the reply to a heartbeat. Leases are valid from before it was sent.
 func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	l := fs.leases
-	fs.beatAt.Store(h.boot)
-	fs.full.Store(reply.Full)
-	fs.ruleBits.Or(reply.Rules)
-	fs.keepsNamed.Store(reply.KeepsNamed)
-	if fs.activity.Want(int(reply.RowsWanted), int(reply.OperationsWanted)) {
+	fs.link.beatAt.Store(h.boot)
+	fs.link.full.Store(reply.Full)
+	fs.link.ruleBits.Or(reply.Rules)
+	fs.kernel.keepsNamed.Store(reply.KeepsNamed)
+	if fs.life.activity.Want(int(reply.RowsWanted), int(reply.OperationsWanted)) {
 		fs.watched.Wake()
 	}
-	l.granted.Store(int64(reply.LeasesMax))
-	l.takesTurns.Store(reply.Understands&uint32(metapb.Feature_FEATURE_TURNS) != 0)
-	l.former.offered.Store(reply.Understands&uint32(metapb.Feature_FEATURE_REGAIN) != 0)
-	fs.setSkew(h.sent, h.boot, reply.Time)
+	l.learn(reply)
+	fs.link.setSkew(h.sent, h.boot, reply.Time)
 	if !h.attach || reply.LeaderTerm != h.term || reply.LeaseNanos <= 0 {
 		return
 	}
@@ -257,36 +255,36 @@ func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 		l.renew(h.term, until)
 		return
 	}
-	l.attach(h.term, until, h.at, reply.Leases)
+	l.attach(h.term, until, h.at, reply.Leases, fs.forgetAll)
 	checkSpared(fs, reply.Leases)
 	if len(h.request.Named) > 0 {
-		fs.wg.Go(func() { fs.expireUncovered(reply.Leases) })
+		fs.life.wg.Go(func() { fs.kernel.expireUncovered(reply.Leases) })
 	}
 }
 
 // setSkew notes how far the leader's clock is ahead.
-func (fs *FS) setSkew(sent time.Time, boot int64, clock *metapb.Time) {
+func (k *link) setSkew(sent time.Time, boot int64, clock *metapb.Time) {
 	if clock != nil {
-		fs.skew.Note(skew.Moment{Wall: sent, Boot: boot}, time.Duration(fs.cfg.Clock()-boot), time.Unix(clock.Sec, int64(clock.Nsec)))
+		k.skew.Note(skew.Moment{Wall: sent, Boot: boot}, time.Duration(k.life.clock()-boot), time.Unix(clock.Sec, int64(clock.Nsec)))
 	}
 }
 
 // leaderTime returns the leader's wall clock, as far as heartbeats report it.
-func (fs *FS) leaderTime() time.Time {
-	return fs.skew.Leader(skew.Moment{Wall: fs.cfg.Now(), Boot: fs.cfg.Clock()})
+func (k *link) leaderTime() time.Time {
+	return k.skew.Leader(skew.Moment{Wall: k.life.now(), Boot: k.life.clock()})
 }
 
 // opening is called before the client asks the leader to open an inode: no heartbeat may say that
 // it is closed, before or after.
 func (fs *FS) opening(ctx context.Context, ino dfs.Ino) error {
 	for {
-		fs.mu.Lock()
-		delete(fs.released, ino)
-		done := fs.beatDone
-		if !fs.releasing[ino] {
+		fs.files.mu.Lock()
+		delete(fs.files.released, ino)
+		done := fs.files.beatDone
+		if !fs.files.releasing[ino] {
 			done = nil
 		}
-		fs.mu.Unlock()
+		fs.files.mu.Unlock()
 		if done == nil {
 			return nil
 		}

@@ -149,16 +149,16 @@ func (fs *FS) changeSnapshots(ctx context.Context, cred dfs.Cred, parent dfs.Ino
 	if parent.Slot() != dfs.SlotSnapshots {
 		return dfs.EROFS
 	}
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
 	nonce, again := receipt.Of(ctx).Nonce()
 	req := &metapb.ChangeSnapshotsRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Remove: remove, Nonce: nonce}
-	if err := fs.rest.enter(ctx); err != nil {
+	if err := fs.link.rest.enter(ctx); err != nil {
 		return err
 	}
-	defer fs.rest.leave()
-	return fs.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { // mounts may take long to flush
-		req.Session = fs.leases.session()
+	defer fs.link.rest.leave()
+	return fs.link.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { // mounts may take long to flush
+		req.Session = fs.link.id()
 		reply, err := metapb.NewMetaClient(conn).ChangeSnapshots(ctx, req)
 		if err != nil || remove && again && dfs.Errno(reply.Errno) == dfs.ENOENT { // a removal leaves no nonce behind
 			return err
@@ -170,11 +170,11 @@ func (fs *FS) changeSnapshots(ctx context.Context, cred dfs.Cred, parent dfs.Ino
 // changeTrash has the leader take an entry out of the trash. inos is the real inodes that this concerns.
 func (fs *FS) changeTrash(ctx context.Context, cred dfs.Cred, m *metapb.Mutation, inos ...dfs.Ino) error {
 	m.Cred = rpc.CredToProto(cred)
-	reply, _, err := fs.apply(ctx, m, inos...)
+	reply, _, err := fs.changes.apply(ctx, m, inos...)
 	if err == nil && reply.Attr != nil {
 		attr := rpc.AttrFromProto(reply.Attr)
 		fs.noteAttr(attr)
-		fs.invalidateKernel(false, attr.Ino) // a program may still have it open
+		fs.kernel.invalidateKernel(false, attr.Ino) // a program may still have it open
 	}
 	return err
 }

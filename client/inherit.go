@@ -42,7 +42,7 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names
 		defer close(done)
 	}
 	at := l.requestTime()
-	err = fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).CloseSession(ctx, req)
 		if throttle.IsRefusal(err) { // the leader cannot replay the last fsyncs, but the journal may show that none is left
 			req.Clean = req.Reclaim != nil && req.Session == uint64(e.session) && len(req.Reclaim.Keep)+len(req.Reclaim.Striped) == 0
@@ -57,10 +57,10 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names
 			g.Attr, g.Stripes = nil, &metapb.Stripes{}
 		}
 		if n := l.cacheLeaseLocked(at, g); n != nil && attr != nil && e != nil {
-			if n.exclusive {
+			if n.writes() {
 				n.pins++
 			}
-			e.file(n.ino).lease = &inherited{n, n.exclusive, n.exclusive && req.Session == uint64(e.session), rpc.AttrFromProto(attr)}
+			e.file(n.ino).lease = &inherited{n, n.writes(), n.writes() && req.Session == uint64(e.session), rpc.AttrFromProto(attr)}
 		}
 	}
 	return reply, err

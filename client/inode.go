@@ -9,7 +9,7 @@ import (
 	"dfs/client/journal"
 )
 
-// inode is the state that all Files of one inode share. FS.inodes has it while the inode is open or
+// inode is the state that all Files of one inode share. openFiles.inodes has it while the inode is open or
 // has uncommitted bytes.
 type inode struct {
 	fs   *FS
@@ -22,13 +22,13 @@ type inode struct {
 	writing  chan struct{} // by a caller that changes bytes or size: each write and truncation is atomic for other callers
 	applying chan struct{} // by a caller that makes stores in mappings dirty
 
-	users      int  // +checklocks:fs.mu — users of this state: Files and calls
-	opens      int  // +checklocks:fs.mu — Files
-	opening    int  // +checklocks:fs.mu — requests to the leader that open it, until they count as Files
-	readers    int  // +checklocks:fs.mu — Files that can be read
-	storers    int  // +checklocks:fs.mu — Files that can be read and written: a program may store in a mapping
-	registered bool // +checklocks:fs.mu — the leader has registered it as open
-	unreleased bool // +checklocks:fs.mu — it may have: no heartbeat has reported the close before
+	users      int  // +checklocks:fs.files.mu — users of this state: Files and calls
+	opens      int  // +checklocks:fs.files.mu — Files
+	opening    int  // +checklocks:fs.files.mu — requests to the leader that open it, until they count as Files
+	readers    int  // +checklocks:fs.files.mu — Files that can be read
+	storers    int  // +checklocks:fs.files.mu — Files that can be read and written: a program may store in a mapping
+	registered bool // +checklocks:fs.files.mu — the leader has registered it as open
+	unreleased bool // +checklocks:fs.files.mu — it may have: no heartbeat has reported the close before
 
 	mu          sync.Mutex
 	attr        dfs.Attr     // the latest from the leader, with what was committed since
@@ -53,28 +53,28 @@ type inode struct {
 	committed  *cachedInode // +checklocks:fs.leases.mu
 	based      *cachedInode // +checklocks:fs.leases.mu — the lease under which attr was cached for writing
 
-	pages pageGuard // +checklocks:fs.leases.mu
+	pages pageGuard // leases.mu guards it
 }
 
 // use finds or makes the state of an inode, and counts one more user.
 func (fs *FS) use(ino dfs.Ino) *inode {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	in := fs.inodes[ino]
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
+	in := fs.files.inodes[ino]
 	if in == nil {
-		in = &inode{fs: fs, ino: ino, mapping: make(chan struct{}, 1), writing: make(chan struct{}, 1), applying: make(chan struct{}, 1), data: newUncommitted(), extents: fs.extents.newFile()}
+		in = &inode{fs: fs, ino: ino, pages: pageGuard{ino: ino}, mapping: make(chan struct{}, 1), writing: make(chan struct{}, 1), applying: make(chan struct{}, 1), data: newUncommitted(), extents: fs.extents.newFile()}
 		in.file = fs.app.NewFile(ino, in)
-		fs.inodes[ino] = in
+		fs.files.inodes[ino] = in
 	}
 	in.users++
 	return in
 }
 
-// find is use for an inode that FS.inodes has; else it returns nil.
+// find is use for an inode that openFiles.inodes has; else it returns nil.
 func (fs *FS) find(ino dfs.Ino) *inode {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	in := fs.inodes[ino]
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
+	in := fs.files.inodes[ino]
 	if in != nil {
 		in.users++
 	}
@@ -83,38 +83,38 @@ func (fs *FS) find(ino dfs.Ino) *inode {
 
 // opened counts one more File.
 func (in *inode) opened(flags uint32, registered bool) {
-	in.fs.mu.Lock()
-	defer in.fs.mu.Unlock()
+	in.fs.files.mu.Lock()
+	defer in.fs.files.mu.Unlock()
 	in.openedLocked(flags, registered)
 }
 
-// openedLocked is opened for a caller that holds FS.mu.
+// openedLocked is opened for a caller that holds openFiles.mu.
 //
-// +checklocks:in.fs.mu
+// +checklocks:in.fs.files.mu
 func (in *inode) openedLocked(flags uint32, registered bool) {
 	in.countLocked(flags, 1)
 	if registered {
 		in.registered = true
-		delete(in.fs.released, in.ino) // from before the leader registered it
+		delete(in.fs.files.released, in.ino) // from before the leader registered it
 	}
 }
 
 // countOpening counts requests that open the inode. No heartbeat says meanwhile that it is closed.
 func (in *inode) countOpening(n int) {
-	in.fs.mu.Lock()
-	defer in.fs.mu.Unlock()
+	in.fs.files.mu.Lock()
+	defer in.fs.files.mu.Unlock()
 	in.opening += n
 }
 
 // openedByName is opened for a caller that has looked the file up. Without a kernel, it refuses a
 // file that has lost its last name since and is not open: discard may have dropped its bytes.
 func (in *inode) openedByName(flags uint32, registered bool) bool {
-	in.fs.mu.Lock()
-	defer in.fs.mu.Unlock()
-	if in.fs.invalidator.Load() == nil && in.opens == 0 && in.nameless() {
+	in.fs.files.mu.Lock()
+	defer in.fs.files.mu.Unlock()
+	if !in.fs.kernel.present() && in.opens == 0 && in.nameless() {
 		return false
 	}
-	if !registered && in.fs.releasing[in.ino] {
+	if !registered && in.fs.files.releasing[in.ino] {
 		return false // a heartbeat on its way says that the file is closed, and could overtake the return of the lease
 	}
 	in.openedLocked(flags, registered)
@@ -128,13 +128,13 @@ func (in *inode) nameless() bool {
 	l := in.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
+	n := l.entry(in.ino)
 	return in.cached && in.attr.Nlink == 0 || n != nil && n.cached && n.attr.Nlink == 0
 }
 
 // countLocked counts Files.
 //
-// +checklocks:in.fs.mu
+// +checklocks:in.fs.files.mu
 func (in *inode) countLocked(flags uint32, n int) {
 	in.opens += n
 	switch flags & flagAccess {
@@ -150,25 +150,25 @@ func (in *inode) countLocked(flags uint32, n int) {
 // closed counts one File less. The next heartbeat reports the last close to the leader.
 func (in *inode) closed(flags uint32) {
 	fs := in.fs
-	fs.mu.Lock()
+	fs.files.mu.Lock()
 	if in.countLocked(flags, -1); in.opens == 0 && (in.registered || in.unreleased) {
 		in.registered, in.unreleased = false, false
-		fs.released[in.ino] = true
+		fs.files.released[in.ino] = true
 	}
-	many := len(fs.released) >= releasedMany
-	fs.mu.Unlock()
+	many := len(fs.files.released) >= releasedMany
+	fs.files.mu.Unlock()
 	if many {
-		fs.beatNow()
+		fs.link.beatNow()
 	}
 }
 
 // release takes one user away.
 func (in *inode) release() {
 	fs := in.fs
-	fs.mu.Lock()
+	fs.files.mu.Lock()
 	in.users--
 	last := in.users == 0
-	fs.mu.Unlock()
+	fs.files.mu.Unlock()
 	if !last {
 		return
 	}
@@ -184,20 +184,20 @@ func (in *inode) release() {
 	fs.forget(in)
 }
 
-// forget removes an inode from FS.inodes if it has no users and no uncommitted bytes.
+// forget removes an inode from openFiles.inodes if it has no users and no uncommitted bytes.
 func (fs *FS) forget(in *inode) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
 	if in.users > 0 {
 		return
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.data.empty() && fs.inodes[in.ino] == in {
+	if in.data.empty() && fs.files.inodes[in.ino] == in {
 		in.keepExtentsLocked()
 		in.entry.Free()
 		in.entry = nil
-		delete(fs.inodes, in.ino)
+		delete(fs.files.inodes, in.ino)
 	}
 }
 
@@ -208,7 +208,7 @@ func (in *inode) lockWriting(ctx context.Context) error {
 		return nil
 	default:
 	}
-	ctx, cancel := in.fs.bound(ctx)
+	ctx, cancel := in.fs.life.bound(ctx)
 	defer cancel()
 	select {
 	case in.writing <- struct{}{}:

@@ -156,7 +156,7 @@ func (c *change) note(j *journal.Journal) {
 }
 
 // receiptFor returns the receipt that gets the outcome of a change by the leader; nil if the change only prepares the request.
-func receiptFor(ctx context.Context, fs *FS, m *metapb.Mutation) *receipt.Receipt {
+func (fs *FS) receiptFor(ctx context.Context, m *metapb.Mutation) *receipt.Receipt {
 	r := receipt.Of(ctx)
 	if r == nil || namesOf(m) == nil && m.GetSetAttr() == nil && m.GetSetXattr() == nil && m.GetRemoveXattr() == nil && m.GetFallocate() == nil && m.GetCopyRange() == nil {
 		return nil

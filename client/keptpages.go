@@ -132,33 +132,33 @@ func (k *keptPages) forget(ino dfs.Ino) (back []*metapb.Returned) {
 
 // forgetPages is called when the kernel has forgotten an inode, and its pages with it.
 func forgetPages(fs *FS, ino dfs.Ino) {
-	fs.mu.RLock() // no program may open the file meanwhile
-	defer fs.mu.RUnlock()
-	if in := fs.inodes[ino]; in != nil && in.opens > 0 {
+	fs.files.mu.RLock() // no program may open the file meanwhile
+	defer fs.files.mu.RUnlock()
+	if in := fs.files.inodes[ino]; in != nil && in.opens > 0 {
 		return
 	}
 	l := fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	back := l.keptPages.forget(ino)
-	if l.inodes[ino] == nil {
+	back := fs.kernel.keptPages.forget(ino)
+	if l.entry(ino) == nil {
 		l.evicted = append(l.evicted, back...)
 	}
 }
 
 // trimPageLeases ends the page leases on closed files if there are too many. The caller returns the result to the leader.
 func trimPageLeases(fs *FS) (back []*metapb.Returned) {
-	fs.mu.RLock() // no program may open a file meanwhile
-	defer fs.mu.RUnlock()
+	fs.files.mu.RLock() // no program may open a file meanwhile
+	defer fs.files.mu.RUnlock()
 	l := fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for ino, serial := range l.keptPages.leased {
-		if len(l.keptPages.leased) <= pageLeasesMax {
+	for ino, serial := range fs.kernel.keptPages.leased {
+		if len(fs.kernel.keptPages.leased) <= pageLeasesMax {
 			break
 		}
-		if fs.inodes[ino] == nil && l.inodes[ino] == nil {
-			l.keptPages.release(ino, false)
+		if fs.files.inodes[ino] == nil && l.entry(ino) == nil {
+			fs.kernel.keptPages.release(ino, false)
 			back = append(back, &metapb.Returned{Ino: uint64(ino), Serial: serial})
 		}
 	}
@@ -168,9 +168,9 @@ func trimPageLeases(fs *FS) (back []*metapb.Returned) {
 // KeepPages is FS.KeepPages for a file that has just been opened. If the pages of a large file may be valid, it waits a
 // moment for a lease: another client may be changing the attributes.
 func (f *File) KeepPages(ctx context.Context) bool {
-	in, l := f.in, f.in.fs.leases
+	in := f.in
 	for end, asked := time.Now().Add(keptWait), 0; in.pagesAwaitLease() && time.Now().Before(end); asked++ {
-		if asked > 0 && l.pauseFor(ctx, coverPause) != nil {
+		if asked > 0 && pauseFor(ctx, coverPause) != nil {
 			break
 		}
 		if _, err := in.fs.GetAttr(ctx, in.ino); err != nil {
@@ -191,11 +191,11 @@ func (in *inode) pagesAwaitLease() bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n, f := l.inodes[in.ino], l.keptPages.files[in.ino]
-	if n != nil && !n.recalled && (n.cached || n.opened) && l.valid() {
+	n, f := l.entry(in.ino), in.fs.kernel.keptPages.files[in.ino]
+	if n != nil && !n.recalled() && (n.cached || n.opened) && l.valid() {
 		return false
 	}
-	return n != nil && n.opened || l.keptPages.leased[in.ino] != 0 || f.written == written
+	return n != nil && n.opened || in.fs.kernel.keptPages.leased[in.ino] != 0 || f.written == written
 }
 
 // sparePages notes that the pages of an open file stay while the client attaches to a new leader. It reports false if they cannot.
@@ -206,7 +206,7 @@ func (in *inode) sparePages() bool {
 	l := in.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	k := &l.keptPages
+	k := &in.fs.kernel.keptPages
 	if k.files[in.ino].written == 0 || len(k.spared) >= sparedMax && k.spared[in.ino] == 0 {
 		return false
 	}
@@ -228,8 +228,8 @@ func checkSpared(fs *FS, granted []*metapb.Lease) {
 	var first, last []dfs.Ino // files without a lease come first, because other clients may change them at once
 	l.mu.Lock()
 	round := l.round
-	for ino := range l.keptPages.spared {
-		if covered[ino] = covered[ino] && l.inodes[ino] != nil; covered[ino] {
+	for ino := range fs.kernel.keptPages.spared {
+		if covered[ino] = covered[ino] && l.entry(ino) != nil; covered[ino] {
 			last = append(last, ino)
 		} else {
 			first = append(first, ino)
@@ -239,17 +239,17 @@ func checkSpared(fs *FS, granted []*metapb.Lease) {
 	if len(first)+len(last) == 0 {
 		return
 	}
-	fs.wg.Go(func() {
+	fs.life.wg.Go(func() {
 		for _, ino := range append(first, last...) {
 			if in := fs.find(ino); in != nil {
 				if !covered[ino] || !in.pagesAreCurrent() {
-					fs.dropPages(in, everything, dropDetach)
+					fs.kernel.dropPages(&in.pages, everything, dropDetach)
 				}
 				in.release()
 			}
 			l.mu.Lock()
-			if l.keptPages.spared[ino] <= round {
-				delete(l.keptPages.spared, ino)
+			if fs.kernel.keptPages.spared[ino] <= round {
+				delete(fs.kernel.keptPages.spared, ino)
 			}
 			l.mu.Unlock()
 		}
@@ -260,7 +260,7 @@ func checkSpared(fs *FS, granted []*metapb.Lease) {
 func (in *inode) pagesAreCurrent() bool {
 	l := in.fs.leases
 	l.mu.Lock()
-	written := l.keptPages.files[in.ino].written
+	written := in.fs.kernel.keptPages.files[in.ino].written
 	l.mu.Unlock()
 	attr, err := in.fs.GetAttr(in.fs.ctx, in.ino)
 	return err == nil && attr.Written == written

@@ -22,10 +22,10 @@ type Invalidator interface {
 }
 
 // SetInvalidator sets the Invalidator. Before that, the kernel must cache nothing.
-func (fs *FS) SetInvalidator(i Invalidator) { fs.invalidator.Store(&i) }
+func (fs *FS) SetInvalidator(i Invalidator) { fs.kernel.connect(i) }
 
-func (fs *FS) invalidateKernel(folders bool, inos ...dfs.Ino) {
-	if i := fs.invalidator.Load(); i != nil {
+func (k *kernelCache) invalidateKernel(folders bool, inos ...dfs.Ino) {
+	if i := k.invalidator.Load(); i != nil {
 		(*i).Invalidate(inos, folders)
 	}
 }
@@ -33,14 +33,19 @@ func (fs *FS) invalidateKernel(folders bool, inos ...dfs.Ino) {
 // CacheFor returns how long the kernel may cache attributes of an inode, unless the Invalidator
 // hears otherwise.
 func (fs *FS) CacheFor(ino dfs.Ino) time.Duration {
-	l := fs.leases
-	if fs.invalidator.Load() == nil {
+	return fs.kernel.cacheFor(ino)
+}
+
+// cacheFor is client.FS.CacheFor.
+func (k *kernelCache) cacheFor(ino dfs.Ino) time.Duration {
+	l := k.leases
+	if !k.present() {
 		return 0
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[ino]
-	if n == nil || n.recalled || n.busy > 0 || n.stripes != nil {
+	n := l.entry(ino)
+	if n == nil || n.recalled() || n.busy > 0 || n.stripes != nil {
 		return 0
 	}
 	return l.remaining()
@@ -48,14 +53,19 @@ func (fs *FS) CacheFor(ino dfs.Ino) time.Duration {
 
 // Tell is CacheFor for attributes that the kernel is about to get. It notes the mtime.
 func (fs *FS) Tell(a *dfs.Attr) time.Duration {
-	l := fs.leases
-	if fs.invalidator.Load() == nil {
+	return fs.kernel.tell(a)
+}
+
+// tell is client.FS.Tell.
+func (k *kernelCache) tell(a *dfs.Attr) time.Duration {
+	l := k.leases
+	if !k.present() {
 		return 0
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[a.Ino]
-	if n == nil || n.recalled || n.busy > 0 || !n.cached || a.Change < n.attr.Change {
+	n := l.entry(a.Ino)
+	if n == nil || n.recalled() || n.busy > 0 || !n.cached || a.Change < n.attr.Change {
 		return 0
 	}
 	n.shownMtime = a.Mtime
@@ -64,10 +74,15 @@ func (fs *FS) Tell(a *dfs.Attr) time.Duration {
 
 // Outdated reports whether this client has changed an inode since it had these attributes.
 func (fs *FS) Outdated(a *dfs.Attr) bool {
-	l := fs.leases
+	return fs.kernel.outdated(a)
+}
+
+// outdated is client.FS.Outdated.
+func (k *kernelCache) outdated(a *dfs.Attr) bool {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[a.Ino]
+	n := l.entry(a.Ino)
 	return n != nil && a.Change < n.attr.Change
 }
 
@@ -78,14 +93,19 @@ func (fs *FS) Outdated(a *dfs.Attr) bool {
 // With old attributes, the kernel asks at each read. After as many questions as it takes to read
 // the file again, OwnPages reports false, until the file changes again.
 func (fs *FS) OwnPages(a *dfs.Attr, read bool) (shown dfs.Time, own bool) {
-	l := fs.leases
-	if fs.invalidator.Load() == nil || !l.valid() {
+	return fs.kernel.ownPages(a, read)
+}
+
+// ownPages is client.FS.OwnPages.
+func (k *kernelCache) ownPages(a *dfs.Attr, read bool) (shown dfs.Time, own bool) {
+	l := k.leases
+	if !k.present() || !l.valid() {
 		return dfs.Time{}, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[a.Ino]
-	if n == nil || !n.own || n.recalled {
+	n := l.entry(a.Ino)
+	if n == nil || !n.own || n.recalled() {
 		return dfs.Time{}, false
 	}
 	if n.asksOf != a.Mtime {
@@ -102,23 +122,25 @@ const askedBytes = 128 << 10
 
 // setOwn notes that this client has made or emptied a file, with these attributes as the result. If
 // they are still cached, nothing else has happened to the file.
-func (l *leases) setOwn(attr *dfs.Attr) {
+func (k *kernelCache) setOwn(attr *dfs.Attr) {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := l.inodes[attr.Ino]; n != nil && n.cached && !n.recalled && n.attr.Change == attr.Change && attr.Size == 0 {
+	if n := l.entry(attr.Ino); n != nil && n.cached && !n.recalled() && n.attr.Change == attr.Change && attr.Size == 0 {
 		n.own = true
 	}
 }
 
 // disown notes that the kernel may have other bytes of the file than the leader: a write was lost,
 // or bypassed the kernel's pages.
-func (l *leases) disown(ino dfs.Ino) {
+func (k *kernelCache) disown(ino dfs.Ino) {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := l.inodes[ino]; n != nil {
+	if n := l.entry(ino); n != nil {
 		n.own, n.opened = false, false
 	}
-	l.keptPages.doubt(ino)
+	k.keptPages.doubt(ino)
 }
 
 // KeepPages reports, when a file or folder is opened, whether the kernel may keep its pages. It may
@@ -126,15 +148,20 @@ func (l *leases) disown(ino dfs.Ino) {
 // the same as when it read them. With StrictAtime it may not, because it does not report reads from
 // its pages. Forget ends what the client notes for this.
 func (fs *FS) KeepPages(ino dfs.Ino) bool {
-	l := fs.leases
-	if fs.cfg.Atime == StrictAtime || fs.invalidator.Load() == nil || !l.valid() {
+	return fs.cfg.Atime != StrictAtime && fs.kernel.keepPages(ino)
+}
+
+// keepPages is client.FS.KeepPages.
+func (k *kernelCache) keepPages(ino dfs.Ino) bool {
+	l := k.leases
+	if !k.present() || !l.valid() {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[ino]
-	if n == nil || n.recalled {
+	n := l.entry(ino)
+	if n == nil || n.recalled() {
 		return false
 	}
-	return l.keptPages.open(n)
+	return k.keptPages.open(n)
 }

@@ -214,36 +214,41 @@ func (k *kernelNames) expired(folder dfs.Ino) (all bool) {
 //
 // The result is 0 if the Invalidator is no NameInvalidator.
 func (fs *FS) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) time.Duration {
-	if lease == 0 || len(name) > nameBytesMax || !fs.keepsNamed.Load() || fs.nameInvalidator() == nil {
+	return fs.kernel.tellName(folder, name, ino, lease)
+}
+
+// tellName is client.FS.TellName.
+func (k *kernelCache) tellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) time.Duration {
+	if lease == 0 || len(name) > nameBytesMax || !k.keepsNamed.Load() || k.nameInvalidator() == nil {
 		return 0
 	}
-	l := fs.leases
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[folder]
-	if n == nil || n.recalled || uint64(n.since) != lease {
+	n := l.entry(folder)
+	if n.name() != lease {
 		return 0
 	}
 	if is, known := n.find(name); !known || is != ino {
 		return 0 // this client has changed the name since
 	}
-	now := fs.cfg.Clock()
+	now := k.life.clock()
 	valid := min(l.remaining(), nameTime)
-	if fs.advice.turnWithin(folder, sharedQuiet) || l.acquiring[folder] > 0 {
+	if k.hadTurn(folder, sharedQuiet) || l.acquiring[folder] > 0 {
 		return 0 // a recall is likely, and would have to expire the name
 	}
-	if !n.exclusive {
+	if !n.writes() {
 		// Two clients that change a folder at the same time may wait until one kernel has forgotten
 		// the names (expireNames). So the kernel gets no names where that is likely, and never for
 		// long.
 		// A starting program gets the names of an old folder at once, but no absent ones: it may be about to make them.
-		old := ino != 0 && n.cached && n.busy == 0 && fs.leaderTime().Sub(n.attr.Ctime.Time()) >= sharedQuiet
+		old := ino != 0 && n.cached && n.busy == 0 && k.leaderTime().Sub(n.attr.Ctime.Time()) >= sharedQuiet
 		if now-n.quietSince < int64(sharedQuiet) && !old {
 			return 0
 		}
 		valid = min(valid, nameTimeShared)
 	}
-	if valid <= 0 || !fs.names.add(now, folder, name, valid, false) {
+	if valid <= 0 || !k.names.add(now, folder, name, valid, false) {
 		return 0
 	}
 	return valid
@@ -251,33 +256,30 @@ func (fs *FS) TellName(folder dfs.Ino, name string, ino dfs.Ino, lease uint64) t
 
 // NameLease names the lease on a folder, for TellName: it covers what the client finds out about
 // names from now on. 0: there is none.
-func (fs *FS) NameLease(folder dfs.Ino) uint64 {
-	l := fs.leases
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if n := l.inodes[folder]; n != nil && !n.recalled {
-		return uint64(n.since)
-	}
-	return 0
-}
+func (fs *FS) NameLease(folder dfs.Ino) uint64 { return fs.leases.nameLease(folder) }
 
 // NameMoved is called after a rename, before the kernel gets the reply. It returns how long the
 // kernel will use the new name: as long as it would have used the old one. lease is NameLease of
 // the new folder from before the rename.
 func (fs *FS) NameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newName string, lease uint64) time.Duration {
-	now := fs.cfg.Clock()
-	until := fs.names.renamed(now, folder, name)
+	return fs.kernel.nameMoved(folder, name, newFolder, newName, lease)
+}
+
+// nameMoved is client.FS.NameMoved.
+func (k *kernelCache) nameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newName string, lease uint64) time.Duration {
+	now := k.life.clock()
+	until := k.names.renamed(now, folder, name)
 	if until == 0 {
 		return 0
 	}
-	l := fs.leases
+	l := k.leases
 	l.mu.Lock()
-	n := l.inodes[newFolder]
-	covered := lease != 0 && n != nil && !n.recalled && uint64(n.since) == lease && l.remaining() > 0
-	fs.names.add(now, newFolder, newName, time.Duration(until-now)-nameSlack-nameLate, true)
+	n := l.entry(newFolder)
+	covered := lease != 0 && n.name() == lease && l.remaining() > 0
+	k.names.add(now, newFolder, newName, time.Duration(until-now)-nameSlack-nameLate, true)
 	l.mu.Unlock()
 	if !covered {
-		fs.wg.Go(func() { fs.expireNames(newFolder) })
+		k.life.wg.Go(func() { k.expireNames(newFolder) })
 	}
 	return time.Duration(until - now)
 }
@@ -286,9 +288,9 @@ func (fs *FS) NameMoved(folder dfs.Ino, name string, newFolder dfs.Ino, newName 
 // sleeps.
 func (fs *FS) Clock() int64 { return fs.cfg.Clock() }
 
-func (fs *FS) nameInvalidator() NameInvalidator {
-	if i := fs.invalidator.Load(); i != nil {
-		names, _ := (*i).(NameInvalidator)
+func (k *kernelCache) nameInvalidator() nameExpirer {
+	if i := k.invalidator.Load(); i != nil {
+		names, _ := (*i).(nameExpirer)
 		return names
 	}
 	return nil
@@ -300,23 +302,23 @@ func (fs *FS) nameInvalidator() NameInvalidator {
 // The kernel takes the folder's lock for that. A request of this mount may hold the lock while it
 // waits for the leader, and there for another client. If that client waits in the same way for this
 // lease, both go on when one kernel has forgotten the names by itself.
-func (fs *FS) expireNames(folder dfs.Ino) {
-	now := fs.cfg.Clock()
-	if left := fs.names.inherited.Load() - now; left > 0 {
-		fs.sleep(time.Duration(left)) // the names are unknown, so the client can only wait
+func (k *kernelCache) expireNames(folder dfs.Ino) {
+	now := k.life.clock()
+	if left := k.names.inherited.Load() - now; left > 0 {
+		k.life.sleep(time.Duration(left)) // the names are unknown, so the client can only wait
 	}
-	for fs.ctx.Err() == nil {
-		now = fs.cfg.Clock()
-		switch taken := fs.names.take(now, folder); {
+	for k.life.ctx.Err() == nil {
+		now = k.life.clock()
+		switch taken := k.names.take(now, folder); {
 		case taken.busy != nil:
 			select {
 			case <-taken.busy:
-			case <-fs.ctx.Done():
+			case <-k.life.ctx.Done():
 			}
 		case taken.until <= now:
 			return
 		default:
-			if fs.expireTaken(folder, taken.names, time.Duration(taken.until-now)); fs.names.expired(folder) {
+			if k.expireTaken(folder, taken.names, time.Duration(taken.until-now)); k.names.expired(folder) {
 				return
 			}
 		}
@@ -324,16 +326,16 @@ func (fs *FS) expireNames(folder dfs.Ino) {
 }
 
 // expireTaken expires names that the kernel forgets by itself when the time left is over.
-func (fs *FS) expireTaken(folder dfs.Ino, names []string, left time.Duration) {
-	ctx, cancel := context.WithTimeout(fs.ctx, left)
+func (k *kernelCache) expireTaken(folder dfs.Ino, names []string, left time.Duration) {
+	ctx, cancel := context.WithTimeout(k.life.ctx, left)
 	defer cancel()
 	timely := time.AfterFunc(max(left-nameLate, lockedMin), func() {
-		if fs.leases.isBusy(folder) { // the change holds the folder's lock
+		if k.leases.isBusy(folder) { // the change holds the folder's lock
 			cancel()
 		}
 	})
 	defer timely.Stop()
-	if i := fs.nameInvalidator(); i != nil {
+	if i := k.nameInvalidator(); i != nil {
 		i.ExpireNames(ctx, folder, names)
 	}
 }
@@ -343,17 +345,17 @@ const lockedMin = 10 * time.Millisecond
 
 // expireAllNames makes the kernel forget all names, because the leases that cover them are gone or
 // about to go.
-func (fs *FS) expireAllNames() {
-	if left := fs.names.inherited.Load() - fs.cfg.Clock(); left > 0 {
-		fs.sleep(time.Duration(left))
+func (k *kernelCache) expireAllNames() {
+	if left := k.names.inherited.Load() - k.life.clock(); left > 0 {
+		k.life.sleep(time.Duration(left))
 	}
 	var wg sync.WaitGroup
 	turns := make(chan struct{}, expireMany)
-	for _, folder := range fs.names.folders(fs.cfg.Clock()) {
+	for _, folder := range k.names.folders(k.life.clock()) {
 		turns <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-turns }()
-			fs.expireNames(folder)
+			k.expireNames(folder)
 		})
 	}
 	wg.Wait()
@@ -363,19 +365,19 @@ const expireMany = 32 // folders whose names are expired at the same time
 
 // ForgetNames makes the kernel forget all names. It returns when that is done, or when ctx ends.
 func (fs *FS) ForgetNames(ctx context.Context) error {
-	return wait.Run(ctx, &fs.wg, fs.expireAllNames)
+	return wait.Run(ctx, &fs.life.wg, fs.kernel.expireAllNames)
 }
 
 // expireUncovered makes the kernel forget the names of folders that the new leader has not leased
 // again. A later lease does not cover them: another client may have changed the folder before.
-func (fs *FS) expireUncovered(kept []*metapb.Lease) {
+func (k *kernelCache) expireUncovered(kept []*metapb.Lease) {
 	covered := map[dfs.Ino]bool{}
 	for _, g := range kept {
 		covered[dfs.Ino(g.Ino)] = true
 	}
-	for _, folder := range fs.names.folders(fs.cfg.Clock()) {
-		if !covered[folder] || !fs.leases.leased(folder) {
-			fs.expireNames(folder)
+	for _, folder := range k.names.folders(k.life.clock()) {
+		if !covered[folder] || !k.leases.leased(folder) {
+			k.expireNames(folder)
 		}
 	}
 }

@@ -3,6 +3,8 @@ package client
 import (
 	"container/list"
 	"context"
+	"iter"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,88 +22,112 @@ import (
 // covers it. While the leader makes a change for this client, the client neither caches nor uses
 // anything of the inode: another client may have seen a state that this one has not heard of.
 type leases struct {
-	fs         *FS
+	life *life
+	on   leaseEvents
+	seen leaseObserver
+
 	takesTurns atomic.Bool  // the leader understands metapb.Feature_FEATURE_TURNS
 	granted    atomic.Int64 // the most leases that the leader grants; 0: it does not say
-	validUntil atomic.Int64 // by Config.Clock; 0: the client is not attached
-
+	metadata   atomic.Int64 // bounds the memory of inodes, names and extents, in bytes
+	validUntil atomic.Int64 // by the client's clock; 0: it is not attached
 	// The same before the client left the last leader. Stores in mappings are written under the old
 	// leases: no other session gets one before this client has attached to the next leader.
 	wasValidUntil atomic.Int64
-
 	// lastTerm is the term of the leader that the client was attached to last. Its leases cover the
 	// changes in the queue, also after the client has left it.
 	lastTerm atomic.Uint64
+	evicting wait.Kick // too much is cached
 
-	evicting wait.Kick // wakes evictLoop
-
-	mu       sync.Mutex
-	term     uint64 // of the leader that the client is attached to; 0: none
-	clock    replyClock
-	busy     map[dfs.Ino]int // changes that the leader is making
-	inodes   map[dfs.Ino]*cachedInode
-	locks    map[dfs.Ino]*fileLocks
-	order    *list.List         // of *cachedInode, the least recently used first
-	names    int                // cached names of all folders
-	evicted  []*metapb.Returned // evicted leases that the leader has not heard of
-	nameless []dfs.Ino          // without a name, to be evicted
-	round    uint64             // counts detach: kernel pages of an older round go
-	since    requestTime        // when the client attached
-	revoked  bool               // the leader has said since that the session has no leases
-	stamped  dfs.Time           // the latest time that a change in memory got
-	timeouts Timeouts
-	beats    uint32    // counts heartbeats
-	news     wait.News // a pin goes, or the reply to a change comes
-
+	mu        sync.Mutex
+	news      wait.News   // a pin goes, a recall ends, or the reply to a change comes
+	term      uint64      // of the leader that the client is attached to; 0: none
+	round     uint64      // counts detach: kernel pages of an older round go
+	since     requestTime // when the client attached
+	revoked   bool        // the leader has said since that the session has no leases
+	beats     uint32      // counts heartbeats
+	clock     replyClock
+	busy      map[dfs.Ino]int // changes that the leader is making
 	acquiring map[dfs.Ino]int // requests for exclusive leases that are under way
-	grants    grants
-	kept      []*keptNames // the oldest first
-	pages     listingPages
-	keptPages keptPages
+	stamped   dfs.Time        // the latest time that a change in memory got
+	lateParts uint64          // counts leases that went back between two parts of a write
+	inodes    map[dfs.Ino]*cachedInode
+	order     *list.List         // of *cachedInode, the least recently used first
+	names     int                // cached names of all folders
+	evicted   []*metapb.Returned // evicted leases that the leader has not heard of
+	nameless  []dfs.Ino          // without a name, to be evicted
+	kept      []*cachedInode     // stale folders whose changes the leader notes, the oldest first
 	former    former
+	pages     listingPages
+}
+
+// leaseEvents joins the table to the other parts of a client. The table may hold its lock during each call.
+type leaseEvents struct {
+	used        func()                    // a caller needs a lease
+	revoked     func()                    // the leader has said that the session has none
+	detaching   func()                    // the client leaves a leader whose leases are still valid
+	detached    func()                    // it has left one
+	ending      func(*cachedInode)        // one lease ends
+	allEnded    func()                    // all have, without ending for each
+	hasNames    func(folder dfs.Ino) bool // the kernel has names under this lease
+	extentBytes func() int64              // what extents take of the memory
+}
+
+// leaseObserver learns under the table's lock how leases are used. It cannot change what the table does.
+type leaseObserver interface {
+	Contested(ino dfs.Ino, polled bool) // an exclusive lease has come that other clients want too
+	Used(ino dfs.Ino)                   // for a change
+	Found(folder, ino dfs.Ino)          // by a lookup
+	Resumed(folder dfs.Ino)             // its stale names count again
 }
 
 // cachedInode is an inode that this client has a lease on, with what is cached of it.
 type cachedInode struct {
-	ino           dfs.Ino
-	serial        uint64
-	since         requestTime // when the lease came
-	by            requestTime // of the reply that brought it last
-	exclusive     bool
-	stripes       *metapb.Stripes    // of a stripe lease, which counts as exclusive and has nothing cached; it never changes
-	quietSince    int64              // when another client, or the leader for this one, may have changed it last, by Config.Clock
-	cached        bool               // attr is set
-	leaf          bool               // it is no folder; this holds also while attr is not cached
-	attr          dfs.Attr           // with all queued changes, without uncommitted bytes
-	names         map[string]dfs.Ino // cached names in a folder; 0: the name is absent
-	entries       int                // names that are not absent
-	pins          int                // writes in progress
-	parts         *moreParts         // a write whose next part is to come; no other session may see the file before
-	used          uint32             // leases.beats at the last use
-	queued        int                // queued changes of it
-	queuedCommits int                // those that are commits: the client does not know the result before the reply
-	busy          int                // changes of it that the leader is making, as in leases.busy
-	target        string             // of a symlink; empty: not cached
-	opened        bool               // it was opened under this lease, so the kernel's pages are valid
-	own           bool               // the file was made or emptied under this lease, and no write since was lost
-	recalled      bool               // no more changes in memory
-	recalls       int                // recalls that are being answered
-	shownMtime    dfs.Time           // the mtime that the kernel was sent last
-	asks          uint64             // reads that have asked, since mtime is asksOf, whether their pages are valid
-	asksOf        dfs.Time
-	extents       []dfs.Extent // all extents of a small file
-	extentsOf     uint64       // the Attr.Change that they are of; 0: not cached
-	unread        bool         // they were prefetched, and no program has used them yet
-	closed        *fileExtents // of a file that is not open; may be nil
-	closedOf      uint64       // the Attr.Change that they are of
-	unlocked      bool         // when the lease became exclusive, no other client had locks or waited for one
-	polled        bool         // see metapb.Lease
-	locksUnsent   bool         // the leader does not have all locks that programs of this client have
-	place         *list.Element
+	// The lease.
+	ino        dfs.Ino
+	mode, last leaseMode       // now, and as long as it was a lease
+	stripes    *metapb.Stripes // the bytes of a range lease; they never change
+	serial     uint64
+	since      requestTime // when the lease came
+	by         requestTime // of the reply that brought it last
+	recalls    int         // that are being answered
+	quietSince int64       // when another client, or the leader for this one, may have changed the inode last
+	unlocked   bool        // when the lease became exclusive, no other client had locks or waited for one
+	polled     bool        // see metapb.Lease
+	used       uint32      // leases.beats at the last use; of a stale folder, the requests for its changes
+	place      *list.Element
+
+	// What must end before the lease does.
+	pins          int        // writes in progress
+	parts         *moreParts // a write whose next part is to come; no other session may see the file before
+	queued        int        // queued changes of it
+	queuedCommits int        // those that are commits: the client does not know the result before the reply
+	busy          int        // changes of it that the leader is making, as in leases.busy
+	locksUnsent   bool       // the leader does not have all locks that programs of this client have
+
+	// What it covers.
+	cached    bool               // attr is set
+	leaf      bool               // it is no folder; this holds also while attr is not cached
+	attr      dfs.Attr           // with all queued changes, without uncommitted bytes
+	names     map[string]dfs.Ino // cached names in a folder; 0: the name is absent
+	entries   int                // names that are not absent
+	target    string             // of a symlink; empty: not cached
+	extents   []dfs.Extent       // all extents of a small file
+	extentsOf uint64             // the Attr.Change that they are of; 0: not cached
+	unread    bool               // they were prefetched, and no program has used them yet
+	closed    *fileExtents       // of a file that is not open; may be nil
+	closedOf  uint64             // the Attr.Change that they are of
+
+	// What the kernel has got under it.
+	opened     bool     // it was opened under this lease, so the kernel's pages are valid
+	own        bool     // the file was made or emptied under this lease, and no write since was lost
+	shownMtime dfs.Time // the mtime that the kernel was sent last
+	asks       uint64   // reads that have asked, since mtime is asksOf, whether their pages are valid
+	asksOf     dfs.Time
 }
 
-func newLeases(fs *FS) *leases {
-	l := &leases{fs: fs, busy: map[dfs.Ino]int{}, acquiring: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*cachedInode{}, locks: map[dfs.Ino]*fileLocks{}, order: list.New(), evicting: wait.NewKick()}
+// newLeases returns an empty table, which is not attached.
+func newLeases(lf *life, on leaseEvents, seen leaseObserver) *leases {
+	l := &leases{life: lf, on: on, seen: seen, busy: map[dfs.Ino]int{}, acquiring: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*cachedInode{}, order: list.New(), evicting: wait.NewKick()}
 	l.clock.events = map[dfs.Ino]inodeEvents{}
 	l.clock.value.Store(1)
 	return l
@@ -109,14 +135,14 @@ func newLeases(fs *FS) *leases {
 
 // valid reports whether leases are valid now. The caller wants to use one, so it wakes a client that rests.
 func (l *leases) valid() bool {
-	l.fs.rest.touch()
-	return l.fs.cfg.Clock() < l.validUntil.Load()
+	l.on.used()
+	return l.life.clock() < l.validUntil.Load()
 }
 
 // Silent reports whether the leader has not answered for so long that no lease is valid.
 func (fs *FS) Silent() bool {
-	if fs.rest.asleep.Load() {
-		return fs.cfg.Clock() > fs.beatAt.Load()+int64(restBeat+restLate)
+	if fs.link.rest.asleep.Load() {
+		return fs.cfg.Clock() > fs.link.beatAt.Load()+int64(restBeat+restLate)
 	}
 	return fs.leases.remaining() == 0
 }
@@ -144,6 +170,8 @@ const (
 	termMask  = 1<<(64-termShift) - 1
 )
 
+// cacheLeaseLocked takes over one lease of a reply. It returns nil if the lease is gone by now.
+//
 // +checklocks:l.mu
 func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode {
 	ino := dfs.Ino(g.Ino)
@@ -162,14 +190,14 @@ func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode 
 		n.stripes, n.leaf = g.Stripes, g.Stripes != nil
 	}
 	if g.Serial != 0 {
-		if n.stripes != g.Stripes {
-			return nil // the leader ends a lease before it grants another kind
+		wrote := n.writes()
+		if n.stripes != g.Stripes || !n.step(stepOf(g)) {
+			return nil
 		}
 		n.serial, n.by = max(n.serial, g.Serial), at
-		if g.Exclusive && g.Contested && !n.exclusive {
-			l.fs.advice.Contested(ino, g.Polled)
+		if g.Exclusive && g.Contested && !wrote {
+			l.seen.Contested(ino, g.Polled)
 		}
-		n.exclusive = n.exclusive || g.Exclusive
 		if g.Exclusive {
 			n.unlocked, n.polled = g.Unlocked, g.Polled
 		}
@@ -183,10 +211,69 @@ func (l *leases) cacheLeaseLocked(at requestTime, g *metapb.Lease) *cachedInode 
 
 // +checklocks:l.mu
 func (l *leases) addLocked(ino dfs.Ino) *cachedInode {
-	n := &cachedInode{ino: ino, busy: l.busy[ino], since: l.clock.next(), quietSince: l.fs.cfg.Clock(), used: l.beats}
+	n := &cachedInode{ino: ino, busy: l.busy[ino], since: l.clock.next(), quietSince: l.life.clock(), used: l.beats}
 	n.place = l.order.PushBack(n)
 	l.inodes[ino] = n
 	return n
+}
+
+// addMade adds an inode that the client has made in memory. No other client knows it, so the lease is exclusive.
+//
+// +checklocks:l.mu
+func (l *leases) addMade(attr *dfs.Attr, target string) {
+	n := l.addLocked(attr.Ino)
+	n.step(grantExclusive)
+	n.cacheAttr(attr)
+	n.unlocked, n.target, n.opened = true, target, true
+}
+
+// entry returns the lease on an inode; nil: there is none.
+//
+// +checklocks:l.mu
+func (l *leases) entry(ino dfs.Ino) *cachedInode { return l.inodes[ino] }
+
+// all yields the leases.
+//
+// +checklocks:l.mu
+func (l *leases) all() iter.Seq[*cachedInode] { return maps.Values(l.inodes) }
+
+// leaseCounts is the size of a table, and its history.
+type leaseCounts struct {
+	inodes    int
+	bytes     int64  // of memory, about
+	lateParts uint64 // leases that went back between two parts of a write
+}
+
+// counts returns the present counts.
+func (l *leases) counts() leaseCounts {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return leaseCounts{len(l.inodes), int64(max(len(l.inodes), l.names/inodeNames)) * inodeBytes, l.lateParts}
+}
+
+// wasValid is valid, also while the client is on its way to the next leader.
+func (l *leases) wasValid() bool {
+	return l.life.clock() < max(l.validUntil.Load(), l.wasValidUntil.Load())
+}
+
+// ofTerm reports whether a serial is of the leader that the client is attached to.
+//
+// +checklocks:l.mu
+func (l *leases) ofTerm(serial uint64) bool { return serial>>termShift == l.term&termMask }
+
+// nameLease names the lease on an inode: it covers what the client finds out from now on. 0: there is none.
+func (l *leases) nameLease(ino dfs.Ino) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.inodes[ino].name()
+}
+
+// name is nameLease. No two leases have the same name. n may be nil.
+func (n *cachedInode) name() uint64 {
+	if n == nil || n.recalled() {
+		return 0
+	}
+	return uint64(n.since)
 }
 
 // useLocked finds an inode, and makes it the most recently used one.
@@ -231,13 +318,8 @@ func (l *leases) exclusive(ino dfs.Ino) bool {
 }
 
 // changeable reports whether the inode may be changed in memory.
-func (n *cachedInode) changeable() bool { return n.exclusive && !n.recalled && n.cached && n.busy == 0 }
-
-func (l *leases) session() uint64 {
-	if s := l.fs.session.Load(); s != nil {
-		return uint64(s.id)
-	}
-	return 0
+func (n *cachedInode) changeable() bool {
+	return n.writes() && !n.recalled() && n.cached && n.busy == 0
 }
 
 // waitLocked waits until something about an inode changes. It frees l.mu meanwhile.
@@ -249,5 +331,5 @@ func (l *leases) waitLocked(ctx context.Context) error {
 
 // remaining returns how long leases are valid.
 func (l *leases) remaining() time.Duration {
-	return time.Duration(max(0, l.validUntil.Load()-l.fs.cfg.Clock()))
+	return time.Duration(max(0, l.validUntil.Load()-l.life.clock()))
 }

@@ -25,6 +25,13 @@ type listingPage struct {
 	parent  dfs.Ino
 }
 
+// cachedList is a part of a folder, as client.Listing describes it.
+type cachedList struct {
+	Entries []dfs.Entry
+	End     bool
+	Parent  dfs.Ino
+}
+
 // cachePage keeps a reply. It takes the attributes out of it.
 func (l *leases) cachePage(at requestTime, folder dfs.Ino, from uint64, reply *metapb.ReadDirReply) {
 	for _, e := range reply.Entries {
@@ -68,21 +75,21 @@ func (l *leases) hasPage(folder dfs.Ino) bool {
 }
 
 // list is ReadDir from memory, with cached attributes. at is the request time of the entries.
-func (l *leases) list(folder dfs.Ino, cookie uint64, limit int, plus bool) (list Listing, at requestTime, known bool) {
+func (l *leases) list(folder dfs.Ino, cookie uint64, limit int, plus bool) (list cachedList, at requestTime, known bool) {
 	if !l.valid() {
-		return Listing{}, 0, false
+		return cachedList{}, 0, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.pageOf(folder)
 	if p == nil || p.from > cookie {
-		return Listing{}, 0, false
+		return cachedList{}, 0, false
 	}
 	rest := p.entries[sort.Search(len(p.entries), func(i int) bool { return p.entries[i].Cookie > cookie }):]
 	if len(rest) == 0 && !p.end {
-		return Listing{}, 0, false
+		return cachedList{}, 0, false
 	}
-	list = Listing{Entries: make([]dfs.Entry, min(limit, len(rest))), End: p.end && len(rest) <= limit, Parent: p.parent}
+	list = cachedList{Entries: make([]dfs.Entry, min(limit, len(rest))), End: p.end && len(rest) <= limit, Parent: p.parent}
 	for i := range list.Entries {
 		e := &list.Entries[i]
 		if *e = entryFromProto(rest[i]); !plus {
@@ -90,7 +97,7 @@ func (l *leases) list(folder dfs.Ino, cookie uint64, limit int, plus bool) (list
 		}
 		n := l.useLocked(e.Ino)
 		if n == nil || !n.cached || !n.usable() {
-			return Listing{}, 0, false
+			return cachedList{}, 0, false
 		}
 		e.Attr = n.attr
 	}

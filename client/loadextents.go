@@ -141,8 +141,8 @@ func (in *inode) keepExtentsLocked() {
 	l := in.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
-	if n == nil || n.recalled || !n.cached || n.queued > 0 || n.attr.Change != in.attr.Change {
+	n := l.entry(in.ino)
+	if n == nil || n.recalled() || !n.cached || n.queued > 0 || n.attr.Change != in.attr.Change {
 		return
 	}
 	if n.closed == nil || n.closedOf != n.attr.Change {
@@ -163,8 +163,8 @@ func (in *inode) useCachedExtents(off int64, own *requested) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
-	if n == nil || n.recalled || !n.cached || !n.usable() || n.attr.Change != in.attr.Change {
+	n := l.entry(in.ino)
+	if n == nil || n.recalled() || !n.cached || !n.usable() || n.attr.Change != in.attr.Change {
 		return false
 	}
 	closed := n.closed
@@ -184,6 +184,6 @@ func (in *inode) useCachedExtents(off int64, own *requested) bool {
 	default:
 		return false
 	}
-	in.extentsTime = l.clock.next()
+	in.extentsTime = l.requestTimeLocked()
 	return in.walkLocked(own, off, off+1, func(dfs.Extent) bool { return true }) > off
 }

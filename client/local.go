@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"strings"
+	"time"
 
 	"dfs"
 	"dfs/internal/access"
@@ -22,13 +23,13 @@ func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *leases, at d
 	if !fs.mayChangeHere(cred) || !l.valid() || !fs.changes.open() {
 		return false
 	}
-	s := fs.session.Load()
+	s := fs.link.current.Load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.valid() || fs.session.Load() != s || s.reader.Load() {
+	if !l.valid() || fs.link.current.Load() != s || s.reader.Load() {
 		return false
 	}
-	at := fs.timeLocked()
+	at := fs.leases.stamp(fs.link.leaderTime())
 	c := make(l, at)
 	if c == nil {
 		return false
@@ -37,7 +38,6 @@ func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *leases, at d
 	c.mutation.Cred = rpc.CredToProto(cred)
 	c.mutation.Time = rpc.TimeToProto(at)
 	c.bytes += 256
-	l.countQueued(c)
 	fs.advice.changedHere(c.mutation, c.inos, c.named)
 	fs.polling.End(folderOf(c.mutation))
 	fs.changes.add(c)
@@ -55,23 +55,22 @@ func (fs *FS) mayChangeHere(cred dfs.Cred) bool {
 func (fs *FS) time() dfs.Time {
 	fs.leases.mu.Lock()
 	defer fs.leases.mu.Unlock()
-	return fs.timeLocked()
+	return fs.leases.stamp(fs.link.leaderTime())
 }
 
-// timeLocked returns the leader's clock, as far as the client knows it. It never goes back.
+// stampBack is how far the leader's clock must go back before the times of changes follow. It has been set right then.
+const stampBack = 10 * time.Second
+
+// stamp returns the time of a change in memory, by the leader's clock. Each is later than the last, although the estimate of that
+// clock wavers.
 //
-// +checklocks:fs.leases.mu
-func (fs *FS) timeLocked() dfs.Time {
-	l := fs.leases
-	t := dfs.TimeOf(fs.leaderTime())
-	if t.Compare(l.stamped) <= 0 {
-		t = l.stamped
-		if t.Nsec++; t.Nsec == 1e9 {
-			t.Sec, t.Nsec = t.Sec+1, 0
-		}
+// +checklocks:l.mu
+func (l *leases) stamp(now time.Time) dfs.Time {
+	if last := l.stamped.Time(); !now.After(last) && last.Sub(now) < stampBack {
+		now = last.Add(time.Nanosecond)
 	}
-	l.stamped = t
-	return t
+	l.stamped = dfs.TimeOf(now)
+	return l.stamped
 }
 
 // after reports whether the inodes may change at that time: not before their last change.
@@ -113,12 +112,12 @@ func nameable(name string) bool {
 
 // makeLocal is Create in memory. ungranted says that only a grant for the account of attr is missing.
 func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ungranted bool) {
-	s := fs.session.Load()
+	s := fs.link.current.Load()
 	parent, name, typ := dfs.Ino(c.Parent), string(c.Name), c.Mode&dfs.TypeMask
 	isDir := typ == dfs.TypeDir
 	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
 		dir := l.folder(parent)
-		if dir == nil || fs.full.Load() || !nameable(name) || !dir.attr.Layout.Valid() || isDir && dir.attr.Nlink >= dfs.LinkMax || !after(at, dir) {
+		if dir == nil || fs.link.full.Load() || !nameable(name) || !dir.attr.Layout.Valid() || isDir && dir.attr.Nlink >= dfs.LinkMax || !after(at, dir) {
 			return nil
 		}
 		if ino, known := dir.find(name); !known || ino != 0 {
@@ -152,17 +151,15 @@ func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (a
 				attr.Mode |= 0o2000
 			}
 		}
-		if ungranted = !l.spendFile(attr.Account()); ungranted {
+		if ungranted = !fs.grants.spendFile(attr.Account()); ungranted {
 			return nil
 		}
-		ino, there := fs.tryIno(s)
+		ino, there := fs.link.tryIno(s)
 		if !there {
 			return nil
 		}
 		attr.Ino = ino
-		n := l.addLocked(ino)
-		n.exclusive, n.unlocked, n.cached, n.attr, n.target, n.opened = true, true, true, attr, string(c.Target), true
-		n.leaf = !isDir
+		l.addMade(&attr, string(c.Target))
 		l.setName(dir, name, ino)
 		dirs := 0
 		if isDir {
@@ -278,7 +275,7 @@ func (fs *FS) renameLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, na
 func (fs *FS) linkLocal(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (attr dfs.Attr, ok bool) {
 	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
 		dir, n := l.folder(parent), l.inode(ino)
-		if dir == nil || n == nil || fs.full.Load() || !nameable(name) || n.attr.IsDir() || n.attr.Nlink == 0 || n.attr.Nlink >= dfs.LinkMax || !after(at, dir, n) {
+		if dir == nil || n == nil || fs.link.full.Load() || !nameable(name) || n.attr.IsDir() || n.attr.Nlink == 0 || n.attr.Nlink >= dfs.LinkMax || !after(at, dir, n) {
 			return nil
 		}
 		if there, known := dir.find(name); !known || there != 0 || n.attr.Area != dir.attr.Area {

@@ -12,30 +12,29 @@ import (
 
 // closing notes, before close(2) returns, that locks of the open file may end: the client does not
 // know yet whether there are other descriptors. Programs that ask for these locks wait for that.
-func (f *File) closing(ctx context.Context) {
-	fs, ino := f.in.fs, f.in.ino
-	l := fs.leases
+func (t *lockTable) closing(ctx context.Context, ino dfs.Ino, file uint64) {
+	l := t.leases
 	l.mu.Lock()
-	fl := l.locks[ino]
-	if fl == nil || !slices.ContainsFunc(fl.held, func(h dfs.Lock) bool { return h.File == f.id }) {
+	fl := t.files[ino]
+	if fl == nil || !slices.ContainsFunc(fl.held, func(h dfs.Lock) bool { return h.File == file }) {
 		l.mu.Unlock()
 		return
 	}
 	if fl.closing == nil {
 		fl.closing = map[uint64]time.Time{}
 	}
-	fl.closing[f.id] = time.Now().Add(dfs.LockClosing)
-	n := l.inodes[ino]
+	fl.closing[file] = time.Now().Add(dfs.LockClosing)
+	n := l.entry(ino)
 	here := n != nil && n.lockable() && fl.waits == 0 && l.valid()
 	l.mu.Unlock()
 	if here {
 		return // another session needs the lease first, and the recall waits for the close
 	}
-	_, err := ask(ctx, fs, metapb.MetaClient.ClosingLock, func(session uint64) *metapb.ClosingLockRequest {
-		return &metapb.ClosingLockRequest{Session: session, Ino: uint64(ino), File: f.id}
+	_, err := ask(ctx, t.link, metapb.MetaClient.ClosingLock, func(session uint64) *metapb.ClosingLockRequest {
+		return &metapb.ClosingLockRequest{Session: session, Ino: uint64(ino), File: file}
 	})
 	if err != nil {
-		fs.cfg.Logger.Debug("cannot tell the leader that a locked file is being closed", "inode", uint64(ino), "err", err)
+		t.life.logger.Debug("cannot tell the leader that a locked file is being closed", "inode", uint64(ino), "err", err)
 	}
 }
 
@@ -70,16 +69,16 @@ func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt 
 	} else if err := f.checkLocks(); err != nil {
 		return err
 	}
-	if lock.Kind == dfs.LockFile && lock.Type != dfs.Unlocked && fs.convertsLock(f.in.ino, lock) {
+	if lock.Kind == dfs.LockFile && lock.Type != dfs.Unlocked && fs.locks.convertsLock(f.in.ino, lock) {
 		// As in Linux, the lock of the other type goes first, so that two programs that upgrade do
 		// not wait for each other.
 		away := s
 		away.lock.Type, away.waits = dfs.Unlocked, false
-		if _, err := fs.setLock(ctx, away); err != nil {
+		if _, err := fs.locks.setLock(ctx, away); err != nil {
 			return err
 		}
 	}
-	_, err := fs.lock(ctx, s)
+	_, err := fs.locks.lock(ctx, s)
 	return err
 }
 
@@ -93,9 +92,14 @@ func (f *File) GetLock(ctx context.Context, lock dfs.Lock) (found dfs.Lock, is b
 	if ino.IsHidden() {
 		return dfs.Lock{}, false, nil
 	}
-	l := fs.leases
-	fl := l.enterLocks(ino)
-	defer l.leaveLocks(ino, fl)
+	return fs.locks.conflict(ctx, ino, lock)
+}
+
+// conflict finds a lock that is in the way.
+func (t *lockTable) conflict(ctx context.Context, ino dfs.Ino, lock dfs.Lock) (found dfs.Lock, is bool, err error) {
+	l := t.leases
+	fl := t.enterLocks(ino)
+	defer t.leaveLocks(ino, fl)
 	l.mu.Lock()
 	n := l.useLocked(ino)
 	if n != nil && n.lockable() && l.valid() {
@@ -104,17 +108,17 @@ func (f *File) GetLock(ctx context.Context, lock dfs.Lock) (found dfs.Lock, is b
 		return found, is, nil
 	}
 	l.mu.Unlock()
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := t.life.bound(ctx)
 	defer cancel()
 	if err := fl.lock(ctx); err != nil {
 		return dfs.Lock{}, false, err
 	}
-	err = fs.sendLocks(ctx, fl, ino)
+	err = t.sendLocks(ctx, fl, ino)
 	fl.unlock()
 	if err != nil {
 		return dfs.Lock{}, false, err
 	}
-	reply, err := ask(ctx, fs, metapb.MetaClient.GetLock, func(session uint64) *metapb.GetLockRequest {
+	reply, err := ask(ctx, t.link, metapb.MetaClient.GetLock, func(session uint64) *metapb.GetLockRequest {
 		return &metapb.GetLockRequest{Session: session, Ino: uint64(ino), Lock: rpc.LockToProto(lock)}
 	})
 	if err != nil || reply.Lock == nil {
@@ -130,7 +134,7 @@ func (f *File) CloseLocks(ctx context.Context, owner uint64) error {
 	fs := f.in.fs
 	away := lockChange{ino: f.in.ino, lock: dfs.Lock{Kind: dfs.LockBytes, Owner: owner, End: dfs.LockEnd}}
 	f.in.forgetLostLocks(&away)
-	if !fs.anyLocks(f.in.ino, func(dfs.Lock) bool { return true }) {
+	if !fs.locks.anyLocks(f.in.ino, func(dfs.Lock) bool { return true }) {
 		return nil
 	}
 	if !fs.Silent() {
@@ -142,10 +146,10 @@ func (f *File) CloseLocks(ctx context.Context, owner uint64) error {
 		ctx = late
 	}
 	var err error
-	if fs.anyLocks(f.in.ino, func(l dfs.Lock) bool { return l.Kind == dfs.LockBytes && l.Owner == owner }) {
-		_, err = fs.setLock(ctx, away)
+	if fs.locks.anyLocks(f.in.ino, func(l dfs.Lock) bool { return l.Kind == dfs.LockBytes && l.Owner == owner }) {
+		_, err = fs.locks.setLock(ctx, away)
 	}
-	f.closing(ctx)
+	fs.locks.closing(ctx, f.in.ino, f.id)
 	return err
 }
 
@@ -155,7 +159,7 @@ func (f *File) MayBeLocked() bool {
 	f.in.mu.Lock()
 	empty := f.in.size() == 0
 	f.in.mu.Unlock()
-	return empty || f.in.fs.anyLocks(f.in.ino, func(dfs.Lock) bool { return true })
+	return empty || f.in.fs.locks.anyLocks(f.in.ino, func(dfs.Lock) bool { return true })
 }
 
 // HoldsLocks reports whether locks exist that were set through this File. Those that it has lost with an earlier process count.
@@ -163,11 +167,16 @@ func (f *File) HoldsLocks() bool {
 	if f.fenced.Load() {
 		return true
 	}
-	l := f.in.fs.leases
+	return f.in.fs.locks.heldThrough(f.in.ino, f.id)
+}
+
+// heldThrough reports whether locks exist that were set through an open file.
+func (t *lockTable) heldThrough(ino dfs.Ino, file uint64) bool {
+	l := t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	fl := l.locks[f.in.ino]
-	return fl != nil && slices.ContainsFunc(fl.held, func(h dfs.Lock) bool { return h.File == f.id })
+	fl := t.files[ino]
+	return fl != nil && slices.ContainsFunc(fl.held, func(h dfs.Lock) bool { return h.File == file })
 }
 
 // unlockFile removes the locks that were set through an open file, at its end.
@@ -175,17 +184,22 @@ func (f *File) unlockFile() {
 	fs := f.in.fs
 	away := lockChange{ino: f.in.ino, lock: dfs.Lock{File: f.id}, closed: true}
 	f.in.forgetLostLocks(&away)
-	if !fs.anyLocks(f.in.ino, func(l dfs.Lock) bool { return l.File == f.id }) {
+	fs.locks.closeFile(away)
+}
+
+// closeFile makes a change that removes the locks of a closed file.
+func (t *lockTable) closeFile(away lockChange) {
+	if !t.anyLocks(away.ino, func(l dfs.Lock) bool { return l.File == away.lock.File }) {
 		return
 	}
-	_, err := fs.setLock(fs.ctx, away)
-	fs.leases.mu.Lock()
-	if fl := fs.leases.locks[f.in.ino]; fl != nil {
-		delete(fl.closing, f.id)
+	_, err := t.setLock(t.life.ctx, away)
+	t.leases.mu.Lock()
+	if fl := t.files[away.ino]; fl != nil {
+		delete(fl.closing, away.lock.File)
 	}
-	fs.leases.mu.Unlock()
-	if err != nil && fs.ctx.Err() == nil {
-		fs.cfg.Logger.Warn("cannot release the locks of a closed file yet", "inode", uint64(f.in.ino), "err", err)
+	t.leases.mu.Unlock()
+	if err != nil && t.life.ctx.Err() == nil {
+		t.life.logger.Warn("cannot release the locks of a closed file yet", "inode", uint64(away.ino), "err", err)
 	}
 }
 

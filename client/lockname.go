@@ -23,18 +23,18 @@ type NameLock struct {
 // LockName locks a name for all clients of the cluster. It fails with EAGAIN if another owner has
 // the lock and wait is false.
 func (fs *FS) LockName(ctx context.Context, name string, typ dfs.LockType, wait bool) (*NameLock, error) {
-	lock := dfs.Lock{Kind: dfs.LockName, Type: typ, Owner: fs.lockIDs.Add(1), End: dfs.LockEnd, PID: uint32(os.Getpid()), Name: name}
+	lock := dfs.Lock{Kind: dfs.LockName, Type: typ, Owner: fs.locks.lockIDs.Add(1), End: dfs.LockEnd, PID: uint32(os.Getpid()), Name: name}
 	if !lock.Valid() || typ == dfs.Unlocked {
 		return nil, dfs.EINVAL
 	}
-	under := fs.session.Load()
+	under := fs.link.current.Load()
 	s := lockChange{ino: dfs.LockNameIno(name), lock: lock, waits: wait}
-	token, err := fs.lock(ctx, s)
+	token, err := fs.locks.lock(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	n := &NameLock{Token: token, fs: fs, lock: s, lost: make(chan struct{}), done: make(chan struct{})}
-	fs.wg.Go(func() { n.watch(under) })
+	fs.life.wg.Go(func() { n.watch(under) })
 	return n, nil
 }
 
@@ -43,8 +43,8 @@ func (fs *FS) LockName(ctx context.Context, name string, typ dfs.LockType, wait 
 func (n *NameLock) watch(under *session) {
 	ticker := time.NewTicker(lostPoll)
 	defer ticker.Stop()
-	n.fs.rest.busy.Add(1) // a resting client would hear late that an admin has ended its session
-	defer n.fs.rest.leave()
+	n.fs.link.rest.busy.Add(1) // a resting client would hear late that an admin has ended its session
+	defer n.fs.link.rest.leave()
 	for {
 		select {
 		case <-n.done:
@@ -55,7 +55,7 @@ func (n *NameLock) watch(under *session) {
 			close(n.lost)
 			return
 		case <-ticker.C:
-			if n.fs.cfg.Clock() > n.fs.beatAt.Load()+int64(under.ttl) {
+			if n.fs.cfg.Clock() > n.fs.link.beatAt.Load()+int64(under.ttl) {
 				close(n.lost)
 				return
 			}
@@ -71,7 +71,7 @@ func (n *NameLock) Unlock(ctx context.Context) error {
 	close(n.done)
 	s := n.lock
 	s.lock.Type, s.waits = dfs.Unlocked, false
-	_, err := n.fs.setLock(ctx, s)
+	_, err := n.fs.locks.setLock(ctx, s)
 	return err
 }
 

@@ -46,32 +46,31 @@ func (c *lockChange) releases(h dfs.Lock) bool {
 // setLock makes a change, in memory if the client has the lease for that. It fails with EAGAIN when
 // another lock is in the way. If ctx or Config.OpTimeout ends first, no lock is set, but locks still go
 // as soon as that is possible.
-func (fs *FS) setLock(ctx context.Context, c lockChange) (token uint64, err error) {
-	defer fs.activity.Wait(ctx, activity.Leader).End()
-	ctx, cancel := fs.bound(ctx)
+func (t *lockTable) setLock(ctx context.Context, c lockChange) (token uint64, err error) {
+	defer t.life.activity.Wait(ctx, activity.Leader).End()
+	ctx, cancel := t.life.bound(ctx)
 	defer cancel()
-	l := fs.leases
-	fl := l.enterLocks(c.ino)
-	inTurn, err := l.awaitTurn(ctx, fl, &c)
+	fl := t.enterLocks(c.ino)
+	inTurn, err := t.awaitGate(ctx, fl, &c)
 	done := err != nil
 	if inTurn {
-		if done, err = fs.setLockHere(fl, &c); done {
+		if done, err = t.setLockHere(fl, &c); done {
 			fl.unlock()
 		}
 	}
 	if done {
-		l.leaveLocks(c.ino, fl)
+		t.leaveLocks(c.ino, fl)
 		return 0, err
 	}
-	r := &lockRequest{lockChange: c, fs: fs, locks: fl, inTurn: inTurn, answered: make(chan struct{})}
-	fs.wg.Go(r.run)
+	r := &lockRequest{lockChange: c, table: t, locks: fl, inTurn: inTurn, answered: make(chan struct{})}
+	t.life.wg.Go(r.run)
 	return r.wait(ctx)
 }
 
-// awaitTurn waits for the gate of the locks. A change that only takes locks away does not wait: it
+// awaitGate waits for the gate of the locks. A change that only takes locks away does not wait: it
 // reports false, and waits later, when the call cannot be cancelled.
-func (l *leases) awaitTurn(ctx context.Context, fl *fileLocks, c *lockChange) (inTurn bool, err error) {
-	err = l.awaitClosing(ctx, fl, func(h dfs.Lock) bool { return h.Against(c.lock) && h.Owner != c.lock.Owner && !c.unlocks() })
+func (t *lockTable) awaitGate(ctx context.Context, fl *fileLocks, c *lockChange) (inTurn bool, err error) {
+	err = t.awaitClosing(ctx, fl, func(h dfs.Lock) bool { return h.Against(c.lock) && h.Owner != c.lock.Owner && !c.unlocks() })
 	if err != nil || fl.tryLock() {
 		return err == nil, err
 	}
@@ -86,7 +85,7 @@ func (l *leases) awaitTurn(ctx context.Context, fl *fileLocks, c *lockChange) (i
 // request goes on then: before the next change, the client must know what the leader has done.
 type lockRequest struct {
 	lockChange
-	fs     *FS
+	table  *lockTable
 	locks  *fileLocks
 	inTurn bool // it has the gate of locks
 
@@ -122,26 +121,26 @@ func (r *lockRequest) answer(token uint64, err error) bool {
 
 // run makes the change.
 func (r *lockRequest) run() {
-	fs, fl := r.fs, r.locks
-	defer fs.leases.leaveLocks(r.ino, fl)
+	t, fl := r.table, r.locks
+	defer t.leaveLocks(r.ino, fl)
 	if !r.inTurn {
-		if err := fl.lock(fs.ctx); err != nil {
+		if err := fl.lock(t.life.ctx); err != nil {
 			r.answer(0, err)
 			return
 		}
 	}
 	defer fl.unlock()
 	if !r.inTurn {
-		if done, err := fs.setLockHere(fl, &r.lockChange); done {
+		if done, err := t.setLockHere(fl, &r.lockChange); done {
 			r.answer(0, err)
 			return
 		}
 	}
-	token, err := fs.setLockAtLeader(fs.ctx, fl, &r.lockChange)
+	token, err := t.setLockAtLeader(t.life.ctx, fl, &r.lockChange)
 	heard := r.answer(token, err)
 	if err != nil && !rpc.IsVerdict(err) { // the leader may have made the change
-		if err := fs.sendLocks(fs.ctx, fl, r.ino); err != nil && fs.ctx.Err() == nil {
-			fs.cfg.Logger.Warn("cannot send locks to the leader", "inode", uint64(r.ino), "err", err)
+		if err := t.sendLocks(t.life.ctx, fl, r.ino); err != nil && t.life.ctx.Err() == nil {
+			t.life.logger.Warn("cannot send locks to the leader", "inode", uint64(r.ino), "err", err)
 		}
 	}
 	if heard || err != nil || r.unlocks() {
@@ -149,36 +148,36 @@ func (r *lockRequest) run() {
 	}
 	undo := r.lockChange
 	undo.lock.Type = dfs.Unlocked
-	if _, err := fs.setLockAtLeader(fs.ctx, fl, &undo); err != nil && fs.ctx.Err() == nil {
-		fs.cfg.Logger.Error("cannot release a lock whose caller has stopped waiting", "inode", uint64(r.ino), "err", err)
+	if _, err := t.setLockAtLeader(t.life.ctx, fl, &undo); err != nil && t.life.ctx.Err() == nil {
+		t.life.logger.Error("cannot release a lock whose caller has stopped waiting", "inode", uint64(r.ino), "err", err)
 	}
 }
 
 // setLockAtLeader has the leader make a change. The caller holds the gate.
-func (fs *FS) setLockAtLeader(ctx context.Context, fl *fileLocks, s *lockChange) (token uint64, err error) {
-	if err := fs.sendLocks(ctx, fl, s.ino); err != nil {
+func (t *lockTable) setLockAtLeader(ctx context.Context, fl *fileLocks, s *lockChange) (token uint64, err error) {
+	if err := t.sendLocks(ctx, fl, s.ino); err != nil {
 		return 0, err
 	}
-	fs.leases.mu.Lock()
-	fl.noteReleased(fs.cfg.Journal, s)
-	fs.leases.mu.Unlock()
+	t.leases.mu.Lock()
+	fl.noteReleased(t.life.journal, s)
+	t.leases.mu.Unlock()
 	var under *session
 	var reply *metapb.MutationReply
 	err = errUnknown
 	for errors.Is(err, errUnknown) { // if the leader has made the change, it ended with the session
-		reply, _, err = fs.change(ctx, nil, func(_ context.Context, session *session) (*metapb.Mutation, error) {
+		reply, _, err = t.changes.request(ctx, nil, func(_ context.Context, session *session) (*metapb.Mutation, error) {
 			under = session
 			return &metapb.Mutation{Op: &metapb.Mutation_SetLock{SetLock: &metapb.SetLock{
 				Ino: uint64(s.ino), Lock: rpc.LockToProto(s.lock), Closed: s.closed, Waits: s.waits,
 			}}}, nil
 		})
 	}
-	l := fs.leases
+	l := t.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	defer fl.note(fs.cfg.Journal, s.ino)
+	defer fl.note(t.life.journal, s.ino)
 	switch {
-	case err == nil && fs.session.Load() != under:
+	case err == nil && t.link.current.Load() != under:
 		return 0, fmt.Errorf("the session has ended: %w", dfs.EIO)
 	case err == nil:
 		fl.held = s.of(fl.held)
@@ -193,13 +192,13 @@ func (fs *FS) setLockAtLeader(ctx context.Context, fl *fileLocks, s *lockChange)
 }
 
 // lock sets a lock. If the change says so, it waits for the lock.
-func (fs *FS) lock(ctx context.Context, s lockChange) (token uint64, err error) {
+func (t *lockTable) lock(ctx context.Context, s lockChange) (token uint64, err error) {
 	for {
-		token, err = fs.setLock(ctx, s)
+		token, err = t.setLock(ctx, s)
 		if !errors.Is(err, dfs.EAGAIN) || !s.waits {
 			return token, err
 		}
-		if err := s.interruptible(ctx, func(ctx context.Context) error { return fs.awaitLock(ctx, &s) }); err != nil {
+		if err := s.interruptible(ctx, func(ctx context.Context) error { return t.awaitLock(ctx, &s) }); err != nil {
 			return 0, err
 		}
 	}
@@ -224,10 +223,10 @@ func (c *lockChange) interruptible(ctx context.Context, wait func(context.Contex
 }
 
 // awaitLock waits until the lock is free.
-func (fs *FS) awaitLock(ctx context.Context, s *lockChange) error {
-	l := fs.leases
-	fl := l.enterLocks(s.ino)
-	defer l.leaveLocks(s.ino, fl)
+func (t *lockTable) awaitLock(ctx context.Context, s *lockChange) error {
+	l := t.leases
+	fl := t.enterLocks(s.ino)
+	defer t.leaveLocks(s.ino, fl)
 	count := func(n int) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -238,20 +237,20 @@ func (fs *FS) awaitLock(ctx context.Context, s *lockChange) error {
 	if err := fl.lock(ctx); err != nil {
 		return err
 	}
-	err := fs.sendLocks(ctx, fl, s.ino)
+	err := t.sendLocks(ctx, fl, s.ino)
 	fl.unlock()
 	if err != nil {
 		return err
 	}
-	under := fs.session.Load()
+	under := t.link.current.Load()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(under.over, cancel)
 	defer stop()
-	fs.rest.busy.Add(1)
-	defer fs.rest.leave()
+	t.link.rest.busy.Add(1)
+	defer t.link.rest.leave()
 	var reply *metapb.WaitLockReply
-	err = fs.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = t.link.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).WaitLock(ctx, &metapb.WaitLockRequest{Session: uint64(under.id), Ino: uint64(s.ino), Lock: rpc.LockToProto(s.lock)})
 		return err
 	})

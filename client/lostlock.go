@@ -69,25 +69,25 @@ func (in *inode) forgetLostLocks(s *lockChange) {
 }
 
 // loseAllLocks drops all locks, because their session has ended.
-func (fs *FS) loseAllLocks() {
-	l := fs.leases
+func (t *lockTable) loseAllLocks() {
+	l := t.leases
 	l.mu.Lock()
 	lost := map[dfs.Ino]dfs.Locks{}
 	var entries []*journal.Entry
-	for ino, fl := range l.locks {
+	for ino, fl := range t.files {
 		if len(fl.held) > 0 && !ino.IsLockName() {
 			lost[ino] = fl.held
 		}
 		fl.held, fl.unsent = nil, false
 		entries, fl.entry = append(entries, fl.entry), nil
 		if fl.users == 0 {
-			delete(l.locks, ino)
+			delete(t.files, ino)
 		}
 	}
 	l.mu.Unlock()
 	for ino, held := range lost {
-		fs.cfg.Logger.Error(locksLost, "inode", uint64(ino))
-		fs.loseLocksOf(ino, held)
+		t.life.logger.Error(locksLost, "inode", uint64(ino))
+		t.lost(ino, held)
 	}
 	for _, e := range entries { // now the journal has the loss
 		e.Free()

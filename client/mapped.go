@@ -71,10 +71,10 @@ func differences(p, base []byte) (out []gap) {
 // It fails with EDQUOT if the holes that it fills are more than MappedMargin beyond a quota. It has written the rest then.
 func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error) {
 	in := f.in
-	if in.fs.invalidator.Load() == nil || f.flags&flagAccess == flagRead || in.fs.cfg.Restrict&dfs.ReadOnly != 0 || len(p) == 0 {
+	if !in.fs.kernel.present() || f.flags&flagAccess == flagRead || in.fs.cfg.Restrict&dfs.ReadOnly != 0 || len(p) == 0 {
 		return f.WriteWith(ctx, p, off, WriteOptions{})
 	}
-	bounded, cancel := in.fs.bound(ctx)
+	bounded, cancel := in.fs.life.bound(ctx)
 	defer cancel()
 	spent, holes, err := in.spendStored(bounded, span{off, off + int64(len(p))})
 	switch {
@@ -89,9 +89,9 @@ func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error
 // writeStored is WriteMapped for bytes that have room. It ends the spending of the grant, which may be nil.
 func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *grant) (int, error) {
 	in, l := f.in, f.in.fs.leases
-	defer l.endSpending(spent)
+	defer in.fs.grants.endSpending(spent)
 	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageStore}
-	bounded, cancel := in.fs.bound(ctx)
+	bounded, cancel := in.fs.life.bound(ctx)
 	defer cancel()
 	l.mu.Lock()
 	loose := in.pages.loose.any(u.pages())
@@ -102,17 +102,17 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 		}
 		return len(p), nil
 	}
-	l.enterPages(in, u)
-	defer l.leavePages(in, u)
+	in.fs.kernel.enterPages(&in.pages, u)
+	defer in.fs.kernel.leavePages(&in.pages, u)
 	found, doubted := in.beginStore()
 	if doubted {
-		defer in.fs.wg.Go(in.endDoubt)
+		defer in.fs.life.wg.Go(in.endDoubt)
 	}
 	for {
-		if n := l.coverStore(in, u); n != nil {
+		if n := in.fs.kernel.coverStore(&in.pages, u); n != nil {
 			return f.writeUnder(bounded, n, p, off, found)
 		}
-		n, err := l.acquire(bounded, in, nil)
+		n, err := in.fs.acquire(bounded, in, nil)
 		if err != nil {
 			return 0, err
 		}
@@ -123,18 +123,19 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 			l.unpin(n, nil)
 			return f.writeUnder(bounded, n, p, off, found)
 		}
-		if err := l.pauseFor(bounded, time.Millisecond); err != nil {
+		if err := pauseFor(bounded, time.Millisecond); err != nil {
 			return 0, err
 		}
 	}
 }
 
 // coverStore covers a store with the lease that is there, even if it is on its way back.
-func (l *leases) coverStore(in *inode, u *pageUse) *cachedInode {
+func (k *kernelCache) coverStore(g *pageGuard, u *pageUse) *cachedInode {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
-	if n == nil || l.fs.cfg.Clock() >= max(l.validUntil.Load(), l.wasValidUntil.Load()) {
+	n := l.entry(g.ino)
+	if n == nil || !l.wasValid() {
 		return nil
 	}
 	u.cover(n, l.round, pageCovered)
@@ -151,7 +152,7 @@ func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int
 		return 0, err
 	}
 	if err := in.mayChange(access.Alters); err != nil {
-		l.disown(in.ino) // the kernel's pages have what the file lacks
+		in.fs.kernel.disown(in.ino) // the kernel's pages have what the file lacks
 		return 0, err
 	}
 	if n.stripes != nil { // a program has opened the file while that lease came
@@ -161,7 +162,7 @@ func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int
 		return len(p), nil
 	}
 	l.mu.Lock()
-	exclusive := n.exclusive
+	exclusive := n.writes()
 	l.mu.Unlock()
 	var base []byte
 	if exclusive {
@@ -229,7 +230,7 @@ func (f *File) writeHere(ctx context.Context, n *cachedInode, p []byte, off int6
 		return true, err
 	}
 	l.mu.Lock()
-	if l.inodes[in.ino] != n || n.busy > 0 {
+	if l.entry(in.ino) != n || n.busy > 0 {
 		l.mu.Unlock()
 		return false, nil
 	}
@@ -275,7 +276,7 @@ func (in *inode) store(ctx context.Context, s stored) error {
 		in.release()
 		return nil
 	}
-	fs.wg.Go(func() {
+	fs.life.wg.Go(func() {
 		defer in.release()
 		in.storeLoop()
 	})
@@ -296,7 +297,7 @@ func (in *inode) storeLoop() {
 			in.reportLoss(err)
 			return
 		}
-		fs.sleep(serverPause)
+		fs.life.sleep(serverPause)
 	}
 }
 
@@ -336,9 +337,9 @@ func (in *inode) flushStoresWriting(ctx context.Context) error {
 	if !in.hasStores() {
 		return nil
 	}
-	bounded, cancel := in.fs.bound(ctx)
+	bounded, cancel := in.fs.life.bound(ctx)
 	defer cancel()
-	held, err := in.fs.leases.pin(bounded, in)
+	held, err := in.fs.pin(bounded, in)
 	if err != nil {
 		return err
 	}
@@ -353,7 +354,7 @@ func (in *inode) applyStores(ctx context.Context) error {
 		return nil
 	}
 	fs := in.fs
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
 	select {
 	case in.applying <- struct{}{}:

@@ -4,10 +4,6 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"time"
-
-	"dfs/client/fetch"
-	"dfs/internal/budget"
 
 	"dfs"
 )
@@ -15,15 +11,11 @@ import (
 // TestStoresAreAppliedOnce: a lease is recalled twice, and both recalls write what was stored in
 // mappings.
 func TestStoresAreAppliedOnce(t *testing.T) {
-	fs := &FS{
-		cfg: Config{OpTimeout: opTimeoutDefault, Clock: func() int64 { return 1 }, Now: time.Now}, memory: budget.New(1<<30, nil), flushing: make(chan struct{}, 1),
-		inodes: map[dfs.Ino]*inode{}, dirty: map[*inode]bool{},
-	}
-	fs.leases, fs.fetcher = newLeases(fs), fetch.New(t.Context(), fetch.Config{Activity: &fs.activity})
-	fs.leases.validUntil.Store(2)
+	fs := unconnected(t, Config{Clock: func() int64 { return 1 }})
+	fs.leases.attach(1, 2, fs.leases.requestTime(), nil, fs.forgetAll)
 	const stores = 100
 	for range 200 {
-		in := &inode{fs: fs, ino: 2, applying: make(chan struct{}, 1), data: newUncommitted(), cached: true, attr: dfs.Attr{Ino: 2, Size: stores}, extents: (&extentCache{max: 1 << 20}).newFile()}
+		in := &inode{fs: fs, ino: 2, applying: make(chan struct{}, 1), data: newUncommitted(), cached: true, attr: dfs.Attr{Ino: 2, Size: stores}, extents: fs.extents.newFile()}
 		in.extents.load(0, forever, nil)
 		for i := range stores {
 			in.data.stores = append(in.data.stores, stored{off: int64(i), data: []byte{byte(i + 1)}, base: []byte{0}})

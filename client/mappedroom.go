@@ -51,16 +51,14 @@ func (in *inode) spendStored(ctx context.Context, s span) (h *grant, refused []s
 			return nil, nil, nil
 		}
 		l.mu.Lock()
-		if h := l.grants.of[account]; h != nil && h.left.Bytes >= need {
-			h.left.Bytes -= need
-			h.writes++
+		if h := in.fs.grants.spendBytes(account, need); h != nil {
 			l.mu.Unlock()
 			return h, nil, nil
 		}
-		o := l.grants.overdraftOf(account)
+		o := in.fs.grants.overdraftOf(account)
 		switch {
 		case !full:
-			asked := o.ask(in.fs, account, need)
+			asked := in.fs.grants.askFor(o, account, need)
 			l.mu.Unlock()
 			if answered, err := in.awaitGrant(ctx, asked); !answered || err != nil {
 				return nil, nil, err
@@ -97,18 +95,18 @@ func (g *grants) overdraftOf(account dfs.Account) *overdraft {
 	return g.overdrafts[account]
 }
 
-// ask requests a grant, unless a request is under way. The caller holds leases.mu.
-func (o *overdraft) ask(fs *FS, account dfs.Account, need int64) *grantAsked {
+// askFor requests a grant, unless a request is under way. The caller holds leases.mu.
+func (g *grants) askFor(o *overdraft, account dfs.Account, need int64) *grantAsked {
 	if o.asking != nil {
 		return o.asking
 	}
 	a := &grantAsked{began: time.Now(), done: make(chan struct{})}
 	o.asking = a
-	fs.wg.Go(func() {
+	g.life.wg.Go(func() {
 		defer close(a.done)
-		a.got, a.err = fs.askGrant(fs.ctx, account, dfs.Use{Bytes: need})
-		fs.leases.mu.Lock()
-		defer fs.leases.mu.Unlock()
+		a.got, a.err = g.askGrant(g.life.ctx, account, dfs.Use{Bytes: need})
+		g.leases.mu.Lock()
+		defer g.leases.mu.Unlock()
 		if o.asking = nil; a.err == nil && a.got.all && a.got.left.Bytes >= need { // the use is within the limits again
 			o.bytes = 0
 		}
@@ -122,8 +120,8 @@ func (in *inode) awaitGrant(ctx context.Context, a *grantAsked) (answered bool, 
 	l := in.fs.leases
 	for {
 		l.mu.Lock()
-		n := l.inodes[in.ino]
-		recalled := n != nil && n.recalls > 0
+		n := l.entry(in.ino)
+		recalled := n != nil && n.recalled()
 		l.mu.Unlock()
 		if recalled && time.Since(a.began) >= recallPatience {
 			return false, nil
@@ -140,7 +138,7 @@ func (in *inode) awaitGrant(ctx context.Context, a *grantAsked) (answered bool, 
 
 // writeAround writes the parts of a store that lie in no hole, and fails with EDQUOT.
 func (f *File) writeAround(ctx context.Context, p []byte, off int64, holes []span) error {
-	f.in.fs.leases.disown(f.in.ino) // the kernel's pages have what the file lacks
+	f.in.fs.kernel.disown(f.in.ino) // the kernel's pages have what the file lacks
 	from, end := off, off+int64(len(p))
 	for _, h := range append(holes, span{end, end}) {
 		if h.from > from {

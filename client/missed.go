@@ -19,16 +19,6 @@ const (
 	keptLookups = 4 // lookups that ask for missed names in vain, before the client drops the folder's names
 )
 
-// keptNames is the names of a folder as they were at the end of a lease. The client answers nothing from them.
-// leases.mu guards it.
-type keptNames struct {
-	folder  dfs.Ino
-	serial  uint64 // of that lease
-	names   map[string]dfs.Ino
-	entries int
-	lookups int
-}
-
 // keepNames keeps the names of a folder whose lease ends. It reports whether the leader has to note changes from now on.
 //
 // +checklocks:l.mu
@@ -40,7 +30,8 @@ func (l *leases) keepNames(n *cachedInode, serial uint64) bool {
 		return false // the leader still notes changes since the earlier lease
 	}
 	l.dropKept(n.ino)
-	l.kept = append(l.kept, &keptNames{folder: n.ino, serial: serial, names: n.names, entries: n.entries})
+	k := n.stale(n.names)
+	k.serial, l.kept = serial, append(l.kept, k)
 	_, namesMax := l.bounds()
 	for i, names := len(l.kept)-1, 0; i >= 0; i-- { // the newest stay
 		if names += len(l.kept[i].names); names > namesMax/keptShare || len(l.kept)-i > keptFolders {
@@ -52,9 +43,9 @@ func (l *leases) keepNames(n *cachedInode, serial uint64) bool {
 }
 
 // +checklocks:l.mu
-func (l *leases) keptOf(folder dfs.Ino) *keptNames {
+func (l *leases) keptOf(folder dfs.Ino) *cachedInode {
 	for _, k := range l.kept {
-		if k.folder == folder {
+		if k.ino == folder {
 			return k
 		}
 	}
@@ -63,15 +54,30 @@ func (l *leases) keptOf(folder dfs.Ino) *keptNames {
 
 // +checklocks:l.mu
 func (l *leases) dropKept(folder dfs.Ino) {
-	l.kept = slices.DeleteFunc(l.kept, func(k *keptNames) bool { return k.folder == folder })
+	l.kept = slices.DeleteFunc(l.kept, func(k *cachedInode) bool { return k.ino == folder })
 }
 
-// drop forgets one name.
-func (k *keptNames) drop(name string) {
-	if k.names[name] != 0 {
-		k.entries--
+// drop forgets one name of a stale folder.
+func (n *cachedInode) drop(name string) {
+	if n.names[name] != 0 {
+		n.entries--
 	}
-	delete(k.names, name)
+	delete(n.names, name)
+}
+
+// mayAskMissed counts a lookup in a folder, and reports whether the client should ask for its missed names instead.
+func (l *leases) mayAskMissed(folder dfs.Ino) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	k := l.keptOf(folder)
+	// A lookup may hold the folder's lock in the kernel. A change of permissions would wait for that, and this request for the change.
+	if k == nil || l.on.hasNames(folder) {
+		return false
+	}
+	if k.used++; k.used > keptLookups {
+		l.dropKept(folder)
+	}
+	return k.used <= keptLookups
 }
 
 // keptSerial returns the serial under which the client keeps names of a folder; 0: it keeps none.
@@ -86,19 +92,7 @@ func (l *leases) keptSerial(folder dfs.Ino) uint64 {
 
 // askMissed requests the missed names of a folder in place of a lookup. It reports whether the name may be cached now.
 func (fs *FS) askMissed(ctx context.Context, folder dfs.Ino) bool {
-	l := fs.leases
-	l.mu.Lock()
-	k := l.keptOf(folder)
-	// A lookup may hold the folder's lock in the kernel. A change of permissions would wait for that, and this request for the change.
-	asks := k != nil && !fs.names.has(fs.cfg.Clock(), folder)
-	if asks {
-		if k.lookups++; k.lookups > keptLookups {
-			l.dropKept(folder)
-			asks = false
-		}
-	}
-	l.mu.Unlock()
-	if !asks {
+	if !fs.leases.mayAskMissed(folder) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
@@ -143,7 +137,7 @@ func (l *leases) resumeNames(at requestTime, folder dfs.Ino, serial uint64, miss
 	newer := n.names
 	l.names += len(k.names) - len(newer)
 	n.names, n.entries = k.names, k.entries
-	l.fs.advice.Resumed(folder)
+	l.seen.Resumed(folder)
 	for _, m := range missed.Names {
 		if name := string(m.Name); nameable(name) {
 			l.setName(n, name, dfs.Ino(m.Ino))

@@ -63,23 +63,23 @@ func (s *session) acked() uint64 {
 }
 
 // mutate sends one change under a session. It takes effect once at most.
-func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*metapb.MutateReply, error) {
-	defer fs.activity.Wait(ctx, activity.Leader).End()
-	if err := fs.rest.enter(ctx); err != nil {
+func (k *link) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*metapb.MutateReply, error) {
+	defer k.life.activity.Wait(ctx, activity.Leader).End()
+	if err := k.rest.enter(ctx); err != nil {
 		return nil, err
 	}
-	defer fs.rest.leave()
+	defer k.rest.leave()
 	seq, err := s.begin(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer s.end(seq)
 	m.Seq = seq
-	r := receiptFor(ctx, fs, m)
-	if r.Send(s.id, seq); fs.cfg.Journal.Frozen() {
+	r := k.on.receipt(ctx, m)
+	if r.Send(s.id, seq); k.life.journal.Frozen() {
 		return nil, rpc.ErrClosed
 	}
-	reply, lost, err := s.send(ctx, fs.masters, m)
+	reply, lost, err := s.send(ctx, k.masters, m)
 	switch {
 	case err != nil:
 		return nil, err
@@ -91,7 +91,7 @@ func (fs *FS) mutate(ctx context.Context, s *session, m *metapb.Mutation) (*meta
 		return nil, fmt.Errorf("the master answered %d changes instead of one", len(reply.Replies))
 	}
 	noteOutcome(r, reply.Replies[0]) // before the leader may forget the reply
-	fs.noteOrphans(reply.Opened)
+	k.on.orphans(reply.Opened)
 	return reply, nil
 }
 
@@ -108,31 +108,31 @@ func (s *session) send(ctx context.Context, masters *rpc.Masters, m *metapb.Muta
 	return reply, lost, err
 }
 
-// change has the leader make one change. If the session has expired before that, it tries again
+// request has the leader make one change. If the session has expired before that, it tries again
 // under the next one. If the outcome is unknown, the error is errUnknown: a second try could undo
 // what other clients have done since.
 //
 // build makes the change for a session. inos is what it is known to concern. alone is that of
 // leases.end.
-func (fs *FS) change(ctx context.Context, inos []dfs.Ino, build func(ctx context.Context, s *session) (*metapb.Mutation, error)) (r *metapb.MutationReply, alone requestTime, err error) {
+func (q *changeQueue) request(ctx context.Context, inos []dfs.Ino, build func(ctx context.Context, s *session) (*metapb.Mutation, error)) (r *metapb.MutationReply, alone requestTime, err error) {
 	if slices.ContainsFunc(inos, dfs.Ino.IsHidden) {
 		return nil, 0, dfs.EROFS
 	}
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := q.life.bound(ctx)
 	defer cancel()
 	losses := uint64(anyLosses)
 	if len(inos) > 0 {
-		losses = fs.changes.lossCount()
-		if err := announce(ctx, fs); err != nil {
+		losses = q.lossCount()
+		if err := q.link.announce(ctx); err != nil {
 			return nil, 0, err
 		}
 	}
 	for {
-		s := fs.session.Load()
+		s := q.link.current.Load()
 		m, err := build(ctx, s)
 		if err == nil {
 			var reply *metapb.MutateReply
-			reply, alone, err = fs.mutateAlone(ctx, s, m, append(fs.want(m), inos...), losses)
+			reply, alone, err = q.mutateAlone(ctx, s, m, append(q.on.alsoWants(m), inos...), losses)
 			if err == nil {
 				r = reply.Replies[0]
 				return r, alone, rpc.Errno(r.Errno)
@@ -142,7 +142,7 @@ func (fs *FS) change(ctx context.Context, inos []dfs.Ino, build func(ctx context
 			return nil, 0, err
 		}
 		unknown := errors.Is(err, errUnknown)
-		if _, err := fs.renew(ctx, s); err != nil {
+		if _, err := q.link.renew(ctx, s); err != nil {
 			return nil, 0, err
 		}
 		if unknown {
@@ -153,51 +153,48 @@ func (fs *FS) change(ctx context.Context, inos []dfs.Ino, build func(ctx context
 
 // mutateAlone sends one change after all queued ones, because it may depend on them. Until the
 // reply, nothing that it concerns changes in memory. losses is that of changeQueue.refuses.
-func (fs *FS) mutateAlone(ctx context.Context, s *session, m *metapb.Mutation, inos []dfs.Ino, losses uint64) (reply *metapb.MutateReply, alone requestTime, err error) {
-	sent := fs.leases.begin(inos) // nothing of these changes in memory from here on
-	if err = fs.changes.flush(ctx); err == nil {
-		err = fs.changes.refuses(losses)
+func (q *changeQueue) mutateAlone(ctx context.Context, s *session, m *metapb.Mutation, inos []dfs.Ino, losses uint64) (reply *metapb.MutateReply, alone requestTime, err error) {
+	sent := q.leases.begin(inos) // nothing of these changes in memory from here on
+	if err = q.flush(ctx); err == nil {
+		err = q.refuses(losses)
 	}
 	if err != nil {
-		return nil, fs.leases.end(sent, nil), err
+		return nil, q.leases.end(sent, nil), err
 	}
 	sent.names = namesOf(m)
-	if reply, err = fs.mutate(ctx, s, m); err != nil && !errors.Is(err, errExpired) {
+	if reply, err = q.link.mutate(ctx, s, m); err != nil && !errors.Is(err, errExpired) {
 		seq := m.Seq
-		fs.wg.Go(func() { fs.awaitOutcome(s, seq, sent) })
+		q.life.wg.Go(func() { q.awaitOutcome(s, seq, sent) })
 		return nil, 0, err
 	}
-	return reply, fs.leases.end(sent, reply.GetLeases()), err
+	return reply, q.leases.end(sent, reply.GetLeases()), err
 }
 
 // awaitOutcome ends what leases.begin has begun, for a change whose caller has stopped waiting. It
 // sends another change. The reply to that one shows that the leader has made the first, or never
 // will, because the client acknowledges all earlier sequence numbers with it. Then awaitOutcome
 // invalidates what the first may have changed.
-func (fs *FS) awaitOutcome(s *session, seq uint64, a sentChange) {
-	for fs.ctx.Err() == nil && fs.session.Load() == s {
+func (q *changeQueue) awaitOutcome(s *session, seq uint64, a sentChange) {
+	for q.life.ctx.Err() == nil && q.link.current.Load() == s {
 		if s.acked() <= seq {
-			fs.sleep(abandonedPoll)
+			q.life.sleep(abandonedPoll)
 			continue
 		}
-		ctx, cancel := fs.bound(fs.ctx)
-		_, err := fs.mutate(ctx, s, &metapb.Mutation{Op: &metapb.Mutation_GrantIds{GrantIds: &metapb.GrantIDs{}}})
+		ctx, cancel := q.life.bound(q.life.ctx)
+		_, err := q.link.mutate(ctx, s, &metapb.Mutation{Op: &metapb.Mutation_GrantIds{GrantIds: &metapb.GrantIDs{}}})
 		cancel()
-		if err == nil || errors.Is(err, errExpired) || IsRevoked(err) {
+		if err == nil || errors.Is(err, errExpired) || rpc.IsRevoked(err) {
 			break
 		}
-		fs.sleep(serverPause)
+		q.life.sleep(beatPause)
 	}
-	fs.leases.endUnknown(a)
-	fs.invalidateKernel(true, a.inos...)
-	for _, ino := range a.inos {
-		fs.expireNames(ino)
-	}
+	q.leases.endUnknown(a)
+	q.on.unknown(a.inos)
 }
 
 const abandonedPoll = 5 * time.Millisecond
 
-// apply is change for a change that does not depend on the session.
-func (fs *FS) apply(ctx context.Context, m *metapb.Mutation, inos ...dfs.Ino) (r *metapb.MutationReply, alone requestTime, err error) {
-	return fs.change(ctx, inos, func(context.Context, *session) (*metapb.Mutation, error) { return m, nil })
+// apply is request for a change that does not depend on the session.
+func (q *changeQueue) apply(ctx context.Context, m *metapb.Mutation, inos ...dfs.Ino) (r *metapb.MutationReply, alone requestTime, err error) {
+	return q.request(ctx, inos, func(context.Context, *session) (*metapb.Mutation, error) { return m, nil })
 }

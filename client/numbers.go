@@ -15,59 +15,59 @@ import (
 type idRange struct{ from, to uint64 }
 
 // takeIno takes an unused inode number, and waits for one if needed.
-func (fs *FS) takeIno(ctx context.Context, s *session) (dfs.Ino, error) {
+func (k *link) takeIno(ctx context.Context, s *session) (dfs.Ino, error) {
 	for {
 		s.mu.Lock()
-		if ino, ok := fs.tryInoLocked(s); ok {
+		if ino, ok := k.tryInoLocked(s); ok {
 			s.mu.Unlock()
 			return ino, nil
 		}
 		granted := s.granted
 		s.mu.Unlock()
-		if err := s.awaitGrant(ctx, fs, granted); err != nil {
+		if err := k.awaitInos(ctx, s, granted); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// awaitGrant waits until a request for inode numbers has ended. It fails if another one would not help.
-func (s *session) awaitGrant(ctx context.Context, fs *FS, granted <-chan struct{}) error {
+// awaitInos waits until a request for inode numbers has ended. It fails if another one would not help.
+func (k *link) awaitInos(ctx context.Context, s *session, granted <-chan struct{}) error {
 	select {
 	case <-granted:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if fs.session.Load() != s {
+	if k.current.Load() != s {
 		return errExpired
 	}
-	if fs.ctx.Err() != nil {
+	if k.life.ctx.Err() != nil {
 		return rpc.ErrClosed
 	}
-	return fs.revocation()
+	return k.revocation()
 }
 
 // announce ends the session's promise to change nothing in memory, by a request for inode numbers (package nonce).
 // A new leader answers reads without waiting for the sessions that have not done so.
 //
 // It comes before the client's first change, and before a file is open for writing: the client does not see stores in a mapping.
-func announce(ctx context.Context, fs *FS) error {
-	if !fs.session.Load().reader.Load() || fs.cfg.Restrict&dfs.ReadOnly != 0 {
+func (k *link) announce(ctx context.Context) error {
+	if !k.current.Load().reader.Load() || k.readOnly {
 		return nil
 	}
-	defer fs.activity.Wait(ctx, activity.Leader).End()
-	ctx, cancel := fs.bound(ctx)
+	defer k.life.activity.Wait(ctx, activity.Leader).End()
+	ctx, cancel := k.life.bound(ctx)
 	defer cancel()
 	for {
-		s := fs.session.Load()
+		s := k.current.Load()
 		s.mu.Lock()
 		if !s.reader.Load() {
 			s.mu.Unlock()
 			return nil
 		}
-		fs.grantLocked(s)
+		k.grantLocked(s)
 		granted := s.granted
 		s.mu.Unlock()
-		if err := s.awaitGrant(ctx, fs, granted); err != nil && !errors.Is(err, errExpired) {
+		if err := k.awaitInos(ctx, s, granted); err != nil && !errors.Is(err, errExpired) {
 			return err
 		}
 	}
@@ -76,13 +76,13 @@ func announce(ctx context.Context, fs *FS) error {
 // tryInoLocked takes an unused inode number if there is one. It requests more in time.
 //
 // +checklocks:s.mu
-func (fs *FS) tryInoLocked(s *session) (dfs.Ino, bool) {
+func (k *link) tryInoLocked(s *session) (dfs.Ino, bool) {
 	left := uint64(0)
 	for _, r := range s.inodes {
 		left += r.to - r.from
 	}
 	if left <= s.inodeLow {
-		fs.grantLocked(s)
+		k.grantLocked(s)
 	}
 	if left == 0 {
 		return 0, false
@@ -95,10 +95,10 @@ func (fs *FS) tryInoLocked(s *session) (dfs.Ino, bool) {
 }
 
 // tryIno is tryInoLocked for callers without the lock.
-func (fs *FS) tryIno(s *session) (dfs.Ino, bool) {
+func (k *link) tryIno(s *session) (dfs.Ino, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return fs.tryInoLocked(s)
+	return k.tryInoLocked(s)
 }
 
 // awaitedInos returns the end of the request for inode numbers, if the session has none left; else nil.
@@ -114,7 +114,7 @@ func (s *session) awaitedInos() <-chan struct{} {
 // grantLocked requests more inode numbers in the background.
 //
 // +checklocks:s.mu
-func (fs *FS) grantLocked(s *session) {
+func (k *link) grantLocked(s *session) {
 	if s.granting {
 		return
 	}
@@ -122,14 +122,14 @@ func (fs *FS) grantLocked(s *session) {
 	s.writes.Store(true)
 	done := make(chan struct{})
 	s.granted = done
-	fs.wg.Go(func() {
+	k.life.wg.Go(func() {
 		defer close(done)
-		r, err := fs.grant(fs.ctx, s, &metapb.GrantIDs{Inodes: true})
+		r, err := k.grant(k.life.ctx, s, &metapb.GrantIDs{Inodes: true})
 		if errors.Is(err, errExpired) {
-			_, _ = fs.renew(fs.ctx, s) // a caller that waits for a number takes it from the next session
-		} else if err != nil && fs.ctx.Err() == nil {
-			fs.cfg.Logger.Warn("cannot get inode numbers", "err", err)
-			fs.sleep(beatPause)
+			_, _ = k.renew(k.life.ctx, s) // a caller that waits for a number takes it from the next session
+		} else if err != nil && k.life.ctx.Err() == nil {
+			k.life.logger.Warn("cannot get inode numbers", "err", err)
+			k.life.sleep(beatPause)
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -142,8 +142,8 @@ func (fs *FS) grantLocked(s *session) {
 	})
 }
 
-func (fs *FS) grant(ctx context.Context, s *session, g *metapb.GrantIDs) (idRange, error) {
-	all, err := fs.mutate(ctx, s, &metapb.Mutation{Op: &metapb.Mutation_GrantIds{GrantIds: g}})
+func (k *link) grant(ctx context.Context, s *session, g *metapb.GrantIDs) (idRange, error) {
+	all, err := k.mutate(ctx, s, &metapb.Mutation{Op: &metapb.Mutation_GrantIds{GrantIds: g}})
 	if err != nil {
 		return idRange{}, err
 	}

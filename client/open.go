@@ -17,12 +17,12 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 		return nil, dfs.EROFS
 	}
 	if flags&flagAccess != flagRead {
-		if err := announce(ctx, fs); err != nil {
+		if err := fs.link.announce(ctx); err != nil {
 			return nil, err
 		}
 	}
 	in := fs.use(ino)
-	if attr, ok := fs.leases.attr(ino); ok && cred.Checked && attr.Nlink > 0 && access.MayOpen(&attr, flags) == nil {
+	if attr, ok := fs.cachedAttr(ino); ok && cred.Checked && attr.Nlink > 0 && access.MayOpen(&attr, flags) == nil {
 		// Under a lease this needs no request: a session that removes the last name needs the lease
 		// first, and the client says then that the file is open.
 		err := openable(&attr)
@@ -59,11 +59,11 @@ func (in *inode) openHere(cred dfs.Cred, flags uint32) (*File, bool) {
 		return nil, false
 	}
 	f := in.newFile(cred, flags)
-	if attr, ok := in.fs.leases.attr(in.ino); ok && attr.Nlink > 0 {
+	if attr, ok := in.fs.cachedAttr(in.ino); ok && attr.Nlink > 0 {
 		return f, true
 	}
-	in.fs.mu.Lock()
-	defer in.fs.mu.Unlock()
+	in.fs.files.mu.Lock()
+	defer in.fs.files.mu.Unlock()
 	if in.registered {
 		return f, true // the client has just returned the lease, and said that the file is open
 	}
@@ -90,7 +90,7 @@ func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *
 		return nil, err
 	}
 	if set.Size != nil {
-		in.fs.leases.setOwn(&attr)
+		in.fs.kernel.setOwn(&attr)
 	}
 	return f, nil
 }
@@ -98,19 +98,19 @@ func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *
 // open registers the inode as open at the leader, and caches its attributes and first extents.
 func (in *inode) open(ctx context.Context, cred dfs.Cred, flags uint32) error {
 	fs := in.fs
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
 	for {
 		if err := fs.opening(ctx, in.ino); err != nil {
 			return err
 		}
-		s := fs.session.Load()
+		s := fs.link.current.Load()
 		req := &metapb.OpenRequest{Session: uint64(s.id), Ino: uint64(in.ino), Flags: flags, Cred: rpc.CredToProto(cred), Extents: extentsOpen}
 		at, reply, err := query(ctx, fs, subject{ino: in.ino}, metapb.MetaClient.Open, func(uint64) *metapb.OpenRequest { return req })
 		if reply == nil {
 			return err
 		}
-		if fs.session.Load() != s {
+		if fs.link.current.Load() != s {
 			continue // the leader has registered the file for the last session
 		}
 		if err != nil {
@@ -129,10 +129,10 @@ func (in *inode) open(ctx context.Context, cred dfs.Cred, flags uint32) error {
 
 // noteUnopened has the next heartbeat say that an inode is not open, unless a File has it open.
 func (fs *FS) noteUnopened(ino dfs.Ino) {
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	if in := fs.inodes[ino]; in == nil || in.opens == 0 {
-		fs.released[ino] = true
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
+	if in := fs.files.inodes[ino]; in == nil || in.opens == 0 {
+		fs.files.released[ino] = true
 	}
 }
 

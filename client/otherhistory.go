@@ -20,7 +20,7 @@ var errOtherHistory = fmt.Errorf("the masters' folders were exchanged, so inode 
 // checkProgress notices that the masters have gone back.
 func (fs *FS) checkProgress(r *metapb.HeartbeatReply) error {
 	now := era.Progress{Restores: r.MapEpoch / dfs.RestoreJump, Start: era.Start{Nonce: r.StartNonce, Change: r.StartChange}, Change: r.LastChange}
-	if fs.progress.RolledBack(now) {
+	if fs.link.progress.RolledBack(now) {
 		return fs.leaveHistory()
 	}
 	return nil
@@ -29,13 +29,13 @@ func (fs *FS) checkProgress(r *metapb.HeartbeatReply) error {
 // checkHistory compares the open files with those of a new session. So it notices that the newest folders have replaced old
 // ones. After a restore, it lets the files whose synced changes are lost report that.
 func (fs *FS) checkHistory(s *session) error {
-	restored := uint64(s.id)/dfs.RestoreJump != fs.leases.session()/dfs.RestoreJump
+	restored := uint64(s.id)/dfs.RestoreJump != fs.link.id()/dfs.RestoreJump
 	var all errgroup.Group
 	all.SetLimit(gatherAtOnce)
 	for _, in := range fs.snapshot() {
 		all.Go(func() error { return in.checkHistory(s, restored) })
 	}
-	if all.Wait() != nil || fs.isOfOtherHistory() {
+	if all.Wait() != nil || fs.link.isOfOtherHistory() {
 		return fs.leaveHistory()
 	}
 	return nil
@@ -48,7 +48,7 @@ func (in *inode) checkHistory(s *session, restored bool) error {
 	if !known {
 		return nil
 	}
-	reply, err := ask(in.fs.ctx, in.fs, metapb.MetaClient.GetAttr, func(uint64) *metapb.GetAttrRequest {
+	reply, err := ask(in.fs.ctx, in.fs.link, metapb.MetaClient.GetAttr, func(uint64) *metapb.GetAttrRequest {
 		return &metapb.GetAttrRequest{Session: uint64(s.id), Ino: uint64(in.ino)}
 	})
 	switch now := rpc.AttrFromProto(reply.GetAttr()); {
@@ -67,11 +67,11 @@ func (in *inode) checkHistory(s *session, restored bool) error {
 }
 
 func (fs *FS) leaveHistory() error {
-	fs.revoked.Store(&errOtherHistory)
+	fs.link.revoked.Store(&errOtherHistory)
 	fs.leases.detach()
-	fs.leases.invalidateAll()
+	fs.kernel.invalidateAll()
 	loseAllWrites(fs)
 	return errOtherHistory
 }
 
-func (fs *FS) isOfOtherHistory() bool { return errors.Is(fs.revocation(), errOtherHistory) }
+func (k *link) isOfOtherHistory() bool { return errors.Is(k.revocation(), errOtherHistory) }

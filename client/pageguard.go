@@ -4,6 +4,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"dfs"
 )
 
 // pageBytes is the unit in which the kernel locks, reads and drops the bytes of a file: 16 or 64 KiB on some arm64 machines.
@@ -20,6 +22,7 @@ const (
 //
 // leases.mu guards it.
 type pageGuard struct {
+	ino     dfs.Ino // never changes
 	uses    []*pageUse
 	started uint64 // counts requests that may wait for a lease
 	writes  int    // that reads wait for, see beginWrite

@@ -24,36 +24,39 @@ const (
 )
 
 // enterPages notes a request of the kernel. leavePages must follow.
-func (l *leases) enterPages(in *inode, u *pageUse) {
+func (k *kernelCache) enterPages(g *pageGuard, u *pageUse) {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	in.pages.add(u)
+	g.add(u)
 	if u.kind != pageStore {
 		l.news.Wake()
 	}
 }
 
 // enterDirect notes a request that waits for no lease: the one that is there covers it, or none.
-func (l *leases) enterDirect(in *inode, u *pageUse) {
+func (k *kernelCache) enterDirect(g *pageGuard, u *pageUse) {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := l.inodes[in.ino]; n != nil && !n.recalled && l.valid() {
+	if n := l.entry(g.ino); n != nil && !n.recalled() && l.valid() {
 		u.cover(n, l.round, pageCovered)
-		in.pages.uses = append(in.pages.uses, u)
+		g.uses = append(g.uses, u)
 	}
 }
 
 // beginWrite is called when a write has got its lease. While it waited, the kernel may have dropped
 // the pages that the program wrote to, and read old bytes again. Those are dropped, and reads wait
 // until endWrite, which must follow with the result.
-func (l *leases) beginWrite(ctx context.Context, in *inode, u *pageUse, n *cachedInode) (readsWait bool) {
+func (k *kernelCache) beginWrite(ctx context.Context, g *pageGuard, u *pageUse, n *cachedInode) (readsWait bool) {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if readsWait = in.pages.reading(u); readsWait {
-		in.pages.writes++
+	if readsWait = g.reading(u); readsWait {
+		g.writes++
 		l.mu.Unlock()
-		waiting := l.fs.activity.Wait(ctx, activity.Kernel)
-		l.fs.dropPages(in, u.span, coverMax)
+		waiting := k.life.activity.Wait(ctx, activity.Kernel)
+		k.dropPages(g, u.span, coverMax)
 		waiting.End()
 		l.mu.Lock()
 	}
@@ -61,18 +64,20 @@ func (l *leases) beginWrite(ctx context.Context, in *inode, u *pageUse, n *cache
 	return readsWait
 }
 
-func (l *leases) endWrite(in *inode, readsWait bool) {
+func (k *kernelCache) endWrite(g *pageGuard, readsWait bool) {
+	l := k.leases
 	if !readsWait {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	in.pages.writes--
+	g.writes--
 	l.news.Wake()
 }
 
 // uncover takes the lease away from a request.
-func (l *leases) uncover(u *pageUse) {
+func (k *kernelCache) uncover(u *pageUse) {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	u.uncover()
@@ -80,47 +85,50 @@ func (l *leases) uncover(u *pageUse) {
 
 // leavePages is called before the reply to a request. If no lease covers a read any more, the
 // kernel drops the pages as soon as it has the reply.
-func (l *leases) leavePages(in *inode, u *pageUse) {
+func (k *kernelCache) leavePages(g *pageGuard, u *pageUse) {
+	l := k.leases
 	l.mu.Lock()
-	in.pages.remove(u)
-	kept := !u.reads() || l.coversPages(in, u)
+	g.remove(u)
+	kept := !u.reads() || k.coversPages(g, u)
 	if !kept {
-		in.pages.dropped = time.Now()
+		g.dropped = time.Now()
 	}
 	var loose loosePages
 	if u.got != nil {
-		loose = in.pages.loose.read(u.pages(), u.got, !kept)
+		loose = g.loose.read(u.pages(), u.got, !kept)
 	}
 	l.news.Wake()
 	l.mu.Unlock()
 	if !kept {
-		l.fs.wg.Go(func() {
-			l.fs.dropSpans(l.fs.ctx, in.ino, []span{u.span})
+		k.life.wg.Go(func() {
+			k.dropSpans(k.life.ctx, g.ino, []span{u.span})
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			in.pages.loose.dropped(loose)
+			g.loose.dropped(loose)
 		})
 	}
 }
 
 // coversPages reports whether the client still has the lease that covers a request.
 //
-// +checklocks:l.mu
-func (l *leases) coversPages(in *inode, u *pageUse) bool {
-	return u.lease != nil && l.inodes[in.ino] == u.lease && l.round == u.round
+// +checklocks:k.leases.mu
+func (k *kernelCache) coversPages(g *pageGuard, u *pageUse) bool {
+	l := k.leases
+	return u.lease != nil && l.entry(g.ino) == u.lease && l.round == u.round
 }
 
 // coverRead waits until a lease covers a read, and then puts the read in that state. After
 // coverMax, the read goes on without a lease.
-func (l *leases) coverRead(ctx context.Context, in *inode, u *pageUse, state pageState) (covered bool, err error) {
+func (fs *FS) coverRead(ctx context.Context, in *inode, u *pageUse, state pageState) (covered bool, err error) {
+	l := fs.leases
 	asked := 0
 	for end := time.Now().Add(coverMax); time.Now().Before(end); {
 		l.mu.Lock()
-		n := l.inodes[in.ino]
+		n := l.entry(in.ino)
 		switch {
 		case n == nil || n.stripes != nil || !l.valid():
 		// A recall that waits for the end of a write has dropped no page yet. The write may wait for the page of this read.
-		case n.recalled && n.parts == nil || in.pages.writes > 0:
+		case n.recalled() && n.parts == nil || in.pages.writes > 0:
 			bounded, cancel := context.WithDeadline(ctx, end)
 			_ = l.waitLocked(bounded)
 			cancel()
@@ -136,15 +144,15 @@ func (l *leases) coverRead(ctx context.Context, in *inode, u *pageUse, state pag
 		}
 		l.mu.Unlock()
 		if asked > 0 {
-			if err := l.pauseFor(ctx, min(coverPause, time.Duration(asked)*coverQuickly)); err != nil {
+			if err := pauseFor(ctx, min(coverPause, time.Duration(asked)*coverQuickly)); err != nil {
 				return false, err
 			}
 		}
-		if asked < coverAsks || l.fs.cfg.Restrict&dfs.ReadOnly != 0 {
-			if _, err := l.fs.GetAttr(ctx, in.ino); err != nil {
+		if asked < coverAsks || fs.cfg.Restrict&dfs.ReadOnly != 0 {
+			if _, err := fs.GetAttr(ctx, in.ino); err != nil {
 				return false, err
 			}
-		} else if n, err := l.acquire(ctx, in, nil); err != nil {
+		} else if n, err := fs.acquire(ctx, in, nil); err != nil {
 			return false, err
 		} else if n != nil {
 			l.mu.Lock()
@@ -184,27 +192,27 @@ func (f *File) ReadPages(ctx context.Context, p []byte, off int64, direct bool) 
 const secondTry = time.Second / 2
 
 func (f *File) readPages(ctx context.Context, p []byte, off int64, direct bool) (int, error) {
-	in, l := f.in, f.in.fs.leases
-	if in.fs.invalidator.Load() == nil || in.ino.IsHidden() || off < 0 || off > dfs.FileMax-int64(len(p)) {
+	in := f.in
+	if !in.fs.kernel.present() || in.ino.IsHidden() || off < 0 || off > dfs.FileMax-int64(len(p)) {
 		return f.Read(ctx, p, off)
 	}
 	u := &pageUse{span: span{off, off + int64(len(p))}}
 	if direct { // the kernel does keep them if a program has mapped the file, and does not say so
 		u.kind = pageDirect
-		l.enterDirect(in, u)
-		defer l.leavePages(in, u)
+		in.fs.kernel.enterDirect(&in.pages, u)
+		defer in.fs.kernel.leavePages(&in.pages, u)
 		return f.Read(ctx, p, off)
 	}
-	l.enterPages(in, u)
-	defer l.leavePages(in, u)
+	in.fs.kernel.enterPages(&in.pages, u)
+	defer in.fs.kernel.leavePages(&in.pages, u)
 	state := pageCovered
 	for try := 1; ; try++ {
-		covered, err := l.coverRead(ctx, in, u, state)
+		covered, err := in.fs.coverRead(ctx, in, u, state)
 		if err != nil {
 			return 0, err
 		}
 		n, err := f.Read(ctx, p, off)
-		if err != nil || !covered || try >= readTries || l.replyToRead(in, u) {
+		if err != nil || !covered || try >= readTries || in.fs.kernel.replyToRead(&in.pages, u) {
 			if err == nil && off%pageBytes == 0 {
 				u.got = p[:n]
 			}
@@ -220,10 +228,11 @@ const readTries = 4
 
 // replyToRead reports whether a read still has its lease. It keeps the lease until the reply, which
 // must follow at once.
-func (l *leases) replyToRead(in *inode, u *pageUse) bool {
+func (k *kernelCache) replyToRead(g *pageGuard, u *pageUse) bool {
+	l := k.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.coversPages(in, u) {
+	if !k.coversPages(g, u) {
 		u.uncover()
 		l.news.Wake() // a recall may wait for this read
 		return false

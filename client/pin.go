@@ -14,14 +14,15 @@ import (
 // lease if the client does not have it, and no other session has a lease meanwhile.
 //
 // The result is for unpin. The file's cached attributes are valid as long as the lease.
-func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
-	if err := announce(ctx, l.fs); err != nil { // in case that has failed for an adopted file
+func (fs *FS) pin(ctx context.Context, in *inode) (*cachedInode, error) {
+	l := fs.leases
+	if err := fs.link.announce(ctx); err != nil { // in case that has failed for an adopted file
 		return nil, err
 	}
 	for {
 		l.mu.Lock()
-		n := l.inodes[in.ino]
-		here := n != nil && n.exclusive && n.stripes == nil && (!n.recalled || n.parts != nil) && l.valid()
+		n := l.entry(in.ino)
+		here := n != nil && n.Mode() == modeExclusive && (!n.recalled() || n.parts != nil) && l.valid()
 		if here && n.busy > 0 {
 			// The leader is making a change for this client, which needs no recall.
 			err := l.waitLocked(ctx)
@@ -45,57 +46,49 @@ func (l *leases) pin(ctx context.Context, in *inode) (*cachedInode, error) {
 			}
 			return n, nil
 		}
-		if n != nil && n.recalled {
-			l.fs.advice.Used(n.ino)
+		if n != nil && n.recalled() {
+			fs.advice.Used(n.ino)
 		}
 		// Between two parts of a write the client keeps the lease, also under the next leader. A request would wait in the
 		// queue behind clients that wait for this write.
-		keeps := n != nil && n.exclusive && !l.valid() && n.parts.awaited()
+		keeps := n != nil && n.writes() && !l.valid() && n.parts.awaited()
 		l.mu.Unlock()
 		if !keeps {
-			if n, err := l.acquire(ctx, in, nil); n != nil || err != nil {
+			if n, err := fs.acquire(ctx, in, nil); n != nil || err != nil {
 				return n, err
 			}
 		}
-		if err := l.pauseFor(ctx, time.Millisecond); err != nil {
+		if err := pauseFor(ctx, time.Millisecond); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // acquire requests the exclusive lease, and pins it at once. With stripes the leader may grant a lease on them alone.
-func (l *leases) acquire(ctx context.Context, in *inode, stripes *metapb.Stripes) (pinned *cachedInode, err error) {
+func (fs *FS) acquire(ctx context.Context, in *inode, stripes *metapb.Stripes) (pinned *cachedInode, err error) {
+	l := fs.leases
 	l.mu.Lock()
 	l.acquiring[in.ino]++
 	l.mu.Unlock()
 	defer l.endAcquiring(in.ino)
-	at, reply, err := askFlushed(ctx, l.fs, subject{ino: in.ino}, metapb.MetaClient.Acquire, func(session uint64) *metapb.AcquireRequest {
+	at, reply, err := askFlushed(ctx, fs, subject{ino: in.ino}, metapb.MetaClient.Acquire, func(session uint64) *metapb.AcquireRequest {
 		return &metapb.AcquireRequest{Session: session, Ino: uint64(in.ino), Stripes: stripes}
 	})
 	if err != nil {
 		return nil, err
 	}
 	attr := rpc.AttrFromProto(reply.Attr)
-	l.fs.noteAttr(attr)
+	fs.noteAttr(attr)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, g := range reply.Leases {
-		if n := l.cacheLeaseLocked(l.clock.grantTime(dfs.Ino(g.Ino), g.Serial, at), g); n != nil {
-			if n.busy > 0 {
-				continue
-			}
-			n.cacheAttr(&attr)
-			if l.valid() && n.exclusive && !n.recalled {
-				n.pins++
-				in.based, pinned = n, n
-			}
-		}
+	if pinned = l.pinAcquired(at, reply.Leases, &attr); pinned != nil {
+		in.based = pinned
 	}
 	return pinned, nil
 }
 
 // pauseFor waits for d, or until ctx ends.
-func (l *leases) pauseFor(ctx context.Context, d time.Duration) error {
+func pauseFor(ctx context.Context, d time.Duration) error {
 	if !wait.For(ctx, d) {
 		return context.Cause(ctx)
 	}
@@ -104,7 +97,7 @@ func (l *leases) pauseFor(ctx context.Context, d time.Duration) error {
 
 // moreParts is a write whose next part may come.
 type moreParts struct {
-	by    *File
+	by    any // the open file
 	more  func() bool
 	until time.Time
 }
@@ -118,11 +111,26 @@ func (l *leases) unpin(n *cachedInode, more *moreParts) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n.pins--
-	l.fs.advice.Used(n.ino)
+	l.seen.Used(n.ino)
 	if more != nil {
 		n.parts = more
 	}
 	l.news.Wake()
+}
+
+// pinAcquired takes over the reply to a request for an exclusive lease, and pins that. It returns nil if the lease is of no use.
+//
+// +checklocks:l.mu
+func (l *leases) pinAcquired(at requestTime, granted []*metapb.Lease, attr *dfs.Attr) (pinned *cachedInode) {
+	for _, g := range granted {
+		if n := l.cacheLeaseLocked(l.clock.grantTime(dfs.Ino(g.Ino), g.Serial, at), g); n != nil && n.busy == 0 {
+			if n.cacheAttr(attr); l.valid() && n.writes() && !n.recalled() {
+				n.pins++
+				pinned = n
+			}
+		}
+	}
+	return pinned
 }
 
 // EndWrite says that no further part of this File's last write comes.
@@ -133,29 +141,31 @@ func (in *inode) endParts(by *File) {
 	l := in.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := l.inodes[in.ino]; n != nil && n.parts != nil && (by == nil || n.parts.by == by) {
+	if n := l.entry(in.ino); n != nil && n.parts != nil && (by == nil || n.parts.by == by) {
 		n.parts = nil
 	}
 }
 
 // isSoleWriter reports whether the client has had the exclusive lease since the last commit of the
 // file, and has no changes queued for it except commits.
-func (l *leases) isSoleWriter(in *inode) bool {
+func (fs *FS) isSoleWriter(in *inode) bool {
+	l := fs.leases
 	if !l.valid() {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
+	n := l.entry(in.ino)
 	return n != nil && n == in.committed && n.changeable() && n.queued == n.queuedCommits
 }
 
 // noteCommitting notes the leases under which files are being committed.
-func (l *leases) noteCommitting(inos []dfs.Ino) {
+func (fs *FS) noteCommitting(inos []dfs.Ino) {
+	l := fs.leases
 	for _, ino := range inos {
-		if in := l.fs.find(ino); in != nil {
+		if in := fs.find(ino); in != nil {
 			l.mu.Lock()
-			in.committing = l.inodes[ino]
+			in.committing = l.entry(ino)
 			l.mu.Unlock()
 			in.release()
 		}
@@ -163,7 +173,8 @@ func (l *leases) noteCommitting(inos []dfs.Ino) {
 }
 
 // noteCommitted notes that a commit of the file is made.
-func (l *leases) noteCommitted(in *inode) {
+func (fs *FS) noteCommitted(in *inode) {
+	l := fs.leases
 	l.mu.Lock()
 	in.committed = in.committing
 	l.mu.Unlock()

@@ -141,7 +141,7 @@ func (fs *FS) countLookup(parent dfs.Ino, cookie uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var f leasedFolder
-	if n := l.inodes[parent]; n != nil {
+	if n := l.entry(parent); n != nil {
 		f = leasedFolder{leased: true, entries: n.attr.Size, crowded: l.crowded()}
 	}
 	fs.advice.lookedUp(parent, f, cookie)
@@ -156,8 +156,8 @@ func (fs *FS) beginList(parent dfs.Ino) (inline, inTurn, pays bool) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[parent]
-	if n == nil || n.recalled {
+	n := l.entry(parent)
+	if n == nil || n.recalled() {
 		return false, false, false
 	}
 	f := leasedFolder{leased: true, crowded: l.crowded()}
@@ -224,7 +224,7 @@ func (fs *FS) prefetchNext(ctx context.Context, cred dfs.Cred, parent dfs.Ino) b
 	l := fs.leases
 	l.mu.Lock()
 	cookie, follows := uint64(0), false
-	if n := l.inodes[parent]; n != nil && !n.recalled {
+	if n := l.entry(parent); n != nil && !n.recalled() {
 		cookie, follows = fs.advice.beginPage(parent)
 	}
 	l.mu.Unlock()
@@ -334,7 +334,7 @@ func (fs *FS) askNear(ctx context.Context, from, to dfs.Ino) (packed []dfs.FileE
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range reply.Files {
-		if n := l.inodes[dfs.Ino(f.Attr.GetIno())]; n != nil {
+		if n := l.entry(dfs.Ino(f.Attr.GetIno())); n != nil {
 			n.unread = true
 		}
 	}

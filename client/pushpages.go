@@ -14,12 +14,12 @@ const pushBytes = 128 << 10
 // store may lock the file's pages in the kernel, because no other File is open. The caller must answer no other open of the
 // file meanwhile.
 func (f *File) PushPages(store func([]byte) bool) bool {
-	in, l := f.in, f.in.fs.leases
+	in := f.in
 	size := f.KnownSize()
 	if !usePushPages.on() || size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
 		return false
 	}
-	if attr, _ := l.attr(in.ino); in.fs.cfg.Atime == Relatime && in.fs.cfg.Restrict&dfs.ReadOnly == 0 && attr.AtimeDue(in.fs.time()) {
+	if attr, _ := in.fs.cachedAttr(in.ino); in.fs.cfg.Atime == Relatime && in.fs.cfg.Restrict&dfs.ReadOnly == 0 && attr.AtimeDue(in.fs.time()) {
 		return false // the kernel would ask for the new access time in place of the bytes
 	}
 	select {
@@ -32,12 +32,12 @@ func (f *File) PushPages(store func([]byte) bool) bool {
 	if !in.beginPush(u) {
 		return false
 	}
-	defer l.leavePages(in, u)
+	defer in.fs.kernel.leavePages(&in.pages, u)
 	var own requested
 	in.useCachedExtents(0, &own)
 	p := rpc.Alloc(int(size))
 	defer rpc.Free(p)
-	attr, known := l.attr(in.ino)
+	attr, known := in.fs.cachedAttr(in.ino)
 	in.mu.Lock()
 	_, parts, missing := in.planLocked(p, 0, &own)
 	whole := known && attr.Change == in.attr.Change && missing < 0 && in.size() == size && in.data.empty()
@@ -47,13 +47,13 @@ func (f *File) PushPages(store func([]byte) bool) bool {
 
 // beginPush makes a recall wait until leavePages. It fails without a lease, and beside another File.
 func (in *inode) beginPush(u *pageUse) bool {
-	in.fs.mu.RLock()
-	defer in.fs.mu.RUnlock()
+	in.fs.files.mu.RLock()
+	defer in.fs.files.mu.RUnlock()
 	l := in.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
-	if in.opens != 1 || n == nil || n.recalled || !l.valid() {
+	n := l.entry(in.ino)
+	if in.opens != 1 || n == nil || n.recalled() || !l.valid() {
 		return false
 	}
 	u.cover(n, l.round, pageFirm)

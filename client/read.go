@@ -88,7 +88,7 @@ func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done in
 		in.fs.old.drop(in.ino)
 		in.invalidate()
 		if try++; try > 1 {
-			in.fs.sleep(serverPause)
+			in.fs.life.sleep(serverPause)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 			continue
 		}
 		for i := range parts {
-			parts[i].Doubts, parts[i].Kept = doubts, n >= streamBytes && !parts[i].Packed && in.fs.invalidator.Load() != nil
+			parts[i].Doubts, parts[i].Kept = doubts, n >= streamBytes && !parts[i].Packed && in.fs.kernel.present()
 		}
 		done := func() {}
 		if len(parts) > 0 && parts[0].Packed {

@@ -31,7 +31,9 @@ func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie ui
 	var listed requestTime
 	known := false
 	if cred.Checked {
-		list, listed, known = fs.leases.list(ino, cookie, limit, plus)
+		var cached cachedList
+		cached, listed, known = fs.leases.list(ino, cookie, limit, plus)
+		list = Listing{Entries: cached.Entries, End: cached.End, Parent: cached.Parent}
 	}
 	if !known {
 		if list, listed, err = fs.askEntries(ctx, cred, ino, cookie, limit, plus); err != nil {
@@ -109,7 +111,7 @@ func lacksChanges(l *leases, entries []*metapb.DirEntry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(entries, func(e *metapb.DirEntry) bool {
-		n := l.inodes[dfs.Ino(e.Ino)]
+		n := l.entry(dfs.Ino(e.Ino))
 		return n != nil && e.Attr != nil && (n.queued > 0 || n.attr.Change > e.Attr.Change)
 	})
 }

@@ -15,11 +15,11 @@ import (
 // recallLoop hears which leases the leader recalls.
 func (fs *FS) recallLoop() {
 	for fs.ctx.Err() == nil {
-		awake, _ := fs.rest.awake(fs.ctx) // it has ended if this fails
-		s := fs.session.Load()
+		awake, _ := fs.link.rest.awake(fs.ctx) // it has ended if this fails
+		s := fs.link.current.Load()
 		ctx, cancel := context.WithCancel(awake)
 		stop := context.AfterFunc(s.over, cancel)
-		err := fs.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		err := fs.link.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 			stream, err := metapb.NewMetaClient(conn).Recalls(ctx, &metapb.RecallsRequest{Session: uint64(s.id)})
 			if err != nil {
 				return err
@@ -27,10 +27,10 @@ func (fs *FS) recallLoop() {
 			for {
 				r, err := stream.Recv()
 				if err != nil {
-					fs.beatNow() // another master may lead, and wait for this client
+					fs.link.beatNow() // another master may lead, and wait for this client
 					return err
 				}
-				fs.recalls.Add(1)
+				fs.returning.recalls.Add(1)
 				fs.answer(r)
 			}
 		})
@@ -38,7 +38,7 @@ func (fs *FS) recallLoop() {
 		cancel()
 		if err != nil && awake.Err() == nil {
 			fs.cfg.Logger.Debug("stream of recalls ended", "err", err)
-			fs.retryAfter(err, recallPause)
+			fs.link.retryAfter(err, recallPause)
 		}
 	}
 }
@@ -47,24 +47,24 @@ const recallPause = 20 * time.Millisecond // between streams of recalls
 
 // answer begins to do what a message of the stream asks for.
 func (fs *FS) answer(r *metapb.Recall) {
-	fs.ruleBits.Or(r.Rules)
+	fs.link.ruleBits.Or(r.Rules)
 	switch r.Kind {
 	case metapb.Recall_LEASES:
 		for _, lease := range r.Leases {
-			fs.wg.Go(func() { fs.answerRecall(lease) })
+			fs.life.wg.Go(func() { fs.answerRecall(lease) })
 		}
 	case metapb.Recall_FLUSH_ALL:
 		fs.trashes.forgetRules()
 		if r.Hold {
-			fs.holdUntil.Store(fs.cfg.Clock() + int64(holdMax))
+			fs.link.holdUntil.Store(fs.cfg.Clock() + int64(holdMax))
 		}
-		fs.wg.Go(func() { fs.answerFlushAll(r.Number) })
+		fs.life.wg.Go(func() { fs.answerFlushAll(r.Number) })
 	case metapb.Recall_RESUME:
-		fs.holdUntil.Store(0)
+		fs.link.holdUntil.Store(0)
 	case metapb.Recall_RETURN_GRANTS:
-		fs.wg.Go(func() { fs.answerReturnGrants(r) })
+		fs.life.wg.Go(func() { fs.answerReturnGrants(r) })
 	case metapb.Recall_RETURN_UNUSED:
-		fs.wg.Go(fs.answerReturnUnused)
+		fs.life.wg.Go(fs.answerReturnUnused)
 	}
 }
 
@@ -77,7 +77,7 @@ func (l *leases) awaitPart(p *moreParts) bool {
 	if !p.awaited() || !p.more() {
 		return false
 	}
-	l.fs.sleep(partPoll)
+	l.life.sleep(partPoll)
 	return true
 }
 
@@ -99,7 +99,7 @@ type recall struct {
 
 	keepsPages bool               // the client keeps a page lease
 	dropped    bool               // the kernel has dropped the pages
-	keepsNames bool               // see keptNames
+	keepsNames bool               // see keepNames
 	with       []*metapb.Returned // other leases that go back with this one
 }
 
@@ -109,11 +109,11 @@ type recall struct {
 //  3. the client forgets the lease and what it has cached, and makes the kernel forget it;
 //  4. the leader learns that the lease is returned.
 func (fs *FS) answerRecall(lease *metapb.Lease) {
-	fs.rest.busy.Add(1)
-	defer fs.rest.leave()
+	fs.link.rest.busy.Add(1)
+	defer fs.link.rest.leave()
 	op := &activity.Operation{Ino: dfs.Ino(lease.Ino), Began: time.Now()}
-	defer fs.activity.Recalled(op)
-	r := &recall{fs: fs, ctx: fs.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued, sameBytes: lease.SameBytes}
+	defer fs.life.activity.Recalled(op)
+	r := &recall{fs: fs, ctx: fs.life.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued, sameBytes: lease.SameBytes}
 	fs.estate.Load().awaitLeases()
 	r.finishTurn()
 	if !r.begin() {
@@ -144,16 +144,12 @@ func (r *recall) begin() bool {
 	l := r.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.clock.recalled(r.ino, r.serial)
-	r.lease = l.inodes[r.ino]
-	if r.lease == nil {
+	if r.lease = l.beginRecall(r.ino, r.serial); r.lease == nil {
 		return false
 	}
 	if r.lease.stripes != nil { // the recall may be a late one, of an earlier lease
 		r.downgrade, r.sameBytes = false, false
 	}
-	r.lease.recalled = true
-	r.lease.recalls++
 	return true
 }
 
@@ -172,9 +168,9 @@ func (r *recall) answerUnknown() {
 func (r *recall) answerPageLease() {
 	l := r.fs.leases
 	l.mu.Lock()
-	guarded, held := l.keptPages.guarded(r.ino), l.keptPages.leased[r.ino]
+	guarded, held := r.fs.kernel.keptPages.guarded(r.ino), r.fs.kernel.keptPages.leased[r.ino]
 	if r.keepsPages = r.sameBytes && held != 0; r.keepsPages {
-		l.keptPages.leased[r.ino] = max(held, r.serial)
+		r.fs.kernel.keptPages.leased[r.ino] = max(held, r.serial)
 	}
 	l.mu.Unlock()
 	if !guarded || r.keepsPages {
@@ -194,7 +190,7 @@ func (r *recall) answerPageLease() {
 //
 // +checklocks:r.fs.leases.mu
 func (r *recall) endPageLease() {
-	k := &r.fs.leases.keptPages
+	k := &r.fs.kernel.keptPages
 	if held := k.leased[r.ino]; held != 0 && held <= r.serial {
 		k.release(r.ino, r.dropped)
 	}
@@ -210,30 +206,60 @@ func (r *recall) wantsPageLease() bool {
 	l, n := r.fs.leases, r.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, known := l.keptPages.files[r.ino]
-	return known && l.keptPages.valid(n) && (open || n.attr.Size >= keptBytes || l.keptPages.leased[r.ino] != 0)
+	_, known := r.fs.kernel.keptPages.files[r.ino]
+	return known && r.fs.kernel.keptPages.valid(n) && (open || n.attr.Size >= keptBytes || r.fs.kernel.keptPages.leased[r.ino] != 0)
 }
 
 // quiesce waits until nothing is being changed under the lease.
-func (r *recall) quiesce() {
-	l, n := r.fs.leases, r.lease
+func (r *recall) quiesce() { r.fs.leases.quiesce(r.lease, r.inUse) }
+
+// beginRecall ends changes in memory, and makes the replies on their way stale. It returns nil if the client does not have the
+// lease. Else the caller flushes, calls downgrade or removeLocked, and then endRecall.
+//
+// +checklocks:l.mu
+func (l *leases) beginRecall(ino dfs.Ino, serial uint64) *cachedInode {
+	l.clock.recalled(ino, serial)
+	n := l.inodes[ino]
+	if n != nil {
+		n.recalls++
+	}
+	return n
+}
+
+// quiesce waits while inUse, which runs under the lock, and between the parts of a write.
+func (l *leases) quiesce(n *cachedInode, inUse func() bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var seen *moreParts // of a call that was still going on
-	for l.inodes[n.ino] == n && (r.inUse() || n.parts != nil) && r.fs.ctx.Err() == nil {
-		if r.inUse() || n.parts == nil {
-			_ = l.waitLocked(r.fs.ctx)
-			continue
-		}
+	for l.inodes[n.ino] == n && (inUse() || n.parts != nil) && l.life.ctx.Err() == nil {
 		switch p := n.parts; {
+		case inUse():
+			_ = l.waitLocked(l.life.ctx)
 		case l.awaitPart(p):
 			seen = p
 		case n.parts == p:
 			if n.parts = nil; seen == p && !p.awaited() {
-				l.timeouts.Writes++
+				l.lateParts++
 			}
 		}
 	}
+}
+
+// downgrade makes a lease shared. serial is that of the recall, or of the lease.
+//
+// +checklocks:l.mu
+func (l *leases) downgrade(n *cachedInode, serial uint64) {
+	n.step(stepDown)
+	n.quietSince = l.life.clock()
+	l.clock.recalled(n.ino, serial)
+}
+
+// endRecall ends what beginRecall has begun.
+//
+// +checklocks:l.mu
+func (l *leases) endRecall(n *cachedInode) {
+	n.recalls--
+	l.news.Wake()
 }
 
 // inUse reports whether something is being changed under the lease.
@@ -249,11 +275,11 @@ func (r *recall) dropPages() {
 	if r.keepsPages = r.wantsPageLease(); r.keepsPages {
 		return
 	}
-	if r.in == nil || r.fs.invalidator.Load() == nil || !r.in.mapped(r.downgrade) {
+	if r.in == nil || !r.fs.kernel.present() || !r.in.mapped(r.downgrade) {
 		return
 	}
-	defer r.fs.activity.Wait(r.ctx, activity.Kernel).End()
-	if r.dropped = r.fs.dropPages(r.in, everything, dropMax); !r.dropped && r.fs.ctx.Err() == nil {
+	defer r.fs.life.activity.Wait(r.ctx, activity.Kernel).End()
+	if r.dropped = r.fs.kernel.dropPages(&r.in.pages, everything, dropMax); !r.dropped && r.fs.ctx.Err() == nil {
 		r.fs.cfg.Logger.Warn("returning a lease although the kernel has not dropped the pages: programs that have mapped the file may see old bytes", "inode", uint64(r.ino))
 		r.in.doubtPages()
 		r.in.dropLate()
@@ -265,7 +291,7 @@ func (r *recall) dropPages() {
 func (r *recall) flush() bool {
 	fs := r.fs
 	fs.leases.mu.Lock()
-	exclusive, queued, locks := r.lease.exclusive, r.lease.queued > 0, r.lease.locksUnsent
+	exclusive, queued, locks := r.lease.writes(), r.lease.queued > 0, r.lease.locksUnsent
 	fs.leases.mu.Unlock()
 	if r.in != nil && exclusive && r.lease.stripes == nil && r.in.hasStores() {
 		if err := errors.Join(r.in.refreshAttr(fs.ctx, r.lease), r.in.applyStores(fs.ctx)); err != nil && fs.ctx.Err() == nil {
@@ -273,7 +299,7 @@ func (r *recall) flush() bool {
 		}
 	}
 	if locks {
-		fs.sendLocksOf(r.ino)
+		fs.locks.sendLocksOf(r.ino)
 	}
 	if queued && fs.changes.flush(r.ctx) != nil {
 		return false
@@ -291,37 +317,33 @@ func (r *recall) end() bool {
 	l, n := r.fs.leases, r.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	gone := l.inodes[r.ino] != n
+	gone := l.entry(r.ino) != n
 	if !gone && r.inUse() && r.fs.ctx.Err() == nil {
 		return false
 	}
-	if n.recalls--; !gone {
+	defer l.endRecall(n)
+	if !gone {
 		r.fs.advice.returned(r.ino)
 	}
 	switch {
 	case gone && (r.downgrade || r.keepsPages): // another recall has left a page lease, or has dropped the pages
-		r.downgrade, r.keepsPages = false, r.keepsPages || l.keptPages.leased[r.ino] != 0
+		r.downgrade, r.keepsPages = false, r.keepsPages || r.fs.kernel.keptPages.leased[r.ino] != 0
 	case gone:
 		r.endPageLease()
 	case r.downgrade:
-		n.exclusive, n.quietSince = false, r.fs.cfg.Clock()
+		l.downgrade(n, r.serial)
 	default:
 		if r.keepsNames = useMissed.on() && l.keepNames(n, r.serial); r.keepsNames {
 			r.fs.advice.keepListing(r.ino, n.whole())
 		}
-		valid := l.keptPages.valid(n)
-		l.removeLocked(n)
+		valid := r.fs.kernel.keptPages.valid(n)
+		l.removeLocked(n, r.serial)
 		if r.keepsPages {
-			l.keptPages.hold(r.ino, r.serial, valid)
+			r.fs.kernel.keptPages.hold(r.ino, r.serial, valid)
 		} else {
-			l.keptPages.release(r.ino, r.dropped)
+			r.fs.kernel.keptPages.release(r.ino, r.dropped)
 		}
 	}
-	if !gone {
-		l.clock.recalled(r.ino, r.serial)
-		n.recalled = n.recalls > 0
-	}
-	l.news.Wake()
 	return true
 }
 
@@ -342,16 +364,16 @@ func (r *recall) invalidate() {
 }
 
 func (r *recall) invalidateKernel(folder bool) {
-	defer r.fs.activity.Wait(r.ctx, activity.Kernel).End()
+	defer r.fs.life.activity.Wait(r.ctx, activity.Kernel).End()
 	if folder {
-		r.fs.expireNames(r.ino)
+		r.fs.kernel.expireNames(r.ino)
 	}
-	r.fs.invalidateKernel(folder, r.ino)
+	r.fs.kernel.invalidateKernel(folder, r.ino)
 }
 
 // sendReturn returns the lease to the leader.
 func (r *recall) sendReturn() {
-	defer r.fs.activity.Wait(r.ctx, activity.Leader).End()
+	defer r.fs.life.activity.Wait(r.ctx, activity.Leader).End()
 	r.fs.returnLeases(append(r.with, &metapb.Returned{Ino: uint64(r.ino), Serial: r.serial, Shared: r.downgrade, KeepsNames: r.keepsNames, KeepsPages: r.keepsPages})...)
 }
 

@@ -19,10 +19,10 @@ const unusedBeats = 30
 const holdMax = 70 * time.Second
 
 // holds reports whether a snapshot is under way. It would lack bytes that only the chunk servers know of.
-func (fs *FS) holds() bool { return fs.cfg.Clock() < fs.holdUntil.Load() }
+func (k *link) holds() bool { return k.life.clock() < k.holdUntil.Load() }
 
 // Rules returns what the cluster has begun to use.
-func (fs *FS) Rules() dfs.Rules { return dfs.Rules(fs.ruleBits.Load()) }
+func (fs *FS) Rules() dfs.Rules { return fs.link.rules() }
 
 // answerFlushAll sends the leader all changes and bytes, and says so. It does not answer if that fails.
 func (fs *FS) answerFlushAll(number uint64) {
@@ -35,7 +35,7 @@ func (fs *FS) answerFlushAll(number uint64) {
 		}
 		return
 	}
-	fs.sendReturn(&metapb.ReturnRequest{Flushed: number})
+	fs.link.sendReturn(&metapb.ReturnRequest{Flushed: number})
 }
 
 // answerReturnUnused returns the leases that programs have not used lately.
@@ -56,9 +56,9 @@ func (l *leases) unused() (inos []dfs.Ino) {
 // it creates snapshots of other folders. If the folder is in a snapshot, no later snapshot takes its place, and the client
 // caches its files.
 func ServeOnly(fs *FS, folder dfs.Ino) {
-	fs.top.Store(uint64(folder))
-	fs.topSnapshot.Store(0)
-	fs.beating.Wake()
+	fs.old.top.Store(uint64(folder))
+	fs.old.topSnapshot.Store(0)
+	fs.link.beating.Wake()
 }
 
 // inOwnSnapshot refuses the attributes of another snapshot while the client serves only one. A later snapshot may have got
@@ -67,7 +67,7 @@ func inOwnSnapshot(fs *FS, a *dfs.Attr) error {
 	if !servesSnapshotOf(fs, a.Ino) {
 		return nil
 	}
-	if fs.topSnapshot.CompareAndSwap(0, a.Change); fs.topSnapshot.Load() != a.Change {
+	if fs.old.topSnapshot.CompareAndSwap(0, a.Change); fs.old.topSnapshot.Load() != a.Change {
 		return dfs.ESTALE
 	}
 	return nil

@@ -25,9 +25,9 @@ func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		return err
 	}
 	about := []dfs.Ino{parent, newParent, fs.leases.child(parent, name), fs.leases.child(newParent, newName)}
-	reply, alone, err := fs.change(ctx, about, func(ctx context.Context, s *session) (*metapb.Mutation, error) {
+	reply, alone, err := fs.changes.request(ctx, about, func(ctx context.Context, s *session) (*metapb.Mutation, error) {
 		if flags&dfs.RenameWhiteout != 0 {
-			ino, err := fs.takeIno(ctx, s)
+			ino, err := fs.link.takeIno(ctx, s)
 			if err != nil {
 				return nil, err
 			}
@@ -109,9 +109,9 @@ func (fs *FS) named(parent dfs.Ino, name string) *inode {
 		return nil
 	}
 	// The name is not cached: any inode may be the one.
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
-	for _, in := range fs.inodes {
+	fs.files.mu.Lock()
+	defer fs.files.mu.Unlock()
+	for _, in := range fs.files.inodes {
 		in.mu.Lock()
 		is := in.data.shown() && in.parent == parent && in.name == name
 		in.mu.Unlock()

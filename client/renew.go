@@ -21,30 +21,30 @@ type renewal struct {
 }
 
 // renew waits until another session has taken the place of old, and returns it. It fails if the masters refuse that.
-func (fs *FS) renew(ctx context.Context, old *session) (*session, error) {
+func (k *link) renew(ctx context.Context, old *session) (*session, error) {
 	for {
-		fs.renewMu.Lock()
-		if s := fs.session.Load(); s != old {
-			fs.renewMu.Unlock()
+		k.renewMu.Lock()
+		if s := k.current.Load(); s != old {
+			k.renewMu.Unlock()
 			return s, nil
 		}
-		if fs.ctx.Err() != nil || fs.leaving {
-			fs.renewMu.Unlock()
+		if k.life.ctx.Err() != nil || k.leaving {
+			k.renewMu.Unlock()
 			return nil, rpc.ErrClosed
 		}
-		if fs.renewal == nil {
+		if k.renewal == nil {
 			r := &renewal{done: make(chan struct{})}
-			fs.renewal = r
-			fs.wg.Go(func() {
-				r.err = fs.replace()
-				fs.renewMu.Lock()
-				fs.renewal = nil
-				fs.renewMu.Unlock()
+			k.renewal = r
+			k.life.wg.Go(func() {
+				r.err = k.on.expired()
+				k.renewMu.Lock()
+				k.renewal = nil
+				k.renewMu.Unlock()
 				close(r.done)
 			})
 		}
-		r := fs.renewal
-		fs.renewMu.Unlock()
+		r := k.renewal
+		k.renewMu.Unlock()
 		select {
 		case <-r.done:
 			if r.err != nil {
@@ -59,21 +59,16 @@ func (fs *FS) renew(ctx context.Context, old *session) (*session, error) {
 // replace opens a session in place of an expired one. Files stay open: a heartbeat lists them for
 // the leader before any other request uses the session.
 func (fs *FS) replace() error {
-	if fs.isOfOtherHistory() {
+	if fs.link.isOfOtherHistory() {
 		return errOtherHistory
 	}
-	if !isWithdrawn(fs) {
+	if !fs.link.isWithdrawn() {
 		fs.cfg.Logger.Warn("the session has expired, opening another one")
 	}
-	// All leases ended with the session.
-	fs.leases.detach()
-	fs.leases.wasValidUntil.Store(0)
-	fs.leases.mu.Lock()
-	fs.leases.former.drop() // after a restore, the same version may stand for other names
-	fs.leases.mu.Unlock()
-	fs.leases.invalidateAll()
+	fs.leases.endSession()
+	fs.kernel.invalidateAll()
 	if fs.memory.InUse() > 0 { // the next session would take the leases for these writes, and hold other mounts up again
-		fs.peers.AwaitServers(fs.ctx)
+		fs.link.peers.AwaitServers(fs.ctx)
 	}
 	s, err := fs.openSession(fs.ctx)
 	if err != nil {
@@ -81,13 +76,13 @@ func (fs *FS) replace() error {
 	}
 	// Queued changes are lost. Uncommitted bytes are written again.
 	fs.dropAllPages(false)
-	fs.leases.dropAll()
-	if last := fs.leases.session(); uint64(s.id) <= last || uint64(s.id)/dfs.RestoreJump != last/dfs.RestoreJump { // an admin has restored a backup
+	fs.forgetAll(fs.leases.dropAll())
+	if last := fs.link.id(); uint64(s.id) <= last || uint64(s.id)/dfs.RestoreJump != last/dfs.RestoreJump { // an admin has restored a backup
 		fs.leases.mu.Lock()
-		fs.leases.keptPages.doubtAll()
+		fs.kernel.keptPages.doubtAll()
 		fs.leases.mu.Unlock()
 	}
-	fs.loseAllLocks()
+	fs.locks.loseAllLocks()
 	reply, err := fs.beat(fs.ctx, s, beat{complete: true})
 	if err != nil && fs.ctx.Err() == nil {
 		fs.cfg.Logger.Warn("cannot report the open files to the leader", "err", err)
@@ -100,11 +95,12 @@ func (fs *FS) replace() error {
 	for _, a := range *fs.appenders.Load() {
 		a.Reset(s.id)
 	}
-	noteSession(fs, s)
-	old := fs.session.Swap(s)
+	fs.link.noteSession(s)
+	fs.leases.noteInJournal()
+	old := fs.link.current.Swap(s)
 	old.finish()
 	fs.cfg.Logger.Info("session opened", "session", s.id.String())
-	fs.wg.Go(fs.checkOpen)
+	fs.life.wg.Go(fs.checkOpen)
 	return nil
 }
 
@@ -123,14 +119,14 @@ func (fs *FS) checkUncommitted(s *session, term uint64) {
 		}
 		if !attached && term != 0 {
 			// The leader grants leases only to sessions that have asked for them in a heartbeat.
-			_, err := ask(fs.ctx, fs, metapb.MetaClient.Heartbeat, func(uint64) *metapb.HeartbeatRequest {
+			_, err := ask(fs.ctx, fs.link, metapb.MetaClient.Heartbeat, func(uint64) *metapb.HeartbeatRequest {
 				return &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: term, AttachedTerm: term, Understands: features}
 			})
 			if attached = err == nil; attached {
 				fs.leases.lastTerm.Store(term)
 			}
 		}
-		reply, err := ask(fs.ctx, fs, metapb.MetaClient.Acquire, func(uint64) *metapb.AcquireRequest {
+		reply, err := ask(fs.ctx, fs.link, metapb.MetaClient.Acquire, func(uint64) *metapb.AcquireRequest {
 			return &metapb.AcquireRequest{Session: uint64(s.id), Ino: uint64(in.ino)}
 		})
 		switch {
@@ -156,13 +152,13 @@ func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 	if l.valid() {
 		return nil
 	}
-	defer fs.activity.Wait(ctx, activity.Leader).End()
+	defer fs.life.activity.Wait(ctx, activity.Leader).End()
 	in := fs.find(ino)
 	if in == nil {
 		return nil
 	}
 	defer in.release()
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
 	for !l.valid() {
 		in.mu.Lock()
@@ -171,8 +167,8 @@ func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 		if !written {
 			return nil
 		}
-		fs.beatNow()
-		if err := l.pauseFor(ctx, confirmPoll); err != nil {
+		fs.link.beatNow()
+		if err := pauseFor(ctx, confirmPoll); err != nil {
 			return err
 		}
 	}

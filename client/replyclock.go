@@ -98,6 +98,11 @@ func (l *leases) requestTime() requestTime {
 	return l.clock.next()
 }
 
+// requestTimeLocked is requestTime under the lock.
+//
+// +checklocks:l.mu
+func (l *leases) requestTimeLocked() requestTime { return l.clock.next() }
+
 // now returns the latest request time.
 func (l *leases) now() requestTime {
 	return l.clock.now()
@@ -160,7 +165,7 @@ func (l *leases) current(ino dfs.Ino, at requestTime) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.inodes[ino]
-	return n != nil && !n.recalled && l.cacheable(ino, at)
+	return n != nil && !n.recalled() && l.cacheable(ino, at)
 }
 
 // leaseFor names the lease under which the kernel may cache a reply about an inode; 0: there is
@@ -171,7 +176,7 @@ func (l *leases) leaseFor(ino dfs.Ino, at requestTime) (lease uint64) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := l.inodes[ino]; n != nil && !n.recalled && n.covers(at) && l.accepts(ino, at) {
+	if n := l.inodes[ino]; n != nil && !n.recalled() && n.covers(at) && l.accepts(ino, at) {
 		return uint64(n.since)
 	}
 	return 0

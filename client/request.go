@@ -44,7 +44,7 @@ func askFlushed[Request, Reply any](ctx context.Context, fs *FS, about subject, 
 			return at, reply, err
 		}
 	}
-	reply, err = ask(ctx, fs, call, request)
+	reply, err = ask(ctx, fs.link, call, request)
 	return at, reply, err
 }
 
@@ -53,10 +53,10 @@ type method[Request, Reply any] func(m metapb.MetaClient, ctx context.Context, r
 
 // ask sends a request that changes nothing to the leader, and returns the reply with its errno.
 // request makes the request anew for each try, since another session may have begun meanwhile.
-func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, Reply], request func(session uint64) Request) (reply Reply, err error) {
-	fs.asked.Add(1)
-	err = callLeader(ctx, fs, &fs.readThrottle, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
-		reply, err = call(metapb.NewMetaClient(conn), ctx, request(fs.leases.session()))
+func ask[Request, Reply any](ctx context.Context, k *link, call method[Request, Reply], request func(session uint64) Request) (reply Reply, err error) {
+	k.asked.Add(1)
+	err = k.callLeader(ctx, &k.readThrottle, func(ctx context.Context, conn *grpc.ClientConn) (_ *metapb.MutateReply, err error) {
+		reply, err = call(metapb.NewMetaClient(conn), ctx, request(k.id()))
 		return nil, err
 	})
 	if r, has := any(reply).(interface{ GetErrno() uint32 }); has && err == nil {
@@ -66,23 +66,23 @@ func ask[Request, Reply any](ctx context.Context, fs *FS, call method[Request, R
 }
 
 // callLeader wakes a resting client, and sends a request through a throttle until the leader answers.
-func callLeader(ctx context.Context, fs *FS, t *throttle.Throttle, try func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error)) error {
-	defer fs.activity.Wait(ctx, activity.Leader).End()
-	ctx, cancel := fs.bound(ctx)
+func (k *link) callLeader(ctx context.Context, t *throttle.Throttle, try func(context.Context, *grpc.ClientConn) (*metapb.MutateReply, error)) error {
+	defer k.life.activity.Wait(ctx, activity.Leader).End()
+	ctx, cancel := k.life.bound(ctx)
 	defer cancel()
-	if err := fs.rest.enter(ctx); err != nil {
+	if err := k.rest.enter(ctx); err != nil {
 		return err
 	}
-	defer fs.rest.leave()
-	return t.Call(ctx, fs.masters, true, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
-		if isWithdrawn(fs) { // the leader would have it wait for the next session
+	defer k.rest.leave()
+	return t.Call(ctx, k.masters, true, func(ctx context.Context, conn *grpc.ClientConn) (*metapb.MutateReply, error) {
+		if k.isWithdrawn() { // the leader would have it wait for the next session
 			return nil, errWithdrawn
 		}
-		if fs.isOfOtherHistory() {
+		if k.isOfOtherHistory() {
 			return nil, errOtherHistory
 		}
 		reply, err := try(ctx, conn)
-		if fs.estate.Load() != nil && throttle.IsWithheld(err) { // during a takeover the whole mount would wait for this file
+		if k.takingOver.Load() && throttle.IsWithheld(err) { // during a takeover the whole mount would wait for this file
 			err = errWithheld
 		}
 		return reply, err

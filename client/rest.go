@@ -109,26 +109,26 @@ func (r *resting) end(ctx context.Context) {
 // needsLeases reports whether something would be lost or wrong without leases. A program reads a mapped file without
 // a request. So only a lease lets the kernel keep the pages of an open file.
 func needsLeases(fs *FS) bool {
-	l, now := fs.leases, fs.cfg.Clock()
-	if fs.Unwritten() || !fs.app.Empty() || fs.names.inherited.Load() > now || len(fs.names.folders(now)) > 0 {
+	l := fs.leases
+	if folders, all := fs.kernel.namedFolders(); fs.Unwritten() || !fs.app.Empty() || !all || len(folders) > 0 {
 		return true
 	}
 	for _, in := range fs.snapshot() {
 		l.mu.Lock()
-		covered := l.inodes[in.ino] != nil || l.keptPages.guarded(in.ino)
+		covered := l.entry(in.ino) != nil || fs.kernel.keptPages.guarded(in.ino)
 		l.mu.Unlock()
-		if covered && fs.invalidator.Load() != nil && in.mapped(false) {
+		if covered && fs.kernel.present() && in.mapped(false) {
 			return true
 		}
 	}
-	written, _ := l.leasesToKeep()
+	written, _ := fs.leasesToKeep()
 	return len(written) > 0
 }
 
 // restIfDue lets an unused client rest, until a program needs it or its session ends. It reports whether the client has
 // to attach again. last is the reply to the last heartbeat.
 func restIfDue(fs *FS, s *session, last *metapb.HeartbeatReply) bool {
-	r := &fs.rest
+	r := &fs.link.rest
 	if !r.due(fs.cfg.Clock(), fs.cfg.RestAfter) || !last.MayRest {
 		return false
 	}
@@ -141,15 +141,15 @@ func restIfDue(fs *FS, s *session, last *metapb.HeartbeatReply) bool {
 		return true
 	}
 	// A recall that has begun just now may not have invalidated the kernel's cache yet.
-	if fs.leases.dropAll(); !r.unused() {
+	if fs.forgetAll(fs.leases.dropAll()); !r.unused() {
 		return true
 	}
-	fs.leases.wasValidUntil.Store(0)
+	fs.leases.giveUp()
 	fs.cfg.Logger.Debug("resting")
 	s.phase.Add(1)
 	beatAtRest(fs, s, last.LeaderTerm)
 	s.phase.Add(1)
-	fs.masters.Wake()
+	fs.link.masters.Wake()
 	fs.trashes.forgetRules() // no recall has told the client of new ones
 	return true
 }
@@ -157,22 +157,22 @@ func restIfDue(fs *FS, s *session, last *metapb.HeartbeatReply) bool {
 // beatAtRest keeps a resting session alive. It returns when the client has to wake.
 func beatAtRest(fs *FS, s *session, term uint64) {
 	b := beat{term: term, complete: true}
-	for next := time.Duration(0); fs.beating.Wait(fs.ctx, next) && !fs.rest.used.Load(); {
+	for next := time.Duration(0); fs.link.beating.Wait(fs.ctx, next) && !fs.link.rest.used.Load(); {
 		reply, err := fs.beat(fs.ctx, s, b)
 		switch next = beatPause; {
-		case IsRevoked(err) || fs.isOfOtherHistory() || fs.ctx.Err() != nil:
+		case IsRevoked(err) || fs.link.isOfOtherHistory() || fs.ctx.Err() != nil:
 			return
 		case err != nil:
 			fs.cfg.Logger.Warn("heartbeat failed", "err", err)
-		case reply.Expired || reply.Security != fs.cluster.Load().Security().String(): // it may need another certificate
+		case reply.Expired || reply.Security != fs.link.cluster.Load().Security().String(): // it may need another certificate
 			return
 		default:
 			if fs.app.HasOpenChunk() { // if it has lost a server, its repair waits for the seal
-				fs.mapLate(reply.MapEpoch)
+				fs.link.mapLate(reply.MapEpoch)
 			}
 			if b = (beat{term: reply.LeaderTerm, complete: reply.WantOpen}); !b.complete {
 				next = min(s.ttl/3, restBeat)
-				fs.masters.Rest()
+				fs.link.masters.Rest()
 			}
 		}
 	}

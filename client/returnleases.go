@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -16,6 +18,8 @@ const returnSenders = 2
 
 // returnQueue has the leases that the client is returning.
 type returnQueue struct {
+	recalls atomic.Uint64 // counts the messages that have asked for leases
+
 	mu      sync.Mutex
 	queue   []*metapb.Returned
 	senders int
@@ -47,26 +51,26 @@ func (fs *FS) returnLeases(back ...*metapb.Returned) {
 // sendReturns returns leases to the leader, and says which of the inodes are open: under a lease,
 // the client opens files without a request.
 func (fs *FS) sendReturns(back []*metapb.Returned) {
-	fs.mu.Lock()
+	fs.files.mu.Lock()
 	for _, b := range back {
-		if in := fs.inodes[dfs.Ino(b.Ino)]; in != nil && in.opens > 0 {
+		if in := fs.files.inodes[dfs.Ino(b.Ino)]; in != nil && in.opens > 0 {
 			b.Open, in.registered = true, true
 		}
 	}
-	fs.mu.Unlock()
-	fs.sendReturn(&metapb.ReturnRequest{Leases: back})
+	fs.files.mu.Unlock()
+	fs.link.sendReturn(&metapb.ReturnRequest{Leases: back})
 }
 
-func (fs *FS) sendReturn(req *metapb.ReturnRequest) {
-	req.Session = fs.leases.session()
-	ctx, cancel := context.WithTimeout(fs.ctx, opTimeoutDefault)
+func (k *link) sendReturn(req *metapb.ReturnRequest) {
+	req.Session = k.id()
+	ctx, cancel := context.WithTimeout(k.life.ctx, time.Minute)
 	defer cancel()
-	err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	err := k.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := metapb.NewMetaClient(conn).Return(ctx, req)
 		return err
 	})
-	if err != nil && fs.ctx.Err() == nil {
-		fs.cfg.Logger.Warn("cannot return leases", "err", err)
+	if err != nil && k.life.ctx.Err() == nil {
+		k.life.logger.Warn("cannot return leases", "err", err)
 	}
 }
 

@@ -83,7 +83,7 @@ func idleFiles(l *leases, from, to dfs.Ino) (list []dfs.Ino) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for ino := from; ino < to; ino++ {
-		if n := l.inodes[ino]; n != nil && n.leaf && n.idle() && n.attr.Size <= nearBytes {
+		if n := l.entry(ino); n != nil && n.leaf && n.idle() && n.attr.Size <= nearBytes {
 			list = append(list, ino)
 		}
 	}
@@ -93,15 +93,14 @@ func idleFiles(l *leases, from, to dfs.Ino) (list []dfs.Ino) {
 // share makes exclusive leases shared, except those on inodes in use.
 func (fs *FS) share(inos []dfs.Ino) (back []*metapb.Returned) {
 	l := fs.leases
-	fs.mu.RLock() // no file may be opened meanwhile and written under the exclusive lease
-	defer fs.mu.RUnlock()
-	inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return fs.inodes[ino] != nil })
+	fs.files.mu.RLock() // no file may be opened meanwhile and written under the exclusive lease
+	defer fs.files.mu.RUnlock()
+	inos = slices.DeleteFunc(inos, func(ino dfs.Ino) bool { return fs.files.inodes[ino] != nil })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, ino := range inos {
-		if n := l.inodes[ino]; n != nil && n.exclusive && n.stripes == nil && n.idle() {
-			n.exclusive, n.quietSince = false, fs.cfg.Clock()
-			l.clock.recalled(ino, n.serial)
+		if n := l.entry(ino); n != nil && n.Mode() == modeExclusive && n.idle() {
+			l.downgrade(n, n.serial)
 			back = append(back, &metapb.Returned{Ino: uint64(ino), Serial: n.serial, Shared: true})
 		}
 	}

@@ -15,8 +15,8 @@ func IsRevoked(err error) bool { return rpc.IsRevoked(err) }
 func isFinal(err error) bool { return rpc.IsVerdict(err) || IsRevoked(err) }
 
 // revocation returns why no daemon takes requests of this client any more; nil: they do.
-func (fs *FS) revocation() error {
-	if err := fs.revoked.Load(); err != nil {
+func (k *link) revocation() error {
+	if err := k.revoked.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -26,13 +26,13 @@ func (fs *FS) revocation() error {
 // discards what programs have written since: it cannot reach the servers, and programs and an unmount would wait for
 // it.
 func (fs *FS) giveUp(err error) {
-	if fs.revoked.Swap(&err) == nil {
+	if fs.link.revoked.Swap(&err) == nil {
 		fs.cfg.Logger.Error("an admin has revoked the certificate of this client, so all calls fail: unmount, and mount again with a token of 'dfs auth token'")
 		fs.leases.detach()
-		fs.leases.invalidateAll()
-		fs.loseAllLocks()
+		fs.kernel.invalidateAll()
+		fs.locks.loseAllLocks()
 		if c := DiskCacheOf(fs); c != nil {
-			fs.wg.Go(func() {
+			fs.life.wg.Go(func() {
 				if err := c.Drop(fs.ctx); err != nil {
 					fs.cfg.Logger.Error("cannot empty the disk cache: remove its folder", "dir", fs.cfg.DiskCache, "err", err)
 				}
@@ -56,9 +56,9 @@ func loseAllWrites(fs *FS) {
 }
 
 // retryAfter waits until a loop that works for ever tries again after err. d is the usual pause.
-func (fs *FS) retryAfter(err error, d time.Duration) {
-	if IsRevoked(err) || errors.Is(err, ErrNotAdmitted) {
-		d = max(d, leaseBeat)
+func (k *link) retryAfter(err error, d time.Duration) {
+	if rpc.IsRevoked(err) || errors.Is(err, errNotAdmitted) {
+		d = max(d, time.Second)
 	}
-	fs.sleep(d)
+	k.life.sleep(d)
 }

@@ -19,18 +19,18 @@ type roomAsks struct{ coming, none atomic.Int64 }
 
 // awaitRoom waits a moment while the leader frees scheduled snapshots and trash. It reports false if the leader has
 // nothing to free, or ctx ends: then the chunk servers are full.
-func (fs *FS) awaitRoom(ctx context.Context) bool {
-	now := fs.cfg.Clock()
-	if fs.Rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 || now < fs.room.none.Load() {
+func (k *link) awaitRoom(ctx context.Context) bool {
+	now := k.life.clock()
+	if k.rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 || now < k.room.none.Load() {
 		return false
 	}
-	if now >= fs.room.coming.Load() {
-		reply, err := ask(ctx, fs, metapb.MetaClient.MakeRoom, func(uint64) *metapb.MakeRoomRequest { return &metapb.MakeRoomRequest{} })
+	if now >= k.room.coming.Load() {
+		reply, err := ask(ctx, k, metapb.MetaClient.MakeRoom, func(uint64) *metapb.MakeRoomRequest { return &metapb.MakeRoomRequest{} })
 		if err != nil || !reply.Coming {
-			fs.room.none.Store(now + int64(roomPause))
+			k.room.none.Store(now + int64(roomPause))
 			return false
 		}
-		fs.room.coming.Store(now + int64(roomPause))
+		k.room.coming.Store(now + int64(roomPause))
 	}
 	return wait.For(ctx, roomPause)
 }
@@ -43,7 +43,7 @@ func (in *inode) waitCommitted(ctx context.Context, seq uint64) error {
 		if full && errors.Is(err, context.DeadlineExceeded) {
 			return dfs.ENOSPC
 		}
-		if !errors.Is(err, dfs.ENOSPC) || !in.fs.awaitRoom(ctx) {
+		if !errors.Is(err, dfs.ENOSPC) || !in.fs.link.awaitRoom(ctx) {
 			return err
 		}
 	}

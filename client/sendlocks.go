@@ -9,18 +9,18 @@ import (
 )
 
 // sendLocks sends the leader the locks that were set in memory. The caller holds the gate.
-func (fs *FS) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error {
-	l := fs.leases
+func (t *lockTable) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error {
+	l := t.leases
 	l.mu.Lock()
 	held, unsent := fl.held, fl.unsent
 	l.mu.Unlock()
 	if !unsent {
 		return nil
 	}
-	s := fs.session.Load()
+	s := t.link.current.Load()
 	done := make(chan error, 1)
 	l.mu.Lock()
-	fs.changes.add(&change{
+	t.changes.add(&change{
 		session: s, mutation: putLocks(ino, held), bytes: 64 * (1 + len(held)), urgent: true,
 		answered: func(reply *metapb.MutateReply, err error) {
 			if err == nil {
@@ -43,7 +43,7 @@ func (fs *FS) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error {
 	defer l.mu.Unlock()
 	fl.unsent = false
 	fl.entry.Set(locksUnsent, 0)
-	if n := l.inodes[ino]; n != nil {
+	if n := l.entry(ino); n != nil {
 		n.locksUnsent = false
 	}
 	if err == nil || len(held) == 0 {
@@ -51,40 +51,39 @@ func (fs *FS) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error {
 	}
 	// Another session has a lock that this client had under its lease. That cannot happen. If it
 	// does, the programs here must not continue as if they had the lock.
-	fs.cfg.Logger.Error("another client has locks that this client had set under a lease; please report this", "inode", uint64(ino), "err", err)
-	fs.mismatches.Add(1)
+	t.life.logger.Error("another client has locks that this client had set under a lease; please report this", "inode", uint64(ino), "err", err)
+	t.changes.mismatches.Add(1)
 	fl.held = nil
-	fl.note(fs.cfg.Journal, ino)
-	fs.wg.Go(func() { fs.loseLocksOf(ino, held) })
+	fl.note(t.life.journal, ino)
+	t.life.wg.Go(func() { t.lost(ino, held) })
 	return nil
 }
 
 // sendLocksOf is sendLocks for a lease that is about to go.
-func (fs *FS) sendLocksOf(ino dfs.Ino) {
-	l := fs.leases
-	fl := l.enterLocks(ino)
-	defer l.leaveLocks(ino, fl)
-	if l.awaitClosing(fs.ctx, fl, func(dfs.Lock) bool { return true }) != nil || fl.lock(fs.ctx) != nil {
+func (t *lockTable) sendLocksOf(ino dfs.Ino) {
+	fl := t.enterLocks(ino)
+	defer t.leaveLocks(ino, fl)
+	if t.awaitClosing(t.life.ctx, fl, func(dfs.Lock) bool { return true }) != nil || fl.lock(t.life.ctx) != nil {
 		return
 	}
 	defer fl.unlock()
-	if err := fs.sendLocks(fs.ctx, fl, ino); err != nil && fs.ctx.Err() == nil {
-		fs.cfg.Logger.Warn("cannot send locks to the leader", "inode", uint64(ino), "err", err)
+	if err := t.sendLocks(t.life.ctx, fl, ino); err != nil && t.life.ctx.Err() == nil {
+		t.life.logger.Warn("cannot send locks to the leader", "inode", uint64(ino), "err", err)
 	}
 }
 
 // sendAllLocks sends a new leader the locks that were set under leases of the last one.
-func (fs *FS) sendAllLocks() {
-	l := fs.leases
+func (t *lockTable) sendAllLocks() {
+	l := t.leases
 	l.mu.Lock()
 	var inos []dfs.Ino
-	for ino, fl := range l.locks {
+	for ino, fl := range t.files {
 		if fl.unsent {
 			inos = append(inos, ino)
 		}
 	}
 	l.mu.Unlock()
 	for _, ino := range inos {
-		fs.sendLocksOf(ino)
+		t.sendLocksOf(ino)
 	}
 }

@@ -74,7 +74,7 @@ func (l *leases) end(a sentChange, granted []*metapb.Lease) (alone requestTime) 
 		if n := l.inodes[ino]; n != nil {
 			n.busy = l.busy[ino]
 			n.cached = n.cached && n.queued > 0
-			n.quietSince = l.fs.cfg.Clock()
+			n.quietSince = l.life.clock()
 		}
 		l.clock.changed(ino)
 	}
@@ -140,4 +140,17 @@ func (l *leases) isBusy(ino dfs.Ino) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.busy[ino] > 0
+}
+
+// changing is isBusy under the lock.
+//
+// +checklocks:l.mu
+func (l *leases) changing(ino dfs.Ino) bool { return l.busy[ino] > 0 }
+
+// awaitChanges waits until the leader has made those changes.
+func (l *leases) awaitChanges(ino dfs.Ino) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.busy[ino] > 0 && l.waitLocked(l.life.ctx) == nil {
+	}
 }

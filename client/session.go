@@ -57,13 +57,29 @@ type session struct {
 	chunks   idRange       // the first grant, until the appender takes it
 }
 
+// newSession returns the session that the leader has opened. writes says that it is no reader.
+func newSession(reply *metapb.OpenSessionReply, writes bool) *session {
+	over, finish := context.WithCancel(context.Background()) //nolint:tidy // of the session, not of the call
+	s := &session{
+		id: dfs.SessionID(reply.Session), ttl: max(time.Duration(reply.TtlNanos), ttlMin),
+		next: 1, low: 1, over: over, finish: finish, pending: map[uint64]struct{}{}, inodeLow: inodesLow,
+		chunks: idRange{reply.Chunks.GetFrom(), reply.Chunks.GetTo()},
+	}
+	s.reader.Store(!writes)
+	s.writes.Store(writes)
+	if r := reply.Inodes; r != nil && r.From < r.To {
+		s.inodes = []idRange{{r.From, r.To}}
+	}
+	return s
+}
+
 // openSession registers this client.
 func (fs *FS) openSession(ctx context.Context) (*session, error) {
-	last := fs.session.Load()
+	last := fs.link.current.Load()
 	writes := last != nil && last.writes.Load() // files may be open for writing
 	req := &metapb.OpenSessionRequest{Host: fs.cfg.Host, Mountpoint: fs.cfg.Mountpoint, Version: fs.cfg.Version, Nonce: nonce.New(!writes), Restrict: uint32(fs.cfg.Restrict), Understands: features, Volume: fs.cfg.Volume}
 	if last == nil { // a cluster with several masters is meant to go on without any one machine
-		if _, err := fs.masters.Leader(ctx); err == nil && len(fs.masters.Addrs()) > 2 {
+		if _, err := fs.link.masters.Leader(ctx); err == nil && len(fs.link.masters.Addrs()) > 2 {
 			fs.app.BeCautious()
 		}
 	}
@@ -71,34 +87,22 @@ func (fs *FS) openSession(ctx context.Context) (*session, error) {
 		req.Nonce = nonce.Cautious(req.Nonce)
 	}
 	var reply *metapb.OpenSessionReply
-	err := fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).OpenSession(ctx, req)
 		return err
 	})
 	if err != nil {
 		return nil, notAdmitted(fs, err)
 	}
-	over, finish := context.WithCancel(context.Background()) //nolint:tidy // of the session, not of the call
-	s := &session{
-		id: dfs.SessionID(reply.Session), ttl: max(time.Duration(reply.TtlNanos), ttlMin),
-		next: 1, low: 1, over: over, finish: finish, pending: map[uint64]struct{}{}, inodeLow: inodesLow,
-	}
-	s.reader.Store(!writes)
-	s.writes.Store(writes)
+	s := newSession(reply, writes)
 	if last == nil {
 		fs.cfg.Restrict |= dfs.Restrictions(reply.Restrict) // an admission may allow less than the certificate
 	}
-	if isWithdrawn(fs) {
-		fs.revoked.Store(nil)
+	if fs.link.isWithdrawn() {
+		fs.link.revoked.Store(nil)
 	}
 	if reply.Area != 0 {
-		fs.root.Store(reply.Area)
-	}
-	if r := reply.Inodes; r != nil && r.From < r.To {
-		s.inodes = []idRange{{r.From, r.To}}
-	}
-	if r := reply.Chunks; r != nil {
-		s.chunks = idRange{r.From, r.To}
+		fs.link.root.Store(reply.Area)
 	}
 	if fs.cfg.OnSession != nil {
 		fs.cfg.OnSession(s.id)
@@ -108,13 +112,13 @@ func (fs *FS) openSession(ctx context.Context) (*session, error) {
 
 // closeSession ends the session for good. A heartbeat must not take it for expired then, and open
 // another one.
-func (fs *FS) closeSession(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, min(fs.cfg.OpTimeout, 5*time.Second))
+func (k *link) closeSession(ctx context.Context, clean func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, min(k.life.opTimeout, 5*time.Second))
 	defer cancel()
-	fs.renewMu.Lock()
-	fs.leaving = true
-	renewal := fs.renewal
-	fs.renewMu.Unlock()
+	k.renewMu.Lock()
+	k.leaving = true
+	renewal := k.renewal
+	k.renewMu.Unlock()
 	if renewal != nil {
 		select {
 		case <-renewal.done:
@@ -122,12 +126,12 @@ func (fs *FS) closeSession(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
-	s := fs.session.Load()
-	return fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		_, err := metapb.NewMetaClient(conn).CloseSession(ctx, &metapb.CloseSessionRequest{Session: uint64(s.id), Clean: fs.app.Empty()})
+	s := k.current.Load()
+	return k.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := metapb.NewMetaClient(conn).CloseSession(ctx, &metapb.CloseSessionRequest{Session: uint64(s.id), Clean: clean()})
 		return err
 	})
 }
 
 // sleep waits for d, or until Close.
-func (fs *FS) sleep(d time.Duration) { wait.For(fs.ctx, d) }
+func (lf *life) sleep(d time.Duration) { wait.For(lf.ctx, d) }

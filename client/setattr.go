@@ -80,7 +80,7 @@ func (in *inode) betweenCommits(ctx context.Context, try func() bool) bool {
 	if !in.file.Committing() {
 		return false
 	}
-	ctx, cancel := in.fs.bound(ctx)
+	ctx, cancel := in.fs.life.bound(ctx)
 	defer cancel()
 	in.fs.changes.hurry()
 	resume, err := in.file.Pause(ctx)
@@ -154,7 +154,7 @@ func (fs *FS) setAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAt
 	if attr, ok := fs.setLocal(cred, ino, &set, p, func() bool { return true }); ok {
 		return fs.changed(ctx, at, attr, (*inode).cacheLeased), nil
 	}
-	reply, _, err := fs.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetAttr{SetAttr: p}}, ino)
+	reply, _, err := fs.changes.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetAttr{SetAttr: p}}, ino)
 	if err != nil {
 		return dfs.Attr{}, err
 	}
@@ -195,7 +195,7 @@ func (in *inode) truncate(ctx context.Context, cred dfs.Cred, set SetAttr) (dfs.
 	if dirty && err != nil && !rpc.IsVerdict(err) {
 		done = func() {} // not before the outcome is known
 		in.fs.use(in.ino)
-		in.fs.wg.Go(func() {
+		in.fs.life.wg.Go(func() {
 			defer in.release()
 			defer in.unlockWriting()
 			in.endTruncate(was, size)
@@ -218,14 +218,11 @@ func (in *inode) truncate(ctx context.Context, cred dfs.Cred, set SetAttr) (dfs.
 // endTruncate ends a truncation whose caller has stopped waiting. was is the size before. If the
 // leader has truncated the file, the dirty bytes behind size go, too.
 func (in *inode) endTruncate(was uint64, size int64) {
-	fs, l := in.fs, in.fs.leases
-	l.mu.Lock()
-	for l.busy[in.ino] > 0 && l.waitLocked(fs.ctx) == nil {
-	}
-	l.mu.Unlock()
+	fs := in.fs
+	fs.leases.awaitChanges(in.ino)
 	_, err := fs.GetAttr(fs.ctx, in.ino)
 	for err != nil && !isFinal(err) && fs.ctx.Err() == nil {
-		fs.sleep(serverPause)
+		fs.life.sleep(serverPause)
 		_, err = fs.GetAttr(fs.ctx, in.ino)
 	}
 	in.mu.Lock()

@@ -110,12 +110,9 @@ func (s *Shared) leave(fs *FS) {
 func shareMetadata(fs *FS) {
 	bound := cmp.Or(fs.cfg.MetadataBytes, metadataBytesDefault)
 	if s := fs.cfg.Shared; s != nil {
-		fs.leases.mu.Lock()
-		used := int64(max(len(fs.leases.inodes), fs.leases.names/inodeNames)) * inodeBytes
-		fs.leases.mu.Unlock()
-		bound = min(bound, s.share(fs, used+fs.extents.used.Load()))
+		bound = min(bound, s.share(fs, fs.leases.counts().bytes+fs.extents.used.Load()))
 	}
-	fs.metadata.Store(bound)
+	fs.leases.metadata.Store(bound)
 	fs.extents.bound(extentShare(bound))
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dfs"
@@ -22,6 +23,9 @@ const (
 //
 // It has no folders. Their permissions follow those of today, which change without a recall of that lease.
 type snapshotCache struct {
+	top         atomic.Uint64 // see ServeOnly
+	topSnapshot atomic.Uint64 // the number of the snapshot that top is in; 0: not known yet
+
 	mu    sync.Mutex
 	lease uint64 // that covers the maps, as FS.NameLease names it
 	asked time.Time
@@ -37,7 +41,7 @@ type snapshotFile struct {
 
 // servesSnapshotOf reports whether an inode is in the one snapshot that the client serves.
 func servesSnapshotOf(fs *FS, ino dfs.Ino) bool {
-	top := dfs.Ino(fs.top.Load())
+	top := dfs.Ino(fs.old.top.Load())
 	return ino.InSnapshot() && top.InSnapshot() && ino.Slot() == top.Slot()
 }
 
@@ -49,10 +53,7 @@ func snapshotLease(fs *FS, ino dfs.Ino) uint64 {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n := l.useLocked(dfs.SnapshotLease(fs.topSnapshot.Load())); n != nil && !n.recalled {
-		return uint64(n.since)
-	}
-	return 0
+	return l.useLocked(dfs.SnapshotLease(fs.old.topSnapshot.Load())).name()
 }
 
 // begin comes before a request about an inode. It names the lease that covers the reply, and requests it if the client has none.
@@ -63,7 +64,7 @@ func (c *snapshotCache) begin(ctx context.Context, fs *FS, ino dfs.Ino) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
 	_, reply, err := query(ctx, fs, subject{}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
-		return &metapb.GetAttrRequest{Session: session, Ino: fs.top.Load(), Snapshot: true}
+		return &metapb.GetAttrRequest{Session: session, Ino: fs.old.top.Load(), Snapshot: true}
 	})
 	if err != nil || inOwnSnapshot(fs, new(rpc.AttrFromProto(reply.Attr))) != nil {
 		return 0
@@ -96,7 +97,7 @@ func (c *snapshotCache) put(fs *FS, lease uint64, at nameIn, attr dfs.Attr, exte
 		c.lease, c.names, c.files = lease, map[nameIn]dfs.Ino{}, map[dfs.Ino]*snapshotFile{}
 	}
 	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
-	most := int(fs.metadata.Load() / snapshotFileBytes)
+	most := int(fs.leases.metadata.Load() / snapshotFileBytes)
 	for name, ino := range c.names {
 		if len(c.names) < most {
 			break
@@ -157,7 +158,7 @@ func lookupInSnapshot(ctx context.Context, fs *FS, cred dfs.Cred, at nameIn) (df
 	} else if known {
 		return f.attr, nil
 	}
-	reply, err := ask(ctx, fs, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+	reply, err := ask(ctx, fs.link, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 		return &metapb.LookupRequest{Session: session, Parent: uint64(at.parent), Name: []byte(at.name), Cred: rpc.CredToProto(cred), Extents: lease != 0}
 	})
 	if errors.Is(err, dfs.ENOENT) {

@@ -39,11 +39,9 @@ func (in *inode) endDoubt() {
 // dropLate drops pages in the background that the kernel has not dropped in time.
 func (in *inode) dropLate() {
 	fs := in.fs
-	fs.leases.mu.Lock()
-	fs.leases.timeouts.Pages++
-	fs.leases.mu.Unlock()
-	fs.wg.Go(func() {
-		fs.dropSpans(fs.ctx, in.ino, []span{everything})
+	fs.kernel.lateDrops.Add(1)
+	fs.life.wg.Go(func() {
+		fs.kernel.dropSpans(fs.ctx, in.ino, []span{everything})
 		in.endDoubt()
 	})
 }
@@ -53,19 +51,19 @@ func (in *inode) dropLate() {
 // +checklocks:in.mu
 func (in *inode) pagesInDoubt() bool {
 	l := in.fs.leases
-	if in.stale.doubts > 0 || in.fs.cfg.Clock() < max(l.validUntil.Load(), l.wasValidUntil.Load()) {
+	if in.stale.doubts > 0 || l.wasValid() {
 		return in.stale.doubts > 0
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.inodes[in.ino] != nil
+	return l.entry(in.ino) != nil
 }
 
 // checkPages looks at newer attributes, before they are cached. The reply to a commit of this client may be missing.
 //
 // +checklocks:in.mu
 func (in *inode) checkPages(attr *dfs.Attr) {
-	if in.cached && cmp.Or(attr.Written, attr.Change) > in.attr.Change && in.fs.invalidator.Load() != nil && in.pagesInDoubt() &&
+	if in.cached && cmp.Or(attr.Written, attr.Change) > in.attr.Change && in.fs.kernel.present() && in.pagesInDoubt() &&
 		!slices.ContainsFunc(in.data.submitted, func(p *appender.Piece) bool { return p.Mtime == attr.Mtime }) {
 		in.overtakePages()
 	}
@@ -77,8 +75,8 @@ func (in *inode) checkPages(attr *dfs.Attr) {
 func (in *inode) overtakePages() {
 	in.stale.drops++
 	in.stale.found++
-	in.fs.wg.Go(func() {
-		in.fs.dropSpans(in.fs.ctx, in.ino, []span{everything})
+	in.fs.life.wg.Go(func() {
+		in.fs.kernel.dropSpans(in.fs.ctx, in.ino, []span{everything})
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.stale.drops--

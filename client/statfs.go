@@ -17,10 +17,10 @@ func (fs *FS) StatFSOf(ctx context.Context, ino dfs.Ino) (dfs.StatFS, error) {
 	// The leader may not have the inode yet. It has the folder of the inode's area, which has the same quotas.
 	if fs.Rules()&dfs.RuleQuotas == 0 || fs.Root().IsHidden() {
 		ino = fs.Root()
-	} else if attr, ok := fs.leases.attr(ino); ok {
+	} else if attr, ok := fs.cachedAttr(ino); ok {
 		ino = cmp.Or(attr.Area, fs.Root())
 	}
-	reply, err := ask(ctx, fs, metapb.MetaClient.StatFS, func(session uint64) *metapb.StatFSRequest {
+	reply, err := ask(ctx, fs.link, metapb.MetaClient.StatFS, func(session uint64) *metapb.StatFSRequest {
 		return &metapb.StatFSRequest{Ino: uint64(ino), OfSession: session}
 	})
 	if err != nil {

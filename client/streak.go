@@ -104,21 +104,21 @@ func (fs *FS) want(m *metapb.Mutation) (inos []dfs.Ino) {
 //
 // +checklocks:l.mu
 func neighbours(l *leases, m *metapb.Mutation, most int) (inos []dfs.Ino) {
-	lacks := func(n *cachedInode) bool { return n.leaf && !n.exclusive && n.idle() && n.attr.Size <= nearBytes }
-	if dir := l.inodes[dfs.Ino(m.GetUnlink().GetParent())]; dir != nil {
+	lacks := func(n *cachedInode) bool { return n.leaf && !n.writes() && n.idle() && n.attr.Size <= nearBytes }
+	if dir := l.entry(dfs.Ino(m.GetUnlink().GetParent())); dir != nil {
 		looked := 0
 		for _, ino := range dir.names {
 			if looked++; len(inos) == most || looked > listMost {
 				break
 			}
-			if n := l.inodes[ino]; ino != 0 && (n == nil || lacks(n)) {
+			if n := l.entry(ino); ino != 0 && (n == nil || lacks(n)) {
 				inos = append(inos, ino)
 			}
 		}
 	}
 	if set := m.GetSetAttr(); set != nil {
 		for ino := dfs.Ino(set.Ino - min(set.Ino, uint64(most/2))); ino < dfs.Ino(set.Ino)+dfs.Ino(most/2); ino++ {
-			if n := l.inodes[ino]; n != nil && lacks(n) {
+			if n := l.entry(ino); n != nil && lacks(n) {
 				inos = append(inos, ino)
 			}
 		}

@@ -99,7 +99,7 @@ func (f *File) pin(ctx context.Context, part span, w *WriteOptions) (n *cachedIn
 		if in.striped() {
 			in.endParts(nil) // the leader recalls that lease first
 		}
-		return in.fs.leases.pin(ctx, in)
+		return in.fs.pin(ctx, in)
 	}
 	if n != nil && n.stripes != nil {
 		s.wrote()
@@ -126,8 +126,8 @@ func (f *File) beginStripes(ctx context.Context, call span, want *metapb.Stripes
 	in := f.in
 	n, err := in.pinStripes(ctx, call)
 	if want.To = uint64(call.to); n == nil && err == nil && within(call, want) && f.striping.mayAsk() {
-		if err = announce(ctx, in.fs); err == nil {
-			n, err = in.fs.leases.acquire(ctx, in, want)
+		if err = in.fs.link.announce(ctx); err == nil {
+			n, err = in.fs.acquire(ctx, in, want)
 		}
 	}
 	if n != nil && n.stripes != nil && (!within(call, n.stripes) || in.mayBeMapped() || in.hasStores()) { // stores may lie anywhere
@@ -141,8 +141,8 @@ func (f *File) beginStripes(ctx context.Context, call span, want *metapb.Stripes
 func (in *inode) pinStripes(ctx context.Context, s span) (*cachedInode, error) {
 	for l := in.fs.leases; ; {
 		l.mu.Lock()
-		n := l.inodes[in.ino]
-		has := n != nil && n == in.based && within(s, n.stripes) && (!n.recalled || n.parts != nil)
+		n := l.entry(in.ino)
+		has := n != nil && n == in.based && within(s, n.stripes) && (!n.recalled() || n.parts != nil)
 		if has && l.valid() {
 			n.pins++
 			n.parts = nil
@@ -154,7 +154,7 @@ func (in *inode) pinStripes(ctx context.Context, s span) (*cachedInode, error) {
 		if !keeps {
 			return nil, nil
 		}
-		if err := l.pauseFor(ctx, time.Millisecond); err != nil {
+		if err := pauseFor(ctx, time.Millisecond); err != nil {
 			return nil, err
 		}
 	}
@@ -165,8 +165,8 @@ func (in *inode) writesAlone() bool {
 	l := in.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
-	return n != nil && n.exclusive && n.stripes == nil && (!n.recalled || n.parts != nil)
+	n := l.entry(in.ino)
+	return n != nil && n.Mode() == modeExclusive && (!n.recalled() || n.parts != nil)
 }
 
 // striped reports whether the client has a stripe lease on the file.
@@ -174,7 +174,7 @@ func (in *inode) striped() bool {
 	l := in.fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[in.ino]
+	n := l.entry(in.ino)
 	return n != nil && n.stripes != nil
 }
 
@@ -188,4 +188,4 @@ func (in *inode) endStripes(ctx context.Context) (err error) {
 
 // mayBeMapped reports whether a recall would make the kernel drop pages. The kernel then discards the attributes whose request
 // has caused that recall, and keeps a size without the bytes of other mounts.
-func (in *inode) mayBeMapped() bool { return in.fs.invalidator.Load() != nil && in.mapped(false) }
+func (in *inode) mayBeMapped() bool { return in.fs.kernel.present() && in.mapped(false) }

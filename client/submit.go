@@ -68,7 +68,7 @@ func (in *inode) Committed(pieces []*appender.Piece, extents []dfs.Extent, attr 
 		attr = &now
 	}
 	in.mu.Unlock()
-	in.fs.leases.noteCommitted(in)
+	in.fs.noteCommitted(in)
 	in.fs.leases.cacheCommitted(in.ino, attr) // before forget: see withUncommitted
 	in.fs.forget(in)
 }
@@ -79,14 +79,14 @@ func (in *inode) Failed(pieces []*appender.Piece, err error) {
 		in.reportLoss(err)
 	}
 	if errors.Is(err, appender.ErrGone) { // only programs that have the file open get the error
-		in.fs.mu.Lock()
-		delete(in.fs.lostWrites, in.ino)
-		in.fs.mu.Unlock()
+		in.fs.files.mu.Lock()
+		delete(in.fs.files.lostWrites, in.ino)
+		in.fs.files.mu.Unlock()
 	}
 	in.mu.Lock()
 	in.data.forget(pieces)
 	in.mu.Unlock()
-	in.fs.leases.disown(in.ino)
+	in.fs.kernel.disown(in.ino)
 	in.fs.forget(in)
 }
 
@@ -124,7 +124,7 @@ func (in *inode) discardAll() (lost bool) {
 	if in.file.Doom(errDiscarded) {
 		lost = true
 	}
-	in.fs.leases.disown(in.ino)
+	in.fs.kernel.disown(in.ino)
 	return lost
 }
 
@@ -134,9 +134,9 @@ func (in *inode) reportLoss(err error) {
 	in.data.lost(err)
 	in.noteLoss()
 	in.mu.Unlock()
-	in.fs.mu.Lock()
-	in.fs.lostWrites[in.ino] = err
-	in.fs.mu.Unlock()
+	in.fs.files.mu.Lock()
+	in.fs.files.lostWrites[in.ino] = err
+	in.fs.files.mu.Unlock()
 }
 
 // errDiscarded is the failure of pieces that the client has taken back itself.

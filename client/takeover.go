@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
-	"dfs/client/journal"
 	"dfs/proto/metapb"
 )
 
@@ -48,9 +47,9 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 			e.file(o.Ino).writer = o.Handle
 		}
 	}
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
-	_, err := fs.beat(ctx, fs.session.Load(), beat{complete: true})
+	_, err := fs.beat(ctx, fs.link.current.Load(), beat{complete: true})
 	return files, err
 }
 
@@ -59,7 +58,7 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 // or close of each File fails.
 func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 	if slices.ContainsFunc(opens, func(o Adopted) bool { return o.Flags&flagAccess != flagRead }) {
-		if err := announce(ctx, fs); err != nil {
+		if err := fs.link.announce(ctx); err != nil {
 			fs.cfg.Logger.Warn("cannot tell the leader yet that files are open for writing", "err", err)
 		}
 	}
@@ -90,9 +89,9 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 			in.mu.Lock()
 			in.noteFile(writers[in]) // as in newFile
 			in.mu.Unlock()
-			fs.mu.Lock()
+			fs.files.mu.Lock()
 			in.registered = true
-			fs.mu.Unlock()
+			fs.files.mu.Unlock()
 		})
 	}
 	wg.Wait()
@@ -110,9 +109,9 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 // EndSession ends the session of a dead process, with its leases and its requests. It is no error
 // if the session has ended already.
 func (fs *FS) EndSession(ctx context.Context, id dfs.SessionID) error {
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
-	return fs.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	return fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := metapb.NewMetaClient(conn).CloseSession(ctx, &metapb.CloseSessionRequest{Session: uint64(id)})
 		return err
 	})
@@ -123,26 +122,17 @@ func (fs *FS) EndSession(ctx context.Context, id dfs.SessionID) error {
 // them. names lists them by folder. nil: they are unknown, and another client that changes such a
 // folder waits until the kernel has forgotten them.
 func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino][]string) error {
-	now := fs.cfg.Clock()
-	until := now + int64(nameTime+nameSlack)
-	if names == nil {
-		fs.names.inherited.Store(until)
-	}
-	for folder, names := range names {
-		for _, name := range names {
-			fs.names.add(now, folder, name, nameTime, true)
-		}
-	}
-	ctx, cancel := fs.bound(ctx)
+	until := fs.kernel.inheritNames(names)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
 	for {
-		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.leases.session()}
+		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.link.id()}
 		wait := time.Duration(until - fs.cfg.Clock())
 		if wait <= 0 {
 			return fs.EndSession(ctx, id)
 		}
-		if !fs.leases.valid() || !fs.keepsNamed.Load() {
-			if err := fs.leases.pauseFor(ctx, min(wait, takeOverPoll)); err != nil { // the client is not attached yet, or the leader does not know heirs
+		if !fs.leases.valid() || !fs.kernel.keepsNamed.Load() {
+			if err := pauseFor(ctx, min(wait, takeOverPoll)); err != nil { // the client is not attached yet, or the leader does not know heirs
 				return err
 			}
 			continue
@@ -151,7 +141,7 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 		if err != nil || !reply.NoHeir {
 			return err
 		}
-		if err := fs.leases.pauseFor(ctx, min(wait, takeOverPoll)); err != nil {
+		if err := pauseFor(ctx, min(wait, takeOverPoll)); err != nil {
 			return err
 		}
 	}
@@ -164,11 +154,7 @@ const takeOverPoll = 5 * time.Millisecond
 func (fs *FS) LostChanges() {
 	fs.cfg.Logger.Error("unsynced changes of names and attributes are lost: the next fsync fails, and so does the next change")
 	fs.cfg.reportLoss()
-	fs.changes.noteLoss(0)
-	fs.changes.mu.Lock()
-	defer fs.changes.mu.Unlock()
-	fs.changes.lost = errLost
-	fs.cfg.Journal.Set(journal.Lost, 1)
+	fs.changes.inheritLoss()
 }
 
 // Clean reports whether all bytes that this client has written to the file are durable.

@@ -88,12 +88,12 @@ func (t *trashes) noteRemoval(at nameIn, attr *dfs.Attr, now int64) (old bool) {
 func cachedAt(l *leases, at nameIn) (attr *dfs.Attr, absent bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	dir := l.inodes[at.parent]
+	dir := l.entry(at.parent)
 	if dir == nil {
 		return nil, false
 	}
 	ino, known := dir.find(at.name)
-	if n := l.inodes[ino]; n != nil && n.cached {
+	if n := l.entry(ino); n != nil && n.cached {
 		attr = new(n.attr)
 	}
 	return attr, known && ino == 0
@@ -115,11 +115,11 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 		attr = new(in.attr)
 		in.mu.Unlock()
 	}
-	old := !absent && fs.trashes.noteRemoval(at, attr, fs.leaderTime().Unix())
+	old := !absent && fs.trashes.noteRemoval(at, attr, fs.link.leaderTime().Unix())
 	if in == nil || !old && fs.Rules()&dfs.RuleTrashAll == 0 {
 		return nil
 	}
-	ctx, cancel := fs.bound(ctx)
+	ctx, cancel := fs.life.bound(ctx)
 	defer cancel()
 	if takes := fs.trashes.takes(ctx, fs, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
 		return nil

@@ -202,8 +202,8 @@ func (a *advisor) turnLeft(ino dfs.Ino, h holder) time.Duration {
 //
 // +checklocks:fs.leases.mu
 func (fs *FS) turnLeft(ino dfs.Ino, queued bool) time.Duration {
-	n := fs.leases.inodes[ino]
-	if n == nil || !n.exclusive || n.recalled {
+	n := fs.leases.entry(ino)
+	if n == nil || !n.writes() || n.recalled() {
 		return 0
 	}
 	return fs.advice.turnLeft(ino, holder{file: n.leaf, busy: n.pins > 0 || n.busy > 0, queued: queued})
@@ -216,12 +216,12 @@ func (r *recall) finishTurn() {
 	defer l.mu.Unlock()
 	awaited := l.acquiring[r.ino] > 0
 	r.awaitGrant()
-	if n := l.inodes[r.ino]; n != nil && n.exclusive {
+	if n := l.entry(r.ino); n != nil && n.writes() {
 		fs.advice.recalled(r.ino, awaited)
 	}
 	for left := fs.turnLeft(r.ino, r.queued); left > 0 && fs.ctx.Err() == nil; left = fs.turnLeft(r.ino, r.queued) {
 		l.mu.Unlock()
-		fs.sleep(left)
+		fs.life.sleep(left)
 		l.mu.Lock()
 	}
 }
@@ -232,8 +232,8 @@ func (r *recall) finishTurn() {
 func (r *recall) awaitGrant() {
 	l := r.fs.leases
 	overtaken := func() bool {
-		n := l.inodes[r.ino]
-		return r.acquired && l.acquiring[r.ino] > 0 && (n == nil || n.serial < r.serial || n.exclusive && !n.recalled)
+		n := l.entry(r.ino)
+		return r.acquired && l.acquiring[r.ino] > 0 && (n == nil || n.serial < r.serial || n.writes() && !n.recalled())
 	}
 	if !overtaken() {
 		return
@@ -251,7 +251,7 @@ func (l *leases) endAcquiring(ino dfs.Ino) {
 	if l.acquiring[ino]--; l.acquiring[ino] == 0 {
 		delete(l.acquiring, ino)
 	}
-	l.fs.advice.Used(ino)
+	l.seen.Used(ino)
 	l.news.Wake()
 }
 
@@ -260,7 +260,7 @@ func (fs *FS) holdTurn(ino dfs.Ino) (done func()) {
 	l := fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[ino]
+	n := l.entry(ino)
 	end := fs.advice.hold(ino, n != nil && n.leaf)
 	if end == nil {
 		return func() {}
@@ -276,7 +276,7 @@ func (fs *FS) holdTurn(ino dfs.Ino) (done func()) {
 func turnLacks(l *leases, folder dfs.Ino, name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	n := l.inodes[folder]
+	n := l.entry(folder)
 	if n == nil || !n.polled || !n.changeable() || !nameable(name) {
 		return false
 	}
@@ -289,7 +289,7 @@ func (fs *FS) joinTurn(file, folder dfs.Ino) {
 	l := fs.leases
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.inodes[file] != nil {
+	if l.entry(file) != nil {
 		fs.advice.cameWith(file, folder)
 	}
 }
@@ -329,8 +329,8 @@ func (r *recall) passFiles() (back []*metapb.Returned) {
 
 // closedAndSmall reports whether programs are done with a small file.
 func (in *inode) closedAndSmall() bool {
-	in.fs.mu.RLock()
-	defer in.fs.mu.RUnlock()
+	in.fs.files.mu.RLock()
+	defer in.fs.files.mu.RUnlock()
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.opens == 0 && in.size() <= nearBytes

@@ -25,7 +25,7 @@ func (fs *FS) Unlink(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 	}) {
 		return nil
 	}
-	_, alone, err := fs.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Unlink{
+	_, alone, err := fs.changes.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Unlink{
 		Unlink: &metapb.Unlink{Parent: uint64(parent), Name: []byte(name)},
 	}}, parent, fs.leases.child(parent, name))
 	if err == nil {
@@ -36,20 +36,20 @@ func (fs *FS) Unlink(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 
 // discard drops bytes that no program can read any more: the file has no name and is not open. A
 // kernel that has looked the name up may still open it. Then the bytes stay until Forget.
-func (fs *FS) discard(ino dfs.Ino) { fs.discardUnless(ino, fs.invalidator.Load() != nil) }
+func (fs *FS) discard(ino dfs.Ino) { fs.discardUnless(ino, fs.kernel.present()) }
 
 // Forget says that the kernel does not know the inode any more, and cannot open it by its number.
 func (fs *FS) Forget(ino dfs.Ino) {
 	forgetPages(fs, ino)
-	fs.mu.RLock()
-	_, unnamed := fs.unnamed[ino]
-	fs.mu.RUnlock()
+	fs.files.mu.RLock()
+	_, unnamed := fs.files.unnamed[ino]
+	fs.files.mu.RUnlock()
 	if !unnamed {
 		return
 	}
-	fs.mu.Lock()
-	delete(fs.unnamed, ino)
-	fs.mu.Unlock()
+	fs.files.mu.Lock()
+	delete(fs.files.unnamed, ino)
+	fs.files.mu.Unlock()
 	fs.discardUnless(ino, false)
 }
 
@@ -60,12 +60,12 @@ func (fs *FS) discardUnless(ino dfs.Ino, known bool) {
 		return
 	}
 	defer in.release()
-	fs.mu.Lock()
+	fs.files.mu.Lock()
 	unread := in.opens == 0
 	if unread && known {
-		fs.unnamed[ino] = struct{}{}
+		fs.files.unnamed[ino] = struct{}{}
 	}
-	fs.mu.Unlock()
+	fs.files.mu.Unlock()
 	if unread && !known && (fs.Rules()&dfs.RuleTrash == 0 || in.nameless()) { // it may be back from the trash
 		in.discardDirty()
 	}

@@ -72,11 +72,11 @@ func (a *advisor) aboutToChange(folder dfs.Ino, opens bool) {
 // +checklocks:fs.leases.mu
 func (fs *FS) wantsTurn(folder dfs.Ino) bool {
 	l := fs.leases
-	if !fs.advice.wantsFolder(folder) || !l.takesTurns.Load() || !l.valid() || l.busy[folder] > 0 {
+	if !fs.advice.wantsFolder(folder) || !l.takesTurns.Load() || !l.valid() || l.changing(folder) {
 		return false
 	}
-	n := l.inodes[folder]
-	return (n == nil || !n.exclusive || n.recalled) && !fs.names.has(fs.cfg.Clock(), folder)
+	n := l.entry(folder)
+	return (n == nil || !n.writes() || n.recalled()) && !fs.kernel.hasNames(folder)
 }
 
 // awaitTurn gets the exclusive lease on a folder, if the client wants a turn. It reports whether the caller should look
@@ -84,19 +84,19 @@ func (fs *FS) wantsTurn(folder dfs.Ino) bool {
 func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
 	l := fs.leases
 	l.mu.Lock()
-	if n := l.inodes[folder]; n != nil && n.recalled {
+	if n := l.entry(folder); n != nil && n.recalled() {
 		fs.advice.Used(folder)
 	}
 	if !fs.wantsTurn(folder) {
 		l.mu.Unlock()
 		return false
 	}
-	defer fs.activity.Wait(ctx, activity.Leader).End()
+	defer fs.life.activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
 	// The last turn must be over, and one request serves all programs.
-	for n := l.inodes[folder]; (n != nil && n.recalled || l.acquiring[folder] > 0) && l.waitLocked(ctx) == nil; {
-		n = l.inodes[folder]
+	for n := l.entry(folder); (n != nil && n.recalled() || l.acquiring[folder] > 0) && l.waitLocked(ctx) == nil; {
+		n = l.entry(folder)
 	}
 	asks := ctx.Err() == nil && fs.wantsTurn(folder)
 	if asks {
@@ -119,7 +119,7 @@ func (fs *FS) inTurn(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens b
 // The end of the turn could then cost the client one cached name, and without all names it can make no new one in memory.
 // It reports false if the leader takes too long.
 func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
-	s := fs.session.Load()
+	s := fs.link.current.Load()
 	inos := s.awaitedInos()
 	if inos == nil && !fs.changes.crowded() {
 		return true
@@ -132,10 +132,10 @@ func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
 		return true
 	}
 	defer fs.holdTurn(folder)()
-	defer fs.activity.Wait(ctx, activity.Leader).End()
+	defer fs.life.activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
-	return (inos == nil || s.awaitGrant(ctx, fs, inos) == nil) && fs.changes.awaitRoom(ctx) == nil
+	return (inos == nil || fs.link.awaitInos(ctx, s, inos) == nil) && fs.changes.awaitRoom(ctx) == nil
 }
 
 // awaitTurnToChange is awaitTurn before a change of names. Without a turn, the leader makes the change.

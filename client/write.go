@@ -58,9 +58,9 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 	}
 	in := f.in
 	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageWrite}
-	if !w.Direct && in.fs.invalidator.Load() != nil {
-		in.fs.leases.enterPages(in, u)
-		defer in.fs.leases.leavePages(in, u)
+	if !w.Direct && in.fs.kernel.present() {
+		in.fs.kernel.enterPages(&in.pages, u)
+		defer in.fs.kernel.leavePages(&in.pages, u)
 	}
 	if err := in.lockWriting(ctx); err != nil {
 		return 0, err
@@ -69,7 +69,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 		in.endParts(nil)
 	}
 	if w.Direct {
-		in.fs.leases.disown(in.ino) // the kernel may read and keep old bytes meanwhile
+		in.fs.kernel.disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}
 	w.Sync = w.Sync || f.flags&flagDsync != 0
 	f.striping.note(u.span)
@@ -77,11 +77,11 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 	finding := ctx
 	if err != nil { // one time limit for all requests, because each grant may be recalled before its use
 		var cancel context.CancelFunc
-		finding, cancel = in.fs.bound(ctx)
+		finding, cancel = in.fs.life.bound(ctx)
 		defer cancel()
 	}
 	for lack := (*lack)(nil); n == 0 && (errors.Is(err, errLeaseGone) || errors.As(err, &lack)); lack = nil {
-		if in.fs.leases.uncover(u); lack != nil {
+		if in.fs.kernel.uncover(u); lack != nil {
 			whole := len(p)
 			if p, err = in.findRoom(finding, lack, p); err != nil {
 				break
@@ -98,7 +98,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 			return 0, err
 		}
 		if kill {
-			in.fs.invalidateKernel(false, in.ino) // the kernel does not know that a write changes the mode
+			in.fs.kernel.invalidateKernel(false, in.ino) // the kernel does not know that a write changes the mode
 		}
 	}
 	if n > 0 {
@@ -117,13 +117,13 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 	in := f.in
 	// The lease keeps other clients out while the file is between two states. It also says where
 	// the file ends.
-	bounded, cancel := in.fs.bound(ctx)
+	bounded, cancel := in.fs.life.bound(ctx)
 	held, err := f.pin(bounded, span{off, off + int64(len(p))}, &w)
 	cancel()
 	if err != nil {
 		return 0, false, err
 	}
-	readsWait := in.fs.leases.beginWrite(ctx, in, u, held)
+	readsWait := in.fs.kernel.beginWrite(ctx, &in.pages, u, held)
 	var spent *grant
 	if err = in.mayChange(access.Change(w.Append)); err == nil && held.stripes == nil {
 		err = in.applyStores(ctx)
@@ -137,9 +137,9 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 		} else {
 			n, kill, err = f.write(ctx, held, p, off, w.KillSuid)
 		}
-		in.fs.leases.endSpending(spent)
+		in.fs.grants.endSpending(spent)
 	}
-	in.fs.leases.endWrite(in, readsWait)
+	in.fs.kernel.endWrite(&in.pages, readsWait)
 	var more *moreParts
 	// A later part that has to wait for a grant still comes before the writes of other clients.
 	if w.GoesOn != nil && (n == len(p) || !w.Begins && errors.As(err, new(*lack))) {
@@ -194,11 +194,11 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		}
 		if bounded == nil {
 			var cancel context.CancelFunc
-			bounded, cancel = in.fs.bound(ctx)
+			bounded, cancel = in.fs.life.bound(ctx)
 			defer cancel()
 		}
 		if full {
-			if in.fs.awaitRoom(bounded) {
+			if in.fs.link.awaitRoom(bounded) {
 				continue
 			}
 			in.mu.Lock()

@@ -26,15 +26,15 @@ func (in *inode) sync(ctx context.Context) (early bool, err error) {
 		return false, err
 	}
 	in.fs.app.Push()
-	if in.fs.leases.isSoleWriter(in) {
-		bounded, cancel := in.fs.bound(ctx)
+	if in.fs.isSoleWriter(in) {
+		bounded, cancel := in.fs.life.bound(ctx)
 		waiting := in.waitForChunks(ctx)
 		durable, err := in.file.WaitDurable(bounded, seq)
 		waiting.End()
 		cancel()
 		// The lease counts after the bytes are durable: a session that gets the lease later waits
 		// for the commit.
-		if err == nil && durable && in.fs.leases.isSoleWriter(in) && !in.fs.holds() && in.file.Acknowledge(seq) {
+		if err == nil && durable && in.fs.isSoleWriter(in) && !in.fs.link.holds() && in.file.Acknowledge(seq) {
 			return true, nil
 		}
 	}
@@ -78,7 +78,7 @@ func (in *inode) submit(ctx context.Context) (seq uint64, err error) {
 
 // await waits until the pieces up to seq are committed or have failed.
 func (in *inode) await(ctx context.Context, seq uint64) error {
-	ctx, cancel := in.fs.bound(ctx)
+	ctx, cancel := in.fs.life.bound(ctx)
 	defer cancel()
 	in.fs.changes.hurry()
 	err := in.waitCommitted(ctx, seq)
@@ -92,7 +92,7 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 
 // awaitMemory has all dirty bytes written back, and waits a moment for the memory that this frees.
 func (fs *FS) awaitMemory(ctx context.Context) {
-	defer fs.activity.Wait(ctx, activity.Chunks).End()
+	defer fs.life.activity.Wait(ctx, activity.Chunks).End()
 	fs.flushAll()
 	fs.memory.Wait(ctx, memoryPause)
 }
@@ -124,10 +124,10 @@ func (fs *FS) buffer(n int) *appender.Buffer {
 
 // markDirty notes that an inode has dirty bytes.
 func (fs *FS) markDirty(in *inode) {
-	fs.mu.Lock()
-	fs.dirty[in] = true
-	fs.mu.Unlock()
-	fs.flushing.Wake()
+	fs.files.mu.Lock()
+	fs.files.dirty[in] = true
+	fs.files.mu.Unlock()
+	fs.files.flushing.Wake()
 }
 
 // flushLoop submits bytes that have been dirty for long enough. It takes all files that are due
@@ -135,7 +135,7 @@ func (fs *FS) markDirty(in *inode) {
 func (fs *FS) flushLoop() {
 	for {
 		select {
-		case <-fs.flushing:
+		case <-fs.files.flushing:
 		case <-fs.ctx.Done():
 			return
 		}
@@ -144,7 +144,7 @@ func (fs *FS) flushLoop() {
 			if !any {
 				break
 			}
-			fs.sleep(max(next, dirtySlack))
+			fs.life.sleep(max(next, dirtySlack))
 		}
 	}
 }
@@ -152,12 +152,12 @@ func (fs *FS) flushLoop() {
 // flushAged submits bytes that are older than dirtyAge. It reports whether dirty bytes are left,
 // and when they are due.
 func (fs *FS) flushAged(now time.Time) (next time.Duration, any bool) {
-	fs.mu.RLock()
-	all := make([]*inode, 0, len(fs.dirty))
-	for in := range fs.dirty {
+	fs.files.mu.RLock()
+	all := make([]*inode, 0, len(fs.files.dirty))
+	for in := range fs.files.dirty {
 		all = append(all, in)
 	}
-	fs.mu.RUnlock()
+	fs.files.mu.RUnlock()
 	next = dirtyAge
 	push := false
 	var clean []*inode
@@ -184,28 +184,28 @@ func (fs *FS) flushAged(now time.Time) (next time.Duration, any bool) {
 	if push {
 		fs.app.Push()
 	}
-	fs.mu.Lock()
+	fs.files.mu.Lock()
 	for _, in := range clean {
 		in.mu.Lock()
 		if !in.data.isDirty() {
-			delete(fs.dirty, in)
+			delete(fs.files.dirty, in)
 		} else {
 			any = true
 		}
 		in.mu.Unlock()
 	}
-	fs.mu.Unlock()
+	fs.files.mu.Unlock()
 	return next, any
 }
 
 // flushAll submits all dirty bytes, to free memory.
 func (fs *FS) flushAll() {
-	fs.mu.RLock()
-	all := make([]*inode, 0, len(fs.dirty))
-	for in := range fs.dirty {
+	fs.files.mu.RLock()
+	all := make([]*inode, 0, len(fs.files.dirty))
+	for in := range fs.files.dirty {
 		all = append(all, in)
 	}
-	fs.mu.RUnlock()
+	fs.files.mu.RUnlock()
 	for _, in := range all {
 		in.mu.Lock()
 		in.submitLocked()

@@ -26,9 +26,9 @@ func (f *File) append(ctx context.Context, held *cachedInode, p []byte, off int6
 		}
 	}
 	f.appended = end + int64(n)
-	if whole := wholePages(span{off, off + int64(n)}); off != end && !w.Direct && whole.from < whole.to && in.fs.invalidator.Load() != nil && in.mapped(false) {
+	if whole := wholePages(span{off, off + int64(n)}); off != end && !w.Direct && whole.from < whole.to && in.fs.kernel.present() && in.mapped(false) {
 		// The kernel has the bytes in pages at the wrong place. A mapping or splice(2) would show them.
-		in.fs.dropPages(in, whole, coverMax)
+		in.fs.kernel.dropPages(&in.pages, whole, coverMax)
 	}
 	return n, kill, err
 }

@@ -38,7 +38,7 @@ func (fs *FS) GetXattrKept(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name
 		if _, aerr := fs.GetAttr(ctx, ino); aerr != nil {
 			break
 		}
-		if !fs.leases.leased(ino) && fs.leases.pauseFor(ctx, keptPause) != nil {
+		if !fs.leases.leased(ino) && pauseFor(ctx, keptPause) != nil {
 			break
 		}
 	}
@@ -69,7 +69,7 @@ func (fs *FS) withoutXattr(cred dfs.Cred, ino dfs.Ino, name string) (err error, 
 	if !cred.Checked {
 		return nil, false
 	}
-	attr, known := fs.leases.attr(ino)
+	attr, known := fs.cachedAttr(ino)
 	if !known {
 		return nil, false
 	}
@@ -114,7 +114,7 @@ func (fs *FS) RemoveXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name 
 }
 
 func (fs *FS) xattr(ctx context.Context, ino dfs.Ino, m *metapb.Mutation) error {
-	reply, _, err := fs.apply(ctx, m, ino)
+	reply, _, err := fs.changes.apply(ctx, m, ino)
 	if err == nil && reply.Attr != nil {
 		fs.noteAttr(rpc.AttrFromProto(reply.Attr))
 	}
@@ -143,7 +143,7 @@ func (fs *FS) ListXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino) ([]stri
 
 // withoutXattrs reports whether the inode is known to have no extended attributes.
 func (fs *FS) withoutXattrs(ino dfs.Ino) bool {
-	attr, known := fs.leases.attr(ino)
+	attr, known := fs.cachedAttr(ino)
 	return known && attr.XattrBytes == 0 && attr.Flags&dfs.FlagObject == 0
 }
 
