@@ -123,6 +123,7 @@ func (s *Server) PutBackup(in chunkpb.Chunk_PutBackupServer) error {
 	return s.onShelf(func(shelf *backupFolder) error { return s.putBackup(shelf, first, in) })
 }
 
+// +checklocksignore: onShelf holds the folder's lock
 func (s *Server) putBackup(shelf *backupFolder, first *chunkpb.PutBackupPart, in chunkpb.Chunk_PutBackupServer) error {
 	d, dir := shelf.FS, shelf.Dir
 	name := filepath.Join(dir, backupName(first.Info))

@@ -36,6 +36,7 @@ func (s *Server) PutPieces(in chunkpb.Chunk_PutPiecesServer) error {
 	return s.onShelf(func(shelf *backupFolder) error { return s.putPieces(shelf, first, in) })
 }
 
+// +checklocksignore: onShelf holds the folder's lock
 func (s *Server) putPieces(shelf *backupFolder, first *chunkpb.PutBackupPart, in chunkpb.Chunk_PutPiecesServer) error {
 	data := &partsIn{in: in}
 	list, err := pieces.ReadList(data)
