@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"dfs"
 	"dfs/internal/activity"
 	"dfs/internal/wait"
 	"dfs/proto/metapb"
@@ -16,7 +15,7 @@ import (
 const reportEvery = time.Second
 
 // Activity returns what counts the requests of a mount, for dfs top and dfs trace. It is for package fuse.
-func (fs *FS) Activity() *activity.Recorder { return &fs.life.activity }
+func (fs *FS) Activity() *activity.Recorder { return &fs.life.Activity }
 
 // chunkWait is a wait until the chunk servers have the pieces of a file.
 type chunkWait struct {
@@ -28,12 +27,12 @@ type chunkWait struct {
 
 // waitForChunks begins such a wait of the operation in ctx.
 func (in *inode) waitForChunks(ctx context.Context) chunkWait {
-	return chunkWait{in.fs.life.activity.Wait(ctx, activity.Chunks), in, ctx, in.file.DiskTime()}
+	return chunkWait{in.fs.life.Activity.Wait(ctx, activity.Chunks), in, ctx, in.file.DiskTime()}
 }
 
 // End ends the wait.
 func (w chunkWait) End() {
-	w.in.fs.life.activity.Disk(w.ctx, w.in.file.DiskTime()-w.disk)
+	w.in.fs.life.Activity.Disk(w.ctx, w.in.file.DiskTime()-w.disk)
 	w.Waiting.End()
 }
 
@@ -45,10 +44,10 @@ func (fs *FS) reportLoop() {
 		case <-fs.ctx.Done():
 			return
 		}
-		reporter := activity.Reporter{Recorder: &fs.life.activity, Find: fs.leases.findPlaces}
+		reporter := activity.Reporter{Recorder: &fs.life.Activity, Find: fs.leases.FindPlaces}
 		for watched := true; watched && wait.For(fs.ctx, reportEvery); {
-			watched = fs.life.activity.Watched()
-			if report := reporter.Next(time.Until(fs.link.leaderTime())); report != nil && watched {
+			watched = fs.life.Activity.Watched()
+			if report := reporter.Next(time.Until(fs.link.LeaderTime())); report != nil && watched {
 				fs.report(report)
 			}
 		}
@@ -58,35 +57,11 @@ func (fs *FS) reportLoop() {
 func (fs *FS) report(report *metapb.Activity) {
 	ctx, cancel := context.WithTimeout(fs.ctx, 2*reportEvery)
 	defer cancel()
-	report.Session = uint64(fs.link.current.Load().id)
-	if err := fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	report.Session = uint64(fs.link.Current.Load().ID)
+	if err := fs.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := metapb.NewMetaClient(conn).ReportActivity(ctx, report)
 		return err
 	}); err != nil {
 		fs.cfg.Logger.Debug("a report for dfs top is lost", "err", err)
-	}
-}
-
-// findPlaces looks for inodes among the cached names. It unlocks now and then, so that programs go on.
-func (l *leases) findPlaces(places map[dfs.Ino]activity.Place) {
-	const step = 1024
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	looked := 0
-	pause := func() {
-		if looked++; looked%step == 0 {
-			l.mu.Unlock()
-			time.Sleep(50 * time.Microsecond)
-			l.mu.Lock()
-		}
-	}
-	for folder, n := range l.inodes {
-		for name, ino := range n.names {
-			if _, wanted := places[ino]; wanted {
-				places[ino] = activity.Place{Folder: folder, Name: name}
-			}
-			pause()
-		}
-		pause()
 	}
 }

@@ -5,6 +5,10 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -18,8 +22,8 @@ const anchorGap = time.Second
 
 // anchor is a commit without bytes, in the change queue.
 type anchor struct {
-	change *change
-	lease  *cachedInode
+	change *queue.Change
+	lease  *lease.Entry
 	stamp  uint64
 	resume func()
 }
@@ -33,18 +37,18 @@ func (in *inode) syncNew(ctx context.Context) error {
 	}
 	defer a.resume()
 	in.fs.app.Push()
-	if err := in.fs.changes.flushInTime(ctx); err != nil {
+	if err := in.fs.changes.FlushInTime(ctx); err != nil {
 		return err
 	}
 	l := in.fs.leases
-	l.mu.Lock()
-	made := a.change.made
+	l.Mu.Lock()
+	made := a.change.Made
 	if made {
 		in.committed = a.lease
 	}
-	l.mu.Unlock()
+	l.Mu.Unlock()
 	if made {
-		in.file.Anchored(a.change.session.id, a.stamp)
+		in.file.Anchored(a.change.Session.ID, a.stamp)
 	}
 	return nil
 }
@@ -54,10 +58,10 @@ func (in *inode) queueAnchor() *anchor {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	fs, u := in.fs, &in.data
-	if in.syncs > 0 || in.attr.Size > 0 || !u.isDirty() || len(u.submitted) > 0 || u.killSuid || u.truncateAt != forever || u.end > dfs.RecordBytes {
+	if in.syncs > 0 || in.attr.Size > 0 || !u.IsDirty() || len(u.Submitted) > 0 || u.KillSuid || u.TruncateAt != data.Forever || u.End > dfs.RecordBytes {
 		return nil
 	}
-	if now := fs.cfg.Clock(); now-fs.files.syncedNew.Swap(now) > int64(anchorGap) || !useAnchors.on() {
+	if now := fs.cfg.Clock(); now-fs.files.syncedNew.Swap(now) > int64(anchorGap) || !predict.Anchors.On() {
 		return nil
 	}
 	a := &anchor{}
@@ -65,17 +69,17 @@ func (in *inode) queueAnchor() *anchor {
 		return nil
 	}
 	var attr dfs.Attr
-	if !fs.local(nil, dfs.Cred{Checked: true}, func(l *leases, _ dfs.Time) *change {
-		n := l.inode(in.ino)
-		if n == nil || n.attr.Nlink == 0 || n.attr.Flags&dfs.FlagCapability != 0 || fs.link.full.Load() {
+	if !fs.local(nil, dfs.Cred{Checked: true}, func(l *lease.Table, _ dfs.Time) *queue.Change {
+		n := l.Inode(in.ino)
+		if n == nil || n.Attr.Nlink == 0 || n.Attr.Flags&dfs.FlagCapability != 0 || fs.link.Full.Load() {
 			return nil
 		}
-		n.attr.Change++
-		attr = n.attr
+		n.Attr.Change++
+		attr = n.Attr
 		file := &metapb.FileCommit{Ino: uint64(in.ino), Seq: a.stamp, Ctime: rpc.TimeToProto(attr.Ctime)}
-		a.lease, a.change = n, &change{
-			mutation: &metapb.Mutation{Op: &metapb.Mutation_Commit{Commit: &metapb.Commit{Files: []*metapb.FileCommit{file}}}},
-			inos:     []dfs.Ino{in.ino}, attr: new(attr), urgent: true,
+		a.lease, a.change = n, &queue.Change{
+			Mutation: &metapb.Mutation{Op: &metapb.Mutation_Commit{Commit: &metapb.Commit{Files: []*metapb.FileCommit{file}}}},
+			Inos:     []dfs.Ino{in.ino}, Attr: new(attr), Urgent: true,
 		}
 		return a.change
 	}) {

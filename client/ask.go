@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"dfs"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -28,7 +29,7 @@ func Order(ctx context.Context, fs *FS, cred dfs.Cred, ino, folder dfs.Ino, ques
 			return nil, err
 		}
 	}
-	reply, err := ask(ctx, fs.link, metapb.MetaClient.Ask, func(session uint64) *metapb.AskRequest {
+	reply, err := session.Ask(ctx, fs.link, metapb.MetaClient.Ask, func(session uint64) *metapb.AskRequest {
 		return &metapb.AskRequest{Session: session, Ino: uint64(ino), Cred: rpc.CredToProto(cred), Question: question, Folder: uint64(folder)}
 	})
 	if status.Code(err) == codes.Unimplemented { // the masters are of an older version

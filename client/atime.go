@@ -97,7 +97,7 @@ func (fs *FS) accessedIno(ino dfs.Ino) bool {
 	if !ok {
 		return fs.Accessed(&dfs.Attr{Ino: ino})
 	}
-	attr, _ = fs.withUncommitted(fs.leases.now(), attr, (*inode).cacheLeased)
+	attr, _ = fs.withUncommitted(fs.leases.Now(), attr, (*inode).cacheLeased)
 	return fs.Accessed(&attr)
 }
 
@@ -123,7 +123,7 @@ func (fs *FS) atimeLoop() {
 		case <-fs.ctx.Done():
 			return
 		}
-		fs.life.sleep(atimeEvery)
+		fs.life.Sleep(atimeEvery)
 		if err := fs.sendAtimes(fs.ctx); err != nil && fs.ctx.Err() == nil {
 			fs.cfg.Logger.Debug("cannot send access times", "err", err)
 			fs.atimes.wake.Wake()
@@ -147,11 +147,11 @@ func (fs *FS) sendAtimes(ctx context.Context) error {
 		if len(m.Inos) == 0 {
 			return nil
 		}
-		if err := fs.changes.flushInTime(ctx); err != nil { // the leader may not have the inodes yet
+		if err := fs.changes.FlushInTime(ctx); err != nil { // the leader may not have the inodes yet
 			return err
 		}
 		// It is not sent again under another session: only the time of a read would be lost.
-		reply, err := fs.link.mutate(ctx, fs.link.current.Load(), &metapb.Mutation{Op: &metapb.Mutation_Access{Access: m}})
+		reply, err := fs.link.Mutate(ctx, fs.link.Current.Load(), &metapb.Mutation{Op: &metapb.Mutation_Access{Access: m}})
 		if err == nil {
 			err = rpc.Errno(reply.Replies[0].Errno)
 		}
@@ -167,11 +167,11 @@ func (fs *FS) sendAtimes(ctx context.Context) error {
 // sentAtime caches a time that the leader has now.
 func (fs *FS) sentAtime(ino dfs.Ino, at dfs.Time) {
 	l := fs.leases
-	l.mu.Lock()
-	if n := l.entry(ino); n != nil && n.cached {
-		n.attr.Accessed(at, at)
+	l.Mu.Lock()
+	if n := l.Entry(ino); n != nil && n.Cached {
+		n.Attr.Accessed(at, at)
 	}
-	l.mu.Unlock()
+	l.Mu.Unlock()
 	if in := fs.find(ino); in != nil {
 		in.mu.Lock()
 		in.attr.Accessed(at, at)

@@ -30,12 +30,12 @@ func TestKernelForgetsNamesWithTheLeases(t *testing.T) {
 		drop func(fs *FS)
 		want []dfs.Ino
 	}{
-		{"the session has expired", func(fs *FS) { fs.kernel.invalidateAll() }, []dfs.Ino{folder, kept}},
+		{"the session has expired", func(fs *FS) { fs.kernel.InvalidateAll() }, []dfs.Ino{folder, kept}},
 		{"the leader keeps one lease, and grants another one later", func(fs *FS) {
 			again := []*metapb.Lease{{Ino: uint64(kept), Serial: 1}}
-			fs.leases.attach(term, now+int64(5*time.Second), fs.leases.requestTime(), again, fs.forgetAll)
-			fs.leases.cacheLeases(fs.leases.requestTime(), []*metapb.Lease{{Ino: uint64(folder), Serial: 2}})
-			fs.kernel.expireUncovered(again)
+			fs.leases.Attach(term, now+int64(5*time.Second), fs.leases.RequestTime(), again, fs.forgetAll)
+			fs.leases.CacheLeases(fs.leases.RequestTime(), []*metapb.Lease{{Ino: uint64(folder), Serial: 2}})
+			fs.kernel.ExpireUncovered(again)
 		}, []dfs.Ino{folder}},
 	} {
 		virtualtime.Test(t, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestKernelForgetsNamesWithTheLeases(t *testing.T) {
 			kernel := forgetful{make(chan dfs.Ino, 10)}
 			fs.SetInvalidator(kernel)
 			for _, ino := range []dfs.Ino{folder, kept} {
-				fs.kernel.inheritNames(map[dfs.Ino][]string{ino: {"name"}})
+				fs.kernel.InheritNames(map[dfs.Ino][]string{ino: {"name"}})
 			}
 			x.drop(fs)
 			time.Sleep(time.Second)
@@ -68,9 +68,9 @@ func TestRecallExpiresNamesThatALateThreadMayHaveTaken(t *testing.T) {
 		fs := unconnected(t, Config{Clock: func() int64 { return now }})
 		kernel := forgetful{make(chan dfs.Ino, 1)}
 		fs.SetInvalidator(kernel)
-		forgotten := fs.kernel.inheritNames(map[dfs.Ino][]string{folder: {"name"}})
+		forgotten := fs.kernel.InheritNames(map[dfs.Ino][]string{folder: {"name"}})
 		now = forgotten + int64(late)
-		if fs.kernel.expireNames(folder); len(kernel.folders) != want {
+		if fs.kernel.ExpireNames(folder); len(kernel.folders) != want {
 			t.Errorf("%v after the name's time: %d expiries, want %d", late, len(kernel.folders), want)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
 	"dfs/internal/access"
 )
 
@@ -15,8 +17,8 @@ func (fs *FS) Chattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint
 	}
 	if in := fs.find(ino); in != nil { // the leader would refuse earlier writes afterwards
 		defer in.release()
-		if fs.kernel.present() && in.mapped(false) {
-			fs.kernel.dropPages(&in.pages, everything, dropMax)
+		if fs.kernel.Present() && in.mapped(false) {
+			fs.kernel.DropPages(&in.pages, data.Everything, kernel.DropMax)
 		}
 		if err := in.lockWriting(ctx); err != nil {
 			return err
@@ -25,7 +27,7 @@ func (fs *FS) Chattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint
 		if err := in.flushStoresWriting(ctx); err != nil {
 			return err
 		}
-		if err := in.flushBefore(ctx, forever); err != nil {
+		if err := in.flushBefore(ctx, data.Forever); err != nil {
 			return err
 		}
 	}

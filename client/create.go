@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -61,14 +63,14 @@ func (fs *FS) created(cred dfs.Cred, attr dfs.Attr, parent dfs.Ino, name string,
 	in.mu.Lock()
 	in.cacheAttr(&attr)
 	if in.attr.Change == attr.Change {
-		in.extents.load(0, forever, nil)
+		in.extents.Load(0, data.Forever, nil)
 	}
 	in.mu.Unlock()
-	fs.kernel.setOwn(&attr)
+	fs.kernel.SetOwn(&attr)
 	return newFile(in, cred, flags, registered)
 }
 
-// setName notes a name of the inode.
+// SetName notes a name of the inode.
 func (in *inode) setName(parent dfs.Ino, name string) {
 	in.mu.Lock()
 	in.parent, in.name = parent, name
@@ -97,7 +99,7 @@ func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (at
 			attr, ok, ungranted = fs.makeLocal(ctx, cred, c)
 		}
 		if ungranted {
-			if _, err := fs.grants.askGrant(ctx, attr.Account(), dfs.Use{Files: 1}); err == nil { // else the leader decides
+			if _, err := fs.grants.AskGrant(ctx, attr.Account(), dfs.Use{Files: 1}); err == nil { // else the leader decides
 				attr, ok, _ = fs.makeLocal(ctx, cred, c)
 			}
 		}
@@ -110,8 +112,8 @@ func (fs *FS) makeHere(ctx context.Context, cred dfs.Cred, c *metapb.Create) (at
 func (fs *FS) create(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, existed bool, err error) {
 	var tried uint64 // the number under which the leader may have made it before the session expired
 	parent := dfs.Ino(c.Parent)
-	reply, alone, err := fs.changes.request(ctx, []dfs.Ino{parent}, func(ctx context.Context, s *session) (*metapb.Mutation, error) {
-		ino, err := fs.link.takeIno(ctx, s)
+	reply, alone, err := fs.changes.Request(ctx, []dfs.Ino{parent}, func(ctx context.Context, s *session.Session) (*metapb.Mutation, error) {
+		ino, err := fs.link.TakeIno(ctx, s)
 		if err != nil {
 			return nil, err
 		}
@@ -119,7 +121,7 @@ func (fs *FS) create(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr
 		tried = c.Ino
 		return &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Create{Create: c}}, nil
 	})
-	if errors.Is(err, errUnknown) && !c.Tmpfile {
+	if errors.Is(err, session.ErrUnknown) && !c.Tmpfile {
 		if a, lerr := fs.Lookup(ctx, cred, dfs.Ino(c.Parent), string(c.Name)); lerr == nil && uint64(a.Ino) == tried {
 			return a, c.Open, nil // the leader has made it
 		}
@@ -129,7 +131,7 @@ func (fs *FS) create(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr
 	}
 	attr = rpc.AttrFromProto(reply.Attr)
 	if !c.Tmpfile {
-		fs.leases.cacheName(alone, parent, string(c.Name), attr.Ino)
+		fs.leases.CacheName(alone, parent, string(c.Name), attr.Ino)
 	}
 	return attr, reply.Existed, nil
 }

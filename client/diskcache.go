@@ -10,6 +10,7 @@ import (
 	"dfs"
 	"dfs/client/diskcache"
 	"dfs/client/fetch"
+	"dfs/client/internal/data"
 	"dfs/internal/disk"
 )
 
@@ -34,7 +35,7 @@ func DiskCacheOf(fs *FS) *DiskCache {
 // startDiskCache gives a client its disk cache, once it knows its cluster.
 func startDiskCache(fs *FS) error {
 	if s := fs.cfg.Shared; s != nil {
-		c, err := s.join(fs.ctx, fs.link.pool.Cluster())
+		c, err := s.join(fs.ctx, fs.link.Pool.Cluster())
 		if c != nil {
 			fs.fetcher.UseDisk(c)
 		}
@@ -42,7 +43,7 @@ func startDiskCache(fs *FS) error {
 	}
 	if cfg := &fs.cfg; cfg.DiskCache != "" {
 		fs.fetcher.UseDisk(diskcache.Start(fs.ctx, diskcache.Config{
-			FS: cmp.Or(cfg.Disk, disk.OS()), Dir: cfg.DiskCache, Cluster: fs.link.pool.Cluster(), Bytes: cfg.DiskCacheBytes, Logger: cfg.Logger,
+			FS: cmp.Or(cfg.Disk, disk.OS()), Dir: cfg.DiskCache, Cluster: fs.link.Pool.Cluster(), Bytes: cfg.DiskCacheBytes, Logger: cfg.Logger,
 		}))
 	}
 	return nil
@@ -61,7 +62,7 @@ func (c *DiskCache) Warm(ctx context.Context, f *File, off int64, w diskcache.Wa
 	if f.flags&flagAccess == flagWrite || off < 0 {
 		return 0, dfs.EINVAL
 	}
-	ctx, cancel := in.fs.life.bound(ctx)
+	ctx, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
 	if err := in.fs.FlushInode(ctx, in.ino); err != nil {
 		return 0, err
@@ -77,7 +78,7 @@ func (c *DiskCache) Warm(ctx context.Context, f *File, off int64, w diskcache.Wa
 		if err = cmp.Or(err, group.Wait()); try == staleTries || !errors.Is(err, fetch.ErrGone) && !errors.Is(err, fetch.ErrLacking) {
 			return next, err
 		}
-		in.fs.leases.dropExtents(in.ino) // the leader may have moved the bytes
+		in.fs.leases.DropExtents(in.ino) // the leader may have moved the bytes
 		in.invalidate()
 	}
 }
@@ -85,7 +86,7 @@ func (c *DiskCache) Warm(ctx context.Context, f *File, off int64, w diskcache.Wa
 // nextParts lists committed extents from off on, for one call of Warm.
 func (in *inode) nextParts(ctx context.Context, off int64) (parts []fetch.Part, next int64, err error) {
 	_, err = in.fs.GetAttr(ctx, in.ino)
-	for own := (&requested{}); err == nil; err = in.load(ctx, off, own) {
+	for own := (&data.Requested{}); err == nil; err = in.load(ctx, off, own) {
 		in.mu.Lock()
 		size, bytes := int64(in.attr.Size), 0
 		next = in.walkLocked(own, off, size, func(e dfs.Extent) bool {

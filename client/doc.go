@@ -20,33 +20,26 @@
 // lays bytes over each other: stores in mappings, dirty bytes, submitted bytes, committed extents,
 // zeros. The extents are valid as long as the lease under which the client has listed them.
 //
-// These types own the state. Each has a file of its own name:
+// This package has the system calls, each in its file, and the state of open files. The packages below internal own the rest, and
+// parts.go joins them:
 //
-//   - leases: what is cached of inodes, each under a lease
-//   - extentCache: where the bytes of files are
-//   - snapshotCache: the files of the one snapshot that a client serves
-//   - replyClock: which replies may be cached
-//   - recall: the way of a lease back to the leader
-//   - turn: how long a recall waits while other clients want the same lease
-//   - changeQueue: changes that the leader does not have yet
-//   - uncommitted: bytes of a file that the leader does not have yet
-//   - pageGuard: pages of a file that the kernel has locked
-//   - grants: room in quotas that the leader has promised
-//   - former: what was cached under the leases of the last leader
-//   - resting: whether an unused client does without leases
-//   - stalePages: pages of a file that have outlived its lease
-//   - lockRequest: a change of file locks that the leader makes
+//   - session: the way to the leader
+//   - lease: the protocol, and what is cached under it
+//   - queue: changes that the leader does not have yet
+//   - data: bytes that it does not have yet, and extents
+//   - locks, quota, kernel: what must end with a lease
+//   - predict: heuristics, which only advise
 //
 // # Locks
 //
 // Some locks are channels, because a caller holds them over I/O and a context must be able to end the
 // wait for them. A call takes them before any mutex: inode.mapping, inode.writing, then the pin of a lease,
-// then inode.applying. fileLocks.gate is a channel, too. The client holds no mutex over I/O.
+// then inode.applying. The client holds no mutex over I/O.
 //
 // Lock order:
 //
-//	File.mu > openFiles.mu > inode.mu > leases.mu
-//	leases.mu > session.mu, changeQueue.mu, kernelNames.mu, extentCache.mu
+//	File.mu > openFiles.mu > inode.mu > client/internal/lease.Table.Mu
+//	client/internal/lease.Table.Mu > client/internal/session.Session.mu, client/internal/data.ExtentCache.mu
 //	inode.mu > internal/budget.Budget.mu, atimes.mu
 //
 // The other mutexes stand alone.

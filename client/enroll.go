@@ -25,14 +25,14 @@ func (fs *FS) enroll(ctx context.Context) error {
 			fs.cfg.Keys = ring
 		}
 	}
-	fs.link.pool.Secure(fs.cfg.Keys)
+	fs.link.Pool.Secure(fs.cfg.Keys)
 	return nil
 }
 
 // program is this client for the masters.
 func (fs *FS) program() *enroll.Program {
 	p := &enroll.Program{Enroll: rpc.Enroll{
-		Masters: fs.link.masters.Addrs(), Token: fs.cfg.Token, Role: auth.Mount, Host: fs.cfg.Host, Dialer: fs.cfg.Dialer,
+		Masters: fs.link.Masters.Addrs(), Token: fs.cfg.Token, Role: auth.Mount, Host: fs.cfg.Host, Dialer: fs.cfg.Dialer,
 	}, Mountpoint: fs.cfg.Mountpoint}
 	if fs.cfg.Gateway {
 		p.Role, p.Mountpoint = auth.S3, "" // it keeps its certificate at another address
@@ -46,9 +46,9 @@ func (fs *FS) program() *enroll.Program {
 // followSecurity gets certificates while the client runs.
 func (fs *FS) followSecurity() {
 	k := rpc.Keeper{
-		Ring: fs.cfg.Keys, Map: fs.link.cluster.Load, Changed: fs.link.mapSecures, Logger: fs.cfg.Logger,
+		Ring: fs.cfg.Keys, Map: fs.link.Cluster.Load, Changed: fs.link.MapSecures, Logger: fs.cfg.Logger,
 		Join: func(ctx context.Context, authority string) (*auth.Keys, error) {
-			return fs.program().Signed(ctx, fs.cfg.Keys.Of(fs.link.pool.Cluster()), authority)
+			return fs.program().Signed(ctx, fs.cfg.Keys.Of(fs.link.Pool.Cluster()), authority)
 		},
 		Save: func() error {
 			if fs.cfg.OnKeys != nil {

@@ -14,6 +14,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/queue"
+	"dfs/client/internal/session"
 	"dfs/client/journal"
 	"dfs/internal/receipt"
 	"dfs/internal/wait"
@@ -57,11 +61,11 @@ type leftFile struct {
 	lease    *inherited       // nil: none
 	locks    *journal.Entry   // nil: it has none
 	held     dfs.Locks
-	heir     *session // that has got the locks from the old one; nil: none has
+	heir     *session.Session // that has got the locks from the old one; nil: none has
 }
 
 // PrepareEstate does what OpenEstate and Settle would wait for, while the last process still serves. It may fail: they do it then.
-func PrepareEstate(ctx context.Context, fs *FS) { _ = fs.link.announce(ctx) }
+func PrepareEstate(ctx context.Context, fs *FS) { _ = fs.link.Announce(ctx) }
 
 // OpenEstate makes this client the user of its journal, and sends the changes that the last process had queued. It also gets the locks.
 func OpenEstate(ctx context.Context, fs *FS) (*Estate, error) { return Heir{}.OpenEstate(ctx, fs) }
@@ -82,7 +86,7 @@ func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 		e.entries = slices.DeleteFunc(e.entries, func(x *journal.Entry) bool { return x.Kind() == journal.Receipt })
 	}
 	fs.estate.Store(e)
-	fs.link.takingOver.Store(true)
+	fs.link.TakingOver.Store(true)
 	if e.lost = !e.whole || j.Get(journal.Lost) != 0; e.session == 0 {
 		e.whole, e.lost = false, h.Pending
 	}
@@ -91,22 +95,22 @@ func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 		switch {
 		case x.Kind() != journal.Change:
 			e.add(x)
-		case x.Get(changeSession) != uint64(e.session):
+		case x.Get(journal.ChangeSession) != uint64(e.session):
 			e.lost = true
 		case e.whole: // else a change might lack the one before
 			changes = append(changes, x)
 		}
 	}
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	if err := fs.link.rest.enter(ctx); err != nil { // the client may have waited for long
+	if err := fs.link.Rest.Enter(ctx); err != nil { // the client may have waited for long
 		return nil, err
 	}
-	defer fs.link.rest.leave()
+	defer fs.link.Rest.Leave()
 	if err := e.resolve(ctx, receipts); err != nil {
 		return nil, err
 	}
-	for batch := range slices.Chunk(changes, queueBatch) {
+	for batch := range slices.Chunk(changes, queue.BatchMax) {
 		if err := e.resend(ctx, batch); err != nil {
 			return nil, err
 		}
@@ -116,7 +120,7 @@ func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
 	}
 	var locked []dfs.Ino
 	for ino, f := range e.files {
-		if e.whole && len(f.held) > 0 && f.flags&fileLostLocks == 0 {
+		if e.whole && len(f.held) > 0 && f.flags&journal.FileLostLocks == 0 {
 			locked = append(locked, ino)
 		}
 	}
@@ -132,7 +136,7 @@ func (e *Estate) resolve(ctx context.Context, receipts []*receipt.Receipt) error
 		switch r.State() {
 		case receipt.Appending: // no later write to the file has begun
 			for _, x := range e.file(r.File()).written {
-				r.Reach(int64(x.Get(writtenOff)) + int64(len(x.Bytes())))
+				r.Reach(int64(x.Get(journal.WrittenOff)) + int64(len(x.Bytes())))
 			}
 			r.Become(receipt.Done)
 		case receipt.Sent:
@@ -145,11 +149,11 @@ func (e *Estate) resolve(ctx context.Context, receipts []*receipt.Receipt) error
 // probe sends a change that always fails, under the number of a change whose reply is missing. If the leader has made that one,
 // it repeats the reply. Otherwise the number is used up, so a late copy of the change does nothing.
 func (e *Estate) probe(ctx context.Context, r *receipt.Receipt) error {
-	session, seq := r.SentAs()
+	id, seq := r.SentAs()
 	fails := &metapb.Mutation{Seq: seq, Op: &metapb.Mutation_Fallocate{Fallocate: &metapb.Fallocate{Ino: uint64(e.fs.Root())}}}
-	replies, err := e.mutate(ctx, session, 0, fails)
+	replies, err := e.mutate(ctx, id, 0, fails)
 	if len(replies) == 1 {
-		noteOutcome(r, replies[0])
+		session.NoteOutcome(r, replies[0])
 	} else if err == nil {
 		r.Become(receipt.Unknown)
 	}
@@ -164,7 +168,7 @@ func (e *Estate) file(ino dfs.Ino) *leftFile {
 }
 
 func (e *Estate) add(x *journal.Entry) {
-	f := e.file(dfs.Ino(x.Get(fieldIno)))
+	f := e.file(dfs.Ino(x.Get(journal.FieldIno)))
 	switch x.Kind() {
 	case journal.Stored:
 		f.stored = append(f.stored, x)
@@ -172,7 +176,7 @@ func (e *Estate) add(x *journal.Entry) {
 		f.written = append(f.written, x)
 	case journal.File:
 		f.versions = append(f.versions, x)
-		f.flags |= x.Get(fileFlags)
+		f.flags |= x.Get(journal.FileFlags)
 	case journal.Locks:
 		f.locks = x
 	}
@@ -204,7 +208,7 @@ func (e *Estate) send(ctx context.Context, all []*metapb.Mutation) (made bool, e
 func (e *Estate) mutate(ctx context.Context, session dfs.SessionID, acked uint64, all ...*metapb.Mutation) ([]*metapb.MutationReply, error) {
 	req := &metapb.MutateRequest{Session: uint64(session), Leased: true, LeaseTerm: e.fs.cfg.Journal.Get(journal.LeaseTerm), Acked: acked, Mutations: all}
 	var reply *metapb.MutateReply
-	err := e.fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err := e.fs.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req)
 		return err
 	})
@@ -222,10 +226,10 @@ func (e *Estate) resend(ctx context.Context, batch []*journal.Entry) (err error)
 		if all[i], err = mutationOf(x); err != nil {
 			return err
 		}
-		if x.Get(changeSeq) == 0 {
-			x.Set(changeSeq, e.nextSeq())
+		if x.Get(journal.ChangeSeq) == 0 {
+			x.Set(journal.ChangeSeq, e.nextSeq())
 		}
-		all[i].Seq = x.Get(changeSeq)
+		all[i].Seq = x.Get(journal.ChangeSeq)
 	}
 	made, err := e.send(ctx, all)
 	if err != nil {
@@ -255,21 +259,21 @@ func (e *Estate) sendLocks(ctx context.Context) error {
 		for _, l := range m.GetPutLocks().GetLocks() {
 			f.held = append(f.held, rpc.LockFromProto(l))
 		}
-		if f.locks.Get(locksUnsent) != 0 {
+		if f.locks.Get(journal.LocksUnsent) != 0 {
 			m.Seq = e.nextSeq()
 			unsent = append(unsent, m)
 		}
 	}
-	for batch := range slices.Chunk(unsent, queueMany) {
+	for batch := range slices.Chunk(unsent, queue.Many) {
 		made, err := e.send(ctx, batch)
 		if err != nil {
 			return err
 		}
 		for _, m := range batch {
 			if f := e.files[dfs.Ino(m.GetPutLocks().Ino)]; made {
-				f.locks.Set(locksUnsent, 0)
+				f.locks.Set(journal.LocksUnsent, 0)
 			} else {
-				f.flags |= fileLostLocks
+				f.flags |= journal.FileLostLocks
 			}
 		}
 	}
@@ -293,7 +297,7 @@ func (e *Estate) gatherLocks(ctx context.Context, inos []dfs.Ino) error {
 	}
 	for _, ino := range inos {
 		if f := e.files[ino]; f.heir != nil {
-			f.locks.Set(locksHolder, uint64(f.heir.id))
+			f.locks.Set(journal.LocksHolder, uint64(f.heir.ID))
 		}
 	}
 	return nil
@@ -301,23 +305,23 @@ func (e *Estate) gatherLocks(ctx context.Context, inos []dfs.Ino) error {
 
 // moveLocks has the leader give an earlier session's locks of some files to this client.
 func (e *Estate) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.Ino) error {
-	s, skip := e.fs.link.current.Load(), uint64(0)
+	s, skip := e.fs.link.Current.Load(), uint64(0)
 	if from != e.session {
 		skip = beyondTakeover
 	}
-	req := &metapb.CloseSessionRequest{Session: uint64(from), Heir: uint64(s.id), HeirAcked: s.acked()}
+	req := &metapb.CloseSessionRequest{Session: uint64(from), Heir: uint64(s.ID), HeirAcked: s.Acked()}
 	for _, ino := range inos {
-		seq, err := s.begin(ctx)
+		seq, err := s.Begin(ctx)
 		if err != nil {
 			return err
 		}
-		defer s.end(seq)
+		defer s.End(seq)
 		req.Locks = append(req.Locks, &metapb.LockMove{Ino: uint64(ino), Seq: skip + e.nextSeq(), HeirSeq: seq})
 	}
-	return e.fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	return e.fs.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		reply, err := metapb.NewMetaClient(conn).CloseSession(ctx, req)
 		for _, ino := range inos {
-			if f := e.files[ino]; reply.GetMoved() && uint64(from) == cmp.Or(f.locks.Get(locksHolder), uint64(e.session)) {
+			if f := e.files[ino]; reply.GetMoved() && uint64(from) == cmp.Or(f.locks.Get(journal.LocksHolder), uint64(e.session)) {
 				f.heir = s
 			}
 		}
@@ -330,7 +334,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	fs, j := e.fs, e.fs.cfg.Journal
 	valid := int64(j.Get(journal.ValidUntil))
 	// Other clients may have got the leases that have expired, or that a new leader does not know.
-	late := valid != 0 && (fs.cfg.Clock() > valid || j.Get(journal.LeaseTerm) != fs.leases.lastTerm.Load())
+	late := valid != 0 && (fs.cfg.Clock() > valid || j.Get(journal.LeaseTerm) != fs.leases.LastTerm.Load())
 	open := map[uint64]bool{}
 	for _, f := range files {
 		open[f.id] = true
@@ -345,8 +349,8 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 		}
 		f.held = slices.DeleteFunc(f.held, func(l dfs.Lock) bool { return !open[l.File] })
 		group.Go(func() error {
-			if !fs.locks.relock(ctx, ino, f.held, f.heir) && len(f.held) > 0 {
-				f.flags |= fileLostLocks
+			if !fs.locks.Relock(ctx, ino, f.held, f.heir) && len(f.held) > 0 {
+				f.flags |= journal.FileLostLocks
 			}
 			return nil
 		})
@@ -369,7 +373,7 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 				return fmt.Errorf("cannot write the bytes of the last process: %w", err)
 			default:
 				fs.cfg.Logger.Error("unsynced writes of the last process are lost", "inode", uint64(ino), "err", err)
-				f.flags |= fileLostBytes
+				f.flags |= journal.FileLostBytes
 			}
 			return nil
 		})
@@ -390,16 +394,16 @@ func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) err
 	if e.lost {
 		fs.LostChanges()
 	} else if e.heir.Pending {
-		fs.changes.inheritNone()
+		fs.changes.InheritNone()
 	}
-	fs.life.journaled.Store(true)
-	fs.link.noteSession(fs.link.current.Load()) // first, because the new entries of locks are of this session
-	fs.leases.noteInJournal()
+	fs.life.Journaled.Store(true)
+	fs.link.NoteSession(fs.link.Current.Load()) // first, because the new entries of locks are of this session
+	fs.leases.NoteInJournal()
 	for _, x := range e.entries {
 		x.Free()
 	}
 	j.Mended()
-	fs.link.takingOver.Store(false)
+	fs.link.TakingOver.Store(false)
 	fs.estate.Store(nil)
 	close(e.settled)
 	return nil
@@ -427,8 +431,8 @@ func (e *Estate) judge(opens []Adopted, files []*File, gone map[dfs.Ino]bool) {
 			flags = f.flags
 		}
 		if e.whole {
-			bytes := flags&(fileLostBytes|fileStores) != 0
-			o.Locked = o.Locked && flags&fileLostLocks != 0
+			bytes := flags&(journal.FileLostBytes|journal.FileStores) != 0
+			o.Locked = o.Locked && flags&journal.FileLostLocks != 0
 			o.Lost, o.Synced = bytes || o.Locked, !bytes
 		}
 		told[o.Ino] = true
@@ -436,37 +440,8 @@ func (e *Estate) judge(opens []Adopted, files []*File, gone map[dfs.Ino]bool) {
 	}
 	// A database may write through one descriptor, and open another one for fsync.
 	for ino, f := range e.files {
-		e.lost = e.lost || !told[ino] && !gone[ino] && f.flags&(fileLostBytes|fileStores) != 0
+		e.lost = e.lost || !told[ino] && !gone[ino] && f.flags&(journal.FileLostBytes|journal.FileStores) != 0
 	}
-}
-
-// relock takes over the locks of a file, and ends those that no program has any more. It reports whether no other client
-// can have had them. heir is the session that has got the locks; nil: none has.
-func (t *lockTable) relock(ctx context.Context, ino dfs.Ino, held dfs.Locks, heir *session) bool {
-	l := t.leases
-	ctx, cancel := t.life.bound(ctx)
-	defer cancel()
-	fl := t.enterLocks(ino)
-	defer t.leaveLocks(ino, fl)
-	if fl.lock(ctx) != nil {
-		return false
-	}
-	defer fl.unlock()
-	ok := heir == t.link.current.Load()
-	if ok {
-		reply, err := t.link.mutate(ctx, heir, putLocks(ino, held))
-		ok = err == nil && reply.Replies[0].Errno == 0
-	}
-	l.mu.Lock()
-	if fl.unsent = !ok; ok {
-		fl.held = held
-		fl.note(t.life.journal, ino)
-	}
-	l.mu.Unlock()
-	if !ok {
-		t.life.wg.Go(func() { t.sendLocksOf(ino) }) // the leader may have set them
-	}
-	return ok
 }
 
 // errOvertaken says that uncommitted bytes come too late.
@@ -477,16 +452,16 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *leftFile) error
 	if len(left.written) == 0 {
 		return nil
 	}
-	if !e.whole || left.flags&fileLostLocks != 0 { // another program may have the locks
+	if !e.whole || left.flags&journal.FileLostLocks != 0 { // another program may have the locks
 		return dfs.EIO
 	}
-	ctx, cancel := e.fs.life.bound(ctx)
+	ctx, cancel := e.fs.life.Bound(ctx)
 	defer cancel()
 	cred := dfs.Cred{Checked: true}
 	in := e.fs.use(ino)
 	defer in.release()
 	attr, err := left.writeTo(ctx, in)
-	if err == nil && left.versions[len(left.versions)-1].Get(fileFlags)&fileTimeSet != 0 && !in.striped() {
+	if err == nil && left.versions[len(left.versions)-1].Get(journal.FileFlags)&journal.FileTimeSet != 0 && !in.striped() {
 		_, err = e.fs.SetAttr(ctx, cred, ino, SetAttr{Mtime: &attr.Mtime})
 	}
 	return err
@@ -494,21 +469,21 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *leftFile) error
 
 // writeTo writes the bytes under one exclusive lease. It returns what the file was before.
 func (left *leftFile) writeTo(ctx context.Context, in *inode) (attr dfs.Attr, err error) {
-	if err := in.fs.link.announce(ctx); err != nil {
+	if err := in.fs.link.Announce(ctx); err != nil {
 		return attr, err
 	}
 	if err := in.lockWriting(ctx); err != nil {
 		return attr, err
 	}
 	defer in.unlockWriting()
-	var held *cachedInode
+	var held *lease.Entry
 	if left.lease != nil && left.lease.pinned {
-		held = left.lease.cachedInode
+		held = left.lease.Entry
 		in.fs.noteAttr(left.lease.attr)
 	} else if held, err = in.fs.pin(ctx, in); err != nil {
 		return attr, err
 	} else {
-		defer in.fs.leases.unpin(held, nil)
+		defer in.fs.leases.Unpin(held, nil)
 	}
 	in.mu.Lock()
 	attr = in.attr
@@ -518,7 +493,7 @@ func (left *leftFile) writeTo(ctx context.Context, in *inode) (attr dfs.Attr, er
 	}
 	f := in.newFile(dfs.Cred{Checked: true}, flagWrite)
 	for _, x := range left.written {
-		if _, _, err := f.write(ctx, held, x.Bytes(), int64(x.Get(writtenOff)), false); err != nil {
+		if _, _, err := f.write(ctx, held, x.Bytes(), int64(x.Get(journal.WrittenOff)), false); err != nil {
 			return attr, err
 		}
 	}
@@ -537,18 +512,18 @@ func (e *Estate) restore(ctx context.Context, ino dfs.Ino, left *leftFile) error
 	defer in.release()
 	for _, x := range left.stored {
 		both := x.Bytes()
-		s := stored{off: int64(x.Get(writtenOff)), data: both[:min(x.Get(storedLen), uint64(len(both)))]}
-		if len(both) == 2*len(s.data) {
-			s.base = both[len(s.data):]
+		s := data.Stored{Off: int64(x.Get(journal.WrittenOff)), Data: both[:min(x.Get(journal.StoredLen), uint64(len(both)))]}
+		if len(both) == 2*len(s.Data) {
+			s.Base = both[len(s.Data):]
 		}
-		if !e.whole || left.flags&fileLostLocks != 0 || s.base == nil && (left.lease == nil || !left.lease.unbroken) {
+		if !e.whole || left.flags&journal.FileLostLocks != 0 || s.Base == nil && (left.lease == nil || !left.lease.unbroken) {
 			return errOvertaken
 		}
 		if err := in.store(ctx, s); err != nil {
 			return err
 		}
 	}
-	left.flags &^= fileStores
+	left.flags &^= journal.FileStores
 	return nil
 }
 
@@ -572,34 +547,17 @@ func (left *leftFile) follows(attr *dfs.Attr) bool {
 	if left.lease != nil && left.lease.unbroken {
 		return true
 	}
-	written, mtime := cmp.Or(attr.Written, attr.Change), nanos(attr.Mtime)
+	written, mtime := cmp.Or(attr.Written, attr.Change), journal.Nanos(attr.Mtime)
 	submitted := slices.ContainsFunc(left.written, (*journal.Entry).Placed)
 	return slices.ContainsFunc(left.versions, func(v *journal.Entry) bool {
-		base := v.Get(fileBase)
-		return written <= base || submitted && written == base+1 && mtime == v.Get(fileMtime)
-	}) || len(left.versions) > 0 && mtime != 0 && slices.ContainsFunc(left.written, func(x *journal.Entry) bool { return x.Get(writtenMtime) == mtime })
-}
-
-// noteSession makes a session that of the journal, if this client uses that by now.
-func (k *link) noteSession(s *session) {
-	if !k.life.journaled.Load() {
-		return
-	}
-	j, old := k.life.journal, k.current.Load()
-	old.mu.Lock()
-	old.journal = nil
-	old.mu.Unlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.journal = j
-	j.Set(journal.NextSeq, max(s.next, j.Get(journal.NextSeq))) // first: a number that is too high harms neither session
-	j.Set(journal.Session, uint64(s.id))
-	j.Set(journal.NextSeq, s.next)
+		base := v.Get(journal.FileBase)
+		return written <= base || submitted && written == base+1 && mtime == v.Get(journal.FileMtime)
+	}) || len(left.versions) > 0 && mtime != 0 && slices.ContainsFunc(left.written, func(x *journal.Entry) bool { return x.Get(journal.WrittenMtime) == mtime })
 }
 
 // SendLocks sends the locks that were set in memory, before Abandon. A new leader may not take them from the next process.
 func SendLocks(ctx context.Context, fs *FS) {
-	_ = wait.Run(ctx, &fs.life.wg, fs.locks.sendAllLocks) // the next process tries again
+	_ = wait.Run(ctx, &fs.life.Tasks, fs.locks.SendAllLocks) // the next process tries again
 }
 
 // Abandon stops a client without ending its session. The next process of the mount does that, when the kernel has

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"dfs"
+	"dfs/client/internal/data"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -25,7 +26,7 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 	}
 	in := f.in
 	if mode&dfs.FallocPunchHole == 0 && in.fs.Rules()&dfs.RuleQuotas != 0 && off <= dfs.FileMax-n {
-		if err := in.fitsQuotas(ctx, span{off, off + n}); err != nil {
+		if err := in.fitsQuotas(ctx, data.Span{From: off, To: off + n}); err != nil {
 			return err
 		}
 	}
@@ -60,7 +61,7 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 		Ino: uint64(in.ino), Mode: mode, Off: uint64(off), Len: uint64(n),
 	}}}
 	for {
-		reply, _, err := in.fs.changes.apply(ctx, m, in.ino)
+		reply, _, err := in.fs.changes.Apply(ctx, m, in.ino)
 		if err != nil {
 			return err
 		}
@@ -72,23 +73,23 @@ func (f *File) Fallocate(ctx context.Context, mode uint32, off, n int64) error {
 }
 
 // fitsQuotas fails with EDQUOT if the holes of a span could not be filled now.
-func (in *inode) fitsQuotas(ctx context.Context, s span) error {
+func (in *inode) fitsQuotas(ctx context.Context, s data.Span) error {
 	in.mu.Lock()
 	holes, unknown := in.holesLocked(s)
-	need, account := lengthOf(holes), in.attr.Account()
+	need, account := data.LengthOf(holes), in.attr.Account()
 	if unknown >= 0 {
 		need -= int64(in.attr.Alloc) // so that it refuses nothing that fits
 	}
 	in.mu.Unlock()
 	l := in.fs.leases
-	l.mu.Lock()
-	fits := need <= 0 || in.fs.grants.has(account, need)
-	l.mu.Unlock()
+	l.Mu.Lock()
+	fits := need <= 0 || in.fs.grants.Has(account, need)
+	l.Mu.Unlock()
 	if fits {
 		return nil
 	}
-	got, err := in.fs.grants.askGrant(ctx, account, dfs.Use{Bytes: min(need, askedMax)})
-	if err == nil && !got.all {
+	got, err := in.fs.grants.AskGrant(ctx, account, dfs.Use{Bytes: min(need, askedMax)})
+	if err == nil && !got.All {
 		err = dfs.EDQUOT
 	}
 	return err
@@ -100,9 +101,9 @@ const askedMax = 1 << 40
 // changed caches the attributes after the leader has changed bytes of a file.
 func (in *inode) changed(reply *metapb.MutationReply) {
 	fs := in.fs
-	fs.kernel.disown(in.ino)
+	fs.kernel.Disown(in.ino)
 	in.mu.Lock()
-	in.extents.reset()
+	in.extents.Reset()
 	in.mu.Unlock()
 	if reply.Attr != nil {
 		fs.noteAttr(rpc.AttrFromProto(reply.Attr))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/predict"
 )
 
 // Flags of open(2) that the client uses, with Linux's numbers on every platform.
@@ -34,12 +35,12 @@ type File struct {
 	noAtime  atomic.Bool
 	fenced   atomic.Bool               // it has lost locks of an earlier process, whose owners and bytes are unknown
 	timedOut atomic.Pointer[time.Time] // the last ReadPages that has waited in vain
-	striping striping                  // in.writing guards it
+	striping predict.Striping          // in.writing guards it
 	callEnd  int64                     // of the call that has begun under a stripe lease; 0: none has
 	appended int64                     // where the last append through it ended; in.writing guards it
 
 	mu              sync.Mutex
-	ahead           readAhead
+	ahead           predict.ReadAhead
 	reported        uint64 // lost writes up to this one were reported by fsync
 	reportedByClose uint64 // and up to this one by a close of a descriptor
 }
@@ -49,13 +50,13 @@ func newFile(in *inode, cred dfs.Cred, flags uint32, registered bool) *File {
 	return in.newFile(cred, flags)
 }
 
-// newFile returns a File that openedLocked has counted.
+// NewFile returns a File that openedLocked has counted.
 func (in *inode) newFile(cred dfs.Cred, flags uint32) *File {
 	in.mu.Lock()
-	seq, version := in.data.errSeq, in.attr.Change
+	seq, version := in.data.ErrSeq, in.attr.Change
 	in.noteFile(flags&flagAccess > flagWrite && in.cached) // the next process needs the version of mapped pages
 	in.mu.Unlock()
-	f := &File{in: in, version: version, id: in.fs.locks.lockIDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
+	f := &File{in: in, version: version, id: in.fs.locks.IDs.Add(1), flags: flags, cred: cred, reported: seq, reportedByClose: seq}
 	f.SetNoAtime(flags&flagNoAtime != 0)
 	return f
 }
@@ -81,7 +82,7 @@ func (f *File) KnownSize() int64 {
 // ignores errors.
 func (f *File) failure(closing bool) error {
 	f.in.mu.Lock()
-	err, seq := f.in.data.err, f.in.data.errSeq
+	err, seq := f.in.data.Err, f.in.data.ErrSeq
 	f.in.mu.Unlock()
 	f.mu.Lock()
 	defer f.mu.Unlock()

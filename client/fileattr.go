@@ -4,21 +4,22 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/lease"
 )
 
-// cacheAttr caches attributes that the leader has sent. It drops the extents if they are of another
+// CacheAttr caches attributes that the leader has sent. It drops the extents if they are of another
 // version of the file.
 //
 // +checklocks:in.mu
 func (in *inode) cacheAttr(attr *dfs.Attr) {
-	if in.cached && attr.Btime != in.attr.Btime && !in.ino.IsHidden() && !in.fs.leases.valid() {
+	if in.cached && attr.Btime != in.attr.Btime && !in.ino.IsHidden() && !in.fs.leases.Valid() {
 		return // another file: see checkHistory
 	}
 	if in.cached && attr.Change < in.attr.Change {
 		return // a reply that came late
 	}
 	if in.cached && attr.Change != in.attr.Change {
-		in.extents.reset()
+		in.extents.Reset()
 		in.checkPages(attr)
 	}
 	in.attr, in.cached = *attr, true
@@ -30,8 +31,8 @@ func (in *inode) cacheAttr(attr *dfs.Attr) {
 //
 // +checklocks:in.mu
 func (in *inode) setBase() {
-	if !in.data.shown() || in.fs.leases.valid() {
-		in.data.base = in.attr.Change
+	if !in.data.Shown() || in.fs.leases.Valid() {
+		in.data.Base = in.attr.Change
 		in.noteFile(false)
 	}
 }
@@ -40,20 +41,20 @@ func (in *inode) setBase() {
 func (in *inode) small() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.cached && in.attr.Size <= nearBytes
+	return in.cached && in.attr.Size <= lease.SmallBytes
 }
 
 // size is the file's size with uncommitted bytes.
 //
 // +checklocks:in.mu
-func (in *inode) size() int64 { return max(int64(in.attr.Size), in.data.end) }
+func (in *inode) size() int64 { return max(int64(in.attr.Size), in.data.End) }
 
 // overlay returns the attributes with uncommitted bytes and reads.
 //
 // +checklocks:in.mu
 func (in *inode) overlay() dfs.Attr {
 	attr := in.attr
-	in.data.overlay(&attr)
+	in.data.Overlay(&attr)
 	return in.fs.withAtime(attr)
 }
 
@@ -63,8 +64,8 @@ func (in *inode) overlay() dfs.Attr {
 // +checklocks:in.mu
 func (in *inode) cacheLeased(attr *dfs.Attr) {
 	if !in.cached || attr.Change > in.attr.Change {
-		if !in.fs.leases.covers(in.ino, in.extentsTime) {
-			in.extents.reset()
+		if !in.fs.leases.Covers(in.ino, in.extentsTime) {
+			in.extents.Reset()
 		}
 		in.checkPages(attr)
 		in.attr, in.cached = *attr, true
@@ -75,19 +76,19 @@ func (in *inode) cacheLeased(attr *dfs.Attr) {
 // invalidate drops the extents, because the lease on them is gone.
 func (in *inode) invalidate() {
 	in.mu.Lock()
-	in.extents.reset()
+	in.extents.Reset()
 	in.mu.Unlock()
 }
 
 // noteAttr caches attributes that the leader has sent, if the inode is open or has uncommitted
 // bytes.
 func (fs *FS) noteAttr(attr dfs.Attr) {
-	fs.withUncommitted(fs.leases.now(), attr, (*inode).cacheAttr)
+	fs.withUncommitted(fs.leases.Now(), attr, (*inode).cacheAttr)
 }
 
 // show returns attributes for a program, with uncommitted bytes. It asks the leader again if they
 // are not certain.
-func (fs *FS) show(ctx context.Context, at requestTime, attr dfs.Attr, cache func(*inode, *dfs.Attr)) (dfs.Attr, error) {
+func (fs *FS) show(ctx context.Context, at lease.RequestTime, attr dfs.Attr, cache func(*inode, *dfs.Attr)) (dfs.Attr, error) {
 	shown, certain := fs.withUncommitted(at, attr, cache)
 	if !certain {
 		return fs.GetAttr(ctx, attr.Ino)
@@ -96,9 +97,9 @@ func (fs *FS) show(ctx context.Context, at requestTime, attr dfs.Attr, cache fun
 }
 
 // changed is show for a caller that has changed the inode: it returns no error.
-func (fs *FS) changed(ctx context.Context, at requestTime, attr dfs.Attr, cache func(*inode, *dfs.Attr)) dfs.Attr {
+func (fs *FS) changed(ctx context.Context, at lease.RequestTime, attr dfs.Attr, cache func(*inode, *dfs.Attr)) dfs.Attr {
 	shown, certain := fs.withUncommitted(at, attr, cache)
-	if !certain && fs.leases.valid() { // else the kernel asks again, too
+	if !certain && fs.leases.Valid() { // else the kernel asks again, too
 		if now, err := fs.GetAttr(ctx, attr.Ino); err == nil {
 			return now
 		}
@@ -112,7 +113,7 @@ func (fs *FS) changed(ctx context.Context, at requestTime, attr dfs.Attr, cache 
 //
 // certain says that the result has all bytes that were written before, and that inode.certain
 // holds.
-func (fs *FS) withUncommitted(at requestTime, attr dfs.Attr, cache func(*inode, *dfs.Attr)) (_ dfs.Attr, certain bool) {
+func (fs *FS) withUncommitted(at lease.RequestTime, attr dfs.Attr, cache func(*inode, *dfs.Attr)) (_ dfs.Attr, certain bool) {
 	if !attr.IsFile() {
 		return fs.withAtime(attr), true
 	}
@@ -121,7 +122,7 @@ func (fs *FS) withUncommitted(at requestTime, attr dfs.Attr, cache func(*inode, 
 	fs.files.mu.RUnlock()
 	if in == nil {
 		// Bytes that were uncommitted then may have been committed and forgotten since.
-		return fs.withAtime(attr), !fs.leases.committedSince(attr.Ino, at)
+		return fs.withAtime(attr), !fs.leases.CommittedSince(attr.Ino, at)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -135,7 +136,7 @@ func (fs *FS) withUncommitted(at requestTime, attr dfs.Attr, cache func(*inode, 
 //
 // +checklocks:in.mu
 func (in *inode) certain() bool {
-	return !in.data.shown() || in.fs.leases.valid()
+	return !in.data.Shown() || in.fs.leases.Valid()
 }
 
 // tracksFrom is the fsync of a file after which its records carry intents: most files are synced

@@ -9,7 +9,7 @@ func (f *File) Flush(ctx context.Context) error {
 	if err := f.in.flushStores(ctx); err != nil {
 		return err
 	}
-	if !f.in.fs.leases.exclusive(f.in.ino) {
+	if !f.in.fs.leases.Exclusive(f.in.ino) {
 		if err := f.in.flush(ctx); err != nil {
 			return err
 		}

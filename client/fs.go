@@ -12,6 +12,15 @@ import (
 	appender "dfs/client/append"
 	"dfs/client/cache"
 	"dfs/client/fetch"
+	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/life"
+	"dfs/client/internal/locks"
+	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
+	"dfs/client/internal/quota"
+	"dfs/client/internal/session"
 	"dfs/internal/budget"
 	"dfs/internal/polling"
 	"dfs/internal/wait"
@@ -20,21 +29,21 @@ import (
 // FS is a file system as one client sees it. Safe for concurrent use.
 type FS struct {
 	cfg  Config
-	life *life
+	life *life.Life
 	ctx  context.Context // that of life
 
-	link    *link
-	leases  *leases
-	changes *changeQueue
-	locks   *lockTable
-	grants  *grants
-	kernel  *kernelCache
-	advice  advisor // +checklocks:leases.mu
+	link    *session.Link
+	leases  *lease.Table
+	changes *queue.Queue
+	locks   *locks.Table
+	grants  *quota.Grants
+	kernel  *kernel.Cache
+	advice  predict.Advisor // +checklocks:leases.Mu
 
 	app       *appender.Appender
 	appenders atomic.Pointer[[]*appender.Appender] // app, and that of a gateway. They follow the sessions and the maps
 	fetcher   *fetch.Fetcher
-	extents   extentCache
+	extents   data.ExtentCache
 	memory    *budget.Budget // of dirty bytes
 
 	files     openFiles
@@ -77,7 +86,7 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 		return nil, err
 	}
 	fs := newFS(cfg)
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
 	err := fs.enroll(ctx)
 	if err != nil {
@@ -89,30 +98,30 @@ func Dial(ctx context.Context, cfg Config) (*FS, error) {
 		fs.stop()
 		return nil, err
 	}
-	if k := fs.cfg.Keys.Of(fs.link.pool.Cluster()); k != nil {
+	if k := fs.cfg.Keys.Of(fs.link.Pool.Cluster()); k != nil {
 		fs.cfg.Restrict |= k.Restrict // the leader does so too
 	}
-	fs.link.readOnly = fs.cfg.Restrict&dfs.ReadOnly != 0
-	fs.link.current.Store(s)
+	fs.link.ReadOnly = fs.cfg.Restrict&dfs.ReadOnly != 0
+	fs.link.Current.Store(s)
 	if err := startDiskCache(fs); err != nil {
-		_ = fs.link.closeSession(ctx, fs.app.Empty) // else it expires
+		_ = fs.link.CloseSession(ctx, fs.app.Empty) // else it expires
 		fs.stop()
 		return nil, err
 	}
-	fs.link.beatAt.Store(fs.cfg.Clock())
-	fs.app.Reset(s.id)
-	fs.life.wg.Go(func() {
-		fs.fetcher.Disk().NoteMap(fs.link.cluster.Load()) // that map may be older than the cache
-		fs.link.watchLoop()
+	fs.link.BeatAt.Store(fs.cfg.Clock())
+	fs.app.Reset(s.ID)
+	fs.life.Tasks.Go(func() {
+		fs.fetcher.Disk().NoteMap(fs.link.Cluster.Load()) // that map may be older than the cache
+		fs.link.WatchLoop()
 	})
-	fs.life.wg.Go(fs.followSecurity)
-	fs.life.wg.Go(fs.beatLoop)
-	fs.life.wg.Go(fs.changes.run)
-	fs.life.wg.Go(fs.recallLoop)
-	fs.life.wg.Go(fs.evictLoop)
-	fs.life.wg.Go(fs.flushLoop)
-	fs.life.wg.Go(fs.atimeLoop)
-	fs.life.wg.Go(fs.reportLoop)
+	fs.life.Tasks.Go(fs.followSecurity)
+	fs.life.Tasks.Go(fs.beatLoop)
+	fs.life.Tasks.Go(fs.changes.Run)
+	fs.life.Tasks.Go(fs.recallLoop)
+	fs.life.Tasks.Go(fs.evictLoop)
+	fs.life.Tasks.Go(fs.flushLoop)
+	fs.life.Tasks.Go(fs.atimeLoop)
+	fs.life.Tasks.Go(fs.reportLoop)
 	return fs, nil
 }
 
@@ -126,15 +135,15 @@ func (fs *FS) Close() error {
 	}
 	fs.files.closed = true
 	fs.files.mu.Unlock()
-	ctx, cancel := fs.life.bound(fs.ctx)
+	ctx, cancel := fs.life.Bound(fs.ctx)
 	defer cancel()
 	err := fs.Sync(ctx)
 	if aerr := fs.sendAtimes(ctx); aerr != nil {
 		fs.cfg.Logger.Debug("cannot send access times", "err", aerr)
 	}
 	fs.app.Seal()
-	defer fs.leases.detach() // later calls must not get answers from memory
-	if cerr := fs.link.closeSession(ctx, fs.app.Empty); cerr != nil && !IsRevoked(cerr) {
+	defer fs.leases.Detach() // later calls must not get answers from memory
+	if cerr := fs.link.CloseSession(ctx, fs.app.Empty); cerr != nil && !IsRevoked(cerr) {
 		fs.cfg.Logger.Warn("cannot close the session: the masters end it when it expires", "err", cerr)
 	}
 	fs.stop()
@@ -143,26 +152,21 @@ func (fs *FS) Close() error {
 
 // stop ends all goroutines and connections.
 func (fs *FS) stop() {
-	fs.life.cancel()
-	if s := fs.link.current.Load(); s != nil {
-		s.finish()
+	fs.life.Cancel()
+	if s := fs.link.Current.Load(); s != nil {
+		s.Finish()
 	}
 	_ = fs.app.Close()
-	_ = fs.link.masters.Close()
+	_ = fs.link.Masters.Close()
 	fs.fetcher.Wait()
-	fs.life.wg.Wait()
+	fs.life.Tasks.Wait()
 	fs.fetcher.Close()
 	if s := fs.cfg.Shared; s != nil {
 		s.leave(fs)
 	}
-	if err := fs.link.pool.Close(); err != nil {
+	if err := fs.link.Pool.Close(); err != nil {
 		fs.cfg.Logger.Debug("closing connections", "err", err)
 	}
-}
-
-// bound limits an operation to Config.OpTimeout.
-func (lf *life) bound(ctx context.Context) (context.Context, context.CancelFunc) {
-	return wait.Bound(ctx, lf.opTimeout)
 }
 
 // Sync writes back all files. It reports lost writes that no fsync or close has reported.
@@ -183,7 +187,7 @@ func (fs *FS) writeBack(ctx context.Context, stores bool) error {
 		in  *inode
 		seq uint64
 	}
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
 	var all []waiter
 	var errs []error
@@ -203,7 +207,7 @@ func (fs *FS) writeBack(ctx context.Context, stores bool) error {
 	}
 	if len(all) > 0 {
 		fs.app.Push()
-		fs.changes.hurry()
+		fs.changes.Hurry()
 	}
 	for _, w := range all {
 		if err := w.in.waitCommitted(ctx, w.seq); err != nil {
@@ -216,15 +220,15 @@ func (fs *FS) writeBack(ctx context.Context, stores bool) error {
 	if failed > 0 {
 		return fmt.Errorf("cannot write back %d files: %w", failed, errors.Join(errs...))
 	}
-	return fs.changes.flushInTime(ctx)
+	return fs.changes.FlushInTime(ctx)
 }
 
 // Unwritten reports whether WriteBack has something to do.
-func (fs *FS) Unwritten() bool { return fs.memory.InUse() > 0 || !fs.changes.empty() }
+func (fs *FS) Unwritten() bool { return fs.memory.InUse() > 0 || !fs.changes.Empty() }
 
 // synced flushes the change queue, and reports lost changes and lost writes.
 func (fs *FS) synced(ctx context.Context) error {
-	if err := fs.changes.sync(ctx); err != nil {
+	if err := fs.changes.Sync(ctx); err != nil {
 		return err
 	}
 	fs.files.mu.Lock()
@@ -280,20 +284,20 @@ func (fs *FS) Stats() Stats {
 	fs.files.mu.RLock()
 	n := len(fs.files.inodes)
 	fs.files.mu.RUnlock()
-	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.InUse(), Inodes: n, Resting: fs.link.rest.asleep.Load()}
-	if s := fs.link.current.Load(); s != nil {
-		st.Session = s.id
+	st := Stats{Append: fs.app.Stats(), DirtyBytes: fs.memory.InUse(), Inodes: n, Resting: fs.link.Rest.Asleep.Load()}
+	if s := fs.link.Current.Load(); s != nil {
+		st.Session = s.ID
 	}
-	counts := fs.leases.counts()
-	st.Leases, st.Timeouts = counts.inodes, Timeouts{Pages: fs.kernel.lateDrops.Load(), Writes: counts.lateParts}
+	counts := fs.leases.Counts()
+	st.Leases, st.Timeouts = counts.Inodes, Timeouts{Pages: fs.kernel.LateDrops.Load(), Writes: counts.LateParts}
 	read := fs.fetcher.Stats()
 	st.Cache, st.Fetched, st.Direct = read.Cache, read.Fetched, read.Direct
 	st.FetchedBytes, st.Unforeseen = read.Bytes, read.Unforeseen
-	st.Asked, st.CommitWaits, st.Recalls = fs.link.asked.Load(), fs.changes.commitWaits.Load(), fs.returning.recalls.Load()
-	st.Surprises = fs.changes.mismatches.Load()
+	st.Asked, st.CommitWaits, st.Recalls = fs.link.Asked.Load(), fs.changes.CommitWaits.Load(), fs.returning.recalls.Load()
+	st.Surprises = fs.changes.Mismatches.Load()
 	return st
 }
 
 // ClusterMap returns the latest cluster map, nil before the first has arrived. The caller must not
 // change it.
-func (fs *FS) ClusterMap() *dfs.ClusterMap { return fs.link.cluster.Load() }
+func (fs *FS) ClusterMap() *dfs.ClusterMap { return fs.link.Cluster.Load() }

@@ -21,9 +21,9 @@ func (f *File) Fsync(ctx context.Context, dataOnly bool) error {
 	if err != nil {
 		return err
 	}
-	sync := f.in.fs.changes.sync
+	sync := f.in.fs.changes.Sync
 	if early {
-		sync = f.in.fs.changes.reportLost
+		sync = f.in.fs.changes.ReportLost
 	}
 	if err := sync(ctx); err != nil {
 		return err
@@ -32,7 +32,7 @@ func (f *File) Fsync(ctx context.Context, dataOnly bool) error {
 }
 
 // FsyncDir makes the names of a folder durable.
-func (fs *FS) FsyncDir(ctx context.Context, ino dfs.Ino) error { return fs.changes.sync(ctx) }
+func (fs *FS) FsyncDir(ctx context.Context, ino dfs.Ino) error { return fs.changes.Sync(ctx) }
 
 // FlushInode sends all queued changes and the bytes of an inode to the leader, and waits for the
 // reply. Then each client that asks the leader sees what this client sees. It leaves lost writes
@@ -49,13 +49,13 @@ func (fs *FS) FlushInode(ctx context.Context, ino dfs.Ino) error {
 		}
 		if seq > 0 {
 			fs.app.Push()
-			fs.changes.hurry()
-			bounded, cancel := fs.life.bound(ctx)
+			fs.changes.Hurry()
+			bounded, cancel := fs.life.Bound(ctx)
 			defer cancel()
 			if err := in.file.Wait(bounded, seq); err != nil && bounded.Err() != nil {
 				return err
 			}
 		}
 	}
-	return fs.changes.flushInTime(ctx)
+	return fs.changes.FlushInTime(ctx)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -11,7 +12,7 @@ import (
 // GetAttr returns an inode's attributes, with the size and mtime of uncommitted bytes.
 func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 	for first := true; ; first = false {
-		at := fs.leases.now()
+		at := fs.leases.Now()
 		if attr, ok := fs.cachedAttr(ino); ok {
 			if attr, certain := fs.withUncommitted(at, attr, (*inode).cacheLeased); certain {
 				return attr, nil
@@ -24,10 +25,10 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 		if err := fs.awaitLeases(ctx, ino); err != nil {
 			return dfs.Attr{}, err
 		}
-		lease := fs.old.begin(ctx, fs, ino)
+		under := fs.old.begin(ctx, fs, ino)
 		attr, certain, err := fs.askAttr(ctx, ino, false)
 		if err == nil {
-			fs.old.put(fs, lease, nameIn{}, attr, nil)
+			fs.old.put(fs, under, lease.NameIn{}, attr, nil)
 			err = inOwnSnapshot(fs, &attr)
 		}
 		if err != nil || certain {
@@ -39,8 +40,8 @@ func (fs *FS) GetAttr(ctx context.Context, ino dfs.Ino) (dfs.Attr, error) {
 // askAttr requests attributes, and adds uncommitted bytes. certain is as in inode.certain.
 // With turn it requests the exclusive lease.
 func (fs *FS) askAttr(ctx context.Context, ino dfs.Ino, turn bool) (_ dfs.Attr, certain bool, err error) {
-	kept := fs.leases.keptSerial(ino)
-	at, reply, err := query(ctx, fs, subject{ino: ino}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
+	kept := fs.leases.KeptSerial(ino)
+	at, reply, err := query(ctx, fs, lease.Subject{Ino: ino}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
 		awaits, expects := fs.polling.Awaited(ino)
 		return &metapb.GetAttrRequest{Ino: uint64(ino), Session: session, NamesOf: kept, Turn: turn, Awaits: awaits, Expects: expects}
 	})
@@ -59,5 +60,5 @@ func (fs *FS) cachedAttr(ino dfs.Ino) (dfs.Attr, bool) {
 	if f := fs.old.file(snapshotLease(fs, ino), ino); f != nil {
 		return f.attr, true
 	}
-	return fs.leases.attr(ino)
+	return fs.leases.Attr(ino)
 }

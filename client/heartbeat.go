@@ -10,16 +10,15 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
-	"dfs/internal/skew"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
 // releasedMany is how many closed files make the client send a heartbeat at once.
 const releasedMany = 16 << 10
-
-// beatNow sends the next heartbeat early.
-func (k *link) beatNow() { k.beating.Wake() }
 
 // beat is what a heartbeat has to do besides keeping the session alive.
 type beat struct {
@@ -30,30 +29,30 @@ type beat struct {
 
 // beatLoop keeps the session alive, attaches to each new leader, and reports closed files.
 func (fs *FS) beatLoop() {
-	defer fs.link.rest.end(fs.ctx) // no call may wait for a heartbeat
+	defer fs.link.Rest.End(fs.ctx) // no call may wait for a heartbeat
 	var b beat
-	for !fs.link.isOfOtherHistory() {
-		s := fs.link.current.Load()
-		next := min(s.ttl/8, leaseBeat)
+	for !fs.link.IsOfOtherHistory() {
+		s := fs.link.Current.Load()
+		next := min(s.TTL/8, leaseBeat)
 		reply, err := fs.beat(fs.ctx, s, b)
-		if err == nil && IsRevoked(fs.link.revocation()) {
-			fs.link.revoked.Store(nil)
+		if err == nil && IsRevoked(fs.link.Revocation()) {
+			fs.link.Revoked.Store(nil)
 		}
 		switch {
 		case fs.ctx.Err() != nil:
 			return
-		case errors.Is(err, errOtherHistory):
+		case errors.Is(err, session.ErrOtherHistory):
 			fs.cfg.Logger.Error("all calls fail", "err", err)
 		case IsRevoked(err):
 			fs.giveUp(err)
-			fs.link.rest.end(fs.ctx)
+			fs.link.Rest.End(fs.ctx)
 		case err != nil:
 			fs.cfg.Logger.Warn("heartbeat failed", "err", err)
-			next = beatPause
+			next = session.BeatPause
 		case reply.Expired:
 			b = beat{}
-			fs.link.rest.end(fs.ctx)
-			_, err := fs.link.renew(fs.ctx, s)
+			fs.link.Rest.End(fs.ctx)
+			_, err := fs.link.Renew(fs.ctx, s)
 			switch {
 			case err == nil:
 				continue
@@ -61,47 +60,47 @@ func (fs *FS) beatLoop() {
 				return
 			case !errors.Is(err, ErrNotAdmitted):
 				fs.cfg.Logger.Error("the session is over", "err", err)
-				next = beatPause
+				next = session.BeatPause
 			}
-		case reply.WantOpen || !fs.leases.attachedTo(reply.LeaderTerm):
+		case reply.WantOpen || !fs.leases.AttachedTo(reply.LeaderTerm):
 			// A new leader knows no open files and no leases until each session has attached.
 			again := !b.complete || b.term != reply.LeaderTerm
 			b = beat{term: reply.LeaderTerm, complete: true, attach: true}
-			if !fs.leases.attachedTo(reply.LeaderTerm) && !fs.leaveLeader(reply.KeepsNamed) {
+			if !fs.leases.AttachedTo(reply.LeaderTerm) && !fs.leaveLeader(reply.KeepsNamed) {
 				return
 			}
 			if again {
 				continue
 			}
-			next = beatPause
+			next = session.BeatPause
 		default:
 			b = beat{term: reply.LeaderTerm, attach: true}
-			if m := fs.link.cluster.Load(); m == nil || reply.MapEpoch > uint64(m.Epoch) {
-				fs.link.mapLate(reply.MapEpoch)
+			if m := fs.link.Cluster.Load(); m == nil || reply.MapEpoch > uint64(m.Epoch) {
+				fs.link.MapLate(reply.MapEpoch)
 			}
-			fs.link.rest.end(fs.ctx)
+			fs.link.Rest.End(fs.ctx)
 			if b.complete = restIfDue(fs, s, reply); b.complete {
 				continue
 			}
 		}
-		if !fs.link.beating.Wait(fs.ctx, next) {
+		if !fs.link.Beating.Wait(fs.ctx, next) {
 			return
 		}
 	}
 }
 
 // leaveLeader ends the leases of the last leader, and sends the new one what was changed under
-// them. It reports false if the client is closed. keepsNamed says that the new leader grants leases
+// them. It reports false if the client is closed. KeepsNamed says that the new leader grants leases
 // again on folders and files whose names or pages the kernel has.
 func (fs *FS) leaveLeader(keepsNamed bool) bool {
-	fs.leases.detach()
-	fs.dropAllPages(keepsNamed && fs.leases.wasValid())
-	fs.locks.sendAllLocks()
-	if err := fs.changes.flush(fs.ctx); err != nil {
+	fs.leases.Detach()
+	fs.dropAllPages(keepsNamed && fs.leases.WasValid())
+	fs.locks.SendAllLocks()
+	if err := fs.changes.Flush(fs.ctx); err != nil {
 		return false
 	}
-	if folders, all := fs.kernel.namedFolders(); !keepsNamed || !all || len(folders) > namedMax {
-		fs.kernel.expireAllNames()
+	if folders, all := fs.kernel.NamedFolders(); !keepsNamed || !all || len(folders) > kernel.NamedMax {
+		fs.kernel.ExpireAllNames()
 	}
 	return true
 }
@@ -112,17 +111,17 @@ const leaseBeat = time.Second
 // heartbeat is one heartbeat on its way.
 type heartbeat struct {
 	beat
-	session  *session
+	session  *session.Session
 	request  *metapb.HeartbeatRequest
-	attaches bool        // the client attaches to the leader; else it renews its leases
-	at       requestTime // of the request
-	sent     time.Time   // by the wall clock of this machine
-	boot     int64       // the same by Config.Clock
+	attaches bool              // the client attaches to the leader; else it renews its leases
+	at       lease.RequestTime // of the request
+	sent     time.Time         // by the wall clock of this machine
+	boot     int64             // the same by Config.Clock
 }
 
 // beat sends one heartbeat. When it fails, the next one lists the closed files again.
-func (fs *FS) beat(ctx context.Context, s *session, b beat) (*metapb.HeartbeatReply, error) {
-	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: b.term, OpenComplete: b.complete, Phase: s.phase.Load(), Understands: features, Top: fs.old.top.Load(), Work: fs.life.activity.Total()}}
+func (fs *FS) beat(ctx context.Context, s *session.Session, b beat) (*metapb.HeartbeatReply, error) {
+	h := &heartbeat{beat: b, session: s, request: &metapb.HeartbeatRequest{Session: uint64(s.ID), LeaderTerm: b.term, OpenComplete: b.complete, Phase: s.Phase.Load(), Understands: features, Top: fs.old.top.Load(), Work: fs.life.Activity.Total()}}
 	if err := fs.listOpen(ctx, h); err != nil {
 		return nil, err
 	}
@@ -202,7 +201,7 @@ func (fs *FS) endBeat(failed bool) {
 
 // listLeases lists the leases that the client keeps when it attaches to a leader.
 func (fs *FS) listLeases(h *heartbeat) {
-	h.attaches, h.at = h.attach && !fs.leases.attachedTo(h.term), fs.leases.requestTime()
+	h.attaches, h.at = h.attach && !fs.leases.AttachedTo(h.term), fs.leases.RequestTime()
 	if !h.attach {
 		return
 	}
@@ -211,23 +210,23 @@ func (fs *FS) listLeases(h *heartbeat) {
 		return
 	}
 	h.request.Keep, h.request.Striped = fs.leasesToKeep()
-	h.request.LeaseTerm = fs.leases.lastTerm.Load()
-	folders, _ := fs.kernel.namedFolders()
+	h.request.LeaseTerm = fs.leases.LastTerm.Load()
+	folders, _ := fs.kernel.NamedFolders()
 	for _, ino := range folders {
 		h.request.Named = append(h.request.Named, uint64(ino))
 	}
-	fs.leases.mu.Lock()
-	defer fs.leases.mu.Unlock()
-	for ino := range fs.kernel.keptPages.spared {
+	fs.leases.Mu.Lock()
+	defer fs.leases.Mu.Unlock()
+	for ino := range fs.kernel.KeptPages.Spared {
 		h.request.Named = append(h.request.Named, uint64(ino))
 	}
 }
 
 // sendBeat sends a heartbeat until it is answered.
 func (fs *FS) sendBeat(ctx context.Context, h *heartbeat) (reply *metapb.HeartbeatReply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, max(h.session.ttl, 10*time.Second))
+	ctx, cancel := context.WithTimeout(ctx, max(h.session.TTL, 10*time.Second))
 	defer cancel()
-	err = fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	err = fs.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		h.sent, h.boot = fs.cfg.Now(), fs.cfg.Clock()
 		reply, err = metapb.NewMetaClient(conn).Heartbeat(ctx, h.request)
 		return err
@@ -238,40 +237,28 @@ func (fs *FS) sendBeat(ctx context.Context, h *heartbeat) (reply *metapb.Heartbe
 // applyBeat takes over the reply to a heartbeat. Leases are valid from before it was sent.
 func (fs *FS) applyBeat(h *heartbeat, reply *metapb.HeartbeatReply) {
 	l := fs.leases
-	fs.link.beatAt.Store(h.boot)
-	fs.link.full.Store(reply.Full)
-	fs.link.ruleBits.Or(reply.Rules)
-	fs.kernel.keepsNamed.Store(reply.KeepsNamed)
-	if fs.life.activity.Want(int(reply.RowsWanted), int(reply.OperationsWanted)) {
+	fs.link.BeatAt.Store(h.boot)
+	fs.link.Full.Store(reply.Full)
+	fs.link.RuleBits.Or(reply.Rules)
+	fs.kernel.KeepsNamed.Store(reply.KeepsNamed)
+	if fs.life.Activity.Want(int(reply.RowsWanted), int(reply.OperationsWanted)) {
 		fs.watched.Wake()
 	}
-	l.learn(reply)
-	fs.link.setSkew(h.sent, h.boot, reply.Time)
+	l.Learn(reply)
+	fs.link.SetSkew(h.sent, h.boot, reply.Time)
 	if !h.attach || reply.LeaderTerm != h.term || reply.LeaseNanos <= 0 {
 		return
 	}
 	until := h.boot + reply.LeaseNanos
 	if !h.attaches {
-		l.renew(h.term, until)
+		l.Renew(h.term, until)
 		return
 	}
-	l.attach(h.term, until, h.at, reply.Leases, fs.forgetAll)
+	l.Attach(h.term, until, h.at, reply.Leases, fs.forgetAll)
 	checkSpared(fs, reply.Leases)
 	if len(h.request.Named) > 0 {
-		fs.life.wg.Go(func() { fs.kernel.expireUncovered(reply.Leases) })
+		fs.life.Tasks.Go(func() { fs.kernel.ExpireUncovered(reply.Leases) })
 	}
-}
-
-// setSkew notes how far the leader's clock is ahead.
-func (k *link) setSkew(sent time.Time, boot int64, clock *metapb.Time) {
-	if clock != nil {
-		k.skew.Note(skew.Moment{Wall: sent, Boot: boot}, time.Duration(k.life.clock()-boot), time.Unix(clock.Sec, int64(clock.Nsec)))
-	}
-}
-
-// leaderTime returns the leader's wall clock, as far as heartbeats report it.
-func (k *link) leaderTime() time.Time {
-	return k.skew.Leader(skew.Moment{Wall: k.life.now(), Boot: k.life.clock()})
 }
 
 // opening is called before the client asks the leader to open an inode: no heartbeat may say that

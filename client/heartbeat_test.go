@@ -23,7 +23,7 @@ func TestClockThatIsSetChangesNoTimes(t *testing.T) {
 		truth = truth.Add(took / 2)
 		clock := rpc.TimeToProto(dfs.TimeOf(truth))
 		truth = truth.Add(took / 2)
-		fs.link.setSkew(sent, boot, clock)
+		fs.link.SetSkew(sent, boot, clock)
 	}
 	look := func(when string) {
 		t.Helper()

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/internal/lease"
 	"dfs/internal/input"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
@@ -26,7 +27,7 @@ func unlessHidden(ino dfs.Ino) dfs.Ino {
 }
 
 // askHidden sends a lookup whose reply has no leases.
-func (fs *FS) askHidden(ctx context.Context, about subject, req *metapb.LookupRequest) (dfs.Attr, error) {
+func (fs *FS) askHidden(ctx context.Context, about lease.Subject, req *metapb.LookupRequest) (dfs.Attr, error) {
 	_, reply, err := askFlushed(ctx, fs, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 		req.Session = session
 		return req
@@ -53,7 +54,7 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 		slot = dfs.SlotTrash
 	}
 	if name == dfs.SnapshotsLongName || name == dfs.TrashLongName {
-		if err := fs.changes.flush(ctx); err != nil { // the leader may not know the folder yet
+		if err := fs.changes.Flush(ctx); err != nil { // the leader may not know the folder yet
 			return dfs.Attr{}, err
 		}
 		attr, err := fs.GetAttr(ctx, folder.In(slot))
@@ -65,7 +66,7 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 	if fs.cfg.NoShortNames || fs.ClusterMap().Setting("short-names", 1) == 0 {
 		return dfs.Attr{}, dfs.ENOENT
 	}
-	attr, err := fs.askHidden(ctx, subject{ino: folder}, &metapb.LookupRequest{Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(cred), Hidden: true})
+	attr, err := fs.askHidden(ctx, lease.Subject{Ino: folder}, &metapb.LookupRequest{Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(cred), Hidden: true})
 	if err == nil && !attr.Ino.IsHidden() { // an older master has found a real entry that is just being made
 		return dfs.Attr{}, dfs.ENOENT
 	}
@@ -75,12 +76,12 @@ func (fs *FS) lookupHiddenFolder(ctx context.Context, cred dfs.Cred, folder dfs.
 // lookupInHidden is Lookup in a hidden folder.
 func (fs *FS) lookupInHidden(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (dfs.Attr, error) {
 	if cred.Checked && servesSnapshotOf(fs, parent) {
-		return lookupInSnapshot(ctx, fs, cred, nameIn{parent, name})
+		return lookupInSnapshot(ctx, fs, cred, lease.NameIn{Parent: parent, Name: name})
 	}
 	req := &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred)}
-	about := anything
+	about := lease.Anything
 	if !parent.InTrash() {
-		about = subject{ino: parent}
+		about = lease.Subject{Ino: parent}
 	}
 	attr, err := fs.askHidden(ctx, about, req)
 	if text, isTime := strings.CutPrefix(name, "@"); isTime && parent.Slot() == dfs.SlotSnapshots && (errors.Is(err, dfs.ENOENT) || attr.Type() == dfs.TypeLink) {
@@ -132,7 +133,7 @@ const timeName = "@2006-01-02T15:04:05.000000000Z"
 // snapshotWith asks the leader for a snapshot that may have a path. It returns a folder in it, and the rest of the path.
 func snapshotWith(ctx context.Context, fs *FS, name, path string) (top dfs.Ino, rest string, err error) {
 	folder := fs.Root().In(dfs.SlotSnapshots)
-	_, reply, err := askFlushed(ctx, fs, subject{ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+	_, reply, err := askFlushed(ctx, fs, lease.Subject{Ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 		return &metapb.LookupRequest{Session: session, Parent: uint64(folder), Name: []byte(name), Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Path: []byte(path)}
 	})
 	if err != nil {
@@ -149,16 +150,16 @@ func (fs *FS) changeSnapshots(ctx context.Context, cred dfs.Cred, parent dfs.Ino
 	if parent.Slot() != dfs.SlotSnapshots {
 		return dfs.EROFS
 	}
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
 	nonce, again := receipt.Of(ctx).Nonce()
 	req := &metapb.ChangeSnapshotsRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Remove: remove, Nonce: nonce}
-	if err := fs.link.rest.enter(ctx); err != nil {
+	if err := fs.link.Rest.Enter(ctx); err != nil {
 		return err
 	}
-	defer fs.link.rest.leave()
-	return fs.link.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { // mounts may take long to flush
-		req.Session = fs.link.id()
+	defer fs.link.Rest.Leave()
+	return fs.link.Masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { // mounts may take long to flush
+		req.Session = fs.link.ID()
 		reply, err := metapb.NewMetaClient(conn).ChangeSnapshots(ctx, req)
 		if err != nil || remove && again && dfs.Errno(reply.Errno) == dfs.ENOENT { // a removal leaves no nonce behind
 			return err
@@ -170,11 +171,11 @@ func (fs *FS) changeSnapshots(ctx context.Context, cred dfs.Cred, parent dfs.Ino
 // changeTrash has the leader take an entry out of the trash. inos is the real inodes that this concerns.
 func (fs *FS) changeTrash(ctx context.Context, cred dfs.Cred, m *metapb.Mutation, inos ...dfs.Ino) error {
 	m.Cred = rpc.CredToProto(cred)
-	reply, _, err := fs.changes.apply(ctx, m, inos...)
+	reply, _, err := fs.changes.Apply(ctx, m, inos...)
 	if err == nil && reply.Attr != nil {
 		attr := rpc.AttrFromProto(reply.Attr)
 		fs.noteAttr(attr)
-		fs.kernel.invalidateKernel(false, attr.Ino) // a program may still have it open
+		fs.kernel.Invalidate(false, attr.Ino) // a program may still have it open
 	}
 	return err
 }

@@ -7,6 +7,8 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
 	"dfs/client/journal"
 	"dfs/internal/throttle"
 	"dfs/proto/metapb"
@@ -21,7 +23,7 @@ const inheritMax = 16 << 10
 
 // inherited is a lease from an earlier process. It is pinned if it is exclusive.
 type inherited struct {
-	*cachedInode
+	*lease.Entry
 	pinned   bool
 	unbroken bool // the journal's session had it, so no other client can have changed the bytes
 	attr     dfs.Attr
@@ -41,26 +43,26 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names
 		e.inheriting.Store(&done)
 		defer close(done)
 	}
-	at := l.requestTime()
-	err = fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	at := l.RequestTime()
+	err = fs.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).CloseSession(ctx, req)
 		if throttle.IsRefusal(err) { // the leader cannot replay the last fsyncs, but the journal may show that none is left
 			req.Clean = req.Reclaim != nil && req.Session == uint64(e.session) && len(req.Reclaim.Keep)+len(req.Reclaim.Striped) == 0
 		}
 		return err
 	})
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
 	for _, g := range reply.GetLeases() {
 		attr := g.Attr
 		if g.Stripes != nil { // such a lease covers no attributes, and no new write: a new leader does not know its stripes
 			g.Attr, g.Stripes = nil, &metapb.Stripes{}
 		}
-		if n := l.cacheLeaseLocked(at, g); n != nil && attr != nil && e != nil {
-			if n.writes() {
-				n.pins++
+		if n := l.CacheLeaseLocked(at, g); n != nil && attr != nil && e != nil {
+			if n.Writes() {
+				n.Pins++
 			}
-			e.file(n.ino).lease = &inherited{n, n.writes(), n.writes() && req.Session == uint64(e.session), rpc.AttrFromProto(attr)}
+			e.file(n.Ino).lease = &inherited{n, n.Writes(), n.Writes() && req.Session == uint64(e.session), rpc.AttrFromProto(attr)}
 		}
 	}
 	return reply, err
@@ -74,18 +76,18 @@ func (e *Estate) reclaim(req *metapb.CloseSessionRequest, names map[dfs.Ino][]st
 		return nil
 	}
 	r := &metapb.Reclaim{LeaseTerm: j.Get(journal.LeaseTerm)}
-	if names != nil && len(names) <= namedMax {
+	if names != nil && len(names) <= kernel.NamedMax {
 		for folder := range names {
 			r.Named = append(r.Named, uint64(folder))
 		}
-	} else if e.fs.cfg.Clock() <= int64(j.Get(journal.ValidUntil))+int64(nameSlack) {
+	} else if e.fs.cfg.Clock() <= int64(j.Get(journal.ValidUntil))+int64(kernel.NameSlack) {
 		return nil
 	}
 	for _, ino := range req.Files {
 		// Bytes leave the journal before their lease is returned, so they prove that its session has the lease.
 		switch f := e.files[dfs.Ino(ino)]; {
 		case len(f.written) == 0 || req.Session != uint64(e.session):
-		case f.flags&fileStriped != 0:
+		case f.flags&journal.FileStriped != 0:
 			r.Striped = append(r.Striped, ino)
 		default:
 			r.Keep = append(r.Keep, ino)
@@ -106,9 +108,9 @@ func (e *Estate) unpin(f *leftFile) {
 	if f.lease == nil || !f.lease.pinned {
 		return
 	}
-	var more *moreParts
+	var more *lease.MoreParts
 	if f.writer != 0 && e.heir.Writing != nil {
-		more = &moreParts{more: e.heir.Writing(f.writer), until: time.Now().Add(writePartMax)}
+		more = &lease.MoreParts{More: e.heir.Writing(f.writer), Until: time.Now().Add(writePartMax)}
 	}
-	e.fs.leases.unpin(f.lease.cachedInode, more)
+	e.fs.leases.Unpin(f.lease.Entry, more)
 }

@@ -6,6 +6,10 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
 	"dfs/client/journal"
 )
 
@@ -31,13 +35,13 @@ type inode struct {
 	unreleased bool // +checklocks:fs.files.mu — it may have: no heartbeat has reported the close before
 
 	mu          sync.Mutex
-	attr        dfs.Attr     // the latest from the leader, with what was committed since
-	cached      bool         // attr is set
-	extents     *fileExtents // as of attr.Change
-	stream      extentStream
-	extentsTime requestTime // request time of extents
-	overwritten requested   // by a write that has to know its holes, because a quota is nearly full
-	data        uncommitted
+	attr        dfs.Attr          // the latest from the leader, with what was committed since
+	cached      bool              // attr is set
+	extents     *data.FileExtents // as of attr.Change
+	stream      predict.ExtentStream
+	extentsTime lease.RequestTime // request time of extents
+	overwritten data.Requested    // by a write that has to know its holes, because a quota is nearly full
+	data        data.Uncommitted
 	stale       stalePages
 	lostLocks   dfs.Locks      // lost locks, whose programs have not noticed
 	entry       *journal.Entry // nil: the journal has nothing of the file
@@ -49,11 +53,11 @@ type inode struct {
 
 	// The lease under which the last commit was made. While the client has the same one, no other
 	// client has changed the file.
-	committing *cachedInode // +checklocks:fs.leases.mu — of the commit under way
-	committed  *cachedInode // +checklocks:fs.leases.mu
-	based      *cachedInode // +checklocks:fs.leases.mu — the lease under which attr was cached for writing
+	committing *lease.Entry // +checklocks:fs.leases.Mu — of the commit under way
+	committed  *lease.Entry // +checklocks:fs.leases.Mu
+	based      *lease.Entry // +checklocks:fs.leases.Mu — the lease under which attr was cached for writing
 
-	pages pageGuard // leases.mu guards it
+	pages kernel.PageGuard // lease.Table.Mu guards it
 }
 
 // use finds or makes the state of an inode, and counts one more user.
@@ -62,7 +66,7 @@ func (fs *FS) use(ino dfs.Ino) *inode {
 	defer fs.files.mu.Unlock()
 	in := fs.files.inodes[ino]
 	if in == nil {
-		in = &inode{fs: fs, ino: ino, pages: pageGuard{ino: ino}, mapping: make(chan struct{}, 1), writing: make(chan struct{}, 1), applying: make(chan struct{}, 1), data: newUncommitted(), extents: fs.extents.newFile()}
+		in = &inode{fs: fs, ino: ino, pages: kernel.PageGuard{Ino: ino}, mapping: make(chan struct{}, 1), writing: make(chan struct{}, 1), applying: make(chan struct{}, 1), data: data.NewUncommitted(), extents: fs.extents.NewFile()}
 		in.file = fs.app.NewFile(ino, in)
 		fs.files.inodes[ino] = in
 	}
@@ -111,7 +115,7 @@ func (in *inode) countOpening(n int) {
 func (in *inode) openedByName(flags uint32, registered bool) bool {
 	in.fs.files.mu.Lock()
 	defer in.fs.files.mu.Unlock()
-	if !in.fs.kernel.present() && in.opens == 0 && in.nameless() {
+	if !in.fs.kernel.Present() && in.opens == 0 && in.nameless() {
 		return false
 	}
 	if !registered && in.fs.files.releasing[in.ino] {
@@ -126,10 +130,10 @@ func (in *inode) nameless() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	l := in.fs.leases
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := l.entry(in.ino)
-	return in.cached && in.attr.Nlink == 0 || n != nil && n.cached && n.attr.Nlink == 0
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(in.ino)
+	return in.cached && in.attr.Nlink == 0 || n != nil && n.Cached && n.Attr.Nlink == 0
 }
 
 // countLocked counts Files.
@@ -158,7 +162,7 @@ func (in *inode) closed(flags uint32) {
 	many := len(fs.files.released) >= releasedMany
 	fs.files.mu.Unlock()
 	if many {
-		fs.link.beatNow()
+		fs.link.BeatNow()
 	}
 }
 
@@ -174,7 +178,7 @@ func (in *inode) release() {
 	}
 	in.mu.Lock()
 	dirty := in.submitLocked() > 0
-	drop := in.data.reportedFull // close(2) has reported it: no program is left that could do more
+	drop := in.data.ReportedFull // close(2) has reported it: no program is left that could do more
 	in.mu.Unlock()
 	if drop {
 		in.discardDirty()
@@ -193,7 +197,7 @@ func (fs *FS) forget(in *inode) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.data.empty() && fs.files.inodes[in.ino] == in {
+	if in.data.Empty() && fs.files.inodes[in.ino] == in {
 		in.keepExtentsLocked()
 		in.entry.Free()
 		in.entry = nil
@@ -208,7 +212,7 @@ func (in *inode) lockWriting(ctx context.Context) error {
 		return nil
 	default:
 	}
-	ctx, cancel := in.fs.life.bound(ctx)
+	ctx, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
 	select {
 	case in.writing <- struct{}{}:

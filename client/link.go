@@ -10,7 +10,7 @@ import (
 
 // Link gives an inode another name.
 func (fs *FS) Link(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (dfs.Attr, error) {
-	at := fs.leases.now()
+	at := fs.leases.Now()
 	var attr dfs.Attr
 	if fs.inTurn(ctx, cred, parent, false, func() (ok bool) {
 		attr, ok = fs.linkLocal(ctx, cred, ino, parent, name)
@@ -21,13 +21,13 @@ func (fs *FS) Link(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name
 	if err := fs.flushIno(ctx, ino); err != nil {
 		return dfs.Attr{}, err
 	}
-	reply, alone, err := fs.changes.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Link{
+	reply, alone, err := fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Link{
 		Link: &metapb.Link{Ino: uint64(ino), Parent: uint64(parent), Name: []byte(name)},
 	}}, parent, ino)
 	if err != nil {
 		return dfs.Attr{}, err
 	}
-	fs.leases.cacheName(alone, parent, name, ino)
+	fs.leases.CacheName(alone, parent, name, ino)
 	return fs.changed(ctx, at, rpc.AttrFromProto(reply.Attr), (*inode).cacheAttr), nil
 }
 

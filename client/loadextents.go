@@ -5,16 +5,11 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
 	"dfs/proto/metapb"
 	"dfs/rpc"
-)
-
-// How many extents the client requests.
-const (
-	extentsOpen = 64   // with Open
-	extentsFew  = 64   // for a read that jumps
-	extentsMost = 4096 // for reads that go on
-	extentsGrow = 4    // a request that continues the last one asks for so many times as much
 )
 
 // The leader rewrites scattered bytes without a recall. So a read of scatteredParts parts requests extents again that
@@ -24,48 +19,15 @@ const (
 	scatteredAge   = 15 * time.Second
 )
 
-// extentStream notices that requests for the extents of a file follow each other. inode.mu guards it.
-type extentStream struct {
-	end   int64 // of the last reply
-	limit int   // of the last request
-}
-
-// advise returns how many extents to request from off on.
-func (s *extentStream) advise(off int64) int {
-	if off == s.end && off > 0 {
-		s.limit = min(max(s.limit, extentsFew)*extentsGrow, extentsMost)
-	} else {
-		s.limit = extentsFew
-	}
-	return s.limit
-}
-
-// requested is the extents that one call has requested. The call keeps them, because the cache may not. The zero value
-// has none.
-type requested struct {
-	extentList
-	change   uint64 // the Attr.Change that they are of
-	restarts int    // how often the file has changed during the call
-}
-
-// of drops the extents unless they are of a version of the file.
-func (r *requested) of(change uint64) {
-	if r.change != change && len(r.loaded) > 0 {
-		r.extentList = extentList{}
-		r.restarts++
-	}
-	r.change = change
-}
-
-// walkLocked is extentList.walk over the requested extents and the cached ones.
+// walkLocked is data.extentList.Walk over the requested extents and the cached ones.
 //
 // +checklocks:in.mu
-func (in *inode) walkLocked(own *requested, from, to int64, fn func(dfs.Extent) bool) int64 {
-	own.of(in.attr.Change)
+func (in *inode) walkLocked(own *data.Requested, from, to int64, fn func(dfs.Extent) bool) int64 {
+	own.Of(in.attr.Change)
 	for from < to {
-		next := own.walk(from, to, fn)
+		next := own.Walk(from, to, fn)
 		if next == from {
-			next = in.extents.walk(from, to, fn)
+			next = in.extents.Walk(from, to, fn)
 		}
 		if next == from {
 			break
@@ -76,7 +38,7 @@ func (in *inode) walkLocked(own *requested, from, to int64, fn func(dfs.Extent) 
 }
 
 // load requests extents from off on. It caches them, and adds them to own.
-func (in *inode) load(ctx context.Context, off int64, own *requested) error {
+func (in *inode) load(ctx context.Context, off int64, own *data.Requested) error {
 	small := in.small()
 	if small {
 		in.fs.near.reads.Store(nearReads)
@@ -85,10 +47,10 @@ func (in *inode) load(ctx context.Context, off int64, own *requested) error {
 		return nil
 	}
 	in.mu.Lock()
-	limit, end := in.stream.advise(off), in.extents.next(off)
+	limit, end := in.stream.Advise(off), in.extents.Next(off)
 	in.mu.Unlock()
-	lease := snapshotLease(in.fs, in.ino)
-	at, reply, err := query(ctx, in.fs, subject{ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {
+	under := snapshotLease(in.fs, in.ino)
+	at, reply, err := query(ctx, in.fs, lease.Subject{Ino: in.ino}, metapb.MetaClient.Extents, func(session uint64) *metapb.ExtentsRequest {
 		return &metapb.ExtentsRequest{Ino: uint64(in.ino), Off: uint64(off), End: uint64(end), Limit: uint32(limit), Session: session}
 	})
 	if err != nil {
@@ -96,35 +58,27 @@ func (in *inode) load(ctx context.Context, off int64, own *requested) error {
 	}
 	attr := rpc.AttrFromProto(reply.Attr)
 	if off == 0 && !reply.More {
-		in.fs.leases.cacheExtents(at, &attr, reply.Extents)
-		in.fs.old.put(in.fs, lease, nameIn{}, attr, reply.Extents)
+		in.fs.leases.CacheExtents(at, &attr, reply.Extents)
+		in.fs.old.put(in.fs, under, lease.NameIn{}, attr, reply.Extents)
 	}
 	list := rpc.ExtentsFromProto(reply.Extents)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	own.of(attr.Change)
-	own.load(off, listedEnd(list, reply.More), list)
+	own.Of(attr.Change)
+	own.Load(off, data.ListedEnd(list, reply.More), list)
 	in.loadLocked(at, attr, off, list, reply.More)
 	return nil
-}
-
-// listedEnd returns up to where a reply has all extents.
-func listedEnd(list []dfs.Extent, more bool) int64 {
-	if more && len(list) > 0 {
-		return int64(list[len(list)-1].End())
-	}
-	return forever
 }
 
 // loadLocked caches extents that the leader has listed from off on, as of attr. at is the request
 // time.
 //
 // +checklocks:in.mu
-func (in *inode) loadLocked(at requestTime, attr dfs.Attr, off int64, list []dfs.Extent, more bool) {
+func (in *inode) loadLocked(at lease.RequestTime, attr dfs.Attr, off int64, list []dfs.Extent, more bool) {
 	in.cacheAttr(&attr)
-	in.stream.end = listedEnd(list, more)
-	if in.attr.Change == attr.Change && !in.fs.leases.stale(in.ino, at) {
-		in.extents.load(off, in.stream.end, list)
+	in.stream.End = data.ListedEnd(list, more)
+	if in.attr.Change == attr.Change && !in.fs.leases.Stale(in.ino, at) {
+		in.extents.Load(off, in.stream.End, list)
 		in.extentsTime = at
 	}
 }
@@ -134,56 +88,56 @@ func (in *inode) loadLocked(at requestTime, attr dfs.Attr, off int64, list []dfs
 //
 // +checklocks:in.mu
 func (in *inode) keepExtentsLocked() {
-	defer in.extents.reset()
-	if in.attr.Size <= nearBytes && in.attr.Alloc == in.attr.Size {
+	defer in.extents.Reset()
+	if in.attr.Size <= lease.SmallBytes && in.attr.Alloc == in.attr.Size {
 		return
 	}
 	l := in.fs.leases
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := l.entry(in.ino)
-	if n == nil || n.recalled() || !n.cached || n.queued > 0 || n.attr.Change != in.attr.Change {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(in.ino)
+	if n == nil || n.Recalled() || !n.Cached || n.Queued > 0 || n.Attr.Change != in.attr.Change {
 		return
 	}
-	if n.closed == nil || n.closedOf != n.attr.Change {
-		n.closed.reset()
-		n.closed, n.closedOf = in.fs.extents.newFile(), n.attr.Change
+	if n.Closed == nil || n.ClosedOf != n.Attr.Change {
+		n.Closed.Reset()
+		n.Closed, n.ClosedOf = in.fs.extents.NewFile(), n.Attr.Change
 	}
-	n.closed.take(in.extents)
+	n.Closed.Take(in.extents)
 }
 
 // useCachedExtents takes over extents that leases has, and reports whether it had some. It holds in.mu for that, so
 // that a recall finds them in the inode, and drops them.
-func (in *inode) useCachedExtents(off int64, own *requested) bool {
+func (in *inode) useCachedExtents(off int64, own *data.Requested) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	l := in.fs.leases
-	if !in.cached || !l.valid() {
+	if !in.cached || !l.Valid() {
 		return false
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := l.entry(in.ino)
-	if n == nil || n.recalled() || !n.cached || !n.usable() || n.attr.Change != in.attr.Change {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(in.ino)
+	if n == nil || n.Recalled() || !n.Cached || !n.Usable() || n.Attr.Change != in.attr.Change {
 		return false
 	}
-	closed := n.closed
-	n.closed = nil
-	defer closed.reset()
+	closed := n.Closed
+	n.Closed = nil
+	defer closed.Reset()
 	switch {
-	case n.extentsOf != 0 && n.extentsOf == n.attr.Change:
-		if n.unread {
-			n.unread = false
-			in.fs.near.thrift.Earn(nearEarns, nearMost*2)
+	case n.ExtentsOf != 0 && n.ExtentsOf == n.Attr.Change:
+		if n.Unread {
+			n.Unread = false
+			in.fs.near.thrift.Earn(nearEarns, predict.NearMost*2)
 		}
-		in.extents.load(0, forever, n.extents)
-		own.of(n.extentsOf)
-		own.load(0, forever, n.extents)
-	case closed != nil && n.closedOf == n.attr.Change:
-		in.extents.take(closed)
+		in.extents.Load(0, data.Forever, n.Extents)
+		own.Of(n.ExtentsOf)
+		own.Load(0, data.Forever, n.Extents)
+	case closed != nil && n.ClosedOf == n.Attr.Change:
+		in.extents.Take(closed)
 	default:
 		return false
 	}
-	in.extentsTime = l.requestTimeLocked()
+	in.extentsTime = l.RequestTimeLocked()
 	return in.walkLocked(own, off, off+1, func(dfs.Extent) bool { return true }) > off
 }

@@ -2,11 +2,11 @@ package client
 
 import (
 	"context"
-	"strings"
-	"time"
 
 	"dfs"
-	"dfs/internal/access"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
+	"dfs/client/internal/queue"
 	"dfs/internal/receipt"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -18,30 +18,30 @@ import (
 
 // local makes one change in memory and queues it. make changes the cached inodes and returns the
 // change, or nil if that is impossible here.
-func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *leases, at dfs.Time) *change) bool {
+func (fs *FS) local(r *receipt.Receipt, cred dfs.Cred, make func(l *lease.Table, at dfs.Time) *queue.Change) bool {
 	l := fs.leases
-	if !fs.mayChangeHere(cred) || !l.valid() || !fs.changes.open() {
+	if !fs.mayChangeHere(cred) || !l.Valid() || !fs.changes.Open() {
 		return false
 	}
-	s := fs.link.current.Load()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.valid() || fs.link.current.Load() != s || s.reader.Load() {
+	s := fs.link.Current.Load()
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if !l.Valid() || fs.link.Current.Load() != s || s.Reader.Load() {
 		return false
 	}
-	at := fs.leases.stamp(fs.link.leaderTime())
+	at := fs.leases.Stamp(fs.link.LeaderTime())
 	c := make(l, at)
 	if c == nil {
 		return false
 	}
-	c.session, c.receipt = s, r
-	c.mutation.Cred = rpc.CredToProto(cred)
-	c.mutation.Time = rpc.TimeToProto(at)
-	c.bytes += 256
-	fs.advice.changedHere(c.mutation, c.inos, c.named)
-	fs.polling.End(folderOf(c.mutation))
-	fs.changes.add(c)
-	l.wakeEvictLocked()
+	c.Session, c.Receipt = s, r
+	c.Mutation.Cred = rpc.CredToProto(cred)
+	c.Mutation.Time = rpc.TimeToProto(at)
+	c.Bytes += 256
+	fs.advice.ChangedHere(c.Mutation, c.Inos, c.Named)
+	fs.polling.End(predict.FolderOf(c.Mutation))
+	fs.changes.Add(c)
+	l.WakeEvictLocked()
 	return true
 }
 
@@ -53,81 +53,39 @@ func (fs *FS) mayChangeHere(cred dfs.Cred) bool {
 
 // time returns the leader's clock, as far as the client knows it.
 func (fs *FS) time() dfs.Time {
-	fs.leases.mu.Lock()
-	defer fs.leases.mu.Unlock()
-	return fs.leases.stamp(fs.link.leaderTime())
-}
-
-// stampBack is how far the leader's clock must go back before the times of changes follow. It has been set right then.
-const stampBack = 10 * time.Second
-
-// stamp returns the time of a change in memory, by the leader's clock. Each is later than the last, although the estimate of that
-// clock wavers.
-//
-// +checklocks:l.mu
-func (l *leases) stamp(now time.Time) dfs.Time {
-	if last := l.stamped.Time(); !now.After(last) && last.Sub(now) < stampBack {
-		now = last.Add(time.Nanosecond)
-	}
-	l.stamped = dfs.TimeOf(now)
-	return l.stamped
+	fs.leases.Mu.Lock()
+	defer fs.leases.Mu.Unlock()
+	return fs.leases.Stamp(fs.link.LeaderTime())
 }
 
 // after reports whether the inodes may change at that time: not before their last change.
-func after(at dfs.Time, nodes ...*cachedInode) bool {
+func after(at dfs.Time, nodes ...*lease.Entry) bool {
 	for _, n := range nodes {
-		if n != nil && at.Compare(n.attr.Ctime) < 0 {
+		if n != nil && at.Compare(n.Attr.Ctime) < 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// folder returns a folder whose names can be changed in memory, else nil. A new file may replace an object
-// that stands aside, which the leader has to remove.
-//
-// +checklocks:l.mu
-func (l *leases) folder(ino dfs.Ino) *cachedInode {
-	n := l.useLocked(ino)
-	if n == nil || !n.changeable() || !n.attr.IsDir() || n.attr.Nlink < 2 || n.attr.Flags&(access.Protections|dfs.FlagAside) != 0 {
-		return nil
-	}
-	return n
-}
-
-// inode returns an inode that can be changed in memory, else nil.
-//
-// +checklocks:l.mu
-func (l *leases) inode(ino dfs.Ino) *cachedInode {
-	if n := l.useLocked(ino); n != nil && n.changeable() && n.queuedCommits == 0 && n.attr.Flags&access.Protections == 0 {
-		return n
-	}
-	return nil
-}
-
-// nameable reports whether a name is valid and has no special meaning.
-func nameable(name string) bool {
-	return name != "" && name != "." && name != ".." && len(name) <= dfs.NameMax && strings.IndexByte(name, '/') < 0 && strings.IndexByte(name, 0) < 0
-}
-
 // makeLocal is Create in memory. ungranted says that only a grant for the account of attr is missing.
 func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (attr dfs.Attr, ok, ungranted bool) {
-	s := fs.link.current.Load()
+	s := fs.link.Current.Load()
 	parent, name, typ := dfs.Ino(c.Parent), string(c.Name), c.Mode&dfs.TypeMask
 	isDir := typ == dfs.TypeDir
-	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
-		dir := l.folder(parent)
-		if dir == nil || fs.link.full.Load() || !nameable(name) || !dir.attr.Layout.Valid() || isDir && dir.attr.Nlink >= dfs.LinkMax || !after(at, dir) {
+	ok = fs.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+		dir := l.Folder(parent)
+		if dir == nil || fs.link.Full.Load() || !lease.Nameable(name) || !dir.Attr.Layout.Valid() || isDir && dir.Attr.Nlink >= dfs.LinkMax || !after(at, dir) {
 			return nil
 		}
-		if ino, known := dir.find(name); !known || ino != 0 {
+		if ino, known := dir.Find(name); !known || ino != 0 {
 			return nil
 		}
-		if dir.attr.Flags&dfs.FlagDefaultACL != 0 && typ != dfs.TypeLink {
+		if dir.Attr.Flags&dfs.FlagDefaultACL != 0 && typ != dfs.TypeLink {
 			return nil // the ACL is not cached
 		}
 		attr = dfs.Attr{
-			Mode: typ | c.Mode&0o7777&^(c.Umask&0o777), Nlink: 1, UID: cred.UID, GID: cred.GID, Rdev: c.Rdev, Layout: dir.attr.Layout, Area: dir.attr.Area,
+			Mode: typ | c.Mode&0o7777&^(c.Umask&0o777), Nlink: 1, UID: cred.UID, GID: cred.GID, Rdev: c.Rdev, Layout: dir.Attr.Layout, Area: dir.Attr.Area,
 			Atime: at, Mtime: at, Ctime: at, Btime: at, Change: 1,
 		}
 		switch typ {
@@ -145,33 +103,33 @@ func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (a
 		default:
 			return nil
 		}
-		if dir.attr.Mode&0o2000 != 0 {
-			attr.GID = dir.attr.GID
+		if dir.Attr.Mode&0o2000 != 0 {
+			attr.GID = dir.Attr.GID
 			if isDir {
 				attr.Mode |= 0o2000
 			}
 		}
-		if ungranted = !fs.grants.spendFile(attr.Account()); ungranted {
+		if ungranted = !fs.grants.SpendFile(attr.Account()); ungranted {
 			return nil
 		}
-		ino, there := fs.link.tryIno(s)
+		ino, there := fs.link.TryIno(s)
 		if !there {
 			return nil
 		}
 		attr.Ino = ino
-		l.addMade(&attr, string(c.Target))
-		l.setName(dir, name, ino)
+		l.AddMade(&attr, string(c.Target))
+		l.SetName(dir, name, ino)
 		dirs := 0
 		if isDir {
 			dirs = 1
 		}
-		dir.attr.EntriesChanged(at, 1, dirs)
+		dir.Attr.EntriesChanged(at, 1, dirs)
 		expect := attr
-		return &change{
-			mutation: &metapb.Mutation{Op: &metapb.Mutation_Create{Create: &metapb.Create{
+		return &queue.Change{
+			Mutation: &metapb.Mutation{Op: &metapb.Mutation_Create{Create: &metapb.Create{
 				Parent: c.Parent, Name: c.Name, Ino: uint64(ino), Mode: c.Mode, Rdev: c.Rdev, Target: c.Target, Excl: true, Umask: c.Umask,
 			}}},
-			inos: []dfs.Ino{parent, ino}, attr: &expect, bytes: len(name) + len(c.Target),
+			Inos: []dfs.Ino{parent, ino}, Attr: &expect, Bytes: len(name) + len(c.Target),
 		}
 	})
 	return attr, ok, ungranted
@@ -179,33 +137,33 @@ func (fs *FS) makeLocal(ctx context.Context, cred dfs.Cred, c *metapb.Create) (a
 
 // removeLocal is Unlink and Rmdir in memory. gone says that the inode has no name any more.
 func (fs *FS) removeLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string, isDir bool) (ino dfs.Ino, gone, ok bool) {
-	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
-		dir := l.folder(parent)
-		if dir == nil || !nameable(name) {
+	ok = fs.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+		dir := l.Folder(parent)
+		if dir == nil || !lease.Nameable(name) {
 			return nil
 		}
-		ino, _ = dir.find(name)
+		ino, _ = dir.Find(name)
 		if ino == 0 {
 			return nil
 		}
-		n := l.inode(ino)
-		if n == nil || n.attr.IsDir() != isDir || n.attr.Nlink == 0 || !after(at, dir, n) {
+		n := l.Inode(ino)
+		if n == nil || n.Attr.IsDir() != isDir || n.Attr.Nlink == 0 || !after(at, dir, n) {
 			return nil
 		}
 		op := &metapb.Mutation{Op: &metapb.Mutation_Unlink{Unlink: &metapb.Unlink{Parent: uint64(parent), Name: []byte(name)}}}
 		dirs := 0
 		if isDir {
-			if n.attr.Size > 0 {
+			if n.Attr.Size > 0 {
 				return nil
 			}
 			op.Op = &metapb.Mutation_Rmdir{Rmdir: &metapb.Rmdir{Parent: uint64(parent), Name: []byte(name)}}
 			dirs = -1
 		}
-		l.setName(dir, name, 0)
-		dir.attr.EntriesChanged(at, -1, dirs)
-		n.attr.DropLink(at)
-		gone = n.attr.Nlink == 0
-		return &change{mutation: op, inos: []dfs.Ino{parent, ino}, bytes: len(name)}
+		l.SetName(dir, name, 0)
+		dir.Attr.EntriesChanged(at, -1, dirs)
+		n.Attr.DropLink(at)
+		gone = n.Attr.Nlink == 0
+		return &queue.Change{Mutation: op, Inos: []dfs.Ino{parent, ino}, Bytes: len(name)}
 	})
 	return ino, gone, ok
 }
@@ -216,21 +174,21 @@ func (fs *FS) renameLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, na
 	if flags&^dfs.RenameNoReplace != 0 {
 		return 0, 0, false
 	}
-	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
-		from, to := l.folder(parent), l.folder(newParent)
-		if from == nil || to == nil || !nameable(name) || !nameable(newName) {
+	ok = fs.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+		from, to := l.Folder(parent), l.Folder(newParent)
+		if from == nil || to == nil || !lease.Nameable(name) || !lease.Nameable(newName) {
 			return nil
 		}
-		source, _ := from.find(name)
-		target, known := to.find(newName)
+		source, _ := from.Find(name)
+		target, known := to.Find(newName)
 		if source == 0 || !known || target == source {
 			return nil
 		}
-		n := l.inode(source)
-		if n == nil || n.attr.IsDir() && (from != to || target != 0) || !after(at, from, to, n) {
+		n := l.Inode(source)
+		if n == nil || n.Attr.IsDir() && (from != to || target != 0) || !after(at, from, to, n) {
 			return nil
 		}
-		if from != to && n.attr.Area != to.attr.Area {
+		if from != to && n.Attr.Area != to.Attr.Area {
 			return nil // nothing moves to another area
 		}
 		inos := []dfs.Ino{parent, source}
@@ -239,33 +197,33 @@ func (fs *FS) renameLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, na
 		}
 		entries := 1
 		if target != 0 {
-			v := l.inode(target)
-			if v == nil || v.attr.IsDir() || flags != 0 || !after(at, v) {
+			v := l.Inode(target)
+			if v == nil || v.Attr.IsDir() || flags != 0 || !after(at, v) {
 				return nil
 			}
 			entries = 0
-			v.attr.DropLink(at)
-			if v.attr.Nlink == 0 {
+			v.Attr.DropLink(at)
+			if v.Attr.Nlink == 0 {
 				victim = target
 			}
 			inos = append(inos, target)
 		}
 		dirs := 0
-		if n.attr.IsDir() {
+		if n.Attr.IsDir() {
 			dirs = 1
 		}
-		l.setName(to, newName, source)
-		l.setName(from, name, 0)
-		from.attr.EntriesChanged(at, -1, -dirs)
-		to.attr.EntriesChanged(at, entries, dirs)
-		n.attr.Changed(at)
+		l.SetName(to, newName, source)
+		l.SetName(from, name, 0)
+		from.Attr.EntriesChanged(at, -1, -dirs)
+		to.Attr.EntriesChanged(at, entries, dirs)
+		n.Attr.Changed(at)
 		moved = source
-		expect := n.attr
-		return &change{
-			mutation: &metapb.Mutation{Op: &metapb.Mutation_Rename{Rename: &metapb.Rename{
+		expect := n.Attr
+		return &queue.Change{
+			Mutation: &metapb.Mutation{Op: &metapb.Mutation_Rename{Rename: &metapb.Rename{
 				Parent: uint64(parent), Name: []byte(name), NewParent: uint64(newParent), NewName: []byte(newName), Flags: flags,
 			}}},
-			inos: inos, named: source, attr: &expect, bytes: len(name) + len(newName),
+			Inos: inos, Named: source, Attr: &expect, Bytes: len(name) + len(newName),
 		}
 	})
 	return moved, victim, ok
@@ -273,23 +231,23 @@ func (fs *FS) renameLocal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, na
 
 // linkLocal is Link in memory.
 func (fs *FS) linkLocal(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino, name string) (attr dfs.Attr, ok bool) {
-	ok = fs.local(receipt.Of(ctx), cred, func(l *leases, at dfs.Time) *change {
-		dir, n := l.folder(parent), l.inode(ino)
-		if dir == nil || n == nil || fs.link.full.Load() || !nameable(name) || n.attr.IsDir() || n.attr.Nlink == 0 || n.attr.Nlink >= dfs.LinkMax || !after(at, dir, n) {
+	ok = fs.local(receipt.Of(ctx), cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+		dir, n := l.Folder(parent), l.Inode(ino)
+		if dir == nil || n == nil || fs.link.Full.Load() || !lease.Nameable(name) || n.Attr.IsDir() || n.Attr.Nlink == 0 || n.Attr.Nlink >= dfs.LinkMax || !after(at, dir, n) {
 			return nil
 		}
-		if there, known := dir.find(name); !known || there != 0 || n.attr.Area != dir.attr.Area {
+		if there, known := dir.Find(name); !known || there != 0 || n.Attr.Area != dir.Attr.Area {
 			return nil
 		}
-		n.attr.Nlink++
-		n.attr.Changed(at)
-		l.setName(dir, name, ino)
-		dir.attr.EntriesChanged(at, 1, 0)
-		attr = n.attr
+		n.Attr.Nlink++
+		n.Attr.Changed(at)
+		l.SetName(dir, name, ino)
+		dir.Attr.EntriesChanged(at, 1, 0)
+		attr = n.Attr
 		expect := attr
-		return &change{
-			mutation: &metapb.Mutation{Op: &metapb.Mutation_Link{Link: &metapb.Link{Ino: uint64(ino), Parent: uint64(parent), Name: []byte(name)}}},
-			inos:     []dfs.Ino{parent, ino}, named: ino, attr: &expect, bytes: len(name),
+		return &queue.Change{
+			Mutation: &metapb.Mutation{Op: &metapb.Mutation_Link{Link: &metapb.Link{Ino: uint64(ino), Parent: uint64(parent), Name: []byte(name)}}},
+			Inos:     []dfs.Ino{parent, ino}, Named: ino, Attr: &expect, Bytes: len(name),
 		}
 	})
 	return attr, ok
@@ -298,9 +256,9 @@ func (fs *FS) linkLocal(ctx context.Context, cred dfs.Cred, ino, parent dfs.Ino,
 // setLocal is SetAttr in memory, of anything but the size. It calls may last, when nothing else is
 // in the way.
 func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAttr, may func() bool) (attr dfs.Attr, ok bool) {
-	ok = fs.local(nil, cred, func(l *leases, at dfs.Time) *change {
-		n := l.inode(ino)
-		if n == nil || n.attr.Nlink == 0 || set.Size != nil || set.Mode != nil && n.attr.Type() == dfs.TypeLink || !after(at, n) {
+	ok = fs.local(nil, cred, func(l *lease.Table, at dfs.Time) *queue.Change {
+		n := l.Inode(ino)
+		if n == nil || n.Attr.Nlink == 0 || set.Size != nil || set.Mode != nil && n.Attr.Type() == dfs.TypeLink || !after(at, n) {
 			return nil
 		}
 		for _, t := range [...]*dfs.Time{set.Atime, set.Mtime} {
@@ -311,16 +269,16 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 		if !set.times() && !set.owner() && !set.KillSuid {
 			return nil
 		}
-		if set.Mode != nil && n.attr.Flags&dfs.FlagAccessACL != 0 || (set.owner() || set.KillSuid) && n.attr.Flags&dfs.FlagCapability != 0 {
+		if set.Mode != nil && n.Attr.Flags&dfs.FlagAccessACL != 0 || (set.owner() || set.KillSuid) && n.Attr.Flags&dfs.FlagCapability != 0 {
 			return nil // an extended attribute changes too
 		}
-		if fs.movesUse(set, &n.attr) || n.polled && set.owner() {
+		if fs.movesUse(set, &n.Attr) || n.Polled && set.owner() {
 			return nil
 		}
 		if !may() {
 			return nil
 		}
-		a := &n.attr
+		a := &n.Attr
 		if set.UID != nil {
 			a.UID = *set.UID
 		}
@@ -345,12 +303,12 @@ func (fs *FS) setLocal(cred dfs.Cred, ino dfs.Ino, set *SetAttr, p *metapb.SetAt
 		case set.Mtime != nil:
 			a.Mtime = *set.Mtime
 		}
-		n.attr.Changed(at)
+		n.Attr.Changed(at)
 		attr = *a
 		expect := attr
-		return &change{
-			mutation: &metapb.Mutation{Op: &metapb.Mutation_SetAttr{SetAttr: p}},
-			inos:     []dfs.Ino{ino}, attr: &expect,
+		return &queue.Change{
+			Mutation: &metapb.Mutation{Op: &metapb.Mutation_SetAttr{SetAttr: p}},
+			Inos:     []dfs.Ino{ino}, Attr: &expect,
 		}
 	})
 	return attr, ok

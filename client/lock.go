@@ -2,41 +2,11 @@ package client
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"dfs"
-	"dfs/proto/metapb"
-	"dfs/rpc"
+	"dfs/client/internal/locks"
 )
-
-// closing notes, before close(2) returns, that locks of the open file may end: the client does not
-// know yet whether there are other descriptors. Programs that ask for these locks wait for that.
-func (t *lockTable) closing(ctx context.Context, ino dfs.Ino, file uint64) {
-	l := t.leases
-	l.mu.Lock()
-	fl := t.files[ino]
-	if fl == nil || !slices.ContainsFunc(fl.held, func(h dfs.Lock) bool { return h.File == file }) {
-		l.mu.Unlock()
-		return
-	}
-	if fl.closing == nil {
-		fl.closing = map[uint64]time.Time{}
-	}
-	fl.closing[file] = time.Now().Add(dfs.LockClosing)
-	n := l.entry(ino)
-	here := n != nil && n.lockable() && fl.waits == 0 && l.valid()
-	l.mu.Unlock()
-	if here {
-		return // another session needs the lease first, and the recall waits for the close
-	}
-	_, err := ask(ctx, t.link, metapb.MetaClient.ClosingLock, func(session uint64) *metapb.ClosingLockRequest {
-		return &metapb.ClosingLockRequest{Session: session, Ino: uint64(ino), File: file}
-	})
-	if err != nil {
-		t.life.logger.Debug("cannot tell the leader that a locked file is being closed", "inode", uint64(ino), "err", err)
-	}
-}
 
 // SetLock is flock(2) and fcntl(2) with F_SETLK or, with wait, F_SETLKW. It sets a lock of
 // lock.Owner, or removes the locks of that owner in those bytes (dfs.Unlocked).
@@ -62,23 +32,23 @@ func (f *File) setLock(ctx context.Context, lock dfs.Lock, wait bool, interrupt 
 		return nil // no program changes the file, and databases lock what they read
 	}
 	fs := f.in.fs
-	s := lockChange{ino: f.in.ino, lock: lock, waits: wait && lock.Type != dfs.Unlocked, interrupt: interrupt}
-	if s.unlocks() {
+	s := locks.Change{Ino: f.in.ino, Lock: lock, Waits: wait && lock.Type != dfs.Unlocked, Interrupt: interrupt}
+	if s.Unlocks() {
 		f.fence(false)
 		f.in.forgetLostLocks(&s)
 	} else if err := f.checkLocks(); err != nil {
 		return err
 	}
-	if lock.Kind == dfs.LockFile && lock.Type != dfs.Unlocked && fs.locks.convertsLock(f.in.ino, lock) {
+	if lock.Kind == dfs.LockFile && lock.Type != dfs.Unlocked && fs.locks.ConvertsLock(f.in.ino, lock) {
 		// As in Linux, the lock of the other type goes first, so that two programs that upgrade do
 		// not wait for each other.
 		away := s
-		away.lock.Type, away.waits = dfs.Unlocked, false
-		if _, err := fs.locks.setLock(ctx, away); err != nil {
+		away.Lock.Type, away.Waits = dfs.Unlocked, false
+		if _, err := fs.locks.SetLock(ctx, away); err != nil {
 			return err
 		}
 	}
-	_, err := fs.locks.lock(ctx, s)
+	_, err := fs.locks.Lock(ctx, s)
 	return err
 }
 
@@ -92,39 +62,7 @@ func (f *File) GetLock(ctx context.Context, lock dfs.Lock) (found dfs.Lock, is b
 	if ino.IsHidden() {
 		return dfs.Lock{}, false, nil
 	}
-	return fs.locks.conflict(ctx, ino, lock)
-}
-
-// conflict finds a lock that is in the way.
-func (t *lockTable) conflict(ctx context.Context, ino dfs.Ino, lock dfs.Lock) (found dfs.Lock, is bool, err error) {
-	l := t.leases
-	fl := t.enterLocks(ino)
-	defer t.leaveLocks(ino, fl)
-	l.mu.Lock()
-	n := l.useLocked(ino)
-	if n != nil && n.lockable() && l.valid() {
-		found, is = fl.held.Conflict(lock)
-		l.mu.Unlock()
-		return found, is, nil
-	}
-	l.mu.Unlock()
-	ctx, cancel := t.life.bound(ctx)
-	defer cancel()
-	if err := fl.lock(ctx); err != nil {
-		return dfs.Lock{}, false, err
-	}
-	err = t.sendLocks(ctx, fl, ino)
-	fl.unlock()
-	if err != nil {
-		return dfs.Lock{}, false, err
-	}
-	reply, err := ask(ctx, t.link, metapb.MetaClient.GetLock, func(session uint64) *metapb.GetLockRequest {
-		return &metapb.GetLockRequest{Session: session, Ino: uint64(ino), Lock: rpc.LockToProto(lock)}
-	})
-	if err != nil || reply.Lock == nil {
-		return dfs.Lock{}, false, err
-	}
-	return rpc.LockFromProto(reply.Lock), true, nil
+	return fs.locks.Conflict(ctx, ino, lock)
 }
 
 // CloseLocks is close(2) of one descriptor, as far as locks are concerned. It removes all
@@ -132,9 +70,9 @@ func (t *lockTable) conflict(ctx context.Context, ino dfs.Ino, lock dfs.Lock) (f
 // descriptor of the file.
 func (f *File) CloseLocks(ctx context.Context, owner uint64) error {
 	fs := f.in.fs
-	away := lockChange{ino: f.in.ino, lock: dfs.Lock{Kind: dfs.LockBytes, Owner: owner, End: dfs.LockEnd}}
+	away := locks.Change{Ino: f.in.ino, Lock: dfs.Lock{Kind: dfs.LockBytes, Owner: owner, End: dfs.LockEnd}}
 	f.in.forgetLostLocks(&away)
-	if !fs.locks.anyLocks(f.in.ino, func(dfs.Lock) bool { return true }) {
+	if !fs.locks.AnyLocks(f.in.ino, func(dfs.Lock) bool { return true }) {
 		return nil
 	}
 	if !fs.Silent() {
@@ -146,10 +84,10 @@ func (f *File) CloseLocks(ctx context.Context, owner uint64) error {
 		ctx = late
 	}
 	var err error
-	if fs.locks.anyLocks(f.in.ino, func(l dfs.Lock) bool { return l.Kind == dfs.LockBytes && l.Owner == owner }) {
-		_, err = fs.locks.setLock(ctx, away)
+	if fs.locks.AnyLocks(f.in.ino, func(l dfs.Lock) bool { return l.Kind == dfs.LockBytes && l.Owner == owner }) {
+		_, err = fs.locks.SetLock(ctx, away)
 	}
-	fs.locks.closing(ctx, f.in.ino, f.id)
+	fs.locks.Closing(ctx, f.in.ino, f.id)
 	return err
 }
 
@@ -159,7 +97,7 @@ func (f *File) MayBeLocked() bool {
 	f.in.mu.Lock()
 	empty := f.in.size() == 0
 	f.in.mu.Unlock()
-	return empty || f.in.fs.locks.anyLocks(f.in.ino, func(dfs.Lock) bool { return true })
+	return empty || f.in.fs.locks.AnyLocks(f.in.ino, func(dfs.Lock) bool { return true })
 }
 
 // HoldsLocks reports whether locks exist that were set through this File. Those that it has lost with an earlier process count.
@@ -167,40 +105,15 @@ func (f *File) HoldsLocks() bool {
 	if f.fenced.Load() {
 		return true
 	}
-	return f.in.fs.locks.heldThrough(f.in.ino, f.id)
-}
-
-// heldThrough reports whether locks exist that were set through an open file.
-func (t *lockTable) heldThrough(ino dfs.Ino, file uint64) bool {
-	l := t.leases
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	fl := t.files[ino]
-	return fl != nil && slices.ContainsFunc(fl.held, func(h dfs.Lock) bool { return h.File == file })
+	return f.in.fs.locks.HeldThrough(f.in.ino, f.id)
 }
 
 // unlockFile removes the locks that were set through an open file, at its end.
 func (f *File) unlockFile() {
 	fs := f.in.fs
-	away := lockChange{ino: f.in.ino, lock: dfs.Lock{File: f.id}, closed: true}
+	away := locks.Change{Ino: f.in.ino, Lock: dfs.Lock{File: f.id}, Closed: true}
 	f.in.forgetLostLocks(&away)
-	fs.locks.closeFile(away)
-}
-
-// closeFile makes a change that removes the locks of a closed file.
-func (t *lockTable) closeFile(away lockChange) {
-	if !t.anyLocks(away.ino, func(l dfs.Lock) bool { return l.File == away.lock.File }) {
-		return
-	}
-	_, err := t.setLock(t.life.ctx, away)
-	t.leases.mu.Lock()
-	if fl := t.files[away.ino]; fl != nil {
-		delete(fl.closing, away.lock.File)
-	}
-	t.leases.mu.Unlock()
-	if err != nil && t.life.ctx.Err() == nil {
-		t.life.logger.Warn("cannot release the locks of a closed file yet", "inode", uint64(away.ino), "err", err)
-	}
+	fs.locks.CloseFile(away)
 }
 
 // closeGrace is how much longer an interrupted close waits for the leader's reply.

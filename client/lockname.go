@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/locks"
+	"dfs/client/internal/session"
 )
 
 // NameLock is a lock on a name that programs agree on. It ends with the session.
@@ -15,7 +17,7 @@ type NameLock struct {
 	Token uint64
 
 	fs   *FS
-	lock lockChange
+	lock locks.Change
 	lost chan struct{}
 	done chan struct{}
 }
@@ -23,39 +25,39 @@ type NameLock struct {
 // LockName locks a name for all clients of the cluster. It fails with EAGAIN if another owner has
 // the lock and wait is false.
 func (fs *FS) LockName(ctx context.Context, name string, typ dfs.LockType, wait bool) (*NameLock, error) {
-	lock := dfs.Lock{Kind: dfs.LockName, Type: typ, Owner: fs.locks.lockIDs.Add(1), End: dfs.LockEnd, PID: uint32(os.Getpid()), Name: name}
+	lock := dfs.Lock{Kind: dfs.LockName, Type: typ, Owner: fs.locks.IDs.Add(1), End: dfs.LockEnd, PID: uint32(os.Getpid()), Name: name}
 	if !lock.Valid() || typ == dfs.Unlocked {
 		return nil, dfs.EINVAL
 	}
-	under := fs.link.current.Load()
-	s := lockChange{ino: dfs.LockNameIno(name), lock: lock, waits: wait}
-	token, err := fs.locks.lock(ctx, s)
+	under := fs.link.Current.Load()
+	s := locks.Change{Ino: dfs.LockNameIno(name), Lock: lock, Waits: wait}
+	token, err := fs.locks.Lock(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	n := &NameLock{Token: token, fs: fs, lock: s, lost: make(chan struct{}), done: make(chan struct{})}
-	fs.life.wg.Go(func() { n.watch(under) })
+	fs.life.Tasks.Go(func() { n.watch(under) })
 	return n, nil
 }
 
 // watch finds out when another client may have the lock: the session has ended, or it has had no
 // reply for its time to live.
-func (n *NameLock) watch(under *session) {
+func (n *NameLock) watch(under *session.Session) {
 	ticker := time.NewTicker(lostPoll)
 	defer ticker.Stop()
-	n.fs.link.rest.busy.Add(1) // a resting client would hear late that an admin has ended its session
-	defer n.fs.link.rest.leave()
+	n.fs.link.Rest.Busy.Add(1) // a resting client would hear late that an admin has ended its session
+	defer n.fs.link.Rest.Leave()
 	for {
 		select {
 		case <-n.done:
 			return
 		case <-n.fs.ctx.Done():
 			return
-		case <-under.over.Done():
+		case <-under.Over.Done():
 			close(n.lost)
 			return
 		case <-ticker.C:
-			if n.fs.cfg.Clock() > n.fs.link.beatAt.Load()+int64(under.ttl) {
+			if n.fs.cfg.Clock() > n.fs.link.BeatAt.Load()+int64(under.TTL) {
 				close(n.lost)
 				return
 			}
@@ -70,8 +72,8 @@ func (n *NameLock) Lost() <-chan struct{} { return n.lost }
 func (n *NameLock) Unlock(ctx context.Context) error {
 	close(n.done)
 	s := n.lock
-	s.lock.Type, s.waits = dfs.Unlocked, false
-	_, err := n.fs.locks.setLock(ctx, s)
+	s.Lock.Type, s.Waits = dfs.Unlocked, false
+	_, err := n.fs.locks.SetLock(ctx, s)
 	return err
 }
 

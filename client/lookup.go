@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -19,7 +21,7 @@ func (fs *FS) Lookup(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 // result, also that the name is absent: see TellName. 0: there is none.
 func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
 	attr, lease, err = fs.lookupReal(ctx, cred, parent, name)
-	fs.polling.LookedUp(parent, name, errors.Is(err, dfs.ENOENT) && usePolling.on())
+	fs.polling.LookedUp(parent, name, errors.Is(err, dfs.ENOENT) && predict.Polling.On())
 	if errors.Is(err, dfs.ENOENT) && isHiddenName(name) && !parent.IsHidden() {
 		attr, err = fs.lookupHiddenFolder(ctx, cred, parent, name)
 		return attr, 0, err
@@ -28,74 +30,74 @@ func (fs *FS) LookupName(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 }
 
 // lookupReal is LookupName without the hidden folders of a real folder.
-func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, lease uint64, err error) {
+func (fs *FS) lookupReal(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name string) (attr dfs.Attr, under uint64, err error) {
 	if parent.IsHidden() {
 		attr, err = fs.lookupInHidden(ctx, cred, parent, name)
 		return attr, 0, err
 	}
 	if cred.Checked {
-		lease = fs.NameLease(parent) // before the lookup: if it is the same afterwards, nothing was recalled meanwhile
-		at := fs.leases.now()
-		attr, err, known := fs.leases.lookup(parent, name)
+		under = fs.NameLease(parent) // before the lookup: if it is the same afterwards, nothing was recalled meanwhile
+		at := fs.leases.Now()
+		attr, err, known := fs.leases.Lookup(parent, name)
 		lacking := parent
-		if !known && lease != 0 { // a path leads to the folder of a turn, and a plain read would cut another client's turn short
-			lacking = fs.leases.child(parent, name)
+		if !known && under != 0 { // a path leads to the folder of a turn, and a plain read would cut another client's turn short
+			lacking = fs.leases.Child(parent, name)
 		}
 		if !known && (lacking != 0 && fs.awaitTurn(ctx, lacking) || fs.askMissed(ctx, parent)) {
-			lease = fs.NameLease(parent)
-			attr, err, known = fs.leases.lookup(parent, name)
+			under = fs.NameLease(parent)
+			attr, err, known = fs.leases.Lookup(parent, name)
 		}
-		for !known && (regain(ctx, fs, parent) || regain(ctx, fs, fs.leases.child(parent, name))) { // each inode once
-			lease = fs.NameLease(parent)
-			attr, err, known = fs.leases.lookup(parent, name)
+		for !known && (regain(ctx, fs, parent) || regain(ctx, fs, fs.leases.Child(parent, name))) { // each inode once
+			under = fs.NameLease(parent)
+			attr, err, known = fs.leases.Lookup(parent, name)
 		}
 		if !known && fs.prefetchNames(ctx, cred, parent) {
-			lease = fs.NameLease(parent)
-			attr, err, known = fs.leases.lookup(parent, name)
+			under = fs.NameLease(parent)
+			attr, err, known = fs.leases.Lookup(parent, name)
 		}
 		if known {
 			if err != nil {
-				return dfs.Attr{}, lease, err
+				return dfs.Attr{}, under, err
 			}
 			attr, err = fs.show(ctx, at, attr, (*inode).cacheLeased)
-			return attr, lease, err
+			return attr, under, err
 		}
 	}
 	defer fs.holdTurn(parent)()
 	reads := fs.near.reads.Add(-1) >= 0
-	for about := (subject{ino: parent, name: name}); ; about = anything {
+	for about := (lease.Subject{Ino: parent, Name: name}); ; about = lease.Anything {
 		at, reply, err := askFlushed(ctx, fs, about, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 			return &metapb.LookupRequest{Parent: uint64(parent), Name: []byte(name), Cred: rpc.CredToProto(cred), Session: session, Extents: reads}
 		})
 		if reply == nil {
 			return dfs.Attr{}, 0, err
 		}
-		if ino := dfs.Ino(reply.Attr.GetIno()); fs.leases.hasQueued(subject{ino: ino}) {
+		if ino := dfs.Ino(reply.Attr.GetIno()); fs.leases.HasQueued(lease.Subject{Ino: ino}) {
 			continue // the leader lacks changes of the inode that the name leads to
 		}
-		fs.leases.cacheReply(at, reply)
+		fs.leases.CacheReply(at, reply)
 		fs.cacheLookup(at, parent, name, reply, err)
-		lease = fs.leases.leaseFor(parent, at)
+		under = fs.leases.LeaseFor(parent, at)
 		if err != nil {
-			return dfs.Attr{}, lease, err
+			return dfs.Attr{}, under, err
 		}
 		attr := rpc.AttrFromProto(reply.Attr)
 		if len(reply.Extents) > 0 {
-			fs.leases.cacheExtents(at, &attr, reply.Extents)
+			fs.leases.CacheExtents(at, &attr, reply.Extents)
 		}
 		attr, err = fs.show(ctx, at, attr, (*inode).cacheAttr)
-		return attr, lease, err
+		return attr, under, err
 	}
 }
 
 // cacheLookup caches what the leader has found under a name: an inode, or the errno err.
-func (fs *FS) cacheLookup(at requestTime, parent dfs.Ino, name string, reply *metapb.LookupReply, err error) {
+func (fs *FS) cacheLookup(at lease.RequestTime, parent dfs.Ino, name string, reply *metapb.LookupReply, err error) {
 	fs.countLookup(parent, reply.Cookie)
 	switch {
-	case !nameable(name):
+	case !lease.Nameable(name):
 	case err == nil:
-		fs.leases.cacheName(at, parent, name, dfs.Ino(reply.Attr.GetIno()))
+		fs.leases.CacheName(at, parent, name, dfs.Ino(reply.Attr.GetIno()))
 	case errors.Is(err, dfs.ENOENT):
-		fs.leases.cacheAbsent(at, parent, name)
+		fs.leases.CacheAbsent(at, parent, name)
 	}
 }

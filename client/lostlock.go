@@ -5,11 +5,8 @@ import (
 	"slices"
 
 	"dfs"
-	"dfs/client/journal"
+	"dfs/client/internal/locks"
 )
-
-// locksLost is the line of the log.
-const locksLost = "the locks of a file ended with the session: reads and writes through it fail until the program unlocks or closes it"
 
 // loseLocksOf reports lost locks to their programs. The next fsync or close fails. So does each
 // read and write through the File that had the locks, until the program unlocks or closes it:
@@ -31,7 +28,7 @@ func (f *File) fence(lost bool) {
 		return
 	}
 	if lost {
-		f.in.fs.cfg.Logger.Error(locksLost, "inode", uint64(f.in.ino))
+		f.in.fs.cfg.Logger.Error(locks.LostText, "inode", uint64(f.in.ino))
 	}
 	f.in.mu.Lock()
 	defer f.in.mu.Unlock()
@@ -59,37 +56,11 @@ func (f *File) checkLocksLocked() error {
 }
 
 // forgetLostLocks removes lost locks that the program unlocks.
-func (in *inode) forgetLostLocks(s *lockChange) {
+func (in *inode) forgetLostLocks(s *locks.Change) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if len(in.lostLocks) > 0 {
-		in.lostLocks = s.of(in.lostLocks)
+		in.lostLocks = s.Of(in.lostLocks)
 		in.noteFile(false)
-	}
-}
-
-// loseAllLocks drops all locks, because their session has ended.
-func (t *lockTable) loseAllLocks() {
-	l := t.leases
-	l.mu.Lock()
-	lost := map[dfs.Ino]dfs.Locks{}
-	var entries []*journal.Entry
-	for ino, fl := range t.files {
-		if len(fl.held) > 0 && !ino.IsLockName() {
-			lost[ino] = fl.held
-		}
-		fl.held, fl.unsent = nil, false
-		entries, fl.entry = append(entries, fl.entry), nil
-		if fl.users == 0 {
-			delete(t.files, ino)
-		}
-	}
-	l.mu.Unlock()
-	for ino, held := range lost {
-		t.life.logger.Error(locksLost, "inode", uint64(ino))
-		t.lost(ino, held)
-	}
-	for _, e := range entries { // now the journal has the loss
-		e.Free()
 	}
 }

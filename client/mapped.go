@@ -7,59 +7,14 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/life"
+	"dfs/client/internal/quota"
 	"dfs/client/journal"
 	"dfs/internal/access"
 )
-
-// stored is bytes that a program has stored in a mapping under a shared lease. The kernel sends
-// whole pages, and the program has changed the bytes in which data and base differ. The client
-// keeps them at once, because a recall may wait for that. It writes them when it has the exclusive
-// lease. Until then it lays them over what programs read.
-type stored struct {
-	off  int64
-	data []byte
-	base []byte // the bytes of the file; nil: the program has changed all of data
-
-	found uint64         // see inode.checkStore; a store with a base needs no check
-	entry *journal.Entry // has data and base; may be nil
-}
-
-// storedGap is how many equal bytes may lie between two changed ones of one piece.
-const storedGap = 512
-
-// lay puts the changed bytes over p, which is at off.
-func (s *stored) lay(p []byte, off int64) {
-	from, to := max(off, s.off), min(off+int64(len(p)), s.off+int64(len(s.data)))
-	if from >= to {
-		return
-	}
-	p, data := p[from-off:to-off], s.data[from-s.off:to-s.off]
-	if s.base == nil {
-		copy(p, data)
-		return
-	}
-	base := s.base[from-s.off : to-s.off]
-	for i, b := range data {
-		if b != base[i] {
-			p[i] = b
-		}
-	}
-}
-
-// differences lists where p differs from base, in pieces without long gaps.
-func differences(p, base []byte) (out []gap) {
-	for i := range p {
-		if p[i] == base[i] {
-			continue
-		}
-		if k := len(out) - 1; k >= 0 && i-out[k].to < storedGap {
-			out[k].to = i + 1
-		} else {
-			out = append(out, gap{i, i + 1})
-		}
-	}
-	return out
-}
 
 // WriteMapped writes what a program has stored in a mapping. The kernel sends whole pages, through
 // any handle, also one that is open with O_APPEND.
@@ -71,12 +26,12 @@ func differences(p, base []byte) (out []gap) {
 // It fails with EDQUOT if the holes that it fills are more than MappedMargin beyond a quota. It has written the rest then.
 func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error) {
 	in := f.in
-	if !in.fs.kernel.present() || f.flags&flagAccess == flagRead || in.fs.cfg.Restrict&dfs.ReadOnly != 0 || len(p) == 0 {
+	if !in.fs.kernel.Present() || f.flags&flagAccess == flagRead || in.fs.cfg.Restrict&dfs.ReadOnly != 0 || len(p) == 0 {
 		return f.WriteWith(ctx, p, off, WriteOptions{})
 	}
-	bounded, cancel := in.fs.life.bound(ctx)
+	bounded, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
-	spent, holes, err := in.spendStored(bounded, span{off, off + int64(len(p))})
+	spent, holes, err := in.spendStored(bounded, data.Span{From: off, To: off + int64(len(p))})
 	switch {
 	case err != nil:
 		return 0, err
@@ -87,29 +42,29 @@ func (f *File) WriteMapped(ctx context.Context, p []byte, off int64) (int, error
 }
 
 // writeStored is WriteMapped for bytes that have room. It ends the spending of the grant, which may be nil.
-func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *grant) (int, error) {
+func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *quota.Grant) (int, error) {
 	in, l := f.in, f.in.fs.leases
-	defer in.fs.grants.endSpending(spent)
-	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageStore}
-	bounded, cancel := in.fs.life.bound(ctx)
+	defer in.fs.grants.EndSpending(spent)
+	u := &kernel.PageUse{Span: data.Span{From: off, To: off + int64(len(p))}, Kind: kernel.PageStore}
+	bounded, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
-	l.mu.Lock()
-	loose := in.pages.loose.any(u.pages())
-	l.mu.Unlock()
+	l.Mu.Lock()
+	loose := in.pages.Loose.Any(u.Pages())
+	l.Mu.Unlock()
 	if loose {
 		if err := f.writeLoose(bounded, p, off); err != nil {
 			return 0, err
 		}
 		return len(p), nil
 	}
-	in.fs.kernel.enterPages(&in.pages, u)
-	defer in.fs.kernel.leavePages(&in.pages, u)
+	in.fs.kernel.EnterPages(&in.pages, u)
+	defer in.fs.kernel.LeavePages(&in.pages, u)
 	found, doubted := in.beginStore()
 	if doubted {
-		defer in.fs.life.wg.Go(in.endDoubt)
+		defer in.fs.life.Tasks.Go(in.endDoubt)
 	}
 	for {
-		if n := in.fs.kernel.coverStore(&in.pages, u); n != nil {
+		if n := in.fs.kernel.CoverStore(&in.pages, u); n != nil {
 			return f.writeUnder(bounded, n, p, off, found)
 		}
 		n, err := in.fs.acquire(bounded, in, nil)
@@ -117,33 +72,20 @@ func (f *File) writeStored(ctx context.Context, p []byte, off int64, spent *gran
 			return 0, err
 		}
 		if n != nil {
-			l.mu.Lock()
-			u.cover(n, l.round, pageCovered)
-			l.mu.Unlock()
-			l.unpin(n, nil)
+			l.Mu.Lock()
+			u.Cover(n, l.Round, kernel.PageCovered)
+			l.Mu.Unlock()
+			l.Unpin(n, nil)
 			return f.writeUnder(bounded, n, p, off, found)
 		}
-		if err := pauseFor(bounded, time.Millisecond); err != nil {
+		if err := life.Pause(bounded, time.Millisecond); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// coverStore covers a store with the lease that is there, even if it is on its way back.
-func (k *kernelCache) coverStore(g *pageGuard, u *pageUse) *cachedInode {
-	l := k.leases
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := l.entry(g.ino)
-	if n == nil || !l.wasValid() {
-		return nil
-	}
-	u.cover(n, l.round, pageCovered)
-	return n
-}
-
 // writeUnder takes over stored bytes under a lease, which stays meanwhile.
-func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int64, found uint64) (int, error) {
+func (f *File) writeUnder(ctx context.Context, n *lease.Entry, p []byte, off int64, found uint64) (int, error) {
 	in, l := f.in, f.in.fs.leases
 	if err := in.refreshAttr(ctx, n); err != nil { // both checks below judge by the attributes
 		return 0, err
@@ -152,18 +94,18 @@ func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int
 		return 0, err
 	}
 	if err := in.mayChange(access.Alters); err != nil {
-		in.fs.kernel.disown(in.ino) // the kernel's pages have what the file lacks
+		in.fs.kernel.Disown(in.ino) // the kernel's pages have what the file lacks
 		return 0, err
 	}
-	if n.stripes != nil { // a program has opened the file while that lease came
-		if err := in.store(ctx, stored{off: off, data: p, found: found}); err != nil {
+	if n.Stripes != nil { // a program has opened the file while that lease came
+		if err := in.store(ctx, data.Stored{Off: off, Data: p, Found: found}); err != nil {
 			return 0, err
 		}
 		return len(p), nil
 	}
-	l.mu.Lock()
-	exclusive := n.writes()
-	l.mu.Unlock()
+	l.Mu.Lock()
+	exclusive := n.Writes()
+	l.Mu.Unlock()
 	var base []byte
 	if exclusive {
 		if done, err := f.writeHere(ctx, n, p, off); done {
@@ -177,14 +119,14 @@ func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int
 		}
 		base = base[:k] // a store does not make a file longer
 	}
-	pieces := []gap{{0, len(p)}}
+	pieces := []data.Gap{{From: 0, To: len(p)}}
 	if base != nil {
-		pieces = differences(p[:len(base)], base)
+		pieces = data.Differences(p[:len(base)], base)
 	}
 	for _, g := range pieces {
-		s := stored{off: off + int64(g.from), data: p[g.from:g.to], found: found}
+		s := data.Stored{Off: off + int64(g.From), Data: p[g.From:g.To], Found: found}
 		if base != nil {
-			s.base = base[g.from:g.to]
+			s.Base = base[g.From:g.To]
 		}
 		if err := in.store(ctx, s); err != nil {
 			return 0, err
@@ -194,11 +136,11 @@ func (f *File) writeUnder(ctx context.Context, n *cachedInode, p []byte, off int
 }
 
 // refreshAttr caches the attributes that leases have, or requests them.
-func (in *inode) refreshAttr(ctx context.Context, n *cachedInode) error {
+func (in *inode) refreshAttr(ctx context.Context, n *lease.Entry) error {
 	l := in.fs.leases
-	l.mu.Lock()
-	attr, known, based := n.attr, n.cached && n.usable(), in.based == n
-	l.mu.Unlock()
+	l.Mu.Lock()
+	attr, known, based := n.Attr, n.Cached && n.Usable(), in.based == n
+	l.Mu.Unlock()
 	if known {
 		in.mu.Lock()
 		in.cacheAttr(&attr)
@@ -212,7 +154,7 @@ func (in *inode) refreshAttr(ctx context.Context, n *cachedInode) error {
 
 // writeHere writes stored bytes at once, unless another caller is changing the file: that one may
 // be waiting for a lease.
-func (f *File) writeHere(ctx context.Context, n *cachedInode, p []byte, off int64) (done bool, err error) {
+func (f *File) writeHere(ctx context.Context, n *lease.Entry, p []byte, off int64) (done bool, err error) {
 	in, l := f.in, f.in.fs.leases
 	select {
 	case in.mapping <- struct{}{}:
@@ -229,14 +171,14 @@ func (f *File) writeHere(ctx context.Context, n *cachedInode, p []byte, off int6
 	if err := in.refreshAttr(ctx, n); err != nil {
 		return true, err
 	}
-	l.mu.Lock()
-	if l.entry(in.ino) != n || n.busy > 0 {
-		l.mu.Unlock()
+	l.Mu.Lock()
+	if l.Entry(in.ino) != n || n.Busy > 0 {
+		l.Mu.Unlock()
 		return false, nil
 	}
-	n.pins++
-	l.mu.Unlock()
-	defer l.unpin(n, nil)
+	n.Pins++
+	l.Mu.Unlock()
+	defer l.Unpin(n, nil)
 	if err := in.applyStores(ctx); err != nil {
 		return true, err
 	}
@@ -250,33 +192,33 @@ func (f *File) writeHere(ctx context.Context, n *cachedInode, p []byte, off int6
 }
 
 // store keeps stored bytes until they can be written.
-func (in *inode) store(ctx context.Context, s stored) error {
+func (in *inode) store(ctx context.Context, s data.Stored) error {
 	fs := in.fs
-	if half := len(s.data) / 2; s.base != nil && 2*len(s.data) > dfs.RecordBytes { // the journal has no larger entry
-		return errors.Join(in.store(ctx, stored{off: s.off, data: s.data[:half], base: s.base[:half]}),
-			in.store(ctx, stored{off: s.off + int64(half), data: s.data[half:], base: s.base[half:]}))
+	if half := len(s.Data) / 2; s.Base != nil && 2*len(s.Data) > dfs.RecordBytes { // the journal has no larger entry
+		return errors.Join(in.store(ctx, data.Stored{Off: s.Off, Data: s.Data[:half], Base: s.Base[:half]}),
+			in.store(ctx, data.Stored{Off: s.Off + int64(half), Data: s.Data[half:], Base: s.Base[half:]}))
 	}
-	for !fs.memory.Take(len(s.data) + len(s.base)) {
+	for !fs.memory.Take(len(s.Data) + len(s.Base)) {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
 		fs.awaitMemory(ctx)
 	}
-	s.data, s.base = slices.Clone(s.data), slices.Clone(s.base)
-	s.note(fs.cfg.Journal, in.ino)
+	s.Data, s.Base = slices.Clone(s.Data), slices.Clone(s.Base)
+	s.Note(fs.cfg.Journal, in.ino)
 	fs.use(in.ino)
 	in.mu.Lock()
-	s.entry.Place()
-	s.entry.Publish(journal.Stored, len(s.data)+len(s.base))
-	in.data.stores = append(in.data.stores, s)
+	s.Entry.Place()
+	s.Entry.Publish(journal.Stored, len(s.Data)+len(s.Base))
+	in.data.Stores = append(in.data.Stores, s)
 	in.noteFile(true)
-	first := len(in.data.stores) == 1
+	first := len(in.data.Stores) == 1
 	in.mu.Unlock()
 	if !first {
 		in.release()
 		return nil
 	}
-	fs.life.wg.Go(func() {
+	fs.life.Tasks.Go(func() {
 		defer in.release()
 		in.storeLoop()
 	})
@@ -297,7 +239,7 @@ func (in *inode) storeLoop() {
 			in.reportLoss(err)
 			return
 		}
-		fs.life.sleep(serverPause)
+		fs.life.Sleep(serverPause)
 	}
 }
 
@@ -307,11 +249,11 @@ func (in *inode) dropStores() {
 	defer func() { <-in.applying }()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for _, s := range in.data.stores {
-		s.entry.Free()
-		in.fs.memory.Give(len(s.data) + len(s.base))
+	for _, s := range in.data.Stores {
+		s.Entry.Free()
+		in.fs.memory.Give(len(s.Data) + len(s.Base))
 	}
-	in.data.stores = nil
+	in.data.Stores = nil
 }
 
 // flushStores makes stored bytes dirty, if there are any.
@@ -329,7 +271,7 @@ func (in *inode) flushStores(ctx context.Context) error {
 func (in *inode) hasStores() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return len(in.data.stores) > 0
+	return len(in.data.Stores) > 0
 }
 
 // flushStoresWriting is flushStores for a caller that holds in.writing.
@@ -337,13 +279,13 @@ func (in *inode) flushStoresWriting(ctx context.Context) error {
 	if !in.hasStores() {
 		return nil
 	}
-	bounded, cancel := in.fs.life.bound(ctx)
+	bounded, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
 	held, err := in.fs.pin(bounded, in)
 	if err != nil {
 		return err
 	}
-	defer in.fs.leases.unpin(held, nil)
+	defer in.fs.leases.Unpin(held, nil)
 	return in.applyStores(bounded)
 }
 
@@ -354,7 +296,7 @@ func (in *inode) applyStores(ctx context.Context) error {
 		return nil
 	}
 	fs := in.fs
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
 	select {
 	case in.applying <- struct{}{}:
@@ -364,28 +306,28 @@ func (in *inode) applyStores(ctx context.Context) error {
 	}
 	for {
 		in.mu.Lock()
-		if len(in.data.stores) == 0 {
+		if len(in.data.Stores) == 0 {
 			in.mu.Unlock()
 			return nil
 		}
-		s := in.data.stores[0]
+		s := in.data.Stores[0]
 		in.mu.Unlock()
-		p := slices.Clone(s.data)
-		if s.base != nil {
-			n, err := in.read(ctx, p, s.off, viewWritten)
+		p := slices.Clone(s.Data)
+		if s.Base != nil {
+			n, err := in.read(ctx, p, s.Off, viewWritten)
 			if err != nil {
 				return err
 			}
 			p = p[:n] // a store does not make a file longer
-			s.lay(p, s.off)
-		} else if in.checkStore(s.found) != nil {
+			s.Lay(p, s.Off)
+		} else if in.checkStore(s.Found) != nil {
 			p = nil
 		}
 		in.mu.Lock()
-		p = p[:min(int64(len(p)), max(in.size()-s.off, 0))]
+		p = p[:min(int64(len(p)), max(in.size()-s.Off, 0))]
 		push, first := false, false
 		if len(p) > 0 {
-			_, push, first = in.writeLocked(p, s.off, false, fs.allocOver)
+			_, push, first = in.writeLocked(p, s.Off, false, fs.allocOver)
 		}
 		in.mu.Unlock()
 		if first {
@@ -395,10 +337,10 @@ func (in *inode) applyStores(ctx context.Context) error {
 			fs.app.Push()
 		}
 		in.mu.Lock()
-		in.data.stores = in.data.stores[1:]
+		in.data.Stores = in.data.Stores[1:]
 		in.noteFile(false)
-		s.entry.Free()
+		s.Entry.Free()
 		in.mu.Unlock()
-		fs.memory.Give(len(s.data) + len(s.base))
+		fs.memory.Give(len(s.Data) + len(s.Base))
 	}
 }

@@ -6,19 +6,20 @@ import (
 	"testing"
 
 	"dfs"
+	"dfs/client/internal/data"
 )
 
 // TestStoresAreAppliedOnce: a lease is recalled twice, and both recalls write what was stored in
 // mappings.
 func TestStoresAreAppliedOnce(t *testing.T) {
 	fs := unconnected(t, Config{Clock: func() int64 { return 1 }})
-	fs.leases.attach(1, 2, fs.leases.requestTime(), nil, fs.forgetAll)
+	fs.leases.Attach(1, 2, fs.leases.RequestTime(), nil, fs.forgetAll)
 	const stores = 100
 	for range 200 {
-		in := &inode{fs: fs, ino: 2, applying: make(chan struct{}, 1), data: newUncommitted(), cached: true, attr: dfs.Attr{Ino: 2, Size: stores}, extents: fs.extents.newFile()}
-		in.extents.load(0, forever, nil)
+		in := &inode{fs: fs, ino: 2, applying: make(chan struct{}, 1), data: data.NewUncommitted(), cached: true, attr: dfs.Attr{Ino: 2, Size: stores}, extents: fs.extents.NewFile()}
+		in.extents.Load(0, data.Forever, nil)
 		for i := range stores {
-			in.data.stores = append(in.data.stores, stored{off: int64(i), data: []byte{byte(i + 1)}, base: []byte{0}})
+			in.data.Stores = append(in.data.Stores, data.Stored{Off: int64(i), Data: []byte{byte(i + 1)}, Base: []byte{0}})
 			fs.memory.Take(2)
 		}
 		var both sync.WaitGroup

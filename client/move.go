@@ -11,6 +11,7 @@ import (
 	"dfs"
 	appender "dfs/client/append"
 	"dfs/client/fetch"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -34,7 +35,7 @@ func (fs *FS) Convert(ctx context.Context, ino dfs.Ino, layout dfs.Layout, progr
 		return dfs.Moved{}, fmt.Errorf("inode %d is no regular file: %w", ino, dfs.EINVAL)
 	}
 	if attr.Layout != layout {
-		_, _, err := fs.changes.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Op: &metapb.Mutation_SetPolicy{
+		_, _, err := fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Op: &metapb.Mutation_SetPolicy{
 			SetPolicy: &metapb.SetPolicy{Ino: uint64(ino), Layout: uint32(layout), KeepTimes: true},
 		}}, ino)
 		if err != nil {
@@ -103,7 +104,7 @@ func (m *mover) all(ctx context.Context, ino dfs.Ino) error {
 		return nil
 	}
 	for off, more := uint64(0), true; more; {
-		reply, err := ask(ctx, m.fs.link, metapb.MetaClient.Extents, func(uint64) *metapb.ExtentsRequest {
+		reply, err := session.Ask(ctx, m.fs.link, metapb.MetaClient.Extents, func(uint64) *metapb.ExtentsRequest {
 			return &metapb.ExtentsRequest{Ino: uint64(ino), Off: off, Limit: extentsPage}
 		})
 		if err != nil {
@@ -184,7 +185,7 @@ func (m *mover) wait(ctx context.Context, seq uint64) error {
 	if seq == 0 {
 		return nil
 	}
-	ctx, cancel := m.fs.life.bound(ctx)
+	ctx, cancel := m.fs.life.Bound(ctx)
 	defer cancel()
 	if err := m.file.Wait(ctx, seq); err != nil {
 		m.file.Discard(err)

@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
 	"dfs/internal/access"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -17,7 +19,7 @@ func (fs *FS) Open(ctx context.Context, cred dfs.Cred, ino dfs.Ino, flags uint32
 		return nil, dfs.EROFS
 	}
 	if flags&flagAccess != flagRead {
-		if err := fs.link.announce(ctx); err != nil {
+		if err := fs.link.Announce(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -78,7 +80,7 @@ func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *
 		return f, nil
 	}
 	set := SetAttr{Size: new(uint64), Handle: flags&flagAccess != flagRead}
-	alone := cred.Checked && in.fs.leases.exclusive(in.ino)
+	alone := cred.Checked && in.fs.leases.Exclusive(in.ino)
 	in.mu.Lock()
 	if alone && in.size() == 0 && in.attr.XattrBytes == 0 { // a truncation takes some attributes away
 		set = SetAttr{MtimeNow: true} // the same result, without a wait for the leader
@@ -90,7 +92,7 @@ func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *
 		return nil, err
 	}
 	if set.Size != nil {
-		in.fs.kernel.setOwn(&attr)
+		in.fs.kernel.SetOwn(&attr)
 	}
 	return f, nil
 }
@@ -98,19 +100,19 @@ func (in *inode) truncated(ctx context.Context, cred dfs.Cred, flags uint32, f *
 // open registers the inode as open at the leader, and caches its attributes and first extents.
 func (in *inode) open(ctx context.Context, cred dfs.Cred, flags uint32) error {
 	fs := in.fs
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
 	for {
 		if err := fs.opening(ctx, in.ino); err != nil {
 			return err
 		}
-		s := fs.link.current.Load()
-		req := &metapb.OpenRequest{Session: uint64(s.id), Ino: uint64(in.ino), Flags: flags, Cred: rpc.CredToProto(cred), Extents: extentsOpen}
-		at, reply, err := query(ctx, fs, subject{ino: in.ino}, metapb.MetaClient.Open, func(uint64) *metapb.OpenRequest { return req })
+		s := fs.link.Current.Load()
+		req := &metapb.OpenRequest{Session: uint64(s.ID), Ino: uint64(in.ino), Flags: flags, Cred: rpc.CredToProto(cred), Extents: predict.ExtentsOpen}
+		at, reply, err := query(ctx, fs, lease.Subject{Ino: in.ino}, metapb.MetaClient.Open, func(uint64) *metapb.OpenRequest { return req })
 		if reply == nil {
 			return err
 		}
-		if fs.link.current.Load() != s {
+		if fs.link.Current.Load() != s {
 			continue // the leader has registered the file for the last session
 		}
 		if err != nil {

@@ -1,18 +1,14 @@
 package client
 
 import (
-	"errors"
-	"fmt"
-
 	"golang.org/x/sync/errgroup"
 
 	"dfs"
+	"dfs/client/internal/session"
 	"dfs/internal/era"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
-
-var errOtherHistory = fmt.Errorf("the masters' folders were exchanged, so inode numbers name other files now: mount again: %w", dfs.ESTALE)
 
 // Masters on old folders give out inode numbers a second time. A program's descriptor or working folder would then become
 // somebody else's, so the client ends.
@@ -20,7 +16,7 @@ var errOtherHistory = fmt.Errorf("the masters' folders were exchanged, so inode 
 // checkProgress notices that the masters have gone back.
 func (fs *FS) checkProgress(r *metapb.HeartbeatReply) error {
 	now := era.Progress{Restores: r.MapEpoch / dfs.RestoreJump, Start: era.Start{Nonce: r.StartNonce, Change: r.StartChange}, Change: r.LastChange}
-	if fs.link.progress.RolledBack(now) {
+	if fs.link.Progress.RolledBack(now) {
 		return fs.leaveHistory()
 	}
 	return nil
@@ -28,32 +24,32 @@ func (fs *FS) checkProgress(r *metapb.HeartbeatReply) error {
 
 // checkHistory compares the open files with those of a new session. So it notices that the newest folders have replaced old
 // ones. After a restore, it lets the files whose synced changes are lost report that.
-func (fs *FS) checkHistory(s *session) error {
-	restored := uint64(s.id)/dfs.RestoreJump != fs.link.id()/dfs.RestoreJump
+func (fs *FS) checkHistory(s *session.Session) error {
+	restored := uint64(s.ID)/dfs.RestoreJump != fs.link.ID()/dfs.RestoreJump
 	var all errgroup.Group
 	all.SetLimit(gatherAtOnce)
 	for _, in := range fs.snapshot() {
 		all.Go(func() error { return in.checkHistory(s, restored) })
 	}
-	if all.Wait() != nil || fs.link.isOfOtherHistory() {
+	if all.Wait() != nil || fs.link.IsOfOtherHistory() {
 		return fs.leaveHistory()
 	}
 	return nil
 }
 
-func (in *inode) checkHistory(s *session, restored bool) error {
+func (in *inode) checkHistory(s *session.Session, restored bool) error {
 	in.mu.Lock()
 	was, known := in.attr, in.cached && !in.ino.IsHidden()
 	in.mu.Unlock()
 	if !known {
 		return nil
 	}
-	reply, err := ask(in.fs.ctx, in.fs.link, metapb.MetaClient.GetAttr, func(uint64) *metapb.GetAttrRequest {
-		return &metapb.GetAttrRequest{Session: uint64(s.id), Ino: uint64(in.ino)}
+	reply, err := session.Ask(in.fs.ctx, in.fs.link, metapb.MetaClient.GetAttr, func(uint64) *metapb.GetAttrRequest {
+		return &metapb.GetAttrRequest{Session: uint64(s.ID), Ino: uint64(in.ino)}
 	})
 	switch now := rpc.AttrFromProto(reply.GetAttr()); {
 	case err == nil && now.Btime != was.Btime:
-		return errOtherHistory
+		return session.ErrOtherHistory
 	case restored && err == nil && now.Change < was.Change:
 		in.loseWrites(dfs.EIO)
 		in.mu.Lock()
@@ -67,11 +63,9 @@ func (in *inode) checkHistory(s *session, restored bool) error {
 }
 
 func (fs *FS) leaveHistory() error {
-	fs.link.revoked.Store(&errOtherHistory)
-	fs.leases.detach()
-	fs.kernel.invalidateAll()
+	fs.link.Revoked.Store(&session.ErrOtherHistory)
+	fs.leases.Detach()
+	fs.kernel.InvalidateAll()
 	loseAllWrites(fs)
-	return errOtherHistory
+	return session.ErrOtherHistory
 }
-
-func (k *link) isOfOtherHistory() bool { return errors.Is(k.revocation(), errOtherHistory) }

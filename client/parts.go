@@ -7,37 +7,44 @@ import (
 	appender "dfs/client/append"
 	"dfs/client/cache"
 	"dfs/client/fetch"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/life"
+	"dfs/client/internal/locks"
+	"dfs/client/internal/queue"
+	"dfs/client/internal/quota"
+	"dfs/client/internal/session"
 	"dfs/internal/budget"
 	"dfs/internal/wait"
 )
 
 // newFS makes the parts of a client. This file has all that they know of each other beyond their imports.
 func newFS(cfg Config) *FS {
-	lf := &life{logger: cfg.Logger, clock: cfg.Clock, now: cfg.Now, opTimeout: cfg.OpTimeout, journal: cfg.Journal}
-	lf.ctx, lf.cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
-	fs := &FS{cfg: cfg, life: lf, ctx: lf.ctx, memory: budget.New(cfg.DirtyBytes, nil), watched: wait.NewKick(), files: openFiles{
+	lf := &life.Life{Logger: cfg.Logger, Clock: cfg.Clock, Now: cfg.Now, OpTimeout: cfg.OpTimeout, Journal: cfg.Journal}
+	lf.Ctx, lf.Cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
+	fs := &FS{cfg: cfg, life: lf, ctx: lf.Ctx, memory: budget.New(cfg.DirtyBytes, nil), watched: wait.NewKick(), files: openFiles{
 		flushing: wait.NewKick(), inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{},
 		released: map[dfs.Ino]bool{}, unnamed: map[dfs.Ino]struct{}{},
 	}}
 	fs.atimes.wake, fs.atimes.times = wait.NewKick(), map[dfs.Ino]dfs.Time{}
-	fs.link = newLink(lf, cfg.Masters, cfg.Dialer, cfg.Host, linkEvents{expired: fs.replace, newMap: fs.passMap, orphans: fs.noteOrphans, receipt: fs.receiptFor})
-	fs.leases = newLeases(lf, fs.leaseUsers(), &fs.advice)
-	fs.kernel = newKernelCache(lf, fs.leases, fs.link.leaderTime, fs.advice.turnWithin)
-	fs.changes = newChangeQueue(lf, fs.link, fs.leases, queueEvents{
-		pending: cfg.OnPending, orphans: fs.noteOrphans, differ: fs.invalidateOpen, unknown: fs.kernel.forget, closed: fs.files.notOpen, alsoWants: fs.want,
+	fs.link = session.NewLink(lf, cfg.Masters, cfg.Dialer, cfg.Host, session.Events{Expired: fs.replace, NewMap: fs.passMap, Orphans: fs.noteOrphans, Receipt: fs.receiptFor})
+	fs.leases = lease.NewTable(lf, fs.leaseUsers(), &fs.advice)
+	fs.kernel = kernel.New(lf, fs.leases, fs.link.LeaderTime, fs.advice.TurnWithin)
+	fs.changes = queue.New(lf, fs.link, fs.leases, queue.Events{
+		Pending: cfg.OnPending, Orphans: fs.noteOrphans, Differ: fs.invalidateOpen, Unknown: fs.kernel.Forget, Closed: fs.files.notOpen, AlsoWants: fs.want,
 	})
-	fs.locks = newLockTable(lf, fs.link, fs.leases, fs.changes, fs.loseLocksOf)
-	fs.grants = newGrants(lf, fs.link, fs.leases)
+	fs.locks = locks.NewTable(lf, fs.link, fs.leases, fs.changes, fs.loseLocksOf)
+	fs.grants = quota.New(lf, fs.link, fs.leases)
 	var sharedCache *cache.Cache
 	if cfg.Shared != nil {
 		fs.memory, sharedCache = budget.New(cfg.DirtyBytes, cfg.Shared.dirty), cfg.Shared.cache
 	}
 	shareMetadata(fs)
 	fs.fetcher = fetch.New(fs.ctx, fetch.Config{
-		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Cache: sharedCache, Pool: fs.link.pool, Activity: &fs.life.activity, Logger: cfg.Logger,
-		Map: fs.link.waitMap, Root: fs.Root, Revocation: fs.link.revocation, Peers: fs.link.peers,
+		Host: cfg.Host, OpTimeout: cfg.OpTimeout, CacheBytes: cfg.CacheBytes, Cache: sharedCache, Pool: fs.link.Pool, Activity: &fs.life.Activity, Logger: cfg.Logger,
+		Map: fs.link.WaitMap, Root: fs.Root, Revocation: fs.link.Revocation, Peers: fs.link.Peers,
 	})
-	fs.app = appender.New(appender.Config{Masters: masters{fs.link, fs}, Pool: fs.link.pool, Logger: cfg.Logger, Host: cfg.Host})
+	fs.app = appender.New(appender.Config{Masters: masters{fs.link, fs}, Pool: fs.link.Pool, Logger: cfg.Logger, Host: cfg.Host})
 	fs.appenders.Store(&[]*appender.Appender{fs.app})
 	return fs
 }
@@ -45,23 +52,23 @@ func newFS(cfg Config) *FS {
 // leaseUsers lets pages, grants and advice end in the same step as their leases.
 //
 // +checklocksignore: the table holds its lock when it ends leases
-func (fs *FS) leaseUsers() leaseEvents {
-	return leaseEvents{
-		used: fs.link.rest.touch, revoked: fs.link.beatNow, extentBytes: fs.extents.used.Load,
-		hasNames: func(folder dfs.Ino) bool { return fs.kernel.hasNames(folder) },
-		detaching: func() {
-			for n := range fs.leases.all() {
-				fs.kernel.keptPages.note(n)
+func (fs *FS) leaseUsers() lease.Events {
+	return lease.Events{
+		Used: fs.link.Rest.Touch, Revoked: fs.link.BeatNow, ExtentBytes: fs.extents.Used.Load,
+		HasNames: func(folder dfs.Ino) bool { return fs.kernel.HasNames(folder) },
+		Detaching: func() {
+			for n := range fs.leases.All() {
+				fs.kernel.KeptPages.Note(n)
 			}
 		},
-		detached: func() { fs.grants.dropAll() },
-		ending: func(n *cachedInode) {
-			fs.kernel.keptPages.end(n, fs.leases.remaining() > 0)
-			fs.advice.forget(n.ino)
+		Detached: func() { fs.grants.DropAll() },
+		Ending: func(n *lease.Entry) {
+			fs.kernel.KeptPages.End(n, fs.leases.Remaining() > 0)
+			fs.advice.Forget(n.Ino)
 		},
-		allEnded: func() {
-			fs.kernel.keptPages.endAll()
-			fs.advice.forgetAll()
+		AllEnded: func() {
+			fs.kernel.KeptPages.EndAll()
+			fs.advice.ForgetAll()
 		},
 	}
 }

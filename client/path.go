@@ -13,7 +13,7 @@ import (
 // Root returns the folder at which paths begin: the root of the file system, or the folder that the client's certificate
 // is limited to.
 func (fs *FS) Root() dfs.Ino {
-	if area := fs.link.root.Load(); area != 0 {
+	if area := fs.link.Root.Load(); area != 0 {
 		return dfs.Ino(area)
 	}
 	return dfs.RootIno

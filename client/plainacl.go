@@ -35,10 +35,10 @@ func setPlainACL(ctx context.Context, fs *FS, cred dfs.Cred, ino dfs.Ino, value 
 	if !ok {
 		return false
 	}
-	set, at := &SetAttr{Mode: &mode}, fs.leases.now()
+	set, at := &SetAttr{Mode: &mode}, fs.leases.Now()
 	var attr dfs.Attr
 	plain := func() bool {
-		return fs.leases.inode(ino).attr.Mode&0o7000 == 0 // +checklocksignore: setLocal holds leases.mu
+		return fs.leases.Inode(ino).Attr.Mode&0o7000 == 0 // +checklocksignore: setLocal holds lease.Table.Mu
 	}
 	try := func() (ok bool) {
 		attr, ok = fs.setLocal(cred, ino, set, set.toProto(ino), plain)

@@ -2,6 +2,9 @@ package client
 
 import (
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/predict"
 	"dfs/rpc"
 )
 
@@ -16,7 +19,7 @@ const pushBytes = 128 << 10
 func (f *File) PushPages(store func([]byte) bool) bool {
 	in := f.in
 	size := f.KnownSize()
-	if !usePushPages.on() || size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
+	if !predict.PushPages.On() || size == 0 || size > pushBytes || f.flags&(flagAccess|flagDirect) != flagRead || in.fs.cfg.Atime == StrictAtime {
 		return false
 	}
 	if attr, _ := in.fs.cachedAttr(in.ino); in.fs.cfg.Atime == Relatime && in.fs.cfg.Restrict&dfs.ReadOnly == 0 && attr.AtimeDue(in.fs.time()) {
@@ -28,35 +31,35 @@ func (f *File) PushPages(store func([]byte) bool) bool {
 	default:
 		return false
 	}
-	u := &pageUse{span: span{0, size}}
+	u := &kernel.PageUse{Span: data.Span{From: 0, To: size}}
 	if !in.beginPush(u) {
 		return false
 	}
-	defer in.fs.kernel.leavePages(&in.pages, u)
-	var own requested
+	defer in.fs.kernel.LeavePages(&in.pages, u)
+	var own data.Requested
 	in.useCachedExtents(0, &own)
 	p := rpc.Alloc(int(size))
 	defer rpc.Free(p)
 	attr, known := in.fs.cachedAttr(in.ino)
 	in.mu.Lock()
 	_, parts, missing := in.planLocked(p, 0, &own)
-	whole := known && attr.Change == in.attr.Change && missing < 0 && in.size() == size && in.data.empty()
+	whole := known && attr.Change == in.attr.Change && missing < 0 && in.size() == size && in.data.Empty()
 	in.mu.Unlock()
 	return whole && in.fs.fetcher.Cached(parts) && store(p)
 }
 
-// beginPush makes a recall wait until leavePages. It fails without a lease, and beside another File.
-func (in *inode) beginPush(u *pageUse) bool {
+// beginPush makes a recall wait until LeavePages. It fails without a lease, and beside another File.
+func (in *inode) beginPush(u *kernel.PageUse) bool {
 	in.fs.files.mu.RLock()
 	defer in.fs.files.mu.RUnlock()
 	l := in.fs.leases
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := l.entry(in.ino)
-	if in.opens != 1 || n == nil || n.recalled() || !l.valid() {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(in.ino)
+	if in.opens != 1 || n == nil || n.Recalled() || !l.Valid() {
 		return false
 	}
-	u.cover(n, l.round, pageFirm)
-	in.pages.add(u)
+	u.Cover(n, l.Round, kernel.PageFirm)
+	in.pages.Add(u)
 	return true
 }

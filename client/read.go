@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"dfs/client/fetch"
-
 	"dfs"
+	"dfs/client/fetch"
+	"dfs/client/internal/data"
 )
 
 // Bounds of reading.
@@ -84,11 +84,11 @@ func (in *inode) read(ctx context.Context, p []byte, off int64, v view) (done in
 			in.fs.cfg.Logger.Error("no chunk server has bytes of a file: see 'dfs status'", "inode", uint64(in.ino), "offset", off, "err", err)
 			return 0, fmt.Errorf("inode %d at %d: %w: %w", in.ino, off, dfs.EIO, err) // the first errno counts, and a server's is ENOENT
 		}
-		in.fs.leases.dropExtents(in.ino)
+		in.fs.leases.DropExtents(in.ino)
 		in.fs.old.drop(in.ino)
 		in.invalidate()
 		if try++; try > 1 {
-			in.fs.life.sleep(serverPause)
+			in.fs.life.Sleep(serverPause)
 		}
 	}
 }
@@ -101,28 +101,28 @@ var errUncertain = errors.New("another client may have changed the file since")
 // zeros. All bytes are of one moment. more says that it has filled only a part, because the extents of p are too many
 // for that, or change too fast. doubts is that of fetch.Part.
 func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doubts bool) (n int, more bool, err error) {
-	var own requested
+	var own data.Requested
 	for began, first := time.Now(), true; ; first = false {
 		in.mu.Lock()
 		n, parts, missing := in.planLocked(p, off, &own)
-		if missing > off && (own.restarts >= readRestarts || len(own.list) >= readExtents) {
+		if missing > off && (own.Restarts >= readRestarts || len(own.List) >= readExtents) {
 			p, more = p[:missing-off], true
 			n, parts, missing = in.planLocked(p, off, &own)
 		}
-		if first && v == viewNow && len(parts) >= scatteredParts && in.extents.expire(span{off, off + int64(n)}, began.Add(-scatteredAge)) {
+		if first && v == viewNow && len(parts) >= scatteredParts && in.extents.Expire(data.Span{From: off, To: off + int64(n)}, began.Add(-scatteredAge)) {
 			n, parts, missing = in.planLocked(p, off, &own)
 		}
-		certain, losses := in.certain() || v == viewShown, in.data.discards
-		var over []stored
+		certain, losses := in.certain() || v == viewShown, in.data.Discards
+		var over []data.Stored
 		if v != viewWritten {
-			over = in.data.stores
+			over = in.data.Stores
 		}
 		in.mu.Unlock()
 		if !certain {
 			return 0, false, errUncertain
 		}
 		if missing >= 0 {
-			if own.restarts > readRestarts && time.Since(began) > in.fs.cfg.OpTimeout {
+			if own.Restarts > readRestarts && time.Since(began) > in.fs.cfg.OpTimeout {
 				return 0, false, fmt.Errorf("inode %d changes faster than the leader lists its extents: %w", in.ino, context.DeadlineExceeded)
 			}
 			if err := in.load(ctx, missing, &own); err != nil {
@@ -131,7 +131,7 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 			continue
 		}
 		for i := range parts {
-			parts[i].Doubts, parts[i].Kept = doubts, n >= streamBytes && !parts[i].Packed && in.fs.kernel.present()
+			parts[i].Doubts, parts[i].Kept = doubts, n >= streamBytes && !parts[i].Packed && in.fs.kernel.Present()
 		}
 		done := func() {}
 		if len(parts) > 0 && parts[0].Packed {
@@ -143,13 +143,13 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 		}
 		// The fetch may have taken long. Writes that were lost since are not shown.
 		in.mu.Lock()
-		lost := in.data.discards != losses && v != viewShown
+		lost := in.data.Discards != losses && v != viewShown
 		in.mu.Unlock()
 		if lost {
 			return 0, false, errUncertain
 		}
 		for i := range over {
-			over[i].lay(p[:n], off)
+			over[i].Lay(p[:n], off)
 		}
 		return n, more, nil
 	}
@@ -159,21 +159,21 @@ func (in *inode) readOnce(ctx context.Context, p []byte, off int64, v view, doub
 // missing. missing is negative if there is none.
 //
 // +checklocks:in.mu
-func (in *inode) planLocked(p []byte, off int64, own *requested) (n int, parts []fetch.Part, missing int64) {
+func (in *inode) planLocked(p []byte, off int64, own *data.Requested) (n int, parts []fetch.Part, missing int64) {
 	if size := in.size(); off >= size {
 		return 0, nil, -1
 	} else if int64(len(p)) > size-off {
 		p = p[:size-off]
 	}
-	var first [1]gap
-	first[0] = gap{0, len(p)}
+	var first [1]data.Gap
+	first[0] = data.Gap{From: 0, To: len(p)}
 	gaps := first[:]
-	gaps = in.data.lay(gaps, p, off)
+	gaps = in.data.Lay(gaps, p, off)
 	packed := in.attr.Size <= packedBytes
 	for _, g := range gaps {
 		// Behind the committed size there are only holes.
-		at, to := g.from, min(off+int64(g.to), int64(in.attr.Size))
-		end := in.walkLocked(own, off+int64(g.from), to, func(e dfs.Extent) bool {
+		at, to := g.From, min(off+int64(g.To), int64(in.attr.Size))
+		end := in.walkLocked(own, off+int64(g.From), to, func(e dfs.Extent) bool {
 			lo := int(int64(e.Off) - off)
 			clear(p[at:lo])
 			at = lo + int(e.Len)
@@ -183,7 +183,7 @@ func (in *inode) planLocked(p []byte, off int64, own *requested) (n int, parts [
 		if end < to {
 			return 0, nil, end
 		}
-		clear(p[at:g.to])
+		clear(p[at:g.To])
 	}
 	return len(p), parts, -1
 }

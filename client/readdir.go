@@ -2,9 +2,9 @@ package client
 
 import (
 	"context"
-	"slices"
 
 	"dfs"
+	"dfs/client/internal/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -27,12 +27,12 @@ type Listing struct {
 // entry has its Attr. A Listing may be shorter than limit before the end.
 func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (list Listing, err error) {
 	limit = max(1, min(limit, listMax))
-	at := fs.leases.now()
-	var listed requestTime
+	at := fs.leases.Now()
+	var listed lease.RequestTime
 	known := false
 	if cred.Checked {
-		var cached cachedList
-		cached, listed, known = fs.leases.list(ino, cookie, limit, plus)
+		var cached lease.List
+		cached, listed, known = fs.leases.List(ino, cookie, limit, plus)
 		list = Listing{Entries: cached.Entries, End: cached.End, Parent: cached.Parent}
 	}
 	if !known {
@@ -55,15 +55,15 @@ func (fs *FS) ReadDir(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie ui
 			return Listing{}, err
 		}
 	}
-	list.Lease = fs.leases.leaseFor(ino, listed)
+	list.Lease = fs.leases.LeaseFor(ino, listed)
 	return list, nil
 }
 
 // askEntries requests entries. A program that has come beyond the first part is likely to go on. So the client
 // requests as many as it can, and keeps the rest, unless the folder has changed since the last part.
-func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (Listing, requestTime, error) {
+func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie uint64, limit int, plus bool) (Listing, lease.RequestTime, error) {
 	req := &metapb.ReadDirRequest{Ino: uint64(ino), Cookie: cookie, Limit: uint32(limit), Plus: plus, Cred: rpc.CredToProto(cred)}
-	if cookie != 0 && cred.Checked && fs.leases.hasPage(ino) {
+	if cookie != 0 && cred.Checked && fs.leases.HasPage(ino) {
 		req.Limit = listMax
 	}
 	at, reply, err := fs.askPage(ctx, req)
@@ -72,56 +72,38 @@ func (fs *FS) askEntries(ctx context.Context, cred dfs.Cred, ino dfs.Ino, cookie
 	}
 	list := Listing{Entries: make([]dfs.Entry, min(limit, len(reply.Entries))), End: reply.End && len(reply.Entries) <= limit, Parent: dfs.Ino(reply.Parent)}
 	for i := range list.Entries {
-		list.Entries[i] = entryFromProto(reply.Entries[i])
+		list.Entries[i] = lease.EntryFromProto(reply.Entries[i])
 	}
-	fs.leases.cachePage(at, ino, cookie, reply)
+	fs.leases.CachePage(at, ino, cookie, reply)
 	return list, at, nil
 }
 
 // askPage sends a request for entries, and caches their names and attributes as far as leases cover them.
-func (fs *FS) askPage(ctx context.Context, req *metapb.ReadDirRequest) (requestTime, *metapb.ReadDirReply, error) {
+func (fs *FS) askPage(ctx context.Context, req *metapb.ReadDirRequest) (lease.RequestTime, *metapb.ReadDirReply, error) {
 	request := func(session uint64) *metapb.ReadDirRequest {
 		req.Session = session
 		return req
 	}
 	// rm -r lists each folder while the removals in the last one are queued. Those need not go first.
 	folder := dfs.Ino(req.Ino)
-	about, lease := subject{ino: folder, all: folder.IsHidden()}, fs.old.begin(ctx, fs, folder)
+	about, under := lease.Subject{Ino: folder, All: folder.IsHidden()}, fs.old.begin(ctx, fs, folder)
 	at, reply, err := query(ctx, fs, about, metapb.MetaClient.ReadDir, request)
-	if err == nil && lacksChanges(fs.leases, reply.Entries) {
-		at, reply, err = query(ctx, fs, anything, metapb.MetaClient.ReadDir, request)
+	if err == nil && lease.LacksChanges(fs.leases, reply.Entries) {
+		at, reply, err = query(ctx, fs, lease.Anything, metapb.MetaClient.ReadDir, request)
 	}
 	if err != nil {
 		return at, nil, err
 	}
 	for _, e := range reply.Entries {
-		fs.leases.cacheName(at, folder, string(e.Name), dfs.Ino(e.Ino))
+		fs.leases.CacheName(at, folder, string(e.Name), dfs.Ino(e.Ino))
 		if e.Attr != nil {
 			attr := rpc.AttrFromProto(e.Attr)
-			fs.leases.cacheAttr(at, &attr)
+			fs.leases.CacheAttr(at, &attr)
 			fs.noteAttr(attr)
-			fs.old.put(fs, lease, nameIn{folder, string(e.Name)}, attr, nil)
+			fs.old.put(fs, under, lease.NameIn{Parent: folder, Name: string(e.Name)}, attr, nil)
 		}
 	}
 	return at, reply, nil
-}
-
-// lacksChanges reports whether the leader has listed attributes that the client has changed in memory.
-func lacksChanges(l *leases, entries []*metapb.DirEntry) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.ContainsFunc(entries, func(e *metapb.DirEntry) bool {
-		n := l.entry(dfs.Ino(e.Ino))
-		return n != nil && e.Attr != nil && (n.queued > 0 || n.attr.Change > e.Attr.Change)
-	})
-}
-
-func entryFromProto(e *metapb.DirEntry) dfs.Entry {
-	entry := dfs.Entry{Name: string(e.Name), Ino: dfs.Ino(e.Ino), Type: e.Type, Cookie: e.Cookie}
-	if e.Attr != nil {
-		entry.Attr = rpc.AttrFromProto(e.Attr)
-	}
-	return entry
 }
 
 // CountsEachListing reports whether each listing of a folder counts as an access to it.

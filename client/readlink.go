@@ -4,22 +4,23 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/lease"
 	"dfs/proto/metapb"
 )
 
 // Readlink returns where a symbolic link points.
 func (fs *FS) Readlink(ctx context.Context, ino dfs.Ino) (string, error) {
-	if target := fs.leases.target(ino); target != "" {
+	if target := fs.leases.Target(ino); target != "" {
 		fs.accessedIno(ino)
 		return target, nil
 	}
-	_, reply, err := query(ctx, fs, subject{ino: ino}, metapb.MetaClient.Readlink, func(session uint64) *metapb.ReadlinkRequest {
+	_, reply, err := query(ctx, fs, lease.Subject{Ino: ino}, metapb.MetaClient.Readlink, func(session uint64) *metapb.ReadlinkRequest {
 		return &metapb.ReadlinkRequest{Ino: uint64(ino), Session: session}
 	})
 	if err != nil {
 		return "", err
 	}
-	fs.leases.setTarget(ino, string(reply.Target))
+	fs.leases.SetTarget(ino, string(reply.Target))
 	fs.accessedIno(ino)
 	return string(reply.Target), nil
 }

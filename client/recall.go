@@ -8,6 +8,10 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
 	"dfs/internal/activity"
 	"dfs/proto/metapb"
 )
@@ -15,19 +19,19 @@ import (
 // recallLoop hears which leases the leader recalls.
 func (fs *FS) recallLoop() {
 	for fs.ctx.Err() == nil {
-		awake, _ := fs.link.rest.awake(fs.ctx) // it has ended if this fails
-		s := fs.link.current.Load()
+		awake, _ := fs.link.Rest.Awake(fs.ctx) // it has ended if this fails
+		s := fs.link.Current.Load()
 		ctx, cancel := context.WithCancel(awake)
-		stop := context.AfterFunc(s.over, cancel)
-		err := fs.link.masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-			stream, err := metapb.NewMetaClient(conn).Recalls(ctx, &metapb.RecallsRequest{Session: uint64(s.id)})
+		stop := context.AfterFunc(s.Over, cancel)
+		err := fs.link.Masters.CallStream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+			stream, err := metapb.NewMetaClient(conn).Recalls(ctx, &metapb.RecallsRequest{Session: uint64(s.ID)})
 			if err != nil {
 				return err
 			}
 			for {
 				r, err := stream.Recv()
 				if err != nil {
-					fs.link.beatNow() // another master may lead, and wait for this client
+					fs.link.BeatNow() // another master may lead, and wait for this client
 					return err
 				}
 				fs.returning.recalls.Add(1)
@@ -38,7 +42,7 @@ func (fs *FS) recallLoop() {
 		cancel()
 		if err != nil && awake.Err() == nil {
 			fs.cfg.Logger.Debug("stream of recalls ended", "err", err)
-			fs.link.retryAfter(err, recallPause)
+			fs.link.RetryAfter(err, recallPause)
 		}
 	}
 }
@@ -47,41 +51,26 @@ const recallPause = 20 * time.Millisecond // between streams of recalls
 
 // answer begins to do what a message of the stream asks for.
 func (fs *FS) answer(r *metapb.Recall) {
-	fs.link.ruleBits.Or(r.Rules)
+	fs.link.RuleBits.Or(r.Rules)
 	switch r.Kind {
 	case metapb.Recall_LEASES:
 		for _, lease := range r.Leases {
-			fs.life.wg.Go(func() { fs.answerRecall(lease) })
+			fs.life.Tasks.Go(func() { fs.answerRecall(lease) })
 		}
 	case metapb.Recall_FLUSH_ALL:
 		fs.trashes.forgetRules()
 		if r.Hold {
-			fs.link.holdUntil.Store(fs.cfg.Clock() + int64(holdMax))
+			fs.link.HoldUntil.Store(fs.cfg.Clock() + int64(holdMax))
 		}
-		fs.life.wg.Go(func() { fs.answerFlushAll(r.Number) })
+		fs.life.Tasks.Go(func() { fs.answerFlushAll(r.Number) })
 	case metapb.Recall_RESUME:
-		fs.link.holdUntil.Store(0)
+		fs.link.HoldUntil.Store(0)
 	case metapb.Recall_RETURN_GRANTS:
-		fs.life.wg.Go(func() { fs.answerReturnGrants(r) })
+		fs.life.Tasks.Go(func() { fs.answerReturnGrants(r) })
 	case metapb.Recall_RETURN_UNUSED:
-		fs.life.wg.Go(fs.answerReturnUnused)
+		fs.life.Tasks.Go(fs.answerReturnUnused)
 	}
 }
-
-// awaitPart waits a moment, without l.mu, and reports whether more parts of a write are to come.
-//
-// +checklocks:l.mu
-func (l *leases) awaitPart(p *moreParts) bool {
-	l.mu.Unlock()
-	defer l.mu.Lock()
-	if !p.awaited() || !p.more() {
-		return false
-	}
-	l.life.sleep(partPoll)
-	return true
-}
-
-const partPoll = 200 * time.Microsecond
 
 // recall is a recalled lease that the client is returning.
 type recall struct {
@@ -94,12 +83,12 @@ type recall struct {
 	queued    bool // another client waits for a turn
 	acquired  bool // the leader has granted it to a request for the exclusive lease
 
-	lease *cachedInode
+	lease *lease.Entry
 	in    *inode // nil: no file is open, and no bytes are uncommitted
 
 	keepsPages bool               // the client keeps a page lease
 	dropped    bool               // the kernel has dropped the pages
-	keepsNames bool               // see keepNames
+	keepsNames bool               // see KeepNames
 	with       []*metapb.Returned // other leases that go back with this one
 }
 
@@ -109,11 +98,11 @@ type recall struct {
 //  3. the client forgets the lease and what it has cached, and makes the kernel forget it;
 //  4. the leader learns that the lease is returned.
 func (fs *FS) answerRecall(lease *metapb.Lease) {
-	fs.link.rest.busy.Add(1)
-	defer fs.link.rest.leave()
+	fs.link.Rest.Busy.Add(1)
+	defer fs.link.Rest.Leave()
 	op := &activity.Operation{Ino: dfs.Ino(lease.Ino), Began: time.Now()}
-	defer fs.life.activity.Recalled(op)
-	r := &recall{fs: fs, ctx: fs.life.activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued, sameBytes: lease.SameBytes}
+	defer fs.life.Activity.Recalled(op)
+	r := &recall{fs: fs, ctx: fs.life.Activity.Begin(fs.ctx, op), ino: dfs.Ino(lease.Ino), serial: lease.Serial, downgrade: lease.Exclusive, acquired: lease.Contested, queued: lease.Queued, sameBytes: lease.SameBytes}
 	fs.estate.Load().awaitLeases()
 	r.finishTurn()
 	if !r.begin() {
@@ -142,12 +131,12 @@ func (fs *FS) answerRecall(lease *metapb.Lease) {
 // begin ends changes in memory. It reports false if the client does not have the lease.
 func (r *recall) begin() bool {
 	l := r.fs.leases
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if r.lease = l.beginRecall(r.ino, r.serial); r.lease == nil {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if r.lease = l.BeginRecall(r.ino, r.serial); r.lease == nil {
 		return false
 	}
-	if r.lease.stripes != nil { // the recall may be a late one, of an earlier lease
+	if r.lease.Stripes != nil { // the recall may be a late one, of an earlier lease
 		r.downgrade, r.sameBytes = false, false
 	}
 	return true
@@ -167,12 +156,12 @@ func (r *recall) answerUnknown() {
 // answerPageLease keeps or ends the page lease on a file, if the client has one.
 func (r *recall) answerPageLease() {
 	l := r.fs.leases
-	l.mu.Lock()
-	guarded, held := r.fs.kernel.keptPages.guarded(r.ino), r.fs.kernel.keptPages.leased[r.ino]
+	l.Mu.Lock()
+	guarded, held := r.fs.kernel.KeptPages.Guarded(r.ino), r.fs.kernel.KeptPages.Leased[r.ino]
 	if r.keepsPages = r.sameBytes && held != 0; r.keepsPages {
-		r.fs.kernel.keptPages.leased[r.ino] = max(held, r.serial)
+		r.fs.kernel.KeptPages.Leased[r.ino] = max(held, r.serial)
 	}
-	l.mu.Unlock()
+	l.Mu.Unlock()
 	if !guarded || r.keepsPages {
 		return
 	}
@@ -181,18 +170,18 @@ func (r *recall) answerPageLease() {
 	}
 	r.sameBytes = false
 	r.dropPages()
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
 	r.endPageLease()
 }
 
 // endPageLease ends a page lease, unless the leader has granted it after this recall.
 //
-// +checklocks:r.fs.leases.mu
+// +checklocks:r.fs.leases.Mu
 func (r *recall) endPageLease() {
-	k := &r.fs.kernel.keptPages
-	if held := k.leased[r.ino]; held != 0 && held <= r.serial {
-		k.release(r.ino, r.dropped)
+	k := &r.fs.kernel.KeptPages
+	if held := k.Leased[r.ino]; held != 0 && held <= r.serial {
+		k.Release(r.ino, r.dropped)
 	}
 }
 
@@ -204,82 +193,33 @@ func (r *recall) wantsPageLease() bool {
 	}
 	open := r.in != nil && r.in.mapped(false)
 	l, n := r.fs.leases, r.lease
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, known := r.fs.kernel.keptPages.files[r.ino]
-	return known && r.fs.kernel.keptPages.valid(n) && (open || n.attr.Size >= keptBytes || r.fs.kernel.keptPages.leased[r.ino] != 0)
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	_, known := r.fs.kernel.KeptPages.Files[r.ino]
+	return known && r.fs.kernel.KeptPages.Valid(n) && (open || n.Attr.Size >= keptBytes || r.fs.kernel.KeptPages.Leased[r.ino] != 0)
 }
 
 // quiesce waits until nothing is being changed under the lease.
-func (r *recall) quiesce() { r.fs.leases.quiesce(r.lease, r.inUse) }
-
-// beginRecall ends changes in memory, and makes the replies on their way stale. It returns nil if the client does not have the
-// lease. Else the caller flushes, calls downgrade or removeLocked, and then endRecall.
-//
-// +checklocks:l.mu
-func (l *leases) beginRecall(ino dfs.Ino, serial uint64) *cachedInode {
-	l.clock.recalled(ino, serial)
-	n := l.inodes[ino]
-	if n != nil {
-		n.recalls++
-	}
-	return n
-}
-
-// quiesce waits while inUse, which runs under the lock, and between the parts of a write.
-func (l *leases) quiesce(n *cachedInode, inUse func() bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var seen *moreParts // of a call that was still going on
-	for l.inodes[n.ino] == n && (inUse() || n.parts != nil) && l.life.ctx.Err() == nil {
-		switch p := n.parts; {
-		case inUse():
-			_ = l.waitLocked(l.life.ctx)
-		case l.awaitPart(p):
-			seen = p
-		case n.parts == p:
-			if n.parts = nil; seen == p && !p.awaited() {
-				l.lateParts++
-			}
-		}
-	}
-}
-
-// downgrade makes a lease shared. serial is that of the recall, or of the lease.
-//
-// +checklocks:l.mu
-func (l *leases) downgrade(n *cachedInode, serial uint64) {
-	n.step(stepDown)
-	n.quietSince = l.life.clock()
-	l.clock.recalled(n.ino, serial)
-}
-
-// endRecall ends what beginRecall has begun.
-//
-// +checklocks:l.mu
-func (l *leases) endRecall(n *cachedInode) {
-	n.recalls--
-	l.news.Wake()
-}
+func (r *recall) quiesce() { r.fs.leases.Quiesce(r.lease, r.inUse) }
 
 // inUse reports whether something is being changed under the lease.
 //
-// +checklocks:r.fs.leases.mu
+// +checklocks:r.fs.leases.Mu
 func (r *recall) inUse() bool {
-	return r.lease.pins > 0 || r.in != nil && r.in.pages.storing(r.lease)
+	return r.lease.Pins > 0 || r.in != nil && r.in.pages.Storing(r.lease)
 }
 
-// dropPages makes the kernel drop the pages of a file that programs may have mapped. The kernel
+// DropPages makes the kernel drop the pages of a file that programs may have mapped. The kernel
 // sends the bytes that programs have stored there, which flush writes.
 func (r *recall) dropPages() {
 	if r.keepsPages = r.wantsPageLease(); r.keepsPages {
 		return
 	}
-	if r.in == nil || !r.fs.kernel.present() || !r.in.mapped(r.downgrade) {
+	if r.in == nil || !r.fs.kernel.Present() || !r.in.mapped(r.downgrade) {
 		return
 	}
-	defer r.fs.life.activity.Wait(r.ctx, activity.Kernel).End()
-	if r.dropped = r.fs.kernel.dropPages(&r.in.pages, everything, dropMax); !r.dropped && r.fs.ctx.Err() == nil {
+	defer r.fs.life.Activity.Wait(r.ctx, activity.Kernel).End()
+	if r.dropped = r.fs.kernel.DropPages(&r.in.pages, data.Everything, kernel.DropMax); !r.dropped && r.fs.ctx.Err() == nil {
 		r.fs.cfg.Logger.Warn("returning a lease although the kernel has not dropped the pages: programs that have mapped the file may see old bytes", "inode", uint64(r.ino))
 		r.in.doubtPages()
 		r.in.dropLate()
@@ -290,18 +230,18 @@ func (r *recall) dropPages() {
 // bytes. It reports false if the session has ended.
 func (r *recall) flush() bool {
 	fs := r.fs
-	fs.leases.mu.Lock()
-	exclusive, queued, locks := r.lease.writes(), r.lease.queued > 0, r.lease.locksUnsent
-	fs.leases.mu.Unlock()
-	if r.in != nil && exclusive && r.lease.stripes == nil && r.in.hasStores() {
+	fs.leases.Mu.Lock()
+	exclusive, queued, locks := r.lease.Writes(), r.lease.Queued > 0, r.lease.LocksUnsent
+	fs.leases.Mu.Unlock()
+	if r.in != nil && exclusive && r.lease.Stripes == nil && r.in.hasStores() {
 		if err := errors.Join(r.in.refreshAttr(fs.ctx, r.lease), r.in.applyStores(fs.ctx)); err != nil && fs.ctx.Err() == nil {
 			fs.cfg.Logger.Warn("cannot write yet what a program has stored in a mapping", "inode", uint64(r.ino), "err", err)
 		}
 	}
 	if locks {
-		fs.locks.sendLocksOf(r.ino)
+		fs.locks.SendLocksOf(r.ino)
 	}
-	if queued && fs.changes.flush(r.ctx) != nil {
+	if queued && fs.changes.Flush(r.ctx) != nil {
 		return false
 	}
 	if fs.flushRecalled(r.ctx, r.ino) {
@@ -315,33 +255,33 @@ func (r *recall) flush() bool {
 // being changed under the lease again.
 func (r *recall) end() bool {
 	l, n := r.fs.leases, r.lease
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	gone := l.entry(r.ino) != n
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	gone := l.Entry(r.ino) != n
 	if !gone && r.inUse() && r.fs.ctx.Err() == nil {
 		return false
 	}
-	defer l.endRecall(n)
+	defer l.EndRecall(n)
 	if !gone {
-		r.fs.advice.returned(r.ino)
+		r.fs.advice.Returned(r.ino)
 	}
 	switch {
 	case gone && (r.downgrade || r.keepsPages): // another recall has left a page lease, or has dropped the pages
-		r.downgrade, r.keepsPages = false, r.keepsPages || r.fs.kernel.keptPages.leased[r.ino] != 0
+		r.downgrade, r.keepsPages = false, r.keepsPages || r.fs.kernel.KeptPages.Leased[r.ino] != 0
 	case gone:
 		r.endPageLease()
 	case r.downgrade:
-		l.downgrade(n, r.serial)
+		l.Downgrade(n, r.serial)
 	default:
-		if r.keepsNames = useMissed.on() && l.keepNames(n, r.serial); r.keepsNames {
-			r.fs.advice.keepListing(r.ino, n.whole())
+		if r.keepsNames = predict.Missed.On() && l.KeepNames(n, r.serial); r.keepsNames {
+			r.fs.advice.KeepListing(r.ino, n.Whole())
 		}
-		valid := r.fs.kernel.keptPages.valid(n)
-		l.removeLocked(n, r.serial)
+		valid := r.fs.kernel.KeptPages.Valid(n)
+		l.RemoveLocked(n, r.serial)
 		if r.keepsPages {
-			r.fs.kernel.keptPages.hold(r.ino, r.serial, valid)
+			r.fs.kernel.KeptPages.Hold(r.ino, r.serial, valid)
 		} else {
-			r.fs.kernel.keptPages.release(r.ino, r.dropped)
+			r.fs.kernel.KeptPages.Release(r.ino, r.dropped)
 		}
 	}
 	return true
@@ -354,26 +294,26 @@ func (r *recall) invalidate() {
 		in.invalidate()
 		in.release()
 	}
-	if r.lease.stripes != nil {
+	if r.lease.Stripes != nil {
 		return // the kernel has cached nothing under it, and needs the attributes that are on their way
 	}
-	r.fs.leases.mu.Lock()
-	leaf := r.lease.leaf
-	r.fs.leases.mu.Unlock()
+	r.fs.leases.Mu.Lock()
+	leaf := r.lease.Leaf
+	r.fs.leases.Mu.Unlock()
 	r.invalidateKernel(!leaf)
 }
 
 func (r *recall) invalidateKernel(folder bool) {
-	defer r.fs.life.activity.Wait(r.ctx, activity.Kernel).End()
+	defer r.fs.life.Activity.Wait(r.ctx, activity.Kernel).End()
 	if folder {
-		r.fs.kernel.expireNames(r.ino)
+		r.fs.kernel.ExpireNames(r.ino)
 	}
-	r.fs.kernel.invalidateKernel(folder, r.ino)
+	r.fs.kernel.Invalidate(folder, r.ino)
 }
 
-// sendReturn returns the lease to the leader.
+// SendReturn returns the lease to the leader.
 func (r *recall) sendReturn() {
-	defer r.fs.life.activity.Wait(r.ctx, activity.Leader).End()
+	defer r.fs.life.Activity.Wait(r.ctx, activity.Leader).End()
 	r.fs.returnLeases(append(r.with, &metapb.Returned{Ino: uint64(r.ino), Serial: r.serial, Shared: r.downgrade, KeepsNames: r.keepsNames, KeepsPages: r.keepsPages})...)
 }
 

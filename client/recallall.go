@@ -12,17 +12,11 @@ import (
 // features is what this client understands.
 const features = uint32(metapb.Feature_FEATURE_RECALL_KINDS | metapb.Feature_FEATURE_TURNS | metapb.Feature_FEATURE_QUOTAS | metapb.Feature_FEATURE_REGAIN | metapb.Feature_FEATURE_PROTECTIONS)
 
-// unusedBeats is how many heartbeats make a lease unused.
-const unusedBeats = 30
-
 // holdMax ends a hold whose RESUME was lost. The leader waits a minute for mounts.
 const holdMax = 70 * time.Second
 
-// holds reports whether a snapshot is under way. It would lack bytes that only the chunk servers know of.
-func (k *link) holds() bool { return k.life.clock() < k.holdUntil.Load() }
-
 // Rules returns what the cluster has begun to use.
-func (fs *FS) Rules() dfs.Rules { return fs.link.rules() }
+func (fs *FS) Rules() dfs.Rules { return fs.link.Rules() }
 
 // answerFlushAll sends the leader all changes and bytes, and says so. It does not answer if that fails.
 func (fs *FS) answerFlushAll(number uint64) {
@@ -35,22 +29,11 @@ func (fs *FS) answerFlushAll(number uint64) {
 		}
 		return
 	}
-	fs.link.sendReturn(&metapb.ReturnRequest{Flushed: number})
+	fs.link.SendReturn(&metapb.ReturnRequest{Flushed: number})
 }
 
 // answerReturnUnused returns the leases that programs have not used lately.
-func (fs *FS) answerReturnUnused() { fs.returnLeases(fs.evict(fs.leases.unused())...) }
-
-func (l *leases) unused() (inos []dfs.Ino) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for ino, n := range l.inodes {
-		if l.beats-n.used > unusedBeats {
-			inos = append(inos, ino)
-		}
-	}
-	return inos
-}
+func (fs *FS) answerReturnUnused() { fs.returnLeases(fs.evict(fs.leases.Unused())...) }
 
 // ServeOnly promises that the caller changes nothing outside a folder from now on. The leader then leaves the client alone when
 // it creates snapshots of other folders. If the folder is in a snapshot, no later snapshot takes its place, and the client
@@ -58,7 +41,7 @@ func (l *leases) unused() (inos []dfs.Ino) {
 func ServeOnly(fs *FS, folder dfs.Ino) {
 	fs.old.top.Store(uint64(folder))
 	fs.old.topSnapshot.Store(0)
-	fs.link.beating.Wake()
+	fs.link.Beating.Wake()
 }
 
 // inOwnSnapshot refuses the attributes of another snapshot while the client serves only one. A later snapshot may have got

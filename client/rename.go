@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -16,7 +17,7 @@ func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 	}
 	op := &metapb.Rename{Parent: uint64(parent), Name: []byte(name), NewParent: uint64(newParent), NewName: []byte(newName), Flags: flags}
 	if parent.InTrash() {
-		return fs.changeTrash(ctx, cred, &metapb.Mutation{Op: &metapb.Mutation_Rename{Rename: op}}, newParent, fs.leases.child(newParent, newName))
+		return fs.changeTrash(ctx, cred, &metapb.Mutation{Op: &metapb.Mutation_Rename{Rename: op}}, newParent, fs.leases.Child(newParent, newName))
 	}
 	if parent == newParent { // else the kernel holds the lock of a folder that has names
 		fs.awaitTurnToChange(ctx, cred, parent, false)
@@ -24,10 +25,10 @@ func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 	if ok, err := fs.renameHere(ctx, cred, parent, name, newParent, newName, flags); ok || err != nil {
 		return err
 	}
-	about := []dfs.Ino{parent, newParent, fs.leases.child(parent, name), fs.leases.child(newParent, newName)}
-	reply, alone, err := fs.changes.request(ctx, about, func(ctx context.Context, s *session) (*metapb.Mutation, error) {
+	about := []dfs.Ino{parent, newParent, fs.leases.Child(parent, name), fs.leases.Child(newParent, newName)}
+	reply, alone, err := fs.changes.Request(ctx, about, func(ctx context.Context, s *session.Session) (*metapb.Mutation, error) {
 		if flags&dfs.RenameWhiteout != 0 {
-			ino, err := fs.link.takeIno(ctx, s)
+			ino, err := fs.link.TakeIno(ctx, s)
 			if err != nil {
 				return nil, err
 			}
@@ -43,7 +44,7 @@ func (fs *FS) Rename(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 		fs.trashes.forgetRules()
 	}
 	if flags&dfs.RenameExchange == 0 {
-		fs.leases.cacheName(alone, newParent, newName, attr.Ino) // the old name stays if both names lead to one inode
+		fs.leases.CacheName(alone, newParent, newName, attr.Ino) // the old name stays if both names lead to one inode
 	}
 	in := fs.find(attr.Ino)
 	if in == nil {
@@ -60,7 +61,7 @@ func (fs *FS) renameHere(ctx context.Context, cred dfs.Cred, parent dfs.Ino, nam
 	in := fs.named(parent, name)
 	if in != nil {
 		defer in.release()
-		if !fs.leases.free(newParent, newName) && !in.durable() {
+		if !fs.leases.Free(newParent, newName) && !in.durable() {
 			if err := in.flush(ctx); err != nil {
 				return false, err
 			}
@@ -100,7 +101,7 @@ func (fs *FS) named(parent dfs.Ino, name string) *inode {
 	if fs.memory.InUse() == 0 {
 		return nil
 	}
-	if ino := fs.leases.child(parent, name); ino != 0 {
+	if ino := fs.leases.Child(parent, name); ino != 0 {
 		in := fs.find(ino)
 		if in == nil || in.hasUncommitted() {
 			return in
@@ -113,7 +114,7 @@ func (fs *FS) named(parent dfs.Ino, name string) *inode {
 	defer fs.files.mu.Unlock()
 	for _, in := range fs.files.inodes {
 		in.mu.Lock()
-		is := in.data.shown() && in.parent == parent && in.name == name
+		is := in.data.Shown() && in.parent == parent && in.name == name
 		in.mu.Unlock()
 		if is {
 			in.users++
@@ -127,5 +128,5 @@ func (fs *FS) named(parent dfs.Ino, name string) *inode {
 func (in *inode) hasUncommitted() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.data.shown()
+	return in.data.Shown()
 }

@@ -9,66 +9,26 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/internal/life"
+	"dfs/client/internal/session"
 	"dfs/internal/activity"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
 
-// renewal is the opening of another session. err is set before done is closed.
-type renewal struct {
-	done chan struct{}
-	err  error
-}
-
-// renew waits until another session has taken the place of old, and returns it. It fails if the masters refuse that.
-func (k *link) renew(ctx context.Context, old *session) (*session, error) {
-	for {
-		k.renewMu.Lock()
-		if s := k.current.Load(); s != old {
-			k.renewMu.Unlock()
-			return s, nil
-		}
-		if k.life.ctx.Err() != nil || k.leaving {
-			k.renewMu.Unlock()
-			return nil, rpc.ErrClosed
-		}
-		if k.renewal == nil {
-			r := &renewal{done: make(chan struct{})}
-			k.renewal = r
-			k.life.wg.Go(func() {
-				r.err = k.on.expired()
-				k.renewMu.Lock()
-				k.renewal = nil
-				k.renewMu.Unlock()
-				close(r.done)
-			})
-		}
-		r := k.renewal
-		k.renewMu.Unlock()
-		select {
-		case <-r.done:
-			if r.err != nil {
-				return nil, r.err
-			}
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-	}
-}
-
 // replace opens a session in place of an expired one. Files stay open: a heartbeat lists them for
 // the leader before any other request uses the session.
 func (fs *FS) replace() error {
-	if fs.link.isOfOtherHistory() {
-		return errOtherHistory
+	if fs.link.IsOfOtherHistory() {
+		return session.ErrOtherHistory
 	}
-	if !fs.link.isWithdrawn() {
+	if !fs.link.IsWithdrawn() {
 		fs.cfg.Logger.Warn("the session has expired, opening another one")
 	}
-	fs.leases.endSession()
-	fs.kernel.invalidateAll()
+	fs.leases.EndSession()
+	fs.kernel.InvalidateAll()
 	if fs.memory.InUse() > 0 { // the next session would take the leases for these writes, and hold other mounts up again
-		fs.link.peers.AwaitServers(fs.ctx)
+		fs.link.Peers.AwaitServers(fs.ctx)
 	}
 	s, err := fs.openSession(fs.ctx)
 	if err != nil {
@@ -76,31 +36,31 @@ func (fs *FS) replace() error {
 	}
 	// Queued changes are lost. Uncommitted bytes are written again.
 	fs.dropAllPages(false)
-	fs.forgetAll(fs.leases.dropAll())
-	if last := fs.link.id(); uint64(s.id) <= last || uint64(s.id)/dfs.RestoreJump != last/dfs.RestoreJump { // an admin has restored a backup
-		fs.leases.mu.Lock()
-		fs.kernel.keptPages.doubtAll()
-		fs.leases.mu.Unlock()
+	fs.forgetAll(fs.leases.DropAll())
+	if last := fs.link.ID(); uint64(s.ID) <= last || uint64(s.ID)/dfs.RestoreJump != last/dfs.RestoreJump { // an admin has restored a backup
+		fs.leases.Mu.Lock()
+		fs.kernel.KeptPages.DoubtAll()
+		fs.leases.Mu.Unlock()
 	}
-	fs.locks.loseAllLocks()
+	fs.locks.LoseAllLocks()
 	reply, err := fs.beat(fs.ctx, s, beat{complete: true})
 	if err != nil && fs.ctx.Err() == nil {
 		fs.cfg.Logger.Warn("cannot report the open files to the leader", "err", err)
 	}
 	if err := fs.checkHistory(s); err != nil {
-		s.finish() // it expires
+		s.Finish() // it expires
 		return err
 	}
 	fs.checkUncommitted(s, reply.GetLeaderTerm())
 	for _, a := range *fs.appenders.Load() {
-		a.Reset(s.id)
+		a.Reset(s.ID)
 	}
-	fs.link.noteSession(s)
-	fs.leases.noteInJournal()
-	old := fs.link.current.Swap(s)
-	old.finish()
-	fs.cfg.Logger.Info("session opened", "session", s.id.String())
-	fs.life.wg.Go(fs.checkOpen)
+	fs.link.NoteSession(s)
+	fs.leases.NoteInJournal()
+	old := fs.link.Current.Swap(s)
+	old.Finish()
+	fs.cfg.Logger.Info("session opened", "session", s.ID.String())
+	fs.life.Tasks.Go(fs.checkOpen)
 	return nil
 }
 
@@ -108,26 +68,26 @@ func (fs *FS) replace() error {
 // lease was lost. Their bytes come too late, and the next fsync or close reports that. On the other
 // files it acquires the exclusive lease for session s, so that no other client changes them before
 // the bytes are committed. term is that of the leader that knows s; 0: none does.
-func (fs *FS) checkUncommitted(s *session, term uint64) {
+func (fs *FS) checkUncommitted(s *session.Session, term uint64) {
 	attached := false
 	for _, in := range fs.snapshot() {
 		in.mu.Lock()
-		written := in.data.shown()
+		written := in.data.Shown()
 		in.mu.Unlock()
 		if !written {
 			continue
 		}
 		if !attached && term != 0 {
 			// The leader grants leases only to sessions that have asked for them in a heartbeat.
-			_, err := ask(fs.ctx, fs.link, metapb.MetaClient.Heartbeat, func(uint64) *metapb.HeartbeatRequest {
-				return &metapb.HeartbeatRequest{Session: uint64(s.id), LeaderTerm: term, AttachedTerm: term, Understands: features}
+			_, err := session.Ask(fs.ctx, fs.link, metapb.MetaClient.Heartbeat, func(uint64) *metapb.HeartbeatRequest {
+				return &metapb.HeartbeatRequest{Session: uint64(s.ID), LeaderTerm: term, AttachedTerm: term, Understands: features}
 			})
 			if attached = err == nil; attached {
-				fs.leases.lastTerm.Store(term)
+				fs.leases.LastTerm.Store(term)
 			}
 		}
-		reply, err := ask(fs.ctx, fs.link, metapb.MetaClient.Acquire, func(uint64) *metapb.AcquireRequest {
-			return &metapb.AcquireRequest{Session: uint64(s.id), Ino: uint64(in.ino)}
+		reply, err := session.Ask(fs.ctx, fs.link, metapb.MetaClient.Acquire, func(uint64) *metapb.AcquireRequest {
+			return &metapb.AcquireRequest{Session: uint64(s.ID), Ino: uint64(in.ino)}
 		})
 		switch {
 		case fs.ctx.Err() != nil:
@@ -139,7 +99,7 @@ func (fs *FS) checkUncommitted(s *session, term uint64) {
 			fs.cfg.Logger.Error("writes are lost: the lease had ended, and another client has changed the file since", "inode", uint64(in.ino))
 			in.loseLateWrites(dfs.EIO)
 		default:
-			fs.leases.noteAcquired(in.ino, reply.Leases)
+			fs.leases.NoteAcquired(in.ino, reply.Leases)
 		}
 	}
 }
@@ -149,26 +109,26 @@ func (fs *FS) checkUncommitted(s *session, term uint64) {
 // file.
 func (fs *FS) awaitLeases(ctx context.Context, ino dfs.Ino) error {
 	l := fs.leases
-	if l.valid() {
+	if l.Valid() {
 		return nil
 	}
-	defer fs.life.activity.Wait(ctx, activity.Leader).End()
+	defer fs.life.Activity.Wait(ctx, activity.Leader).End()
 	in := fs.find(ino)
 	if in == nil {
 		return nil
 	}
 	defer in.release()
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	for !l.valid() {
+	for !l.Valid() {
 		in.mu.Lock()
-		written := in.data.shown()
+		written := in.data.Shown()
 		in.mu.Unlock()
 		if !written {
 			return nil
 		}
-		fs.link.beatNow()
-		if err := pauseFor(ctx, confirmPoll); err != nil {
+		fs.link.BeatNow()
+		if err := life.Pause(ctx, confirmPoll); err != nil {
 			return err
 		}
 	}
@@ -183,8 +143,8 @@ const confirmPoll = 20 * time.Millisecond
 func (in *inode) changedSince(change uint64, mtime dfs.Time) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	kept := change == in.data.base+1 && mtime == in.attr.Mtime
-	return change > in.data.base && !slices.ContainsFunc(in.data.submitted, func(p *appender.Piece) bool {
+	kept := change == in.data.Base+1 && mtime == in.attr.Mtime
+	return change > in.data.Base && !slices.ContainsFunc(in.data.Submitted, func(p *appender.Piece) bool {
 		return p.Mtime == mtime || kept && p.Mtime == dfs.Time{}
 	})
 }
@@ -194,7 +154,7 @@ func (in *inode) changedSince(change uint64, mtime dfs.Time) bool {
 func (fs *FS) checkOpen() {
 	for _, in := range fs.snapshot() {
 		in.mu.Lock()
-		unsafe := len(in.data.submitted) > 0 || in.data.isDirty()
+		unsafe := len(in.data.Submitted) > 0 || in.data.IsDirty()
 		in.mu.Unlock()
 		if !unsafe {
 			continue

@@ -1,14 +1,11 @@
 package client
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
-	"time"
-
-	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/internal/lease"
 	"dfs/proto/metapb"
 )
 
@@ -37,7 +34,7 @@ func (fs *FS) returnLeases(back ...*metapb.Returned) {
 	}
 	g.senders++
 	for len(g.queue) > 0 {
-		n := min(len(g.queue), returnsMax)
+		n := min(len(g.queue), lease.ReturnsMax)
 		now := g.queue[:n:n]
 		g.queue = g.queue[n:]
 		g.mu.Unlock()
@@ -58,20 +55,5 @@ func (fs *FS) sendReturns(back []*metapb.Returned) {
 		}
 	}
 	fs.files.mu.Unlock()
-	fs.link.sendReturn(&metapb.ReturnRequest{Leases: back})
+	fs.link.SendReturn(&metapb.ReturnRequest{Leases: back})
 }
-
-func (k *link) sendReturn(req *metapb.ReturnRequest) {
-	req.Session = k.id()
-	ctx, cancel := context.WithTimeout(k.life.ctx, time.Minute)
-	defer cancel()
-	err := k.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		_, err := metapb.NewMetaClient(conn).Return(ctx, req)
-		return err
-	})
-	if err != nil && k.life.ctx.Err() == nil {
-		k.life.logger.Warn("cannot return leases", "err", err)
-	}
-}
-
-const returnsMax = 8 << 10 // in one request

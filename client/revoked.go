@@ -1,9 +1,6 @@
 package client
 
 import (
-	"errors"
-	"time"
-
 	"dfs"
 	"dfs/rpc"
 )
@@ -14,25 +11,17 @@ func IsRevoked(err error) bool { return rpc.IsRevoked(err) }
 // isFinal reports whether a loop that tries for ever must give up after err.
 func isFinal(err error) bool { return rpc.IsVerdict(err) || IsRevoked(err) }
 
-// revocation returns why no daemon takes requests of this client any more; nil: they do.
-func (k *link) revocation() error {
-	if err := k.revoked.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
-// giveUp is called after each heartbeat that fails because the certificate is revoked. It ends all leases, and
+// GiveUp is called after each heartbeat that fails because the certificate is revoked. It ends all leases, and
 // discards what programs have written since: it cannot reach the servers, and programs and an unmount would wait for
 // it.
 func (fs *FS) giveUp(err error) {
-	if fs.link.revoked.Swap(&err) == nil {
+	if fs.link.Revoked.Swap(&err) == nil {
 		fs.cfg.Logger.Error("an admin has revoked the certificate of this client, so all calls fail: unmount, and mount again with a token of 'dfs auth token'")
-		fs.leases.detach()
-		fs.kernel.invalidateAll()
-		fs.locks.loseAllLocks()
+		fs.leases.Detach()
+		fs.kernel.InvalidateAll()
+		fs.locks.LoseAllLocks()
 		if c := DiskCacheOf(fs); c != nil {
-			fs.life.wg.Go(func() {
+			fs.life.Tasks.Go(func() {
 				if err := c.Drop(fs.ctx); err != nil {
 					fs.cfg.Logger.Error("cannot empty the disk cache: remove its folder", "dir", fs.cfg.DiskCache, "err", err)
 				}
@@ -53,12 +42,4 @@ func loseAllWrites(fs *FS) {
 	if lost > 0 {
 		fs.cfg.Logger.Error("writes are lost, because the client lost its rights before they were on the servers", "files", lost)
 	}
-}
-
-// retryAfter waits until a loop that works for ever tries again after err. d is the usual pause.
-func (k *link) retryAfter(err error, d time.Duration) {
-	if rpc.IsRevoked(err) || errors.Is(err, errNotAdmitted) {
-		d = max(d, time.Second)
-	}
-	k.life.sleep(d)
 }

@@ -22,11 +22,11 @@ func (fs *FS) Rmdir(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name str
 	}) {
 		return nil
 	}
-	_, alone, err := fs.changes.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Rmdir{
+	_, alone, err := fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Rmdir{
 		Rmdir: &metapb.Rmdir{Parent: uint64(parent), Name: []byte(name)},
-	}}, parent, fs.leases.child(parent, name))
+	}}, parent, fs.leases.Child(parent, name))
 	if err == nil {
-		fs.leases.cacheName(alone, parent, name, 0)
+		fs.leases.CacheName(alone, parent, name, 0)
 	}
 	return err
 }

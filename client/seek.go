@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/client/internal/data"
 )
 
 // SeekData is lseek(2) with SEEK_DATA: it returns where written bytes begin, from off on. ENXIO:
@@ -26,14 +27,14 @@ func (f *File) SeekHole(ctx context.Context, off int64) (int64, error) {
 }
 
 // seek calls look from off on, and requests the extents that it lacks, until it has found its offset.
-func (in *inode) seek(ctx context.Context, off int64, look func(*inode, *requested, int64) (at int64, found bool)) (at, size int64, err error) {
+func (in *inode) seek(ctx context.Context, off int64, look func(*inode, *data.Requested, int64) (at int64, found bool)) (at, size int64, err error) {
 	if off < 0 {
 		return 0, 0, dfs.ENXIO
 	}
 	if err := in.flushStores(ctx); err != nil {
 		return 0, 0, err
 	}
-	var own requested
+	var own data.Requested
 	for at, certain := off, false; ; {
 		if !certain {
 			if _, err := in.fs.GetAttr(ctx, in.ino); err != nil {
@@ -54,7 +55,7 @@ func (in *inode) seek(ctx context.Context, off int64, look func(*inode, *request
 		case found:
 			return at, size, nil
 		}
-		own = requested{}
+		own = data.Requested{}
 		if err := in.load(ctx, at, &own); err != nil {
 			return 0, 0, err
 		}
@@ -64,8 +65,8 @@ func (in *inode) seek(ctx context.Context, off int64, look func(*inode, *request
 // seekDataLocked returns the first written byte from at on, or the size. Without found, extents are missing there.
 //
 // +checklocks:in.mu
-func (in *inode) seekDataLocked(own *requested, at int64) (_ int64, found bool) {
-	data := max(at, in.data.firstFrom(at, in.size()))
+func (in *inode) seekDataLocked(own *data.Requested, at int64) (_ int64, found bool) {
+	data := max(at, in.data.FirstFrom(at, in.size()))
 	end := min(data, int64(in.attr.Size))
 	if at >= end || in.attr.Alloc == 0 {
 		return data, true
@@ -83,23 +84,23 @@ func (in *inode) seekDataLocked(own *requested, at int64) (_ int64, found bool) 
 // seekHoleLocked returns the first byte from at on that is not written. Without found, extents are missing there.
 //
 // +checklocks:in.mu
-func (in *inode) seekHoleLocked(own *requested, at int64) (_ int64, found bool) {
+func (in *inode) seekHoleLocked(own *data.Requested, at int64) (_ int64, found bool) {
 	size := int64(in.attr.Size)
 	if in.attr.Alloc == in.attr.Size {
 		at = max(at, size)
 	}
-	uncommitted := in.data.spans(nil, span{at, forever})
-	slices.SortFunc(uncommitted, func(a, b span) int { return cmp.Compare(a.from, b.from) })
+	uncommitted := in.data.Spans(nil, data.Span{From: at, To: data.Forever})
+	slices.SortFunc(uncommitted, func(a, b data.Span) int { return cmp.Compare(a.From, b.From) })
 	for {
-		for ; len(uncommitted) > 0 && uncommitted[0].from <= at; uncommitted = uncommitted[1:] {
-			at = max(at, uncommitted[0].to)
+		for ; len(uncommitted) > 0 && uncommitted[0].From <= at; uncommitted = uncommitted[1:] {
+			at = max(at, uncommitted[0].To)
 		}
 		if at >= size || in.attr.Alloc == 0 {
 			return at, true
 		}
 		start, from := at, at
-		if full := in.extents.full; full.from <= at && at <= full.to {
-			from, at = full.from, full.to
+		if full := in.extents.Full; full.From <= at && at <= full.To {
+			from, at = full.From, full.To
 		}
 		end := at
 		known := in.walkLocked(own, at, size, func(e dfs.Extent) bool {
@@ -112,19 +113,6 @@ func (in *inode) seekHoleLocked(own *requested, at int64) (_ int64, found bool) 
 		if end == start {
 			return at, known > at
 		}
-		at, in.extents.full = end, span{from, end}
+		at, in.extents.Full = end, data.Span{From: from, To: end}
 	}
-}
-
-// firstFrom returns where the first bytes begin that end behind off; limit at most.
-func (u *uncommitted) firstFrom(off, limit int64) int64 {
-	if i := u.dirty.after(off); i < len(u.dirty.segs) {
-		limit = min(limit, u.dirty.segs[i].off)
-	}
-	for _, p := range u.submitted[u.discarded:] {
-		if p.Off+int64(len(p.Data)) > off {
-			limit = min(limit, p.Off)
-		}
-	}
-	return limit
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"dfs"
+	"dfs/client/internal/data"
 	"dfs/internal/access"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -59,7 +60,7 @@ func (fs *FS) SetAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAt
 // setHere makes the change in memory, before uncommitted bytes are committed. The caller holds
 // in.writing.
 func (in *inode) setHere(ctx context.Context, cred dfs.Cred, set *SetAttr) (dfs.Attr, bool) {
-	at := in.fs.leases.now()
+	at := in.fs.leases.Now()
 	var attr dfs.Attr
 	if !in.betweenCommits(ctx, func() (ok bool) {
 		attr, ok = in.trySet(cred, set)
@@ -80,9 +81,9 @@ func (in *inode) betweenCommits(ctx context.Context, try func() bool) bool {
 	if !in.file.Committing() {
 		return false
 	}
-	ctx, cancel := in.fs.life.bound(ctx)
+	ctx, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
-	in.fs.changes.hurry()
+	in.fs.changes.Hurry()
 	resume, err := in.file.Pause(ctx)
 	if err != nil {
 		return false
@@ -103,7 +104,7 @@ func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
 	}
 	attr, ok = in.fs.setLocal(cred, in.ino, set, set.toProto(in.ino), func() bool { return !set.mtime() || in.file.KeepMtime() })
 	if ok && set.mtime() {
-		in.data.mtime = dfs.Time{} // the dirty bytes must not change the time that is set now
+		in.data.Mtime = dfs.Time{} // the dirty bytes must not change the time that is set now
 		in.noteFile(false)
 	}
 	return attr, ok
@@ -114,14 +115,14 @@ func (in *inode) trySet(cred dfs.Cred, set *SetAttr) (attr dfs.Attr, ok bool) {
 func (in *inode) loses(set *SetAttr) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if set.owner() && (in.data.killSuid || in.attr.Mode&0o6000 != 0) {
+	if set.owner() && (in.data.KillSuid || in.attr.Mode&0o6000 != 0) {
 		return true
 	}
 	if _, moves := newAccount(in.fs, set, &in.attr); !moves {
 		return false
 	}
-	in.fs.leases.mu.Lock()
-	defer in.fs.leases.mu.Unlock()
+	in.fs.leases.Mu.Lock()
+	defer in.fs.leases.Mu.Unlock()
 	return in.fs.movesUse(set, &in.attr)
 }
 
@@ -131,7 +132,7 @@ func (in *inode) loses(set *SetAttr) bool {
 //
 // +checklocks:in.mu
 func (in *inode) overwrites() bool {
-	return in.data.before(int64(in.attr.Size))
+	return in.data.Before(int64(in.attr.Size))
 }
 
 func (s *SetAttr) toProto(ino dfs.Ino) *metapb.SetAttr {
@@ -150,11 +151,11 @@ func (s *SetAttr) toProto(ino dfs.Ino) *metapb.SetAttr {
 
 func (fs *FS) setAttr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, set SetAttr) (dfs.Attr, error) {
 	p := set.toProto(ino)
-	at := fs.leases.now()
+	at := fs.leases.Now()
 	if attr, ok := fs.setLocal(cred, ino, &set, p, func() bool { return true }); ok {
 		return fs.changed(ctx, at, attr, (*inode).cacheLeased), nil
 	}
-	reply, _, err := fs.changes.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetAttr{SetAttr: p}}, ino)
+	reply, _, err := fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_SetAttr{SetAttr: p}}, ino)
 	if err != nil {
 		return dfs.Attr{}, err
 	}
@@ -190,12 +191,12 @@ func (in *inode) truncate(ctx context.Context, cred dfs.Cred, set SetAttr) (dfs.
 	in.mu.Unlock()
 	attr, err := in.fs.setAttr(ctx, cred, in.ino, set)
 	in.mu.Lock()
-	dirty := in.data.isDirty()
+	dirty := in.data.IsDirty()
 	in.mu.Unlock()
 	if dirty && err != nil && !rpc.IsVerdict(err) {
 		done = func() {} // not before the outcome is known
 		in.fs.use(in.ino)
-		in.fs.life.wg.Go(func() {
+		in.fs.life.Tasks.Go(func() {
 			defer in.release()
 			defer in.unlockWriting()
 			in.endTruncate(was, size)
@@ -204,13 +205,13 @@ func (in *inode) truncate(ctx context.Context, cred dfs.Cred, set SetAttr) (dfs.
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.data.truncateAt = forever
+	in.data.TruncateAt = data.Forever
 	if err != nil {
 		return attr, err
 	}
-	in.data.truncate(size)
+	in.data.Truncate(size)
 	if size == 0 && in.attr.Size == 0 {
-		in.extents.load(0, forever, nil)
+		in.extents.Load(0, data.Forever, nil)
 	}
 	return in.overlay(), nil
 }
@@ -219,35 +220,35 @@ func (in *inode) truncate(ctx context.Context, cred dfs.Cred, set SetAttr) (dfs.
 // leader has truncated the file, the dirty bytes behind size go, too.
 func (in *inode) endTruncate(was uint64, size int64) {
 	fs := in.fs
-	fs.leases.awaitChanges(in.ino)
+	fs.leases.AwaitChanges(in.ino)
 	_, err := fs.GetAttr(fs.ctx, in.ino)
 	for err != nil && !isFinal(err) && fs.ctx.Err() == nil {
-		fs.life.sleep(serverPause)
+		fs.life.Sleep(serverPause)
 		_, err = fs.GetAttr(fs.ctx, in.ino)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.data.truncateAt = forever
+	in.data.TruncateAt = data.Forever
 	if in.attr.Size < was {
-		in.data.truncate(size)
+		in.data.Truncate(size)
 	}
 }
 
 // flushBefore commits all bytes before size. Dirty bytes behind size are not submitted from then
-// on, until in.data.truncateAt is set back. The caller holds in.writing.
+// on, until in.data.TruncateAt is set back. The caller holds in.writing.
 func (in *inode) flushBefore(ctx context.Context, size int64) error {
 	if err := in.endStripes(ctx); err != nil { // else the truncation waits for their recall, and that for the truncation
 		return err
 	}
 	for {
 		in.mu.Lock()
-		if in.data.isDirty() && in.data.dirty.segs[0].off < size {
+		if in.data.IsDirty() && in.data.Dirty.Segs[0].Off < size {
 			in.submitLocked()
 		}
-		pending := len(in.data.submitted) > 0
+		pending := len(in.data.Submitted) > 0
 		seq := in.file.Last()
 		if !pending {
-			in.data.truncateAt = size
+			in.data.TruncateAt = size
 		}
 		in.mu.Unlock()
 		if !pending {

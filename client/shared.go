@@ -110,10 +110,10 @@ func (s *Shared) leave(fs *FS) {
 func shareMetadata(fs *FS) {
 	bound := cmp.Or(fs.cfg.MetadataBytes, metadataBytesDefault)
 	if s := fs.cfg.Shared; s != nil {
-		bound = min(bound, s.share(fs, fs.leases.counts().bytes+fs.extents.used.Load()))
+		bound = min(bound, s.share(fs, fs.leases.Counts().Bytes+fs.extents.Used.Load()))
 	}
-	fs.leases.metadata.Store(bound)
-	fs.extents.bound(extentShare(bound))
+	fs.leases.Metadata.Store(bound)
+	fs.extents.Bound(extentShare(bound))
 }
 
 // HasSharedCaches reports whether a client has Config.Shared.

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -29,7 +32,7 @@ type snapshotCache struct {
 	mu    sync.Mutex
 	lease uint64 // that covers the maps, as FS.NameLease names it
 	asked time.Time
-	names map[nameIn]dfs.Ino // 0: the name is absent
+	names map[lease.NameIn]dfs.Ino // 0: the name is absent
 	files map[dfs.Ino]*snapshotFile
 }
 
@@ -48,12 +51,12 @@ func servesSnapshotOf(fs *FS, ino dfs.Ino) bool {
 // snapshotLease names the valid lease on the snapshot of an inode; 0: there is none.
 func snapshotLease(fs *FS, ino dfs.Ino) uint64 {
 	l := fs.leases
-	if !servesSnapshotOf(fs, ino) || !l.valid() {
+	if !servesSnapshotOf(fs, ino) || !l.Valid() {
 		return 0
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.useLocked(dfs.SnapshotLease(fs.old.topSnapshot.Load())).name()
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return l.UseLocked(dfs.SnapshotLease(fs.old.topSnapshot.Load())).Name()
 }
 
 // begin comes before a request about an inode. It names the lease that covers the reply, and requests it if the client has none.
@@ -63,7 +66,7 @@ func (c *snapshotCache) begin(ctx context.Context, fs *FS, ino dfs.Ino) uint64 {
 	}
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
-	_, reply, err := query(ctx, fs, subject{}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
+	_, reply, err := query(ctx, fs, lease.Subject{}, metapb.MetaClient.GetAttr, func(session uint64) *metapb.GetAttrRequest {
 		return &metapb.GetAttrRequest{Session: session, Ino: fs.old.top.Load(), Snapshot: true}
 	})
 	if err != nil || inOwnSnapshot(fs, new(rpc.AttrFromProto(reply.Attr))) != nil {
@@ -72,7 +75,7 @@ func (c *snapshotCache) begin(ctx context.Context, fs *FS, ino dfs.Ino) uint64 {
 	return snapshotLease(fs, ino)
 }
 
-// mayAsk keeps the client from asking at each call: an older leader never grants the lease.
+// MayAsk keeps the client from asking at each call: an older leader never grants the lease.
 func (c *snapshotCache) mayAsk() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,20 +87,20 @@ func (c *snapshotCache) mayAsk() bool {
 }
 
 // put caches a reply that a lease covers. at is empty if it is about no name, and attr is empty for an absent name.
-func (c *snapshotCache) put(fs *FS, lease uint64, at nameIn, attr dfs.Attr, extents []*metapb.Extent) {
-	if lease == 0 || attr.IsDir() || inOwnSnapshot(fs, &attr) != nil {
+func (c *snapshotCache) put(fs *FS, under uint64, at lease.NameIn, attr dfs.Attr, extents []*metapb.Extent) {
+	if under == 0 || attr.IsDir() || inOwnSnapshot(fs, &attr) != nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if lease < c.lease {
+	if under < c.lease {
 		return
 	}
-	if lease > c.lease {
-		c.lease, c.names, c.files = lease, map[nameIn]dfs.Ino{}, map[dfs.Ino]*snapshotFile{}
+	if under > c.lease {
+		c.lease, c.names, c.files = under, map[lease.NameIn]dfs.Ino{}, map[dfs.Ino]*snapshotFile{}
 	}
 	// Any entry goes. In shuffled epochs the least recently used file is the one that a program needs soonest.
-	most := int(fs.leases.metadata.Load() / snapshotFileBytes)
+	most := int(fs.leases.Metadata.Load() / snapshotFileBytes)
 	for name, ino := range c.names {
 		if len(c.names) < most {
 			break
@@ -111,10 +114,10 @@ func (c *snapshotCache) put(fs *FS, lease uint64, at nameIn, attr dfs.Attr, exte
 		}
 		delete(c.files, ino)
 	}
-	if nameable(at.name) {
+	if lease.Nameable(at.Name) {
 		c.names[at] = attr.Ino
 	}
-	if small := len(extents) > 0 && len(extents) <= nearExtents; small {
+	if small := len(extents) > 0 && len(extents) <= lease.SmallExtents; small {
 		c.files[attr.Ino] = &snapshotFile{attr, rpc.ExtentsFromProto(extents)}
 	} else if attr.Ino != 0 && c.files[attr.Ino] == nil {
 		c.files[attr.Ino] = &snapshotFile{attr: attr}
@@ -135,7 +138,7 @@ func (c *snapshotCache) file(lease uint64, ino dfs.Ino) *snapshotFile {
 }
 
 // lookup returns the file of a name, or nil if the name is absent. known says whether that is cached.
-func (c *snapshotCache) lookup(lease uint64, at nameIn) (f *snapshotFile, known bool) {
+func (c *snapshotCache) lookup(lease uint64, at lease.NameIn) (f *snapshotFile, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ino, has := c.names[at]
@@ -151,15 +154,15 @@ func (c *snapshotCache) drop(ino dfs.Ino) {
 }
 
 // lookupInSnapshot is Lookup in the one snapshot that the client serves.
-func lookupInSnapshot(ctx context.Context, fs *FS, cred dfs.Cred, at nameIn) (dfs.Attr, error) {
-	lease := fs.old.begin(ctx, fs, at.parent)
+func lookupInSnapshot(ctx context.Context, fs *FS, cred dfs.Cred, at lease.NameIn) (dfs.Attr, error) {
+	lease := fs.old.begin(ctx, fs, at.Parent)
 	if f, known := fs.old.lookup(lease, at); known && f == nil {
 		return dfs.Attr{}, dfs.ENOENT
 	} else if known {
 		return f.attr, nil
 	}
-	reply, err := ask(ctx, fs.link, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
-		return &metapb.LookupRequest{Session: session, Parent: uint64(at.parent), Name: []byte(at.name), Cred: rpc.CredToProto(cred), Extents: lease != 0}
+	reply, err := session.Ask(ctx, fs.link, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+		return &metapb.LookupRequest{Session: session, Parent: uint64(at.Parent), Name: []byte(at.Name), Cred: rpc.CredToProto(cred), Extents: lease != 0}
 	})
 	if errors.Is(err, dfs.ENOENT) {
 		fs.old.put(fs, lease, at, dfs.Attr{}, nil)
@@ -173,15 +176,15 @@ func lookupInSnapshot(ctx context.Context, fs *FS, cred dfs.Cred, at nameIn) (df
 }
 
 // useSnapshotExtents is useCachedExtents for a file in a snapshot.
-func (in *inode) useSnapshotExtents(own *requested) bool {
+func (in *inode) useSnapshotExtents(own *data.Requested) bool {
 	f := in.fs.old.file(snapshotLease(in.fs, in.ino), in.ino)
 	if f == nil || f.extents == nil {
 		return false
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	own.of(f.attr.Change)
-	own.load(0, forever, f.extents)
+	own.Of(f.attr.Change)
+	own.Load(0, data.Forever, f.extents)
 	return in.attr.Change == f.attr.Change
 }
 

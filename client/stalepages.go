@@ -6,6 +6,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/internal/data"
 )
 
 // stalePages keeps a mapped page from covering the bytes of another client.
@@ -39,9 +40,9 @@ func (in *inode) endDoubt() {
 // dropLate drops pages in the background that the kernel has not dropped in time.
 func (in *inode) dropLate() {
 	fs := in.fs
-	fs.kernel.lateDrops.Add(1)
-	fs.life.wg.Go(func() {
-		fs.kernel.dropSpans(fs.ctx, in.ino, []span{everything})
+	fs.kernel.LateDrops.Add(1)
+	fs.life.Tasks.Go(func() {
+		fs.kernel.DropSpans(fs.ctx, in.ino, []data.Span{data.Everything})
 		in.endDoubt()
 	})
 }
@@ -51,20 +52,20 @@ func (in *inode) dropLate() {
 // +checklocks:in.mu
 func (in *inode) pagesInDoubt() bool {
 	l := in.fs.leases
-	if in.stale.doubts > 0 || l.wasValid() {
+	if in.stale.doubts > 0 || l.WasValid() {
 		return in.stale.doubts > 0
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.entry(in.ino) != nil
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return l.Entry(in.ino) != nil
 }
 
 // checkPages looks at newer attributes, before they are cached. The reply to a commit of this client may be missing.
 //
 // +checklocks:in.mu
 func (in *inode) checkPages(attr *dfs.Attr) {
-	if in.cached && cmp.Or(attr.Written, attr.Change) > in.attr.Change && in.fs.kernel.present() && in.pagesInDoubt() &&
-		!slices.ContainsFunc(in.data.submitted, func(p *appender.Piece) bool { return p.Mtime == attr.Mtime }) {
+	if in.cached && cmp.Or(attr.Written, attr.Change) > in.attr.Change && in.fs.kernel.Present() && in.pagesInDoubt() &&
+		!slices.ContainsFunc(in.data.Submitted, func(p *appender.Piece) bool { return p.Mtime == attr.Mtime }) {
 		in.overtakePages()
 	}
 }
@@ -75,8 +76,8 @@ func (in *inode) checkPages(attr *dfs.Attr) {
 func (in *inode) overtakePages() {
 	in.stale.drops++
 	in.stale.found++
-	in.fs.life.wg.Go(func() {
-		in.fs.kernel.dropSpans(in.fs.ctx, in.ino, []span{everything})
+	in.fs.life.Tasks.Go(func() {
+		in.fs.kernel.DropSpans(in.fs.ctx, in.ino, []data.Span{data.Everything})
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.stale.drops--

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"dfs"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 )
 
@@ -20,7 +21,7 @@ func (fs *FS) StatFSOf(ctx context.Context, ino dfs.Ino) (dfs.StatFS, error) {
 	} else if attr, ok := fs.cachedAttr(ino); ok {
 		ino = cmp.Or(attr.Area, fs.Root())
 	}
-	reply, err := ask(ctx, fs.link, metapb.MetaClient.StatFS, func(session uint64) *metapb.StatFSRequest {
+	reply, err := session.Ask(ctx, fs.link, metapb.MetaClient.StatFS, func(session uint64) *metapb.StatFSRequest {
 		return &metapb.StatFSRequest{Ino: uint64(ino), OfSession: session}
 	})
 	if err != nil {

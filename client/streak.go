@@ -1,95 +1,25 @@
 package client
 
 import (
-	"cmp"
-	"time"
-
 	"dfs"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/predict"
 	"dfs/proto/metapb"
 )
 
-// Bounds of a streak.
-const (
-	streakGap   = 200 * time.Millisecond // between two of its changes, at most
-	streakMin   = 4                      // changes before the client wants the lease on a folder
-	sweepMin    = 8                      // files that were changed before it wants the leases on other files
-	sweepFactor = 32                     // it then wants so many for each of those,
-	sweepMost   = 1000                   // and so many at most
-)
-
-// streak notices that programs make one change after the other. When the leader has to make one of them,
-// the client asks for the leases that the next ones need.
-type streak struct {
-	last    time.Time
-	changes int
-	swept   int    // files that were removed or got other attributes, as by rm -r and chmod -R, and that no request has counted
-	ino     uint64 // the last one that got other attributes
-}
-
-// note counts a change.
-func (s *streak) note(m *metapb.Mutation) {
-	now := time.Now()
-	if now.Sub(s.last) > streakGap {
-		*s = streak{}
-	}
-	s.last = now
-	s.changes++
-	switch set := m.GetSetAttr(); {
-	case m.GetCreate() != nil:
-		s.swept = 0 // the program works on files of its own
-	case m.GetUnlink() != nil, set != nil && set.Ino != s.ino:
-		s.swept, s.ino = min(s.swept+1, sweepMost), set.GetIno()
-	}
-}
-
-// folderOf returns the folder in which a change gives or removes a name; 0: there is none.
-func folderOf(m *metapb.Mutation) dfs.Ino {
-	return dfs.Ino(cmp.Or(m.GetCreate().GetParent(), m.GetUnlink().GetParent(), m.GetRmdir().GetParent(), m.GetLink().GetParent(), m.GetRename().GetNewParent()))
-}
-
-// goesOn reports whether programs are likely to make more changes.
-func (s *streak) goesOn() bool { return s.changes >= streakMin && time.Since(s.last) <= streakGap }
-
-// changedHere notes a change in memory of some inodes. named is the one that a rename or link gives a name; 0: none.
-func (a *advisor) changedHere(m *metapb.Mutation, inos []dfs.Ino, named dfs.Ino) {
-	a.streak.note(m)
-	for _, ino := range inos {
-		a.Used(ino)
-	}
-	if folder := folderOf(m); folder != 0 && (a.hasTurns(folder) || a.streak.goesOn()) {
-		a.turnOf(folder).named(named)
-		a.wishes.add(folder)
-	}
-}
-
-// changedThere notes a change that the leader is about to make. It returns the files that programs are likely to change
-// next, and whether they will change the same folders. neighbours lists candidates.
-func (a *advisor) changedThere(m *metapb.Mutation, neighbours func(most int) []dfs.Ino) (files []dfs.Ino, folders bool) {
-	s := &a.streak
-	s.note(m)
-	if a.turnOf(folderOf(m)).named(0); !useStreaks.on() {
-		return nil, false
-	}
-	if s.swept >= sweepMin {
-		files = neighbours(min(s.swept*sweepFactor, sweepMost))
-		s.swept -= (len(files) + sweepFactor - 1) / sweepFactor
-	}
-	return files, s.changes >= streakMin
-}
-
 // want counts a change that the leader is about to make, and names in it the inodes that programs are likely to change next.
 func (fs *FS) want(m *metapb.Mutation) (inos []dfs.Ino) {
-	names := namesOf(m)
+	names := lease.NamesOf(m)
 	if len(names) == 0 && m.GetSetAttr() == nil {
 		return nil
 	}
 	l := fs.leases
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	inos, folders := fs.advice.changedThere(m, func(most int) []dfs.Ino { return neighbours(l, m, most) })
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	inos, folders := fs.advice.ChangedThere(m, func(most int) []dfs.Ino { return neighbours(l, m, most) })
 	if folders {
 		for _, name := range names {
-			inos = append(inos, name.parent)
+			inos = append(inos, name.Parent)
 		}
 	}
 	m.Wanted = nil
@@ -102,23 +32,23 @@ func (fs *FS) want(m *metapb.Mutation) (inos []dfs.Ino) {
 // neighbours lists small files without an exclusive lease: those in the folder of a removal,
 // or those with numbers near a file whose attributes change.
 //
-// +checklocks:l.mu
-func neighbours(l *leases, m *metapb.Mutation, most int) (inos []dfs.Ino) {
-	lacks := func(n *cachedInode) bool { return n.leaf && !n.writes() && n.idle() && n.attr.Size <= nearBytes }
-	if dir := l.entry(dfs.Ino(m.GetUnlink().GetParent())); dir != nil {
+// +checklocks:l.Mu
+func neighbours(l *lease.Table, m *metapb.Mutation, most int) (inos []dfs.Ino) {
+	lacks := func(n *lease.Entry) bool { return n.Leaf && !n.Writes() && n.Idle() && n.Attr.Size <= lease.SmallBytes }
+	if dir := l.Entry(dfs.Ino(m.GetUnlink().GetParent())); dir != nil {
 		looked := 0
-		for _, ino := range dir.names {
-			if looked++; len(inos) == most || looked > listMost {
+		for _, ino := range dir.Names {
+			if looked++; len(inos) == most || looked > predict.ListMost {
 				break
 			}
-			if n := l.entry(ino); ino != 0 && (n == nil || lacks(n)) {
+			if n := l.Entry(ino); ino != 0 && (n == nil || lacks(n)) {
 				inos = append(inos, ino)
 			}
 		}
 	}
 	if set := m.GetSetAttr(); set != nil {
 		for ino := dfs.Ino(set.Ino - min(set.Ino, uint64(most/2))); ino < dfs.Ino(set.Ino)+dfs.Ino(most/2); ino++ {
-			if n := l.entry(ino); n != nil && lacks(n) {
+			if n := l.Entry(ino); n != nil && lacks(n) {
 				inos = append(inos, ino)
 			}
 		}

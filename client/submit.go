@@ -12,10 +12,10 @@ import (
 //
 // +checklocks:in.mu
 func (in *inode) submitLocked() uint64 {
-	if in.data.isDirty() {
+	if in.data.IsDirty() {
 		in.submitSomeLocked(func(int) bool { return true })
 	}
-	if len(in.data.submitted) == 0 {
+	if len(in.data.Submitted) == 0 {
 		return 0
 	}
 	return in.file.Last()
@@ -25,7 +25,7 @@ func (in *inode) submitLocked() uint64 {
 //
 // +checklocks:in.mu
 func (in *inode) submitSomeLocked(which func(i int) bool) {
-	in.file.Submit(in.data.submit(&in.attr, which)...)
+	in.file.Submit(in.data.Submit(&in.attr, which)...)
 }
 
 // Committed implements appender.Owner.
@@ -36,7 +36,7 @@ func (in *inode) Committed(pieces []*appender.Piece, extents []dfs.Extent, attr 
 	right := true
 	switch {
 	case attr == nil: // the leader sends none for the files of a large batch
-		in.attr.Change = max(in.attr.Change, in.data.submitBase+1)
+		in.attr.Change = max(in.attr.Change, in.data.SubmitBase+1)
 		in.attr.Written = in.attr.Change
 		for _, p := range pieces {
 			in.attr.Size = max(in.attr.Size, uint64(p.Off)+uint64(len(p.Data)))
@@ -47,7 +47,7 @@ func (in *inode) Committed(pieces []*appender.Piece, extents []dfs.Extent, attr 
 		}
 		in.attr.Alloc = in.overlay().Alloc
 	case attr.Change < in.attr.Change: // changes of other clients after this one are cached already
-		in.extents.reset()
+		in.extents.Reset()
 		right = false
 	case attr.Change == in.attr.Change+1:
 		in.attr = *attr
@@ -56,20 +56,20 @@ func (in *inode) Committed(pieces []*appender.Piece, extents []dfs.Extent, attr 
 	}
 	if right {
 		for _, e := range extents {
-			in.extents.write(e)
+			in.extents.Write(e)
 		}
 	}
-	in.data.submitBase, in.data.base = in.attr.Change, in.attr.Change
+	in.data.SubmitBase, in.data.Base = in.attr.Change, in.attr.Change
 	in.noteFile(false)
-	in.data.forget(pieces)
-	in.data.reportedFull = false
+	in.data.Forget(pieces)
+	in.data.ReportedFull = false
 	if attr != nil {
 		now := in.attr
 		attr = &now
 	}
 	in.mu.Unlock()
 	in.fs.noteCommitted(in)
-	in.fs.leases.cacheCommitted(in.ino, attr) // before forget: see withUncommitted
+	in.fs.leases.CacheCommitted(in.ino, attr) // before forget: see withUncommitted
 	in.fs.forget(in)
 }
 
@@ -84,16 +84,16 @@ func (in *inode) Failed(pieces []*appender.Piece, err error) {
 		in.fs.files.mu.Unlock()
 	}
 	in.mu.Lock()
-	in.data.forget(pieces)
+	in.data.Forget(pieces)
 	in.mu.Unlock()
-	in.fs.kernel.disown(in.ino)
+	in.fs.kernel.Disown(in.ino)
 	in.fs.forget(in)
 }
 
-// discardDirty discards the dirty bytes, and those that the appender has not sent.
+// DiscardDirty discards the dirty bytes, and those that the appender has not sent.
 func (in *inode) discardDirty() {
 	in.mu.Lock()
-	in.data.discardDirty()
+	in.data.DiscardDirty()
 	in.mu.Unlock()
 	in.file.Discard(errDiscarded)
 }
@@ -119,19 +119,19 @@ func (in *inode) loseLateWrites(err error) (lost bool) {
 // discardAll discards all uncommitted bytes, and reports whether some were not synced.
 func (in *inode) discardAll() (lost bool) {
 	in.mu.Lock()
-	lost = in.data.discard()
+	lost = in.data.Discard()
 	in.mu.Unlock()
 	if in.file.Doom(errDiscarded) {
 		lost = true
 	}
-	in.fs.kernel.disown(in.ino)
+	in.fs.kernel.Disown(in.ino)
 	return lost
 }
 
 // reportLoss makes the next fsync or close fail, or the next Sync if that comes first.
 func (in *inode) reportLoss(err error) {
 	in.mu.Lock()
-	in.data.lost(err)
+	in.data.Lost(err)
 	in.noteLoss()
 	in.mu.Unlock()
 	in.fs.files.mu.Lock()

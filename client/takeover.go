@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -11,13 +10,13 @@ import (
 	"google.golang.org/grpc"
 
 	"dfs"
+	"dfs/client/internal/life"
+	"dfs/client/internal/session"
 	"dfs/proto/metapb"
 )
 
 // adoptMany is how many files of a dead process are opened at the same time.
 const adoptMany = 16
-
-var errWithheld = fmt.Errorf("the last fsyncs of the file are on chunk servers that do not answer: %w", dfs.EIO)
 
 // Adopted is a file that a program has open through an earlier process of the mount.
 type Adopted struct {
@@ -47,9 +46,9 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 			e.file(o.Ino).writer = o.Handle
 		}
 	}
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	_, err := fs.beat(ctx, fs.link.current.Load(), beat{complete: true})
+	_, err := fs.beat(ctx, fs.link.Current.Load(), beat{complete: true})
 	return files, err
 }
 
@@ -58,7 +57,7 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 // or close of each File fails.
 func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 	if slices.ContainsFunc(opens, func(o Adopted) bool { return o.Flags&flagAccess != flagRead }) {
-		if err := fs.link.announce(ctx); err != nil {
+		if err := fs.link.Announce(ctx); err != nil {
 			fs.cfg.Logger.Warn("cannot tell the leader yet that files are open for writing", "err", err)
 		}
 	}
@@ -79,7 +78,7 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 		turns <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-turns }()
-			if err := in.open(ctx, opens[i].Cred, opens[i].Flags&^flagTrunc); err != nil && !errors.Is(err, errWithheld) { // its next call waits
+			if err := in.open(ctx, opens[i].Cred, opens[i].Flags&^flagTrunc); err != nil && !errors.Is(err, session.ErrWithheld) { // its next call waits
 				fs.cfg.Logger.Error("cannot open a file again that a program has open", "inode", uint64(in.ino), "err", err)
 				mu.Lock()
 				lost[in] = true
@@ -87,7 +86,7 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 				return
 			}
 			in.mu.Lock()
-			in.noteFile(writers[in]) // as in newFile
+			in.noteFile(writers[in]) // as in NewFile
 			in.mu.Unlock()
 			fs.files.mu.Lock()
 			in.registered = true
@@ -109,9 +108,9 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 // EndSession ends the session of a dead process, with its leases and its requests. It is no error
 // if the session has ended already.
 func (fs *FS) EndSession(ctx context.Context, id dfs.SessionID) error {
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
-	return fs.link.masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	return fs.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := metapb.NewMetaClient(conn).CloseSession(ctx, &metapb.CloseSessionRequest{Session: uint64(id)})
 		return err
 	})
@@ -122,17 +121,17 @@ func (fs *FS) EndSession(ctx context.Context, id dfs.SessionID) error {
 // them. names lists them by folder. nil: they are unknown, and another client that changes such a
 // folder waits until the kernel has forgotten them.
 func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino][]string) error {
-	until := fs.kernel.inheritNames(names)
-	ctx, cancel := fs.life.bound(ctx)
+	until := fs.kernel.InheritNames(names)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
 	for {
-		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.link.id()}
+		req := &metapb.CloseSessionRequest{Session: uint64(id), Heir: fs.link.ID()}
 		wait := time.Duration(until - fs.cfg.Clock())
 		if wait <= 0 {
 			return fs.EndSession(ctx, id)
 		}
-		if !fs.leases.valid() || !fs.kernel.keepsNamed.Load() {
-			if err := pauseFor(ctx, min(wait, takeOverPoll)); err != nil { // the client is not attached yet, or the leader does not know heirs
+		if !fs.leases.Valid() || !fs.kernel.KeepsNamed.Load() {
+			if err := life.Pause(ctx, min(wait, takeOverPoll)); err != nil { // the client is not attached yet, or the leader does not know heirs
 				return err
 			}
 			continue
@@ -141,7 +140,7 @@ func (fs *FS) TakeOver(ctx context.Context, id dfs.SessionID, names map[dfs.Ino]
 		if err != nil || !reply.NoHeir {
 			return err
 		}
-		if err := pauseFor(ctx, min(wait, takeOverPoll)); err != nil {
+		if err := life.Pause(ctx, min(wait, takeOverPoll)); err != nil {
 			return err
 		}
 	}
@@ -154,7 +153,7 @@ const takeOverPoll = 5 * time.Millisecond
 func (fs *FS) LostChanges() {
 	fs.cfg.Logger.Error("unsynced changes of names and attributes are lost: the next fsync fails, and so does the next change")
 	fs.cfg.reportLoss()
-	fs.changes.inheritLoss()
+	fs.changes.InheritLoss()
 }
 
 // Clean reports whether all bytes that this client has written to the file are durable.

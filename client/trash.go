@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/lease"
 	"dfs/proto/metapb"
 	"dfs/rpc"
 )
@@ -24,7 +25,7 @@ const (
 type trashes struct {
 	mu       sync.Mutex
 	rules    map[dfs.Ino]knownRule
-	replaced map[nameIn]int64 // when an old file has lost a name, in seconds. A file that comes there then is as old
+	replaced map[lease.NameIn]int64 // when an old file has lost a name, in seconds. A file that comes there then is as old
 	pruned   int64
 }
 
@@ -52,7 +53,7 @@ func (t *trashes) takes(ctx context.Context, fs *FS, folder dfs.Ino) metapb.Tras
 	if time.Now().Before(known.until) {
 		return known.takes
 	}
-	_, reply, _ := askFlushed(ctx, fs, subject{ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
+	_, reply, _ := askFlushed(ctx, fs, lease.Subject{Ino: folder}, metapb.MetaClient.Lookup, func(session uint64) *metapb.LookupRequest {
 		return &metapb.LookupRequest{Session: session, Parent: uint64(folder), Name: []byte(dfs.TrashName), Cred: rpc.CredToProto(dfs.Cred{Checked: true}), Hidden: true, TrashRule: true}
 	})
 	t.mu.Lock()
@@ -63,40 +64,25 @@ func (t *trashes) takes(ctx context.Context, fs *FS, folder dfs.Ino) metapb.Tras
 
 // noteRemoval reports whether a file that is about to lose a name may be old enough for the trash. attr is nil if it is not
 // cached. The rules are those of meta/trash.go.
-func (t *trashes) noteRemoval(at nameIn, attr *dfs.Attr, now int64) (old bool) {
+func (t *trashes) noteRemoval(at lease.NameIn, attr *dfs.Attr, now int64) (old bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	old = attr == nil || min(attr.Btime.Sec, attr.Mtime.Sec) <= now-dfs.TrashAge+trashSlack || attr.Btime.Sec >= now+dfs.TrashAge-trashSlack
-	for _, name := range [...]string{at.name, at.name + "~"} {
-		old = old || t.replaced[nameIn{at.parent, name}] >= attr.Btime.Sec-trashSlack
+	for _, name := range [...]string{at.Name, at.Name + "~"} {
+		old = old || t.replaced[lease.NameIn{Parent: at.Parent, Name: name}] >= attr.Btime.Sec-trashSlack
 	}
 	if !old {
 		return false
 	}
 	if now-t.pruned > dfs.TrashAge {
 		t.pruned = now
-		maps.DeleteFunc(t.replaced, func(_ nameIn, when int64) bool { return when < now-dfs.TrashAge-trashSlack })
+		maps.DeleteFunc(t.replaced, func(_ lease.NameIn, when int64) bool { return when < now-dfs.TrashAge-trashSlack })
 	}
 	if t.replaced == nil || len(t.replaced) >= trashKnownMax {
-		t.replaced = map[nameIn]int64{}
+		t.replaced = map[lease.NameIn]int64{}
 	}
 	t.replaced[at] = now
 	return true
-}
-
-// cachedAt returns the attributes at a name; nil if they are not cached. absent says that the name is free.
-func cachedAt(l *leases, at nameIn) (attr *dfs.Attr, absent bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	dir := l.entry(at.parent)
-	if dir == nil {
-		return nil, false
-	}
-	ino, known := dir.find(at.name)
-	if n := l.entry(ino); n != nil && n.cached {
-		attr = new(n.attr)
-	}
-	return attr, known && ino == 0
 }
 
 // flushForTrash writes back the file at a name that is about to go, if the trash may take the file.
@@ -104,8 +90,8 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 	if fs.Rules()&dfs.RuleTrash == 0 {
 		return nil
 	}
-	at := nameIn{parent, name}
-	attr, absent := cachedAt(fs.leases, at)
+	at := lease.NameIn{Parent: parent, Name: name}
+	attr, absent := lease.CachedAt(fs.leases, at)
 	in := fs.named(parent, name)
 	if in != nil {
 		defer in.release()
@@ -115,11 +101,11 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 		attr = new(in.attr)
 		in.mu.Unlock()
 	}
-	old := !absent && fs.trashes.noteRemoval(at, attr, fs.link.leaderTime().Unix())
+	old := !absent && fs.trashes.noteRemoval(at, attr, fs.link.LeaderTime().Unix())
 	if in == nil || !old && fs.Rules()&dfs.RuleTrashAll == 0 {
 		return nil
 	}
-	ctx, cancel := fs.life.bound(ctx)
+	ctx, cancel := fs.life.Bound(ctx)
 	defer cancel()
 	if takes := fs.trashes.takes(ctx, fs, parent); takes == metapb.TrashTakes_TRASH_NOTHING || takes == metapb.TrashTakes_TRASH_OLD && !old {
 		return nil
@@ -127,7 +113,7 @@ func (fs *FS) flushForTrash(ctx context.Context, parent dfs.Ino, name string) er
 	seq, err := in.submit(ctx)
 	if err == nil && seq > 0 {
 		fs.app.Push()
-		fs.changes.hurry()
+		fs.changes.Hurry()
 		err = in.file.Wait(ctx, seq)
 	}
 	if rpc.IsVerdict(err) {

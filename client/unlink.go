@@ -25,18 +25,18 @@ func (fs *FS) Unlink(ctx context.Context, cred dfs.Cred, parent dfs.Ino, name st
 	}) {
 		return nil
 	}
-	_, alone, err := fs.changes.apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Unlink{
+	_, alone, err := fs.changes.Apply(ctx, &metapb.Mutation{Cred: rpc.CredToProto(cred), Op: &metapb.Mutation_Unlink{
 		Unlink: &metapb.Unlink{Parent: uint64(parent), Name: []byte(name)},
-	}}, parent, fs.leases.child(parent, name))
+	}}, parent, fs.leases.Child(parent, name))
 	if err == nil {
-		fs.leases.cacheName(alone, parent, name, 0)
+		fs.leases.CacheName(alone, parent, name, 0)
 	}
 	return err
 }
 
 // discard drops bytes that no program can read any more: the file has no name and is not open. A
 // kernel that has looked the name up may still open it. Then the bytes stay until Forget.
-func (fs *FS) discard(ino dfs.Ino) { fs.discardUnless(ino, fs.kernel.present()) }
+func (fs *FS) discard(ino dfs.Ino) { fs.discardUnless(ino, fs.kernel.Present()) }
 
 // Forget says that the kernel does not know the inode any more, and cannot open it by its number.
 func (fs *FS) Forget(ino dfs.Ino) {

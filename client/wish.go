@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"time"
 
 	"dfs"
 	"dfs/internal/activity"
@@ -10,101 +9,47 @@ import (
 
 // This file decides when the client asks for a turn on a folder.
 
-// wishTime is how long after a change in a folder the client asks for a turn as soon as it needs the folder again.
-const wishTime = time.Second
-
-// wishes is the folders in which programs are likely to change names again.
-type wishes [4]struct {
-	folder dfs.Ino
-	at     time.Time
-}
-
-// add notes a change in a folder. It replaces the oldest wish.
-func (w *wishes) add(folder dfs.Ino) {
-	oldest := 0
-	for i := range w {
-		if w[i].folder == folder {
-			oldest = i
-			break
-		}
-		if w[i].at.Before(w[oldest].at) {
-			oldest = i
-		}
-	}
-	w[oldest].folder, w[oldest].at = folder, time.Now()
-}
-
-func (w *wishes) has(folder dfs.Ino) bool {
-	for i := range w {
-		if w[i].folder == folder {
-			return time.Since(w[i].at) < wishTime
-		}
-	}
-	return false
-}
-
-func (w *wishes) end(folder dfs.Ino) {
-	for i := range w {
-		if w[i].folder == folder {
-			w[i].at = time.Time{}
-		}
-	}
-}
-
-// wantsFolder reports whether programs are likely to change names in a folder.
-func (a *advisor) wantsFolder(folder dfs.Ino) bool {
-	return a.wishes.has(folder) && useFolderTurns.on()
-}
-
-// aboutToChange notes a change of names that lacks the lease. A turn pays if more changes follow: in a streak, and when a
-// program makes and opens a file.
-func (a *advisor) aboutToChange(folder dfs.Ino, opens bool) {
-	if opens || a.streak.goesOn() {
-		a.wishes.add(folder)
-	}
-}
-
 // wantsTurn reports whether the client should wait for the exclusive lease on a folder.
 //
 // A request that waits may hold the folder's lock in the kernel. So the kernel must have no names of the folder: the
 // client would need that lock to return the lease to the clients before it in the queue.
 //
-// +checklocks:fs.leases.mu
+// +checklocks:fs.leases.Mu
 func (fs *FS) wantsTurn(folder dfs.Ino) bool {
 	l := fs.leases
-	if !fs.advice.wantsFolder(folder) || !l.takesTurns.Load() || !l.valid() || l.changing(folder) {
+	if !fs.advice.WantsFolder(folder) || !l.TakesTurns.Load() || !l.Valid() || l.Changing(folder) {
 		return false
 	}
-	n := l.entry(folder)
-	return (n == nil || !n.writes() || n.recalled()) && !fs.kernel.hasNames(folder)
+	n := l.Entry(folder)
+	return (n == nil || !n.Writes() || n.Recalled()) && !fs.kernel.HasNames(folder)
 }
 
 // awaitTurn gets the exclusive lease on a folder, if the client wants a turn. It reports whether the caller should look
 // into the cache again.
 func (fs *FS) awaitTurn(ctx context.Context, folder dfs.Ino) bool {
 	l := fs.leases
-	l.mu.Lock()
-	if n := l.entry(folder); n != nil && n.recalled() {
+	l.Mu.Lock()
+	if n := l.Entry(folder); n != nil && n.Recalled() {
 		fs.advice.Used(folder)
 	}
 	if !fs.wantsTurn(folder) {
-		l.mu.Unlock()
+		l.Mu.Unlock()
 		return false
 	}
-	defer fs.life.activity.Wait(ctx, activity.Leader).End()
+	defer fs.life.Activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
 	// The last turn must be over, and one request serves all programs.
-	for n := l.entry(folder); (n != nil && n.recalled() || l.acquiring[folder] > 0) && l.waitLocked(ctx) == nil; {
-		n = l.entry(folder)
+	for n := l.Entry(folder); (n != nil && n.Recalled() || l.Acquiring[folder] > 0) && l.WaitLocked(ctx) == nil; {
+		n = l.Entry(folder)
 	}
 	asks := ctx.Err() == nil && fs.wantsTurn(folder)
 	if asks {
-		l.acquiring[folder]++
+		l.Acquiring[folder]++
 	}
-	l.mu.Unlock()
+	l.Mu.Unlock()
 	if asks {
-		defer l.endAcquiring(folder)
+		defer l.EndAcquiring(folder)
 		_, _, _ = fs.askAttr(ctx, folder, true) // the caller's own request meets the same error
 	}
 	return true
@@ -119,23 +64,23 @@ func (fs *FS) inTurn(ctx context.Context, cred dfs.Cred, folder dfs.Ino, opens b
 // The end of the turn could then cost the client one cached name, and without all names it can make no new one in memory.
 // It reports false if the leader takes too long.
 func keepPace(ctx context.Context, fs *FS, folder dfs.Ino) bool {
-	s := fs.link.current.Load()
-	inos := s.awaitedInos()
-	if inos == nil && !fs.changes.crowded() {
+	s := fs.link.Current.Load()
+	inos := s.AwaitedInos()
+	if inos == nil && !fs.changes.Crowded() {
 		return true
 	}
 	l := fs.leases
-	l.mu.Lock()
-	turns := fs.advice.hasTurns(folder)
-	l.mu.Unlock()
+	l.Mu.Lock()
+	turns := fs.advice.HasTurns(folder)
+	l.Mu.Unlock()
 	if !turns {
 		return true
 	}
 	defer fs.holdTurn(folder)()
-	defer fs.life.activity.Wait(ctx, activity.Leader).End()
+	defer fs.life.Activity.Wait(ctx, activity.Leader).End()
 	ctx, cancel := context.WithTimeout(ctx, prefetchWait)
 	defer cancel()
-	return (inos == nil || fs.link.awaitInos(ctx, s, inos) == nil) && fs.changes.awaitRoom(ctx) == nil
+	return (inos == nil || fs.link.AwaitInos(ctx, s, inos) == nil) && fs.changes.AwaitRoom(ctx) == nil
 }
 
 // awaitTurnToChange is awaitTurn before a change of names. Without a turn, the leader makes the change.
@@ -145,8 +90,8 @@ func (fs *FS) awaitTurnToChange(ctx context.Context, cred dfs.Cred, folder dfs.I
 		return false
 	}
 	l := fs.leases
-	l.mu.Lock()
-	fs.advice.aboutToChange(folder, opens)
-	l.mu.Unlock()
+	l.Mu.Lock()
+	fs.advice.AboutToChange(folder, opens)
+	l.Mu.Unlock()
 	return fs.awaitTurn(ctx, folder)
 }

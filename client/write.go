@@ -8,6 +8,10 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/quota"
 	"dfs/internal/access"
 	"dfs/internal/receipt"
 )
@@ -57,10 +61,10 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 		return 0, nil
 	}
 	in := f.in
-	u := &pageUse{span: span{off, off + int64(len(p))}, kind: pageWrite}
-	if !w.Direct && in.fs.kernel.present() {
-		in.fs.kernel.enterPages(&in.pages, u)
-		defer in.fs.kernel.leavePages(&in.pages, u)
+	u := &kernel.PageUse{Span: data.Span{From: off, To: off + int64(len(p))}, Kind: kernel.PageWrite}
+	if !w.Direct && in.fs.kernel.Present() {
+		in.fs.kernel.EnterPages(&in.pages, u)
+		defer in.fs.kernel.LeavePages(&in.pages, u)
 	}
 	if err := in.lockWriting(ctx); err != nil {
 		return 0, err
@@ -69,19 +73,19 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 		in.endParts(nil)
 	}
 	if w.Direct {
-		in.fs.kernel.disown(in.ino) // the kernel may read and keep old bytes meanwhile
+		in.fs.kernel.Disown(in.ino) // the kernel may read and keep old bytes meanwhile
 	}
 	w.Sync = w.Sync || f.flags&flagDsync != 0
-	f.striping.note(u.span)
+	f.striping.Note(u.Span)
 	n, kill, err := f.writeLeased(ctx, u, p, off, w)
 	finding := ctx
 	if err != nil { // one time limit for all requests, because each grant may be recalled before its use
 		var cancel context.CancelFunc
-		finding, cancel = in.fs.life.bound(ctx)
+		finding, cancel = in.fs.life.Bound(ctx)
 		defer cancel()
 	}
 	for lack := (*lack)(nil); n == 0 && (errors.Is(err, errLeaseGone) || errors.As(err, &lack)); lack = nil {
-		if in.fs.kernel.uncover(u); lack != nil {
+		if in.fs.kernel.Uncover(u); lack != nil {
 			whole := len(p)
 			if p, err = in.findRoom(finding, lack, p); err != nil {
 				break
@@ -98,7 +102,7 @@ func (f *File) WriteWith(ctx context.Context, p []byte, off int64, w WriteOption
 			return 0, err
 		}
 		if kill {
-			in.fs.kernel.invalidateKernel(false, in.ino) // the kernel does not know that a write changes the mode
+			in.fs.kernel.Invalidate(false, in.ino) // the kernel does not know that a write changes the mode
 		}
 	}
 	if n > 0 {
@@ -113,19 +117,19 @@ var errLeaseGone = errors.New("the lease ended during the write")
 
 // writeLeased is write under the exclusive lease. The caller holds
 // in.writing.
-func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
+func (f *File) writeLeased(ctx context.Context, u *kernel.PageUse, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
 	in := f.in
 	// The lease keeps other clients out while the file is between two states. It also says where
 	// the file ends.
-	bounded, cancel := in.fs.life.bound(ctx)
-	held, err := f.pin(bounded, span{off, off + int64(len(p))}, &w)
+	bounded, cancel := in.fs.life.Bound(ctx)
+	held, err := f.pin(bounded, data.Span{From: off, To: off + int64(len(p))}, &w)
 	cancel()
 	if err != nil {
 		return 0, false, err
 	}
-	readsWait := in.fs.kernel.beginWrite(ctx, &in.pages, u, held)
-	var spent *grant
-	if err = in.mayChange(access.Change(w.Append)); err == nil && held.stripes == nil {
+	readsWait := in.fs.kernel.BeginWrite(ctx, &in.pages, u, held)
+	var spent *quota.Grant
+	if err = in.mayChange(access.Change(w.Append)); err == nil && held.Stripes == nil {
 		err = in.applyStores(ctx)
 	}
 	if err == nil {
@@ -137,22 +141,22 @@ func (f *File) writeLeased(ctx context.Context, u *pageUse, p []byte, off int64,
 		} else {
 			n, kill, err = f.write(ctx, held, p, off, w.KillSuid)
 		}
-		in.fs.grants.endSpending(spent)
+		in.fs.grants.EndSpending(spent)
 	}
-	in.fs.kernel.endWrite(&in.pages, readsWait)
-	var more *moreParts
+	in.fs.kernel.EndWrite(&in.pages, readsWait)
+	var more *lease.MoreParts
 	// A later part that has to wait for a grant still comes before the writes of other clients.
 	if w.GoesOn != nil && (n == len(p) || !w.Begins && errors.As(err, new(*lack))) {
-		more = &moreParts{by: f, more: w.GoesOn, until: time.Now().Add(writePartMax)}
+		more = &lease.MoreParts{By: f, More: w.GoesOn, Until: time.Now().Add(writePartMax)}
 	}
-	in.fs.leases.unpin(held, more)
+	in.fs.leases.Unpin(held, more)
 	return n, kill, err
 }
 
 // write makes p dirty as long as the client has the lease held. The
 // caller holds in.writing. kill says that set-id bits or the capability must go before write(2)
 // returns.
-func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64, killSuid bool) (n int, kill bool, err error) {
+func (f *File) write(ctx context.Context, held *lease.Entry, p []byte, off int64, killSuid bool) (n int, kill bool, err error) {
 	in := f.in
 	switch {
 	case off < 0:
@@ -167,7 +171,7 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 			in.mu.Unlock()
 			return n, kill, err
 		}
-		if !in.fs.leases.stillHeld(held) {
+		if !in.fs.leases.StillHeld(held) {
 			in.mu.Unlock()
 			return n, kill, errLeaseGone
 		}
@@ -177,7 +181,7 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		var k int
 		var push, first bool
 		if !full {
-			in.data.striped = held.stripes != nil
+			in.data.Striped = held.Stripes != nil
 			k, push, first = in.writeLocked(p[n:], off+int64(n), suid, in.fs.alloc)
 			receipt.Of(ctx).Reach(off + int64(n+k)) // before a commit can take the bytes out of the journal
 		}
@@ -194,15 +198,15 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 		}
 		if bounded == nil {
 			var cancel context.CancelFunc
-			bounded, cancel = in.fs.life.bound(ctx)
+			bounded, cancel = in.fs.life.Bound(ctx)
 			defer cancel()
 		}
 		if full {
-			if in.fs.link.awaitRoom(bounded) {
+			if in.fs.link.AwaitRoom(bounded) {
 				continue
 			}
 			in.mu.Lock()
-			in.data.reportedFull = true
+			in.data.ReportedFull = true
 			in.mu.Unlock()
 			return n, kill, dfs.ENOSPC
 		}
@@ -219,14 +223,14 @@ func (f *File) write(ctx context.Context, held *cachedInode, p []byte, off int64
 //
 // +checklocks:in.mu
 func (in *inode) writeLocked(p []byte, off int64, kill bool, alloc func(int) *appender.Buffer) (n int, push, first bool) {
-	n, first = in.data.write(p, off, in.attr.Change, in.fs.time, alloc)
+	n, first = in.data.Write(p, off, in.attr.Change, in.fs.time, alloc)
 	if n == 0 {
 		return 0, false, false
 	}
-	in.data.killSuid = in.data.killSuid || kill
-	d, end := &in.data.dirty, off+int64(n)
+	in.data.KillSuid = in.data.KillSuid || kill
+	d, end := &in.data.Dirty, off+int64(n)
 	in.noteDirty(off, end)
-	if len(d.segs) > segmentsMax || in.fs.memory.Over() && d.bytes >= dfs.RecordBytes {
+	if len(d.Segs) > segmentsMax || in.fs.memory.Over() && d.Bytes >= dfs.RecordBytes {
 		in.submitLocked()
 		return n, true, first
 	}
@@ -235,17 +239,17 @@ func (in *inode) writeLocked(p []byte, off int64, kill bool, alloc func(int) *ap
 	if lo >= hi {
 		return n, false, first
 	}
-	whole, had := false, d.bytes
+	whole, had := false, d.Bytes
 	in.submitSomeLocked(func(i int) bool {
-		s := &in.data.dirty.segs[i]
-		is := s.off >= lo && s.end() <= hi
+		s := &in.data.Dirty.Segs[i]
+		is := s.Off >= lo && s.End() <= hi
 		whole = whole || is
 		return is
 	})
-	if had-d.bytes >= dfs.RecordBytes {
-		d.stream = hi
-		if d.bytes == end-hi { // only bytes of this write are left, so flushAged need not cut the stream
-			in.data.since = time.Now()
+	if had-d.Bytes >= dfs.RecordBytes {
+		d.Stream = hi
+		if d.Bytes == end-hi { // only bytes of this write are left, so flushAged need not cut the stream
+			in.data.Since = time.Now()
 		}
 	}
 	return n, whole, first

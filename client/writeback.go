@@ -7,6 +7,7 @@ import (
 
 	"dfs"
 	appender "dfs/client/append"
+	"dfs/client/internal/data"
 	"dfs/internal/activity"
 	"dfs/rpc"
 )
@@ -27,14 +28,14 @@ func (in *inode) sync(ctx context.Context) (early bool, err error) {
 	}
 	in.fs.app.Push()
 	if in.fs.isSoleWriter(in) {
-		bounded, cancel := in.fs.life.bound(ctx)
+		bounded, cancel := in.fs.life.Bound(ctx)
 		waiting := in.waitForChunks(ctx)
 		durable, err := in.file.WaitDurable(bounded, seq)
 		waiting.End()
 		cancel()
 		// The lease counts after the bytes are durable: a session that gets the lease later waits
 		// for the commit.
-		if err == nil && durable && in.fs.isSoleWriter(in) && !in.fs.link.holds() && in.file.Acknowledge(seq) {
+		if err == nil && durable && in.fs.isSoleWriter(in) && !in.fs.link.Holds() && in.file.Acknowledge(seq) {
 			return true, nil
 		}
 	}
@@ -45,7 +46,7 @@ func (in *inode) sync(ctx context.Context) (early bool, err error) {
 func (in *inode) durable() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return !in.data.isDirty() && len(in.data.stores) == 0 && (len(in.data.submitted) == 0 || in.file.Acknowledged())
+	return !in.data.IsDirty() && len(in.data.Stores) == 0 && (len(in.data.Submitted) == 0 || in.file.Acknowledged())
 }
 
 // flush submits all dirty bytes, and waits until they are committed.
@@ -64,7 +65,7 @@ func (in *inode) submit(ctx context.Context) (seq uint64, err error) {
 	for {
 		in.mu.Lock()
 		seq = in.submitLocked()
-		kept := in.data.isDirty()
+		kept := in.data.IsDirty()
 		in.mu.Unlock()
 		if !kept {
 			return seq, nil
@@ -78,13 +79,13 @@ func (in *inode) submit(ctx context.Context) (seq uint64, err error) {
 
 // await waits until the pieces up to seq are committed or have failed.
 func (in *inode) await(ctx context.Context, seq uint64) error {
-	ctx, cancel := in.fs.life.bound(ctx)
+	ctx, cancel := in.fs.life.Bound(ctx)
 	defer cancel()
-	in.fs.changes.hurry()
+	in.fs.changes.Hurry()
 	err := in.waitCommitted(ctx, seq)
 	if errors.Is(err, dfs.ENOSPC) {
 		in.mu.Lock()
-		in.data.reportedFull = true
+		in.data.ReportedFull = true
 		in.mu.Unlock()
 	}
 	return err
@@ -92,7 +93,7 @@ func (in *inode) await(ctx context.Context, seq uint64) error {
 
 // awaitMemory has all dirty bytes written back, and waits a moment for the memory that this frees.
 func (fs *FS) awaitMemory(ctx context.Context) {
-	defer fs.life.activity.Wait(ctx, activity.Chunks).End()
+	defer fs.life.Activity.Wait(ctx, activity.Chunks).End()
 	fs.flushAll()
 	fs.memory.Wait(ctx, memoryPause)
 }
@@ -114,7 +115,7 @@ func (fs *FS) allocOver(n int) *appender.Buffer {
 
 func (fs *FS) buffer(n int) *appender.Buffer {
 	if j := fs.cfg.Journal; j != nil {
-		return journalBuffer(j, fs.memory, n)
+		return data.JournalBuffer(j, fs.memory, n)
 	}
 	return appender.NewBuffer(rpc.Alloc(n), func(b *appender.Buffer) {
 		rpc.Free(b.Bytes)
@@ -144,7 +145,7 @@ func (fs *FS) flushLoop() {
 			if !any {
 				break
 			}
-			fs.life.sleep(max(next, dirtySlack))
+			fs.life.Sleep(max(next, dirtySlack))
 		}
 	}
 }
@@ -163,14 +164,14 @@ func (fs *FS) flushAged(now time.Time) (next time.Duration, any bool) {
 	var clean []*inode
 	for _, in := range all {
 		in.mu.Lock()
-		age := now.Sub(in.data.since)
+		age := now.Sub(in.data.Since)
 		switch {
-		case !in.data.isDirty():
+		case !in.data.IsDirty():
 			clean = append(clean, in)
 		case age >= dirtyAge-dirtySlack:
 			in.submitLocked()
 			push = true
-			if !in.data.isDirty() {
+			if !in.data.IsDirty() {
 				clean = append(clean, in)
 			} else {
 				any = true
@@ -187,7 +188,7 @@ func (fs *FS) flushAged(now time.Time) (next time.Duration, any bool) {
 	fs.files.mu.Lock()
 	for _, in := range clean {
 		in.mu.Lock()
-		if !in.data.isDirty() {
+		if !in.data.IsDirty() {
 			delete(fs.files.dirty, in)
 		} else {
 			any = true

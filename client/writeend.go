@@ -5,11 +5,14 @@ import (
 	"io"
 
 	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/kernel"
+	"dfs/client/internal/lease"
 	"dfs/internal/receipt"
 )
 
 // append is write at the end of the file. off is where the kernel takes that to be.
-func (f *File) append(ctx context.Context, held *cachedInode, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
+func (f *File) append(ctx context.Context, held *lease.Entry, p []byte, off int64, w WriteOptions) (n int, kill bool, err error) {
 	in := f.in
 	end, r := f.KnownSize(), receipt.Of(ctx)
 	r.Append(in.ino, end)
@@ -21,28 +24,23 @@ func (f *File) append(ctx context.Context, held *cachedInode, p []byte, off int6
 	// If another client has written since, the end of the file no longer has the later parts.
 	if w.Overtaken > 0 && f.appended == end {
 		r.Become(receipt.Unknown)
-		if err := f.moveAhead(ctx, held, p[:n], span{end - w.Overtaken, end}); err != nil {
+		if err := f.moveAhead(ctx, held, p[:n], data.Span{From: end - w.Overtaken, To: end}); err != nil {
 			return 0, kill, err
 		}
 	}
 	f.appended = end + int64(n)
-	if whole := wholePages(span{off, off + int64(n)}); off != end && !w.Direct && whole.from < whole.to && in.fs.kernel.present() && in.mapped(false) {
+	if whole := data.WholePages(data.Span{From: off, To: off + int64(n)}); off != end && !w.Direct && whole.From < whole.To && in.fs.kernel.Present() && in.mapped(false) {
 		// The kernel has the bytes in pages at the wrong place. A mapping or splice(2) would show them.
-		in.fs.kernel.dropPages(&in.pages, whole, coverMax)
+		in.fs.kernel.DropPages(&in.pages, whole, kernel.CoverMax)
 	}
 	return n, kill, err
 }
 
-// wholePages returns the pages that lie wholly within a span.
-func wholePages(s span) span {
-	return span{(s.from + pageBytes - 1) &^ (pageBytes - 1), s.to &^ (pageBytes - 1)}
-}
-
 // moveAhead puts p, which was just appended behind later, in front of it.
-func (f *File) moveAhead(ctx context.Context, held *cachedInode, p []byte, later span) error {
-	buf := make([]byte, min(later.to-later.from, dfs.RecordBytes))
-	for to := later.to; to > later.from; to -= int64(len(buf)) {
-		buf = buf[:min(int64(len(buf)), to-later.from)]
+func (f *File) moveAhead(ctx context.Context, held *lease.Entry, p []byte, later data.Span) error {
+	buf := make([]byte, min(later.To-later.From, dfs.RecordBytes))
+	for to := later.To; to > later.From; to -= int64(len(buf)) {
+		buf = buf[:min(int64(len(buf)), to-later.From)]
 		from := to - int64(len(buf))
 		if n, err := f.in.read(ctx, buf, from, viewWritten); err != nil {
 			return err
@@ -53,6 +51,6 @@ func (f *File) moveAhead(ctx context.Context, held *cachedInode, p []byte, later
 			return err
 		}
 	}
-	_, _, err := f.write(ctx, held, p, later.from, false)
+	_, _, err := f.write(ctx, held, p, later.From, false)
 	return err
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/client/internal/lease"
+	"dfs/client/internal/life"
 	"dfs/object"
 	"dfs/proto/metapb"
 	"dfs/rpc"
@@ -38,7 +40,7 @@ func (fs *FS) GetXattrKept(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name
 		if _, aerr := fs.GetAttr(ctx, ino); aerr != nil {
 			break
 		}
-		if !fs.leases.leased(ino) && pauseFor(ctx, keptPause) != nil {
+		if !fs.leases.Leased(ino) && life.Pause(ctx, keptPause) != nil {
 			break
 		}
 	}
@@ -49,13 +51,13 @@ func (fs *FS) getXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name str
 	if err, known := fs.withoutXattr(cred, ino, name); known {
 		return nil, true, err
 	}
-	held := fs.leases.leased(ino)
-	at, reply, err := query(ctx, fs, subject{ino: ino}, metapb.MetaClient.GetXattr, func(session uint64) *metapb.GetXattrRequest {
+	held := fs.leases.Leased(ino)
+	at, reply, err := query(ctx, fs, lease.Subject{Ino: ino}, metapb.MetaClient.GetXattr, func(session uint64) *metapb.GetXattrRequest {
 		return &metapb.GetXattrRequest{
 			Session: session, Ino: uint64(ino), Name: []byte(name), Cred: rpc.CredToProto(cred),
 		}
 	})
-	kept = held && fs.leases.current(ino, at)
+	kept = held && fs.leases.Current(ino, at)
 	if err != nil {
 		return nil, kept, err
 	}
@@ -114,7 +116,7 @@ func (fs *FS) RemoveXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino, name 
 }
 
 func (fs *FS) xattr(ctx context.Context, ino dfs.Ino, m *metapb.Mutation) error {
-	reply, _, err := fs.changes.apply(ctx, m, ino)
+	reply, _, err := fs.changes.Apply(ctx, m, ino)
 	if err == nil && reply.Attr != nil {
 		fs.noteAttr(rpc.AttrFromProto(reply.Attr))
 	}
@@ -126,7 +128,7 @@ func (fs *FS) ListXattr(ctx context.Context, cred dfs.Cred, ino dfs.Ino) ([]stri
 	if fs.withoutXattrs(ino) {
 		return nil, nil
 	}
-	_, reply, err := query(ctx, fs, subject{ino: ino}, metapb.MetaClient.ListXattr, func(session uint64) *metapb.ListXattrRequest {
+	_, reply, err := query(ctx, fs, lease.Subject{Ino: ino}, metapb.MetaClient.ListXattr, func(session uint64) *metapb.ListXattrRequest {
 		return &metapb.ListXattrRequest{
 			Session: session, Ino: uint64(ino), Cred: rpc.CredToProto(cred),
 		}

@@ -1,36 +1,20 @@
 package fetch
 
-import "sync"
+import (
+	"sync"
 
-// streamsMax is how many programs a Streams follows.
-const streamsMax = 16
+	"dfs/client/internal/predict"
+)
 
-// Streams follows programs that go from one place to the next.
+// Streams is predict.Streams for concurrent use.
 type Streams[K comparable] struct {
-	mu   sync.Mutex
-	list [streamsMax]stream[K]
-	turn int // the next one to be replaced
+	mu sync.Mutex
+	of predict.Streams[K]
 }
 
-type stream[K comparable] struct {
-	of     K
-	at     int64
-	window int64
-	used   bool
-}
-
-// Advise takes a program's place at, counted in of. It returns how far to prefetch: nothing at
-// first, then first, and then factor times as much each time.
+// Advise is predict.Streams.Advise.
 func (s *Streams[K]) Advise(of K, at, span, first, factor, most int64) (window int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range s.list {
-		if m := &s.list[i]; m.used && m.of == of && at >= m.at-span && at <= m.at+span {
-			m.at, m.window = at, min(max(factor*m.window, first), most)
-			return m.window
-		}
-	}
-	s.list[s.turn] = stream[K]{of: of, at: at, used: true}
-	s.turn = (s.turn + 1) % streamsMax
-	return 0
+	return s.of.Advise(of, at, span, first, factor, most)
 }

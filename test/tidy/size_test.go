@@ -14,7 +14,7 @@ const linesMax = 7_000
 // largePackages have bounds of their own. Lower a bound after each cut, and never raise one.
 var largePackages = map[string]int{
 	"meta":        20_500,
-	"client":      17_600,
+	"client":      11_400,
 	"cmd/dfs":     13_200,
 	"meta/server": 9_500,
 	"fuse":        8_200,
@@ -35,12 +35,11 @@ const fieldsMax = 40
 
 // largeTypes have bounds of their own. Lower a bound after each cut, and never raise one.
 var largeTypes = map[string]int{
-	"client.FS":              66,
+	"client.FS":              25,
 	"meta/server.Config":     50,
 	"fuse.fileSystem":        45,
 	"meta/replica.Node":      44,
 	"meta/server.leadership": 44,
-	"client.cachedInode":     38,
 }
 
 func TestTypesStaySmall(t *testing.T) {

@@ -1,0 +1,116 @@
+package kernel
+
+import (
+	"time"
+
+	"dfs"
+)
+
+// Invalidate makes the kernel ask for attributes again, and with folders for listings too.
+func (k *Cache) Invalidate(folders bool, inos ...dfs.Ino) {
+	if i := k.invalidator.Load(); i != nil {
+		(*i).Invalidate(inos, folders)
+	}
+}
+
+// CacheFor is client.FS.CacheFor.
+func (k *Cache) CacheFor(ino dfs.Ino) time.Duration {
+	l := k.leases
+	if !k.Present() {
+		return 0
+	}
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(ino)
+	if n == nil || n.Recalled() || n.Busy > 0 || n.Stripes != nil {
+		return 0
+	}
+	return l.Remaining()
+}
+
+// Tell is client.FS.Tell.
+func (k *Cache) Tell(a *dfs.Attr) time.Duration {
+	l := k.leases
+	if !k.Present() {
+		return 0
+	}
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(a.Ino)
+	if n == nil || n.Recalled() || n.Busy > 0 || !n.Cached || a.Change < n.Attr.Change {
+		return 0
+	}
+	n.ShownMtime = a.Mtime
+	return l.Remaining()
+}
+
+// Outdated is client.FS.Outdated.
+func (k *Cache) Outdated(a *dfs.Attr) bool {
+	l := k.leases
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(a.Ino)
+	return n != nil && a.Change < n.Attr.Change
+}
+
+// OwnPages is client.FS.OwnPages.
+func (k *Cache) OwnPages(a *dfs.Attr, read bool) (shown dfs.Time, own bool) {
+	l := k.leases
+	if !k.Present() || !l.Valid() {
+		return dfs.Time{}, false
+	}
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(a.Ino)
+	if n == nil || !n.Own || n.Recalled() {
+		return dfs.Time{}, false
+	}
+	if n.AsksOf != a.Mtime {
+		n.Asks, n.AsksOf = 0, a.Mtime
+	}
+	if read {
+		n.Asks++
+	}
+	return n.ShownMtime, n.Asks <= a.Size/askedBytes
+}
+
+// askedBytes is how many bytes the kernel can request, and copy, in the time of one question.
+const askedBytes = 128 << 10
+
+// SetOwn notes that this client has made or emptied a file, with these attributes as the result. If
+// they are still cached, nothing else has happened to the file.
+func (k *Cache) SetOwn(attr *dfs.Attr) {
+	l := k.leases
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if n := l.Entry(attr.Ino); n != nil && n.Cached && !n.Recalled() && n.Attr.Change == attr.Change && attr.Size == 0 {
+		n.Own = true
+	}
+}
+
+// Disown notes that the kernel may have other bytes of the file than the leader: a write was lost,
+// or bypassed the kernel's pages.
+func (k *Cache) Disown(ino dfs.Ino) {
+	l := k.leases
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if n := l.Entry(ino); n != nil {
+		n.Own, n.Opened = false, false
+	}
+	k.KeptPages.doubt(ino)
+}
+
+// KeepPages is client.FS.KeepPages.
+func (k *Cache) KeepPages(ino dfs.Ino) bool {
+	l := k.leases
+	if !k.Present() || !l.Valid() {
+		return false
+	}
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.Entry(ino)
+	if n == nil || n.Recalled() {
+		return false
+	}
+	return k.KeptPages.open(n)
+}

@@ -1,0 +1,147 @@
+package lease
+
+import (
+	"cmp"
+
+	"dfs"
+	"dfs/proto/metapb"
+)
+
+// Bounds of what is cached under leases.
+const (
+	inodeBytes = 1 << 10   // of memory for an inode, with inodeNames
+	inodeNames = 8         // names of all folders, for each inode
+	grantedOld = 128 << 10 // leases that a leader grants if it does not say how many
+	evictShare = 16        // this part of the inodes is evicted when there are too many
+)
+
+// bounds returns how many inodes and names the client caches. It leaves room for as many leases again:
+// the leader counts them until it hears of the eviction.
+func (l *Table) bounds() (inodes, names int) {
+	inodes = int(max(l.Metadata.Load()-l.on.ExtentBytes(), 0) / inodeBytes)
+	return min(inodes, int(cmp.Or(l.granted.Load(), grantedOld)/2)), inodes * inodeNames
+}
+
+// WakeEvictLocked wakes evictLoop if too much is cached.
+//
+// +checklocks:l.Mu
+func (l *Table) WakeEvictLocked() {
+	nodesMax, namesMax := l.bounds()
+	if len(l.inodes) > nodesMax || l.names > namesMax || len(l.Evicted) > ReturnsMax {
+		l.Evicting.Wake()
+	}
+}
+
+// Idle reports whether nothing needs the lease.
+func (n *Entry) Idle() bool {
+	return n.Pins == 0 && !n.Parts.Awaited() && n.Queued == 0 && n.Busy == 0 && !n.LocksUnsent && !n.Recalled() && n.Serial != 0
+}
+
+// Crowded reports whether new leases soon make the client evict old ones.
+//
+// +checklocks:l.Mu
+func (l *Table) Crowded() bool {
+	nodesMax, _ := l.bounds()
+	return len(l.inodes) >= nodesMax-2*nodesMax/evictShare
+}
+
+// LeastUsed lists the inodes to evict, the least recently used first. If there are too many names, it drops those of
+// folders in the same order. Their leases stay, because the kernel may have names under them.
+func (l *Table) LeastUsed() (old []dfs.Ino) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	nodesMax, namesMax := l.bounds()
+	if len(l.inodes)+len(l.former.places) > nodesMax+nodesMax/evictShare {
+		l.former.drop()
+	}
+	excess := 0
+	if len(l.inodes) > nodesMax {
+		excess = len(l.inodes) - nodesMax + nodesMax/evictShare
+	}
+	if l.names > namesMax {
+		namesMax -= namesMax / evictShare
+	}
+	for e := l.order.Front(); e != nil && (len(old) < excess || l.names > namesMax); e = e.Next() {
+		n := e.Value.(*Entry)
+		if l.names > namesMax && n.Idle() {
+			l.dropNames(n)
+		}
+		if len(old) < excess && l.Evictable(n) {
+			old = append(old, n.Ino)
+		}
+	}
+	return old
+}
+
+// Evictable reports whether a lease can be evicted now. That of a folder stays while the kernel has
+// names under it.
+//
+// +checklocks:l.Mu
+func (l *Table) Evictable(n *Entry) bool {
+	return n.Idle() && (n.Leaf || !l.on.HasNames(n.Ino))
+}
+
+// TakeEvicted returns what EvictNameless has evicted.
+func (l *Table) TakeEvicted() (back []*metapb.Returned) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	back, l.Evicted = l.Evicted, nil
+	return back
+}
+
+// EvictNameless evicts leases on inodes without a name, as far as closed returns them.
+func (l *Table) EvictNameless(closed func([]dfs.Ino) []dfs.Ino) {
+	l.Mu.Lock()
+	gone := l.nameless
+	l.nameless = nil
+	l.Mu.Unlock()
+	if len(gone) == 0 {
+		return
+	}
+	gone = closed(gone)
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	for _, ino := range gone {
+		if n := l.inodes[ino]; n != nil && n.Idle() {
+			l.Evicted = append(l.Evicted, l.EvictLeaseLocked(n))
+		}
+	}
+}
+
+// EvictLeaseLocked removes a lease, and returns what the leader has to learn.
+//
+// +checklocks:l.Mu
+func (l *Table) EvictLeaseLocked(n *Entry) *metapb.Returned {
+	l.RemoveLocked(n, n.Serial)
+	return &metapb.Returned{Ino: uint64(n.Ino), Serial: n.Serial}
+}
+
+// RemoveLocked ends a lease. serial is as in downgrade.
+//
+// +checklocks:l.Mu
+func (l *Table) RemoveLocked(n *Entry, serial uint64) {
+	l.clock.recalled(n.Ino, serial)
+	l.on.Ending(n)
+	n.step(stepEnd)
+	l.names -= len(n.Names)
+	l.order.Remove(n.place)
+	delete(l.inodes, n.Ino)
+	n.Closed.Reset()
+}
+
+const ReturnsMax = 8 << 10 // in one request
+
+// unusedBeats is how many heartbeats make a lease unused.
+const unusedBeats = 30
+
+// Unused lists the leases that programs have not used lately.
+func (l *Table) Unused() (inos []dfs.Ino) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	for ino, n := range l.inodes {
+		if l.beats-n.used > unusedBeats {
+			inos = append(inos, ino)
+		}
+	}
+	return inos
+}

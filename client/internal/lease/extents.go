@@ -1,0 +1,43 @@
+package lease
+
+import (
+	"dfs"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// The bounds of a small file, whose extents are cached with its lease.
+const (
+	SmallBytes   = 1 << 20 // size of the largest small file
+	SmallExtents = 8       // and the most extents of one
+)
+
+// CacheExtents caches all extents of a small file. attr is the version that they are of.
+func (l *Table) CacheExtents(at RequestTime, attr *dfs.Attr, list []*metapb.Extent) {
+	if attr.Size > SmallBytes || len(list) > SmallExtents {
+		return
+	}
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if n := l.inodes[attr.Ino]; n != nil && l.cacheable(attr.Ino, at) && n.Cached && n.Attr.Change == attr.Change && n.Queued == 0 {
+		n.Extents, n.ExtentsOf = rpc.ExtentsFromProto(list), attr.Change
+	}
+}
+
+// DropExtents drops the cached extents, because their chunks are gone.
+func (l *Table) DropExtents(ino dfs.Ino) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if n := l.inodes[ino]; n != nil {
+		n.Extents, n.ExtentsOf = nil, 0
+		n.Closed.Reset()
+	}
+}
+
+// HasExtents reports whether the extents of a file are cached.
+func (l *Table) HasExtents(ino dfs.Ino) bool {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.inodes[ino]
+	return n != nil && n.ExtentsOf != 0 && n.ExtentsOf == n.Attr.Change
+}

@@ -1,0 +1,332 @@
+package lease
+
+import (
+	"container/list"
+	"context"
+	"iter"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dfs"
+	"dfs/client/internal/data"
+	"dfs/client/internal/life"
+	"dfs/internal/wait"
+	"dfs/proto/metapb"
+	"dfs/rpc"
+)
+
+// Table is the leases that this client has, and what it has cached of their inodes. See
+// docs/internals/leases.md.
+//
+// A reply of the leader may be cached if the reply clock does not find it stale, and if a lease
+// covers it. While the leader makes a change for this client, the client neither caches nor uses
+// anything of the inode: another client may have seen a state that this one has not heard of.
+type Table struct {
+	life *life.Life
+	on   Events
+	seen Observer
+
+	TakesTurns atomic.Bool  // the leader understands metapb.Feature_FEATURE_TURNS
+	granted    atomic.Int64 // the most leases that the leader grants; 0: it does not say
+	Metadata   atomic.Int64 // bounds the memory of inodes, names and extents, in bytes
+	validUntil atomic.Int64 // by the client's clock; 0: it is not attached
+	// The same before the client left the last leader. Stores in mappings are written under the old
+	// leases: no other session gets one before this client has attached to the next leader.
+	wasValidUntil atomic.Int64
+	// LastTerm is the term of the leader that the client was attached to last. Its leases cover the
+	// changes in the queue, also after the client has left it.
+	LastTerm atomic.Uint64
+	Evicting wait.Kick // too much is cached
+
+	Mu        sync.Mutex
+	News      wait.News   // a pin goes, a recall ends, or the reply to a change comes
+	term      uint64      // of the leader that the client is attached to; 0: none
+	Round     uint64      // counts detach: kernel pages of an older round go
+	since     RequestTime // when the client attached
+	revoked   bool        // the leader has said since that the session has no leases
+	beats     uint32      // counts heartbeats
+	clock     replyClock
+	busy      map[dfs.Ino]int // changes that the leader is making
+	Acquiring map[dfs.Ino]int // requests for exclusive leases that are under way
+	stamped   dfs.Time        // the latest time that a change in memory got
+	lateParts uint64          // counts leases that went back between two parts of a write
+	inodes    map[dfs.Ino]*Entry
+	order     *list.List         // of *Entry, the least recently used first
+	names     int                // cached names of all folders
+	Evicted   []*metapb.Returned // evicted leases that the leader has not heard of
+	nameless  []dfs.Ino          // without a name, to be evicted
+	kept      []*Entry           // stale folders whose changes the leader notes, the oldest first
+	former    former
+	pages     listingPages
+}
+
+// Events joins the table to the other parts of a client. The table may hold its lock during each call.
+type Events struct {
+	Used        func()                    // a caller needs a lease
+	Revoked     func()                    // the leader has said that the session has none
+	Detaching   func()                    // the client leaves a leader whose leases are still valid
+	Detached    func()                    // it has left one
+	Ending      func(*Entry)              // one lease ends
+	AllEnded    func()                    // all have, without ending for each
+	HasNames    func(folder dfs.Ino) bool // the kernel has names under this lease
+	ExtentBytes func() int64              // what extents take of the memory
+}
+
+// Observer learns under the table's lock how leases are used. It cannot change what the table does.
+type Observer interface {
+	Contested(ino dfs.Ino, polled bool) // an exclusive lease has come that other clients want too
+	Used(ino dfs.Ino)                   // for a change
+	Found(folder, ino dfs.Ino)          // by a lookup
+	Resumed(folder dfs.Ino)             // its stale names count again
+}
+
+// Entry is an inode that this client has a lease on, with what is cached of it.
+type Entry struct {
+	// The lease.
+	Ino        dfs.Ino
+	mode, last Mode            // now, and as long as it was a lease
+	Stripes    *metapb.Stripes // the bytes of a range lease; they never change
+	Serial     uint64
+	since      RequestTime // when the lease came
+	by         RequestTime // of the reply that brought it last
+	recalls    int         // that are being answered
+	QuietSince int64       // when another client, or the leader for this one, may have changed the inode last
+	unlocked   bool        // when the lease became exclusive, no other client had locks or waited for one
+	Polled     bool        // see metapb.Lease
+	used       uint32      // leases.beats at the last use; of a stale folder, the requests for its changes
+	place      *list.Element
+
+	// What must end before the lease does.
+	Pins          int        // writes in progress
+	Parts         *MoreParts // a write whose next part is to come; no other session may see the file before
+	Queued        int        // queued changes of it
+	QueuedCommits int        // those that are commits: the client does not know the result before the reply
+	Busy          int        // changes of it that the leader is making, as in leases.busy
+	LocksUnsent   bool       // the leader does not have all locks that programs of this client have
+
+	// What it covers.
+	Cached    bool               // attr is set
+	Leaf      bool               // it is no folder; this holds also while attr is not cached
+	Attr      dfs.Attr           // with all queued changes, without uncommitted bytes
+	Names     map[string]dfs.Ino // cached names in a folder; 0: the name is absent
+	entries   int                // names that are not absent
+	target    string             // of a symlink; empty: not cached
+	Extents   []dfs.Extent       // all extents of a small file
+	ExtentsOf uint64             // the Attr.Change that they are of; 0: not cached
+	Unread    bool               // they were prefetched, and no program has used them yet
+	Closed    *data.FileExtents  // of a file that is not open; may be nil
+	ClosedOf  uint64             // the Attr.Change that they are of
+
+	// What the kernel has got under it.
+	Opened     bool     // it was opened under this lease, so the kernel's pages are valid
+	Own        bool     // the file was made or emptied under this lease, and no write since was lost
+	ShownMtime dfs.Time // the mtime that the kernel was sent last
+	Asks       uint64   // reads that have asked, since mtime is AsksOf, whether their pages are valid
+	AsksOf     dfs.Time
+}
+
+// NewTable returns an empty table, which is not attached.
+func NewTable(lf *life.Life, on Events, seen Observer) *Table {
+	l := &Table{life: lf, on: on, seen: seen, busy: map[dfs.Ino]int{}, Acquiring: map[dfs.Ino]int{}, inodes: map[dfs.Ino]*Entry{}, order: list.New(), Evicting: wait.NewKick()}
+	l.clock.events = map[dfs.Ino]inodeEvents{}
+	l.clock.value.Store(1)
+	return l
+}
+
+// Valid reports whether leases are valid now. The caller wants to use one, so it wakes a client that rests.
+func (l *Table) Valid() bool {
+	l.on.Used()
+	return l.life.Clock() < l.validUntil.Load()
+}
+
+// CacheLeases takes over leases that came with a reply.
+func (l *Table) CacheLeases(at RequestTime, granted []*metapb.Lease) {
+	if len(granted) == 0 {
+		return
+	}
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	for _, g := range granted {
+		if g.Ino == 0 {
+			l.revokedLocked(at)
+			continue
+		}
+		l.CacheLeaseLocked(at, g)
+	}
+	l.WakeEvictLocked()
+}
+
+// A lease's serial begins with the leader's term, except for older masters.
+const (
+	termShift = 40
+	termMask  = 1<<(64-termShift) - 1
+)
+
+// CacheLeaseLocked takes over one lease of a reply. It returns nil if the lease is gone by now.
+//
+// +checklocks:l.Mu
+func (l *Table) CacheLeaseLocked(at RequestTime, g *metapb.Lease) *Entry {
+	ino := dfs.Ino(g.Ino)
+	if !l.accepts(ino, at) {
+		return nil
+	}
+	if term := g.Serial >> termShift; term != 0 && term != l.term&termMask {
+		return nil // of another leader than the one that the client is attached to
+	}
+	n := l.inodes[ino]
+	if n == nil {
+		if g.Serial == 0 {
+			return nil
+		}
+		n = l.addLocked(ino)
+		n.Stripes, n.Leaf = g.Stripes, g.Stripes != nil
+	}
+	if g.Serial != 0 {
+		wrote := n.Writes()
+		if n.Stripes != g.Stripes || !n.step(stepOf(g)) {
+			return nil
+		}
+		n.Serial, n.by = max(n.Serial, g.Serial), at
+		if g.Exclusive && g.Contested && !wrote {
+			l.seen.Contested(ino, g.Polled)
+		}
+		if g.Exclusive {
+			n.unlocked, n.Polled = g.Unlocked, g.Polled
+		}
+	}
+	if g.Attr != nil && n.covers(at) { // also while the inode is busy, so that no older attributes are cached later
+		attr := rpc.AttrFromProto(g.Attr)
+		n.cacheAttr(&attr)
+	}
+	return n
+}
+
+// +checklocks:l.Mu
+func (l *Table) addLocked(ino dfs.Ino) *Entry {
+	n := &Entry{Ino: ino, Busy: l.busy[ino], since: l.clock.next(), QuietSince: l.life.Clock(), used: l.beats}
+	n.place = l.order.PushBack(n)
+	l.inodes[ino] = n
+	return n
+}
+
+// AddMade adds an inode that the client has made in memory. No other client knows it, so the lease is exclusive.
+//
+// +checklocks:l.Mu
+func (l *Table) AddMade(attr *dfs.Attr, target string) {
+	n := l.addLocked(attr.Ino)
+	n.step(grantExclusive)
+	n.cacheAttr(attr)
+	n.unlocked, n.target, n.Opened = true, target, true
+}
+
+// Entry returns the lease on an inode; nil: there is none.
+//
+// +checklocks:l.Mu
+func (l *Table) Entry(ino dfs.Ino) *Entry { return l.inodes[ino] }
+
+// All yields the leases.
+//
+// +checklocks:l.Mu
+func (l *Table) All() iter.Seq[*Entry] { return maps.Values(l.inodes) }
+
+// Counts is the size of a table, and its history.
+type Counts struct {
+	Inodes    int
+	Bytes     int64  // of memory, about
+	LateParts uint64 // leases that went back between two parts of a write
+}
+
+// Counts returns the present counts.
+func (l *Table) Counts() Counts {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return Counts{len(l.inodes), int64(max(len(l.inodes), l.names/inodeNames)) * inodeBytes, l.lateParts}
+}
+
+// WasValid is valid, also while the client is on its way to the next leader.
+func (l *Table) WasValid() bool {
+	return l.life.Clock() < max(l.validUntil.Load(), l.wasValidUntil.Load())
+}
+
+// OfTerm reports whether a serial is of the leader that the client is attached to.
+//
+// +checklocks:l.Mu
+func (l *Table) OfTerm(serial uint64) bool { return serial>>termShift == l.term&termMask }
+
+// NameLease names the lease on an inode: it covers what the client finds out from now on. 0: there is none.
+func (l *Table) NameLease(ino dfs.Ino) uint64 {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return l.inodes[ino].Name()
+}
+
+// Name is NameLease. No two leases have the same name. n may be nil.
+func (n *Entry) Name() uint64 {
+	if n == nil || n.Recalled() {
+		return 0
+	}
+	return uint64(n.since)
+}
+
+// UseLocked finds an inode, and makes it the most recently used one.
+//
+// +checklocks:l.Mu
+func (l *Table) UseLocked(ino dfs.Ino) *Entry {
+	n := l.inodes[ino]
+	if n == nil {
+		return nil
+	}
+	l.order.MoveToBack(n.place)
+	n.used = l.beats
+	return n
+}
+
+// Leased reports whether the client has a valid lease on the inode.
+func (l *Table) Leased(ino dfs.Ino) bool {
+	if !l.Valid() {
+		return false
+	}
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return l.inodes[ino] != nil
+}
+
+// StillHeld reports whether the client still has this very lease.
+func (l *Table) StillHeld(n *Entry) bool {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	return l.inodes[n.Ino] == n
+}
+
+// Exclusive reports whether no other client can see the inode before a recall, which has not begun.
+func (l *Table) Exclusive(ino dfs.Ino) bool {
+	if !l.Valid() {
+		return false
+	}
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n := l.inodes[ino]
+	return n != nil && n.Changeable()
+}
+
+// Changeable reports whether the inode may be changed in memory.
+func (n *Entry) Changeable() bool {
+	return n.Writes() && !n.Recalled() && n.Cached && n.Busy == 0
+}
+
+// WaitLocked waits until something about an inode changes. It frees l.mu meanwhile.
+//
+// +checklocks:l.Mu
+func (l *Table) WaitLocked(ctx context.Context) error {
+	return l.News.Wait(ctx, &l.Mu)
+}
+
+// Remaining returns how long leases are valid.
+func (l *Table) Remaining() time.Duration {
+	return time.Duration(max(0, l.validUntil.Load()-l.life.Clock()))
+}
+
+// Lockable reports whether locks may be set in memory.
+func (n *Entry) Lockable() bool { return n.Writes() && n.unlocked && !n.Recalled() }

@@ -1,0 +1,57 @@
+package lease
+
+import (
+	"time"
+
+	"dfs"
+	"dfs/proto/metapb"
+)
+
+// MoreParts is a write whose next part may come.
+type MoreParts struct {
+	By    any // the open file
+	More  func() bool
+	Until time.Time
+}
+
+// Awaited reports whether the client still keeps the lease for the next part. p may be nil.
+func (p *MoreParts) Awaited() bool { return p != nil && time.Now().Before(p.Until) }
+
+// Unpin ends pin. With more, the client keeps the lease until the next pin, or until no more
+// parts come.
+func (l *Table) Unpin(n *Entry, more *MoreParts) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	n.Pins--
+	l.seen.Used(n.Ino)
+	if more != nil {
+		n.Parts = more
+	}
+	l.News.Wake()
+}
+
+// PinAcquired takes over the reply to a request for an exclusive lease, and pins that. It returns nil if the lease is of no use.
+//
+// +checklocks:l.Mu
+func (l *Table) PinAcquired(at RequestTime, granted []*metapb.Lease, attr *dfs.Attr) (pinned *Entry) {
+	for _, g := range granted {
+		if n := l.CacheLeaseLocked(l.clock.grantTime(dfs.Ino(g.Ino), g.Serial, at), g); n != nil && n.Busy == 0 {
+			if n.cacheAttr(attr); l.Valid() && n.Writes() && !n.Recalled() {
+				n.Pins++
+				pinned = n
+			}
+		}
+	}
+	return pinned
+}
+
+// EndAcquiring ends a request for an exclusive lease, which Table.Acquiring has counted.
+func (l *Table) EndAcquiring(ino dfs.Ino) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	if l.Acquiring[ino]--; l.Acquiring[ino] == 0 {
+		delete(l.Acquiring, ino)
+	}
+	l.seen.Used(ino)
+	l.News.Wake()
+}

@@ -1,0 +1,71 @@
+package lease
+
+import (
+	"time"
+
+	"dfs"
+)
+
+// awaitPart waits a moment, without l.mu, and reports whether more parts of a write are to come.
+//
+// +checklocks:l.Mu
+func (l *Table) awaitPart(p *MoreParts) bool {
+	l.Mu.Unlock()
+	defer l.Mu.Lock()
+	if !p.Awaited() || !p.More() {
+		return false
+	}
+	l.life.Sleep(partPoll)
+	return true
+}
+
+const partPoll = 200 * time.Microsecond
+
+// BeginRecall ends changes in memory, and makes the replies on their way stale. It returns nil if the client does not have the
+// lease. Else the caller flushes, calls downgrade or RemoveLocked, and then EndRecall.
+//
+// +checklocks:l.Mu
+func (l *Table) BeginRecall(ino dfs.Ino, serial uint64) *Entry {
+	l.clock.recalled(ino, serial)
+	n := l.inodes[ino]
+	if n != nil {
+		n.recalls++
+	}
+	return n
+}
+
+// Quiesce waits while inUse, which runs under the lock, and between the parts of a write.
+func (l *Table) Quiesce(n *Entry, inUse func() bool) {
+	l.Mu.Lock()
+	defer l.Mu.Unlock()
+	var seen *MoreParts // of a call that was still going on
+	for l.inodes[n.Ino] == n && (inUse() || n.Parts != nil) && l.life.Ctx.Err() == nil {
+		switch p := n.Parts; {
+		case inUse():
+			_ = l.WaitLocked(l.life.Ctx)
+		case l.awaitPart(p):
+			seen = p
+		case n.Parts == p:
+			if n.Parts = nil; seen == p && !p.Awaited() {
+				l.lateParts++
+			}
+		}
+	}
+}
+
+// Downgrade makes a lease shared. serial is that of the recall, or of the lease.
+//
+// +checklocks:l.Mu
+func (l *Table) Downgrade(n *Entry, serial uint64) {
+	n.step(stepDown)
+	n.QuietSince = l.life.Clock()
+	l.clock.recalled(n.Ino, serial)
+}
+
+// EndRecall ends what BeginRecall has begun.
+//
+// +checklocks:l.Mu
+func (l *Table) EndRecall(n *Entry) {
+	n.recalls--
+	l.News.Wake()
+}

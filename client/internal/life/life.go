@@ -1,0 +1,45 @@
+package life
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dfs/client/journal"
+	"dfs/internal/activity"
+	"dfs/internal/clock"
+	"dfs/internal/wait"
+)
+
+// Life is what all parts of one client share.
+type Life struct {
+	Ctx    context.Context // ends when the client stops
+	Cancel context.CancelFunc
+	Tasks  sync.WaitGroup // the client waits for these goroutines when it stops
+
+	Logger    *slog.Logger
+	Clock     clock.Clock      // for leases
+	Now       func() time.Time // the wall clock
+	OpTimeout time.Duration
+	Activity  activity.Recorder
+	Journal   *journal.Journal // nil: none
+	Journaled atomic.Bool      // the journal is this client's, and no longer that of the last process
+}
+
+// Sleep waits for d, or until Close.
+func (lf *Life) Sleep(d time.Duration) { wait.For(lf.Ctx, d) }
+
+// Bound limits an operation to Config.OpTimeout.
+func (lf *Life) Bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	return wait.Bound(ctx, lf.OpTimeout)
+}
+
+// Pause waits for d, or until ctx ends.
+func Pause(ctx context.Context, d time.Duration) error {
+	if !wait.For(ctx, d) {
+		return context.Cause(ctx)
+	}
+	return nil
+}

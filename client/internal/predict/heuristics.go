@@ -1,0 +1,32 @@
+package predict
+
+import "strings"
+
+// Heuristic names a guess that can be switched off.
+type Heuristic string
+
+// The heuristics of a client. docs/internals/sharing.md and leases.md explain them.
+const (
+	Turns       Heuristic = "turns"        // a recall waits while a program goes on
+	FolderTurns Heuristic = "folder-turns" // ask for the exclusive lease on a contended folder
+	PassFiles   Heuristic = "pass-files"   // new files go back with their folder
+	Streaks     Heuristic = "streaks"      // a change asks for the leases of the next ones
+	ReturnNear  Heuristic = "return-near"  // a recall returns the next files too
+	Lists       Heuristic = "lists"        // list a folder in place of many lookups
+	Near        Heuristic = "near"         // fetch small files together with their neighbours
+	Polling     Heuristic = "polling"      // the leader holds the request for an awaited name
+	Stripes     Heuristic = "stripes"      // ask for byte-range leases
+	Ahead       Heuristic = "read-ahead"
+	Missed      Heuristic = "missed"     // keep a folder's names over a recall
+	Regain      Heuristic = "regain"     // keep the cache over a failover
+	Anchors     Heuristic = "anchors"    // sync a new file's name and bytes at once
+	PushPages   Heuristic = "push-pages" // give the kernel a small file at its open
+)
+
+// off lists heuristics with commas, or is "all". Only the linker sets it, for tests and measurements: see docs/testing.md.
+var off string
+
+// On reports whether the heuristic gives advice.
+func (h Heuristic) On() bool {
+	return off == "" || off != "all" && !strings.Contains(","+off+",", ","+string(h)+",")
+}

@@ -1,0 +1,35 @@
+package session
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"dfs"
+	"dfs/internal/wait"
+	"dfs/proto/metapb"
+)
+
+// roomPause is the time between two requests for room.
+const roomPause = 250 * time.Millisecond
+
+// roomAsks is what the leader has said last of room on full chunk servers, by Config.Clock.
+type roomAsks struct{ coming, none atomic.Int64 }
+
+// AwaitRoom waits a moment while the leader frees scheduled snapshots and trash. It reports false if the leader has
+// nothing to free, or ctx ends: then the chunk servers are full.
+func (k *Link) AwaitRoom(ctx context.Context) bool {
+	now := k.life.Clock()
+	if k.Rules()&(dfs.RuleSnapshots|dfs.RuleTrash) == 0 || now < k.room.none.Load() {
+		return false
+	}
+	if now >= k.room.coming.Load() {
+		reply, err := Ask(ctx, k, metapb.MetaClient.MakeRoom, func(uint64) *metapb.MakeRoomRequest { return &metapb.MakeRoomRequest{} })
+		if err != nil || !reply.Coming {
+			k.room.none.Store(now + int64(roomPause))
+			return false
+		}
+		k.room.coming.Store(now + int64(roomPause))
+	}
+	return wait.For(ctx, roomPause)
+}
