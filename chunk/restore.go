@@ -88,7 +88,7 @@ func (s *Store) writePart(v *volume, part string, l Lost, next func() (record.He
 	if _, err := file.WriteAt(block, 0); err != nil {
 		return err
 	}
-	c := &fragment{id: l.Chunk, volume: v}
+	c := &fragment{id: l.Chunk, fragment: l.Fragment, volume: v}
 	synced := uint32(0)
 	for off := uint32(dfs.FirstRecord); ; {
 		h, data, err := next()
@@ -139,7 +139,14 @@ func (s *Store) writePart(v *volume, part string, l Lost, next func() (record.He
 	if err := file.Truncate(int64(l.End)); err != nil { // the last page of a large record may be short
 		return err
 	}
-	return file.Sync()
+	if err := file.Sync(); err != nil {
+		return err
+	}
+	// A move deletes its source next. Reading everything back would halve the speed of repair, so only a last copy gets that.
+	if err := readBack(file, block); err != nil || l.Chunk.Layout().Parity() > 0 {
+		return err
+	}
+	return c.verify(file, l.End, func(int) error { return nil })
 }
 
 // replace gives the new file its name, and serves it.

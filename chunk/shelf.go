@@ -165,6 +165,12 @@ func (s *Store) Peek(id dfs.ChunkID) (Info, bool) {
 	return info, true
 }
 
+// Unread reports whether the disk has failed to read a fragment's file or its end. The bytes may well be there.
+func (s *Store) Unread(id dfs.ChunkID) bool {
+	c := s.peek(id)
+	return c != nil && (c.again || c.unread)
+}
+
 // chunksOn returns the chunks of a data folder, or with nil those of all folders, in no order.
 func (s *Store) chunksOn(v *volume) []dfs.ChunkID {
 	s.mu.RLock()

@@ -1,6 +1,7 @@
 package chunk
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -196,7 +197,7 @@ func (v *volume) look() error {
 	return nil
 }
 
-// try writes and syncs a small file. A full disk is no error.
+// try writes and syncs a small file, and reads it back from the disk. A full disk is no error.
 func (v *volume) try() error {
 	f, err := v.fs.OpenFile(path.Join(v.dir, probeName), os.O_RDWR|os.O_CREATE)
 	if err == nil {
@@ -204,11 +205,24 @@ func (v *volume) try() error {
 		if _, err = f.WriteAt(zeros[:dfs.PageBytes], 0); err == nil {
 			err = f.Sync()
 		}
+		if err == nil {
+			err = readBack(f, zeros[:dfs.PageBytes])
+		}
 	}
 	if isNoSpace(err) {
 		return nil
 	}
 	return err
+}
+
+// readBack checks that the disk returns the first bytes of a synced file. Some disks take each write, and fail each read.
+func readBack(f disk.File, want []byte) error {
+	_, _ = f.Evict() // if pages stay, checking them is better than no check
+	got := make([]byte, len(want))
+	if _, err := f.ReadAt(got, 0); err != nil || bytes.Equal(got, want) {
+		return err
+	}
+	return fmt.Errorf("the disk returns other bytes than it has got: %w", syscall.EIO)
 }
 
 // suspectAfter has the next look try the disk, if the error of a write may concern the whole disk.

@@ -99,6 +99,7 @@ func repairAndScrub(t *testing.T, disks int, l load) (repair, scrub time.Duratio
 	list, _ := stock(t, from, folders(1), l.fragments, l.records, l.bytes)
 	var writes, reads span
 	to.Fail(disk.Rule{Op: disk.OpWrite, Path: "chunks/*/*", Delay: l.delay, Do: writes.note})
+	to.Fail(disk.Rule{Op: disk.OpRead, Path: "chunks/*/*.part", Delay: l.delay}) // a restore reads back
 	to.Fail(disk.Rule{Op: disk.OpRead, Path: "chunks/*/*", Delay: l.delay, Do: reads.note})
 	startServer(t, m.addr, 1, w.on(source, from, folders(1)))
 	s := startServer(t, m.addr, 2, w.on(target, to, folders(disks)), func(c *server.Config) { c.ScrubEvery = every })

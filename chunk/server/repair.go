@@ -36,6 +36,8 @@ const (
 // repairs is the state of repair: what the server has to report of its fragments, and which ones could not be
 // restored.
 type repairs struct {
+	deferred atomic.Bool // the leader has put some losses off
+
 	kick      wait.Kick
 	pace      throttle
 	exchanges exchanges
@@ -131,7 +133,8 @@ func (s *Server) askRepairs(ctx context.Context) (work []*metapb.RepairsReply_Re
 	for _, id := range missing {
 		req.Lack = append(req.Lack, uint64(id))
 	}
-	req.DiskAway = len(missing) > 0 && len(s.store.Condition().Unreadable) > 0
+	// A loss that waits for the seal keeps waiting when the disk answers again, or it could overtake the replay.
+	req.DiskAway = len(missing) > 0 && (m.deferred.Load() || len(s.store.Condition().Unreadable) > 0 || slices.ContainsFunc(missing, s.store.Unread))
 	for _, id := range holed {
 		req.Reclaimed = append(req.Reclaimed, uint64(id))
 	}
@@ -143,6 +146,7 @@ func (s *Server) askRepairs(ctx context.Context) (work []*metapb.RepairsReply_Re
 	if err != nil {
 		return nil, nil, err
 	}
+	m.deferred.Store(len(reply.Later) > 0)
 	m.mu.Lock()
 	for _, id := range restored {
 		m.claims[id] = true

@@ -101,7 +101,7 @@ func (d *diagnosis) stuckSessions(l *leadership) bool {
 	if len(failing) > 0 {
 		names = failing
 	}
-	d.say("CHUNKS_UNREADABLE", critical, "start these chunk servers with all their disks; only if a disk is lost for good, start its server without that folder, or run 'dfs servers remove NAME --force': that gives those fsyncs up",
+	d.say("CHUNKS_UNREADABLE", critical, "start or restart these chunk servers with all their disks; only if a disk is lost for good, start its server without that folder, or run 'dfs servers remove NAME --force': that gives those fsyncs up",
 		"the last fsyncs of the ended mount %s:%s (1 of %d such mounts) cannot be read from %s: calls on its files wait or fail",
 		session.Host, session.Mountpoint, len(ids), strings.Join(slices.Sorted(maps.Keys(names)), ", "))
 	return true

@@ -199,3 +199,27 @@ func TestBackupsGoAroundAHungDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestLastCopyDoesNotMoveToADiskThatCannotRead(t *testing.T) {
+	inMemory(t, Options{Masters: 1}, func(t *testing.T, c *Cluster) {
+		files := map[string][]byte{"/f": content(1, 5000)}
+		c.briefly(t, func(u user) {
+			one, err := dfs.ParseLayout("copies=1")
+			c.ok(errors.Join(err, u.fs.SetPolicy(t.Context(), root, dfs.RootIno, one)))
+			u.writeFile("/f", files["/f"])
+		})
+		holder := c.AddChunkServer() // so that one can leave
+		time.Sleep(time.Minute)
+		for _, s := range c.chunks {
+			if len(s.server.Store().Chunks()) > 0 {
+				holder = s.name
+			} else {
+				c.Disk(s.name).Fail(disk.Rule{Op: disk.OpRead, Path: "*", Err: syscall.EIO})
+			}
+		}
+		c.ok(c.change(&adminpb.SetServerRequest{Name: holder, Change: adminpb.SetServerRequest_DRAIN}))
+		c.names("DISK_UNREADABLE")
+		time.Sleep(time.Minute)
+		c.readAll(files)
+	})
+}

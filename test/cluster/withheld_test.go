@@ -159,10 +159,17 @@ func TestLastFsyncsOutliveASecondFault(t *testing.T) {
 			}
 		})
 	}
+	readErrors := func(c *Cluster) {
+		for _, s := range c.chunks {
+			defer c.Disk(s.name).Fail(disk.Rule{Op: disk.OpRead, Path: "chunks/*/*", Err: syscall.EIO})()
+			c.Restart(s.name)
+		}
+		time.Sleep(time.Minute)
+	}
 	for name, x := range map[string]struct {
 		policy string
 		start  func(*Cluster)
-	}{"rot": {"copies=3", lateServer}, "rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}} {
+	}{"rot": {"copies=3", lateServer}, "rot in a fragment": {"ec=2+1", lateServer}, "late disks": {"copies=3", lateDisks}, "read errors": {"copies=3", readErrors}} {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, Options{Masters: 1, Disks: 2}, func(t *testing.T, c *Cluster) {
 				a := user{t, "A", c.Client()}
