@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"dfs"
+	"dfs/meta/retention"
 )
 
 // Snapshot is the whole file system or one area as of one moment.
@@ -174,10 +175,8 @@ func pick(list []Snapshot, name string) (Snapshot, error) {
 		if !strings.ContainsAny(name, ".,") {
 			t = t.Add(time.Second - 1) // a time covers its last unit
 		}
-		for _, s := range slices.Backward(list) {
-			if !s.Time.Time().After(t) {
-				return s, nil
-			}
+		if i := retention.At(list, func(s Snapshot) time.Time { return s.Time.Time() }, t); i >= 0 {
+			return list[i], nil
 		}
 	}
 	return Snapshot{}, dfs.ENOENT

@@ -21,6 +21,7 @@ import (
 	"dfs/internal/input"
 	"dfs/internal/text"
 	"dfs/meta"
+	"dfs/meta/retention"
 	"dfs/proto/adminpb"
 )
 
@@ -182,7 +183,7 @@ func pickSnapshot(list []*adminpb.Snapshot, when string, since bool) (*adminpb.S
 			return list[0], nil
 		}
 	}
-	for i, s := range slices.Backward(list) {
+	for i, s := range slices.Backward(list[:retention.At(list, timeOf, t)+1]) {
 		// A restore that is repeated within the named minute or day must not bring back what its first run replaced.
 		undo := i > 0 && strings.HasPrefix(s.Name, undoPrefix) && timeOf(s).After(begin)
 		if !undo && !timeOf(s).After(t) {

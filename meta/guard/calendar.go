@@ -89,6 +89,21 @@ func (c Calendar) Age(date time.Time) time.Duration {
 	return min(plain, later+end.Sub(date))
 }
 
+// Lead returns how much too late a date is, if clocks have given it that were set right since. It knows of two such cases: a
+// date that is still to come, and one between a step back and a like step forward.
+func (c Calendar) Lead(date time.Time) time.Duration {
+	for i, s := range slices.Backward(c.Steps) {
+		switch {
+		case date.After(s.From.Add(slack)):
+		case s.Size() < 0 && date.After(c.Now.Add(Tolerance)):
+			return -s.Size()
+		case s.Size() > 0 && i > 0 && (s.Size()+c.Steps[i-1].Size()).Abs() < StepMin && !date.Before(c.Steps[i-1].To):
+			return -s.Size()
+		}
+	}
+	return 0
+}
+
 // HasFuture reports whether the cluster has given out dates that are still to come.
 func (c Calendar) HasFuture() bool {
 	return slices.ContainsFunc(c.Steps, func(s Step) bool { return s.From.After(c.Now) })

@@ -76,3 +76,14 @@ func TestManyNightsDoNotPushALargeStepOut(t *testing.T) {
 		t.Errorf("the steps are %q", steps)
 	}
 }
+
+func TestDatesOfWrongClocksAreCorrected(t *testing.T) {
+	hour := func(n int64) time.Time { return time.Unix(n*3600, 0) }
+	// Ahead from 100 to 102, behind from 110 to 112, and switched off from 120 to 150.
+	c := Calendar{hour(160), Steps{{hour(100), hour(900)}, {hour(902), hour(102)}, {hour(110), hour(10)}, {hour(12), hour(112)}, {hour(120), hour(150)}}}
+	for date, want := range map[int64]int64{90: 90, 901: 101, 105: 105, 11: 111, 115: 115, 155: 155} {
+		if got := date - int64(c.Lead(hour(date)).Hours()); got != want {
+			t.Errorf("hour %d is taken for %d, want %d", date, got, want)
+		}
+	}
+}

@@ -163,8 +163,8 @@ func (k *Keeper) FreeHistory(ctx context.Context, req *adminpb.FreeHistoryReques
 // freeHistory frees the scheduled snapshots and the trash of an area, with its floor. It returns when their rows are free.
 func (k *Keeper) freeHistory(ctx context.Context, area dfs.Ino, keep time.Duration, dryRun bool) (*adminpb.FreeSpaceReply, error) {
 	k.term.FlushBriefly(ctx) // a mount may just have removed files
-	out, before := &adminpb.FreeSpaceReply{}, dfs.TimeOf(k.term.Now().Add(-keep))
-	old := func(t dfs.Time) bool { return keep <= 0 || t.Compare(before) < 0 }
+	out, calendar := &adminpb.FreeSpaceReply{}, k.group.Guard().Calendar()
+	old := func(t dfs.Time) bool { return keep <= 0 || calendar.Age(t.Time()) > keep }
 	var cuts []meta.Cut
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if cuts, out.Kept, err = v.ScheduledIn(area); err != nil {

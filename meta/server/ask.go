@@ -65,7 +65,9 @@ func (l *leadership) answerTo(ctx context.Context, session dfs.SessionID, cred d
 		case *adminpb.Question_Snapshots:
 			answer, err = history.ListSnapshots(v, ino, about.Snapshots.After)
 		case *adminpb.Question_Trash:
-			answer, err = history.ListTrash(v, &cred, ino.Real(), about.Trash.Cookie)
+			var list *adminpb.TrashReply
+			list, err = history.ListTrash(v, &cred, ino.Real(), about.Trash.Cookie)
+			answer = history.WithTrueDates(list, l.s.group.Guard().Calendar())
 		case *adminpb.Question_Quotas:
 			answer, err = quota.For(v, &cred, ino)
 		default:

@@ -161,6 +161,9 @@ func TestHistoryKeepsItsTimeWhenAllClocksJump(t *testing.T) {
 				}
 				c.SetClocks(x.to, all...)
 				historyAfter(t, 8*time.Second, left, true)
+				c.ok(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+					return errorOf(a.FreeSpace(ctx, &adminpb.FreeSpaceRequest{KeepNanos: int64(time.Hour)}))
+				}))
 				c.datesAreAhead(t, x.to)
 				c.whileOff(all[:1], func() {})
 				historyAfter(t, 7*time.Second, left, true)
