@@ -82,6 +82,12 @@ func (w *Watch) LastSync() (at time.Time, took time.Duration) {
 	return at, took
 }
 
+// Measure counts an operation that goes to the disk in another way.
+func (w *Watch) Measure(op Op, name string, do func()) {
+	defer w.end(w.begin(op, name))
+	do()
+}
+
 func (w *Watch) begin(op Op, name string) *underWay {
 	u := &underWay{op: op, name: name, since: time.Now()}
 	w.mu.Lock()

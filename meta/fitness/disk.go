@@ -11,6 +11,7 @@ import (
 
 	"dfs/internal/disk"
 	"dfs/internal/wait"
+	"dfs/meta/replica"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 	syncsLeast = 4 // that say how long one takes
 )
 
-// Disk measures a master's disk by the operations of its Raft log, which each change waits for.
+// Disk measures a master's disk by the operations of its Raft log, which each change waits for, and by reads of its rows.
 type Disk struct {
 	*disk.Watch
 	dir  string
@@ -47,9 +48,12 @@ func (d *Disk) syncTime() time.Duration {
 }
 
 // look finds out whether the disk hangs. It takes two looks, because the process itself may have been stopped.
-func (d *Disk) look(ctx context.Context, logger *slog.Logger) {
+func (d *Disk) look(ctx context.Context, logger *slog.Logger, rows *replica.Node) {
 	for late := false; wait.For(ctx, lookEvery); {
 		op, name, took := d.Longest(time.Now())
+		if read, table, waited := rows.LongestRead(time.Now()); waited > took {
+			op, name, took = read, table, waited
+		}
 		hung := late && took >= hangAfter
 		late = took >= hangAfter-lookEvery
 		switch {

@@ -132,15 +132,21 @@ func (s *Service) Run(ctx context.Context) {
 	defer s.relays.wait()
 	wg.Go(func() { s.watcher.Run(ctx) })
 	wg.Go(func() { s.cfg.Disk.probe(ctx) })
-	wg.Go(func() { s.cfg.Disk.look(ctx, s.cfg.Group.Logger()) })
+	wg.Go(func() { s.cfg.Disk.look(ctx, s.cfg.Group.Logger(), s.cfg.Group.Node()) })
+	summed := wait.NewKick()
+	wg.Go(func() { // apart, because the loop below reads the disk
+		for summed.Wait(ctx, 2*lookEvery) {
+			s.askAll(ctx)
+			s.Yield(ctx)
+		}
+	})
 	for more := true; more; more = wait.For(ctx, lookEvery) {
 		m := s.cfg.Group.Map()
 		stranded := s.stranded(ctx, m)
 		if err := s.cfg.Group.Node().LocalRead(func(v meta.View) error { return s.sumUp(v, m, stranded) }); err != nil && ctx.Err() == nil {
 			s.cfg.Group.Logger().Debug("cannot sum up the reports of unreachable daemons", "err", err)
 		}
-		s.askAll(ctx)
-		s.Yield(ctx)
+		summed.Wake()
 	}
 }
 

@@ -127,6 +127,7 @@ func decodePosition(b []byte) (Position, error) {
 // Store is the rows on the disk of one master.
 type Store struct {
 	fs       disk.FS
+	reads    disk.Watch
 	dir      string
 	logger   *slog.Logger
 	cache    int64  // bytes
@@ -209,7 +210,7 @@ func (s *Store) open() (*pebble.DB, error) {
 	cache := pebble.NewCache(s.cache)
 	defer cache.Unref() // the DB has its own reference
 	opts := &pebble.Options{
-		FS:                          &patientFS{FS: pebbleFS(s.fs), troubles: s.troubles},
+		FS:                          &patientFS{FS: measuredFS{pebbleFS(s.fs), &s.reads}, troubles: s.troubles},
 		Cache:                       cache,
 		DisableWAL:                  true, // the Raft log is applied again instead
 		MemTableSize:                s.memtable,
