@@ -30,6 +30,7 @@ type underWay struct {
 	op         Op
 	name       string
 	since      time.Time
+	timed      bool
 	prev, next *underWay
 }
 
@@ -82,9 +83,11 @@ func (w *Watch) LastSync() (at time.Time, took time.Duration) {
 	return at, took
 }
 
-// Measure counts an operation that goes to the disk in another way.
+// Measure counts an operation that goes to the disk in another way. Its time counts as that of a sync does.
 func (w *Watch) Measure(op Op, name string, do func()) {
-	defer w.end(w.begin(op, name))
+	u := w.begin(op, name)
+	defer w.end(u)
+	u.timed = true
 	do()
 }
 
@@ -114,7 +117,7 @@ func (w *Watch) end(u *underWay) {
 	} else {
 		w.last = u.prev
 	}
-	if u.op != OpSync {
+	if u.op != OpSync && !u.timed {
 		return
 	}
 	now := time.Now()

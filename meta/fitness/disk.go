@@ -11,7 +11,6 @@ import (
 
 	"dfs/internal/disk"
 	"dfs/internal/wait"
-	"dfs/meta/replica"
 )
 
 const (
@@ -26,6 +25,7 @@ type Disk struct {
 	*disk.Watch
 	dir  string
 	hung atomic.Bool
+	read atomic.Int64 // the usual time of a recent read of the rows
 }
 
 // NewDisk returns the disk for the Raft log of the master in dir.
@@ -39,21 +39,26 @@ func (d *Disk) Err() error {
 	return nil
 }
 
-// syncTime returns the usual time of a sync; 0: not known.
+// syncTime returns the usual time of a sync, or of a read if that is slower; 0: not known.
 func (d *Disk) syncTime() time.Duration {
 	if median, n := d.SyncTime(time.Now()); n >= syncsLeast {
-		return max(median, time.Microsecond)
+		return max(median, time.Duration(d.read.Load()), time.Microsecond)
 	}
 	return 0
 }
 
 // look finds out whether the disk hangs. It takes two looks, because the process itself may have been stopped.
-func (d *Disk) look(ctx context.Context, logger *slog.Logger, rows *replica.Node) {
+func (d *Disk) look(ctx context.Context, logger *slog.Logger, reads *disk.Watch) {
 	for late := false; wait.For(ctx, lookEvery); {
 		op, name, took := d.Longest(time.Now())
-		if read, table, waited := rows.LongestRead(time.Now()); waited > took {
+		if read, table, waited := reads.Longest(time.Now()); waited > took {
 			op, name, took = read, table, waited
 		}
+		usual, count := reads.SyncTime(time.Now())
+		if last, _ := reads.LastSync(); count < syncsLeast || time.Since(last) > hangAfter { // no probe renews these times
+			usual = 0
+		}
+		d.read.Store(int64(usual))
 		hung := late && took >= hangAfter
 		late = took >= hangAfter-lookEvery
 		switch {

@@ -132,7 +132,7 @@ func (s *Service) Run(ctx context.Context) {
 	defer s.relays.wait()
 	wg.Go(func() { s.watcher.Run(ctx) })
 	wg.Go(func() { s.cfg.Disk.probe(ctx) })
-	wg.Go(func() { s.cfg.Disk.look(ctx, s.cfg.Group.Logger(), s.cfg.Group.Node()) })
+	wg.Go(func() { s.cfg.Disk.look(ctx, s.cfg.Group.Logger(), s.cfg.Group.Node().Reads()) })
 	summed := wait.NewKick()
 	wg.Go(func() { // apart, because the loop below reads the disk
 		for summed.Wait(ctx, 2*lookEvery) {

@@ -227,10 +227,8 @@ func (n *Node) compact(keep uint64, spill bool) error {
 	return errors.Join(err, failed)
 }
 
-// LongestRead returns the read of the rows that has been under way for longest. It never waits.
-func (n *Node) LongestRead(now time.Time) (op disk.Op, name string, d time.Duration) {
-	return n.store.LongestRead(now)
-}
+// Reads measures the reads of the rows.
+func (n *Node) Reads() *disk.Watch { return n.store.Reads() }
 
 // Usage returns how many bytes the rows take on disk and in memory.
 func (n *Node) Usage() (disk, memory uint64) {

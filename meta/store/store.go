@@ -210,7 +210,7 @@ func (s *Store) open() (*pebble.DB, error) {
 	cache := pebble.NewCache(s.cache)
 	defer cache.Unref() // the DB has its own reference
 	opts := &pebble.Options{
-		FS:                          &patientFS{FS: measuredFS{pebbleFS(s.fs), &s.reads}, troubles: s.troubles},
+		FS:                          &patientFS{FS: measuredFS{pebbleFS(s.fs), s}, troubles: s.troubles},
 		Cache:                       cache,
 		DisableWAL:                  true, // the Raft log is applied again instead
 		MemTableSize:                s.memtable,

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"path"
@@ -222,4 +223,38 @@ func TestLastCopyDoesNotMoveToADiskThatCannotRead(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.readAll(files)
 	})
+}
+
+func TestLeaderThatCannotReadItsRowsHandsOver(t *testing.T) {
+	for name, rule := range map[string]disk.Rule{"hung": {Delay: time.Minute}, "slow": {Delay: time.Second}, "failing": {Err: syscall.EIO}} {
+		t.Run(name, func(t *testing.T) {
+			inMemory(t, Options{Masters: 3}, func(t *testing.T, c *Cluster) {
+				u, dirs := user{t, "A", c.Client()}, make([]dfs.Ino, 40)
+				time.Sleep(10 * time.Second)
+				for i := range dirs {
+					dirs[i] = u.mkdir(dfs.RootIno, fmt.Sprint(i))
+					c.ok(u.fs.SetXattr(t.Context(), root, dirs[i], "user.x", make([]byte, 62_500), 0))
+				}
+				leader := c.masters[1]
+				c.ok(leader.server.Close()) // its rows go to the disk, and its cache is cold
+				c.startMaster(leader)
+				time.Sleep(time.Second / 2)
+				c.ok(c.asks(func(ctx context.Context, a adminpb.AdminClient) error {
+					return errorOf(a.TransferLeader(ctx, &adminpb.TransferLeaderRequest{Name: leader.name}))
+				}))
+				rule.Op, rule.Path = disk.OpRead, "*.sst"
+				defer leader.fs.(*disk.Mem).Fail(rule)()
+				began := time.Now()
+				for _, dir := range dirs {
+					c.ok(errorOf(u.fs.GetXattr(t.Context(), root, dir, "user.x")))
+				}
+				if time.Since(began) > 15*time.Second || c.Leader() == leader.name {
+					t.Errorf("after %v, %s leads in place of %s", time.Since(began), c.Leader(), leader.name)
+				}
+				if name == "hung" {
+					c.names("DISK_HUNG", leader.name)
+				}
+			})
+		})
+	}
 }
