@@ -253,6 +253,9 @@ func (c *cloner) create(from *inode, parent dfs.Ino) (*copied, error) {
 	}
 	if in.IsDir() {
 		in.Nlink, in.Size, in.parent = 2, 0, parent
+		if in.Flags = from.Flags & dfs.FlagOwnPolicy; in.Ino == j.Top && c.volume != nil {
+			c.tx.ownPolicy(in, true)
+		}
 		if mode&(modeSetuid|modeSetgid|modeSticky) == 0 && c.tx.memo.level >= TrustLevel {
 			// As with cp -a, the folder stays sticky. It inherits setgid from the folder that the clone will be in.
 			target, err := c.tx.stale(j.Folder)
@@ -332,6 +335,9 @@ func (c *cloner) copyExtents(x *copied) error {
 func (c *cloner) share(x *copied, e dfs.Extent) error {
 	c.rows = append(c.rows, keyed{key2(kindExtent, uint64(x.in.Ino), e.Off), encodeExtent(make([]byte, 0, 24), e)})
 	x.in.Alloc += uint64(e.Len)
+	if l := e.Chunk.Layout(); l.Parity() < x.in.Layout.Parity() && c.volume == nil && c.tx.memo.level >= TrustLevel {
+		x.in.Layout = l // a conversion has moved the bytes, and the copy must not claim to be safer than they are
+	}
 	x.at, x.lacks = e.End(), x.in.Alloc < x.from.Alloc
 	c.job.Done.Bytes += int64(e.Len)
 	c.tx.counts.bytes += int64(e.Len)

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"slices"
 
 	"dfs"
 )
@@ -59,6 +60,12 @@ func (o *CopyRange) plan(v View, read func(dfs.Ino) (*inode, error)) (c copying,
 	c.extents, err = source.clipped(from, o.FromOff, o.FromOff+c.bytes)
 	for i := range c.extents {
 		c.extents[i].Off += o.ToOff - o.FromOff
+	}
+	// A conversion moves the bytes of snapshots too, whose inodes keep the old policy.
+	if err == nil && slices.ContainsFunc(c.extents, func(e dfs.Extent) bool { return e.Chunk.Layout() != to.Layout }) {
+		if cl, err := v.cluster(); err != nil || cl.level >= TrustLevel {
+			return c, orVerdict(err, dfs.EOPNOTSUPP)
+		}
 	}
 	return c, err
 }

@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"cmp"
+
 	"dfs"
 	"dfs/internal/format"
 )
@@ -30,7 +32,7 @@ func (o *Create) apply(tx *tx) (Reply, error) {
 	if i >= 0 {
 		return o.existing(tx, b.list[i])
 	}
-	if err := tx.mayAdd(parent, b); err != nil {
+	if err := cmp.Or(tx.mayAdd(parent, b), tx.mayOutdo(parent, o.Name, mode)); err != nil {
 		return Reply{}, err
 	}
 	cred := &tx.c.Cred

@@ -16,7 +16,7 @@ type Difference struct {
 	Old, New *dfs.Attr // nil: that state lacks the name
 
 	area    dfs.Ino // of the nearest folder above that both states have
-	leftOut bool    // one state is a snapshot that says nothing about the name
+	LeftOut bool    // one state is a snapshot that says nothing about the name
 	purged  bool    // that is because of a purge
 }
 
@@ -105,7 +105,7 @@ func (v View) fingerprint(ino dfs.Ino, extents bool) (sum [sha256.Size]byte, err
 
 // Diff calls fn for a name if it differs between two views, and for all that differ below it, until fn fails.
 func Diff(from, to View, top Difference, fn func(Difference) error) error {
-	return compare(from, to, top, func(d Difference, same bool) error {
+	return Compare(from, to, top, func(d Difference, same bool) error {
 		if same {
 			return nil
 		}
@@ -113,14 +113,14 @@ func Diff(from, to View, top Difference, fn func(Difference) error) error {
 	})
 }
 
-// compare is Diff for all names.
-func compare(from, to View, top Difference, fn func(d Difference, same bool) error) error {
+// Compare is Diff for all names.
+func Compare(from, to View, top Difference, fn func(d Difference, same bool) error) error {
 	oldOut, oldErr := to.LeavesOut(top.Old)
 	newOut, err := from.LeavesOut(top.New)
 	if err = cmp.Or(err, oldErr); err != nil {
 		return err
 	}
-	if top.leftOut = top.leftOut || oldOut || newOut; top.leftOut {
+	if top.LeftOut = top.LeftOut || oldOut || newOut; top.LeftOut {
 		return fn(top, true)
 	}
 	var same bool
@@ -147,7 +147,7 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 		if err != nil && !leftOut {
 			return err
 		}
-		return compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut, false}, fn)
+		return Compare(from, to, Difference{path.Join(top.Path, e.Name), &e.Attr, now, top.area, leftOut, false}, fn)
 	})
 	if err == nil && from.scope != nil && top.Old != nil && top.Old.IsDir() {
 		err = from.eachAbsent(top.Old.Ino, func(e dentry, purged bool) error {
@@ -157,7 +157,7 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 			if now, err := to.entry(top.New, e.name); now != nil || err != nil && !errors.Is(err, ErrLeftOut) {
 				return err
 			}
-			return fn(Difference{Path: path.Join(top.Path, e.name), leftOut: true}, true)
+			return fn(Difference{Path: path.Join(top.Path, e.name), LeftOut: true}, true)
 		})
 	}
 	if err != nil {
@@ -175,7 +175,7 @@ func compare(from, to View, top Difference, fn func(d Difference, same bool) err
 				return err
 			}
 		}
-		return compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut || purged, purged}, fn)
+		return Compare(from, to, Difference{path.Join(top.Path, e.Name), nil, &e.Attr, top.area, leftOut || purged, purged}, fn)
 	})
 }
 

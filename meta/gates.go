@@ -31,9 +31,9 @@ func (f version) lost(later version) (uint32, error) {
 		return f.Mode & 0o777, nil
 	}
 	if f.Flags&dfs.FlagAccessACL != 0 {
-		a, errA := f.rows.GetXattr(dfs.Cred{}, f.Ino, dfs.XattrAccessACL)
-		b, errB := later.rows.GetXattr(dfs.Cred{}, f.Ino, dfs.XattrAccessACL)
-		if !bytes.Equal(a, b) || errA != nil {
+		a, errA := f.rows.aclBytes(f.inode, dfs.XattrAccessACL)
+		b, errB := later.rows.aclBytes(later.inode, dfs.XattrAccessACL)
+		if !bytes.Equal(a, b) || a == nil { // the sweep may have freed either
 			return f.Mode & 0o777, cmp.Or(errA, errB)
 		}
 	}

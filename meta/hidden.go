@@ -213,7 +213,7 @@ func (v View) listHidden(cred *dfs.Cred, ino dfs.Ino, cookie uint64, limit int) 
 		}
 		if e.Attr, err = v.GetAttr(e.Ino); err == nil {
 			l.Entries = append(l.Entries, e)
-		} else if isVerdict(err) { // the snapshot is older than the folder, or than its area
+		} else if errors.Is(err, dfs.EACCES) || isVerdict(err) && !ino.InSnapshot() { // the snapshot is older than the folder, or than its area
 			err = nil
 		}
 	}

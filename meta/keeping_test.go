@@ -543,3 +543,23 @@ func TestRestoredBackupSkipsNumbersOfSnapshotsAndRaisesNoLevel(t *testing.T) {
 	}
 	b.check()
 }
+
+func TestOneSweepTakesManyPurgedFiles(t *testing.T) {
+	h := newHistory(t, 1)
+	h.own(&SetLevel{Level: TrustLevel})
+	const first, files = 16, 50
+	for ino := dfs.Ino(first); ino < first+files; ino++ {
+		h.do(&Create{Parent: dfs.RootIno, Name: fmt.Sprint(ino), Ino: ino})
+		h.do(&SetXattr{Ino: ino, Name: "user.a", Value: []byte("secret")})
+	}
+	h.own(&PutSnapshot{Name: "s"})
+	for ino := dfs.Ino(first); ino < first+files; ino++ {
+		h.do(&RemoveXattr{Ino: ino, Name: "user.a"})
+		h.own(&Purge{Ino: ino})
+	}
+	left := func() int { return bytes.Count(h.table.dump(), []byte("secret")) }
+	before := left()
+	if h.own(&Sweep{}); before != files || left() != 0 {
+		t.Errorf("one sweep leaves the rows of %d of %d files", left(), before)
+	}
+}

@@ -1,6 +1,10 @@
 package meta
 
-import "dfs"
+import (
+	"cmp"
+
+	"dfs"
+)
 
 // apply checks in the order of linkat(2) on Linux: first the new name, then the inode.
 func (o *Link) apply(tx *tx) (Reply, error) {
@@ -28,7 +32,7 @@ func (o *Link) apply(tx *tx) (Reply, error) {
 	if in == nil {
 		return Reply{}, dfs.ENOENT
 	}
-	if err := tx.mayAdd(parent, b); err != nil {
+	if err := cmp.Or(tx.mayAdd(parent, b), tx.mayOutdo(parent, o.Name, in.Mode)); err != nil {
 		return Reply{}, err
 	}
 	switch {
@@ -54,5 +58,5 @@ func (o *Link) apply(tx *tx) (Reply, error) {
 		return Reply{}, err
 	}
 	tx.changeDir(parent, 1, 0)
-	return tx.attr(in), nil
+	return tx.attr(in), tx.noteMove(in, parent, "", parent, o.Name)
 }

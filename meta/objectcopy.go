@@ -15,7 +15,10 @@ import (
 var markXattrs = [...]string{object.DigestXattr, object.LongXattr, object.ReplacedXattr}
 
 // dataXattrs count only together with a digest.
-var dataXattrs = [...]string{object.XattrPrefix + "content-encoding", object.XattrPrefix + "meta", object.XattrPrefix + "parts", object.XattrPrefix + "sums", object.XattrPrefix + "acl"}
+var dataXattrs = [...]string{object.XattrPrefix + "content-encoding", object.XattrPrefix + "meta", object.XattrPrefix + "parts", object.XattrPrefix + "sums", grantsXattr}
+
+// grantsXattr is the ACL of an object. Any edit removes it, so that no later digest can make other data public.
+const grantsXattr = object.XattrPrefix + "acl"
 
 // markFlags follow from the marks, so no row has them.
 const markFlags = dfs.FlagObject | dfs.FlagAside
@@ -98,10 +101,10 @@ func (tx *tx) setMark(in *inode, name, value string) error {
 	return nil
 }
 
-// dropDataXattrs removes what described the data of an emptied object. cp -a would leave it, and bring a digest that makes it count.
-func (tx *tx) dropDataXattrs(in *inode) (err error) {
-	for i := 0; err == nil && i < len(dataXattrs) && tx.memo.level >= TrustLevel; i++ {
-		name, value := dataXattrs[i], ""
+// dropDataXattrs removes what described the data of an object. cp -a would leave it, and bring a digest that makes it count.
+func (tx *tx) dropDataXattrs(in *inode, names ...string) (err error) {
+	for i := 0; err == nil && i < len(names) && tx.memo.level >= TrustLevel; i++ {
+		name, value := names[i], ""
 		if value, err = tx.v.storedXattr(in, name); value != "" {
 			in.XattrBytes -= uint32(len(name)) + 1
 			err = tx.t.Delete(xattrKey(in.Ino, name))
@@ -135,6 +138,11 @@ func (tx *tx) noteEscaped(dir *inode, e dentry) error {
 // followDigests treats the digest of a copy as that of its original: touch(1) keeps it, and a write ends it for good.
 func (tx *tx) followDigests() error {
 	for _, in := range tx.inodes {
+		if in.edited && in.dirty && in.s3.digest.ETag == "" {
+			if err := tx.dropDataXattrs(in, grantsXattr); err != nil {
+				return err
+			}
+		}
 		if !in.dirty || !in.s3.digestRow {
 			continue
 		}
@@ -143,9 +151,9 @@ func (tx *tx) followDigests() error {
 		if err = cmp.Or(err, rowErr); err == nil && before != nil && before.Mtime != in.Mtime {
 			if d := object.DigestOf(value, &before.Attr); d.ETag != "" {
 				if in.Written != before.Written {
-					d, in.s3.digestRow = object.Digest{}, false
+					d, in.s3.digestRow, err = object.Digest{}, false, tx.dropDataXattrs(in, grantsXattr)
 				}
-				err = tx.putXattr(in, object.DigestXattr, []byte(d.For(&in.Attr)))
+				err = cmp.Or(err, tx.putXattr(in, object.DigestXattr, []byte(d.For(&in.Attr))))
 			}
 		}
 		if err != nil {

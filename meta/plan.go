@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"dfs"
+	"dfs/internal/access"
 )
 
 // Plan is what a restore from a snapshot needs, and what it cannot do.
@@ -17,6 +18,8 @@ type Plan struct {
 	Stay   map[string]bool     // the folders above what the snapshot leaves out, by their paths below the target
 	Missed uint64              // names for which the restore will fail
 	Usurps []Usurper
+	Reader string // who could not reach the target then, and can today; see access.NewReader
+	Only   string // a file that the restore would remove for its old name, which is purged
 }
 
 // Usurper is a folder that would get the files of another folder, because it has taken that one's path.
@@ -43,6 +46,8 @@ type planner struct {
 	missed    uint64
 	usurps    []Usurper
 	level     uint32
+	purged    map[dfs.Ino]bool   // the files that old names have lost
+	removed   map[dfs.Ino]string // the files of today that go
 	borders   map[string]dfs.Ino // by path: the old folders that come back as areas
 }
 
@@ -70,6 +75,7 @@ func count(m map[dfs.Ino]*links, a *dfs.Attr, path string) *links {
 // PlanRestore plans to make a target as it was in a snapshot.
 func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 	p := &planner{then: v.At(snapshot), now: v, top: path.Join(at.Top, at.Below), growth: growth{}, old: map[dfs.Ino]*links{}, gone: map[dfs.Ino]*links{}, stay: map[string]bool{}, borders: map[string]dfs.Ino{}}
+	p.purged, p.removed = map[dfs.Ino]bool{}, map[dfs.Ino]string{}
 	cl, err := v.cluster()
 	if p.level = cl.level; err != nil {
 		return Plan{}, err
@@ -79,7 +85,7 @@ func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 		p.rules, err = v.Rules()
 	}
 	if err == nil {
-		err = compare(p.then, v, top, p.add)
+		err = Compare(p.then, v, top, p.add)
 	}
 	for _, ino := range slices.Sorted(maps.Keys(p.gone)) {
 		if l := p.gone[ino]; l.replaced && l.seen < l.of {
@@ -107,7 +113,14 @@ func (v View) PlanRestore(snapshot uint64, at Target) (Plan, error) {
 	for id, u := range p.growth {
 		p.growth[id] = dfs.Use{Bytes: max(u.Bytes, 0), Files: max(u.Files, 0)}
 	}
-	return Plan{p.growth, p.notes, p.stay, p.missed, p.usurps}, err
+	plan := Plan{Growth: p.growth, Notes: p.notes, Stay: p.stay, Missed: p.missed, Usurps: p.usurps}
+	for ino := range p.purged {
+		plan.Only = max(plan.Only, p.removed[ino])
+	}
+	if err == nil {
+		plan.Reader, err = p.newReader(at, top.Old)
+	}
+	return plan, err
 }
 
 func (p *planner) note(format string, args ...any) {
@@ -133,7 +146,7 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 		up = path.Dir(up)
 		old, _ := p.now.Then(snapshot, Target{dfs.RootIno, "/", up[1:]}) // the snapshot may lack it
 		now, err := p.now.Walk(dfs.RootIno, up)
-		if err = cmp.Or(err, p.above(&old, &now, up)); err != nil {
+		if err = cmp.Or(err, p.noteOther(&old, &now, up)); err != nil {
 			return d, err
 		}
 	}
@@ -154,7 +167,7 @@ func (p *planner) find(snapshot uint64, at Target) (d Difference, err error) {
 			p.note("%s is above the restored path, and comes back with the mode %04o: check who may enter it", path.Join(at.Top, at.Prefix(i).Below), old.Mode&modePerm)
 		}
 		if d.New != nil && d.New.IsDir() {
-			d.area, err = d.New.Area, p.above(&old, d.New, at.Prefix(i).Path())
+			d.area, err = d.New.Area, p.noteOther(&old, d.New, at.Prefix(i).Path())
 		} else if err = p.growth.move(p.now, charge{}, chargeIn(&old, d.area)); err != nil {
 			return d, err
 		} else {
@@ -174,14 +187,14 @@ func chargeIn(a *dfs.Attr, area dfs.Ino) charge {
 // add plans one name.
 func (p *planner) add(d Difference, same bool) error {
 	name := path.Join(p.top, d.Path)
-	if d.missed() {
+	if d.missed(p.now) {
 		p.missed++
 	}
 	if d.purged {
 		p.note("%s stays as it is: its old version was purged", name)
 		return nil
 	}
-	if d.leftOut {
+	if d.LeftOut {
 		if d.New == nil {
 			p.note("%s does not come back: the snapshot leaves it out", name)
 		} else {
@@ -191,6 +204,21 @@ func (p *planner) add(d Difference, same bool) error {
 			}
 		}
 		return nil
+	}
+	if d.Old != nil && d.Old.IsDir() {
+		err := p.then.eachAbsent(d.Old.Ino, func(e dentry, purged bool) error {
+			now, err := p.now.entry(d.New, e.name)
+			if purged && now == nil {
+				p.note("%s does not come back: it was purged", path.Join(name, e.name))
+			}
+			if purged && (now == nil || now.Ino != e.ino) {
+				p.purged[e.ino] = true
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
 	if d.folders() {
 		if d.Old.Layout != d.New.Layout && p.level < TrustLevel {
@@ -209,6 +237,7 @@ func (p *planner) add(d Difference, same bool) error {
 		if area := p.areaAfter(name, d.area); l.seen == 1 {
 			l.area = area
 		} else if area != l.area && (l.replaced || !same) {
+			p.missed++
 			p.note("%s and %s were one file, and come back as two: a boundary lies between them now", l.path, name)
 		}
 		if l.replaced = l.replaced || !same; !same && l.seen == 1 {
@@ -224,7 +253,7 @@ func (p *planner) add(d Difference, same bool) error {
 		}
 		l := count(p.gone, d.New, name)
 		if l.replaced = l.replaced || d.Old != nil; l.seen == l.of {
-			from = chargeIn(d.New, d.New.Area)
+			from, p.removed[d.New.Ino] = chargeIn(d.New, d.New.Area), name
 		}
 	}
 	if p.rules&dfs.RuleQuotas == 0 {
@@ -293,24 +322,55 @@ func (p *planner) removes(now *dfs.Attr, name string) error {
 	return err
 }
 
-// isOther reports whether today's folder at a path is neither the old one nor its heir, and notes it then.
-func (p *planner) isOther(old, now *dfs.Attr, name string) (bool, error) {
+// noteOther notes today's folder at a path if it is neither the old one nor its heir.
+func (p *planner) noteOther(old, now *dfs.Attr, name string) error {
 	was, wasErr := p.then.inode(old.Ino)
 	is, err := p.now.inode(now.Ino)
-	other := was != nil && is != nil && was.family() != is.family()
-	if other {
+	if was != nil && is != nil && was.family() != is.family() {
 		p.usurps = append(p.usurps, Usurper{now.Ino, old.Ino, name})
 	}
-	return other, cmp.Or(wasErr, err)
+	return cmp.Or(wasErr, err)
 }
 
-// above notes a folder on the way to the target that may admit other users than the old one did.
-func (p *planner) above(old, now *dfs.Attr, name string) error {
-	other, err := p.isOther(old, now, name)
-	if old.IsDir() && (old.UID != now.UID || old.GID != now.GID || now.Mode&^old.Mode != 0 || other && now.Flags&dfs.FlagAccessACL != 0) {
-		p.note("%s has other permissions today, user %d and mode %04o: check who may enter it", name, now.UID, now.Mode&modePerm)
+// newReader compares the folders above a target, then and after the restore. Those that are missing come back as they were.
+func (p *planner) newReader(at Target, old *dfs.Attr) (string, error) {
+	if at.Below == "" && !old.IsDir() {
+		at = Target{dfs.RootIno, "/", at.Top[1:]}
 	}
-	return err
+	parent := at.Prefix(max(len(at.Names())-1, 0))
+	deepest, n, err := p.now.Deepest(parent)
+	if err == nil && !deepest.IsDir() {
+		deepest, n, err = p.now.Deepest(parent.Prefix(n - 1))
+	}
+	now, nowErr := p.now.gatesTo(deepest.Ino)
+	then, thenErr := p.then.gatesTo(old.Ino)
+	if err = cmp.Or(err, nowErr, thenErr); err != nil {
+		return "", err
+	}
+	target, then := then[len(then)-1], then[:len(then)-1]
+	if at.Below == "" {
+		now = now[:len(now)-1]
+	} else if !old.IsDir() {
+		folder, failure := p.now.Then(p.then.snapshot, parent)
+		then, err = p.then.gatesTo(folder.Ino)
+		err = cmp.Or(failure, err)
+	}
+	missing := min(len(parent.Names())-n, len(then))
+	return access.NewReader(then, append(now, then[len(then)-missing:]...), target), err
+}
+
+// gatesTo lists the permissions from the root to a folder. Of a file, which knows no folder, it has only its own.
+func (v View) gatesTo(ino dfs.Ino) (list []access.Gate, err error) {
+	in, err := v.stale(ino)
+	if err != nil {
+		return nil, err
+	}
+	way, err := version{in, v}.ancestors(dfs.RootIno, v.framed)
+	for _, f := range append(way, version{in, v}) {
+		acl, failure := f.rows.aclBytes(f.inode, dfs.XattrAccessACL)
+		list, err = append(list, access.Gate{Attr: f.Attr, ACL: slices.Clone(acl)}), cmp.Or(err, failure)
+	}
+	return list, err
 }
 
 // lacks notes what another folder had at a path. The restore fills today's folder.
@@ -318,7 +378,7 @@ func (p *planner) lacks(old, now *dfs.Attr, name string) error {
 	if old.Ino == now.Ino {
 		return nil
 	}
-	if _, err := p.isOther(old, now, name); err != nil {
+	if err := p.noteOther(old, now, name); err != nil {
 		return err
 	}
 	if old.Area == old.Ino && now.Area != now.Ino {

@@ -14,6 +14,16 @@ func (o *SetPolicy) apply(tx *tx) (Reply, error) {
 	case !root(cred) && cred.UID != in.UID:
 		return Reply{}, dfs.EPERM
 	}
+	if in.IsDir() {
+		above, err := tx.v.inode(in.parent)
+		if err != nil {
+			return Reply{}, err
+		}
+		// A folder that changes to its parent's policy follows it again.
+		if tx.ownPolicy(in, above == nil || above.Layout != o.Layout || in.Layout == o.Layout) && in.Layout == o.Layout {
+			in.Change, in.dirty = in.Change+1, true
+		}
+	}
 	if in.Layout == o.Layout {
 		return tx.attr(in), nil
 	}
@@ -25,6 +35,15 @@ func (o *SetPolicy) apply(tx *tx) (Reply, error) {
 		tx.change(in)
 	}
 	return tx.attr(in), tx.useLayout(o.Layout)
+}
+
+// ownPolicy sets or clears dfs.FlagOwnPolicy, and reports whether that is a change.
+func (tx *tx) ownPolicy(dir *inode, own bool) bool {
+	changes := tx.memo.level >= TrustLevel && own != (dir.Flags&dfs.FlagOwnPolicy != 0)
+	if changes {
+		dir.Flags ^= dfs.FlagOwnPolicy
+	}
+	return changes
 }
 
 // useLayout notes that the layout needs homes for its placement groups.

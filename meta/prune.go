@@ -42,7 +42,7 @@ func (tx *tx) dropForGood(j *TreeJob, in, dir *inode, name string) error {
 		in.lastIn = tx.memo.newest()
 	}
 	tx.uncountKept(in)
-	return cmp.Or(tx.markHiding(in), tx.orphan(in.Ino))
+	return cmp.Or(tx.markHiding(in), tx.noteRemoval(in, dir, name), tx.orphan(in.Ino))
 }
 
 // PruneMax is how many names one Prune removes.

@@ -304,6 +304,21 @@ func (tx *tx) putName(dir *inode, o occupant, part string) error {
 	return tx.addName(b, o.name, o.in)
 }
 
+// mayOutdo refuses a new file that would replace an object which the caller may not remove. See outdo.
+func (tx *tx) mayOutdo(dir *inode, name string, mode uint32) error {
+	if !dir.s3.aside || mode&dfs.TypeMask != dfs.TypeFile || object.IsEscaped(name) || tx.memo.level < TrustLevel {
+		return nil
+	}
+	old, err := (&keyReader{v: tx.v, inode: tx.v.inode}).named(dir, object.Escaped(name))
+	if old == nil || !old.IsFile() || old.s3.outdone {
+		return failureOf(err)
+	}
+	if access.Sticks(&dir.Attr, &old.Attr, &tx.c.Cred) {
+		return dfs.EPERM
+	}
+	return cmp.Or(tx.v.mayChange(dir, access.Alters), tx.v.mayChange(old, access.Alters))
+}
+
 // outdo follows a new entry of a folder. A file from a mount replaces the object that has stood aside under the escaped name.
 // Without the mark, that object would come back when the mount removes its file. The leader removes its name afterwards.
 func (tx *tx) outdo(dir *inode, e dentry) error {

@@ -3,10 +3,8 @@ package meta
 import (
 	"bytes"
 	"cmp"
-	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"dfs"
 )
@@ -149,165 +147,31 @@ func (v View) purged(ino dfs.Ino) bool {
 	return err == nil && row == nil
 }
 
-// Copies is where old versions of a path are.
-type Copies struct {
-	Inodes    []dfs.Ino
-	Snapshots map[uint64]bool  // that have a file at the path, or a part of an upload to it
-	Trashed   int              // files in the trash
-	Folders   bool             // the path was a folder too
-	Present   map[dfs.Ino]bool // the folders that are at or below it today, also in the trash
+// EachName calls fn for the inode of a name in a folder, or with an empty name for those of all. It reads no inode, so it
+// also has those that a snapshot lacks.
+func (v View) EachName(folder dfs.Ino, name string, fn func(ino dfs.Ino, dir bool)) error {
+	lo, hi := key1(kindDentry, uint64(folder)), after(kindDentry, uint64(folder))
+	if name != "" {
+		lo, hi = key2(kindDentry, uint64(folder), v.hash(name)), key2(kindDentry, uint64(folder), v.hash(name)+1)
+	}
+	return v.r.Scan(lo, hi, func(_, b []byte) (bool, error) {
+		list, err := decodeDentries(b)
+		for _, e := range list {
+			if name == "" || name == e.name {
+				fn(e.ino, e.mode == dfs.TypeDir)
+			}
+		}
+		return true, err
+	})
 }
 
-// CopiesOf finds the files that were at a target. Each folder counts that was ever on the way there, in all snapshots and
-// with its trash. With below it adds the files below the folders at the target, until stop fails.
-func (v View) CopiesOf(p Target, below bool, stop func() error) (c Copies, err error) {
-	snapshots, err := v.SnapshotsFor(p)
-	if err != nil {
-		return c, err
+// EachTrashedIn is EachName for the trash of a folder, until fn returns false.
+func (v View) EachTrashedIn(folder dfs.Ino, name string, fn func(Trashed) bool) error {
+	if name != "" {
+		return v.eachTrashedAs(folder, name, fn)
 	}
-	type start struct {
-		folder dfs.Ino
-		path   string
-	}
-	tops := []start{{p.Folder, p.Below}}
-	if p.Top != "" {
-		tops = append(tops, start{dfs.RootIno, p.Top + "/" + p.Below})
-	}
-	inodes, ways, folders := map[dfs.Ino]bool{}, map[start]bool{}, false
-	follow := func(v View, top start) (a dfs.Attr, err error) {
-		names := namesOf(top.path)
-		for a, err = v.GetAttr(top.folder); err == nil && len(names) > 0; names = names[1:] {
-			ways[start{a.Ino, strings.Join(names, "/")}] = true
-			a, err = v.Lookup(dfs.Cred{}, a.Ino, names[0])
-		}
-		if isVerdict(err) {
-			return dfs.Attr{}, nil
-		}
-		return a, err
-	}
-	for _, top := range tops {
-		ways[top] = len(namesOf(top.path)) > 0
-	}
-	for _, s := range snapshots {
-		starts := tops
-		if s.Area != 0 {
-			starts = tops[:1:1]
-			for _, rest := range v.belowArea(&s, p) {
-				starts = append(starts, start{s.Area, rest})
-			}
-		}
-		for _, top := range starts {
-			a, err := follow(v.At(s.Number), top)
-			if folders = folders || a.IsDir(); err != nil {
-				return c, err
-			}
-		}
-	}
-	for way, named := range maps.Clone(ways) {
-		for _, path := range withAside(way.path) {
-			ways[start{way.folder, path}] = named
-		}
-	}
-	starts := slices.Collect(maps.Keys(ways))
-	having := map[uint64]bool{}
-	uploads := uploadSearch{below: below, ids: map[string]bool{}, inodes: inodes, having: having}
-	bins := map[dfs.Ino]bool{} // the folders at the target and below it, whose trash goes
-	for _, s := range snapshots {
-		then, walked := v.At(s.Number), map[dfs.Ino]bool{}
-		for _, top := range starts {
-			a, err := follow(then, top)
-			if folders = folders || a.IsDir(); err == nil && a.Ino != 0 && !a.IsDir() {
-				inodes[a.Ino], having[s.Number], err = true, true, uploads.noteObject(then, a.Ino)
-			}
-			if below && err == nil && a.IsDir() && !walked[a.Ino] {
-				walked[a.Ino], err = true, then.Tree(a.Ino, func(ino dfs.Ino, dir bool) error {
-					if dir {
-						bins[ino] = true
-					} else if !then.purged(ino) {
-						inodes[ino], having[s.Number] = true, true
-						return uploads.noteObject(then, ino)
-					}
-					return stop()
-				})
-			}
-			if err = cmp.Or(err, uploads.noteBucket(then, top.folder, top.path)); err != nil && !isVerdict(err) {
-				return c, err
-			}
-		}
-	}
-	trashed, present := map[dfs.Ino]bool{}, map[dfs.Ino]bool{}
-	for way, named := range ways {
-		if !named {
-			continue
-		}
-		list, err := v.trashedAt(way.folder, namesOf(way.path))
-		if err != nil {
-			return c, err
-		}
-		for _, t := range list {
-			if folders = folders || t.Mode == dfs.TypeDir; t.Mode != dfs.TypeDir {
-				inodes[t.Ino], trashed[t.Ino] = true, true
-			} else {
-				present[t.Ino] = true
-			}
-		}
-	}
-	if below {
-		err = cmp.Or(v.trashBelow(p, present, trashed), v.trashBelow(p, bins, trashed))
-		maps.Copy(inodes, trashed)
-	}
-	for ino := range trashed {
-		err = cmp.Or(err, uploads.noteObject(v, ino))
-	}
-	if err = cmp.Or(err, uploads.findParts()); err != nil {
-		return c, err
-	}
-	return Copies{slices.Sorted(maps.Keys(inodes)), having, len(trashed), folders, present}, nil
-}
-
-// trashBelow adds the files in the trash of some folders and of today's tree at a target, with those of removed folders there.
-func (v View) trashBelow(p Target, folders, files map[dfs.Ino]bool) error {
-	top, err := v.Walk(p.Folder, p.Below)
-	if isVerdict(err) {
-		err = nil
-	} else if err == nil {
-		err = v.Tree(top.Ino, func(ino dfs.Ino, dir bool) error {
-			if dir {
-				folders[ino] = true
-			}
-			return nil
-		})
-	}
-	for todo := slices.Collect(maps.Keys(folders)); len(todo) > 0 && err == nil; todo = todo[1:] {
-		err = v.r.Scan(key1(kindTrash, uint64(todo[0])), after(kindTrash, uint64(todo[0])), func(k, b []byte) (bool, error) {
-			t, err := decodeTrashed(todo[0], dfs.Ino(number(k, 1)), b)
-			if t.Mode != dfs.TypeDir {
-				files[t.Ino] = true
-			} else if !folders[t.Ino] {
-				folders[t.Ino], todo = true, append(todo, t.Ino)
-			}
-			return true, err
-		})
-	}
-	return err
-}
-
-// trashedAt lists the entries of the trash that were at a path below a folder.
-func (v View) trashedAt(folder dfs.Ino, names []string) (found []Trashed, err error) {
-	err = v.eachTrashedAs(folder, names[0], func(t Trashed) bool { found = append(found, t); return true })
-	if err != nil || len(names) == 1 {
-		return found, err
-	}
-	if a, err := v.Lookup(dfs.Cred{}, folder, names[0]); err == nil {
-		found = append(found, Trashed{Ino: a.Ino})
-	}
-	var below []Trashed
-	for _, t := range found {
-		list, err := v.trashedAt(t.Ino, names[1:])
-		if err != nil {
-			return nil, err
-		}
-		below = append(below, list...)
-	}
-	return below, nil
+	return v.r.Scan(key1(kindTrash, uint64(folder)), after(kindTrash, uint64(folder)), func(k, b []byte) (bool, error) {
+		t, err := decodeTrashed(folder, dfs.Ino(number(k, 1)), b)
+		return err == nil && fn(t), err
+	})
 }

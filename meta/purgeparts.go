@@ -8,13 +8,11 @@ import (
 	"dfs/object"
 )
 
-// uploadSearch finds what snapshots have of the uploads to a path. The parts have the same bytes as the object.
-type uploadSearch struct {
-	below  bool // the uploads below the path count too
-	ids    map[string]bool
-	users  []uploadsOfUser
-	inodes map[dfs.Ino]bool
-	having map[uint64]bool // the snapshots with such inodes
+// UploadSearch finds what snapshots have of the uploads to a path. The parts have the same bytes as the object.
+type UploadSearch struct {
+	below bool // the uploads below the path count too
+	ids   map[string]bool
+	users []uploadsOfUser
 }
 
 type uploadsOfUser struct {
@@ -22,17 +20,13 @@ type uploadsOfUser struct {
 	prefix string
 }
 
-// withAside adds the other path that the object of a path may have had: that of the file a beside the folder a.
-func withAside(path string) []string {
-	i := strings.LastIndexByte(path, '/') + 1
-	if name := path[i:]; name != "" && !object.IsEscaped(name) {
-		return []string{path, path[:i] + object.Escaped(name)}
-	}
-	return []string{path}
+// NewUploadSearch begins a search.
+func NewUploadSearch(below bool) *UploadSearch {
+	return &UploadSearch{below: below, ids: map[string]bool{}}
 }
 
-// noteObject notes the upload that has made a file, which may have had another name then.
-func (s *uploadSearch) noteObject(v View, ino dfs.Ino) error {
+// NoteObject notes the upload that has made a file, which may have had another name then.
+func (s *UploadSearch) NoteObject(v View, ino dfs.Ino) error {
 	id, err := v.r.Get(xattrKey(ino, object.XattrPrefix+object.UploadXattr))
 	if id != nil {
 		if id, err = decodeXattr(id); object.IsUploadID(string(id)) {
@@ -42,8 +36,8 @@ func (s *uploadSearch) noteObject(v View, ino dfs.Ino) error {
 	return err
 }
 
-// noteBucket notes the uploads to a path below a folder of a snapshot. Most folders have no uploads.
-func (s *uploadSearch) noteBucket(then View, folder dfs.Ino, path string) error {
+// NoteBucket notes the uploads to a path below a folder of a snapshot. Most folders have no uploads.
+func (s *UploadSearch) NoteBucket(then View, folder dfs.Ino, path string) error {
 	top, err := then.inode(folder)
 	if top == nil || !top.IsDir() {
 		return err
@@ -61,19 +55,19 @@ func (s *uploadSearch) noteBucket(then View, folder dfs.Ino, path string) error 
 	})
 }
 
-// findParts adds the parts of all noted uploads.
-func (s *uploadSearch) findParts() (err error) {
+// Parts lists the parts of all noted uploads.
+func (s *UploadSearch) Parts() (parts []dfs.Ino, err error) {
 	for _, user := range s.users {
 		for id := range s.ids {
 			err = cmp.Or(err, user.each(KeyQuery{Prefix: object.Upload{User: user.prefix, ID: id}.Parts()}, func(part ListedKey) error {
 				if !object.IsFolder(part.Key) && !user.v.purged(part.Ino) {
-					s.inodes[part.Ino], s.having[user.v.snapshot] = true, true
+					parts = append(parts, part.Ino)
 				}
 				return nil
 			}))
 		}
 	}
-	return err
+	return parts, err
 }
 
 // each calls fn for the keys of all pages.

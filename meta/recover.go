@@ -99,7 +99,7 @@ func (o *Recover) target(tx *tx, from *inode) (*inode, error) {
 	in.Rdev, in.Layout, in.Area, in.target = from.Rdev, from.Layout, parent.Area, from.target
 	in.s3 = from.s3.copied()
 	tx.created(in)
-	return in, cmp.Or(tx.inherit(in, from), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
+	return in, cmp.Or(tx.inherit(in, from), tx.noteOrigin(in, from), tx.inheritRules(in, from), tx.giveName(in, parent, b, o.Name))
 }
 
 // freeName finds the place for a new name in a folder.

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 
 	"dfs"
@@ -205,11 +206,11 @@ func (r *renaming) allowed() error {
 	if !exchange && r.target != nil && r.target.IsDir() && r.target.Size > 0 {
 		return dfs.ENOTEMPTY
 	}
-	if err := r.tx.mayMove(r.source, r.from, r.to); err != nil {
+	if err := cmp.Or(r.tx.mayMove(r.source, r.from, r.to), r.tx.mayOutdo(r.to, r.NewName, r.source.Mode)); err != nil {
 		return err
 	}
 	if exchange {
-		if err := r.tx.mayMove(r.target, r.to, r.from); err != nil {
+		if err := cmp.Or(r.tx.mayMove(r.target, r.to, r.from), r.tx.mayOutdo(r.from, r.Name, r.target.Mode)); err != nil {
 			return err
 		}
 	}
@@ -266,7 +267,7 @@ func (r *renaming) replace() error {
 	tx.changeDir(r.from, left, -dirs)
 	tx.changeDir(r.to, entries, dirs-gone)
 	r.moved(r.source, r.to)
-	return nil
+	return tx.noteMove(r.source, r.from, r.Name, r.to, r.NewName)
 }
 
 // whiteout puts character device 0,0 at the old name. A union file system then shows no file there.
@@ -299,7 +300,7 @@ func (r *renaming) exchange() error {
 	tx.changeDir(r.to, 0, more)
 	r.moved(r.source, r.to)
 	r.moved(r.target, r.from)
-	return nil
+	return cmp.Or(tx.noteMove(r.source, r.from, r.Name, r.to, r.NewName), tx.noteMove(r.target, r.to, r.NewName, r.from, r.Name))
 }
 
 // moved notes the new name and folder of an inode.

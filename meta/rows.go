@@ -32,6 +32,7 @@ type inode struct {
 
 	dirty   bool
 	inPlace bool   // the change is nothing that a snapshot has to keep
+	edited  bool   // the command has ended its digest
 	charged charge // what quotas have counted of it
 }
 

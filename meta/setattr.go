@@ -32,7 +32,7 @@ func (o *SetAttr) apply(tx *tx) (Reply, error) {
 	if o.Size != nil {
 		// The data of a copy may be uncommitted. But tar gives a new file its attributes before it opens it.
 		if *o.Size == 0 && (in.Size > 0 || in.s3.digest.ETag != "" || in.s3.digestRow && in.Mtime != in.Btime) {
-			if err := tx.dropDataXattrs(in); err != nil {
+			if err := tx.dropDataXattrs(in, dataXattrs[:]...); err != nil {
 				return Reply{}, err
 			}
 		}

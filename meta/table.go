@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -148,7 +149,7 @@ func (tx *tx) dropLink(in, dir *inode, name string) error {
 		return nil
 	}
 	in.lastIn = tx.memo.newest()
-	if err := tx.markHiding(in); err != nil {
+	if err := cmp.Or(tx.markHiding(in), tx.noteRemoval(in, dir, name)); err != nil {
 		return err
 	}
 	if trashed, err := tx.trash(in, dir, name); trashed || err != nil {

@@ -372,5 +372,8 @@ func (tx *tx) untrash(in *inode, folder dfs.Ino, name string, home bool) (Reply,
 	if err := tx.giveName(in, parent, b, name); err != nil {
 		return Reply{}, err
 	}
-	return tx.attr(in), nil
+	if !home {
+		err = tx.noteMove(in, parent, "", parent, name)
+	}
+	return tx.attr(in), err
 }

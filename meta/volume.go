@@ -161,6 +161,7 @@ func (tx *tx) makeEmptyVolume(x *Volume) error {
 	}
 	top := tx.newInode(x.Top, volumeMode)
 	top.Layout, top.Area = cmp.Or(x.Layout, dir.Layout), x.Top
+	tx.ownPolicy(top, true)
 	tx.created(top)
 	return cmp.Or(tx.fenceVolume(x), tx.scheduleVolume(x.Top, x.Schedule), tx.giveName(top, dir, b, x.Name))
 }

@@ -86,8 +86,12 @@ func (v View) CheckClone(j *TreeJob, names uint64) error {
 
 // missed reports whether a restore cannot make a name as it was. A purged file, and a folder with a schedule of its own
 // that is still in its place, are out of the snapshot because an admin wants that.
-func (d *Difference) missed() bool {
-	return d.leftOut && !d.purged && (d.Old != nil || d.New == nil || !d.New.IsDir())
+func (d *Difference) missed(today View) bool {
+	if !d.LeftOut || d.purged || d.Old != nil || d.New == nil || !d.New.IsDir() {
+		return d.LeftOut && !d.purged
+	}
+	s, _ := today.Schedule(d.New.Area) // after an error, the name counts as missed
+	return !s.Own
 }
 
 // CheckRestore compares a target with its snapshot after a restore, and fails with a *leftout.Names. What has changed since the
@@ -99,9 +103,15 @@ func (v View) CheckRestore(snapshot uint64, at Target, began dfs.Time, stop func
 		return err
 	}
 	var left leftout.Names
-	err = compare(v.At(snapshot), v, Difference{Path: at.Path(), Old: &old, New: &now}, func(d Difference, same bool) error {
+	linked := map[dfs.Ino]dfs.Ino{} // the file of today for an old one with several names
+	err = Compare(v.At(snapshot), v, Difference{Path: at.Path(), Old: &old, New: &now}, func(d Difference, same bool) error {
+		if same && !d.LeftOut && !d.Old.IsDir() && d.Old.Nlink > 1 {
+			if linked[d.Old.Ino] = cmp.Or(linked[d.Old.Ino], d.New.Ino); linked[d.Old.Ino] != d.New.Ino {
+				left.Add(d.Path + " (a copy, not a hard link)")
+			}
+		}
 		switch {
-		case d.missed():
+		case d.missed(v):
 			left.Add(d.Path)
 		case same, d.Old == nil && d.New.IsDir(): // such a folder may stay for what the snapshot leaves out
 		case d.New == nil:

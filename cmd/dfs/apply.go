@@ -118,8 +118,8 @@ This starts a job of the cluster. It continues when this command or the leading 
 ends. "dfs jobs" shows how far it is, and pauses, resumes or cancels it. After a cancel,
 each file stays as it is then, and readable. Another apply converts the rest.
 
-Exit codes with --wait: 0 all files have their policy, 1 the job was cancelled, or some
-files could not be converted.`,
+Exit codes with --wait: 0 all files have their policy, 1 the job was cancelled, some files
+could not be converted, or a subfolder still has an older policy that it only inherited.`,
 		Example: `  dfs policy set --recursive /mnt/dfs/archive ec=4+2
   dfs policy apply /mnt/dfs/archive --yes --wait`,
 		Args: cobra.ExactArgs(1),

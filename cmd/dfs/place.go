@@ -29,7 +29,7 @@ func (g *global) deepest(ctx context.Context, path string) (folder, rest string,
 	}
 	for {
 		info, err := os.Lstat(folder)
-		if rest != "" && err == nil { // symlinks on the way count
+		if (rest != "" || leadsInto(path)) && err == nil { // symlinks on the way count
 			info, err = os.Stat(folder)
 		}
 		if err == nil && info.IsDir() {

@@ -22,9 +22,10 @@ func newPurge(g *global) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge PATH",
 		Short: "Remove a file from all snapshots and from the trash",
-		Long: `Removes each file that was at PATH from all snapshots and from the trash, also under its
-other names. The file of today stays: remove or correct it first. Copies are other
-files. Backups of the metadata and the disks may keep old bytes for a while.
+		Long: `Removes from all snapshots and from the trash each file that is at PATH, was deleted there,
+or is there in a snapshot, also under its other names. The file of today stays: remove or
+correct it first. Copies are other files, also those that mv makes between subvolumes.
+Backups of the metadata and the disks may keep old bytes for a while.
 
 PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its file has another name.`,
 		Example: "  rm /mnt/dfs/site/passwords.txt && dfs purge /mnt/dfs/site/passwords.txt",
@@ -59,9 +60,6 @@ PATH can be s3://BUCKET/KEY. A key such as a//b needs that form, because its fil
 			}
 			if err = purge(false); err == nil {
 				fmt.Fprintf(cmd.OutOrStdout(), "purged %s\n", what)
-			}
-			if err == nil && recursive {
-				fmt.Fprintln(cmd.ErrOrStderr(), "note: what was below this path only between two snapshots is known by its other paths alone: purge those too")
 			}
 			return err
 		},

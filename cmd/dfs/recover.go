@@ -41,6 +41,7 @@ func (g *global) differences(ctx context.Context, path string, req *adminpb.Diff
 			var reply *adminpb.DiffReply
 			reply, err = stream.Recv()
 			plan.Notes, plan.LeftOut = append(plan.Notes, reply.GetNotes()...), plan.LeftOut+reply.GetLeftOut()
+			plan.NewReaders = append(plan.NewReaders, reply.GetNewReaders()...)
 			for _, d := range reply.GetDifferences() {
 				full := filepath.Join(path, string(d.Path))
 				list = append(list, differenceView{full, cli.Bytes(full), d.Kind, typeText(d.Mode)})
@@ -127,9 +128,11 @@ func newSnapshotDiff(g *global) *cobra.Command {
 			}
 			noteSymlink(cmd.ErrOrStderr(), args[0], fromRoot)
 			v := diffView{Schema: "dfs.diff/v1", From: picked[0].Name, To: picked[1].GetName()}
-			if v.Differences, _, err = g.differences(cmd.Context(), args[0], &adminpb.DiffRequest{Target: target, From: picked[0].Number, To: picked[1].GetNumber()}); err != nil {
+			var rest *adminpb.DiffReply
+			if v.Differences, rest, err = g.differences(cmd.Context(), args[0], &adminpb.DiffRequest{Target: target, From: picked[0].Number, To: picked[1].GetNumber()}); err != nil {
 				return err
 			}
+			printNotes(cmd, rest)
 			t := table{columns: []string{"PATH", "CHANGE", "TYPE"}}
 			for _, d := range v.Differences {
 				t.rows = append(t.rows, []string{d.Path, d.Kind, d.Type})
@@ -145,7 +148,7 @@ func newSnapshotDiff(g *global) *cobra.Command {
 
 func newSnapshotRestore(g *global) *cobra.Command {
 	var at string
-	var fromRoot, yes, dryRun, force bool
+	var fromRoot, yes, dryRun, force, newReaders bool
 	cmd := &cobra.Command{
 		Use:   "restore PATH --at WHEN",
 		Short: "Roll a file or a folder back to a snapshot",
@@ -170,7 +173,7 @@ back, the command says which and fails.`,
 			if err := g.refuseNewSymlink(cmd, path, fromRoot, picked[1]); err != nil {
 				return err
 			}
-			needed, loses, err := g.planRestore(cmd, path, target, picked[1])
+			needed, loses, err := g.planRestore(cmd, path, target, picked[1], newReaders)
 			if err != nil || !needed || dryRun {
 				return err
 			}
@@ -187,6 +190,7 @@ back, the command says which and fails.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would change")
 	cmd.Flags().BoolVar(&force, "force", false, "restore even if a mount cannot write back, so that an undo may lack its last changes")
+	newReadersFlag(cmd, &newReaders)
 	rootFlag(cmd, &fromRoot)
 	return cmd
 }
@@ -222,8 +226,22 @@ func (g *global) keepPresent(cmd *cobra.Command, target *adminpb.Target, from *a
 	return err
 }
 
+func printNotes(cmd *cobra.Command, plan *adminpb.DiffReply) {
+	for _, note := range plan.Notes {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s\n", cli.Printable(note))
+	}
+}
+
+func newReadersFlag(cmd *cobra.Command, allow *bool) {
+	cmd.Flags().BoolVar(allow, "allow-new-readers", false, "restore even if that gives the files to somebody who could not reach them before")
+}
+
+func refuseReaders(path, who string) error {
+	return cli.Refusedf("%s would be open to new readers: to %s. Nothing was changed: end that access first, or add --allow-new-readers", cli.Printable(path), who)
+}
+
 // planRestore says what a restore would change. It reports whether that is something, and whether something of today goes.
-func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot) (needed, loses bool, err error) {
+func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Target, from *adminpb.Snapshot, newReaders bool) (needed, loses bool, err error) {
 	list, plan, err := g.differences(cmd.Context(), path, &adminpb.DiffRequest{Target: target, From: from.Number, Plan: true})
 	name := fmt.Sprintf("snapshot %s of %s", cli.Printable(from.Name), timeText(timeOf(from)))
 	if len(list) > 0 && list[0].Path == filepath.Clean(path) && list[0].Kind == "added" {
@@ -232,19 +250,23 @@ func (g *global) planRestore(cmd *cobra.Command, path string, target *adminpb.Ta
 	if err != nil {
 		return false, false, fmt.Errorf("%s: %w", name, err)
 	}
-	for _, note := range plan.Notes {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: %s\n", cli.Printable(note))
-	}
+	printNotes(cmd, plan)
 	if len(list) == 0 && plan.LeftOut > 0 {
 		return false, false, fmt.Errorf("%s: %s lacks %s, and has nothing else to bring back", path, name, count(int(plan.LeftOut), "name"))
 	}
 	if len(list) == 0 {
+		if len(plan.Notes) > 0 {
+			name += ", apart from the notes"
+		}
 		fmt.Fprintf(cmd.OutOrStdout(), "%s is as in %s\n", cli.Printable(path), name)
 		return false, false, nil
 	}
 	kinds := map[string]int{}
 	for _, d := range list {
 		kinds[d.Kind]++
+	}
+	if len(plan.NewReaders) > 0 && !newReaders && kinds["added"] < len(list) {
+		return false, false, refuseReaders(path, strings.Join(plan.NewReaders, "; and to "))
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "This makes %s as in %s: it brings back %s, replaces %d and removes %d.\n",
 		cli.Printable(path), name, count(kinds["removed"], "name"), kinds["changed"], kinds["added"])

@@ -15,8 +15,16 @@ import (
 
 // A path on a mount leads through the symlinks of today, which any user may have put in the place of a folder.
 
+// leadsInto reports whether a path means the folder behind its last name, as "current/" does for a symlink.
+func leadsInto(path string) bool {
+	return strings.HasSuffix(path, "/") || strings.HasSuffix("/"+path, "/.")
+}
+
 // symlinksOn returns the symlinks of a mount of dfs that are on the way to a path, without the path itself.
 func symlinksOn(path string) (links []string) {
+	if leadsInto(path) {
+		path += "/x"
+	}
 	path, err := filepath.Abs(path)
 	if err != nil { // the command reports that
 		return nil

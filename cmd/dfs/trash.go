@@ -121,13 +121,14 @@ func (g *global) existingFolder(ctx context.Context, args []string) (string, err
 }
 
 // eachTrashed calls fn for the entries of a folder's trash, or of a removed folder, and returns the rule that counts there.
+// An entry that the user may not see has no name.
 func (g *global) eachTrashed(ctx context.Context, folder string, fn func(*adminpb.Trashed) error) (*adminpb.TrashRule, error) {
 	for req := (&adminpb.TrashRequest{}); ; {
 		reply := &adminpb.TrashReply{}
 		if err := g.ask(ctx, folder, &adminpb.Question{About: &adminpb.Question_Trash{Trash: req}}, reply); err != nil {
 			return nil, byMount(folder, err)
 		}
-		for _, e := range reply.Entries {
+		for _, e := range append(reply.Entries, reply.Unseen...) {
 			if err := fn(e); err != nil {
 				return nil, err
 			}
@@ -141,6 +142,9 @@ func (g *global) eachTrashed(ctx context.Context, folder string, fn func(*adminp
 // listTrash adds the entries of a folder's trash. shown is the folder that has them. With deep it goes on in removed folders.
 func (g *global) listTrash(ctx context.Context, v *trashView, folder, shown string, deep bool) (*adminpb.TrashRule, error) {
 	return g.eachTrashed(ctx, folder, func(e *adminpb.Trashed) error {
+		if len(e.Name) == 0 {
+			return nil
+		}
 		path := filepath.Join(shown, string(e.Name))
 		v.Entries = append(v.Entries, trashedView{path, cli.Bytes(path), typeText(e.Mode), e.Size, time.Unix(e.Removed, 0).UTC(), time.Unix(e.Due, 0).UTC(), e.Uid})
 		if deep && e.Mode&dfs.TypeMask == dfs.TypeDir {

@@ -313,7 +313,7 @@ func (o *treeOrder) run(wait bool) error {
 	case clone:
 		return o.emit(fmt.Sprintf("job %s makes %s: 'dfs jobs list' shows how far it is\n", j.Id, path))
 	}
-	return o.emit(fmt.Sprintf("%s is gone, and job %s frees it: 'dfs jobs list' shows how far it is\n", path, j.Id))
+	return o.emit(fmt.Sprintf("%s is gone, and job %s frees it: 'dfs jobs list' shows how far it is, and whether files come back that it may not remove\n", path, j.Id))
 }
 
 func jobEnded(j *adminpb.Job) bool {

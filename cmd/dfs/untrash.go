@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,7 +33,7 @@ const (
 
 func newTrashRestore(g *global) *cobra.Command {
 	var since string
-	var yes, dryRun bool
+	var yes, dryRun, newReaders bool
 	u := &untrashing{g: g}
 	cmd := &cobra.Command{
 		Use:   "restore PATH",
@@ -43,7 +42,10 @@ func newTrashRestore(g *global) *cobra.Command {
 name that it had. For a folder that exists, the command undoes the last removal below it.
 
 A removal is the names that one user has removed without a pause of 2 seconds, or of
-10 within a removed folder. Older names stay in the trash, and so do journals and locks.`,
+10 within a removed folder. Older names stay in the trash, and so do journals and locks.
+
+The command overwrites nothing. If a part of the removal cannot come back, it restores the
+rest, names that part, and fails.`,
 		Example: `  dfs trash restore /mnt/dfs/site/notes.txt
   dfs trash restore /mnt/dfs/site --since 10m --dry-run`,
 		Args: cobra.ExactArgs(1),
@@ -52,16 +54,13 @@ A removal is the names that one user has removed without a pause of 2 seconds, o
 			if err := u.plan(ctx, args[0], since); err != nil {
 				return err
 			}
-			for _, path := range u.taken {
-				fmt.Fprintf(cmd.ErrOrStderr(), "note: the folder %s stays in the trash, because its name is taken: rename what has it\n", cli.Printable(path))
-			}
-			for _, s := range u.steps {
-				if s.widens() {
-					fmt.Fprintf(cmd.ErrOrStderr(), "note: %s is another folder today, with another owner or a wider mode: check who may enter it\n", cli.Printable(s.folder))
+			for i := 0; i < len(u.steps) && !newReaders; i++ {
+				if err := u.steps[i].checkReaders(g.mount.Point); err != nil {
+					return err
 				}
 			}
 			if u.say(cmd, dryRun); dryRun {
-				return nil
+				return u.leftOut()
 			}
 			// Scripts need no --yes, because the command overwrites nothing.
 			if _, noTerminal := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); noTerminal == nil && len(u.names) > 1 {
@@ -79,13 +78,14 @@ A removal is the names that one user has removed without a pause of 2 seconds, o
 			if err == nil && u.sum.Refused > 0 {
 				err = fmt.Errorf("%s stayed in the trash: %w", count(int(u.sum.Refused), "name"), dfs.Errno(u.sum.Errno))
 			}
-			return err
+			return errors.Join(err, u.leftOut())
 		},
 	}
 	cmd.Flags().StringVar(&since, "since", "", "bring back all removals below a folder since this time or snapshot")
 	cmd.Flags().BoolVar(&u.all, "all", false, "bring back each missing name below a folder, also journals and locks")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only list what would come back")
+	newReadersFlag(cmd, &newReaders)
 	return cmd
 }
 
@@ -94,9 +94,9 @@ type untrashing struct {
 	g       *global
 	all     bool
 	steps   []step
-	names   []string // that come back
-	stay    int      // missing names that do not
-	taken   []string // removed folders whose names are no folders today
+	names   []string              // that come back
+	stay    int                   // missing names that do not
+	left    map[obstacle][]string // what belongs to the removal, and cannot come back
 	warning string
 	sum     adminpb.UntrashReply
 }
@@ -108,13 +108,6 @@ type step struct {
 	entries []*removed
 }
 
-// widens reports whether entries go into a folder that may admit other users than their own did.
-func (s step) widens() bool {
-	var old, now unix.Stat_t
-	return s.from != "" && slices.ContainsFunc(s.entries, func(e *removed) bool { return e.chosen }) &&
-		unix.Stat(s.from, &old) == nil && unix.Stat(s.folder, &now) == nil && (old.Uid != now.Uid || old.Gid != now.Gid || now.Mode&^old.Mode != 0)
-}
-
 // removed is an entry of the trash.
 type removed struct {
 	*adminpb.Trashed
@@ -123,6 +116,8 @@ type removed struct {
 	temporary bool // a program has made and removed it for its own use
 	inTree    bool // its folder was removed too
 	chosen    bool
+	obstacle  obstacle // it cannot come back
+	closed    bool     // the user may not list what is below it
 	below     []*removed
 }
 
@@ -146,23 +141,36 @@ func (u *untrashing) entries(ctx context.Context, folder string) (list []*remove
 }
 
 // missing lists the newest entry of each name that a folder lacks, with all below it. from is as in step.
+// A removed folder that has been made again gets a step of its own.
 func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*removed, error) {
 	list, err := u.entries(ctx, cmp.Or(from, folder))
 	newest := map[string]*removed{}
+	var unseen []*removed
 	for _, e := range list {
-		if later := newest[e.name]; later == nil {
+		if later := newest[e.name]; e.name == "" {
+			e.obstacle, unseen = ofOthers, append(unseen, e)
+		} else if later == nil {
 			newest[e.name] = e
 		} else if born := time.Unix(0, later.BornNanos); !later.isDir() && born.After(e.at) && later.at.Sub(born) < removalGap {
 			later.temporary = true // it comes and goes
 		}
 	}
-	list = nil
+	list = unseen
 	for _, name := range slices.Sorted(maps.Keys(newest)) {
 		e, path := newest[name], filepath.Join(folder, name)
-		if info, err := os.Lstat(path); err == nil && e.isDir() && !info.IsDir() {
-			u.taken = append(u.taken, path)
-		}
-		if exists(path) {
+		entry := filepath.Join(cmp.Or(from, trashIn(folder)), string(e.Name))
+		var now unix.Statx_t
+		if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE|unix.STATX_BTIME, &now) == nil {
+			// A file that is older than the removal has replaced the entry, as when an editor saves. That is no loss.
+			replaced := from == "" && now.Mask&unix.STATX_BTIME != 0 && !time.Unix(now.Btime.Sec, int64(now.Btime.Nsec)).After(e.at)
+			if e.isDir() && now.Mode&unix.S_IFMT == unix.S_IFDIR {
+				err = cmp.Or(err, u.fill(ctx, e, path, entry))
+				if u.steps = append(u.steps, step{path, entry, e.below}); e.closed {
+					e.obstacle, list = ofOthers, append(list, e)
+				}
+			} else if e.isDir() || !replaced && !u.all {
+				e.obstacle, list = nameTaken, append(list, e)
+			}
 			continue
 		}
 		for _, end := range []string{"-journal", "-wal", "-shm"} {
@@ -171,7 +179,7 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 			}
 		}
 		if list = append(list, e); e.isDir() && err == nil {
-			err = u.fill(ctx, e, path, filepath.Join(cmp.Or(from, trashIn(folder)), string(e.Name)))
+			err = u.fill(ctx, e, path, entry)
 		}
 	}
 	return list, err
@@ -180,6 +188,7 @@ func (u *untrashing) missing(ctx context.Context, folder, from string) ([]*remov
 // fill lists what is below a removed folder, if the user may.
 func (u *untrashing) fill(ctx context.Context, e *removed, path, entry string) (err error) {
 	if e.below, err = u.missing(ctx, path, entry); errors.Is(err, fs.ErrPermission) {
+		e.closed = true
 		return nil
 	}
 	for _, b := range e.below {
@@ -296,18 +305,22 @@ func (u *untrashing) planBelow(ctx context.Context, s step, earlier *removed) (e
 		}
 		return err
 	})
-	if err != nil || earlier == nil || !earlier.isDir() {
-		return err
+	if err == nil && earlier != nil && earlier.isDir() {
+		s.entries, err = u.missing(ctx, s.folder, s.from)
+		u.steps = append(u.steps, s)
 	}
-	s.entries, err = u.missing(ctx, s.folder, s.from)
-	if len(u.steps) > 0 && u.steps[0].folder == s.folder { // the folder's own entries are newer
-		own := map[string]bool{}
-		for _, e := range u.steps[0].entries {
-			own[e.name] = true
+	// Several folders may have had one path. Of their entries with one name, the newest counts.
+	newest := map[[2]string]*removed{}
+	for _, s := range u.steps {
+		for _, e := range s.entries {
+			if at := [2]string{s.folder, e.name}; newest[at] == nil || e.at.After(newest[at].at) {
+				newest[at] = e
+			}
 		}
-		s.entries = slices.DeleteFunc(s.entries, func(e *removed) bool { return own[e.name] })
 	}
-	u.steps = append(u.steps, s)
+	for i, s := range u.steps {
+		u.steps[i].entries = slices.DeleteFunc(slices.Clone(s.entries), func(e *removed) bool { return e.name != "" && newest[[2]string{s.folder, e.name}] != e })
+	}
 	return err
 }
 
@@ -365,28 +378,54 @@ func (u *untrashing) choose(last *removed, since time.Time) {
 		return true
 	})
 	slices.SortFunc(list, func(a, b *removed) int { return b.at.Compare(a.at) })
+	if last == nil {
+		last = lastRemoved(list)
+	}
 	for _, e := range list {
-		gap := removalGap
-		if e.inTree {
-			gap = treeGap
-		}
 		switch {
 		case e.temporary && !u.all:
 		case u.all || !since.IsZero():
 			e.chosen = !e.at.Before(since)
-		case last == nil || e.Uid == last.Uid && last.at.Sub(e.at) < gap:
-			e.chosen, last = true, e
+		case last == nil || e.goesWith(last):
+			if e.chosen = true; last == nil || e.obstacle != nameTaken {
+				last = e
+			}
 		}
 	}
-	total := 0
-	u.each(func(*removed, string) bool { total++; return true })
+	u.each(func(e *removed, _ string) bool {
+		if e.obstacle == "" {
+			u.stay++
+		}
+		return true
+	})
 	u.each(func(e *removed, path string) bool {
-		if e.chosen {
+		if e.chosen && (e.obstacle != "" || e.closed) {
+			u.leave(cmp.Or(e.obstacle, ofOthers), path)
+		}
+		if e.chosen = e.chosen && e.obstacle == ""; e.chosen {
 			u.names = append(u.names, path)
 		}
 		return e.chosen
 	})
-	u.stay = total - len(u.names)
+	u.stay -= len(u.names)
+}
+
+// lastRemoved returns the first entry that can come back, or nil.
+func lastRemoved(list []*removed) *removed {
+	if i := slices.IndexFunc(list, func(e *removed) bool { return !e.temporary && e.obstacle == "" }); i >= 0 {
+		return list[i]
+	}
+	return nil
+}
+
+// goesWith reports whether an entry is of the same removal as another one.
+func (e *removed) goesWith(other *removed) bool {
+	gap := removalGap
+	if e.inTree {
+		gap = treeGap
+	}
+	pause := other.at.Sub(e.at)
+	return e.Uid == other.Uid && pause < gap && (e.obstacle == "" || -pause < gap)
 }
 
 // say lists the plan. A dry run has all names as its result.
@@ -402,14 +441,6 @@ func (u *untrashing) say(cmd *cobra.Command, dryRun bool) {
 	fmt.Fprintf(hints, "This brings back %s.\n", count(len(u.names), "name"))
 	if u.stay > 0 {
 		fmt.Fprintf(hints, "It leaves %s of earlier removals or of programs in the trash: --since TIME or --all takes more.\n", count(u.stay, "name"))
-	}
-	shared := false
-	u.each(func(e *removed, _ string) bool {
-		shared = shared || e.chosen && e.isDir() && int(e.Uid) != os.Geteuid()
-		return e.chosen
-	})
-	if shared && os.Geteuid() != 0 {
-		fmt.Fprintln(hints, "note: another user removed a folder, so you see only your own files in it. Files of others stay in the trash, until they or root restore them.")
 	}
 	if u.warning != "" {
 		fmt.Fprintln(hints, u.warning)
@@ -429,6 +460,9 @@ func (u *untrashing) put(ctx context.Context, s step) (err error) {
 			if err = moveOut(next.from, next.folder); err == nil {
 				u.sum.Restored++
 			}
+		}
+		if err == nil && u.sum.Refused > 0 && !exists(next.folder) {
+			u.leave(notPut, next.folder)
 		}
 		if err == nil && len(e.below) > 0 && exists(next.folder) {
 			err = u.put(ctx, next)
@@ -455,26 +489,4 @@ func (u *untrashing) untrash(ctx context.Context, folder string, list []*removed
 		list = list[n:]
 	}
 	return nil
-}
-
-// moveOut takes an entry into another folder than its own. A folder cannot move there, so it is made anew.
-func moveOut(entry, path string) error {
-	info, err := os.Lstat(entry)
-	if err != nil {
-		return err
-	}
-	if !info.IsDir() {
-		if err := unix.Renameat2(unix.AT_FDCWD, entry, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE); err != nil {
-			return fmt.Errorf("%s: %w: take it out with mv", entry, err)
-		}
-		return nil
-	}
-	if err := os.Mkdir(path, 0o700); err != nil {
-		return err
-	}
-	old := info.Sys().(*syscall.Stat_t)
-	if err := os.Lchown(path, int(old.Uid), int(old.Gid)); err != nil && !errors.Is(err, fs.ErrPermission) {
-		return err
-	}
-	return os.Chmod(path, info.Mode())
 }

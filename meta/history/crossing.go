@@ -128,6 +128,21 @@ func crossedSchedules(v meta.View) (list []meta.AreaSchedule, err error) {
 	return list, err
 }
 
+// changedSchedules is meta.View.Changed, with the schedules above marked areas. These always count as changed, because a
+// write to the linked file marks only its own area.
+func changedSchedules(v meta.View, after dfs.Ino, limit int) ([]meta.AreaSchedule, error) {
+	list, changedErr := v.Changed(after, limit)
+	crossed, err := crossedSchedules(v)
+	for _, s := range crossed {
+		above, failure := v.SchedulesBetween(s.Area, 0)
+		list = append(list, slices.DeleteFunc(above, func(a meta.AreaSchedule) bool { return a.Area == s.Area || a.Area <= after })...)
+		err = cmp.Or(err, failure)
+	}
+	slices.SortFunc(list, func(a, b meta.AreaSchedule) int { return cmp.Compare(a.Area, b.Area) })
+	list = slices.CompactFunc(list, func(a, b meta.AreaSchedule) bool { return a.Area == b.Area })
+	return list[:min(len(list), limit)], cmp.Or(changedErr, err)
+}
+
 // putSnapshots proposes snapshots. The same entry of the log ends the marked schedules below them, and begins these again.
 // That needs no new command, so it works at every level.
 func (k *Keeper) putSnapshots(snapshots []*meta.PutSnapshot) ([]meta.Reply, error) {
@@ -143,8 +158,7 @@ func (k *Keeper) putSnapshots(snapshots []*meta.PutSnapshot) ([]meta.Reply, erro
 				return inside && op.Area != s.Area && op.By == ""
 			})
 			if end, begin := (&meta.PutSchedule{Area: s.Area}), (&meta.PutSchedule{Area: s.Area, Own: true, Schedule: s.Schedule}); below {
-				// A write to the linked file marks only its own area as changed. The second end marks the one above.
-				ops, after = append(ops, end), append(after, begin, end, begin)
+				ops, after = append(ops, end), append(after, begin)
 			}
 		}
 		return err

@@ -8,6 +8,7 @@ import (
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/duty"
+	"dfs/meta/leftout"
 	"dfs/proto/adminpb"
 )
 
@@ -23,12 +24,13 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 	}
 	reply := &adminpb.DiffReply{}
 	var stay map[string]bool
+	var unknown leftout.Names
 	if req.Plan {
 		plan, done, err := k.planRestore(ctx, req.From, req.Target)
 		if errno, failure := duty.Verdict(err); failure != nil || errors.Is(err, meta.ErrLeftOut) {
 			return duty.RefusedFor(err)
 		} else if errno == 0 { // else the differences say what is missing
-			reply.Notes, reply.LeftOut, stay = plan.Notes, plan.Missed, plan.Stay
+			reply.Notes, reply.LeftOut, reply.NewReaders, stay = plan.Notes, plan.Missed, plan.readers, plan.Stay
 			done()
 		}
 	}
@@ -41,8 +43,11 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 		if err := cmp.Or(fromErr, toErr); err != nil || old == nil && now == nil {
 			return duty.OrErrno(err, dfs.ENOENT)
 		}
-		return meta.Diff(from, to, meta.Difference{Old: old, New: now}, func(d meta.Difference) error {
-			if stay[d.Path] && !(d.Old != nil && d.Old.IsDir()) {
+		return meta.Compare(from, to, meta.Difference{Old: old, New: now}, func(d meta.Difference, same bool) error {
+			if d.LeftOut && !req.Plan {
+				unknown.Add(d.Path)
+			}
+			if same || stay[d.Path] && !(d.Old != nil && d.Old.IsDir()) {
 				return nil
 			}
 			if reply.Differences = append(reply.Differences, differenceToProto(d)); len(reply.Differences) < differencesMax {
@@ -55,6 +60,9 @@ func (k *Keeper) Diff(req *adminpb.DiffRequest, out adminpb.Admin_DiffServer) er
 	})
 	if err != nil {
 		return duty.RefusedFor(err)
+	}
+	if unknown.Count > 0 {
+		reply.Notes = append(reply.Notes, "not compared, because a snapshot leaves them out: "+unknown.Error())
 	}
 	return out.Send(reply)
 }

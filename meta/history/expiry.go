@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"dfs"
 	"dfs/internal/wait"
 	"dfs/meta"
 	"dfs/meta/guard"
+	"dfs/meta/purge"
 )
 
 // scanPause bounds the cost of entries that a step of the clock holds back: a scan takes at most this part of the time.
@@ -55,4 +57,31 @@ func (k *Keeper) freeDue(v meta.View, c guard.Calendar) (scanned time.Duration, 
 		scanned = time.Since(began)
 	}
 	return scanned, errors.Join(readErr, err, free())
+}
+
+// Bounds of the search for spent trails.
+const (
+	trailsEvery = 10 * time.Minute // at most
+	manyTrails  = 100_000
+)
+
+// expireTrails removes the records of renames that no purge needs any more.
+func (k *Keeper) expireTrails() {
+	for scanned := time.Duration(0); wait.For(k.ctx, max(trailsEvery, scanPause*scanned)); {
+		var spent []meta.Entry
+		began := time.Now()
+		err := k.node.Frozen(func(v meta.View) (err error) {
+			spent, err = purge.SpentTrails(v, k.ctx.Err)
+			return err
+		})
+		if scanned = time.Since(began); len(spent) > manyTrails { // programs keep making them, and a longer pause would only gather more
+			scanned = 0
+		}
+		for page := range slices.Chunk(spent, trashPage) {
+			if err == nil {
+				_, err = k.term.Keep(k.ctx, &meta.PutEntries{Entries: page})
+			}
+		}
+		k.term.Log("cannot forget old renames", err)
+	}
 }

@@ -76,7 +76,7 @@ func (f *folderSchedules) createDue(due func(time.Duration) bool, now time.Time)
 	}
 	for every := range f.intervals {
 		if due(every) {
-			return f.pages(meta.View.Changed, func(page []meta.AreaSchedule) error {
+			return f.pages(changedSchedules, func(page []meta.AreaSchedule) error {
 				return f.create(slices.DeleteFunc(page, func(s meta.AreaSchedule) bool { return !due(s.Every) }), now)
 			})
 		}

@@ -1,13 +1,10 @@
 package history
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -16,6 +13,7 @@ import (
 	"dfs/meta"
 	"dfs/meta/duty"
 	"dfs/meta/leftout"
+	"dfs/meta/purge"
 	"dfs/proto/adminpb"
 )
 
@@ -25,21 +23,15 @@ const purgeBatch = 32
 // Purge removes the files that were at a path from all snapshots and the trash.
 func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb.PurgeReply, error) {
 	k.term.FlushBriefly(ctx) // a mount may just have removed the file
-	var copies meta.Copies
+	var copies purge.Copies
 	var place meta.Target
 	var snapshots []meta.Snapshot
 	err := k.group.ReadLong(ctx, func(v meta.View) (err error) {
 		if place, err = PlaceOf(v, req.Target); err == nil {
-			snapshots, err = v.SnapshotsFor(place)
+			snapshots, err = snapshotsAt(v, place, req.Recursive)
 		}
 		if err == nil {
-			copies, err = v.CopiesOf(place, req.Recursive, ctx.Err)
-		}
-		if err == nil && req.Recursive {
-			snapshots, err = addSubfolders(ctx, v, place, snapshots, &copies)
-		}
-		if err == nil {
-			err = addPresent(ctx, v, place, snapshots, &copies, req.Recursive)
+			copies, err = purge.Find(v, place, snapshots, req.Recursive, ctx.Err)
 		}
 		return err
 	})
@@ -54,76 +46,15 @@ func (k *Keeper) Purge(ctx context.Context, req *adminpb.PurgeRequest) (*adminpb
 	return &adminpb.PurgeReply{Snapshots: uint64(len(copies.Snapshots)), Trashed: uint64(copies.Trashed), Inodes: uint64(len(copies.Inodes))}, duty.RefusedFor(err)
 }
 
-// wasBelow reports whether a snapshot is of a folder that lay below a target then.
-func wasBelow(s *meta.Snapshot, place meta.Target) bool {
-	return place.Top != "" && strings.HasPrefix(s.Path, strings.TrimSuffix(place.Path(), "/")+"/")
-}
-
-// addSubfolders adds the files to which the path of a target does not lead: those in the own snapshots of its subfolders, and
-// those that its present subfolders had under other paths. It returns all snapshots that it has read.
-func addSubfolders(ctx context.Context, v meta.View, place meta.Target, snapshots []meta.Snapshot, c *meta.Copies) ([]meta.Snapshot, error) {
+// snapshotsAt lists the snapshots that may have a target, and with below also those of the folders that were below it.
+func snapshotsAt(v meta.View, place meta.Target, below bool) ([]meta.Snapshot, error) {
+	list, err := v.SnapshotsFor(place)
+	if err != nil || !below {
+		return list, err
+	}
 	own, err := v.AllAreaSnapshots(0, math.MaxInt)
-	above, files := len(snapshots), map[dfs.Ino]bool{}
-	snapshots = append(snapshots, slices.DeleteFunc(own, func(s meta.Snapshot) bool {
-		known := slices.ContainsFunc(snapshots, func(x meta.Snapshot) bool { return x.Number == s.Number })
-		return known || !c.Present[s.Area] && !wasBelow(&s, place)
-	})...)
-	present := slices.Sorted(maps.Keys(c.Present)) // most parents come first, so few folders are read twice
-	for i, s := range snapshots {
-		then, tops, seen := v.At(s.Number), present, map[dfs.Ino]bool{}
-		if i >= above {
-			tops = []dfs.Ino{s.Area}
-		}
-		for _, top := range tops {
-			if err != nil || seen[top] {
-				continue
-			}
-			_, err = duty.Verdict(then.Tree(top, func(ino dfs.Ino, dir bool) error {
-				if dir {
-					seen[ino] = true
-					return ctx.Err()
-				}
-				_, absent := then.GetAttr(ino)
-				if absent == nil {
-					files[ino], c.Snapshots[s.Number] = true, true
-				}
-				_, failure := duty.Verdict(absent)
-				return failure
-			}))
-		}
-	}
-	for _, ino := range c.Inodes {
-		files[ino] = true
-	}
-	c.Inodes = slices.Sorted(maps.Keys(files))
-	return snapshots, err
-}
-
-// addPresent adds the files that are at a target today, if snapshots have them under other names.
-func addPresent(ctx context.Context, v meta.View, place meta.Target, snapshots []meta.Snapshot, c *meta.Copies, below bool) error {
-	top, absent := v.Walk(place.Folder, place.Below)
-	if _, err := duty.Verdict(absent); absent != nil || top.IsDir() && !below {
-		return err
-	}
-	var files []dfs.Ino
-	err := v.Tree(top.Ino, func(ino dfs.Ino, dir bool) error {
-		if _, known := slices.BinarySearch(c.Inodes, ino); !dir && !known {
-			files = append(files, ino)
-		}
-		return ctx.Err()
-	})
-	found := map[dfs.Ino]bool{}
-	for _, s := range snapshots {
-		then := v.At(s.Number)
-		for i := 0; i < len(files) && err == nil; i++ {
-			old, absent := then.GetAttr(files[i])
-			if _, err = duty.Verdict(cmp.Or(ctx.Err(), absent)); old.Nlink > 0 {
-				found[old.Ino], c.Snapshots[s.Number] = true, true
-			}
-		}
-	}
-	c.Inodes = slices.AppendSeq(c.Inodes, maps.Keys(found))
-	return err
+	list = slices.DeleteFunc(list, func(s meta.Snapshot) bool { return purge.WasBelow(&s, place) })
+	return append(list, slices.DeleteFunc(own, func(s meta.Snapshot) bool { return !purge.WasBelow(&s, place) })...), err
 }
 
 func (k *Keeper) purgeAll(ctx context.Context, inodes []dfs.Ino) error {
@@ -161,7 +92,7 @@ func (k *Keeper) checkPurged(ctx context.Context, place meta.Target, snapshots [
 			s := &snapshots[i]
 			top, absent := v.Then(s.Number, place)
 			path := place.Path()
-			if below && wasBelow(s, place) {
+			if below && purge.WasBelow(s, place) {
 				top, absent = v.At(s.Number).GetAttr(s.Area)
 				path = s.Path
 			}

@@ -37,7 +37,7 @@ type recovery struct {
 	links    map[dfs.Ino]dfs.Ino // the files of today for old ones with several names
 	packed   map[dfs.Ino]bool    // areas that have got extents from before they were areas
 	spared   int                 // names that stay, because the snapshot leaves them out
-	kept     int                 // those that exist today and are no areas, which have permissions of their own
+	kept     int                 // those that exist today
 	progress *adminpb.RestoreReply
 	report   func(*adminpb.RestoreReply)
 	place    meta.Target
@@ -341,7 +341,7 @@ func (r *recovery) replace(dir *dfs.Attr, page []namePair) error {
 		p := &page[i]
 		linked := r.links[p.old.Ino]
 		if r.spareProtected(dir, p); p.same && p.old.Ino == 0 {
-			if r.spared++; p.now.Ino != 0 && p.now.Area != p.now.Ino {
+			if r.spared++; p.now.Ino != 0 {
 				r.kept++
 			}
 			continue

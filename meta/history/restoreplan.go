@@ -10,11 +10,13 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"dfs"
 	"dfs/meta"
 	"dfs/meta/quota"
 	"dfs/proto/adminpb"
+	"dfs/proto/metapb"
 )
 
 // PlaceOf returns the place of a target.
@@ -22,16 +24,24 @@ func PlaceOf(v meta.View, t *adminpb.Target) (meta.Target, error) {
 	return v.TargetOf(max(dfs.Ino(t.GetFolder()), dfs.RootIno), string(t.GetPath()))
 }
 
-// spareTenants refuses to give a tenant the files of a folder that lives on elsewhere. If that folder is gone, the admin may
-// have made it again for the same tenant, so the plan only says so.
-func (k *Keeper) spareTenants(v meta.View, plan *meta.Plan) (refusal, err error) {
-	const notesMax = 50
-	bucket, bucketErr := v.LastEntry(meta.BucketTable)
-	key, err := v.LastEntry(meta.AccessKeyTable)
-	if err = cmp.Or(err, bucketErr); err != nil {
-		return nil, err
+// restorePlan is a plan with those who would get files that they could not reach in the snapshot.
+type restorePlan struct {
+	meta.Plan
+	readers []string
+}
+
+// readersMax bounds restorePlan.readers.
+const readersMax = 20
+
+func (p *restorePlan) addReader(format string, args ...any) {
+	if len(p.readers) < readersMax {
+		p.readers = append(p.readers, fmt.Sprintf(format, args...))
 	}
-	noted := map[string]bool{} // with the folders below
+}
+
+// spareTenants refuses to give a tenant the files of a folder that lives on elsewhere. If that folder is gone, the admin may
+// have made it again for the same tenant, and has to say so.
+func (k *Keeper) spareTenants(v meta.View, plan *restorePlan) (refusal, err error) {
 	for _, u := range plan.Usurps {
 		limited, _, err := v.Area(u.Folder)
 		if limited {
@@ -44,30 +54,69 @@ func (k *Keeper) spareTenants(v meta.View, plan *meta.Plan) (refusal, err error)
 		case limited && old.Nlink > 0:
 			today, err := v.Path(u.Of)
 			return status.Errorf(codes.FailedPrecondition, "the folder %q of the snapshot is %q today, and the mounts that are limited to today's %[1]q would get its files. Nothing was changed: rename the folders back first", u.Path, today), err
-		case limited && len(plan.Notes) < notesMax:
-			plan.Notes = append(plan.Notes, fmt.Sprintf("%s is another folder today: the mounts that are limited to it get the files of the old one", u.Path))
-		case bucket|key != 0 && old.Nlink > 0: // these belong to a path, whichever folder has it
-			if noted[u.Path] = true; !noted[path.Dir(u.Path)] && len(plan.Notes) < notesMax {
-				plan.Notes = append(plan.Notes, fmt.Sprintf("%s is another folder today: S3 keys and buckets at this path get the files of the renamed one", u.Path))
-			}
+		case limited:
+			plan.addReader("the mounts that are limited to %q, which is another folder today", u.Path)
 		}
 	}
 	return nil, nil
 }
 
+// addS3Readers adds the keys and buckets that were made for another folder than the snapshot has at their path. They belong
+// to the path, whichever folder has it. One that is older than the snapshot has had the old files before.
+func (p *restorePlan) addS3Readers(v meta.View, snapshot uint64, target string) error {
+	s, err := v.Snapshot(snapshot)
+	if err != nil || len(p.Usurps) == 0 {
+		return err
+	}
+	other := map[string]bool{}
+	for _, u := range p.Usurps {
+		other[u.Path] = true
+	}
+	within := func(inner, outer string) bool { return outer == "/" || strings.HasPrefix(inner+"/", outer+"/") }
+	add := func(kind, name string, root []byte, made int64) {
+		at := path.Clean("/" + string(root))
+		if made < s.Time.Sec || !within(at, target) && !within(target, at) {
+			return
+		}
+		for !other[at] && at != "/" {
+			at = path.Dir(at)
+		}
+		if other[at] {
+			p.addReader("the %s %q, because %q is another folder today", kind, name, at)
+		}
+	}
+	key, bucket := &metapb.AccessKey{}, &metapb.Bucket{}
+	return cmp.Or(v.EachEntry(meta.AccessKeyTable, 0, func(e meta.Entry) (bool, error) {
+		err := proto.Unmarshal(e.Value, key)
+		add("S3 key", key.Name, key.Actor.GetPath(), key.Made)
+		return true, err
+	}), v.EachEntry(meta.BucketTable, 0, func(e meta.Entry) (bool, error) {
+		err := proto.Unmarshal(e.Value, bucket)
+		add("users of the bucket", bucket.Name, bucket.Path, bucket.Made)
+		return true, err
+	}))
+}
+
 // planRestore plans a restore, and reserves what it adds to quotas until done. It refuses a restore that does not fit.
-func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *adminpb.Target) (plan meta.Plan, done func(), err error) {
+func (k *Keeper) planRestore(ctx context.Context, snapshot uint64, target *adminpb.Target) (plan restorePlan, done func(), err error) {
 	var refusal error
 	err = k.group.ReadLong(ctx, func(v meta.View) error {
 		place, err := PlaceOf(v, target)
 		if err == nil {
-			plan, err = v.PlanRestore(snapshot, place)
+			plan.Plan, err = v.PlanRestore(snapshot, place)
 		}
-		if err == nil {
-			refusal, err = k.spareTenants(v, &plan)
+		if err != nil {
+			return err
 		}
-		return err
+		if plan.Reader != "" {
+			plan.addReader("%s, whom the folders above admit today", plan.Reader)
+		}
+		refusal, err = k.spareTenants(v, &plan)
+		return cmp.Or(err, plan.addS3Readers(v, snapshot, place.Path()))
 	})
+	if plan.Only != "" {
+		refusal = status.Errorf(codes.FailedPrecondition, "%q had another name in the snapshot, and was purged from it, so the restore would delete it and bring nothing back. Nothing was changed: rename it back, or move it away", plan.Only)
+	}
 	if err = cmp.Or(err, refusal); err != nil {
 		return plan, nil, err
 	}

@@ -146,7 +146,10 @@ func (c *conversion) nameSkipped() error {
 func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []member, err error) {
 	err = v.Tree(c.now().Ino, func(ino dfs.Ino, dir bool) error {
 		attr, err := v.GetAttr(ino)
-		if err != nil || dir || c.isSkipped(ino) {
+		if err == nil && dir {
+			return c.checkFolder(v, &attr)
+		}
+		if err != nil || c.isSkipped(ino) {
 			return err
 		}
 		return v.EachExtentOf(ino, func(e dfs.Extent) error {
@@ -160,6 +163,19 @@ func (c *conversion) unconverted(ctx context.Context, v meta.View) (found []memb
 		err = nil
 	}
 	return found, err
+}
+
+// checkFolder counts a subfolder as left out if it differs from its parent, although nobody has chosen a policy for it. The
+// admin has then set one above it, and takes all below for converted.
+func (c *conversion) checkFolder(v meta.View, dir *dfs.Attr) error {
+	if dir.Ino == c.now().Ino || dir.Flags&dfs.FlagOwnPolicy != 0 || c.jobs.group.Node().Level() < meta.TrustLevel {
+		return nil
+	}
+	above, err := v.Lookup(dfs.Cred{Checked: true}, dir.Ino, "..")
+	if err == nil && above.Layout != dir.Layout {
+		c.skip(dir.Ino, fmt.Errorf("this folder has inherited %v, and its parent has %v now: run 'dfs policy set --recursive' on the parent, or 'dfs policy set' on the folder to keep its policy", dir.Layout, above.Layout))
+	}
+	return err
 }
 
 func (c *conversion) now() meta.Job {

@@ -188,7 +188,7 @@ func TestTrashRestoreUndoesOneRemoval(t *testing.T) {
 
 func TestRestoreNamesTheHardLinksThatABoundarySplits(t *testing.T) {
 	h := newHistory(t)
-	const restore = "dfs snapshot restore h --at s --yes >said 2>&1; grep 'were one file' said | grep /h/in/f | grep /h/out/f; cmp h/in/f h/out/f"
+	const restore = "dfs snapshot restore h --at s --yes >said 2>&1 && exit 1; grep 'not a hard link' said; grep 'were one file' said | grep /h/in/f | grep /h/out/f; cmp h/in/f h/out/f"
 	h.run(0, "mkdir -p h/in h/out; echo 1 >h/in/f; ln h/in/f h/out/f; dfs snapshot create s; mv h/out/f h/in/g; dfs quota set h/in 1G", restore, "rm -r h", restore)
 }
 
@@ -196,7 +196,8 @@ func TestConversionNamesSubfoldersWithAnotherPolicy(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, "mkdir -p top/sub/deep; echo data >top/sub/deep/f; sync top/sub/deep/f",
 		"dfs policy set top copies=2 2>said; grep 'top/sub keeps the policy copies=3' said",
-		"dfs policy apply top --yes --wait 2>said; grep 'top/sub/deep keeps' said",
+		"dfs policy apply top --yes --wait 2>said && exit 1; grep 'left out: ./top/sub.$' said",
+		"dfs policy set top/sub copies=3; dfs policy apply top --yes --wait",
 		"dfs policy set -r top copies=2; dfs policy apply top --yes --wait 2>said; dfs policy get top/sub/deep/f | grep copies=2; ! grep note: said")
 }
 

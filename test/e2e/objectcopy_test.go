@@ -39,3 +39,34 @@ func TestBackupProgramsKeepObjects(t *testing.T) {
 		}
 	}
 }
+
+func TestNoCopyOverAPublicObjectIsPublic(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, options{masters: 1})
+	_, client := c.localS3(t)
+	box := c.mount(t).dir + "/box"
+	must(t, client.Put("box/private", []byte("secret")))
+	isPublic := func() bool {
+		var acl strings.Builder
+		_, err := client.Do(&acl, http.MethodGet, "box/public?acl=", nil)
+		must(t, err)
+		return strings.Contains(acl.String(), "AllUsers")
+	}
+	for _, line := range []string{"cp -a private public", "dd if=private of=public conv=notrunc; cp -a --attributes-only private public"} {
+		must(t, client.Put("box/public", []byte("public"), "X-Amz-Acl", "public-read"))
+		before := isPublic()
+		if command(t, box, "sh", "-ec", line); !before || isPublic() {
+			t.Errorf("%s: public before: %v, afterwards: %v", line, before, isPublic())
+		}
+	}
+}
+
+func TestNoFileHidesAnObjectThatItsMakerMayNotRemove(t *testing.T) {
+	h := newHistory(t)
+	_, client := h.localS3(t)
+	must(t, client.Put("box/a/b", nil))
+	must(t, client.Put("box/a", []byte("kept")))
+	h.run(0, "chmod 1777 box; rm -r box/a")
+	h.run(1002, "cd box; touch own; "+failsWith("touch a", "not permitted")+failsWith("ln own a", "not permitted")+failsWith("mv own a", "not permitted"))
+	h.run(0, "chattr +i box/.s3-f-a; "+failsWith("touch box/a", "not permitted")+"chattr -i box/.s3-f-a; touch box/a")
+}

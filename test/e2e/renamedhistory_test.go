@@ -2,14 +2,72 @@ package e2e
 
 import "testing"
 
-func TestRestoreIntoAnotherFolderSaysWhoGetsTheFiles(t *testing.T) {
+func TestRestoreIntoAnotherFolderGivesNobodyNewFiles(t *testing.T) {
 	h := newHistory(t)
 	h.run(0, `dfs auth require; mkdir -p tn/x/d tn/y/d; echo x >tn/x/d/f; echo y >tn/y/d/f; dfs auth token --path tn/x; dfs auth token --path tn/y
 		mkdir -m700 own; echo secret >own/f; dfs snapshot create s; mv tn/x tn/z; mv tn/y tn/x; mv tn/z tn/y`,
 		"for p in tn tn/x/d/f; do dfs snapshot restore $p --at s --yes 2>&1 | grep 'rename the folders back'; done; grep y tn/x/d/f",
-		"rm -r tn/y; dfs snapshot restore tn/x --at s --dry-run 2>&1 | grep 'limited to it get the files'",
-		"rm -r own; mkdir own; dfs snapshot restore own/f --at s --dry-run 2>&1 | grep 'own has other permissions today'",
-		"dfs trash restore own --dry-run 2>&1 | grep 'own is another folder today'")
+		"rm -r tn/y; "+failsWith("dfs snapshot restore tn/x --at s --yes", "mounts that are limited")+"grep y tn/x/d/f",
+		"dfs snapshot restore tn/x --at s --yes --allow-new-readers; grep x tn/x/d/f",
+		"rm -r own; mkdir own; "+failsWith("dfs snapshot restore own/f --at s --yes", "all users")+failsWith("dfs trash restore own", "all users"),
+		"chmod 700 own; setfacl -m u:1002:x own; "+failsWith("dfs snapshot restore own/f --at s --yes", "user 1002")+failsWith("dfs trash restore own/f", "user 1002"),
+		"test ! -e own/f; setfacl -b own; dfs trash restore own; rm own/f; dfs snapshot restore own/f --at s --yes; grep secret own/f")
+}
+
+// failsWith returns the shell commands that check that a command fails, and says why.
+func failsWith(command, why string) string {
+	return command + " >said 2>&1 && exit 1; cat said; grep -q '" + why + "' said; "
+}
+
+func TestRestoreGivesNoNewKeyOrBucketTheOldFiles(t *testing.T) {
+	h := newHistory(t)
+	const restore = "dfs snapshot restore top --at s --yes"
+	h.run(0, "mkdir -p top/x top/web; echo secret | tee top/x/f top/web/f; dfs snapshot create s; mv top/x top/y; rm -r top/web; mkdir top/x top/web",
+		"dfs s3 key add all --path top --user 0; "+restore+" --dry-run",
+		"dfs s3 key add bob --path top/x --user 0; dfs s3 bucket add web top/web; "+failsWith(restore, "key .bob.*bucket .web")+"test ! -e top/x/f -a ! -e top/web/f")
+}
+
+func TestTrashRestoreNamesWhatStays(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "mkdir -m777 team team/d; touch team/d/mine team/d/other; chown 1001 team/d team/d/mine; rm -r team/d",
+		"mkdir -p c/d; touch c/d/f c/e c/g; rm -r c/*; touch c/d c/e; "+failsWith("dfs trash restore c --since 1h", "taken.*c/d.*c/e")+"test -e c/g",
+		"mkdir e; touch e/f e/new e/g; mv e/new e/f; rm e/g; dfs trash restore e; test -e e/g",
+		"mkdir -p m/again/acl; touch m/again/acl/f; setfacl -m g::-,u:1002:rx m/again/acl; getfacl m/again/acl >acl; rm -r m; mkdir -p m/again",
+		"dfs trash restore m; test -e m/again/acl/f; getfacl m/again/acl | cmp - acl")
+	h.run(1001, "cd team; "+failsWith("dfs trash restore d", "other users in.*team/d")+"test -e d/mine")
+}
+
+func TestPurgeFollowsMovesThatNoSnapshotHasSeen(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, `dfs trash set . off; mkdir -p o/a o/b o/late keep bin/v; for f in a/f b/f c d e r; do echo secret >o/$f; done; echo fine | tee o/late/f o/passing
+			dfs trash set bin 1d --all; dfs snapshot create s`,
+		"mkdir p; mv o/a o/passing p; mv p/passing keep; rm -r p; dfs purge -r p --yes",
+		"mkdir -p q/deep; mv o/b q/deep; dfs remove q --yes --wait; dfs purge q/deep/b/f --yes",
+		"mv o/c c; rm c; dfs purge c --yes; ln o/d d; rm o/d d; dfs purge d --yes",
+		"mkdir x; mv o/e x; rm x/e; mv x y; mv o/late y; dfs purge -r x --yes",
+		"rm o/r; dfs snapshot restore o/r --at s --yes; mv o/r r; rm r; dfs purge r --yes",
+		"grep -r secret .dfs-snapshots && exit 1; cd .dfs-snapshots/s/o; cat late/f passing",
+		"cd bin; mkdir -p p/v/sub; touch p/v/sub/f p/v/sub/g; rm p/v/sub/f; mv p/v w; rm w/sub/g; dfs purge -r p --yes; test \"$(ls w/sub/.dfs-trash)\" = g")
+}
+
+func TestRestoreDeletesNoPurgedFileUnderANewName(t *testing.T) {
+	h := newHistory(t)
+	const restore = "dfs snapshot restore link/ --at s --yes"
+	h.run(0, "mkdir d; ln -s d link; touch d/f d/g; dfs snapshot create s; dfs purge d/f --yes; mv d/f d/new; rm d/g; "+failsWith(restore, "rename it back"),
+		"rm d/new; "+restore+" 2>said; grep 'd/f does not come back' said; test -e d/g")
+}
+
+func TestSnapshotKeepsARestoredFolderWithAnACL(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "dfs trash set . off; mkdir -p p/d; echo old >p/d/f; setfacl -m u:1002:rx p/d; dfs snapshot create s; rm -r p/d; dfs snapshot restore p --at s --yes",
+		"sleep 3; grep -r old p/.dfs-snapshots/s") // the leader frees the old folder meanwhile
+}
+
+func TestCopyFromAConvertedSnapshotIsAsSafeAsItSays(t *testing.T) {
+	h := newHistory(t)
+	h.run(0, "mkdir d; head -c 2M /dev/urandom >d/f; dfs snapshot create s; dfs policy set d copies=1; dfs policy apply d --yes --wait",
+		`cp d/.dfs-snapshots/s/f copy; sync copy; cmp copy d/f; test $(dfs where copy -o json | grep -o '"server": *"[^"]*"' | sort -u | wc -l) -ge 2`,
+		"dfs clone d/.dfs-snapshots/s/f clone --wait; dfs policy get clone | grep copies=1")
 }
 
 func TestPurgeReachesTheHistoryOfSubfolders(t *testing.T) {
@@ -30,4 +88,14 @@ func TestRestoreThatLeavesFilesOpensNone(t *testing.T) {
 		"rm was/sub/f; chmod 755 was; chattr +a was; dfs snapshot restore was --at s --yes 2>&1 | grep stricter; chattr -a was; test ! -e was/sub/f",
 		"chmod 700 is; echo new >is/f; dfs purge is/f --yes; dfs snapshot restore is --at s --yes 2>&1 | grep 'would open'; test $(stat -c %a is) = 700",
 		"rm is/f; dfs policy set is copies=2; dfs snapshot restore is --at s --yes 2>said; grep 'policy apply' said; test $(stat -c %a is) = 755")
+}
+
+func TestRestoreAndDiffNameWhatAScheduledSnapshotLacks(t *testing.T) {
+	h := newHistory(t)
+	const restore = `dfs snapshot restore $p --at "$(cat name)" --yes`
+	h.run(0, `mkdir -p own/db cut/db; dfs snapshot schedule off --path own/db; dfs quota set cut/db 1G; echo old >cut/db/f; touch ready; dfs snapshot schedule 1s
+			timeout 60 sh -c 'until ls .dfs-snapshots/*/ready; do sleep 0.2; done'; dfs snapshot schedule off; ls .dfs-snapshots/*/ready | tail -1 | cut -d/ -f2 >name`,
+		"p=own; chmod 700 own; echo secret >own/db/f; "+failsWith(restore, "would open")+"test $(stat -c %a own) = 700",
+		"p=cut; echo new >cut/db/f; dfs free-space --yes --path cut/db; "+failsWith(restore, "cut/db stays"),
+		`dfs snapshot diff cut --since "$(cat name)" 2>&1 | grep 'not compared.*db'`)
 }

@@ -46,7 +46,7 @@ var table = []row{
 	{"client/journal", "."},
 	{"client/append", ". client/journal placement chunk/code rpc proto/chunkpb internal/activity internal/wait"},
 	{"meta/leftout meta/trail", "."},
-{"meta/purge", ". object meta meta/duty meta/trail"},
+	{"meta/purge", ". object meta meta/duty meta/trail"},
 	{"meta/retention", ""},
 	{"meta", ". meta/trail meta/leftout meta/retention internal/plain object internal/format internal/access placement internal/invariant"},
 	{"meta/store", ". meta internal/disk internal/turn"},

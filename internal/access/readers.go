@@ -1,0 +1,83 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+
+	"dfs"
+)
+
+// Gate is the permissions of an inode on a path.
+type Gate struct {
+	dfs.Attr
+	ACL []byte // its access ACL; nil: it has none
+}
+
+// admits counts the owner in, who can change the mode.
+func (g Gate) admits(cred *dfs.Cred, want uint32) bool {
+	if g.Mode&0o070 == 0 { // see NeedsACL
+		g.ACL = nil
+	}
+	return cred.UID == g.UID || May(&g.Attr, g.ACL, cred, want) == nil
+}
+
+// stranger is a user or group that no inode and no ACL can name.
+const stranger = 1<<32 - 1
+
+// NewReader names somebody who would get at a file or folder below the folders now, and whom the folders then kept from
+// it. It is empty if there is nobody. dfs does not know who is in which group, so it takes any user to be in any.
+func NewReader(then, now []Gate, target Gate) string {
+	users, groups := named(slices.Concat(then, now, []Gate{target}))
+	passes := func(way []Gate, cred *dfs.Cred) bool {
+		return !slices.ContainsFunc(way, func(g Gate) bool { return !g.admits(cred, Exec) })
+	}
+	gains := func(uid uint32, groups ...uint32) bool {
+		cred := &dfs.Cred{UID: uid, GID: stranger, Groups: groups}
+		return passes(now, cred) && !passes(then, cred) && (target.admits(cred, Read) || target.admits(cred, Exec))
+	}
+	// It can take several groups to pass several folders: then try all that a single old folder does not name.
+	sets := [][]uint32{groups}
+	for i := range then {
+		_, own := named(then[i : i+1])
+		sets = append(sets, slices.DeleteFunc(slices.Clone(groups), func(gid uint32) bool { return slices.Contains(own, gid) }))
+	}
+	inSeveral := func(uid uint32) bool {
+		return slices.ContainsFunc(sets, func(set []uint32) bool { return gains(uid, set...) })
+	}
+	if gains(stranger) {
+		return "all users"
+	}
+	for _, gid := range groups {
+		if gains(stranger, gid) {
+			return fmt.Sprint("group ", gid)
+		}
+	}
+	if inSeveral(stranger) {
+		return "members of other groups"
+	}
+	for _, uid := range users {
+		if (uid != target.UID || target.IsDir()) && (gains(uid) || inSeveral(uid)) { // a file is no secret to its owner
+			return fmt.Sprint("user ", uid)
+		}
+	}
+	return ""
+}
+
+// named lists the users and groups that some gates name.
+func named(gates []Gate) (users, groups []uint32) {
+	for _, g := range gates {
+		users, groups = append(users, g.UID), append(groups, g.GID)
+		list, _ := ParseACL(g.ACL) // no invalid one is stored
+		for _, e := range list {
+			switch e.Tag {
+			case TagUser:
+				users = append(users, e.ID)
+			case TagGroup:
+				groups = append(groups, e.ID)
+			}
+		}
+	}
+	slices.Sort(users)
+	slices.Sort(groups)
+	return slices.Compact(users), slices.Compact(groups)
+}

@@ -1,0 +1,238 @@
+// Package purge finds the files that a purge of a path has to reach. It only reads.
+//
+// One rule decides: a folder that was at or below the path until some moment brings in all that it had until then. Four
+// sources say what a folder had: the present, its trash, snapshots, and the trails of renames.
+package purge
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"path"
+	"slices"
+	"sort"
+	"strings"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/duty"
+	"dfs/meta/trail"
+	"dfs/object"
+)
+
+// Copies is where old versions of a path are.
+type Copies struct {
+	Inodes    []dfs.Ino
+	Snapshots map[uint64]bool // that have one of them
+	Trashed   int             // files in the trash
+	Folders   bool            // the path was a folder too
+}
+
+// A visit is a folder with the rest of the path. Without a rest, the folder was at the target or below it.
+type visit struct {
+	folder dfs.Ino
+	rest   string
+}
+
+type search struct {
+	v       meta.View
+	below   bool
+	trails  *trails
+	uploads *meta.UploadSearch
+
+	until   map[visit]trail.Moment
+	todo    []visit
+	queued  map[visit]bool
+	ofArea  map[dfs.Ino][]uint64 // numbers of snapshots
+	files   map[dfs.Ino]bool     // true: it is counted
+	folders bool
+}
+
+// Find finds the files that were at a target, and with below those below it, until stop fails. Of the snapshots of
+// folders it needs those whose paths lie on the way to the target or below it.
+func Find(v meta.View, place meta.Target, snapshots []meta.Snapshot, below bool, stop func() error) (c Copies, err error) {
+	s := &search{
+		v: v, below: below, uploads: meta.NewUploadSearch(below),
+		until: map[visit]trail.Moment{}, queued: map[visit]bool{}, ofArea: map[dfs.Ino][]uint64{}, files: map[dfs.Ino]bool{},
+	}
+	if s.trails, err = readTrails(v, stop); err != nil {
+		return c, err
+	}
+	s.begin(place, snapshots)
+	for ; len(s.todo) > 0 && err == nil; s.todo = s.todo[1:] {
+		delete(s.queued, s.todo[0])
+		err = cmp.Or(stop(), s.read(s.todo[0]))
+	}
+	if err != nil {
+		return c, err
+	}
+	c = Copies{Snapshots: map[uint64]bool{}, Folders: s.folders}
+	s.trails.addRestored(s.files)
+	for _, ino := range slices.Sorted(maps.Keys(s.files)) {
+		if err := cmp.Or(stop(), s.count(&c, ino)); err != nil {
+			return c, err
+		}
+	}
+	parts, err := s.uploads.Parts()
+	for _, ino := range parts {
+		err = cmp.Or(err, s.count(&c, ino))
+	}
+	return c, err
+}
+
+// WasBelow reports whether a snapshot is of a folder that lay at or below a target then.
+func WasBelow(s *meta.Snapshot, place meta.Target) bool {
+	return place.Top != "" && s.Area != 0 && strings.HasPrefix(s.Path+"/", strings.TrimSuffix(place.Path(), "/")+"/")
+}
+
+func (s *search) begin(place meta.Target, snapshots []meta.Snapshot) {
+	if s.add(place.Folder, true, place.Below, trail.Now); place.Top == "" {
+		return
+	}
+	s.add(dfs.RootIno, true, place.Path()[1:], trail.Now)
+	for i := range snapshots { // they outlive their folders, and all names that led there
+		own := &snapshots[i]
+		if WasBelow(own, place) {
+			s.add(own.Area, true, "", s.seenIn(own.Number, own.Area, trail.Now))
+		} else if rest, above := strings.CutPrefix(place.Path(), own.Path+"/"); above && own.Area != 0 {
+			s.add(own.Area, true, rest, trail.Now)
+		}
+	}
+}
+
+// add notes that an inode was on the way, with a rest of the path to go, until a moment.
+func (s *search) add(ino dfs.Ino, dir bool, rest string, until trail.Moment) {
+	if !dir {
+		if rest == "" {
+			s.files[ino] = false
+		}
+		return
+	}
+	if s.folders = s.folders || rest == ""; rest == "" && !s.below {
+		return
+	}
+	at := visit{ino, rest}
+	had := s.until[at]
+	until = trail.Moment{Snapshot: max(had.Snapshot, until.Snapshot), Nanos: max(had.Nanos, until.Nanos)}
+	if s.until[at] = until; until != had && !s.queued[at] {
+		s.todo, s.queued[at] = append(s.todo, at), true
+	}
+}
+
+// seenIn returns until when a folder counts that a snapshot shows below the target. If it has left, its trail says when.
+// Without a trail that is not known, so all of its trash counts.
+func (s *search) seenIn(snapshot uint64, folder dfs.Ino, above trail.Moment) trail.Moment {
+	for _, p := range s.trails.of[folder].Places {
+		if p.At.Snapshot >= snapshot {
+			above.Nanos = min(above.Nanos, p.At.Nanos)
+		}
+	}
+	return trail.Moment{Snapshot: snapshot, Nanos: above.Nanos}
+}
+
+// read adds what a folder had.
+func (s *search) read(at visit) error {
+	first, rest, _ := strings.Cut(at.rest, "/")
+	names := []string{first}
+	if first != "" && rest == "" && !object.IsEscaped(first) { // the object "a" beside the folder "a"
+		names = append(names, object.Escaped(first))
+	}
+	versions, err := s.versions(at.folder, s.until[at].Snapshot)
+	for _, name := range names {
+		s.readMoved(at, name, rest)
+		err = cmp.Or(err, s.readPresent(at, name, rest))
+		for _, having := range versions {
+			err = cmp.Or(err, s.readSnapshot(at, having[len(having)-1], name, rest))
+		}
+		for _, number := range slices.Concat(versions...) { // uploads come and go without a change of the bucket's folder
+			if name != "" {
+				err = cmp.Or(err, s.uploads.NoteBucket(s.v.At(number), at.folder, path.Join(name, rest)))
+				_, err = duty.Verdict(err)
+			}
+		}
+	}
+	return err
+}
+
+// readMoved adds the inodes whose trails have a name of a folder. Here and below, the empty name means all.
+func (s *search) readMoved(at visit, name, rest string) {
+	until := s.until[at]
+	for _, stay := range s.trails.in[at.folder] {
+		if (name == "" || name == stay.name) && stay.from <= until.Nanos {
+			s.add(stay.ino, stay.dir, rest, trail.Moment{Snapshot: min(until.Snapshot, stay.to.Snapshot), Nanos: min(until.Nanos, stay.to.Nanos)})
+		}
+	}
+}
+
+// readPresent adds what a folder has today, also in its trash. If the folder has left the path, its files of today have
+// left too, but its subfolders may have trash from before.
+func (s *search) readPresent(at visit, name, rest string) error {
+	until := s.until[at]
+	add := func(ino dfs.Ino, dir, inTime bool) {
+		if dir && s.trails.lastMove(ino) <= until.Nanos || !dir && inTime {
+			s.add(ino, dir, rest, until)
+		}
+	}
+	return cmp.Or(s.v.EachName(at.folder, name, func(ino dfs.Ino, dir bool) { add(ino, dir, until == trail.Now) }),
+		s.v.EachTrashedIn(at.folder, name, func(t meta.Trashed) bool {
+			add(t.Ino, t.Mode == dfs.TypeDir, t.Time.Time().UnixNano() <= until.Nanos)
+			return true
+		}))
+}
+
+// readSnapshot adds what a folder has in a snapshot. Users take a renamed folder above the target for the same folder, so
+// such a one counts also after it has left.
+func (s *search) readSnapshot(at visit, snapshot uint64, name, rest string) error {
+	return s.v.At(snapshot).EachName(at.folder, name, func(ino dfs.Ino, dir bool) {
+		until := s.until[at]
+		if dir && rest == "" {
+			until = s.seenIn(snapshot, ino, until)
+		}
+		s.add(ino, dir, rest, until)
+	})
+}
+
+// versions returns, for each version of an inode, the snapshots up to a number that have it. So the work grows with the
+// changes of a tree, and not with the number of snapshots.
+func (s *search) versions(ino dfs.Ino, upTo uint64) (list [][]uint64, err error) {
+	spans, err := s.v.Spans(ino, math.MaxInt)
+	for _, span := range spans {
+		numbers, known := s.ofArea[span.Area]
+		if !known {
+			all, failure := s.v.SnapshotsOf(span.Area)
+			for i := range all {
+				numbers = append(numbers, all[i].Number)
+			}
+			s.ofArea[span.Area], err = numbers, cmp.Or(err, failure)
+		}
+		above := func(n uint64) int { return sort.Search(len(numbers), func(i int) bool { return numbers[i] > n }) }
+		if from, to := above(span.After), above(min(span.UpTo, upTo)); from < to && span.Named {
+			list = append(list, numbers[from:to])
+		}
+	}
+	return list, err
+}
+
+// count adds a file to the result if a snapshot or the trash has it.
+func (s *search) count(c *Copies, ino dfs.Ino) error {
+	if s.files[ino] {
+		return nil
+	}
+	s.files[ino] = true
+	versions, err := s.versions(ino, math.MaxUint64)
+	for _, having := range versions {
+		for _, number := range having {
+			c.Snapshots[number] = true
+		}
+		err = cmp.Or(err, s.uploads.NoteObject(s.v.At(having[0]), ino))
+	}
+	_, absent := s.v.Trashed(ino)
+	if absent == nil {
+		c.Trashed, err = c.Trashed+1, cmp.Or(err, s.uploads.NoteObject(s.v, ino))
+	}
+	if absent == nil || len(versions) > 0 {
+		c.Inodes = append(c.Inodes, ino)
+	}
+	_, failure := duty.Verdict(absent)
+	return cmp.Or(err, failure)
+}

@@ -1,0 +1,108 @@
+package purge
+
+import (
+	"cmp"
+	"slices"
+
+	"dfs"
+	"dfs/meta"
+	"dfs/meta/trail"
+)
+
+// trails is meta.TrailTable, by inode and by folder.
+type trails struct {
+	of map[dfs.Ino]trail.Trail
+	in map[dfs.Ino][]stay
+}
+
+// A stay is the time for which an inode had a name.
+type stay struct {
+	ino  dfs.Ino
+	dir  bool
+	name string
+	from int64 // nanoseconds since 1970
+	to   trail.Moment
+}
+
+func eachTrail(v meta.View, stop func() error, fn func(e meta.Entry, t trail.Trail) error) error {
+	return v.EachEntry(meta.TrailTable, 0, func(e meta.Entry) (bool, error) {
+		t, err := trail.Decode(e.Value)
+		if err = cmp.Or(err, stop()); err != nil {
+			return false, err
+		}
+		return true, fn(e, t)
+	})
+}
+
+func readTrails(v meta.View, stop func() error) (*trails, error) {
+	all := &trails{of: map[dfs.Ino]trail.Trail{}, in: map[dfs.Ino][]stay{}}
+	return all, eachTrail(v, stop, func(e meta.Entry, t trail.Trail) error {
+		ino, came := dfs.Ino(e.Key), int64(0)
+		for _, p := range t.Places {
+			s := stay{ino, t.Dir, p.Name, came, p.At}
+			if came = p.At.Nanos; !t.Dir {
+				s.from, s.to = came, trail.Now
+			}
+			all.in[p.Folder] = append(all.in[p.Folder], s)
+		}
+		all.of[ino] = t
+		return nil
+	})
+}
+
+// lastMove returns when a folder came to where it is; 0: it was always there.
+func (all *trails) lastMove(folder dfs.Ino) int64 {
+	if places := all.of[folder].Places; len(places) > 0 {
+		return places[len(places)-1].At.Nanos
+	}
+	return 0
+}
+
+// addRestored adds the files that some files were restored from or as. A restore makes a new inode, but to its user that
+// is the same file.
+func (all *trails) addRestored(files map[dfs.Ino]bool) {
+	for ino, t := range all.of {
+		if _, found := files[ino]; found && t.Origin != 0 {
+			files[t.Origin] = false
+		}
+	}
+	for ino, t := range all.of {
+		if _, found := files[t.Origin]; found {
+			files[ino] = false
+		}
+	}
+}
+
+// SpentTrails returns the changes that remove the trails which lead to no version of any inode. No command changes those any more.
+func SpentTrails(v meta.View, stop func() error) ([]meta.Entry, error) {
+	exists := func(ino dfs.Ino) (bool, error) {
+		spans, err := v.Spans(ino, 1)
+		return len(spans) > 0, err
+	}
+	needed := map[dfs.Ino]bool{} // the folders through which other trails lead
+	var need func(trail.Trail) error
+	need = func(t trail.Trail) (err error) {
+		for _, p := range t.Places {
+			if !needed[p.Folder] && err == nil {
+				needed[p.Folder] = true
+				e, readErr := v.Entry(meta.TrailTable, uint64(p.Folder))
+				above, decodeErr := trail.Decode(e.Value)
+				err = cmp.Or(readErr, decodeErr, need(above))
+			}
+		}
+		return err
+	}
+	var gone []meta.Entry
+	err := eachTrail(v, stop, func(e meta.Entry, t trail.Trail) error {
+		lives, err := exists(dfs.Ino(e.Key))
+		if err == nil && !lives && t.Origin != 0 && len(t.Places) > 0 {
+			lives, err = exists(t.Origin)
+		}
+		if lives {
+			return cmp.Or(err, need(t))
+		}
+		gone = append(gone, meta.Entry{Table: e.Table, Key: e.Key, Revision: e.Revision + 1})
+		return err
+	})
+	return slices.DeleteFunc(gone, func(e meta.Entry) bool { return needed[dfs.Ino(e.Key)] }), err
+}

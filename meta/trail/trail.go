@@ -1,0 +1,98 @@
+// Package trail has the record of where an inode was between snapshots.
+//
+// A purge gets a path, and must find the inodes that were there. Snapshots alone cannot say: after "mv old new; rm new",
+// they know the file only as "old". So the state keeps a trail for each inode that has moved, while it has any version.
+package trail
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+
+	"dfs"
+)
+
+// PlacesMax is how many places a trail has. A further one pushes the oldest out.
+const PlacesMax = 32
+
+// Moment is a point in history. Snapshots compare by their numbers, and entries of the trash by their times.
+type Moment struct {
+	Snapshot uint64 // the newest one
+	Nanos    int64  // since 1970
+}
+
+// Now is later than all that has happened.
+var Now = Moment{math.MaxUint64, math.MaxInt64}
+
+// Place is a name in a folder.
+type Place struct {
+	Folder dfs.Ino
+	Name   string
+	At     Moment // when a folder lost the name, or a file got it
+}
+
+// Trail is the record of one inode. That of a folder may be empty: other trails lead through it, so its removal must be noted.
+type Trail struct {
+	Dir    bool
+	Origin dfs.Ino // of a restored file: the first of the files that it continues
+	// Places has, oldest first, the names that a folder has lost. For a file it has those from a rename or a link that no
+	// rename has taken away again, so that the removal of a file needs no note.
+	Places []Place
+}
+
+// Add adds the newest place.
+func (t *Trail) Add(p Place) {
+	t.Places = append(t.Places[max(len(t.Places)+1-PlacesMax, 0):], p)
+}
+
+// Drop removes a name.
+func (t *Trail) Drop(folder dfs.Ino, name string) {
+	t.Places = slices.DeleteFunc(t.Places, func(p Place) bool { return p.Folder == folder && p.Name == name })
+}
+
+// The first byte of an encoded trail, and the sizes of its fixed parts.
+const (
+	ofFile, ofFolder = 1, 2
+
+	headBytes  = 1 + 8
+	placeBytes = 3 * 8
+)
+
+// Encode returns the stored form.
+func (t *Trail) Encode() []byte {
+	b := binary.BigEndian.AppendUint64([]byte{ofFile}, uint64(t.Origin))
+	if t.Dir {
+		b[0] = ofFolder
+	}
+	for _, p := range t.Places {
+		for _, n := range [...]uint64{uint64(p.Folder), p.At.Snapshot, uint64(p.At.Nanos)} {
+			b = binary.BigEndian.AppendUint64(b, n)
+		}
+		b = append(append(b, p.Name...), 0)
+	}
+	return b
+}
+
+var errDamaged = errors.New("the record of an inode's renames is damaged")
+
+// Decode is the opposite of Encode. No bytes are an empty trail.
+func Decode(b []byte) (t Trail, err error) {
+	if len(b) == 0 {
+		return t, nil
+	}
+	if len(b) < headBytes || b[0] != ofFile && b[0] != ofFolder {
+		return t, errDamaged
+	}
+	number := binary.BigEndian.Uint64
+	t.Dir, t.Origin = b[0] == ofFolder, dfs.Ino(number(b[1:]))
+	for b = b[headBytes:]; len(b) > 0; {
+		name, rest, found := bytes.Cut(b[min(placeBytes, len(b)):], []byte{0})
+		if !found {
+			return t, errDamaged
+		}
+		t.Places, b = append(t.Places, Place{dfs.Ino(number(b)), string(name), Moment{number(b[8:]), int64(number(b[16:]))}}), rest
+	}
+	return t, nil
+}

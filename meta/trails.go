@@ -1,0 +1,117 @@
+package meta
+
+import (
+	"cmp"
+
+	"dfs"
+	"dfs/meta/trail"
+)
+
+// TrailTable has an entry by inode: see package trail. The state writes it itself, from TrustLevel on.
+const TrailTable = 23
+
+// birthSkew is by how many seconds the clock of a file's maker may be ahead of the leader's.
+const birthSkew = 60
+
+// changeTrail stores the trail of an inode if change returns true.
+func (tx *tx) changeTrail(in *inode, change func(t *trail.Trail, exists bool) (bool, error)) error {
+	if tx.memo.level < TrustLevel || tx.memo.newest() == 0 && tx.memo.rules&dfs.RuleTrash == 0 {
+		return nil
+	}
+	e, readErr := tx.v.Entry(TrailTable, uint64(in.Ino))
+	t, err := trail.Decode(e.Value)
+	if t.Dir, err = in.IsDir(), cmp.Or(readErr, err); err != nil {
+		return err
+	}
+	if changed, err := change(&t, e.Revision != 0); !changed || err != nil {
+		return err
+	}
+	e.Revision, e.Value = e.Revision+1, t.Encode()
+	return tx.putEntry(&e)
+}
+
+// addPlace adds a name to a trail, and gives its folder a trail too.
+func (tx *tx) addPlace(t *trail.Trail, dir *inode, name string) (bool, error) {
+	t.Add(trail.Place{Folder: dir.Ino, Name: name, At: trail.Moment{Snapshot: tx.memo.lastSnapshot, Nanos: tx.c.Time.Time().UnixNano()}})
+	return true, tx.changeTrail(dir, func(_ *trail.Trail, exists bool) (bool, error) { return !exists, nil })
+}
+
+// noteMove notes that an inode gets a name in the folder to. old is the name that it loses in from, if any.
+func (tx *tx) noteMove(in, from *inode, old string, to *inode, name string) error {
+	return tx.changeTrail(in, func(t *trail.Trail, exists bool) (bool, error) {
+		if in.IsDir() {
+			return tx.addPlace(t, from, old)
+		}
+		if !exists {
+			if has, err := tx.hasPast(in); !has || err != nil {
+				return false, err
+			}
+		}
+		t.Drop(from.Ino, old)
+		t.Drop(to.Ino, name)
+		return tx.addPlace(t, to, name)
+	})
+}
+
+// hasPast reports whether a snapshot may have a file. Most renames are of new files, which need no search of old rows.
+func (tx *tx) hasPast(in *inode) (bool, error) {
+	holder, err := tx.memo.holder(tx.v, in.Area, anySnapshot)
+	if err != nil || holder == 0 {
+		return false, err
+	}
+	if s, err := tx.v.Snapshot(holder); !isVerdict(err) && (err != nil || in.Btime.Sec > s.Time.Sec+birthSkew) {
+		return false, err
+	}
+	list, err := tx.v.Spans(in.Ino, 1)
+	return len(list) > 0 && list[0].After < holder, err
+}
+
+// noteRemoval notes the last name of a folder that has a trail.
+func (tx *tx) noteRemoval(in, dir *inode, name string) error {
+	if !in.IsDir() {
+		return nil
+	}
+	return tx.changeTrail(in, func(t *trail.Trail, exists bool) (bool, error) {
+		if !exists {
+			return false, nil
+		}
+		return tx.addPlace(t, dir, name)
+	})
+}
+
+// noteOrigin notes that a restored file continues an old one.
+func (tx *tx) noteOrigin(heir, old *inode) error {
+	return tx.changeTrail(heir, func(t *trail.Trail, _ bool) (bool, error) {
+		e, readErr := tx.v.Entry(TrailTable, uint64(old.Ino))
+		before, err := trail.Decode(e.Value)
+		t.Origin = cmp.Or(before.Origin, old.Ino)
+		return !heir.IsDir(), cmp.Or(readErr, err)
+	})
+}
+
+// A Span is one version of an inode. The snapshots of its area with numbers in (After, UpTo] have it, if it has a name.
+type Span struct {
+	After, UpTo uint64
+	Area        dfs.Ino
+	Named       bool
+}
+
+// Spans lists at most limit versions of an inode, the oldest first.
+func (v View) Spans(ino dfs.Ino, limit int) (list []Span, err error) {
+	add := func(_ []byte, born, last uint64, row []byte) (bool, error) {
+		in, err := decodeInode(ino, row)
+		if err == nil {
+			list = append(list, Span{born, last, in.Area, in.Nlink > 0})
+		}
+		return len(list) < limit, err
+	}
+	k := key1(kindInode, uint64(ino))
+	if err = eachOld(v.r, k, after(kindInode, uint64(ino)), add); err != nil || len(list) == limit {
+		return list, err
+	}
+	row, err := v.r.Get(k)
+	if born, _ := cutBorn(row); row != nil {
+		_, err = add(k, born, anySnapshot, row)
+	}
+	return list, err
+}
