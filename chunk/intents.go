@@ -75,9 +75,12 @@ func (s *Store) Intents(id dfs.ChunkID, from uint32) (IntentList, error) {
 		r := RecordIntents{Record: off, RecordLen: h.RecordLen, End: off + h.Space()}
 		if off < c.recovered {
 			payload = slices.Grow(payload[:0], int(h.Len))[:h.Len]
-			if _, err := file.ReadAt(payload, int64(off+h.Head())); err != nil && err != io.EOF {
-				return IntentList{}, fmt.Errorf("chunk %s: %w", id, verdict(err))
-			} else if err != nil || dfs.CheckPages(0, payload, h.CRCs) != nil {
+			switch _, err := file.ReadAt(payload, int64(off+h.Head())); {
+			case err != nil && err != io.EOF:
+				if r.End >= out.End { // else whole records follow, and repair mends this one from the other copies
+					return IntentList{}, fmt.Errorf("chunk %s: %w", id, verdict(err))
+				}
+			case err != nil || dfs.CheckPages(0, payload, h.CRCs) != nil:
 				off = r.End
 				continue
 			}

@@ -247,9 +247,10 @@ func scan(file disk.File, c *fragment, r scanRange) (end uint32, last *record.He
 	window := make([]byte, min(max(r.to-r.from, 0), scanBytes))
 	var base, have int64 // the part of the file that window holds
 	var unread error
+	in := &aroundBadSectors{file: file}
 	for off, size := r.from, r.to; off < size; {
 		if need := min(off+dfs.PageBytes+dfs.FragmentBytes, size); off < base || need > base+have {
-			n, err := file.ReadAt(window[:min(int64(len(window)), size-off)], off)
+			n, err := in.ReadAt(window[:min(int64(len(window)), size-off)], off)
 			if err != nil && err != io.EOF {
 				unread, size = fmt.Errorf("%w: %w", errUnread, err), off+int64(n)
 			}
@@ -275,6 +276,9 @@ func scan(file disk.File, c *fragment, r scanRange) (end uint32, last *record.He
 		default:
 			off += dfs.PageBytes
 		}
+	}
+	if err := in.behind(int64(end)); err != nil {
+		unread = fmt.Errorf("%w: %w", errUnread, err)
 	}
 	return end, last, unread
 }

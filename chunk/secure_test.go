@@ -124,7 +124,7 @@ func TestUnreadableEndKeepsTheRecordsBeforeItAndIsNotCutOff(t *testing.T) {
 	m = m.Kill()
 	appendOK(t, open(t, m, chunk.Config{}), second) // the start has marked the first record as safe
 	m = m.Kill()
-	m.Fail(disk.Rule{Op: disk.OpRead, Path: path.Base(file(first)), After: 2, Times: 1, Err: syscall.EIO}) // after two reads of the marks
+	m.Fail(disk.Rule{Op: disk.OpRead, Path: path.Base(file(first)), After: 2, Times: 2, Err: syscall.EIO}) // after two reads of the marks
 	s = open(t, m, chunk.Config{})
 	read(first)
 	_, err := s.Seal(first.Chunk)
@@ -134,4 +134,17 @@ func TestUnreadableEndKeepsTheRecordsBeforeItAndIsNotCutOff(t *testing.T) {
 	}
 	s = open(t, m.Kill(), chunk.Config{})
 	read(second)
+}
+
+func TestBadSectorHidesNoRecordBehindIt(t *testing.T) {
+	m := disk.NewMem()
+	s := open(t, m, chunk.Config{})
+	first := testRecord(1, 1, dfs.FirstRecord, 9000)
+	second := testRecord(2, 1, appendOK(t, s, first), 30_000)
+	want := appendOK(t, s, second)
+	m = m.Kill()
+	m.Fail(disk.Rule{Op: disk.OpRead, Path: path.Base(file(first)), After: 2, Times: 2, Err: syscall.EIO}) // the first page of the scan
+	if end, err := open(t, m, chunk.Config{}).Seal(first.Chunk); end != want {
+		t.Errorf("the chunk ends at %d, want %d: %v", end, want, err)
+	}
 }
