@@ -107,7 +107,7 @@ func (s *Service) Join(ctx context.Context, req *authpb.JoinRequest) (*authpb.Jo
 		}
 		var changes []meta.Entry
 		if req.Number != 0 {
-			token, err := useToken(v, req, authority.ID(), s.group.Now().Sec)
+			token, err := useToken(v, req, authority.ID(), s.group.Guard().Calendar())
 			if err != nil {
 				return nil, err
 			}
@@ -244,7 +244,7 @@ func (s *Service) List(ctx context.Context, req *authpb.ListRequest) (*authpb.Li
 		if err := proto.Unmarshal(e.Value, t); err != nil {
 			return nil, err
 		}
-		if t.Ends > s.group.Now().Sec && t.Uses > 0 && t.Authority == security.Newest() {
+		if s.group.Guard().Calendar().Admits(t.Made, t.Ends) && t.Uses > 0 && t.Authority == security.Newest() {
 			t.Secret = nil
 			out.Tokens, out.Numbers = append(out.Tokens, t), append(out.Numbers, uint32(e.Key))
 		}

@@ -19,6 +19,7 @@ import (
 	"dfs"
 	"dfs/auth"
 	"dfs/meta"
+	"dfs/meta/guard"
 	"dfs/proto/authpb"
 	"dfs/rpc"
 )
@@ -175,7 +176,7 @@ func findToken(v meta.View, req *authpb.JoinRequest) (*authpb.Token, meta.Entry,
 }
 
 // useToken checks a token, and takes one use from it.
-func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64) (usedToken, error) {
+func useToken(v meta.View, req *authpb.JoinRequest, authority string, now guard.Calendar) (usedToken, error) {
 	t, e, err := findToken(v, req)
 	if err != nil {
 		return usedToken{}, err
@@ -188,7 +189,7 @@ func useToken(v meta.View, req *authpb.JoinRequest, authority string, now int64)
 	switch {
 	case t.Authority != authority:
 		return refuse("is of an authority that another one replaces")
-	case now >= t.Ends:
+	case !now.Admits(t.Made, t.Ends):
 		return refuse("is not valid any more")
 	case t.Uses == 0:
 		return refuse("was used already")

@@ -129,6 +129,13 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
+// Admits reports whether a right is valid that was given for a time, in seconds since 1970. Unlike history, a right ends in doubt:
+// a clock that goes back must not revive it.
+func (c Calendar) Admits(made, ends int64) bool {
+	expired := func(s Step) bool { return made < s.To.Unix() && ends <= s.From.Unix() && s.Size() < 0 }
+	return c.Now.Unix() < ends && made <= c.Now.Add(Tolerance).Unix() && !slices.ContainsFunc(c.Steps, expired)
+}
+
 // Passed reports whether a deadline is over. If a step has skipped the deadline, the time that was left runs from that step.
 func (c Calendar) Passed(deadline time.Time) bool {
 	for _, s := range c.Steps {

@@ -87,3 +87,12 @@ func TestDatesOfWrongClocksAreCorrected(t *testing.T) {
 		}
 	}
 }
+
+func TestClockThatGoesBackRevivesNoRight(t *testing.T) {
+	c := Calendar{time.Unix(5100, 0), Steps{{time.Unix(9000, 0), time.Unix(5000, 0)}}}
+	for times, want := range map[[2]int64]bool{{8000, 8100}: false, {4000, 8000}: false, {4000, 9500}: true, {5050, 6000}: true, {5050, 5060}: false} {
+		if c.Admits(times[0], times[1]) != want {
+			t.Errorf("a right for %v: want valid: %v", times, want)
+		}
+	}
+}

@@ -40,7 +40,7 @@ func (r *request) accessKey(id string) (*metapb.AccessKey, error) {
 	if err != nil {
 		return nil, r.unavailable(err)
 	}
-	if k.GetEnds() != 0 && time.Now().Unix() >= k.Ends {
+	if now := time.Now(); k.GetEnds() != 0 && (now.Unix() >= k.Ends || now.Add(time.Hour).Unix() < k.Made) { // or the clock has gone back
 		return nil, nil
 	}
 	return k, nil
