@@ -45,11 +45,11 @@ func (a *area) encode(b []byte) []byte {
 
 func decodeArea(b []byte) (*area, error) {
 	d := decode("area", b)
-	flags := d.byte()
+	flags := d.Byte()
 	if flags&^(areaOpen|areaGone|areaWhole) != 0 {
-		d.fail(fmt.Errorf("unknown flags %#x", flags))
+		d.Fail(fmt.Errorf("unknown flags %#x", flags))
 	}
-	return &area{open: flags&areaOpen != 0, gone: flags&areaGone != 0, whole: flags&areaWhole != 0, above: dfs.Ino(d.uvarint())}, d.done()
+	return &area{open: flags&areaOpen != 0, gone: flags&areaGone != 0, whole: flags&areaWhole != 0, above: dfs.Ino(d.Uvarint())}, d.Done()
 }
 
 func (v View) area(folder dfs.Ino) (*area, error) {

@@ -62,8 +62,8 @@ type band struct {
 
 func decodeBand(b []byte) (band, error) {
 	d := decode("band", b)
-	r := band{own: d.byte(), below: d.byte(), next: d.uvarint()}
-	return r, d.done()
+	r := band{own: d.Byte(), below: d.Byte(), next: d.Uvarint()}
+	return r, d.Done()
 }
 
 func (v View) band(area dfs.Ino) (band, error) {
@@ -182,8 +182,8 @@ func (n *numbered) encode(b []byte) []byte {
 
 func decodeNumbered(b []byte) (numbered, error) {
 	d := decode("number of a snapshot", b)
-	n := numbered{area: dfs.Ino(d.uvarint()), slot: dfs.Slot(d.uvarint32()), frame: readFrame(&d)}
-	return n, d.done()
+	n := numbered{area: dfs.Ino(d.Uvarint()), slot: dfs.Slot(d.Uvarint32()), frame: readFrame(&d)}
+	return n, d.Done()
 }
 
 func (v View) numbered(number uint64) (numbered, error) {

@@ -35,12 +35,12 @@ func CheckingAt(place []byte) (Checking, error) {
 		return Checking{}, nil
 	}
 	d := decode("place", place)
-	k := Checking{stage: stage(d.byte()), Inodes: d.uvarint(), from: dfs.Ino(d.uvarint())}
-	for len(d.b) > 0 {
-		k.doubts = append(k.doubts, d.uvarint())
+	k := Checking{stage: stage(d.Byte()), Inodes: d.Uvarint(), from: dfs.Ino(d.Uvarint())}
+	for len(d.Left) > 0 {
+		k.doubts = append(k.doubts, d.Uvarint())
 	}
 	if k.stage > stageDone {
-		d.fail(errors.New("unknown stage"))
+		d.Fail(errors.New("unknown stage"))
 	}
-	return k, d.done()
+	return k, d.Done()
 }

@@ -37,11 +37,11 @@ func (c *cloning) encode(b []byte) []byte {
 
 func decodeCloning(b []byte) (cloning, error) {
 	d := decode("cloning", b)
-	c := cloning{source: dfs.Ino(d.uvarint()), at: d.uvarint()}
-	if c.xattrs = len(d.b) > 0; c.xattrs {
-		c.xattr = d.string(dfs.XattrNameMax)
+	c := cloning{source: dfs.Ino(d.Uvarint()), at: d.Uvarint()}
+	if c.xattrs = len(d.Left) > 0; c.xattrs {
+		c.xattr = d.String(dfs.XattrNameMax)
 	}
-	return c, d.done()
+	return c, d.Done()
 }
 
 // copied is an inode of a clone that a command writes.

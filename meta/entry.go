@@ -87,8 +87,8 @@ func (tx *tx) putEntry(e *Entry) error {
 func decodeEntry(k, b []byte) (Entry, error) {
 	e := Entry{Table: uint32(number(k, 0)), Key: number(k, 1)}
 	d := decode("entry", b)
-	e.Revision, e.Value = d.uvarint(), d.rest()
-	return e, d.done()
+	e.Revision, e.Value = d.Uvarint(), d.Rest()
+	return e, d.Done()
 }
 
 // Entry returns an entry. Its revision is 0 if there is none.

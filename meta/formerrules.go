@@ -20,8 +20,8 @@ func (v View) rulesOf(folder dfs.Ino) (folderRules, error) {
 	e, err := v.Entry(FormerRulesTable, n)
 	if e.Revision != 0 {
 		d := decode("former rules", e.Value)
-		r := folderRules{d.string(EntryBytesMax), d.string(EntryBytesMax), d.string(EntryBytesMax), d.string(EntryBytesMax)}
-		return r, cmp.Or(err, d.done())
+		r := folderRules{d.String(EntryBytesMax), d.String(EntryBytesMax), d.String(EntryBytesMax), d.String(EntryBytesMax)}
+		return r, cmp.Or(err, d.Done())
 	}
 	row := func(k []byte) string {
 		b, failure := v.r.Get(k)

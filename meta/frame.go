@@ -45,8 +45,8 @@ func (f frame) append(b []byte) []byte {
 }
 
 func readFrame(d *decoder) (f frame) {
-	for len(d.b) > 0 && d.err == nil {
-		f = append(f, keyed{[]byte(d.string(2 * dfs.NameMax)), []byte(d.string(2 * dfs.XattrMax))})
+	for len(d.Left) > 0 && d.Err == nil {
+		f = append(f, keyed{[]byte(d.String(2 * dfs.NameMax)), []byte(d.String(2 * dfs.XattrMax))})
 	}
 	return f
 }

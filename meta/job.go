@@ -142,23 +142,23 @@ func (j *Job) encode(b []byte) []byte {
 func decodeJob(id uint64, b []byte) (*Job, error) {
 	d := decode("job", b)
 	j := &Job{
-		ID: id, Kind: JobKind(d.byte()), State: JobState(d.byte()), Revision: d.uvarint(), Ino: dfs.Ino(d.uvarint()), Layout: decodeLayout(&d),
-		Path: d.string(dfs.PathMax), Started: d.time(), Ended: d.time(),
+		ID: id, Kind: JobKind(d.Byte()), State: JobState(d.Byte()), Revision: d.Uvarint(), Ino: dfs.Ino(d.Uvarint()), Layout: decodeLayout(&d),
+		Path: d.String(dfs.PathMax), Started: d.Time(), Ended: d.Time(),
 	}
-	switch counted := d.byte(); counted {
+	switch counted := d.Byte(); counted {
 	case 0, 1:
 		j.Counted = counted == 1
 	default:
-		d.fail(fmt.Errorf("unknown flags %#x", counted))
+		d.Fail(fmt.Errorf("unknown flags %#x", counted))
 	}
 	for _, v := range [...]*uint64{&j.Total, &j.Bytes, &j.Left, &j.Folders, &j.Files, &j.Changed, &j.Skipped} {
-		*v = d.uvarint()
+		*v = d.Uvarint()
 	}
-	for range d.count(2) {
-		j.Places = append(j.Places, Place{dfs.Ino(d.uvarint()), d.uvarint()})
+	for range d.Count(2) {
+		j.Places = append(j.Places, Place{dfs.Ino(d.Uvarint()), d.Uvarint()})
 	}
-	j.Error = d.string(errorMax)
-	return j, d.done()
+	j.Error = d.String(errorMax)
+	return j, d.Done()
 }
 
 // Jobs lists the jobs that have not ended, and the last ones that have, in the order of their start.

@@ -257,27 +257,27 @@ func encodeLocks(b []byte, ls dfs.Locks) []byte {
 func decodeLocks(b []byte) (dfs.Locks, error) {
 	d := decode("lock", b)
 	var ls dfs.Locks
-	for range d.count(8) {
-		has := d.uvarint()
+	for range d.Count(8) {
+		has := d.Uvarint()
 		if has >= lockEnd {
-			d.fail(fmt.Errorf("unknown parts %#x", has))
+			d.Fail(fmt.Errorf("unknown parts %#x", has))
 		}
-		l := dfs.Lock{Kind: dfs.LockKind(d.uvarint32()), Type: dfs.LockType(d.uvarint32()), Owner: d.uvarint(), File: d.uvarint(), Start: d.uvarint()}
-		l.End = l.Start + d.uvarint()
+		l := dfs.Lock{Kind: dfs.LockKind(d.Uvarint32()), Type: dfs.LockType(d.Uvarint32()), Owner: d.Uvarint(), File: d.Uvarint(), Start: d.Uvarint()}
+		l.End = l.Start + d.Uvarint()
 		l.Mount = has&lockMount != 0
-		l.PID = d.uvarint32()
+		l.PID = d.Uvarint32()
 		if has&lockToken != 0 {
-			l.Token = d.uvarint()
+			l.Token = d.Uvarint()
 		}
 		if has&lockName != 0 {
-			l.Name = d.string(dfs.NameMax)
+			l.Name = d.String(dfs.NameMax)
 		}
-		if d.err == nil && (!l.Valid() || l.Type == dfs.Unlocked) {
-			d.fail(fmt.Errorf("impossible lock %+v", l))
+		if d.Err == nil && (!l.Valid() || l.Type == dfs.Unlocked) {
+			d.Fail(fmt.Errorf("impossible lock %+v", l))
 		}
 		ls = append(ls, l)
 	}
-	return ls, d.done()
+	return ls, d.Done()
 }
 
 // readLocks checks the rows of locks.

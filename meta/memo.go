@@ -35,8 +35,8 @@ func (f features) encode(b []byte) []byte {
 
 func decodeFeatures(b []byte) (features, error) {
 	d := decode("features", b)
-	f := features{rules: dfs.Rules(d.uvarint32()), lastSnapshot: d.uvarint()}
-	return f, d.done()
+	f := features{rules: dfs.Rules(d.Uvarint32()), lastSnapshot: d.Uvarint()}
+	return f, d.Done()
 }
 
 func (v View) features() (features, error) {

@@ -79,15 +79,15 @@ func (m *objectMarks) encode(b []byte) []byte {
 }
 
 func (m *objectMarks) read(d *decoder) {
-	bits := d.byte()
-	m.implied, m.uploads, m.ordered = bits&markImplied != 0, bits&markUploads != 0, d.uvarint()
+	bits := d.Byte()
+	m.implied, m.uploads, m.ordered = bits&markImplied != 0, bits&markUploads != 0, d.Uvarint()
 	if m.digestRow = bits&markDigestRow != 0; bits&markHashedIn != 0 {
-		m.hashedIn = dfs.Ino(d.uvarint())
+		m.hashedIn = dfs.Ino(d.Uvarint())
 	}
-	m.digest, m.long = object.Digest{ETag: d.string(object.DigestMax), Checksum: d.string(object.DigestMax)}, d.string(object.UploadKeyMax)
+	m.digest, m.long = object.Digest{ETag: d.String(object.DigestMax), Checksum: d.String(object.DigestMax)}, d.String(object.UploadKeyMax)
 	m.aside, m.outdone = bits&markAside != 0, bits&markOutdone != 0
 	if m.kept = bits&markKept != 0; bits >= markEnd || *m == (objectMarks{}) {
-		d.fail(errors.New("impossible marks of an object"))
+		d.Fail(errors.New("impossible marks of an object"))
 	}
 }
 

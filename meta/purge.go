@@ -63,8 +63,8 @@ func (p *purging) encode(b []byte) []byte { return append(encodeNumber(b, p.upTo
 
 func decodePurging(b []byte) (*purging, error) {
 	d := decode("purge", b)
-	p := &purging{upTo: d.uvarint(), from: d.rest()}
-	return p, d.done()
+	p := &purging{upTo: d.Uvarint(), from: d.Rest()}
+	return p, d.Done()
 }
 
 // sweepPurged continues a purge, and reports whether there was one. From TrustLevel on, it takes many small files at once.

@@ -74,12 +74,12 @@ func (q *Quota) encode(b []byte) []byte {
 
 func decodeQuota(id QuotaID, b []byte) (*Quota, error) {
 	d := decode("quota", b)
-	q := &Quota{ID: id, Counted: d.byte() == 1}
-	q.Max, q.Used, q.Since = dfs.Use{Bytes: d.varint(), Files: d.varint()}, dfs.Use{Bytes: d.varint(), Files: d.varint()}, d.time()
-	if len(d.b) > 0 {
-		q.Soft, q.Grace, q.Passed, q.Inherits = dfs.Use{Bytes: d.varint(), Files: d.varint()}, d.varint(), Overdue{d.varint(), d.varint()}, d.byte() == 1
+	q := &Quota{ID: id, Counted: d.Byte() == 1}
+	q.Max, q.Used, q.Since = dfs.Use{Bytes: d.Varint(), Files: d.Varint()}, dfs.Use{Bytes: d.Varint(), Files: d.Varint()}, d.Time()
+	if len(d.Left) > 0 {
+		q.Soft, q.Grace, q.Passed, q.Inherits = dfs.Use{Bytes: d.Varint(), Files: d.Varint()}, d.Varint(), Overdue{d.Varint(), d.Varint()}, d.Byte() == 1
 	}
-	return q, d.done()
+	return q, d.Done()
 }
 
 // Quota finds a quota; nil when there is none.

@@ -153,85 +153,85 @@ func (in *inode) encode(b []byte) []byte {
 func decodeInode(ino dfs.Ino, b []byte) (*inode, error) {
 	d := decodeKept("inode", b)
 	in := &inode{}
-	has := d.uvarint()
+	has := d.Uvarint()
 	if has >= inodeEnd {
-		d.fail(fmt.Errorf("unknown parts %#x", has))
+		d.Fail(fmt.Errorf("unknown parts %#x", has))
 	}
 	in.Ino = ino
-	in.Mode = d.uvarint32()
-	in.Nlink = d.uvarint32()
-	in.UID = d.uvarint32()
-	in.GID = d.uvarint32()
+	in.Mode = d.Uvarint32()
+	in.Nlink = d.Uvarint32()
+	in.UID = d.Uvarint32()
+	in.GID = d.Uvarint32()
 	in.Layout = decodeLayout(&d)
-	in.Size = d.uvarint()
-	in.Alloc = d.uvarint()
-	in.Change = d.uvarint()
-	in.Ctime = d.time()
+	in.Size = d.Uvarint()
+	in.Alloc = d.Uvarint()
+	in.Change = d.Uvarint()
+	in.Ctime = d.Time()
 	in.Mtime, in.Atime, in.Btime = in.Ctime, in.Ctime, in.Ctime
 	if has&inodeMtime != 0 {
-		in.Mtime = d.time()
+		in.Mtime = d.Time()
 	}
 	if has&inodeAtime != 0 {
-		in.Atime = d.time()
+		in.Atime = d.Time()
 	}
 	if has&inodeBtime != 0 {
-		in.Btime = d.time()
+		in.Btime = d.Time()
 	}
 	if has&inodeRdev != 0 {
-		in.Rdev = d.uvarint32()
+		in.Rdev = d.Uvarint32()
 	}
 	if has&inodeFlags != 0 {
-		in.Flags = d.uvarint32()
+		in.Flags = d.Uvarint32()
 	}
 	if has&inodeParent != 0 {
-		in.parent = dfs.Ino(d.uvarint())
+		in.parent = dfs.Ino(d.Uvarint())
 	}
 	if has&inodeBody != 0 {
-		in.body = dfs.Ino(d.uvarint())
+		in.body = dfs.Ino(d.Uvarint())
 	}
 	if has&inodeXattrs != 0 {
-		in.XattrBytes = d.uvarint32()
+		in.XattrBytes = d.Uvarint32()
 	}
 	if has&inodeTarget != 0 {
-		in.target = d.string(dfs.PathMax)
+		in.target = d.String(dfs.PathMax)
 	}
 	if has&inodeWriter != 0 {
-		in.writer = writer{dfs.SessionID(d.uvarint()), d.uvarint()}
+		in.writer = writer{dfs.SessionID(d.Uvarint()), d.Uvarint()}
 	}
 	if has&inodeArea != 0 {
-		in.Area = dfs.Ino(d.uvarint())
+		in.Area = dfs.Ino(d.Uvarint())
 	}
 	if has&inodeLastIn != 0 {
-		in.lastIn = d.uvarint()
+		in.lastIn = d.Uvarint()
 	}
 	if has&inodeTrashed != 0 {
-		in.trashed = dfs.Ino(d.uvarint())
+		in.trashed = dfs.Ino(d.Uvarint())
 	}
 	in.expired, in.held, in.hides = has&inodeExpired != 0, has&inodeHeld != 0, has&inodeHides != 0
 	if in.IsFile() {
 		in.Written = in.Change
 	}
 	if has&inodeWritten != 0 {
-		since := d.uvarint()
+		since := d.Uvarint()
 		if since == 0 || since >= in.Written {
-			d.fail(fmt.Errorf("%d changes since the last write", since))
+			d.Fail(fmt.Errorf("%d changes since the last write", since))
 		}
 		in.Written -= since
 	}
 	if has&inodeDescent != 0 {
-		in.descent = descent{dfs.Ino(d.uvarint()), dfs.Ino(d.uvarint())}
+		in.descent = descent{dfs.Ino(d.Uvarint()), dfs.Ino(d.Uvarint())}
 	}
 	if has&inodeObject != 0 {
 		in.s3.read(&d)
 		in.Flags |= in.s3.flags()
 	}
-	return in, d.done()
+	return in, d.Done()
 }
 
 func decodeLayout(d *decoder) dfs.Layout {
-	v := d.uvarint()
+	v := d.Uvarint()
 	if v > 1<<16-1 {
-		d.fail(fmt.Errorf("layout %#x", v))
+		d.Fail(fmt.Errorf("layout %#x", v))
 	}
 	return dfs.Layout(v)
 }
@@ -258,23 +258,23 @@ func encodeDentries(b []byte, list []dentry) []byte {
 func decodeDentries(b []byte) ([]dentry, error) {
 	d := decodeKept("dentry", b)
 	list := make([]dentry, 0, 1)
-	for first := true; first || len(d.b) > 0; first = false {
-		e := dentry{slot: d.byte(), mode: uint32(d.byte()) << 12}
-		e.ino = dfs.Ino(d.uvarint())
-		e.name = d.string(dfs.NameMax)
+	for first := true; first || len(d.Left) > 0; first = false {
+		e := dentry{slot: d.Byte(), mode: uint32(d.Byte()) << 12}
+		e.ino = dfs.Ino(d.Uvarint())
+		e.name = d.String(dfs.NameMax)
 		switch {
-		case d.err != nil:
+		case d.Err != nil:
 		case e.mode&^dfs.TypeMask != 0 || e.ino == 0 || e.name == "":
-			d.fail(errors.New("impossible entry"))
+			d.Fail(errors.New("impossible entry"))
 		case len(list) > 0 && list[len(list)-1].slot >= e.slot:
-			d.fail(errors.New("slots are not in order"))
+			d.Fail(errors.New("slots are not in order"))
 		}
-		if d.err != nil {
+		if d.Err != nil {
 			break
 		}
 		list = append(list, e)
 	}
-	return list, d.done()
+	return list, d.Done()
 }
 
 func encodeExtent(b []byte, e dfs.Extent) []byte {
@@ -289,13 +289,13 @@ func encodeExtent(b []byte, e dfs.Extent) []byte {
 func decodeExtent(off uint64, b []byte) (dfs.Extent, error) {
 	d := decodeKept("extent", b)
 	e := dfs.Extent{
-		Off: off, Len: d.uvarint32(), Chunk: dfs.ChunkID(d.fixed64()),
-		Record: d.uvarint32(), RecordLen: d.uvarint32(), Start: d.uvarint32(),
+		Off: off, Len: d.Uvarint32(), Chunk: dfs.ChunkID(d.Fixed64()),
+		Record: d.Uvarint32(), RecordLen: d.Uvarint32(), Start: d.Uvarint32(),
 	}
-	if d.err == nil && (e.Len == 0 || e.End() < e.Off || uint64(e.Start)+uint64(e.Len) > uint64(e.RecordLen) && !IsSeries(e)) {
-		d.fail(errors.New("impossible extent"))
+	if d.Err == nil && (e.Len == 0 || e.End() < e.Off || uint64(e.Start)+uint64(e.Len) > uint64(e.RecordLen) && !IsSeries(e)) {
+		d.Fail(errors.New("impossible extent"))
 	}
-	return e, d.done()
+	return e, d.Done()
 }
 
 // chunk is the row of a chunk.
@@ -335,18 +335,18 @@ func (c *chunk) encode(b []byte) []byte {
 
 func decodeChunk(b []byte) (*chunk, error) {
 	d := decode("chunk", b)
-	flags := d.byte()
+	flags := d.Byte()
 	if flags > 3 {
-		d.fail(fmt.Errorf("unknown flags %#x", flags))
+		d.Fail(fmt.Errorf("unknown flags %#x", flags))
 	}
 	c := &chunk{
-		sealed: flags&1 != 0, shared: flags&2 != 0, owner: dfs.SessionID(d.uvarint()), present: d.uvarint32(),
-		epoch: dfs.Epoch(d.uvarint()), committed: d.uvarint32(), live: d.uvarint(),
+		sealed: flags&1 != 0, shared: flags&2 != 0, owner: dfs.SessionID(d.Uvarint()), present: d.Uvarint32(),
+		epoch: dfs.Epoch(d.Uvarint()), committed: d.Uvarint32(), live: d.Uvarint(),
 	}
 	c.before, c.liveBefore = c.committed, c.live
 	c.droppable = c.sealed && c.live == 0
 	c.unsealed = !c.sealed
-	return c, d.done()
+	return c, d.Done()
 }
 
 // encodeSession makes the row of a session, with what never changes.
@@ -362,9 +362,9 @@ func encodeSession(b []byte, s *Session) []byte {
 func decodeSession(id dfs.SessionID, b []byte) (*Session, error) {
 	d := decode("session", b)
 	s := &Session{
-		ID: id, Nonce: d.uvarint(), Host: d.string(hostMax), Mountpoint: d.string(hostMax), Version: d.string(hostMax), Opened: d.time(),
+		ID: id, Nonce: d.Uvarint(), Host: d.String(hostMax), Mountpoint: d.String(hostMax), Version: d.String(hostMax), Opened: d.Time(),
 	}
-	return s, d.done()
+	return s, d.Done()
 }
 
 // counts is what commands add to the counters.
@@ -389,7 +389,7 @@ func (c *counts) append(b []byte) []byte {
 }
 
 func (c *counts) read(d *decoder) {
-	*c = counts{files: d.varint(), orphans: d.varint(), records: d.varint(), bytes: d.varint()}
+	*c = counts{files: d.Varint(), orphans: d.Varint(), records: d.Varint(), bytes: d.Varint()}
 }
 
 // tally is what the commands of a session change, and all that they need to know of it. Each session has a row of
@@ -463,33 +463,33 @@ func (t *tally) encode(b []byte) []byte {
 
 func decodeTally(b []byte) (*tally, error) {
 	d := decode("tally", b)
-	t := &tally{acked: d.uvarint(), last: d.uvarint()}
+	t := &tally{acked: d.Uvarint(), last: d.Uvarint()}
 	t.counts.read(&d)
-	t.inodes = d.ranges()
-	t.chunks = d.ranges()
-	if len(d.b) > 0 {
-		t.restrict = dfs.Restrictions(d.uvarint32())
+	t.inodes = readRanges(&d)
+	t.chunks = readRanges(&d)
+	if len(d.Left) > 0 {
+		t.restrict = dfs.Restrictions(d.Uvarint32())
 	}
-	if len(d.b) > 0 {
-		flags := d.byte()
+	if len(d.Left) > 0 {
+		flags := d.Byte()
 		if flags == 0 || flags&^(tallyIntents|tallyVoid|tallyArea|tallyOld|tallyPhase) != 0 {
-			d.fail(errors.New("unknown flag"))
+			d.Fail(errors.New("unknown flag"))
 		}
 		t.intents = flags&tallyIntents != 0
 		if flags&tallyVoid != 0 {
-			t.void = d.uvarint()
+			t.void = d.Uvarint()
 		}
 		if flags&tallyArea != 0 {
-			t.area = dfs.Ino(d.uvarint())
+			t.area = dfs.Ino(d.Uvarint())
 		}
 		if flags&tallyOld != 0 {
-			t.old = d.varint()
+			t.old = d.Varint()
 		}
 		if flags&tallyPhase != 0 {
-			t.phase = Phase(d.uvarint())
+			t.phase = Phase(d.Uvarint())
 		}
 	}
-	return t, d.done()
+	return t, d.Done()
 }
 
 // counters is the one row of kindCounters.
@@ -511,13 +511,13 @@ func (c *counters) encode(b []byte) []byte {
 
 func decodeCounters(b []byte) (counters, error) {
 	d := decode("counters", b)
-	c := counters{nextIno: d.uvarint(), nextChunk: d.uvarint(), nextSession: d.uvarint(), sessions: d.uvarint()}
-	if c.counts.read(&d); len(d.b) > 0 {
-		if c.old = d.varint(); c.old == 0 {
-			d.fail(errors.New("a zero at the end"))
+	c := counters{nextIno: d.Uvarint(), nextChunk: d.Uvarint(), nextSession: d.Uvarint(), sessions: d.Uvarint()}
+	if c.counts.read(&d); len(d.Left) > 0 {
+		if c.old = d.Varint(); c.old == 0 {
+			d.Fail(errors.New("a zero at the end"))
 		}
 	}
-	return c, d.done()
+	return c, d.Done()
 }
 
 // cluster is the one row of kindCluster.
@@ -551,9 +551,9 @@ func clusterLevel(b []byte) (level uint32, program string, rest decoder) {
 	if len(b) == 0 || b[0] != levelVersion {
 		return 1, "", decode("cluster", b)
 	}
-	d := decoder{b: b[1:], what: "cluster"}
-	if level, program = d.uvarint32(), d.string(hostMax); d.err == nil && level < 2 {
-		d.fail(fmt.Errorf("level %d", level))
+	d := decoder{Left: b[1:], What: "cluster"}
+	if level, program = d.Uvarint32(), d.String(hostMax); d.Err == nil && level < 2 {
+		d.Fail(fmt.Errorf("level %d", level))
 	}
 	return level, program, d
 }
@@ -562,14 +562,14 @@ func decodeCluster(b []byte) (cluster, error) {
 	var c cluster
 	var d decoder
 	c.level, c.program, d = clusterLevel(b)
-	if d.err == nil && c.level > Level {
+	if d.Err == nil && c.level > Level {
 		return cluster{}, &NewerError{Level: c.level, Program: c.program, Knows: Level}
 	}
-	c.id, c.buckets, c.epoch = dfs.ClusterID(d.fixed64()), d.uvarint32(), dfs.Epoch(d.uvarint())
-	if d.err == nil && (c.buckets == 0 || c.buckets > bucketsMax) {
-		d.fail(fmt.Errorf("%d buckets", c.buckets))
+	c.id, c.buckets, c.epoch = dfs.ClusterID(d.Fixed64()), d.Uvarint32(), dfs.Epoch(d.Uvarint())
+	if d.Err == nil && (c.buckets == 0 || c.buckets > bucketsMax) {
+		d.Fail(fmt.Errorf("%d buckets", c.buckets))
 	}
-	return c, d.done()
+	return c, d.Done()
 }
 
 func encodeServer(b []byte, s *dfs.Server) []byte {
@@ -620,20 +620,20 @@ func serverLevel(s *dfs.Server) uint32 {
 func decodeServer(id dfs.NodeID, b []byte) (dfs.Server, error) {
 	d := decode("server", b)
 	s := dfs.Server{
-		ID: id, Name: d.string(hostMax), Addr: d.string(hostMax), Host: d.string(hostMax), Zone: d.string(hostMax),
-		Weight: d.uvarint32(), State: dfs.ServerState(d.byte()),
+		ID: id, Name: d.String(hostMax), Addr: d.String(hostMax), Host: d.String(hostMax), Zone: d.String(hostMax),
+		Weight: d.Uvarint32(), State: dfs.ServerState(d.Byte()),
 	}
-	if len(d.b) > 0 {
-		flags := d.byte()
+	if len(d.Left) > 0 {
+		flags := d.Byte()
 		if flags&^(serverLeaving|serverWeighted|serverSize) != 0 {
-			d.fail(fmt.Errorf("unknown flags %#x", flags))
+			d.Fail(fmt.Errorf("unknown flags %#x", flags))
 		}
-		s.Leaving, s.Weighted, s.Until = flags&serverLeaving != 0, flags&serverWeighted != 0, d.varint()
+		s.Leaving, s.Weighted, s.Until = flags&serverLeaving != 0, flags&serverWeighted != 0, d.Varint()
 		if flags&serverSize != 0 {
-			s.Told = d.uvarint32()
+			s.Told = d.Uvarint32()
 		}
 	}
-	return s, d.done()
+	return s, d.Done()
 }
 
 // position is one server of a placement group's home.
@@ -654,12 +654,12 @@ func encodeHome(b []byte, home []position) []byte {
 
 func decodeHome(b []byte) ([]position, error) {
 	d := decode("home", b)
-	n := d.count(9)
+	n := d.Count(9)
 	home := make([]position, 0, n)
 	for range n {
-		home = append(home, position{server: dfs.NodeID(d.fixed64()), since: dfs.Epoch(d.uvarint())})
+		home = append(home, position{server: dfs.NodeID(d.Fixed64()), since: dfs.Epoch(d.Uvarint())})
 	}
-	return home, d.done()
+	return home, d.Done()
 }
 
 func encodeNumber(b []byte, v uint64) []byte {
@@ -668,8 +668,8 @@ func encodeNumber(b []byte, v uint64) []byte {
 
 func decodeNumber(what string, b []byte) (uint64, error) {
 	d := decode(what, b)
-	v := d.uvarint()
-	return v, d.done()
+	v := d.Uvarint()
+	return v, d.Done()
 }
 
 func encodeMaster(b []byte, m Master) []byte {
@@ -678,8 +678,8 @@ func encodeMaster(b []byte, m Master) []byte {
 
 func decodeMaster(id dfs.NodeID, b []byte) (Master, error) {
 	d := decode("master", b)
-	m := Master{ID: id, Name: d.string(hostMax), Addr: d.string(hostMax)}
-	return m, d.done()
+	m := Master{ID: id, Name: d.String(hostMax), Addr: d.String(hostMax)}
+	return m, d.Done()
 }
 
 const (
@@ -751,51 +751,51 @@ func encodeReply(b []byte, r *Reply) []byte {
 func decodeReply(b []byte) (Reply, error) {
 	d := decode("reply", b)
 	var r Reply
-	has := d.uvarint()
+	has := d.Uvarint()
 	if has >= replyEnd {
-		d.fail(fmt.Errorf("unknown parts %#x", has))
+		d.Fail(fmt.Errorf("unknown parts %#x", has))
 	}
 	r.Existed = has&replyExisted != 0
 	r.StaleMap = has&replyStaleMap != 0
 	r.More = has&replyMore != 0
-	r.Errno = dfs.Errno(d.uvarint32())
+	r.Errno = dfs.Errno(d.Uvarint32())
 	if has&replyIDs != 0 {
-		r.Session = dfs.SessionID(d.uvarint())
-		if list := d.ranges(); len(list) == 2 {
+		r.Session = dfs.SessionID(d.Uvarint())
+		if list := readRanges(&d); len(list) == 2 {
 			r.Inodes, r.Chunks = list[0], list[1]
 		} else {
-			d.fail(errors.New("impossible ranges"))
+			d.Fail(errors.New("impossible ranges"))
 		}
 	}
 	if has&replyLists != 0 {
 		for _, list := range [...]*[]dfs.Ino{&r.Orphaned, &r.Skipped, &r.Reaped} {
-			for range d.count(1) {
-				*list = append(*list, dfs.Ino(d.uvarint()))
+			for range d.Count(1) {
+				*list = append(*list, dfs.Ino(d.Uvarint()))
 			}
 		}
-		for range d.count(8) {
-			r.Dropped = append(r.Dropped, dfs.ChunkID(d.fixed64()))
+		for range d.Count(8) {
+			r.Dropped = append(r.Dropped, dfs.ChunkID(d.Fixed64()))
 		}
 	}
 	if has&replyEpoch != 0 {
-		r.Epoch = dfs.Epoch(d.uvarint())
+		r.Epoch = dfs.Epoch(d.Uvarint())
 	}
 	if has&replyToken != 0 {
-		r.Token = d.uvarint()
+		r.Token = d.Uvarint()
 	}
 	if has&replyCopied != 0 {
-		r.Copied = d.uvarint()
+		r.Copied = d.Uvarint()
 	}
-	if has&replyAttr != 0 && d.err == nil {
-		ino := dfs.Ino(d.uvarint())
-		if d.err == nil {
-			in, err := decodeInode(ino, d.b)
+	if has&replyAttr != 0 && d.Err == nil {
+		ino := dfs.Ino(d.Uvarint())
+		if d.Err == nil {
+			in, err := decodeInode(ino, d.Left)
 			if err != nil {
 				return r, err
 			}
 			r.Attr = &in.Attr
-			d.b = nil
+			d.Left = nil
 		}
 	}
-	return r, d.done()
+	return r, d.Done()
 }

@@ -44,13 +44,13 @@ func (s *AreaSchedule) encode(b []byte) []byte {
 
 func decodeSchedule(area dfs.Ino, b []byte) (AreaSchedule, error) {
 	d := decode("schedule", b)
-	span := func() time.Duration { return time.Duration(d.varint()) }
-	s := AreaSchedule{Area: area, Schedule: Schedule{span(), span(), span(), span()}, Ended: d.time()}
-	for len(d.b) > 0 && d.err == nil {
-		g := gap{d.uvarint(), d.uvarint()}
+	span := func() time.Duration { return time.Duration(d.Varint()) }
+	s := AreaSchedule{Area: area, Schedule: Schedule{span(), span(), span(), span()}, Ended: d.Time()}
+	for len(d.Left) > 0 && d.Err == nil {
+		g := gap{d.Uvarint(), d.Uvarint()}
 		s.gaps, s.Own = append(s.gaps, g), g.upTo == anySnapshot
 	}
-	return s, d.done()
+	return s, d.Done()
 }
 
 // Schedule returns the schedule of an area. Its Area is 0 when there is none.

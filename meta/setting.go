@@ -40,8 +40,8 @@ func settingKey(name string) []byte { return append(key0(kindSetting), name...) 
 
 func decodeSetting(b []byte) (string, error) {
 	d := decode("setting", b)
-	v := d.string(dfs.SettingValueMax)
-	return v, d.done()
+	v := d.String(dfs.SettingValueMax)
+	return v, d.Done()
 }
 
 // Config returns the settings that are not at their default, by name; nil when there are none.

@@ -84,23 +84,23 @@ func (s *Snapshot) encode(b []byte) []byte {
 
 func decodeSnapshot(b []byte) (Snapshot, error) {
 	d := decode("snapshot", b)
-	s := Snapshot{Number: d.uvarint(), Name: d.string(dfs.NameMax), Time: d.time(), By: d.string(dfs.NameMax), Nonce: d.uvarint()}
+	s := Snapshot{Number: d.Uvarint(), Name: d.String(dfs.NameMax), Time: d.Time(), By: d.String(dfs.NameMax), Nonce: d.Uvarint()}
 	var flags byte
-	if len(d.b) > 0 {
-		flags = d.byte()
+	if len(d.Left) > 0 {
+		flags = d.Byte()
 	}
 	if flags >= snapshotEnd {
-		d.fail(errors.New("unknown flag"))
+		d.Fail(errors.New("unknown flag"))
 	}
 	s.removed, s.Held, s.partial = flags&snapshotRemoved != 0, flags&snapshotHeld != 0, flags&snapshotPartial != 0
 	s.Unflushed = flags&snapshotUnflushed != 0
 	if flags&snapshotArea != 0 {
-		s.Area, s.slot, s.Path = dfs.Ino(d.uvarint()), dfs.Slot(d.uvarint32()), d.string(dfs.PathMax)
+		s.Area, s.slot, s.Path = dfs.Ino(d.Uvarint()), dfs.Slot(d.Uvarint32()), d.String(dfs.PathMax)
 	}
 	if s.removed {
-		s.swept = d.rest()
+		s.swept = d.Rest()
 	}
-	return s, d.done()
+	return s, d.Done()
 }
 
 func (s *Snapshot) key() []byte {

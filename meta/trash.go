@@ -32,8 +32,8 @@ func (r TrashRule) encode(b []byte) []byte {
 
 func decodeTrashRule(b []byte) (TrashRule, error) {
 	d := decode("trash rule", b)
-	r := TrashRule{Keep: int64(d.uvarint()), All: d.byte() == 1}
-	return r, d.done()
+	r := TrashRule{Keep: int64(d.Uvarint()), All: d.Byte() == 1}
+	return r, d.Done()
 }
 
 // PutTrashRule sets the rule of a folder. With Inherit, the folder has none of its own.
@@ -180,8 +180,8 @@ func (t *Trashed) encode(b []byte) []byte {
 
 func decodeTrashed(folder, ino dfs.Ino, b []byte) (Trashed, error) {
 	d := decode("trash", b)
-	t := Trashed{Folder: folder, Ino: ino, Mode: d.uvarint32(), Name: d.string(dfs.NameMax), UID: d.uvarint32(), Time: d.time(), Due: d.varint()}
-	return t, d.done()
+	t := Trashed{Folder: folder, Ino: ino, Mode: d.Uvarint32(), Name: d.String(dfs.NameMax), UID: d.Uvarint32(), Time: d.Time(), Due: d.Varint()}
+	return t, d.Done()
 }
 
 // trashKeys returns the keys of an entry, and of its two markers.

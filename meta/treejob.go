@@ -120,27 +120,27 @@ func decodeTreeJob(k, b []byte) (*TreeJob, error) {
 		return nil, fmt.Errorf("meta: key %x has the wrong length", k)
 	}
 	d := decode("tree job", b)
-	ino := func() dfs.Ino { return dfs.Ino(d.uvarint()) }
-	use := func() dfs.Use { return dfs.Use{Bytes: int64(d.uvarint()), Files: int64(d.uvarint())} }
-	j := &TreeJob{ID: number(k, 0), Kind: JobKind(d.byte()), State: JobState(d.byte()), Stop: JobState(d.byte())}
-	flags := d.byte()
+	ino := func() dfs.Ino { return dfs.Ino(d.Uvarint()) }
+	use := func() dfs.Use { return dfs.Use{Bytes: int64(d.Uvarint()), Files: int64(d.Uvarint())} }
+	j := &TreeJob{ID: number(k, 0), Kind: JobKind(d.Byte()), State: JobState(d.Byte()), Stop: JobState(d.Byte())}
+	flags := d.Byte()
 	if flags&^(treeForeign|treeCopied|treeVolume) != 0 {
-		d.fail(fmt.Errorf("unknown flags %#x", flags))
+		d.Fail(fmt.Errorf("unknown flags %#x", flags))
 	}
 	j.Foreign, j.Copied = flags&treeForeign != 0, flags&treeCopied != 0
-	j.Nonce, j.Within, j.Folder, j.Top, j.Source, j.From = d.uvarint(), ino(), ino(), ino(), ino(), ino()
-	j.Snapshot, j.Area = d.uvarint(), ino()
-	j.next, j.linked, j.Done, j.Total = d.uvarint(), d.uvarint(), use(), use()
-	j.group, j.Cred.UID, j.Cred.GID = d.uvarint32(), d.uvarint32(), d.uvarint32()
-	for range d.count(1) {
-		j.Cred.Groups = append(j.Cred.Groups, d.uvarint32())
+	j.Nonce, j.Within, j.Folder, j.Top, j.Source, j.From = d.Uvarint(), ino(), ino(), ino(), ino(), ino()
+	j.Snapshot, j.Area = d.Uvarint(), ino()
+	j.next, j.linked, j.Done, j.Total = d.Uvarint(), d.Uvarint(), use(), use()
+	j.group, j.Cred.UID, j.Cred.GID = d.Uvarint32(), d.Uvarint32(), d.Uvarint32()
+	for range d.Count(1) {
+		j.Cred.Groups = append(j.Cred.Groups, d.Uvarint32())
 	}
-	j.Started, j.Ended = d.time(), d.time()
-	j.Name, j.Path, j.Error = d.string(dfs.NameMax), d.string(dfs.PathMax), d.string(errorMax)
+	j.Started, j.Ended = d.Time(), d.Time()
+	j.Name, j.Path, j.Error = d.String(dfs.NameMax), d.String(dfs.PathMax), d.String(errorMax)
 	if flags&treeVolume != 0 {
-		j.Volume = d.uvarint()
+		j.Volume = d.Uvarint()
 	}
-	return j, d.done()
+	return j, d.Done()
 }
 
 // TreeJobs lists the tree jobs that have not ended, and the last ones that have, in the order of their start.

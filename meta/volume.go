@@ -69,13 +69,13 @@ func (o *Volume) Encode() []byte {
 // DecodeVolume reads what Encode has returned.
 func DecodeVolume(b []byte) (Volume, error) {
 	d := decode("volume", b)
-	span := func() time.Duration { return time.Duration(d.uvarint()) }
-	o := Volume{Key: d.uvarint(), Serial: d.uvarint(), Folder: dfs.Ino(d.uvarint()), Top: dfs.Ino(d.uvarint()), Job: d.uvarint()}
-	o.Max, o.Layout = dfs.Use{Bytes: int64(d.uvarint()), Files: int64(d.uvarint())}, dfs.Layout(d.uvarint32())
-	o.Schedule, o.Trash, o.Made = Schedule{span(), span(), span(), span()}, TrashRule{Keep: int64(d.uvarint()), All: d.byte() == 1}, d.time()
-	o.Name, o.Error = d.string(dfs.NameMax), d.string(errorMax)
-	o.Claim, o.SourceVolume, o.SourceSnapshot = d.string(VolumeTextMax), d.string(VolumeTextMax), d.string(VolumeTextMax)
-	return o, d.done()
+	span := func() time.Duration { return time.Duration(d.Uvarint()) }
+	o := Volume{Key: d.Uvarint(), Serial: d.Uvarint(), Folder: dfs.Ino(d.Uvarint()), Top: dfs.Ino(d.Uvarint()), Job: d.Uvarint()}
+	o.Max, o.Layout = dfs.Use{Bytes: int64(d.Uvarint()), Files: int64(d.Uvarint())}, dfs.Layout(d.Uvarint32())
+	o.Schedule, o.Trash, o.Made = Schedule{span(), span(), span(), span()}, TrashRule{Keep: int64(d.Uvarint()), All: d.Byte() == 1}, d.Time()
+	o.Name, o.Error = d.String(dfs.NameMax), d.String(errorMax)
+	o.Claim, o.SourceVolume, o.SourceSnapshot = d.String(VolumeTextMax), d.String(VolumeTextMax), d.String(VolumeTextMax)
+	return o, d.Done()
 }
 
 // Volume finds a volume; nil when there is none.

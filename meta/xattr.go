@@ -206,9 +206,9 @@ func (v View) GetXattr(cred dfs.Cred, ino dfs.Ino, name string) ([]byte, error) 
 
 func decodeXattr(b []byte) ([]byte, error) {
 	d := decodeKept("xattr", b)
-	value := append([]byte{}, d.b...)
-	d.b = nil
-	return value, d.done()
+	value := append([]byte{}, d.Left...)
+	d.Left = nil
+	return value, d.Done()
 }
 
 // ListXattr lists the names of the extended attributes that cred may see.
