@@ -9,6 +9,7 @@ import (
 
 	"dfs"
 	"dfs/client"
+	"dfs/internal/takers"
 	"dfs/internal/wait"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -62,7 +63,7 @@ type fileSystem struct {
 	notifyMax int // most bytes of a message for notify; 0: one notification of up to 256 bytes
 
 	lookups  lookups
-	takers   takers
+	takers   takers.Set
 	folders  folderAttrs
 	places   places
 	moved    movedFolders

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/takers"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
@@ -35,8 +36,8 @@ type listing struct {
 
 // Bounds of listings.
 const (
-	answerGrace = time.Second // the time that a reply may take to reach the kernel
-	listingsMax = 32 << 10    // folders
+	answerGrace = takers.AnswerGrace
+	listingsMax = 32 << 10 // folders
 )
 
 // beginList is called before the client requests a part of a folder, so that Invalidate knows of

@@ -34,7 +34,7 @@ const (
 
 // ExpireNames implements client.NameInvalidator.
 func (fs *fileSystem) ExpireNames(ctx context.Context, folder dfs.Ino, names []string) {
-	fs.takers.wait(ctx, folder)
+	fs.takers.Wait(ctx, folder)
 	most := fs.notifyMax // 0: a message is one notification
 	if fs.notify == nil {
 		most = directMax
@@ -127,7 +127,7 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 		return
 	}
 	if again {
-		fs.takers.add(thread, folder) // before TellName, so that ExpireNames finds it
+		fs.takers.Add(thread, folder) // before TellName, so that ExpireNames finds it
 	}
 	t := fs.client.TellName(folder, name, ino, lease)
 	if t > 0 && fs.state != nil && fs.state.names != nil && !fs.state.names.add(fs.client.Clock(), t, folder, name) {
@@ -136,7 +136,7 @@ func (fs *fileSystem) keepName(out *gofuse.EntryOut, node uint64, name string, i
 	if t > 0 {
 		out.SetEntryTimeout(t)
 	} else if again {
-		fs.takers.remove(thread)
+		fs.takers.Remove(thread)
 	}
 }
 

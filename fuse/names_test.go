@@ -5,9 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
-	"os"
-	"os/exec"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -15,6 +12,7 @@ import (
 	"time"
 
 	"dfs"
+	"dfs/internal/takers"
 )
 
 func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
@@ -54,7 +52,7 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 			if _, err := fmt.Sscan(number, &i); err != nil {
 				t.Fatal(err)
 			}
-			if xs = len(rest); xs != i%200 || folder != dfs.Ino(i%7) || added[i]+int64(life+takingLate) <= now {
+			if xs = len(rest); xs != i%200 || folder != dfs.Ino(i%7) || added[i]+int64(life+takers.Late) <= now {
 				t.Fatalf("name %d of folder %d with %d letters, added at %d: not as it was added, or forgotten by now (%d)", i, folder, xs, added[i], now)
 			}
 			got++
@@ -62,14 +60,14 @@ func TestNamesLogKeepsWhatTheKernelMayHave(t *testing.T) {
 	}
 	want := 0
 	for _, at := range added {
-		if at+int64(life+takingLate) > now {
+		if at+int64(life+takers.Late) > now {
 			want++
 		}
 	}
 	if got != want || want == 0 {
 		t.Errorf("the next process finds %d names, want the %d that the kernel may have", got, want)
 	}
-	if left := open().all(now + int64(life+takingLate)); len(left) != 0 {
+	if left := open().all(now + int64(life+takers.Late)); len(left) != 0 {
 		t.Errorf("names that the kernel has forgotten are listed: %v", slices.Collect(maps.Keys(left)))
 	}
 }
@@ -101,48 +99,5 @@ func TestExpiriesFitInMessages(t *testing.T) {
 		if most == 0 && len(sent) != len(names) {
 			t.Errorf("%d messages for %d names: a supervisor of before takes one notification in each", len(sent), len(names))
 		}
-	}
-}
-
-func TestThreadsThatMovedOnHaveTakenTheReplyOver(t *testing.T) {
-	sleeper := exec.Command("sleep", "60")
-	if err := sleeper.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = sleeper.Process.Kill(); _ = sleeper.Wait() }()
-	tids := make(chan int)
-	stop := make(chan struct{})
-	spun := make(chan struct{})
-	go func() { // a program that computes
-		defer close(spun)
-		runtime.LockOSThread()
-		tids <- syscall.Gettid()
-		for n := 0; ; n++ {
-			select {
-			case <-stop:
-				return
-			default:
-			}
-		}
-	}()
-	defer func() { close(stop); <-spun }()
-	gone := exec.Command("true")
-	if err := gone.Run(); err != nil {
-		t.Fatal(err)
-	}
-	var answers takers
-	for what, thread := range map[string]int{"asleep": sleeper.Process.Pid, "computing": <-tids, "gone": gone.Process.Pid} {
-		answers.add(uint32(thread), 3)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		answers.wait(ctx, 3)
-		if ctx.Err() != nil {
-			t.Errorf("a thread that is %s counts as one that has yet to take its answer", what)
-		}
-		cancel()
-	}
-	answers.add(uint32(os.Getpid()), 4)
-	answers.remove(uint32(os.Getpid()))
-	if left := answers.of(4); len(left) != 0 {
-		t.Errorf("a thread that asks for something else has not taken its answer: %v", left)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"dfs"
+	"dfs/internal/takers"
 
 	"golang.org/x/sys/unix"
 )
@@ -90,7 +91,7 @@ func (n *namesLog) record(place uint64) (until int64, folder dfs.Ino, length int
 // add notes a name. It reports false if there is no room, because the kernel still has the oldest
 // names.
 func (n *namesLog) add(now int64, valid time.Duration, folder dfs.Ino, name string) bool {
-	until := now + int64(valid+takingLate)
+	until := now + int64(valid+takers.Late)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	start, end := n.word(namesStart).Load(), n.word(namesEnd).Load()

@@ -45,7 +45,7 @@ func (fs *fileSystem) begin(op op, cancel <-chan struct{}, h *gofuse.InHeader) *
 		fs.newRoot.returned(h.Pid)
 	}
 	if op != opRead && op != opWrite { // the thread may have sent these earlier, without waiting
-		fs.takers.remove(h.Pid)
+		fs.takers.Remove(h.Pid)
 	}
 	if op != opLookup {
 		fs.moved.endRun(h.Pid)

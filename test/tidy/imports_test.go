@@ -31,6 +31,7 @@ var table = []row{
 	{"internal/budget", "internal/wait"},
 	{"internal/mapchange", ". rpc proto/metapb"},
 	{"internal/supervisor", "fuse internal/wait"},
+	{"internal/takers", ". internal/procfs"},
 	{"internal/mounthost", ". client client/diskcache client/journal fuse internal/garbage internal/input internal/clock internal/disk internal/mountinfo internal/supervisor internal/wait"},
 	{"internal/access object", "."},
 	{"internal/receipt", ". client/journal"},
@@ -106,7 +107,7 @@ var table = []row{
 	{"csi/node", ". auth client csi/kube csi/plugin internal/disk internal/mounthost internal/mountinfo internal/wait"},
 	{"csi/cluster", ". auth csi/kube proto/adminpb internal/adminclient internal/cli internal/wait"},
 	{"csi/cmd/*", "auth csi/* internal/*"},
-	{"fuse", ". internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
+	{"fuse", ". internal/takers internal/procfs internal/receipt internal/recent internal/access client client/diskcache client/journal internal/activity internal/input internal/mountinfo internal/wait rpc"},
 	{"cmd/*", ". object auth chunk chunk/* client client/* fuse gossip internal/* meta meta/* placement proto/* rpc"},
 }
 

@@ -1,4 +1,5 @@
-package fuse
+// Package takers follows the replies of a mount about names until their threads have taken them over.
+package takers
 
 import (
 	"bytes"
@@ -13,11 +14,11 @@ import (
 	"dfs/internal/procfs"
 )
 
-// takers is the threads that have yet to take over a reply about a name that the kernel already
+// Set is the threads that have yet to take over a reply about a name that the kernel already
 // had. When the thread runs again, it stores how long the name is valid, without the folder's lock.
 // So that may happen after the name was expired. It has happened when the thread sends another
 // request, or is seen doing something else.
-type takers struct {
+type Set struct {
 	count   atomic.Int64
 	stripes [64]takersStripe
 }
@@ -33,18 +34,21 @@ type taking struct {
 	at     time.Time
 }
 
-// takingLate is how late a thread may take a reply over on a busy machine.
-const takingLate = 3 * time.Second
+// Late is how late a thread may take a reply over on a busy machine.
+const Late = 3 * time.Second
+
+// AnswerGrace is the time that a reply may take to reach the kernel.
+const AnswerGrace = time.Second
 
 // takingMax is how long a thread is remembered: no name is valid for longer.
 const takingMax = 10 * time.Second
 
-func (t *takers) stripe(thread uint32) *takersStripe {
+func (t *Set) stripe(thread uint32) *takersStripe {
 	return &t.stripes[thread%uint32(len(t.stripes))]
 }
 
-// add notes that a thread is about to get a reply about a name in a folder.
-func (t *takers) add(thread uint32, folder dfs.Ino) {
+// Add notes that a thread is about to get a reply about a name in a folder.
+func (t *Set) Add(thread uint32, folder dfs.Ino) {
 	s := t.stripe(thread)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,8 +70,8 @@ func (t *takers) add(thread uint32, folder dfs.Ino) {
 	}
 }
 
-// remove notes another request by a thread: it has taken the last reply over.
-func (t *takers) remove(thread uint32) {
+// Remove notes another request by a thread: it has taken the last reply over.
+func (t *Set) Remove(thread uint32) {
 	if t.count.Load() == 0 {
 		return
 	}
@@ -81,7 +85,7 @@ func (t *takers) remove(thread uint32) {
 }
 
 // of lists the threads with replies about names in a folder.
-func (t *takers) of(folder dfs.Ino) map[uint32]taking {
+func (t *Set) of(folder dfs.Ino) map[uint32]taking {
 	out := map[uint32]taking{}
 	for i := range t.stripes {
 		s := &t.stripes[i]
@@ -97,7 +101,7 @@ func (t *takers) of(folder dfs.Ino) map[uint32]taking {
 }
 
 // isTaking reports whether a thread has sent no request since that reply.
-func (t *takers) isTaking(thread uint32, reply taking) bool {
+func (t *Set) isTaking(thread uint32, reply taking) bool {
 	s := t.stripe(thread)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,9 +113,9 @@ const (
 	takingPollMax = time.Millisecond
 )
 
-// wait returns when no thread has yet to take over a reply about a name in the folder, or when ctx
+// Wait returns when no thread has yet to take over a reply about a name in the folder, or when ctx
 // ends.
-func (t *takers) wait(ctx context.Context, folder dfs.Ino) {
+func (t *Set) Wait(ctx context.Context, folder dfs.Ino) {
 	if t.count.Load() == 0 {
 		return
 	}
@@ -146,7 +150,7 @@ func movedOn(thread uint32, since time.Duration, before procfs.State) bool {
 	case 'S', 'D':
 		// It sleeps. If the reply is not written yet, it sleeps in the kernel's FUSE code. It does so too while it waits for
 		// another mount, whose request may wait for this very expiry.
-		if since > answerGrace {
+		if since > AnswerGrace {
 			return true
 		}
 		where, _ := procfs.Read(thread, "wchan") // an ordinary user may not look at other users' threads
