@@ -26,6 +26,7 @@ type shortNames struct {
 
 	dismissed recent.Set[trashEntry]
 	visits    recent.Set[visit]
+	copiers   recent.Set[copier]
 }
 
 func (s *shortNames) removedAs(hidden dfs.Ino) *atomic.Uint64 {
@@ -165,6 +166,11 @@ func (s *shortNames) Lookup(cancel <-chan struct{}, h *gofuse.InHeader, name str
 		return gofuse.ENOENT
 	}
 	status := s.fileSystem.Lookup(cancel, h, name, out)
+	if name == dfs.TrashLongName && status.Ok() {
+		if creates, _ := procfs.CreatesName(h.Pid, name); creates {
+			s.noteCopier(h, s.ino(out.NodeId))
+		}
+	}
 	if inShortTrash(h.NodeId) && status.Ok() && s.dismissed.Has(trashEntry{s.ino(out.NodeId), dfs.Time{Sec: int64(out.Ctime), Nsec: out.Ctimensec}}) {
 		s.Forget(out.NodeId, 1)
 		return gofuse.ENOENT
@@ -207,6 +213,9 @@ func (s *shortNames) Statx(cancel <-chan struct{}, in *gofuse.StatxIn, out *gofu
 }
 
 func (s *shortNames) SetAttr(cancel <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.AttrOut) gofuse.Status {
+	if isRoute(in.NodeId) && !underShortName(in.NodeId) && s.ino(in.NodeId).InTrash() && in.Valid&gofuse.FATTR_MTIME != 0 {
+		s.noteCopier(&in.InHeader, 0)
+	}
 	return s.change(cancel, &in.InHeader, &in.NodeId, ".", true, func() gofuse.Status { return s.fileSystem.SetAttr(cancel, in, out) })
 }
 

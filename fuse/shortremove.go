@@ -95,6 +95,9 @@ func (s *shortNames) remove(op op, cancel <-chan struct{}, h *gofuse.InHeader, n
 		if inShortTrash(h.NodeId) {
 			return s.dismiss(op, cancel, h, name)
 		}
+		if s.copiesIntoTrash(h) {
+			return gofuse.EROFS
+		}
 		if isShortFolder(h.NodeId) {
 			if status := s.spareWalked(cancel, h, name); !status.Ok() {
 				return status

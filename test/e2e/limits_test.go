@@ -82,6 +82,9 @@ func TestNoCopyOfATreeFreesTrash(t *testing.T) {
 		vault+"rm $v/.trash/gone; mv $v/.dfs-trash/gone $v; rm $v/gone; test -f $v/.trash/gone",
 		"mkdir many; cd many; touch $(seq 300) last; rm *; rm .trash/[0-9]*; test $(ls .trash) = last")
 
+	h.run(0, "mkdir long; echo own >long/gone; touch -d yesterday long; tar -cf long.tar --transform s/long/.dfs-trash/ long",
+		vault+failsWith("./mirror -a --delete long/ $v/.dfs-trash/", "Read-only")+failsWith("tar -C $v -xf long.tar", "gone")+"true"+kept)
+
 	// A walk removes no snapshot, and a script that rotates them does.
 	h.run(0, "mkdir .dfs-snapshots/s; find .snapshots -mindepth 1 -maxdepth 2 -delete 2>&1 | grep -q 'not empty'; ls .snapshots/s",
 		"find .snapshots -maxdepth 1 -name s -delete; test ! -e .dfs-snapshots/s")
