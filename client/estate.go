@@ -43,10 +43,14 @@ type Estate struct {
 	inheriting atomic.Pointer[chan struct{}] // closed when the last request for leases has ended
 }
 
-// Heir is what the next process knows of a mount besides the journal.
+// DirtyBytes returns Config.DirtyBytes or its default, for which a journal must have room.
+func DirtyBytes(fs *FS) int64 { return fs.cfg.DirtyBytes }
+
+// Heir is what the next process knows of a mount.
 type Heir struct {
-	Sessions []dfs.SessionID // of earlier processes, also of those that died during a takeover
-	Pending  bool            // the last process had queued changes: see Config.OnPending
+	Journal  *journal.Journal // for a client without Config.Journal; may be nil
+	Sessions []dfs.SessionID  // of earlier processes, also of those that died during a takeover
+	Pending  bool             // the last process had queued changes: see Config.OnPending
 	// Writing returns WriteOptions.GoesOn for a write that the last process may have begun in the file of an Adopted.Handle.
 	Writing func(handle uint64) func() bool
 }
@@ -75,7 +79,14 @@ func (e *Estate) Receipts() *receipt.Book { return e.receipts }
 
 // OpenEstate is the function OpenEstate, with what the heir knows.
 func (h Heir) OpenEstate(ctx context.Context, fs *FS) (_ *Estate, err error) {
-	j := fs.cfg.Journal
+	if fs.cfg.Journal == nil && h.Journal != nil {
+		if err := fs.WriteBack(ctx); err != nil { // no write may go into a buffer outside of the journal
+			return nil, err
+		}
+		fs.life.Journaled.Store(false)
+		fs.life.Journal.Store(h.Journal)
+	}
+	j := fs.life.Journal.Load()
 	e := &Estate{fs: fs, heir: h, session: dfs.SessionID(j.Get(journal.Session)), files: map[dfs.Ino]*leftFile{}, settled: make(chan struct{})}
 	var receipts []*receipt.Receipt
 	if j != nil {
@@ -191,7 +202,7 @@ func mutationOf(x *journal.Entry) (*metapb.Mutation, error) {
 }
 
 func (e *Estate) nextSeq() uint64 {
-	j := e.fs.cfg.Journal
+	j := e.fs.life.Journal.Load()
 	seq := max(j.Get(journal.NextSeq), 1)
 	j.Set(journal.NextSeq, seq+1)
 	return seq
@@ -206,7 +217,7 @@ func (e *Estate) send(ctx context.Context, all []*metapb.Mutation) (made bool, e
 
 // mutate sends changes under an earlier session. There are no replies if that has ended, or if the leader refuses the request.
 func (e *Estate) mutate(ctx context.Context, session dfs.SessionID, acked uint64, all ...*metapb.Mutation) ([]*metapb.MutationReply, error) {
-	req := &metapb.MutateRequest{Session: uint64(session), Leased: true, LeaseTerm: e.fs.cfg.Journal.Get(journal.LeaseTerm), Acked: acked, Mutations: all}
+	req := &metapb.MutateRequest{Session: uint64(session), Leased: true, LeaseTerm: e.fs.life.Journal.Load().Get(journal.LeaseTerm), Acked: acked, Mutations: all}
 	var reply *metapb.MutateReply
 	err := e.fs.link.Masters.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 		reply, err = metapb.NewMetaClient(conn).Mutate(ctx, req)
@@ -237,7 +248,7 @@ func (e *Estate) resend(ctx context.Context, batch []*journal.Entry) (err error)
 	}
 	if !made {
 		e.lost = true
-		e.fs.cfg.Journal.Set(journal.Lost, 1)
+		e.fs.life.Journal.Load().Set(journal.Lost, 1)
 	}
 	for _, x := range batch {
 		x.Withdraw()
@@ -331,7 +342,7 @@ func (e *Estate) moveLocks(ctx context.Context, from dfs.SessionID, inos []dfs.I
 
 // Settle sets the locks again, writes the bytes again, and ends with FS.Reopen. opens and files are those of FS.Adopt.
 func (e *Estate) Settle(ctx context.Context, opens []Adopted, files []*File) error {
-	fs, j := e.fs, e.fs.cfg.Journal
+	fs, j := e.fs, e.fs.life.Journal.Load()
 	valid := int64(j.Get(journal.ValidUntil))
 	// Other clients may have got the leases that have expired, or that a new leader does not know.
 	late := valid != 0 && (fs.cfg.Clock() > valid || j.Get(journal.LeaseTerm) != fs.leases.LastTerm.Load())
@@ -457,23 +468,35 @@ func (e *Estate) rewrite(ctx context.Context, ino dfs.Ino, left *leftFile) error
 	}
 	ctx, cancel := e.fs.life.Bound(ctx)
 	defer cancel()
-	cred := dfs.Cred{Checked: true}
 	in := e.fs.use(ino)
 	defer in.release()
-	attr, err := left.writeTo(ctx, in)
-	if err == nil && left.versions[len(left.versions)-1].Get(journal.FileFlags)&journal.FileTimeSet != 0 && !in.striped() {
-		_, err = e.fs.SetAttr(ctx, cred, ino, SetAttr{Mtime: &attr.Mtime})
-	}
-	return err
+	return left.writeTo(ctx, in)
 }
 
-// writeTo writes the bytes under one exclusive lease. It returns what the file was before.
-func (left *leftFile) writeTo(ctx context.Context, in *inode) (attr dfs.Attr, err error) {
+// times returns the times that programs have seen since the last write. Later ones would make an old result look up to date.
+func (left *leftFile) times(now dfs.Time) *data.Times {
+	if len(left.versions) == 0 {
+		return nil
+	}
+	last := left.versions[len(left.versions)-1]
+	flags := last.Get(journal.FileFlags)
+	if flags&journal.FileHasWritten != 0 {
+		nanos := last.Get(journal.FileWritten)
+		now = dfs.Time{Sec: int64(nanos / 1e9), Nsec: uint32(nanos % 1e9)}
+	}
+	if flags&journal.FileTimeSet != 0 {
+		return &data.Times{Ctime: now}
+	}
+	return &data.Times{Mtime: now, Ctime: now}
+}
+
+// writeTo writes the bytes under one exclusive lease.
+func (left *leftFile) writeTo(ctx context.Context, in *inode) (err error) {
 	if err := in.fs.link.Announce(ctx); err != nil {
-		return attr, err
+		return err
 	}
 	if err := in.lockWriting(ctx); err != nil {
-		return attr, err
+		return err
 	}
 	defer in.unlockWriting()
 	var held *lease.Entry
@@ -481,26 +504,32 @@ func (left *leftFile) writeTo(ctx context.Context, in *inode) (attr dfs.Attr, er
 		held = left.lease.Entry
 		in.fs.noteAttr(left.lease.attr)
 	} else if held, err = in.fs.pin(ctx, in); err != nil {
-		return attr, err
+		return err
 	} else {
 		defer in.fs.leases.Unpin(held, nil)
 	}
 	in.mu.Lock()
-	attr = in.attr
+	attr := in.attr
+	in.data.Replay = left.times(in.fs.time())
 	in.mu.Unlock()
+	defer func() {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.data.Replay = nil
+	}()
 	if !left.follows(&attr) {
-		return attr, errOvertaken
+		return errOvertaken
 	}
 	f := in.newFile(dfs.Cred{Checked: true}, flagWrite)
 	for _, x := range left.written {
 		if _, _, err := f.write(ctx, held, x.Bytes(), int64(x.Get(journal.WrittenOff)), false); err != nil {
-			return attr, err
+			return err
 		}
 	}
 	for _, x := range left.written { // before another client may write over them
 		x.Withdraw()
 	}
-	return attr, nil
+	return nil
 }
 
 // restore takes over the stores in mappings that were waiting for a lease.
@@ -568,7 +597,7 @@ func Abandon(fs *FS) {
 	fs.files.closed = true
 	fs.files.mu.Unlock()
 	if !closed {
-		fs.cfg.Journal.Freeze()
+		fs.life.Journal.Load().Freeze()
 		fs.stop()
 	}
 }

@@ -16,7 +16,7 @@ func (fs *FS) evictLoop() {
 			next = restBeat // it has no leases
 		}
 		if shareMetadata(fs); fs.life.Journaled.Load() && time.Since(trimmed) > trimEvery {
-			fs.cfg.Journal.Trim()
+			fs.life.Journal.Load().Trim()
 			trimmed = time.Now()
 		}
 		fs.returnLeases(slices.Concat(fs.evict(fs.leases.LeastUsed()), fs.leases.TakeEvicted(), trimPageLeases(fs))...)

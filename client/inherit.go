@@ -71,7 +71,7 @@ func inherit(ctx context.Context, fs *FS, req *metapb.CloseSessionRequest, names
 // reclaim lists the leases of an earlier session for a new leader, which does not know them. Such a leader then stops waiting
 // for the session. So the result is nil while the kernel may use names that the list would not cover.
 func (e *Estate) reclaim(req *metapb.CloseSessionRequest, names map[dfs.Ino][]string) *metapb.Reclaim {
-	j := e.fs.cfg.Journal
+	j := e.fs.life.Journal.Load()
 	if !e.whole || len(req.Files) == inheritMax {
 		return nil
 	}

@@ -18,10 +18,10 @@ import (
 // +checklocks:in.mu
 func (in *inode) noteFile(make bool) {
 	if in.entry == nil {
-		if !make || in.fs.cfg.Journal == nil {
+		if !make || in.fs.life.Journal.Load() == nil {
 			return
 		}
-		in.entry = in.fs.cfg.Journal.Take(0)
+		in.entry = in.fs.life.Journal.Load().Take(0)
 		defer in.entry.Publish(journal.File, 0)
 	}
 	var flags uint64
@@ -39,6 +39,10 @@ func (in *inode) noteFile(make bool) {
 	}
 	if in.data.Striped {
 		flags |= journal.FileStriped
+	}
+	if in.data.Ctime != (dfs.Time{}) {
+		flags |= journal.FileHasWritten
+		in.entry.Set(journal.FileWritten, journal.Nanos(in.data.Ctime))
 	}
 	in.entry.Set(journal.FieldIno, uint64(in.ino))
 	in.entry.Set(journal.FileBase, in.data.Base)
@@ -68,7 +72,7 @@ func (in *inode) noteReported(seq uint64) {
 //
 // +checklocks:in.mu
 func (in *inode) noteDirty(from, to int64) {
-	if in.fs.cfg.Journal == nil {
+	if in.fs.life.Journal.Load() == nil {
 		return
 	}
 	in.noteFile(true)

@@ -205,7 +205,7 @@ func (in *inode) store(ctx context.Context, s data.Stored) error {
 		fs.awaitMemory(ctx)
 	}
 	s.Data, s.Base = slices.Clone(s.Data), slices.Clone(s.Base)
-	s.Note(fs.cfg.Journal, in.ino)
+	s.Note(fs.life.Journal.Load(), in.ino)
 	fs.use(in.ino)
 	in.mu.Lock()
 	s.Entry.Place()

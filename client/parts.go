@@ -20,7 +20,8 @@ import (
 
 // newFS makes the parts of a client. This file has all that they know of each other beyond their imports.
 func newFS(cfg Config) *FS {
-	lf := &life.Life{Logger: cfg.Logger, Clock: cfg.Clock, Now: cfg.Now, OpTimeout: cfg.OpTimeout, Journal: cfg.Journal}
+	lf := &life.Life{Logger: cfg.Logger, Clock: cfg.Clock, Now: cfg.Now, OpTimeout: cfg.OpTimeout}
+	lf.Journal.Store(cfg.Journal)
 	lf.Ctx, lf.Cancel = context.WithCancel(context.Background()) //nolint:tidy // the FS outlives the call that made it; Close ends it
 	fs := &FS{cfg: cfg, life: lf, ctx: lf.Ctx, memory: budget.New(cfg.DirtyBytes, nil), watched: wait.NewKick(), files: openFiles{
 		flushing: wait.NewKick(), inodes: map[dfs.Ino]*inode{}, lostWrites: map[dfs.Ino]error{}, dirty: map[*inode]bool{},

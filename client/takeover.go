@@ -39,7 +39,7 @@ func (fs *FS) Adopt(ctx context.Context, opens []Adopted) ([]*File, error) {
 		if o.Handle != 0 {
 			files[i].SetHandle(o.Handle)
 		}
-		if fs.cfg.Journal == nil { // else the locks may stay
+		if fs.life.Journal.Load() == nil { // else the locks may stay
 			files[i].fence(o.Locked)
 		}
 		if e := fs.estate.Load(); e != nil && o.Flags&flagAccess != flagRead {
@@ -78,7 +78,11 @@ func (fs *FS) Reopen(ctx context.Context, opens []Adopted, files []*File) {
 		turns <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-turns }()
-			if err := in.open(ctx, opens[i].Cred, opens[i].Flags&^flagTrunc); err != nil && !errors.Is(err, session.ErrWithheld) { // its next call waits
+			err := in.open(ctx, opens[i].Cred, opens[i].Flags&^flagTrunc)
+			if errors.Is(err, dfs.EPERM) || errors.Is(err, dfs.EACCES) { // a descriptor outlives a chattr or chmod
+				err = in.open(ctx, dfs.Cred{UID: opens[i].Cred.UID, GID: opens[i].Cred.GID, Checked: true}, flagRead)
+			}
+			if err != nil && !errors.Is(err, session.ErrWithheld) { // its next call waits
 				fs.cfg.Logger.Error("cannot open a file again that a program has open", "inode", uint64(in.ino), "err", err)
 				mu.Lock()
 				lost[in] = true

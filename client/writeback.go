@@ -114,7 +114,7 @@ func (fs *FS) allocOver(n int) *appender.Buffer {
 }
 
 func (fs *FS) buffer(n int) *appender.Buffer {
-	if j := fs.cfg.Journal; j != nil {
+	if j := fs.life.Journal.Load(); j != nil {
 		return data.JournalBuffer(j, fs.memory, n)
 	}
 	return appender.NewBuffer(rpc.Alloc(n), func(b *appender.Buffer) {

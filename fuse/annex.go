@@ -17,15 +17,22 @@ const (
 	inboxAt   = namesBytes
 	placesAt  = journalAt - placesBytes
 	journalAt = 2 << 30
+
+	ownAnnexAt = 1 << 30 // without a log of names, all this is so far behind the start of the state's own file
 )
 
 // annex maps a part of that memory.
 func (t *TakeoverState) annex(at int64, bytes int) ([]byte, error) {
-	if t.names == nil {
+	f := t.file
+	if t.names != nil {
+		f = t.names.file
+	} else {
+		at += ownAnnexAt
+	}
+	st, err := f.Stat()
+	if err == nil && t.names == nil && t.Mounted() && st.Size() == stateBytes { // the version that made it may come back, and takes no larger file
 		return nil, errors.New("the supervisor keeps no memory for it")
 	}
-	f := t.names.file
-	st, err := f.Stat()
 	if end := at + int64(bytes); err == nil && st.Size() < end {
 		err = f.Truncate(end)
 	}
@@ -50,7 +57,7 @@ func discard(mem []byte) {
 }
 
 // Journal returns the memory for client.Config.Journal. With it, a takeover loses no unsynced write and no lock. It
-// comes after KeepNames.
+// comes after KeepNames. Mount gives it to a client that has none.
 func (t *TakeoverState) Journal() (*journal.Journal, error) { return t.JournalFor(journal.DirtyMax) }
 
 // JournalFor is Journal for any client.Config.DirtyBytes, which must be the same in all processes of a mount.

@@ -80,7 +80,7 @@ func OpenTakeoverState(f *os.File) (*TakeoverState, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the mount's state: %w", err)
 	}
-	if st.Size() != stateBytes {
+	if st.Size() != stateBytes && st.Size() < ownAnnexAt {
 		return nil, fmt.Errorf("%w: its state is of another version", ErrTakeover)
 	}
 	mem, err := unix.Mmap(int(f.Fd()), 0, stateBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)

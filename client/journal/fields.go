@@ -11,9 +11,10 @@ const (
 
 	StoredLen = 2 // of the data, which its base follows; the offset is in WrittenOff
 
-	FileBase  = 1 // the base version
-	FileMtime = 2 // without the uncommitted bytes
-	FileFlags = 3
+	FileBase    = 1 // the base version
+	FileMtime   = 2 // without the uncommitted bytes
+	FileFlags   = 3
+	FileWritten = 4 // the time of the last write
 
 	ChangeSeq     = 0 // 0: it was not sent
 	ChangeSession = 1
@@ -28,7 +29,8 @@ const (
 	FileStores                // there are stores in mappings, which older versions do not keep in the journal
 	FileLostBytes             // no fsync has reported a lost write
 	FileLostLocks
-	FileStriped // other clients may be writing other bytes
+	FileStriped    // other clients may be writing other bytes
+	FileHasWritten // FileWritten is valid, which older versions do not set
 )
 
 // Nanos returns a time as a field.

@@ -8,6 +8,9 @@ import (
 	appender "dfs/client/append"
 )
 
+// Times is what a write does to the times of its file. A zero Mtime leaves that alone.
+type Times struct{ Mtime, Ctime dfs.Time }
+
 // Uncommitted is the bytes of one file that programs have written and the leader has not committed.
 // Bytes are dirty at first. They are submitted when the appender has them, and at last committed or
 // discarded. What programs store in mappings becomes dirty under an exclusive lease only.
@@ -24,9 +27,10 @@ type Uncommitted struct {
 
 	End      int64    // after the last byte that is shown; 0: none is
 	Mtime    dfs.Time // of the last write; zero when a program has set the time since
-	ctime    dfs.Time // of the last write
+	Ctime    dfs.Time // of the last write
 	KillSuid bool     // a write in dirty takes set-id bits away
 	Striped  bool     // the last write was under a stripe lease
+	Replay   *Times   // for the writes of a dead process, while they are made again; else nil
 
 	Base       uint64 // the base version: Attr.Change of the file that the bytes are written over
 	SubmitBase uint64 // Attr.Change before the oldest submitted piece
@@ -72,7 +76,9 @@ func (u *Uncommitted) Write(p []byte, off int64, change uint64, now func() dfs.T
 		u.Base = change
 	}
 	u.Mtime = now()
-	u.ctime = u.Mtime
+	if u.Ctime = u.Mtime; u.Replay != nil {
+		u.Mtime, u.Ctime = u.Replay.Mtime, u.Replay.Ctime
+	}
 	if first {
 		u.Since = time.Now()
 	}
@@ -117,8 +123,8 @@ func (u *Uncommitted) Overlay(attr *dfs.Attr) {
 	if u.Mtime != (dfs.Time{}) {
 		attr.Mtime = u.Mtime
 	}
-	if attr.Ctime.Compare(u.ctime) < 0 {
-		attr.Ctime = u.ctime
+	if attr.Ctime.Compare(u.Ctime) < 0 {
+		attr.Ctime = u.Ctime
 	}
 }
 
@@ -132,7 +138,7 @@ func (u *Uncommitted) Submit(attr *dfs.Attr, which func(i int) bool) (pieces []*
 			continue
 		}
 		pieces = append(pieces, &appender.Piece{
-			Off: s.Off, Data: s.bytes(), Buffer: s.Buf, Layout: attr.Layout, Area: attr.Area, Mtime: u.Mtime, Ctime: u.ctime, KillSuid: u.KillSuid,
+			Off: s.Off, Data: s.bytes(), Buffer: s.Buf, Layout: attr.Layout, Area: attr.Area, Mtime: u.Mtime, Ctime: u.Ctime, KillSuid: u.KillSuid,
 		})
 		noteSubmitted(pieces[len(pieces)-1])
 		u.Dirty.Bytes -= int64(s.N)

@@ -101,7 +101,7 @@ func (l *Table) Attach(term uint64, until int64, at RequestTime, kept []*metapb.
 	forget(l.replace(func(old map[dfs.Ino]*Entry) {
 		l.term = term
 		if l.LastTerm.Store(term); l.life.Journaled.Load() {
-			l.life.Journal.Set(journal.LeaseTerm, term)
+			l.life.Journal.Load().Set(journal.LeaseTerm, term)
 		}
 		l.since, l.revoked = l.clock.next(), false
 		for _, g := range kept {
@@ -118,15 +118,15 @@ func (l *Table) Attach(term uint64, until int64, at RequestTime, kept []*metapb.
 // validate makes the leases valid until a time.
 func (l *Table) validate(until int64) {
 	if l.validUntil.Store(until); l.life.Journaled.Load() {
-		l.life.Journal.Set(journal.ValidUntil, uint64(until))
+		l.life.Journal.Load().Set(journal.ValidUntil, uint64(until))
 	}
 }
 
 // NoteInJournal tells the next process of which leader the leases are, and how long they are valid.
 func (l *Table) NoteInJournal() {
 	if l.life.Journaled.Load() {
-		l.life.Journal.Set(journal.LeaseTerm, l.LastTerm.Load())
-		l.life.Journal.Set(journal.ValidUntil, uint64(l.validUntil.Load()))
+		l.life.Journal.Load().Set(journal.LeaseTerm, l.LastTerm.Load())
+		l.life.Journal.Load().Set(journal.ValidUntil, uint64(l.validUntil.Load()))
 	}
 }
 

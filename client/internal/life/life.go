@@ -24,8 +24,8 @@ type Life struct {
 	Now       func() time.Time // the wall clock
 	OpTimeout time.Duration
 	Activity  activity.Recorder
-	Journal   *journal.Journal // nil: none
-	Journaled atomic.Bool      // the journal is this client's, and no longer that of the last process
+	Journal   atomic.Pointer[journal.Journal] // nil: none, or none yet: a mount brings its own
+	Journaled atomic.Bool                     // the journal is this client's, and no longer that of the last process
 }
 
 // Sleep waits for d, or until Close.

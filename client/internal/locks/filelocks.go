@@ -111,7 +111,7 @@ func (t *Table) setLockHere(fl *fileLocks, s *Change) (done bool, err error) {
 		})
 	}
 	fl.held, fl.unsent, n.LocksUnsent = next, true, true
-	fl.note(t.life.Journal, s.Ino)
+	fl.note(t.life.Journal.Load(), s.Ino)
 	l.News.Wake()
 	return true, nil
 }

@@ -74,7 +74,7 @@ func (t *Table) Relock(ctx context.Context, ino dfs.Ino, held dfs.Locks, heir *s
 	l.Mu.Lock()
 	if fl.unsent = !ok; ok {
 		fl.held = held
-		fl.note(t.life.Journal, ino)
+		fl.note(t.life.Journal.Load(), ino)
 	}
 	l.Mu.Unlock()
 	if !ok {

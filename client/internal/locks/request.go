@@ -160,7 +160,7 @@ func (t *Table) setLockAtLeader(ctx context.Context, fl *fileLocks, s *Change) (
 		return 0, err
 	}
 	t.leases.Mu.Lock()
-	fl.noteReleased(t.life.Journal, s)
+	fl.noteReleased(t.life.Journal.Load(), s)
 	t.leases.Mu.Unlock()
 	var under *session.Session
 	var reply *metapb.MutationReply
@@ -176,7 +176,7 @@ func (t *Table) setLockAtLeader(ctx context.Context, fl *fileLocks, s *Change) (
 	l := t.leases
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
-	defer fl.note(t.life.Journal, s.Ino)
+	defer fl.note(t.life.Journal.Load(), s.Ino)
 	switch {
 	case err == nil && t.link.Current.Load() != under:
 		return 0, fmt.Errorf("the session has ended: %w", dfs.EIO)

@@ -56,7 +56,7 @@ func (t *Table) sendLocks(ctx context.Context, fl *fileLocks, ino dfs.Ino) error
 	t.life.Logger.Error("another client has locks that this client had set under a lease; please report this", "inode", uint64(ino), "err", err)
 	t.changes.Mismatches.Add(1)
 	fl.held = nil
-	fl.note(t.life.Journal, ino)
+	fl.note(t.life.Journal.Load(), ino)
 	t.life.Tasks.Go(func() { t.lost(ino, held) })
 	return nil
 }

@@ -149,7 +149,7 @@ func (q *Queue) Add(c *Change) {
 	if len(q.queue) == 0 {
 		q.since = time.Now()
 	}
-	c.note(q.life.Journal)
+	c.note(q.life.Journal.Load())
 	q.queue = append(q.queue, c)
 	q.added++
 	if !c.commit {
@@ -231,7 +231,7 @@ func (q *Queue) ReportLost(context.Context) error {
 	err := q.lost
 	q.lost = nil
 	if err != nil {
-		q.life.Journal.Set(journal.Lost, 0)
+		q.life.Journal.Load().Set(journal.Lost, 0)
 		q.reportIdle()
 	}
 	return err
@@ -364,7 +364,7 @@ func (q *Queue) send(batch []*Change) (answer *metapb.MutateReply, _ error) {
 		req.Mutations[i] = c.Mutation
 	}
 	defer func() {
-		forgetChanges(q.life.Journal, batch, answer)
+		forgetChanges(q.life.Journal.Load(), batch, answer)
 		for _, c := range batch {
 			s.End(c.seq)
 		}
@@ -395,7 +395,7 @@ func (q *Queue) finish(n int, lost error) {
 	}
 	if lost != nil {
 		q.lost = lost
-		q.life.Journal.Set(journal.Lost, 1)
+		q.life.Journal.Load().Set(journal.Lost, 1)
 	}
 	if q.lastName != 0 && q.done >= q.lastName {
 		q.lastName = 0

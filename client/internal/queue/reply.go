@@ -116,7 +116,7 @@ func (q *Queue) fail(batch []*Change, err error) {
 		return
 	}
 	ls := q.leases
-	forgetChanges(q.life.Journal, batch, nil)
+	forgetChanges(q.life.Journal.Load(), batch, nil)
 	var lost error
 	silent := 0
 	for _, c := range batch {

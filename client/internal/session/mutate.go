@@ -75,7 +75,7 @@ func (k *Link) Mutate(ctx context.Context, s *Session, m *metapb.Mutation) (*met
 	defer s.End(seq)
 	m.Seq = seq
 	r := k.on.Receipt(ctx, m)
-	if r.Send(s.ID, seq); k.life.Journal.Frozen() {
+	if r.Send(s.ID, seq); k.life.Journal.Load().Frozen() {
 		return nil, rpc.ErrClosed
 	}
 	reply, lost, err := s.send(ctx, k.Masters, m)

@@ -100,7 +100,7 @@ func (k *Link) NoteSession(s *Session) {
 	if !k.life.Journaled.Load() {
 		return
 	}
-	j, old := k.life.Journal, k.Current.Load()
+	j, old := k.life.Journal.Load(), k.Current.Load()
 	old.mu.Lock()
 	old.journal = nil
 	old.mu.Unlock()
