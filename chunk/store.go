@@ -26,6 +26,7 @@ const (
 	startWorkers = 4           // folders or files of one disk that Open reads at once
 	lookInterval = time.Second // between looks at the free space
 	reserveMax   = 1 << 30     // bytes, if no reserve is configured
+	systemPart   = 6           // or a sixth of a system disk: a kubelet evicts pods when less than 15 % is free
 	reservePart  = 20          // the reserve is a twentieth of the disk then
 	markFor      = time.Second // Close spends at most this on scan marks, see markAll
 )
@@ -43,6 +44,7 @@ type Config struct {
 	Node    dfs.NodeID    // the server that the folders must belong to; 0: any, and a new id for new folders
 	Cluster dfs.ClusterID // the cluster that the folders must belong to; 0: any, and none for new folders
 	Reserve uint64        // bytes of each disk that appends leave free; 0: a twentieth of the disk, at most 1 GiB
+	System  []string      // of Dirs: those on the system disk of a Kubernetes node, whose default reserve is larger
 	Logger  *slog.Logger  // nil: none
 	// Absent says why a folder of Dirs must stay untouched: its disk is not mounted.
 	Absent map[string]error
@@ -214,6 +216,9 @@ func (s *Store) openVolumes(cfg Config) error {
 		}
 		if v.noteReadOnly() {
 			s.logger.Error("data folder is read-only: it serves what it has, and takes nothing", "dir", v.dir)
+		}
+		if v.reserve == 0 && slices.ContainsFunc(cfg.System, func(dir string) bool { return path.Clean(dir) == v.dir }) {
+			v.reserve = (v.total.Load() - min(v.unused.Load(), v.total.Load())) / systemPart
 		}
 		if v.reserve == 0 {
 			v.reserve = min(v.total.Load()/reservePart, reserveMax)

@@ -101,12 +101,15 @@ func (f folders) survey() (absent map[string]error, next *mountList) {
 
 // openStore opens the data folders that have their disks.
 func (s *Server) openStore() (err error) {
-	cfg := chunk.Config{Dirs: s.cfg.Dirs, FS: s.cfg.FS, Reserve: s.cfg.ReserveBytes, FilesMax: s.cfg.FilesMax, Logger: s.logger}
+	cfg := chunk.Config{Dirs: s.cfg.Dirs, FS: s.cfg.FS, Reserve: s.cfg.ReserveBytes, System: s.cfg.SystemDirs, FilesMax: s.cfg.FilesMax, Logger: s.logger}
 	var list *mountList
 	if cfg.Absent = s.hungFolders(); s.cfg.FS == nil {
 		all := machineFolders(s.cfg.Dirs)
 		all.hung = cfg.Absent
 		cfg.Absent, list = all.survey()
+		for _, dir := range s.cfg.Unmounted {
+			cfg.Absent[dir] = errors.New("its disk is not mounted")
+		}
 	}
 	if s.store, err = chunk.Open(cfg); err != nil || list == nil {
 		return err

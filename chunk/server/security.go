@@ -119,6 +119,10 @@ func (s *Server) enroll(ctx context.Context) bool {
 		return true
 	}
 	keys, err := s.certificate(ctx, s.cfg.Masters, s.cfg.Token)
+	if errors.Is(err, auth.ErrForeign) && len(s.ring.All()) > 0 {
+		s.logger.Warn("ignoring the token, because the masters have another certificate authority than it names")
+		return true
+	}
 	if err == nil && keys != nil {
 		s.ring.Add(keys)
 		err = s.keepKeys()

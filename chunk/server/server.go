@@ -55,6 +55,8 @@ type Config struct {
 	Weight   uint32 // share of the data; 0: the capacity in GiB
 	// Appends leave ReserveBytes of each disk free. 0: the default of chunk.Config.
 	ReserveBytes uint64
+	SystemDirs   []string      // see chunk.Config.System
+	Unmounted    []string      // of Dirs: the server starts without these. In a container it cannot see that by itself
 	Version      string        // of the program
 	RepairRate   int64         // bytes a second that repair may read and write; 0: 128 MiB for each disk
 	ScrubRate    int64         // bytes a second that the scrub reads; 0: 32 MiB for each disk

@@ -111,6 +111,8 @@ func newCommand() *cobra.Command {
 	f.StringVar(&cfg.Host, "host", host, "name of the machine")
 	f.Uint32Var(&cfg.Weight, "weight", 0, "share of the data, relative to other servers (default: size of the disks in GiB)")
 	f.StringVar(&reserve, "reserve", "", "free space to keep on each disk, such as 10GiB (default: a twentieth, at most 1GiB)")
+	f.StringArrayVar(&cfg.SystemDirs, "on-system-disk", nil, "a --dir on the system disk of a Kubernetes node: its default reserve is a sixth, so that the kubelet evicts no pods")
+	f.StringArrayVar(&cfg.Unmounted, "unmounted", nil, "a --dir whose disk is not mounted, which a container cannot see: the server reports it, and formats nothing")
 	f.StringVar(&repairRate, "repair-rate", "", "bytes a second that this server restores, at most (default: 128MiB for each disk)")
 	f.DurationVar(&cfg.ScrubEvery, "scrub-every", 7*24*time.Hour, "how often the scrub reads and checks all data")
 	f.StringVar(&scrubRate, "scrub-rate", "", "bytes a second that the scrub reads, at most (default: 32MiB for each disk)")
