@@ -67,6 +67,8 @@ var methods = map[string][]Role{
 	"/dfs.volume.v1.Volumes/DeleteSnapshot": {CSI, Admin},
 	"/dfs.volume.v1.Volumes/ListSnapshots":  {CSI, Viewer, Admin},
 	"/dfs.volume.v1.Volumes/SignNode":       {CSI},
+	"/dfs.volume.v1.Volumes/KeepNodes":      {CSI},
+	"/dfs.volume.v1.Volumes/Own":            {CSI, Admin},
 	"/dfs.volume.v1.Volumes/Admit":          {CSI},
 	"/dfs.volume.v1.Volumes/Withdraw":       {CSI},
 	"/dfs.volume.v1.Volumes/Admissions":     {CSI, Viewer, Admin},

@@ -91,7 +91,8 @@ func newMetaBackup(g *global) *cobra.Command {
 		Use:   "backup FILE",
 		Short: "Write all metadata to a file, while the cluster is in use",
 		Long: `Writes all metadata of one moment to FILE, which must not exist. Programs do not wait for
-it. The command checks the backup while it writes.
+it. The command checks the backup while it writes. With - as FILE, it writes to the standard
+output: keep that output only if the command succeeds.
 
 FILE has no bytes of files. The cluster goes on to free and move bytes, so an older FILE
 brings back fewer files. With --keep it frees none for that time, unless space is short, and
@@ -102,7 +103,14 @@ it repairs and moves the bytes of the backup as those of files.`,
 			if keep < 0 {
 				return cli.Usagef("--keep=%v: want 0 or more, for example 24h", keep)
 			}
-			c, err := g.backup(cmd.Context(), args[0], keep)
+			var c masterdir.Checked
+			var err error
+			if args[0] == "-" {
+				c, err = g.pipeBackup(cmd.Context(), cli.Raw(cmd.OutOrStdout()), keep)
+				cmd.SetOut(cmd.ErrOrStderr()) // for the summary
+			} else {
+				c, err = g.backup(cmd.Context(), args[0], keep)
+			}
 			if err != nil {
 				return err
 			}
@@ -152,33 +160,9 @@ func (g *global) backup(ctx context.Context, name string, keep time.Duration) (c
 			err = errors.Join(err, os.Remove(part.Name()))
 		}
 	}()
-	if keep > 0 {
-		if err := g.keepDead(ctx, keep); err != nil {
-			return c, err
-		}
-	}
-	masters := g.connect(addrs)
-	defer masters.Close()
-	err = masters.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
-		if err := errors.Join(part.Truncate(0), seekStart(part)); err != nil {
-			return err
-		}
-		in, err := adminpb.NewAdminClient(conn).Backup(ctx, &adminpb.BackupRequest{})
-		if err != nil {
-			return err
-		}
-		parts := &copies.PartReader{Next: func() ([]byte, error) {
-			p, err := in.Recv()
-			return p.GetData(), err
-		}}
-		c.Tail, err = backup.Read(io.TeeReader(parts, part), func(h backup.Head) error { c.Head = h; return nil }, func(_, _ []byte) error { return nil })
-		if parts.Err != nil && !errors.Is(parts.Err, io.EOF) {
-			return parts.Err // why the stream ended early
-		}
-		return err
-	})
+	c, err = g.streamBackup(ctx, addrs, keep, part, func() error { return errors.Join(part.Truncate(0), seekStart(part)) })
 	if err != nil {
-		return c, withExitCode(err)
+		return c, err
 	}
 	if err := part.Sync(); err != nil {
 		return c, err
@@ -187,6 +171,49 @@ func (g *global) backup(ctx context.Context, name string, keep time.Duration) (c
 		return c, err
 	}
 	return c, os.Remove(part.Name())
+}
+
+// pipeBackup writes a backup to a stream, which cannot begin again after a change of the leader.
+func (g *global) pipeBackup(ctx context.Context, out io.Writer, keep time.Duration) (masterdir.Checked, error) {
+	addrs, err := g.addresses(ctx, "")
+	if err != nil {
+		return masterdir.Checked{}, err
+	}
+	return g.streamBackup(ctx, addrs, keep, out, func() error { return errors.New("the backup was interrupted: discard the output, and try again") })
+}
+
+// streamBackup checks a backup while it writes it. rewind takes back what a failed attempt has written.
+func (g *global) streamBackup(ctx context.Context, addrs []string, keep time.Duration, out io.Writer, rewind func() error) (c masterdir.Checked, err error) {
+	if keep > 0 {
+		if err := g.keepDead(ctx, keep); err != nil {
+			return c, err
+		}
+	}
+	masters := g.connect(addrs)
+	defer masters.Close()
+	written := false
+	err = masters.Stream(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		if written {
+			if err := rewind(); err != nil {
+				return err
+			}
+		}
+		in, err := adminpb.NewAdminClient(conn).Backup(ctx, &adminpb.BackupRequest{})
+		if err != nil {
+			return err
+		}
+		parts := &copies.PartReader{Next: func() ([]byte, error) {
+			p, err := in.Recv()
+			written = written || err == nil
+			return p.GetData(), err
+		}}
+		c.Tail, err = backup.Read(io.TeeReader(parts, out), func(h backup.Head) error { c.Head = h; return nil }, func(_, _ []byte) error { return nil })
+		if parts.Err != nil && !errors.Is(parts.Err, io.EOF) {
+			return parts.Err // why the stream ended early
+		}
+		return err
+	})
+	return c, withExitCode(err)
 }
 
 func seekStart(f *os.File) error {

@@ -69,7 +69,35 @@ A folder that a PersistentVolume names is listed while a pod uses it: 'dfs quota
 			return nil
 		},
 	}
-	return cli.Group(&cobra.Command{Use: "volumes", Short: "List and remove Kubernetes volumes"}, list, newVolumesRemove(g))
+	return cli.Group(&cobra.Command{Use: "volumes", Short: "List and remove Kubernetes volumes"}, list, newVolumesRemove(g), newVolumesHandOver(g))
+}
+
+func newVolumesHandOver(g *global) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "hand-over OWNER NEW-OWNER",
+		Short: "Give the folder of a driver to another driver",
+		Long: `A folder of volumes belongs to one driver in one Kubernetes cluster, and refuses all others.
+Hand it over when that driver is gone for good, such as after a rebuild of Kubernetes.
+The event FolderHasOwner on the pod of the refused controller has both names.`,
+		Args: cobra.ExactArgs(2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			fmt.Fprintf(cmd.ErrOrStderr(), "All pods of %q lose access to their volumes.\n", args[0])
+			if err := confirm(cmd, yes); err != nil {
+				return err
+			}
+			err := g.leader(cmd.Context(), "", func(ctx context.Context, conn *grpc.ClientConn) error {
+				_, err := volumepb.NewVolumesClient(conn).Own(ctx, &volumepb.OwnRequest{Former: args[0], Owner: args[1]})
+				return err
+			})
+			if err == nil {
+				fmt.Fprintln(cmd.OutOrStdout(), "the folder belongs to", cli.Printable(args[1]))
+			}
+			return needsNewLeader(err)
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	return cmd
 }
 
 func newVolumesRemove(g *global) *cobra.Command {

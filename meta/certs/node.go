@@ -55,6 +55,10 @@ func (s *Service) SignNode(ctx context.Context, node string, public ed25519.Publ
 	if isNew {
 		s.NoteUserJob(ctx, "a certificate for node "+node)
 	}
+	// Admissions go by name, so an older key would open the volumes of this node.
+	if err := l.delist(ctx, who.Area, func(c *authpb.Certificate) bool { return string(c.Name) == node && c.Id != who.ID }); err != nil {
+		return nil, err
+	}
 	return &authpb.JoinReply{Certificate: signed, Authority: authority.Certificate()}, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -113,6 +114,9 @@ type RestoreOptions struct {
 	Masters []string
 }
 
+// AsidePrefix begins the name of a subfolder with the files of an earlier master. In a pod they can move nowhere else.
+const AsidePrefix = "set-aside-"
+
 // RestoreBackup makes the folder of a master from a backup. That master is the first of the cluster, and the only
 // one for now. The other masters join it with empty folders. If the restore fails, the folder is no master's.
 func RestoreBackup(in io.Reader, o RestoreOptions) (c Checked, err error) {
@@ -120,7 +124,7 @@ func RestoreBackup(in io.Reader, o RestoreOptions) (c Checked, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return c, err
 	}
-	if len(entries) > 0 {
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), AsidePrefix) }) {
 		return c, fmt.Errorf("the folder %s is not empty: a master's folder is restored into an empty one", o.Dir)
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {

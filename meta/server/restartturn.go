@@ -3,9 +3,11 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
+	"dfs"
 	"dfs/internal/health"
 	"dfs/proto/adminpb"
 )
@@ -36,11 +38,26 @@ func (s *Server) RestartTurn(ctx context.Context, req *adminpb.RestartTurnReques
 		st.Reasons = append(st.Reasons, m.Reasons...)
 	}
 	for _, r := range st.Reasons {
-		if health.Find(r.Code).StopsRestarts {
+		if health.Find(r.Code).StopsRestarts && (r.Code != "SERVER_DOWN" || missesServer(s.mapNow(), st.Servers)) {
 			return &adminpb.RestartTurnReply{Wait: r.Code + ": " + r.Message}, nil
 		}
 	}
 	return &adminpb.RestartTurnReply{Wait: l.restarts.ask(req, l.began)}, nil
+}
+
+// missesServer reports whether a placement group still has its home on a server that is down. A server whose data is
+// rebuilt elsewhere stays in the status until an admin removes it, but holds up no restart.
+func missesServer(m *dfs.ClusterMap, servers []*adminpb.Server) bool {
+	down := map[dfs.NodeID]bool{}
+	for _, x := range servers {
+		down[dfs.NodeID(x.Id)] = !x.Alive || x.State == dfs.ServerDown.String()
+	}
+	for _, home := range m.Home {
+		if slices.ContainsFunc(home, func(id dfs.NodeID) bool { return down[id] }) {
+			return true
+		}
+	}
+	return false
 }
 
 // ask begins or ends a turn in a cluster that misses nothing. It returns why the caller has to wait.

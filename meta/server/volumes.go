@@ -49,6 +49,9 @@ func rightsToOpen(ctx context.Context, l *leadership, req *metapb.OpenSessionReq
 	caller := rpc.Certified(ctx)
 	switch {
 	case caller.Role == auth.Node:
+		if err := l.s.certs.CheckListed(ctx, caller); err != nil {
+			return r, nil, err
+		}
 		return l.volumes.Enter(ctx, caller, req.Volume)
 	case req.Volume != "":
 		return r, nil, status.Errorf(codes.InvalidArgument, "only a node names a volume, and this certificate has the role %s", caller.Role)

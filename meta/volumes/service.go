@@ -44,6 +44,22 @@ func (s *Service) SignNode(ctx context.Context, req *volumepb.SignNodeRequest) (
 	}, req)
 }
 
+// KeepNodes ends the certificates of the caller's other nodes.
+func (s *Service) KeepNodes(ctx context.Context, req *volumepb.KeepNodesRequest) (*volumepb.KeepNodesReply, error) {
+	return serve(ctx, s, func(l *Leader, ctx context.Context, req *volumepb.KeepNodesRequest) (*volumepb.KeepNodesReply, error) {
+		folder, err := l.controlled(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return &volumepb.KeepNodesReply{}, s.Certs.KeepNodes(ctx, folder, req.Nodes)
+	}, req)
+}
+
+// Own records which driver owns a folder.
+func (s *Service) Own(ctx context.Context, req *volumepb.OwnRequest) (*volumepb.OwnReply, error) {
+	return serve(ctx, s, (*Leader).own, req)
+}
+
 // CreateVolume makes a volume, or finds the one with that name.
 func (s *Service) CreateVolume(ctx context.Context, req *volumepb.CreateVolumeRequest) (*volumepb.Volume, error) {
 	return serve(ctx, s, (*Leader).createVolume, req)

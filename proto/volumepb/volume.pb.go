@@ -1104,6 +1104,174 @@ func (x *SignNodeReply) GetAuthority() []byte {
 	return nil
 }
 
+type KeepNodesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepNodesRequest) Reset() {
+	*x = KeepNodesRequest{}
+	mi := &file_volume_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepNodesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepNodesRequest) ProtoMessage() {}
+
+func (x *KeepNodesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepNodesRequest.ProtoReflect.Descriptor instead.
+func (*KeepNodesRequest) Descriptor() ([]byte, []int) {
+	return file_volume_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *KeepNodesRequest) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+type KeepNodesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepNodesReply) Reset() {
+	*x = KeepNodesReply{}
+	mi := &file_volume_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepNodesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepNodesReply) ProtoMessage() {}
+
+func (x *KeepNodesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepNodesReply.ProtoReflect.Descriptor instead.
+func (*KeepNodesReply) Descriptor() ([]byte, []int) {
+	return file_volume_proto_rawDescGZIP(), []int{19}
+}
+
+type OwnRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`   // names a driver and its Kubernetes
+	Former        string                 `protobuf:"bytes,2,opt,name=former,proto3" json:"former,omitempty"` // of an admin: the owner whose folders are handed over
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OwnRequest) Reset() {
+	*x = OwnRequest{}
+	mi := &file_volume_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OwnRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OwnRequest) ProtoMessage() {}
+
+func (x *OwnRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OwnRequest.ProtoReflect.Descriptor instead.
+func (*OwnRequest) Descriptor() ([]byte, []int) {
+	return file_volume_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *OwnRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *OwnRequest) GetFormer() string {
+	if x != nil {
+		return x.Former
+	}
+	return ""
+}
+
+type OwnReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OwnReply) Reset() {
+	*x = OwnReply{}
+	mi := &file_volume_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OwnReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OwnReply) ProtoMessage() {}
+
+func (x *OwnReply) ProtoReflect() protoreflect.Message {
+	mi := &file_volume_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OwnReply.ProtoReflect.Descriptor instead.
+func (*OwnReply) Descriptor() ([]byte, []int) {
+	return file_volume_proto_rawDescGZIP(), []int{21}
+}
+
 type Admission struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Volume        string                 `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"` // as Admit got it
@@ -1118,7 +1286,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_volume_proto_msgTypes[18]
+	mi := &file_volume_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1130,7 +1298,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_proto_msgTypes[18]
+	mi := &file_volume_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1143,7 +1311,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_volume_proto_rawDescGZIP(), []int{18}
+	return file_volume_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Admission) GetVolume() string {
@@ -1202,7 +1370,7 @@ type AdmitRequest struct {
 
 func (x *AdmitRequest) Reset() {
 	*x = AdmitRequest{}
-	mi := &file_volume_proto_msgTypes[19]
+	mi := &file_volume_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1382,7 @@ func (x *AdmitRequest) String() string {
 func (*AdmitRequest) ProtoMessage() {}
 
 func (x *AdmitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_proto_msgTypes[19]
+	mi := &file_volume_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1395,7 @@ func (x *AdmitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitRequest.ProtoReflect.Descriptor instead.
 func (*AdmitRequest) Descriptor() ([]byte, []int) {
-	return file_volume_proto_rawDescGZIP(), []int{19}
+	return file_volume_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AdmitRequest) GetVolume() string {
@@ -1282,7 +1450,7 @@ type WithdrawRequest struct {
 
 func (x *WithdrawRequest) Reset() {
 	*x = WithdrawRequest{}
-	mi := &file_volume_proto_msgTypes[20]
+	mi := &file_volume_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1462,7 @@ func (x *WithdrawRequest) String() string {
 func (*WithdrawRequest) ProtoMessage() {}
 
 func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_proto_msgTypes[20]
+	mi := &file_volume_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1475,7 @@ func (x *WithdrawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawRequest.ProtoReflect.Descriptor instead.
 func (*WithdrawRequest) Descriptor() ([]byte, []int) {
-	return file_volume_proto_rawDescGZIP(), []int{20}
+	return file_volume_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WithdrawRequest) GetVolume() string {
@@ -1332,7 +1500,7 @@ type WithdrawReply struct {
 
 func (x *WithdrawReply) Reset() {
 	*x = WithdrawReply{}
-	mi := &file_volume_proto_msgTypes[21]
+	mi := &file_volume_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1512,7 @@ func (x *WithdrawReply) String() string {
 func (*WithdrawReply) ProtoMessage() {}
 
 func (x *WithdrawReply) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_proto_msgTypes[21]
+	mi := &file_volume_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1525,7 @@ func (x *WithdrawReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawReply.ProtoReflect.Descriptor instead.
 func (*WithdrawReply) Descriptor() ([]byte, []int) {
-	return file_volume_proto_rawDescGZIP(), []int{21}
+	return file_volume_proto_rawDescGZIP(), []int{25}
 }
 
 type AdmissionsRequest struct {
@@ -1370,7 +1538,7 @@ type AdmissionsRequest struct {
 
 func (x *AdmissionsRequest) Reset() {
 	*x = AdmissionsRequest{}
-	mi := &file_volume_proto_msgTypes[22]
+	mi := &file_volume_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1382,7 +1550,7 @@ func (x *AdmissionsRequest) String() string {
 func (*AdmissionsRequest) ProtoMessage() {}
 
 func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_proto_msgTypes[22]
+	mi := &file_volume_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1395,7 +1563,7 @@ func (x *AdmissionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsRequest.ProtoReflect.Descriptor instead.
 func (*AdmissionsRequest) Descriptor() ([]byte, []int) {
-	return file_volume_proto_rawDescGZIP(), []int{22}
+	return file_volume_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdmissionsRequest) GetAfter() string {
@@ -1422,7 +1590,7 @@ type AdmissionsReply struct {
 
 func (x *AdmissionsReply) Reset() {
 	*x = AdmissionsReply{}
-	mi := &file_volume_proto_msgTypes[23]
+	mi := &file_volume_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1434,7 +1602,7 @@ func (x *AdmissionsReply) String() string {
 func (*AdmissionsReply) ProtoMessage() {}
 
 func (x *AdmissionsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_proto_msgTypes[23]
+	mi := &file_volume_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1447,7 +1615,7 @@ func (x *AdmissionsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionsReply.ProtoReflect.Descriptor instead.
 func (*AdmissionsReply) Descriptor() ([]byte, []int) {
-	return file_volume_proto_rawDescGZIP(), []int{23}
+	return file_volume_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdmissionsReply) GetAdmissions() []*Admission {
@@ -1480,7 +1648,7 @@ type SnapshotRow struct {
 
 func (x *SnapshotRow) Reset() {
 	*x = SnapshotRow{}
-	mi := &file_volume_proto_msgTypes[24]
+	mi := &file_volume_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1660,7 @@ func (x *SnapshotRow) String() string {
 func (*SnapshotRow) ProtoMessage() {}
 
 func (x *SnapshotRow) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_proto_msgTypes[24]
+	mi := &file_volume_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1673,7 @@ func (x *SnapshotRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRow.ProtoReflect.Descriptor instead.
 func (*SnapshotRow) Descriptor() ([]byte, []int) {
-	return file_volume_proto_rawDescGZIP(), []int{24}
+	return file_volume_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SnapshotRow) GetFolder() uint64 {
@@ -1577,7 +1745,7 @@ type AdmissionRow struct {
 
 func (x *AdmissionRow) Reset() {
 	*x = AdmissionRow{}
-	mi := &file_volume_proto_msgTypes[25]
+	mi := &file_volume_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1589,7 +1757,7 @@ func (x *AdmissionRow) String() string {
 func (*AdmissionRow) ProtoMessage() {}
 
 func (x *AdmissionRow) ProtoReflect() protoreflect.Message {
-	mi := &file_volume_proto_msgTypes[25]
+	mi := &file_volume_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1602,7 +1770,7 @@ func (x *AdmissionRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionRow.ProtoReflect.Descriptor instead.
 func (*AdmissionRow) Descriptor() ([]byte, []int) {
-	return file_volume_proto_rawDescGZIP(), []int{25}
+	return file_volume_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AdmissionRow) GetFolder() uint64 {
@@ -1723,7 +1891,16 @@ const file_volume_proto_rawDesc = "" +
 	"public_key\x18\x02 \x01(\fR\tpublicKey\"O\n" +
 	"\rSignNodeReply\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
-	"\tauthority\x18\x02 \x01(\fR\tauthority\"\x9c\x01\n" +
+	"\tauthority\x18\x02 \x01(\fR\tauthority\"(\n" +
+	"\x10KeepNodesRequest\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"\x10\n" +
+	"\x0eKeepNodesReply\":\n" +
+	"\n" +
+	"OwnRequest\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x16\n" +
+	"\x06former\x18\x02 \x01(\tR\x06former\"\n" +
+	"\n" +
+	"\bOwnReply\"\x9c\x01\n" +
 	"\tAdmission\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1b\n" +
@@ -1764,7 +1941,7 @@ const file_volume_proto_rawDesc = "" +
 	"\tadmission\x18\x02 \x01(\v2\x18.dfs.volume.v1.AdmissionR\tadmission\x12\x10\n" +
 	"\x03top\x18\x03 \x01(\x06R\x03top\x12\x18\n" +
 	"\asubject\x18\x04 \x01(\x06R\asubject\x12\x16\n" +
-	"\x06ending\x18\x05 \x01(\bR\x06ending2\x81\b\n" +
+	"\x06ending\x18\x05 \x01(\bR\x06ending2\x89\t\n" +
 	"\aVolumes\x12I\n" +
 	"\fCreateVolume\x12\".dfs.volume.v1.CreateVolumeRequest\x1a\x15.dfs.volume.v1.Volume\x12T\n" +
 	"\fDeleteVolume\x12\".dfs.volume.v1.DeleteVolumeRequest\x1a .dfs.volume.v1.DeleteVolumeReply\x12I\n" +
@@ -1779,7 +1956,9 @@ const file_volume_proto_rawDesc = "" +
 	"\x05Admit\x12\x1b.dfs.volume.v1.AdmitRequest\x1a\x18.dfs.volume.v1.Admission\x12H\n" +
 	"\bWithdraw\x12\x1e.dfs.volume.v1.WithdrawRequest\x1a\x1c.dfs.volume.v1.WithdrawReply\x12N\n" +
 	"\n" +
-	"Admissions\x12 .dfs.volume.v1.AdmissionsRequest\x1a\x1e.dfs.volume.v1.AdmissionsReplyB\x14Z\x12dfs/proto/volumepbb\x06proto3"
+	"Admissions\x12 .dfs.volume.v1.AdmissionsRequest\x1a\x1e.dfs.volume.v1.AdmissionsReply\x129\n" +
+	"\x03Own\x12\x19.dfs.volume.v1.OwnRequest\x1a\x17.dfs.volume.v1.OwnReply\x12K\n" +
+	"\tKeepNodes\x12\x1f.dfs.volume.v1.KeepNodesRequest\x1a\x1d.dfs.volume.v1.KeepNodesReplyB\x14Z\x12dfs/proto/volumepbb\x06proto3"
 
 var (
 	file_volume_proto_rawDescOnce sync.Once
@@ -1793,7 +1972,7 @@ func file_volume_proto_rawDescGZIP() []byte {
 	return file_volume_proto_rawDescData
 }
 
-var file_volume_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_volume_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_volume_proto_goTypes = []any{
 	(*Volume)(nil),                // 0: dfs.volume.v1.Volume
 	(*CreateVolumeRequest)(nil),   // 1: dfs.volume.v1.CreateVolumeRequest
@@ -1813,21 +1992,25 @@ var file_volume_proto_goTypes = []any{
 	(*ListSnapshotsReply)(nil),    // 15: dfs.volume.v1.ListSnapshotsReply
 	(*SignNodeRequest)(nil),       // 16: dfs.volume.v1.SignNodeRequest
 	(*SignNodeReply)(nil),         // 17: dfs.volume.v1.SignNodeReply
-	(*Admission)(nil),             // 18: dfs.volume.v1.Admission
-	(*AdmitRequest)(nil),          // 19: dfs.volume.v1.AdmitRequest
-	(*WithdrawRequest)(nil),       // 20: dfs.volume.v1.WithdrawRequest
-	(*WithdrawReply)(nil),         // 21: dfs.volume.v1.WithdrawReply
-	(*AdmissionsRequest)(nil),     // 22: dfs.volume.v1.AdmissionsRequest
-	(*AdmissionsReply)(nil),       // 23: dfs.volume.v1.AdmissionsReply
-	(*SnapshotRow)(nil),           // 24: dfs.volume.v1.SnapshotRow
-	(*AdmissionRow)(nil),          // 25: dfs.volume.v1.AdmissionRow
+	(*KeepNodesRequest)(nil),      // 18: dfs.volume.v1.KeepNodesRequest
+	(*KeepNodesReply)(nil),        // 19: dfs.volume.v1.KeepNodesReply
+	(*OwnRequest)(nil),            // 20: dfs.volume.v1.OwnRequest
+	(*OwnReply)(nil),              // 21: dfs.volume.v1.OwnReply
+	(*Admission)(nil),             // 22: dfs.volume.v1.Admission
+	(*AdmitRequest)(nil),          // 23: dfs.volume.v1.AdmitRequest
+	(*WithdrawRequest)(nil),       // 24: dfs.volume.v1.WithdrawRequest
+	(*WithdrawReply)(nil),         // 25: dfs.volume.v1.WithdrawReply
+	(*AdmissionsRequest)(nil),     // 26: dfs.volume.v1.AdmissionsRequest
+	(*AdmissionsReply)(nil),       // 27: dfs.volume.v1.AdmissionsReply
+	(*SnapshotRow)(nil),           // 28: dfs.volume.v1.SnapshotRow
+	(*AdmissionRow)(nil),          // 29: dfs.volume.v1.AdmissionRow
 }
 var file_volume_proto_depIdxs = []int32{
-	18, // 0: dfs.volume.v1.Volume.admissions:type_name -> dfs.volume.v1.Admission
+	22, // 0: dfs.volume.v1.Volume.admissions:type_name -> dfs.volume.v1.Admission
 	0,  // 1: dfs.volume.v1.ListVolumesReply.volumes:type_name -> dfs.volume.v1.Volume
 	10, // 2: dfs.volume.v1.ListSnapshotsReply.snapshots:type_name -> dfs.volume.v1.Snapshot
-	18, // 3: dfs.volume.v1.AdmissionsReply.admissions:type_name -> dfs.volume.v1.Admission
-	18, // 4: dfs.volume.v1.AdmissionRow.admission:type_name -> dfs.volume.v1.Admission
+	22, // 3: dfs.volume.v1.AdmissionsReply.admissions:type_name -> dfs.volume.v1.Admission
+	22, // 4: dfs.volume.v1.AdmissionRow.admission:type_name -> dfs.volume.v1.Admission
 	1,  // 5: dfs.volume.v1.Volumes.CreateVolume:input_type -> dfs.volume.v1.CreateVolumeRequest
 	2,  // 6: dfs.volume.v1.Volumes.DeleteVolume:input_type -> dfs.volume.v1.DeleteVolumeRequest
 	4,  // 7: dfs.volume.v1.Volumes.ExpandVolume:input_type -> dfs.volume.v1.ExpandVolumeRequest
@@ -1838,24 +2021,28 @@ var file_volume_proto_depIdxs = []int32{
 	12, // 12: dfs.volume.v1.Volumes.DeleteSnapshot:input_type -> dfs.volume.v1.DeleteSnapshotRequest
 	14, // 13: dfs.volume.v1.Volumes.ListSnapshots:input_type -> dfs.volume.v1.ListSnapshotsRequest
 	16, // 14: dfs.volume.v1.Volumes.SignNode:input_type -> dfs.volume.v1.SignNodeRequest
-	19, // 15: dfs.volume.v1.Volumes.Admit:input_type -> dfs.volume.v1.AdmitRequest
-	20, // 16: dfs.volume.v1.Volumes.Withdraw:input_type -> dfs.volume.v1.WithdrawRequest
-	22, // 17: dfs.volume.v1.Volumes.Admissions:input_type -> dfs.volume.v1.AdmissionsRequest
-	0,  // 18: dfs.volume.v1.Volumes.CreateVolume:output_type -> dfs.volume.v1.Volume
-	3,  // 19: dfs.volume.v1.Volumes.DeleteVolume:output_type -> dfs.volume.v1.DeleteVolumeReply
-	0,  // 20: dfs.volume.v1.Volumes.ExpandVolume:output_type -> dfs.volume.v1.Volume
-	0,  // 21: dfs.volume.v1.Volumes.GetVolume:output_type -> dfs.volume.v1.Volume
-	7,  // 22: dfs.volume.v1.Volumes.ListVolumes:output_type -> dfs.volume.v1.ListVolumesReply
-	9,  // 23: dfs.volume.v1.Volumes.Capacity:output_type -> dfs.volume.v1.CapacityReply
-	10, // 24: dfs.volume.v1.Volumes.CreateSnapshot:output_type -> dfs.volume.v1.Snapshot
-	13, // 25: dfs.volume.v1.Volumes.DeleteSnapshot:output_type -> dfs.volume.v1.DeleteSnapshotReply
-	15, // 26: dfs.volume.v1.Volumes.ListSnapshots:output_type -> dfs.volume.v1.ListSnapshotsReply
-	17, // 27: dfs.volume.v1.Volumes.SignNode:output_type -> dfs.volume.v1.SignNodeReply
-	18, // 28: dfs.volume.v1.Volumes.Admit:output_type -> dfs.volume.v1.Admission
-	21, // 29: dfs.volume.v1.Volumes.Withdraw:output_type -> dfs.volume.v1.WithdrawReply
-	23, // 30: dfs.volume.v1.Volumes.Admissions:output_type -> dfs.volume.v1.AdmissionsReply
-	18, // [18:31] is the sub-list for method output_type
-	5,  // [5:18] is the sub-list for method input_type
+	23, // 15: dfs.volume.v1.Volumes.Admit:input_type -> dfs.volume.v1.AdmitRequest
+	24, // 16: dfs.volume.v1.Volumes.Withdraw:input_type -> dfs.volume.v1.WithdrawRequest
+	26, // 17: dfs.volume.v1.Volumes.Admissions:input_type -> dfs.volume.v1.AdmissionsRequest
+	20, // 18: dfs.volume.v1.Volumes.Own:input_type -> dfs.volume.v1.OwnRequest
+	18, // 19: dfs.volume.v1.Volumes.KeepNodes:input_type -> dfs.volume.v1.KeepNodesRequest
+	0,  // 20: dfs.volume.v1.Volumes.CreateVolume:output_type -> dfs.volume.v1.Volume
+	3,  // 21: dfs.volume.v1.Volumes.DeleteVolume:output_type -> dfs.volume.v1.DeleteVolumeReply
+	0,  // 22: dfs.volume.v1.Volumes.ExpandVolume:output_type -> dfs.volume.v1.Volume
+	0,  // 23: dfs.volume.v1.Volumes.GetVolume:output_type -> dfs.volume.v1.Volume
+	7,  // 24: dfs.volume.v1.Volumes.ListVolumes:output_type -> dfs.volume.v1.ListVolumesReply
+	9,  // 25: dfs.volume.v1.Volumes.Capacity:output_type -> dfs.volume.v1.CapacityReply
+	10, // 26: dfs.volume.v1.Volumes.CreateSnapshot:output_type -> dfs.volume.v1.Snapshot
+	13, // 27: dfs.volume.v1.Volumes.DeleteSnapshot:output_type -> dfs.volume.v1.DeleteSnapshotReply
+	15, // 28: dfs.volume.v1.Volumes.ListSnapshots:output_type -> dfs.volume.v1.ListSnapshotsReply
+	17, // 29: dfs.volume.v1.Volumes.SignNode:output_type -> dfs.volume.v1.SignNodeReply
+	22, // 30: dfs.volume.v1.Volumes.Admit:output_type -> dfs.volume.v1.Admission
+	25, // 31: dfs.volume.v1.Volumes.Withdraw:output_type -> dfs.volume.v1.WithdrawReply
+	27, // 32: dfs.volume.v1.Volumes.Admissions:output_type -> dfs.volume.v1.AdmissionsReply
+	21, // 33: dfs.volume.v1.Volumes.Own:output_type -> dfs.volume.v1.OwnReply
+	19, // 34: dfs.volume.v1.Volumes.KeepNodes:output_type -> dfs.volume.v1.KeepNodesReply
+	20, // [20:35] is the sub-list for method output_type
+	5,  // [5:20] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -1872,7 +2059,7 @@ func file_volume_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_volume_proto_rawDesc), len(file_volume_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,8 @@ const (
 	Volumes_Admit_FullMethodName          = "/dfs.volume.v1.Volumes/Admit"
 	Volumes_Withdraw_FullMethodName       = "/dfs.volume.v1.Volumes/Withdraw"
 	Volumes_Admissions_FullMethodName     = "/dfs.volume.v1.Volumes/Admissions"
+	Volumes_Own_FullMethodName            = "/dfs.volume.v1.Volumes/Own"
+	Volumes_KeepNodes_FullMethodName      = "/dfs.volume.v1.Volumes/KeepNodes"
 )
 
 // VolumesClient is the client API for Volumes service.
@@ -67,6 +69,10 @@ type VolumesClient interface {
 	// Withdraw ends an admission and its sessions. It returns when the node can change the volume no more.
 	Withdraw(ctx context.Context, in *WithdrawRequest, opts ...grpc.CallOption) (*WithdrawReply, error)
 	Admissions(ctx context.Context, in *AdmissionsRequest, opts ...grpc.CallOption) (*AdmissionsReply, error)
+	// Own makes a driver the owner of the caller's folder, unless that has another owner. An admin hands folders over with it.
+	Own(ctx context.Context, in *OwnRequest, opts ...grpc.CallOption) (*OwnReply, error)
+	// KeepNodes ends the certificates of all other nodes of the caller's folder.
+	KeepNodes(ctx context.Context, in *KeepNodesRequest, opts ...grpc.CallOption) (*KeepNodesReply, error)
 }
 
 type volumesClient struct {
@@ -207,6 +213,26 @@ func (c *volumesClient) Admissions(ctx context.Context, in *AdmissionsRequest, o
 	return out, nil
 }
 
+func (c *volumesClient) Own(ctx context.Context, in *OwnRequest, opts ...grpc.CallOption) (*OwnReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OwnReply)
+	err := c.cc.Invoke(ctx, Volumes_Own_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumesClient) KeepNodes(ctx context.Context, in *KeepNodesRequest, opts ...grpc.CallOption) (*KeepNodesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeepNodesReply)
+	err := c.cc.Invoke(ctx, Volumes_KeepNodes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // VolumesServer is the server API for Volumes service.
 // All implementations must embed UnimplementedVolumesServer
 // for forward compatibility.
@@ -237,6 +263,10 @@ type VolumesServer interface {
 	// Withdraw ends an admission and its sessions. It returns when the node can change the volume no more.
 	Withdraw(context.Context, *WithdrawRequest) (*WithdrawReply, error)
 	Admissions(context.Context, *AdmissionsRequest) (*AdmissionsReply, error)
+	// Own makes a driver the owner of the caller's folder, unless that has another owner. An admin hands folders over with it.
+	Own(context.Context, *OwnRequest) (*OwnReply, error)
+	// KeepNodes ends the certificates of all other nodes of the caller's folder.
+	KeepNodes(context.Context, *KeepNodesRequest) (*KeepNodesReply, error)
 	mustEmbedUnimplementedVolumesServer()
 }
 
@@ -285,6 +315,12 @@ func (UnimplementedVolumesServer) Withdraw(context.Context, *WithdrawRequest) (*
 }
 func (UnimplementedVolumesServer) Admissions(context.Context, *AdmissionsRequest) (*AdmissionsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Admissions not implemented")
+}
+func (UnimplementedVolumesServer) Own(context.Context, *OwnRequest) (*OwnReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Own not implemented")
+}
+func (UnimplementedVolumesServer) KeepNodes(context.Context, *KeepNodesRequest) (*KeepNodesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method KeepNodes not implemented")
 }
 func (UnimplementedVolumesServer) mustEmbedUnimplementedVolumesServer() {}
 func (UnimplementedVolumesServer) testEmbeddedByValue()                 {}
@@ -541,6 +577,42 @@ func _Volumes_Admissions_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Volumes_Own_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OwnRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumesServer).Own(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Volumes_Own_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumesServer).Own(ctx, req.(*OwnRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Volumes_KeepNodes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeepNodesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumesServer).KeepNodes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Volumes_KeepNodes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumesServer).KeepNodes(ctx, req.(*KeepNodesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Volumes_ServiceDesc is the grpc.ServiceDesc for Volumes service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -599,6 +671,14 @@ var Volumes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Admissions",
 			Handler:    _Volumes_Admissions_Handler,
+		},
+		{
+			MethodName: "Own",
+			Handler:    _Volumes_Own_Handler,
+		},
+		{
+			MethodName: "KeepNodes",
+			Handler:    _Volumes_KeepNodes_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
