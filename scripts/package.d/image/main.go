@@ -1,30 +1,36 @@
-// Command image writes an OCI image for several processors, as a folder.
+// Command image writes an OCI image for several processors, as a folder. With -push it also sends it to a registry.
 //
-//	image FOLDER NAME:VERSION ARCH=LAYER.tar ...
+//	image [-push REGISTRY/NAME:TAG] FOLDER NAME:VERSION ARCH=LAYER.tar ...
 package main
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"strings"
 
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
 	"github.com/google/go-containerregistry/pkg/v1/layout"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
 func main() {
-	if err := run(os.Args[1:]); err != nil {
+	target := flag.String("push", "", "where to push the image")
+	flag.Parse()
+	if err := run(flag.Args(), *target); err != nil {
 		fmt.Fprintln(os.Stderr, "image:", err)
 		os.Exit(1)
 	}
 }
 
-func run(args []string) error {
+func run(args []string, target string) error {
 	if len(args) < 3 {
 		return errors.New("want FOLDER NAME:VERSION ARCH=LAYER.tar")
 	}
@@ -38,11 +44,25 @@ func run(args []string) error {
 		}
 		all = mutate.AppendManifests(all, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: platform}})
 	}
+	if target != "" {
+		if err := push(all, target); err != nil {
+			return fmt.Errorf("push to %s: %w", target, err)
+		}
+	}
 	dir, err := layout.Write(args[0], empty.Index)
 	if err != nil {
 		return err
 	}
 	return dir.AppendIndex(all, layout.WithAnnotations(map[string]string{"org.opencontainers.image.ref.name": args[1]}))
+}
+
+// push uses the credentials of 'docker login' or 'podman login'.
+func push(all v1.ImageIndex, target string) error {
+	tag, err := name.NewTag(target, name.StrictValidation) // else a name without a registry would go to Docker Hub
+	if err != nil {
+		return err
+	}
+	return remote.WriteIndex(tag, all, remote.WithAuthFromKeychain(authn.DefaultKeychain))
 }
 
 func imageOf(platform *v1.Platform, layerFile string) (v1.Image, error) {
