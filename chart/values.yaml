@@ -1,9 +1,9 @@
 # Set either cluster.disks or existing. scripts/gen makes README.md from these comments.
 
 image:
-  # The image that `scripts/package` builds, in a registry that your nodes reach.
+  # The image that `scripts/package --push` has put into your registry. The project publishes none.
   repository: dfs
-  # The tag of that image.
+  # The tag of that image. Quote one that looks like a number: `"1.10"`.
   tag: latest
   # When nodes pull the image.
   pullPolicy: IfNotPresent
@@ -18,9 +18,9 @@ existingSecret: ""
 cluster:
   # One folder for each disk, the same on all nodes. With it the chart runs a cluster, in the network of the nodes.
   disks: []
-  # 1, 3 or 5. A Job gives their nodes the label `DRIVER/master=true`, and spreads them over zones. Nodes that you have labelled count.
+  # 1, 3 or 5. The operator gives their nodes the label `DRIVER/master=true`, and spreads them over zones. Nodes that you have labelled count.
   masters: 3
-  # The data folder of a master. Choose a fast disk. Empty: `master` on the first disk.
+  # The data folder of a master. Choose a fast disk. Empty: `master` on the first disk. An upgrade cannot change it.
   masterDir: ""
   # Give 1 GiB for each 10 million files.
   masterMemory: 1GiB
@@ -28,20 +28,20 @@ cluster:
   policy: ""
   # The folder of the volumes. It counts at the first install only.
   path: /k8s
-  # Seconds that a daemon waits for its turn in a rolling restart. After that it stops anyway.
+  # Seconds that a daemon waits for its turn when its pod is deleted. After that it stops anyway. In a rollout it waits until the cluster can spare it.
   restartPatience: 300
-  # The nodes that store data. Each runs a chunk server, which a drain does not evict.
+  # The nodes that store data. Empty: the nodes of the first install, and those with the label `DRIVER/storage=true`.
   nodeSelector: {}
   # Taints that the storage nodes may have.
   tolerations: []
-  # Priority class of masters and chunk servers. Empty: none.
-  priorityClassName: system-cluster-critical
+  # Priority class of masters and chunk servers. With this one the kernel ends them last when memory is short. Empty: none.
+  priorityClassName: system-node-critical
   # Extra flags for `dfs-master`.
   masterArgs: []
   # Extra flags for `dfs-chunk`.
   chunkArgs: []
-  # Resources of each master.
-  masterResources: {requests: {cpu: 100m, memory: 256Mi}}
+  # Resources of each master. Without a request of memory it requests `masterMemory`.
+  masterResources: {requests: {cpu: 100m}}
   # Resources of each chunk server.
   chunkResources: {requests: {cpu: 100m, memory: 256Mi}}
 
@@ -49,6 +49,8 @@ cluster:
 driver: csi.dfs.io
 # `debug`, `info`, `warn` or `error`.
 logLevel: info
+# Annotations of all pods.
+podAnnotations: {}
 
 storageClass:
   # Create a StorageClass.
@@ -71,19 +73,25 @@ snapshotClass:
   name: ""
   # `Retain` keeps a snapshot when its `VolumeSnapshot` goes.
   deletionPolicy: Delete
+  # Labels of the class, by which a backup tool such as Velero finds it.
+  labels: {}
 
 controller:
+  # Pods of the controller, and of the operator. One of each acts, and the others stand by.
+  replicas: 2
   # The sidecar that creates and deletes volumes.
   provisionerImage: registry.k8s.io/sig-storage/csi-provisioner:v6.4.1
   # The sidecar that expands volumes.
   resizerImage: registry.k8s.io/sig-storage/csi-resizer:v2.3.1
   # The sidecar that takes snapshots.
   snapshotterImage: registry.k8s.io/sig-storage/csi-snapshotter:v8.7.1
-  # Where the controller and the S3 gateways run.
+  # Where the controller, the operator and the S3 gateways run.
   nodeSelector: {}
+  # The affinity of those pods.
+  affinity: {}
   # Taints that those nodes may have.
   tolerations: []
-  # Priority class of the controller. Empty: none.
+  # Priority class of the controller and the operator. In place of a `system-` class they get one of the chart that preempts no pod. Empty: none.
   priorityClassName: system-cluster-critical
   # Resources of each container of the controller.
   resources: {requests: {cpu: 10m, memory: 32Mi}}
@@ -101,12 +109,16 @@ node:
   diskCacheSize: "0"
   # The nodes whose pods can have volumes.
   nodeSelector: {}
+  # The affinity of the plugin and the keeper.
+  affinity: {}
+  # On how many nodes a rollout replaces the plugin and the keeper at once: a number or a percentage. Each dead node counts.
+  maxSurge: 10
   # Taints that those nodes may have.
   tolerations: [{operator: Exists}]
-  # Priority class of the plugin and the keeper. Empty: none.
+  # Priority class of the plugin and the keeper. In place of a `system-` class the plugin gets one of the chart that preempts no pod. Empty: none.
   priorityClassName: system-node-critical
-  # Resources of the plugin. On a busy node, all volumes share the CPU that it requests.
-  resources: {requests: {cpu: 250m, memory: 128Mi}}
+  # Resources of the plugin. On a busy node, all volumes share the CPU that it requests. Without a request of memory it requests `node.memory`.
+  resources: {requests: {cpu: 250m}}
 
 s3:
   # [S3 gateways](../docs/manual/s3.md) behind the Service `RELEASE-s3`, on port 7600.

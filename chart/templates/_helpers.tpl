@@ -1,6 +1,6 @@
-{{/* dfs.text prints a value as text. A values file gives numbers as floats, which would get an exponent. */}}
+{{/* dfs.text prints a value as text. A values file gives numbers as floats, which would get an exponent, and off as false. */}}
 {{- define "dfs.text" -}}
-{{ if and (kindIs "float64" .) (eq (floor .) .) }}{{ int64 . }}{{ else }}{{ . }}{{ end }}
+{{ if and (kindIs "float64" .) (eq (floor .) .) }}{{ int64 . }}{{ else if kindIs "bool" . }}{{ ternary "on" "off" . }}{{ else }}{{ . }}{{ end }}
 {{- end }}
 
 {{/* dfs.list prints a list, or text with commas or spaces, with commas. */}}
@@ -22,6 +22,10 @@
 
 {{- define "dfs.masterDir" -}}
 {{ .Values.cluster.masterDir | default (printf "%s/master" (include "dfs.disks" . | fromJsonArray | first)) | clean }}
+{{- end }}
+
+{{- define "dfs.stateDir" -}}
+{{ printf "%s/%s" .Values.node.stateDir .Values.driver | clean }}
 {{- end }}
 
 {{/* dfs.masters prints the addresses of the masters, without a token. */}}
@@ -48,6 +52,41 @@ namespace: {{ (first .).Release.Namespace | quote }}
 labels: {{- include "dfs.selector" . | nindent 2 }}
 {{- end }}
 
+{{/* dfs.workload is the metadata of a set of pods. policy.yaml and the daemons read its annotations. */}}
+{{- define "dfs.workload" -}}
+{{- $ := first . }}{{ $cluster := $.Values.cluster -}}
+{{ include "dfs.metadata" . }}
+annotations:
+  dfs.io/state-dir: {{ include "dfs.stateDir" $ | quote }}
+  {{- if include "dfs.own" $ }}
+  dfs.io/master-dir: {{ include "dfs.masterDir" $ | quote }}
+  dfs.io/programs: {{ list (include "dfs.image" $) $cluster.masterMemory $cluster.masterArgs $cluster.chunkArgs | toJson | sha256sum | trunc 12 | quote }}
+  {{- end }}
+{{- end }}
+
+{{/* dfs.spread keeps the pods of a Deployment on different nodes, if it can. */}}
+{{- define "dfs.spread" -}}
+topologySpreadConstraints:
+  - maxSkew: 1
+    topologyKey: kubernetes.io/hostname
+    whenUnsatisfiable: ScheduleAnyway
+    matchLabelKeys: [pod-template-hash]
+    labelSelector:
+      matchLabels: {{- include "dfs.selector" . | nindent 8 }}
+{{- end }}
+
+{{/* dfs.budget lets a drain evict the pods of a Deployment one at a time. */}}
+{{- define "dfs.budget" -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "dfs.metadata" . | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{- include "dfs.selector" . | nindent 6 }}
+{{- end }}
+
 {{/* dfs.pods is the selector of a set, and the beginning of its template. It takes (list $ COMPONENT VALUES). */}}
 {{- define "dfs.pods" -}}
 selector:
@@ -60,8 +99,16 @@ selector:
 template:
   metadata:
     labels: {{- include "dfs.selector" (initial .) | nindent 6 }}
+    {{- $notes := dict }}
+    {{- range $key, $value := $.Values.podAnnotations }}{{ $_ := set $notes $key (toString $value) }}{{ end }}
+    {{- with merge $notes ($values.annotations | default dict) }}
+    annotations: {{ toJson . }}
+    {{- end }}
   spec:
-    {{- if has $component (list "keeper" "s3") }}
+    {{- with $values.affinity }}
+    affinity: {{ toJson . }}
+    {{- end }}
+    {{- if has $component (list "keeper" "s3" "guard") }}
     automountServiceAccountToken: false
     {{- else }}
     serviceAccountName: {{ $.Release.Name }}-{{ $component }}
@@ -73,8 +120,16 @@ template:
     {{- if eq $component "master" }}{{ $_ := set $nodes (printf "%s/master" $.Values.driver) "true" }}{{ end }}
     nodeSelector: {{ toJson $nodes }}
     {{- $tolerations := $values.tolerations }}
-    {{- if eq $component "controller" }}
-    {{- /* No pod can move while the controller is on a dead node, and Kubernetes would leave it there for five minutes. */}}
+    {{- if eq $component "master" }}
+    {{- /* A master can run only where its folder is. A DaemonSet gets these by itself. */}}
+    {{- range list "disk-pressure" "memory-pressure" "pid-pressure" }}
+    {{- $tolerations = append ($tolerations | default list) (dict "key" (printf "node.kubernetes.io/%s" .) "operator" "Exists") }}
+    {{- end }}
+    {{- range list "unreachable" "not-ready" }}
+    {{- $tolerations = append $tolerations (dict "key" (printf "node.kubernetes.io/%s" .) "operator" "Exists" "effect" "NoExecute") }}
+    {{- end }}
+    {{- else if has $component (list "controller" "operator") }}
+    {{- /* Kubernetes would leave the standby on a dead node for five minutes. */}}
     {{- range list "unreachable" "not-ready" }}
     {{- $tolerations = append ($tolerations | default list) (dict "key" (printf "node.kubernetes.io/%s" .) "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 10) }}
     {{- end }}
@@ -83,7 +138,9 @@ template:
     tolerations: {{ toJson . }}
     {{- end }}
     {{- with $values.priorityClassName }}
-    priorityClassName: {{ quote . }}
+    {{- /* In a rollout these run beside their predecessors. The system's classes would end users' pods to make room. */}}
+    {{- $polite := and (hasPrefix "system-" .) (has $component (list "node" "controller" "operator")) }}
+    priorityClassName: {{ ternary (printf "dfs-%s" $.Values.driver) . $polite | quote }}
     {{- end }}
     {{- with $.Values.image.pullSecrets }}
     imagePullSecrets:
@@ -116,4 +173,16 @@ securityContext:
 {{/* dfs.size makes 2GiB of 2Gi, as Kubernetes writes it. */}}
 {{- define "dfs.size" -}}
 {{ regexReplaceAll "(?i)^(.*[kmgt]i)$" (include "dfs.text" . | nospace) "${1}B" }}
+{{- end }}
+
+{{/* dfs.bytes prints a size of dfs, in which 1G is 1GiB, as a number. */}}
+{{- define "dfs.bytes" -}}
+{{- $size := include "dfs.size" . | lower }}
+{{- get (dict "" 1 "k" 1024 "m" 1048576 "g" 1073741824 "t" 1099511627776) (regexFind "[kmgt]" $size) | mulf (regexFind "^[0-9.]+" $size) | int64 }}
+{{- end }}
+
+{{/* dfs.resources takes (list RESOURCES BUDGET), and requests the budget of memory unless RESOURCES has a request. */}}
+{{- define "dfs.resources" -}}
+{{- $budget := include "dfs.bytes" (last .) | int64 | default 1073741824 }}
+{{- merge (first . | default dict | deepCopy) (dict "requests" (dict "memory" (printf "%dMi" (div $budget 1048576)))) | toJson }}
 {{- end }}

@@ -32,6 +32,30 @@
     {{- fail (printf "%s is %v: want a size with a unit, such as 2GiB" $name $size) }}
   {{- end }}
 {{- end }}
+{{- if lt (include "dfs.bytes" .Values.node.memory | int64) 134217728 }}
+  {{- fail (printf "node.memory is %v: want 128MiB or more" .Values.node.memory) }}
+{{- end }}
+{{- range $name, $pair := dict "cluster.masterMemory" (list $cluster.masterResources $cluster.masterMemory) "node.memory" (list .Values.node.resources .Values.node.memory) }}
+  {{- with first $pair | default dict | dig "limits" "memory" "" }}
+    {{- if lt (include "dfs.bytes" . | int64) (include "dfs.bytes" (last $pair) | int64) }}
+      {{- fail (printf "%s is %v, but the limit of memory is %v, so the kernel would kill the pod: make the limit twice %s" $name (last $pair) . $name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- if and (kindIs "float64" .Values.image.tag) (contains "." (include "dfs.text" .Values.image.tag)) }}
+  {{- fail (printf "image.tag is the number %v, and YAML drops the last zero of a number such as 1.10: put the tag in quotes" .Values.image.tag) }}
+{{- end }}
+{{- range $name, $value := .Values.storageClass.parameters }}
+  {{- if eq (include "dfs.text" $value) "on" }}
+    {{- fail (printf "storageClass.parameters.%s is on: want off, or a time such as 7d" $name) }}
+  {{- end }}
+{{- end }}
+{{- $options := "^(|r[ow]|defaults|-netdev|nofail|lazytime|allow-other|root-squash|(no|rel|strict)?atime|(no)?(diratime|dev|suid|exec|symfollow)|(a|dir)?sync|((fs|def|root)?context|op-timeout|read-ahead)=.*)$" }}
+{{- range regexReplaceAll "\"[^\"]*\"" (join "," .Values.storageClass.mountOptions) "" | splitList "," }}
+  {{- if not (nospace . | lower | replace "_" "-" | regexMatch $options) }}
+    {{- fail (printf "storageClass.mountOptions has %q, which dfs does not know: want options such as ro, noatime, root-squash, op-timeout=60s or read-ahead=4M" .) }}
+  {{- end }}
+{{- end }}
 {{- range $name, $policy := dict "cluster.policy" $cluster.policy "storageClass.parameters.policy" .Values.storageClass.parameters.policy }}
   {{- if and $policy (not (regexMatch "(?i)^(copies=[1-5]|ec=([2-9]|1[0-6])\\+[1-4])$" (toString $policy | nospace))) }}
     {{- fail (printf "%s is %v: want copies=1 to copies=5, or ec=2+1 to ec=16+4" $name $policy) }}
@@ -44,21 +68,26 @@
   {{- end }}
 {{- end }}
 
-{{- $state := printf "%s/%s" .Values.node.stateDir .Values.driver | clean }}
+{{- /* The checks below spare helm a failed release. In helm template lookup finds nothing, and policy.yaml refuses the change. */}}
+{{- $state := include "dfs.stateDir" . }}
 {{- range lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-keeper" .Release.Name) | dig "spec" "template" "spec" "volumes" list }}
   {{- if and (eq .name "state") (ne .hostPath.path $state) }}
     {{- fail (printf "node.stateDir and driver cannot change, because the nodes find their mounts by %s: end all pods with volumes, uninstall, and install again" .hostPath.path) }}
   {{- end }}
 {{- end }}
 
-{{- /* Without a connection to Kubernetes, as in helm template, lookup finds nothing. The Job then reports too few nodes. */}}
 {{- if $own }}
+  {{- range lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-master" .Release.Name) | dig "spec" "template" "spec" "volumes" list }}
+    {{- if and (eq .name "master") (ne .hostPath.path (include "dfs.masterDir" $)) }}
+      {{- fail (printf "the folder of the masters cannot change, also not by a new first disk: set cluster.masterDir=%s" .hostPath.path) }}
+    {{- end }}
+  {{- end }}
   {{- $nodes := (lookup "v1" "Node" "" "").items | default list }}
   {{- $label := printf "%s/master" .Values.driver }}
   {{- $labelled := 0 }}
   {{- range $nodes }}{{ if eq (dig "metadata" "labels" $label "" .) "true" }}{{ $labelled = add1 $labelled }}{{ end }}{{ end }}
   {{- if gt $labelled (int $cluster.masters) }}
-    {{- fail (printf "%d nodes have a master, but cluster.masters is %v. For each that goes, first run 'dfs master remove NODE' and 'kubectl label node NODE %s-'" $labelled $cluster.masters $label) }}
+    {{- fail (printf "%d nodes have a master, but cluster.masters is %v. First run 'kubectl annotate --namespace %s statefulset %s-master dfs.io/shrink-to=%v'" $labelled $cluster.masters .Release.Namespace .Release.Name $cluster.masters) }}
   {{- else if and $nodes (not $labelled) (or (lt (len $nodes) (int $cluster.masters)) (and (lt (len $nodes) 3) (not $cluster.policy))) }}
     {{- fail (printf "Kubernetes has %d node(s), which is too few for %v masters and three copies. To try dfs, add --set cluster.masters=1,cluster.policy=copies=1" (len $nodes) $cluster.masters) }}
   {{- end }}

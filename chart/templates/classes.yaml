@@ -36,6 +36,12 @@ apiVersion: snapshot.storage.k8s.io/v1
 kind: VolumeSnapshotClass
 metadata:
   name: {{ .Values.snapshotClass.name | default .Release.Name | quote }}
+  {{- with .Values.snapshotClass.labels }}
+  labels:
+    {{- range $key, $value := . }}
+    {{ quote $key }}: {{ quote $value }}
+    {{- end }}
+  {{- end }}
   annotations:
     snapshot.storage.kubernetes.io/is-default-class: "true" # for this driver
 driver: {{ .Values.driver }}

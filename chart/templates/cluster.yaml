@@ -3,7 +3,7 @@
 {{- $ := first . }}{{ $port := last . -}}
 hostNetwork: true
 dnsPolicy: ClusterFirstWithHostNet
-terminationGracePeriodSeconds: {{ add $.Values.cluster.restartPatience 30 }}
+terminationGracePeriodSeconds: 31536000 # the daemon ends by itself, when it is its turn
 containers:
   - name: {{ index . 1 }}
     {{- include "dfs.image" $ | nindent 4 }}
@@ -13,6 +13,8 @@ containers:
       - {name: DFS_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
       - {name: DFS_NAMESPACE, value: {{ quote $.Release.Namespace }}}
       - {name: DFS_RELEASE, value: {{ quote $.Release.Name }}}
+      - {name: DFS_DRIVER, value: {{ quote $.Values.driver }}}
+      - {name: DFS_STATE_DIR, value: {{ include "dfs.stateDir" $ | printf "%s.disks" | quote }}}
       - {name: DFS_PATIENCE, value: {{ int $.Values.cluster.restartPatience }}s}
       - {name: DFS_MASTERS, value: {{ include "dfs.masters" $ }}}
       - {name: DFS_LOG_LEVEL, value: {{ $.Values.logLevel }}}
@@ -30,6 +32,7 @@ containers:
 {{- if include "dfs.own" . }}
 {{- $cluster := .Values.cluster }}
 {{- $disks := include "dfs.disks" . | fromJsonArray }}
+{{- $state := include "dfs.stateDir" . | printf "%s.disks" }}
 {{- $dirs := list }}{{ $mounts := list }}
 {{- range $i, $disk := $disks }}
 {{- $dirs = append $dirs (printf "--dir=%s/chunk" $disk) }}
@@ -47,7 +50,7 @@ spec:
 # A master belongs to its node, and has its name. So it does not matter which pod gets which of the labelled nodes.
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {{- include "dfs.metadata" (list . "master") | nindent 2 }}
+metadata: {{- include "dfs.workload" (list . "master") | nindent 2 }}
 spec:
   replicas: {{ $cluster.masters }}
   serviceName: {{ .Release.Name }}-masters
@@ -57,30 +60,38 @@ spec:
           {{- $own := list "--dir=/var/lib/dfs/master" (printf "--path=%s" $cluster.path) (printf "--policy=%s" $cluster.policy) (printf "--s3=%t" .Values.s3.enabled) }}
           {{- $flags := list (printf "--expected=%v" $cluster.masters) (printf "--memory=%s" (include "dfs.size" $cluster.masterMemory)) }}
           command: {{ concat (list "dfs-csi" "master") $own (list "--") $flags $cluster.masterArgs | toJson }}
-          resources: {{ toJson $cluster.masterResources }}
-          volumeMounts: [{name: master, mountPath: /var/lib/dfs/master}, {name: tmp, mountPath: /tmp}]
+          resources: {{ include "dfs.resources" (list $cluster.masterResources $cluster.masterMemory) }}
+          volumeMounts: [{name: master, mountPath: /var/lib/dfs/master}, {name: tmp, mountPath: /tmp}, {name: state, mountPath: {{ quote $state }}}]
       volumes:
+        - {name: state, hostPath: {path: {{ quote $state }}, type: DirectoryOrCreate}}
         - {name: master, hostPath: {path: {{ include "dfs.masterDir" . | quote }}, type: DirectoryOrCreate}}
         - {name: tmp, emptyDir: {}}
 ---
+# The operator ends the pod of a master when a drain has evicted the guard of its node. With a budget of their own,
+# two drains could each get one of the two pods, and wait for each other.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {{- include "dfs.metadata" (list . "master") | nindent 2 }}
 spec:
-  maxUnavailable: 1
+  maxUnavailable: 0
   selector:
     matchLabels: {{- include "dfs.selector" (list . "master") | nindent 6 }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {{- include "dfs.metadata" (list . "chunk") | nindent 2 }}
+metadata: {{- include "dfs.workload" (list . "chunk") | nindent 2 }}
 spec:
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1}}
   {{- include "dfs.pods" (list . "chunk" $cluster) | nindent 2 }}
+      # A new node gets a pod that looks at its disks, and stores nothing until the operator has labelled the node.
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms: [{matchExpressions: [{key: {{ .Values.driver }}/storage, operator: NotIn, values: [none]}]}]
       {{- include "dfs.daemon" (list . "chunk" 7500) | nindent 6 }}
           command: {{ concat (list "dfs-csi" "chunk") $dirs (list "--") $cluster.chunkArgs | toJson }}
           resources: {{ toJson $cluster.chunkResources }}
-          volumeMounts: {{ append $mounts (dict "name" "tmp" "mountPath" "/tmp") | toJson }}
+          volumeMounts: {{ concat $mounts (list (dict "name" "tmp" "mountPath" "/tmp") (dict "name" "state" "mountPath" $state)) | toJson }}
       # Only this container sees the master's folder, which has the key of the authority.
       initContainers:
         - name: survey
@@ -89,33 +100,10 @@ spec:
           command: {{ concat (list "dfs-csi" "survey" "--master-dir=/master") $dirs | toJson }}
           volumeMounts: {{ append $mounts (dict "name" "master" "mountPath" "/master" "readOnly" true) | toJson }}
       volumes:
+        - {name: state, hostPath: {path: {{ quote $state }}, type: DirectoryOrCreate}}
         {{- range $i, $disk := $disks }}
         - {name: disk-{{ $i }}, hostPath: {path: {{ printf "%s/chunk" $disk | quote }}, type: DirectoryOrCreate}}
         {{- end }}
         - {name: master, hostPath: {path: {{ include "dfs.masterDir" . | quote }}, type: DirectoryOrCreate}}
         - {name: tmp, emptyDir: {}}
----
-# Kubernetes changes no Job, so each upgrade has another one. It is no hook, because helm --wait would wait for the masters first.
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ .Release.Name }}-found-{{ list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 6 }}
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "dfs.selector" (list . "found") | nindent 4 }}
-spec:
-  backoffLimit: 1000 # it goes on when the admin has mended what it reports
-  {{- include "dfs.template" (list . "found" $cluster) | nindent 2 }}
-      restartPolicy: OnFailure
-      containers:
-        - name: found
-          {{- include "dfs.image" . | nindent 10 }}
-          {{- include "dfs.confined" 65534 | nindent 10 }}
-          command:
-            - dfs-csi
-            - found
-            - --namespace={{ .Release.Namespace }}
-            - --release={{ .Release.Name }}
-            - --label={{ .Values.driver }}/master
-            - --count={{ $cluster.masters }}
-            - --has-policy={{ not (empty $cluster.policy) }}
 {{- end }}

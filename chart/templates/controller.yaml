@@ -12,11 +12,12 @@ data:
 {{- end }}
 apiVersion: apps/v1
 kind: Deployment
-metadata: {{- include "dfs.metadata" (list . "controller") | nindent 2 }}
+metadata: {{- include "dfs.workload" (list . "controller") | nindent 2 }}
 spec:
-  replicas: 1
-  strategy: {type: Recreate}
+  replicas: {{ .Values.controller.replicas | default 2 }}
+  strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
   {{- include "dfs.pods" (list . "controller" .Values.controller) | nindent 2 }}
+      {{- include "dfs.spread" (list . "controller") | nindent 6 }}
       containers:
         - name: controller
           {{- include "dfs.image" . | nindent 10 }}
@@ -28,6 +29,9 @@ spec:
             - --endpoint=unix:///csi/csi.sock
             - --keys-secret={{ .Release.Name }}-csi-keys
             - --node-account={{ .Release.Namespace }}/{{ .Release.Name }}-node
+            {{- if include "dfs.own" . }}
+            - --token-secret={{ .Release.Name }}-csi-token
+            {{- end }}
             - --health-listen=:9808
             - --log-level={{ .Values.logLevel }}
           env:
@@ -50,8 +54,10 @@ spec:
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           terminationMessagePolicy: FallbackToLogsOnError
           {{- include "dfs.confined" 65534 | nindent 10 }}
-          command: {{ concat (list (printf "/csi-%s" $name) "--csi-address=/csi/csi.sock" "--timeout=60s" "--retry-interval-max=30s" "--kube-api-qps=50" "--kube-api-burst=100") $flags | toJson }}
+          command: {{ concat (list (printf "/csi-%s" $name) "--csi-address=/csi/csi.sock" "--leader-election" "--timeout=60s" "--retry-interval-max=30s" "--kube-api-qps=50" "--kube-api-burst=100") $flags | toJson }}
           resources: {{ toJson $.Values.controller.resources }}
           volumeMounts: [{name: socket, mountPath: /csi}]
         {{- end }}
       volumes: [{name: socket, emptyDir: {}}]
+---
+{{ include "dfs.budget" (list . "controller") }}

@@ -1,11 +1,11 @@
 {{- $node := .Values.node }}
-{{- $state := printf "%s/%s" $node.stateDir .Values.driver | clean }}
+{{- $state := include "dfs.stateDir" . }}
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {{- include "dfs.metadata" (list . "node") | nindent 2 }}
+metadata: {{- include "dfs.workload" (list . "node") | nindent 2 }}
 spec:
   # The new plugin is ready to take the mounts over before the old one ends.
-  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: {{ $node.maxSurge | default 10 }}, maxUnavailable: 0}}
   {{- include "dfs.pods" (list . "node" $node) | nindent 2 }}
       hostNetwork: true
       hostPID: true
@@ -39,7 +39,7 @@ spec:
           env: [{name: DFS_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
           # It never gives up: the plugin may wait for the controller or the keeper.
           startupProbe: {exec: {command: [dfs-csi, probe, --file=/tmp/ready]}, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 1000000}
-          resources: {{ toJson $node.resources }}
+          resources: {{ include "dfs.resources" (list $node.resources $node.memory) }}
           volumeMounts:
             - {name: kubelet, mountPath: {{ clean $node.kubeletDir | quote }}, mountPropagation: Bidirectional}
             - {name: state, mountPath: /var/lib/dfs-csi}
@@ -57,11 +57,11 @@ spec:
 ---
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {{- include "dfs.metadata" (list . "keeper") | nindent 2 }}
+metadata: {{- include "dfs.workload" (list . "keeper") | nindent 2 }}
 spec:
   # A keeper ends only while a plugin has the mounts, and a plugin only when the next one has them.
-  # With OnDelete, helm upgrade --wait would never end.
-  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxUnavailable: 1}}
+  # The new keeper waits beside the old one. It requests nothing, so that it needs no room for that.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: {{ $node.maxSurge | default 10 }}, maxUnavailable: 0}}
   {{- include "dfs.pods" (list . "keeper" $node) | nindent 2 }}
       hostNetwork: true
       hostPID: true
@@ -72,6 +72,5 @@ spec:
           {{- include "dfs.confined" 0 | nindent 10 }}
           command: [dfs-csi, keeper, --state-dir=/var/lib/dfs-csi, --log-level={{ .Values.logLevel }}]
           startupProbe: {exec: {command: [dfs-csi, probe, --socket=/var/lib/dfs-csi/keeper.sock]}, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 1000000}
-          resources: {requests: {cpu: 5m, memory: 16Mi}}
           volumeMounts: [{name: state, mountPath: /var/lib/dfs-csi}]
       volumes: [{name: state, hostPath: {path: {{ quote $state }}, type: DirectoryOrCreate}}]

@@ -15,13 +15,9 @@ kind: Deployment
 metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}
 spec:
   replicas: {{ $s3.replicas }}
+  strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 25%, maxUnavailable: 0}}
   {{- include "dfs.pods" (list . "s3" (omit .Values.controller "priorityClassName")) | nindent 2 }}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "dfs.selector" (list . "s3") | nindent 14 }}
+      {{- include "dfs.spread" (list . "s3") | nindent 6 }}
       containers:
         - name: s3
           {{- include "dfs.image" . | nindent 10 }}
@@ -64,11 +60,5 @@ spec:
   selector: {{- include "dfs.selector" (list . "s3") | nindent 4 }}
   ports: [{name: s3, port: 7600}]
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata: {{- include "dfs.metadata" (list . "s3") | nindent 2 }}
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {{- include "dfs.selector" (list . "s3") | nindent 6 }}
+{{ include "dfs.budget" (list . "s3") }}
 {{- end }}

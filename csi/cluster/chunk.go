@@ -1,10 +1,18 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"path/filepath"
+	"slices"
 
 	"dfs/auth"
+	"dfs/internal/cli"
+	"dfs/internal/mountinfo"
+	"dfs/internal/wait"
+	"dfs/proto/adminpb"
 )
 
 type chunkServer struct {
@@ -22,8 +30,27 @@ func (c *chunkServer) run(ctx context.Context, more []string) error {
 		c.keyFiles = append(c.keyFiles, filepath.Join(dir, "certificate.pem"))
 	}
 	joined, _ := clustersOf(c.dirs) // the server reports a broken disk
+	if len(joined) == 0 && c.driver != "" {
+		if err := c.until(ctx, "this node to be chosen", c.chosen); err != nil {
+			return err
+		}
+	}
+	table, err := mountinfo.Read()
+	if err != nil {
+		return err
+	}
+	unmounted, system := c.inspectDisks(table, c.dirs, "dfs.json")
+	if len(unmounted) == len(c.dirs) {
+		return errors.New("no disk of the chunk server is mounted")
+	}
+	for _, dir := range unmounted {
+		args = append(args, "--unmounted", dir)
+	}
+	for _, dir := range system {
+		args = append(args, "--on-system-disk", dir)
+	}
 	var token *auth.Token
-	err := c.until(ctx, "a token", func(ctx context.Context) (err error) {
+	err = c.until(ctx, "a token", func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, kubernetesTimeout)
 		defer cancel()
 		if token, err = c.token(ctx, "chunk"); len(joined) > 0 { // it needs one only after a change of the authority
@@ -34,5 +61,43 @@ func (c *chunkServer) run(ctx context.Context, more []string) error {
 	if err != nil {
 		return err
 	}
-	return c.start(ctx, append(args, more...), "DFS_MASTERS="+c.join(token), func(context.Context) {})
+	var refused error
+	err = c.start(ctx, append(args, more...), "DFS_MASTERS="+c.join(token), func(ctx context.Context) {
+		if refused = c.refusal(ctx, len(joined) > 0); refused == nil {
+			<-ctx.Done()
+		}
+	})
+	return cmp.Or(refused, err)
+}
+
+// refusal returns why the masters will never take the server, or nil once they have. dfs-chunk would try for ever, and only
+// the operator may mend that. It reads the exit code in the status of the pod.
+func (c *chunkServer) refusal(ctx context.Context, hadJoined bool) error {
+	for wait.For(ctx, askTimeout) {
+		var status *adminpb.StatusReply
+		if c.ask(ctx, func(ctx context.Context, l leader) (err error) {
+			status, err = l.Status(ctx, &adminpb.StatusRequest{})
+			return err
+		}) != nil || len(status.Masters) == 0 {
+			continue
+		}
+		named := slices.ContainsFunc(status.Servers, func(x *adminpb.Server) bool { return x.Name == c.node || x.Host == c.node })
+		switch joined, unreadable := clustersOf(c.dirs); {
+		case named && len(joined) == 0 && unreadable == nil:
+			return &cli.ExitCode{Code: exitEmpty, Err: errors.New("the disks are empty, and the cluster still has the earlier chunk server of this node")}
+		case named:
+			return nil
+		case hadJoined:
+			return &cli.ExitCode{Code: exitRemoved, Err: errors.New("this chunk server was removed from the cluster")}
+		}
+	}
+	return nil
+}
+
+func (c *chunkServer) chosen(ctx context.Context) error {
+	node, err := c.ownNode(ctx)
+	if err == nil && node.Labels[c.key(storageLabel)] != stores {
+		err = fmt.Errorf("it lacks the label %s=%s; the log of the Deployment %s-operator says more", c.key(storageLabel), stores, c.name)
+	}
+	return err
 }

@@ -1,7 +1,8 @@
 // Package cluster runs masters and chunk servers in the pods of the chart.
 //
-// A Job chooses the nodes of the masters, by what the disks hold (found.go). A daemon is the child of a process that
-// prepares its start, tells when its pod is ready, and passes SIGTERM on when it is the daemon's turn (daemon.go).
+// The operator chooses the nodes of masters and chunk servers, and lets Kubernetes drain only a node that the cluster can spare
+// (operator.go). A daemon is the child of a process that prepares its start, tells when its pod is ready, and passes SIGTERM
+// on when it is the daemon's turn (daemon.go). See docs/internals/operator.md.
 package cluster
 
 import (
@@ -28,7 +29,7 @@ type ports struct{ calls, gossip, admin, ready string }
 
 // Commands returns the commands of dfs-csi that the chart runs for a cluster of its own.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{surveyCommand(), foundCommand(), masterCommand(), chunkCommand()}
+	return []*cobra.Command{surveyCommand(), operatorCommand(), foundCommand(), guardCommand(), masterCommand(), chunkCommand(), copyCommand(), setAsideCommand()}
 }
 
 // release is an installed chart. The names of its objects begin with its name.
@@ -36,6 +37,7 @@ type release struct {
 	api             *kube.Client
 	namespace, name string
 	masters         string // the name that stands for all masters
+	driver          string // what the labels of nodes begin with; empty under the chart 0.3.0, which has no operator
 	logger          *slog.Logger
 }
 
@@ -44,6 +46,7 @@ func (r *release) command(use, short string, run func(ctx context.Context, args 
 	cmd := &cobra.Command{Use: use, Short: short}
 	cmd.Flags().StringVar(&r.namespace, "namespace", "", "namespace of the chart")
 	cmd.Flags().StringVar(&r.name, "release", "", "what the names of the chart's objects begin with")
+	cmd.Flags().StringVar(&r.driver, "driver", "", "name of the driver, which the labels of nodes begin with")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := cli.BindEnv(cmd.Flags()); err != nil {
 			return err
@@ -106,23 +109,50 @@ func surveyCommand() *cobra.Command {
 	return cmd
 }
 
-func foundCommand() *cobra.Command {
-	var f founding
-	cmd := f.command("found", "Choose the nodes of the masters, and let one of them make the cluster if there is none", func(ctx context.Context, _ []string) error {
-		if f.label == "" || f.wanted < 1 {
-			return cli.Usagef("--label and --count must be set")
+func operatorCommand() *cobra.Command {
+	var o operator
+	cmd := o.command("operator", "Choose the nodes of masters and chunk servers, replace lost ones, and guard drains", func(ctx context.Context, _ []string) error {
+		if o.pod == "" || o.image == "" {
+			return cli.Usagef("--pod and --image must be set")
 		}
-		return f.run(ctx)
+		return o.run(ctx)
 	})
 	cmd.Args = cobra.NoArgs
-	cmd.Flags().StringVar(&f.label, "label", "", "label of the nodes that run a master")
-	cmd.Flags().IntVar(&f.wanted, "count", 0, "number of masters")
-	cmd.Flags().BoolVar(&f.hasPolicy, "has-policy", false, "the root has a policy of its own, so fewer than three chunk servers will do")
+	cmd.Flags().StringVar(&o.pod, "pod", "", "name of this pod")
+	cmd.Flags().StringVar(&o.image, "image", "", "image of this pod, for the pods that guard the storage nodes")
+	cmd.Flags().BoolVar(&o.hasSelector, "has-selector", false, "the admin has chosen the storage nodes by a selector, so each node that it matches stores data")
+	cmd.Flags().BoolVar(&o.hasPolicy, "has-policy", false, hasPolicyHelp)
 	return cmd
 }
 
+const hasPolicyHelp = "the root has a policy of its own, so fewer than three chunk servers will do"
+
+func foundCommand() *cobra.Command {
+	var o operator
+	var label string
+	var count int
+	cmd := o.command("found", "Choose the nodes of the masters once, as the Job of the chart 0.3.0", func(ctx context.Context, _ []string) error {
+		if label == "" || count < 1 {
+			return cli.Usagef("--label and --count must be set")
+		}
+		return o.until(ctx, "the disks of the nodes", func(ctx context.Context) error { return o.foundOnce(ctx, label, count) })
+	})
+	cmd.Args = cobra.NoArgs
+	cmd.Flags().StringVar(&label, "label", "", "label of the nodes that run a master")
+	cmd.Flags().IntVar(&count, "count", 0, "number of masters")
+	cmd.Flags().BoolVar(&o.hasPolicy, "has-policy", false, hasPolicyHelp)
+	return cmd
+}
+
+func guardCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "guard", Short: "Do nothing, as the pod that a drain of a storage node has to evict", Args: cobra.NoArgs,
+		Run: func(cmd *cobra.Command, _ []string) { <-cmd.Context().Done() },
+	}
+}
+
 func masterCommand() *cobra.Command {
-	m := master{daemon: daemon{program: "dfs-master", ports: masterPorts}}
+	m := master{daemon: daemon{program: "dfs-master", ports: masterPorts, kind: masterKind}}
 	cmd := m.command("master [-- FLAGS OF DFS-MASTER]", "Run a master in a pod", m.run)
 	m.daemon.flags(cmd)
 	cmd.Flags().StringVar(&m.dir, "dir", "", "folder of the master")
@@ -133,7 +163,7 @@ func masterCommand() *cobra.Command {
 }
 
 func chunkCommand() *cobra.Command {
-	c := chunkServer{daemon: daemon{program: "dfs-chunk", ports: chunkPorts}}
+	c := chunkServer{daemon: daemon{program: "dfs-chunk", ports: chunkPorts, kind: chunkKind}}
 	cmd := c.command("chunk [-- FLAGS OF DFS-CHUNK]", "Run a chunk server in a pod", c.run)
 	c.daemon.flags(cmd)
 	cmd.Flags().StringArrayVar(&c.dirs, "dir", nil, "data folder; give one for each disk")
@@ -144,5 +174,6 @@ func (d *daemon) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&d.node, "node", "", "name of the node")
 	cmd.Flags().StringVar(&d.address, "address", "", "IP address of the node")
 	cmd.Flags().StringVar(&d.zoneFile, "zone-file", "/tmp/zone", "file that keeps the node's zone for a restart while Kubernetes does not answer")
-	cmd.Flags().DurationVar(&d.patience, "patience", 5*time.Minute, "how long SIGTERM waits for the daemon's turn")
+	cmd.Flags().DurationVar(&d.patience, "patience", 5*time.Minute, "how long SIGTERM waits for the daemon's turn, except in a rollout")
+	cmd.Flags().StringVar(&d.stateDir, "state-dir", "", "folder on the node's system disk that remembers where the data disks are mounted")
 }

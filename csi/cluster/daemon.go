@@ -14,23 +14,21 @@ import (
 	"syscall"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"dfs/auth"
 	"dfs/csi/kube"
-	"dfs/internal/adminclient"
 	"dfs/internal/cli"
-	"dfs/proto/adminpb"
 )
 
 // daemon runs a master or a chunk server as its child.
 //
 // Kubernetes replaces one pod of a set at a time, but the masters and the chunk servers are two sets. So SIGTERM waits
-// for the daemon's turn at the leader. The next pod ends that turn, and is then ready. It stays ready: Kubernetes would
-// replace all pods of a set at once if a fault elsewhere made them unready.
+// for the daemon's turn at the leader. The next pod is ready when its daemon serves and reaches the leader, and ends the
+// turn when the cluster has recovered. It stays ready: Kubernetes would replace all unready pods of a set at once.
 type daemon struct {
 	release
 	program                 string
+	kind                    kind
+	stateDir                string
 	ports                   ports
 	node, address, zoneFile string
 	patience                time.Duration
@@ -40,7 +38,7 @@ type daemon struct {
 // kubernetesTimeout bounds a question to Kubernetes that a daemon can do without.
 const kubernetesTimeout = 5 * time.Second
 
-// start runs the program until it ends. beside runs as long as the program does.
+// start runs the program until it ends. beside runs as long as the program does, and stops it by returning.
 func (d *daemon) start(ctx context.Context, args []string, variable string, beside func(context.Context)) error {
 	zone, err := d.zone(ctx)
 	if err != nil {
@@ -59,8 +57,11 @@ func (d *daemon) start(ctx context.Context, args []string, variable string, besi
 	runs, ended := context.WithCancel(context.WithoutCancel(ctx))
 	var ready atomic.Bool
 	var work sync.WaitGroup
-	work.Go(func() { beside(runs) })
-	work.Go(func() { d.becomeReady(runs, &ready) })
+	work.Go(func() {
+		beside(runs)
+		_ = child.Process.Signal(syscall.SIGTERM) // it may have ended
+	})
+	work.Go(func() { d.becomeReady(ctx, runs, &ready) })
 	work.Go(func() {
 		select {
 		case <-runs.Done():
@@ -79,6 +80,12 @@ func (d *daemon) start(ctx context.Context, args []string, variable string, besi
 	}
 	return nil
 }
+
+// Exit codes for the operator.
+const (
+	exitEmpty   = 6 // a daemon with empty folders cannot join. If a dead daemon has its name, the node has got new disks
+	exitRemoved = 7 // a node is back with the disks of a chunk server that was removed
+)
 
 // zone returns the zone of the node.
 func (d *daemon) zone(ctx context.Context) (zone string, err error) {
@@ -102,14 +109,18 @@ func (d *daemon) ownNode(ctx context.Context) (node kube.Node, err error) {
 	return node, err
 }
 
-// becomeReady opens the port for the kubelet's probe when the cluster has recovered.
-func (d *daemon) becomeReady(ctx context.Context, ready *atomic.Bool) {
+// becomeReady opens the port for the kubelet's probe, until runs ends. ctx ends earlier, at SIGTERM.
+func (d *daemon) becomeReady(ctx, runs context.Context, ready *atomic.Bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(runs, cancel)()
 	var listener net.Listener
-	if d.until(ctx, "the cluster to be whole", func(ctx context.Context) (err error) {
-		if !healthy(ctx, "127.0.0.1", d.ports) { // the leader may not have noticed the restart
+	if d.until(ctx, "the daemon to serve", func(ctx context.Context) (err error) {
+		if !healthy(ctx, "127.0.0.1", d.ports) {
 			return fmt.Errorf("%s does not serve yet", d.program)
 		}
-		if err = d.turn(ctx, true); err == nil {
+		err = d.turn(ctx, true)
+		if _, answered := errors.AsType[notNow](err); answered || err == nil {
 			listener, err = net.Listen("tcp", net.JoinHostPort(d.address, d.ports.ready))
 		}
 		return err
@@ -117,10 +128,17 @@ func (d *daemon) becomeReady(ctx context.Context, ready *atomic.Bool) {
 		return
 	}
 	ready.Store(true)
-	d.logger.Info("ready: another daemon may restart")
+	d.logger.Info("ready")
+	var ending sync.WaitGroup
+	defer ending.Wait()
+	ending.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, turnLasts)
+		defer cancel()
+		_ = d.until(ctx, "the cluster to recover", func(ctx context.Context) error { return d.turn(ctx, true) }) // the turn also ends by itself
+	})
 	server := &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), ReadTimeout: dialTimeout}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	_ = server.Serve(listener) // it ends with ctx
+	defer context.AfterFunc(runs, func() { _ = server.Close() })()
+	_ = server.Serve(listener) // it ends with runs
 }
 
 // healthy asks a daemon itself. A master is healthy while it knows a leader.
@@ -139,44 +157,8 @@ func healthy(ctx context.Context, host string, p ports) bool {
 	return resp.StatusCode == http.StatusOK
 }
 
-// awaitTurn returns when the daemon may end, or when the chart is gone: no daemon comes back then.
-func (d *daemon) awaitTurn(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, d.patience)
-	defer cancel()
-	err := d.until(ctx, "the turn to restart", func(ctx context.Context) error {
-		err := d.turn(ctx, false)
-		if err != nil && d.uninstalled(ctx) {
-			return nil
-		}
-		return err
-	})
-	if errors.Is(err, context.DeadlineExceeded) {
-		d.logger.Warn("ending without a turn", "after", d.patience)
-	}
-}
-
-// uninstalled reports whether the pod has lost its account or its rights, as at an uninstall.
-func (d *daemon) uninstalled(ctx context.Context) bool {
-	_, err := d.ownNode(ctx)
-	r, refused := errors.AsType[*kube.Refusal](err)
-	return refused && (r.Code == http.StatusUnauthorized || r.Code == http.StatusForbidden)
-}
-
-// turn begins or ends the daemon's turn. The error says why it has to wait.
-func (d *daemon) turn(ctx context.Context, done bool) error {
-	var reply *adminpb.RestartTurnReply
-	err := d.ask(ctx, func(ctx context.Context, leader adminpb.AdminClient) (err error) {
-		reply, err = leader.RestartTurn(ctx, &adminpb.RestartTurnRequest{Name: d.program + " on " + d.node, Done: done})
-		return err
-	})
-	if err == nil && reply.Wait != "" {
-		return errors.New(reply.Wait)
-	}
-	return err
-}
-
 // ask calls the leader. It reads the certificate each time, because the daemon may get a new one.
-func (d *daemon) ask(ctx context.Context, call func(context.Context, adminpb.AdminClient) error) error {
+func (d *daemon) ask(ctx context.Context, call leaderCall) error {
 	var keys *auth.Ring
 	for _, name := range d.keyFiles {
 		if text, err := os.ReadFile(name); err == nil && keys == nil {
@@ -186,9 +168,7 @@ func (d *daemon) ask(ctx context.Context, call func(context.Context, adminpb.Adm
 	if keys == nil {
 		return fmt.Errorf("%s has no certificate yet", d.program)
 	}
-	leader := adminclient.New(adminclient.Config{Masters: []string{d.join(nil)}, Keys: keys, Timeout: dialTimeout})
-	defer leader.Close()
-	return leader.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error { return call(ctx, adminpb.NewAdminClient(conn)) })
+	return d.askWith(ctx, keys, call)
 }
 
 func (d *daemon) check(folders ...string) error {

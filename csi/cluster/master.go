@@ -6,21 +6,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"dfs"
 	"dfs/auth"
+	"dfs/internal/cli"
+	"dfs/internal/mountinfo"
 	"dfs/internal/wait"
 	"dfs/proto/adminpb"
+	"dfs/proto/authpb"
 )
 
 type master struct {
 	daemon
 	dir, policy, path string
 	s3                bool
+	held              bool   // an admin has stopped it, as far as it knows
 	identity          string // the name that the cluster knows it by
 }
 
@@ -28,6 +35,40 @@ func (m *master) run(ctx context.Context, more []string) error {
 	if err := m.check(m.dir); err != nil {
 		return err
 	}
+	table, err := mountinfo.Read()
+	if err != nil {
+		return err
+	}
+	if unmounted, _ := m.inspectDisks(table, []string{m.dir}, "identity"); len(unmounted) > 0 {
+		return errors.New("the disk of the master is not mounted")
+	}
+	for {
+		if err := m.until(ctx, "an admin", m.stopped); err != nil {
+			return err
+		}
+		err := m.runOnce(ctx, more)
+		if ctx.Err() != nil {
+			return err
+		}
+		if err == nil || m.stopped(ctx) != nil {
+			continue
+		}
+		switch folder, unreadable := readMaster(m.dir); {
+		case unreadable == nil && folder.Cluster == 0:
+			return &cli.ExitCode{Code: exitEmpty, Err: err}
+		case unreadable != nil || !m.wasRemoved(ctx, folder):
+			return err
+		}
+		kept, err := setAside(m.dir)
+		if err != nil {
+			return err
+		}
+		m.logger.Warn("this master was removed from the cluster, so it joins again as a new one", "its files are in", kept)
+	}
+}
+
+// runOnce runs dfs-master until it ends, or until an admin stops it.
+func (m *master) runOnce(ctx context.Context, more []string) error {
 	folder, err := readMaster(m.dir)
 	if err != nil {
 		return err
@@ -35,14 +76,20 @@ func (m *master) run(ctx context.Context, more []string) error {
 	m.identity, m.keyFiles = cmp.Or(folder.Name, m.node), []string{filepath.Join(m.dir, "admin.pem")}
 	var variable string
 	args := []string{"--name", m.identity, "--dir", m.dir}
+	var stopped error
 	err = m.until(ctx, "a cluster to join", func(ctx context.Context) error {
+		if folder.Cluster == 0 { // an admin may be about to restore into the folder
+			if stopped = m.stopped(ctx); stopped != nil {
+				return nil
+			}
+		}
 		founds, token, err := m.entry(ctx, folder, m.masterAnswers)
 		if variable = "DFS_JOIN=" + m.join(token); founds {
 			variable, args = "DFS_JOIN=", append(args, "--bootstrap", "--secure")
 		}
 		return err
 	})
-	if err != nil {
+	if err != nil || stopped != nil {
 		return err
 	}
 	return m.start(ctx, append(args, more...), variable, m.tend)
@@ -68,7 +115,7 @@ func (m *master) entry(ctx context.Context, folder masterFolder, answers func(co
 	case chosen:
 		return true, nil, nil
 	case len(record.Data[idKey]) == 0:
-		return false, nil, fmt.Errorf("there is none yet; the log of the Job %s-found says more", m.name)
+		return false, nil, fmt.Errorf("there is none yet; the log of the Deployment %s-operator says more", m.name)
 	}
 	token, err := m.token(ctx, "master")
 	if err == nil && token.Cluster.String() != string(record.Data[idKey]) {
@@ -77,19 +124,33 @@ func (m *master) entry(ctx context.Context, folder masterFolder, answers func(co
 	return false, token, err
 }
 
-const tendEvery = 30 * time.Second
+const (
+	tendEvery = 10 * time.Second
+	stopPoll  = 3 * time.Second
+)
 
-// tend has the leader write the Secrets that are missing.
+// tend has the leader keep the Secrets valid. It returns when an admin stops the master.
 func (m *master) tend(ctx context.Context) {
-	for more := true; more; more = wait.For(ctx, tendEvery) {
-		_ = m.until(ctx, "the Secrets", m.writeSecrets) // it fails only when ctx ends
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	writing.Go(func() {
+		for more := true; more; more = wait.For(ctx, tendEvery) {
+			_ = m.until(ctx, "the Secrets", m.writeSecrets) // it fails only when ctx ends
+		}
+	})
+	for wait.For(ctx, stopPoll) && m.stopped(ctx) == nil {
 	}
 }
 
 func (m *master) writeSecrets(ctx context.Context) error {
 	var status *adminpb.StatusReply
-	err := m.ask(ctx, func(ctx context.Context, leader adminpb.AdminClient) (err error) {
-		status, err = leader.Status(ctx, &adminpb.StatusRequest{})
+	var valid *authpb.ListReply
+	err := m.ask(ctx, func(ctx context.Context, l leader) (err error) {
+		if status, err = l.Status(ctx, &adminpb.StatusRequest{}); err == nil && status.Leader == m.identity {
+			valid, err = l.List(ctx, &authpb.ListRequest{Limit: 1})
+		}
 		return err
 	})
 	if err != nil || status.Leader != m.identity {
@@ -109,7 +170,7 @@ func (m *master) writeSecrets(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(m.writeToken(ctx, id, "master"), m.writeToken(ctx, id, "chunk")); err != nil {
+	if err := errors.Join(m.writeToken(ctx, valid, "master"), m.writeToken(ctx, valid, "chunk"), m.writeAdmin(ctx)); err != nil {
 		return err
 	}
 	// The policy needs the chunk servers, and the folder of the volumes inherits it.
@@ -121,21 +182,59 @@ func (m *master) writeSecrets(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := m.writeToken(ctx, id, "csi", "--path", m.path); err != nil || !m.s3 {
+	if len(record.Data[pathKey]) == 0 {
+		path := m.path
+		if have, err := m.token(ctx, "csi"); err == nil && listed(valid, have) != nil { // of an install of 0.3.0
+			path = string(listed(valid, have).Path)
+		}
+		if err := m.set(ctx, record, pathKey, path); err != nil {
+			return err
+		}
+	}
+	if err := m.writeToken(ctx, valid, "csi", "--path", string(record.Data[pathKey])); err != nil || !m.s3 {
 		return err
 	}
-	return m.writeToken(ctx, id, "s3")
+	return m.writeToken(ctx, valid, "s3")
+}
+
+// writeAdmin gives the operator this master's certificate for admins, which is valid after a restore and a new authority too.
+func (m *master) writeAdmin(ctx context.Context) error {
+	if m.driver == "" {
+		return nil
+	}
+	text, err := os.ReadFile(m.keyFiles[0])
+	if err != nil {
+		return err
+	}
+	s, err := m.secret(ctx, adminSecret)
+	if err != nil || bytes.Equal(s.Data[adminKey], text) {
+		return err
+	}
+	return m.set(ctx, s, adminKey, string(text))
+}
+
+// listed returns what the masters know of a token, or nil.
+func listed(valid *authpb.ListReply, t *auth.Token) *authpb.Token {
+	if i := slices.Index(valid.Numbers, t.Number); i >= 0 {
+		return valid.Tokens[i]
+	}
+	return nil
+}
+
+// admits reports whether a token will work for another day. A new authority, a recovery and a restore end all tokens.
+func admits(valid *authpb.ListReply, t *auth.Token) bool {
+	return slices.Index(valid.Authorities, t.AuthorityID()) == 0 && time.Until(time.Unix(listed(valid, t).GetEnds(), 0)) > 24*time.Hour
 }
 
 // tokenValid is as long as the masters allow, because a new node may come at any time.
 const tokenValid = "87600h"
 
-func (m *master) writeToken(ctx context.Context, id dfs.ClusterID, role string, more ...string) error {
+func (m *master) writeToken(ctx context.Context, valid *authpb.ListReply, role string, more ...string) error {
 	s, err := m.secret(ctx, tokenSecret(role))
 	if err != nil {
 		return err
 	}
-	if have, err := tokenIn(s); err == nil && have.Cluster == id {
+	if have, err := tokenIn(s); err == nil && admits(valid, have) {
 		return nil
 	}
 	printed, err := m.admin(ctx, append([]string{"auth", "token", "--role", role, "--for", tokenValid}, more...)...)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// site is all that the Job has found.
+// site is what the operator knows while no leader answers it.
 type site struct {
 	id, founder string   // of the record
 	runs        bool     // a master knows a leader
@@ -21,7 +21,7 @@ type storageNode struct {
 	survey
 }
 
-// plan is what the Job does: the record that it wants, and the nodes that get the label.
+// plan is what the operator does then: the record that it wants, and the nodes that get the label.
 type plan struct {
 	id, founder string
 	add         []string
@@ -55,7 +55,7 @@ func (s *site) plan(masters int, hasPolicy bool) (p plan, err error) {
 	case len(held) > masters && len(s.labelled) < masters:
 		return p, fmt.Errorf("%s have the folder of a master, but cluster.masters is %d: raise it, or empty the folders of masters that were removed", strings.Join(held, ", "), masters)
 	case len(s.nodes) < masters || fresh && !hasPolicy && len(s.nodes) < copiesDefault:
-		return p, fmt.Errorf("%d nodes can run a chunk server, which is too few: add nodes, or check cluster.nodeSelector and cluster.tolerations. To try dfs on one node, use --set cluster.masters=1,cluster.policy=copies=1", len(s.nodes))
+		return p, fmt.Errorf("%d nodes can run a chunk server, which is too few: add nodes, or check cluster.nodeSelector, cluster.tolerations and the nodes' label DRIVER/storage. To try dfs on one node, use --set cluster.masters=1,cluster.policy=copies=1", len(s.nodes))
 	}
 	p.add = s.choose(masters)
 	if all := slices.Concat(s.labelled, p.add); fresh && p.founder == "" {

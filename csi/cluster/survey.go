@@ -49,6 +49,7 @@ func clustersOf(dirs []string) (ids []string, err error) {
 // masterFolder is a part of masterdir.Identity. That package would bring the masters' store into the node plugin.
 type masterFolder struct {
 	Cluster dfs.ClusterID // 0: the master has joined none
+	Node    dfs.NodeID
 	Name    string
 	Founder bool
 	Founded bool

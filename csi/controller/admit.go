@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"dfs/csi/kube"
 	"dfs/internal/wait"
 	"dfs/proto/volumepb"
 )
@@ -26,10 +27,10 @@ const (
 
 // admitter makes the masters' admissions equal to the pods of Kubernetes. One goroutine owns its state.
 type admitter struct {
-	masters *masters
-	office  office
-	warner  *warner
-	logger  *slog.Logger
+	masters  *masters
+	election *kube.Election
+	warner   *warner
+	logger   *slog.Logger
 
 	have   map[string]map[string]*held // by volume and node; nil: not loaded yet
 	loaded time.Time
@@ -61,8 +62,8 @@ func (a *admitter) run(ctx context.Context, changed wait.Kick, wanted func(time.
 		if len(plans) == 0 {
 			continue
 		}
-		if err := a.office.held(ctx); err != nil {
-			a.logger.Warn("the controller admits and withdraws no node until Kubernetes confirms its pod", "err", err)
+		if err := a.election.Confirm(ctx); err != nil {
+			a.logger.Warn("the controller admits and withdraws no node until Kubernetes confirms its Lease", "err", err)
 			pause = failedPause
 			continue
 		}
@@ -147,7 +148,7 @@ func (a *admitter) plans(wanted map[string]*demand, now time.Time) map[string]wo
 		}
 		p := planFor(volume, d, a.have[volume], now)
 		for _, u := range p.waiting {
-			a.tell(u, fmt.Sprintf("the claim %s is for one node, and the pod %s on the node %s has it: delete that pod, or use a claim with ReadWriteMany",
+			a.tell(u, fmt.Sprintf("the claim %s is for one node while a pod writes, and the pod %s on the node %s has it: delete that pod, or use a claim with ReadWriteMany",
 				u.claim, d.nodes[p.holder].pods[0].Name, p.holder))
 		}
 		if p.changes() && len(a.busy)+len(all) < volumesAtOnce {

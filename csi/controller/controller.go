@@ -1,6 +1,7 @@
 // Package controller makes, grows, clones and removes volumes for Kubernetes, and admits nodes to them.
 //
-// It keeps no state of its own. Kubernetes says what should be, and the masters know what is.
+// Kubernetes says what should be, and the masters know what is. Each of its pods answers its own sidecars, which elect their
+// leaders themselves. Only the pod that holds the controller's Lease follows Kubernetes, and acts by itself.
 package controller
 
 import (
@@ -27,27 +28,32 @@ type Config struct {
 	Pod         kube.Reference // of this controller
 	KeysSecret  kube.Reference
 	NodeAccount kube.Reference // the service account of the node plugins
+	TokenSecret string         // beside KeysSecret; its token replaces Token when it changes. Empty: none
+	Ready       func()         // is called whenever the masters confirm that this driver owns its folder
 	Logger      *slog.Logger
 }
 
 // Run serves until ctx ends.
 func Run(ctx context.Context, cfg Config) error {
-	m := newMasters(&cfg)
+	w := newWarner(cfg.Kube, cfg.Logger)
+	m := newMasters(&cfg, w)
 	defer m.close()
 	var all sync.WaitGroup
 	defer all.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := newWarner(cfg.Kube, cfg.Logger)
-	u, a := newUses(&cfg, wait.NewKick()), &admitter{masters: m, office: office{cfg.Kube, cfg.Pod}, warner: w, logger: cfg.Logger}
-	sweep := &sweeper{masters: m, kube: cfg.Kube, self: cfg.Pod, uses: u, warner: w, logger: cfg.Logger}
-	for _, part := range []func(context.Context){m.keepKeys, w.run, u.pods.Run, u.claims.Run, u.volumes.Run, sweep.run, newSigner(&cfg, m).run} {
-		all.Go(func() { part(ctx) })
-	}
-	all.Go(func() { a.run(ctx, u.changed, u.wanted) })
+	election := &kube.Election{Client: cfg.Kube, Lease: kube.Reference{Namespace: cfg.Pod.Namespace, Name: cfg.Driver + "-controller"}, Candidate: cfg.Pod.Name, Logger: cfg.Logger}
+	made := &creations{cfg: &cfg, masters: m}
+	all.Go(func() { m.keepKeys(ctx) })
+	all.Go(func() { w.run(ctx) })
+	all.Go(func() {
+		if _, err := m.await(ctx); err == nil { // a pod that cannot work must not keep the Lease from one that can
+			election.Run(ctx, func(ctx context.Context) { lead(ctx, made, election, w) })
+		}
+	})
 	stop, err := plugin.Serve(cfg.Socket, cfg.Logger, func(r grpc.ServiceRegistrar) {
 		csi.RegisterIdentityServer(r, cfg.Identity)
-		csi.RegisterControllerServer(r, &service{masters: m, sweeper: sweep})
+		csi.RegisterControllerServer(r, &service{masters: m, creations: made})
 	})
 	if err != nil {
 		return err
@@ -55,4 +61,17 @@ func Run(ctx context.Context, cfg Config) error {
 	defer stop()
 	<-ctx.Done()
 	return nil
+}
+
+// lead runs the parts that only one controller may run. Each term reads Kubernetes and the admissions anew.
+func lead(ctx context.Context, made *creations, election *kube.Election, w *warner) {
+	cfg, m := made.cfg, made.masters
+	u, a := newUses(cfg, wait.NewKick()), &admitter{masters: m, election: election, warner: w, logger: cfg.Logger}
+	sweep := &sweeper{masters: m, creations: made, self: cfg.Pod, uses: u, warner: w}
+	var all sync.WaitGroup
+	for _, part := range []func(context.Context){u.pods.Run, u.claims.Run, u.volumes.Run, sweep.run, made.run, newSigner(cfg, m).run} {
+		all.Go(func() { part(ctx) })
+	}
+	a.run(ctx, u.changed, u.wanted)
+	all.Wait()
 }

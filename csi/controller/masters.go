@@ -35,39 +35,45 @@ const (
 	tokenField = "joined-by" // names the token that the keys came from, without its secret
 )
 
-// masters calls the leader with the controller's certificate, which it keeps in a Secret.
+// masters calls the leader with the controller's certificate, which its pods share by a Secret. It lets no call through
+// unless the driver owns its folder.
 type masters struct {
-	cfg  *Config
-	ring *auth.Ring
+	cfg    *Config
+	warner *warner
 
 	// Only keepKeys uses these.
-	loaded   bool
+	ring     *auth.Ring
+	saved    []byte // the ring as this pod has last read or written it
+	token    *auth.Token
 	joinedBy string
+	conn     *adminclient.Client // nil: there is no certificate yet
 
 	mu      sync.Mutex
-	client  *adminclient.Client // +checklocks:mu — nil: there is no certificate yet
+	client  *adminclient.Client // +checklocks:mu — conn, while the driver owns its folder; else nil
 	trouble error               // +checklocks:mu — why not
 	news    wait.News           // +checklocks:mu
 }
 
-func newMasters(cfg *Config) *masters {
-	return &masters{cfg: cfg, ring: auth.NewRing(), trouble: errors.New("the masters have not answered yet")}
+func newMasters(cfg *Config, w *warner) *masters {
+	return &masters{cfg: cfg, warner: w, token: cfg.Token, trouble: errors.New("the masters have not answered yet")}
 }
 
+// close comes after keepKeys.
 func (m *masters) close() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.client != nil {
-		m.client.Close()
+	if m.conn != nil {
+		m.conn.Close()
 	}
 }
 
-// keepKeys gets the certificate, and renews it until ctx ends.
+// keepKeys gets the certificate and the folder, and renews both until ctx ends.
 func (m *masters) keepKeys(ctx context.Context) {
 	for pause := time.Duration(0); wait.For(ctx, pause); {
 		err := m.enroll(ctx)
+		if m.conn != nil {
+			err = errors.Join(err, m.own(ctx))
+		}
 		if pause = renewEvery; err != nil && ctx.Err() == nil {
-			m.cfg.Logger.Warn("the controller cannot get or renew its certificate; trying again", "err", err)
+			m.cfg.Logger.Warn("the controller cannot get or renew its access to the cluster; trying again", "err", err)
 			m.mu.Lock()
 			m.trouble = err
 			if m.client == nil {
@@ -78,44 +84,90 @@ func (m *masters) keepKeys(ctx context.Context) {
 	}
 }
 
+// own asks whether the folder is this driver's. The UID of kube-system tells two Kubernetes clusters apart, also if one is
+// a restored copy of the other.
+func (m *masters) own(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	var system struct{ Metadata kube.Meta }
+	if err := m.cfg.Kube.Get(ctx, kube.Named(kube.Namespaces, "kube-system"), &system); err != nil {
+		return err
+	}
+	err := m.conn.Call(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+		c := volumepb.NewVolumesClient(conn)
+		_, err := c.Own(ctx, &volumepb.OwnRequest{Owner: m.cfg.Driver + "@" + system.Metadata.UID})
+		if isUnknownCall(err) { // older masters record no owner, so it is enough that they answer
+			_, err = c.Admissions(ctx, &volumepb.AdmissionsRequest{Limit: 1})
+		}
+		return err
+	})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch status.Code(err) {
+	case codes.OK:
+		m.client = m.conn
+		m.news.Wake()
+		m.cfg.Ready()
+	case codes.AlreadyExists:
+		m.client = nil
+		m.warner.warn(m.cfg.Pod, "FolderHasOwner", err.Error())
+	}
+	return err
+}
+
+// isUnknownCall reports whether the masters may be too old for a call. They allow no role a method that they do not know.
+func isUnknownCall(err error) bool {
+	return status.Code(err) == codes.Unimplemented || status.Code(err) == codes.PermissionDenied
+}
+
 // enroll uses each token once. So a token may end, and a new one replaces a revoked certificate.
 func (m *masters) enroll(ctx context.Context) error {
 	secrets := kube.In(m.cfg.KeysSecret.Namespace, "secrets")
 	path := kube.Named(secrets, m.cfg.KeysSecret.Name)
-	var secret kube.Secret
+	var secret, newest kube.Secret
 	if err := m.cfg.Kube.Get(ctx, path, &secret); err != nil && !kube.IsNotFound(err) {
 		return err
 	}
-	if !m.loaded {
+	if m.cfg.TokenSecret != "" && m.cfg.Kube.Get(ctx, kube.Named(secrets, m.cfg.TokenSecret), &newest) == nil {
+		if token, _, err := auth.CutToken(string(newest.Data["masters"])); err == nil && token != nil {
+			m.token = token
+		}
+	}
+	if m.conn == nil { // the other pod may have used up the token meanwhile
 		ring, err := auth.DecodeRing(secret.Data[keysField])
 		if err != nil {
 			return fmt.Errorf("the Secret %s: %w: delete it, and install the chart with a new token", m.cfg.KeysSecret.Key(), err)
 		}
-		m.ring, m.joinedBy, m.loaded = ring, string(secret.Data[tokenField]), true
+		m.ring, m.saved, m.joinedBy = ring, secret.Data[keysField], string(secret.Data[tokenField])
 	}
 	failed := m.join(ctx)
 	text, err := m.ring.Encode()
-	if err != nil || bytes.Equal(text, secret.Data[keysField]) {
+	if err != nil || len(text) == 0 || secret.Name != "" && bytes.Equal(text, m.saved) {
 		return errors.Join(failed, err)
 	}
 	secret.Data = map[string][]byte{keysField: text, tokenField: []byte(m.joinedBy)}
 	if secret.Name != "" {
-		return errors.Join(failed, m.cfg.Kube.Update(ctx, path, secret, nil))
+		err = m.cfg.Kube.Update(ctx, path, secret, nil)
+	} else {
+		secret.Name = m.cfg.KeysSecret.Name
+		err = m.cfg.Kube.Create(ctx, secrets, secret, nil)
 	}
-	secret.Name = m.cfg.KeysSecret.Name
-	return errors.Join(failed, m.cfg.Kube.Create(ctx, secrets, secret, nil))
+	if err == nil {
+		m.saved = text
+	}
+	return errors.Join(failed, err)
 }
 
 // join brings the ring up to date, and connects if it has keys.
 func (m *masters) join(ctx context.Context) error {
 	e := rpc.Enroll{Masters: m.cfg.Masters, Role: auth.CSI, Name: "kubernetes:" + m.cfg.KeysSecret.Namespace, Have: m.ring, NoAdmin: true}
 	by := m.joinedBy
-	if t := m.cfg.Token; t != nil {
+	if t := m.token; t != nil {
 		by = fmt.Sprintf("token %d of %s", t.Number, t.AuthorityID())
 	}
 	switch {
 	case by != m.joinedBy:
-		e.Token, e.Have = m.cfg.Token, nil
+		e.Token, e.Have = m.token, nil
 	case len(m.ring.All()) == 0:
 		return errors.New("it has no token: make one with 'dfs auth token --role csi --path /k8s', and give it to the chart as existing=TOKEN@ADDRESS")
 	default:
@@ -141,11 +193,8 @@ func (m *masters) join(ctx context.Context) error {
 }
 
 func (m *masters) connect() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.client == nil {
-		m.client = adminclient.New(adminclient.Config{Masters: m.cfg.Masters, Keys: m.ring, Timeout: callTimeout})
-		m.news.Wake()
+	if m.conn == nil {
+		m.conn = adminclient.New(adminclient.Config{Masters: m.cfg.Masters, Keys: m.ring, Timeout: callTimeout})
 	}
 }
 
@@ -154,7 +203,7 @@ func (m *masters) await(ctx context.Context) (*adminclient.Client, error) {
 	defer m.mu.Unlock()
 	for m.client == nil {
 		if m.news.Wait(ctx, &m.mu) != nil {
-			return nil, status.Errorf(codes.Unavailable, "the controller has no certificate of the dfs cluster at %s: %v. Run 'dfs status' there", strings.Join(m.cfg.Masters, ","), m.trouble)
+			return nil, status.Errorf(codes.Unavailable, "the controller has no access to the dfs cluster at %s: %v. Run 'dfs status' there", strings.Join(m.cfg.Masters, ","), m.trouble)
 		}
 	}
 	return m.client, nil

@@ -39,11 +39,19 @@ func planFor(volume string, d *demand, have map[string]*held, now time.Time) (p 
 	if d != nil {
 		chosen = d.nodes
 	}
-	if d != nil && d.exclusive && len(d.nodes) > 0 {
+	shared := d != nil && d.exclusive && d.shareable && readersShare(d, have)
+	switch {
+	case shared:
+		chosen = maps.Clone(d.nodes)
+		maps.DeleteFunc(chosen, func(_ string, u *use) bool { return !u.reader })
+		p.holder = slices.Min(slices.Collect(maps.Keys(chosen)))
+	case d != nil && d.exclusive && len(d.nodes) > 0:
 		p.holder = holder(d, have)
 		chosen = map[string]*use{p.holder: d.nodes[p.holder]}
+	}
+	if p.holder != "" {
 		for node, u := range d.nodes {
-			if node != p.holder && !u.overdue {
+			if chosen[node] == nil && !u.overdue {
 				p.waiting = append(p.waiting, u)
 			}
 		}
@@ -55,21 +63,46 @@ func planFor(volume string, d *demand, have map[string]*held, now time.Time) (p 
 			continue
 		}
 		h.unused = cmp.Or(h.unused, now)
-		if d == nil || len(chosen) > 0 && (d.exclusive || h.Exclusive) || now.Sub(h.unused) >= linger {
+		if d == nil || len(chosen) > 0 && (d.exclusive && !shared || h.Exclusive) || now.Sub(h.unused) >= linger {
 			p.withdraw = append(p.withdraw, node)
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(chosen)) {
 		u := chosen[node]
-		want := &volumepb.AdmitRequest{Volume: volume, Node: node, ReadOnly: !u.writes, Exclusive: d.exclusive, Claim: u.claim}
+		want := &volumepb.AdmitRequest{Volume: volume, Node: node, ReadOnly: !u.writes || shared, Exclusive: d.exclusive && !shared, Claim: u.claim}
+		if h := have[node]; h != nil && h.ReadOnly && u.confined {
+			want.ReadOnly = true // its pods share one mount, so the plugin refuses a writer that comes later
+		}
 		for _, pod := range u.pods[:min(len(u.pods), podsMax)] {
 			want.Pods = append(want.Pods, pod.Name)
 		}
 		if h := have[node]; h == nil || h.ReadOnly != want.ReadOnly || h.Exclusive != want.Exclusive || h.Claim != want.Claim || !slices.Equal(h.Pods, want.Pods) {
-			p.admit = append(p.admit, want)
+			at := len(p.admit)
+			if h != nil && h.Exclusive { // it bars all others until it has changed
+				at = 0
+			}
+			p.admit = slices.Insert(p.admit, at, want)
 		}
 	}
 	return p
+}
+
+// readersShare reports whether a claim with ReadWriteOnce and ReadOnlyMany is in its second mode now. Pods that run keep
+// their mode: a writer waits for the readers, and readers on other nodes wait for the writer.
+func readersShare(d *demand, have map[string]*held) bool {
+	readers, writers := false, false
+	for node, u := range d.nodes {
+		switch h := have[node]; {
+		case u.overdue:
+		case h != nil && h.ReadOnly && u.reader:
+			return true
+		case h != nil && !h.ReadOnly && h.unused.IsZero() && len(d.nodes) == 1:
+			return false // fewer rights would end the sessions of its readers, and nobody waits for that
+		default:
+			readers, writers = readers || u.reader, writers || u.writer
+		}
+	}
+	return readers && !writers
 }
 
 // holder chooses the one node of a volume. The node that has it keeps it, until all its pods are overdue.

@@ -139,3 +139,29 @@ func TestEphemeralClaimMustBelongToItsPod(t *testing.T) {
 	c.Owners = []kube.Reference{p.As("Pod")}
 	w.does("admit a [job] alone")
 }
+
+func TestClaimIsWrittenOnOneNodeOrReadOnMany(t *testing.T) {
+	w := newWorld(t, "ReadWriteOnce", "ReadOnlyMany")
+	w.pod("fill", "z")
+	w.does("admit z [fill] alone")
+	w.pod("one", "a").Spec.Volumes[0].Claim.ReadOnly = true
+	w.does("one waits")
+	delete(w.pods, "fill")
+	w.pod("two", "z").Spec.Volumes[0].Claim.ReadOnly = true
+	w.does("admit z [two] to read, admit a [one] to read")
+	w.pod("refill", "c")
+	w.does("refill waits")
+	delete(w.pods, "one")
+	delete(w.pods, "two")
+	w.does("withdraw a, withdraw z, admit c [refill] alone")
+}
+
+func TestWriterWithTheSameHandleGivesAReaderNoRights(t *testing.T) {
+	w, other := newWorld(t, "ReadOnlyMany"), newWorld(t, "ReadWriteMany")
+	w.claims["shop/other"], w.volumes["other"] = other.claims["shop/data"], other.volumes["pv"]
+	w.claims["shop/other"].Spec.Volume = "other"
+	w.pod("reader", "a")
+	w.does("admit a [reader] to read")
+	w.pod("writer", "a").Spec.Volumes[0].Claim.Name = "other"
+	w.does("admit a [reader writer] to read")
+}

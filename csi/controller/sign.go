@@ -7,10 +7,12 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -23,13 +25,18 @@ import (
 // nodeExtra is where the API server names the node of the pod whose token has made a request (Kubernetes 1.30).
 const nodeExtra = "authentication.kubernetes.io/node-name"
 
-const signAgain = 3 * time.Second
+const (
+	signAgain = 3 * time.Second
+	keepEvery = 30 * time.Second
+)
 
-// signer answers the requests of nodes for certificates.
+// signer answers the requests of nodes for certificates, and ends the certificates of deleted nodes.
 type signer struct {
 	cfg      *Config
 	masters  *masters
 	requests kube.Mirror[*kube.SigningRequest]
+	nodes    kube.Mirror[*kube.Node]
+	recent   map[string]bool // nodes that existed at the last call of keepNodes, or were signed since; nil before the first
 }
 
 func newSigner(cfg *Config, m *masters) *signer {
@@ -38,6 +45,8 @@ func newSigner(cfg *Config, m *masters) *signer {
 		Keep: func(r *kube.SigningRequest) bool {
 			return r.Spec.Signer == plugin.Signer(cfg.Driver) && r.Refused() == nil && len(r.Status.Certificate) == 0
 		},
+	}, nodes: kube.Mirror[*kube.Node]{
+		Client: cfg.Kube, Path: kube.Nodes, Changed: wait.NewKick(), Logger: cfg.Logger, Keep: func(*kube.Node) bool { return true },
 	}}
 }
 
@@ -45,8 +54,14 @@ func (s *signer) run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() { s.requests.Run(ctx) })
-	for s.requests.Changed.Wait(ctx, signAgain) {
-		for _, r := range s.requests.All() {
+	all.Go(func() { s.nodes.Run(ctx) })
+	for kept := (time.Time{}); s.requests.Changed.Wait(ctx, signAgain); {
+		if nodes := s.nodes.All(); len(nodes) > 0 && time.Since(kept) >= keepEvery {
+			s.keepNodes(ctx, nodes)
+			kept = time.Now()
+		}
+		// The oldest first, because the last key of a node ends its others.
+		for _, r := range slices.SortedFunc(maps.Values(s.requests.All()), func(a, b *kube.SigningRequest) int { return a.Created.Compare(b.Created) }) {
 			// After a conflict the mirror gets the newer version.
 			if err := s.answer(ctx, r); err != nil && ctx.Err() == nil && !kube.IsConflict(err) {
 				s.cfg.Logger.Warn("cannot answer a node's request for a certificate; trying again", "request", r.Name, "err", err)
@@ -55,12 +70,43 @@ func (s *signer) run(ctx context.Context) {
 	}
 }
 
+// keepNodes ends the certificates of nodes that are missing for the second time. A kubelet may register again at once.
+func (s *signer) keepNodes(ctx context.Context, nodes map[string]*kube.Node) {
+	now := map[string]bool{}
+	for name := range nodes {
+		now[name] = true
+	}
+	if s.recent != nil {
+		maps.Copy(s.recent, now)
+		_, err := call(ctx, s.masters, volumepb.VolumesClient.KeepNodes, &volumepb.KeepNodesRequest{Nodes: slices.Collect(maps.Keys(s.recent))})
+		if err != nil && !isUnknownCall(err) && ctx.Err() == nil {
+			s.cfg.Logger.Warn("cannot end the certificates of deleted nodes; trying again", "err", err)
+		}
+	}
+	s.recent = now
+}
+
+// signNode tells a refusal of the node's key from a refusal of the controller, which has the same code.
+func signNode(c volumepb.VolumesClient, ctx context.Context, req *volumepb.SignNodeRequest, _ ...grpc.CallOption) (*volumepb.SignNodeReply, error) {
+	signed, err := c.SignNode(ctx, req)
+	if status.Code(err) != codes.PermissionDenied {
+		return signed, err
+	}
+	if _, err := c.Admissions(ctx, &volumepb.AdmissionsRequest{Limit: 1}); err != nil {
+		return nil, err
+	}
+	return nil, status.Error(codes.FailedPrecondition, status.Convert(err).Message())
+}
+
 func (s *signer) answer(ctx context.Context, r *kube.SigningRequest) error {
 	sign, err := s.read(r)
 	if err != nil {
 		return s.refuse(ctx, r, err.Error())
 	}
-	signed, err := call(ctx, s.masters, volumepb.VolumesClient.SignNode, sign)
+	if s.recent != nil {
+		s.recent[sign.Node] = true
+	}
+	signed, err := call(ctx, s.masters, signNode, sign)
 	if code := status.Code(err); code == codes.InvalidArgument || code == codes.FailedPrecondition {
 		return s.refuse(ctx, r, status.Convert(err).Message())
 	} else if err != nil {

@@ -2,8 +2,6 @@ package controller
 
 import (
 	"context"
-	"log/slog"
-	"regexp"
 	"strings"
 	"time"
 
@@ -24,12 +22,11 @@ const (
 
 // sweeper looks at all volumes from time to time. It cancels clones that nobody waits for, and reports trouble on claims.
 type sweeper struct {
-	masters *masters
-	kube    *kube.Client
-	self    kube.Reference // the controller's pod
-	uses    *uses
-	warner  *warner
-	logger  *slog.Logger
+	masters   *masters
+	creations *creations
+	self      kube.Reference // the controller's pod
+	uses      *uses
+	warner    *warner
 }
 
 func (s *sweeper) run(ctx context.Context) {
@@ -61,7 +58,7 @@ func (s *sweeper) sweep(ctx context.Context) {
 			if claim, has := claims[v.Id]; has && v.Trouble != "" {
 				s.warner.warn(claim, troubleReason, v.Trouble)
 			} else if !has && !v.Ready {
-				s.cancel(ctx, v.Name, v.Claim)
+				s.creations.cancel(ctx, v.Name, v.Claim)
 			} else if volumes != nil && !known[v.Id] && time.Since(time.Unix(v.Made, 0)) > orphanAfter {
 				orphans = append(orphans, v.Name)
 			}
@@ -70,37 +67,9 @@ func (s *sweeper) sweep(ctx context.Context) {
 			break
 		}
 	}
-	// A provisioner that gives up after a lost reply leaves such a volume. It looks like one that an admin has retained.
+	// An admin has retained these, or Kubernetes has lost their PersistentVolumes.
 	if len(orphans) > 0 {
 		s.warner.warn(s.self, "OrphanedVolumes", "these volumes have no PersistentVolume; 'dfs volumes remove' frees those that you do not need: "+
 			strings.Join(orphans[:min(len(orphans), orphansNamed)], " "))
 	}
-}
-
-// claimUID matches the end of the name that the provisioner gives a volume.
-var claimUID = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
-
-// cancel ends an unfinished clone if its claim is gone, and reports whether it has.
-// It asks Kubernetes itself, because a mirror can lag.
-func (s *sweeper) cancel(ctx context.Context, name, claim string) bool {
-	namespace, claimName, known := strings.Cut(claim, "/")
-	if !known {
-		return false
-	}
-	var c kube.Claim
-	err := s.kube.Get(ctx, kube.Named(kube.In(namespace, "persistentvolumeclaims"), claimName), &c)
-	uid := claimUID.FindString(name)
-	if replaced := err == nil && uid != "" && uid != c.UID; !replaced && !kube.IsNotFound(err) {
-		return false
-	}
-	// The clone may have ended meanwhile. Its PersistentVolume then decides what becomes of it.
-	if err := s.kube.Get(ctx, kube.Named(kube.Volumes, name), nil); !kube.IsNotFound(err) {
-		return false
-	}
-	if _, err := call(ctx, s.masters, volumepb.VolumesClient.DeleteVolume, &volumepb.DeleteVolumeRequest{Name: name}); err != nil {
-		s.logger.Warn("cannot cancel a clone whose claim is gone; trying again", "claim", claim, "err", status.Convert(err).Message())
-		return false
-	}
-	s.logger.Info("a clone is cancelled, because its claim is gone", "claim", claim)
-	return true
 }

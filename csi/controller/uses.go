@@ -46,15 +46,19 @@ func claimOf(p *kube.Pod, v kube.PodVolume) string {
 // demand is what Kubernetes wants of one volume.
 type demand struct {
 	exclusive bool            // it is for one node
+	shareable bool            // although it is exclusive, many nodes may have it while all pods only read
 	nodes     map[string]*use // that have pods with it
 }
 
 // use is the pods of one node that have one volume.
 type use struct {
-	claim   string
-	pods    []*kube.Pod // the oldest first
-	writes  bool
-	overdue bool // Kubernetes has deleted all these pods, and their node has not confirmed it
+	claim    string
+	pods     []*kube.Pod // the oldest first
+	writes   bool        // a PersistentVolume of these pods allows it
+	writer   bool        // a pod may write
+	reader   bool        // a pod has readOnly
+	confined bool        // a pod lacks readOnly, so only the admission keeps it from writing to a read-only PersistentVolume
+	overdue  bool        // Kubernetes has deleted all these pods, and their node has not confirmed it
 }
 
 // wanted returns the demand for each volume that has a claim. It returns nil until the controller knows all objects.
@@ -78,8 +82,10 @@ func demands(pods map[string]*kube.Pod, claims map[string]*kube.Claim, volumes m
 	all := map[string]*demand{}
 	for _, c := range claims {
 		if v := bound(c, volumes); v != nil {
-			d := cmp.Or(all[v.Spec.CSI.Handle], &demand{nodes: map[string]*use{}})
-			d.exclusive = d.exclusive || !slices.Contains(v.Spec.AccessModes, "ReadWriteMany") && !readOnly(v)
+			d := cmp.Or(all[v.Spec.CSI.Handle], &demand{nodes: map[string]*use{}, shareable: true})
+			if !slices.Contains(v.Spec.AccessModes, "ReadWriteMany") && !v.OnlyRead() {
+				d.exclusive, d.shareable = true, d.shareable && slices.Contains(v.Spec.AccessModes, "ReadOnlyMany")
+			}
 			all[v.Spec.CSI.Handle] = d
 		}
 	}
@@ -90,7 +96,7 @@ func demands(pods map[string]*kube.Pod, claims map[string]*kube.Claim, volumes m
 				continue
 			}
 			if v := bound(c, volumes); v != nil {
-				all[v.Spec.CSI.Handle].add(p, c, v, now)
+				all[v.Spec.CSI.Handle].add(p, c, v, asked.Claim.ReadOnly, now)
 			}
 		}
 	}
@@ -107,13 +113,17 @@ func olderPod(a, b *kube.Pod) int {
 	return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Key(), b.Key()))
 }
 
-func readOnly(v *kube.Volume) bool {
-	return v.Spec.CSI.ReadOnly || !slices.ContainsFunc(v.Spec.AccessModes, func(mode string) bool { return mode != "ReadOnlyMany" })
-}
-
-func (d *demand) add(p *kube.Pod, c *kube.Claim, v *kube.Volume, now time.Time) {
+func (d *demand) add(p *kube.Pod, c *kube.Claim, v *kube.Volume, readOnly bool, now time.Time) {
 	n := cmp.Or(d.nodes[p.Spec.Node], &use{claim: c.Key(), overdue: true})
-	n.claim, n.pods, n.writes = min(n.claim, c.Key()), append(n.pods, p), n.writes || !readOnly(v)
+	n.claim, n.pods, n.writes = min(n.claim, c.Key()), append(n.pods, p), n.writes || !v.OnlyRead()
+	switch {
+	case readOnly:
+		n.reader = true
+	case v.OnlyRead():
+		n.confined = true
+	default:
+		n.writer = true
+	}
 	n.overdue = n.overdue && !p.Deleted.IsZero() && now.Sub(p.Deleted) > overdueAfter
 	d.nodes[p.Spec.Node] = n
 }

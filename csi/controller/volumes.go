@@ -16,8 +16,8 @@ import (
 // service answers the sidecars.
 type service struct {
 	csi.UnimplementedControllerServer
-	masters *masters
-	sweeper *sweeper
+	masters   *masters
+	creations *creations
 }
 
 func (s *service) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
@@ -57,8 +57,11 @@ func (s *service) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest
 	if req.VolumeContentSource != nil && create.SourceVolume == "" && create.SourceSnapshot == "" {
 		return nil, plugin.Invalid("the source names neither a volume nor a snapshot")
 	}
+	if err := s.creations.begin(ctx, create.Name, create.Claim); err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
 	v, err := call(ctx, s.masters, volumepb.VolumesClient.CreateVolume, create)
-	if status.Code(err) == codes.Aborted && s.sweeper.cancel(ctx, create.Name, create.Claim) {
+	if status.Code(err) == codes.Aborted && s.creations.cancel(ctx, create.Name, create.Claim) {
 		return nil, status.Error(codes.NotFound, "the claim is gone, so its clone is cancelled")
 	}
 	if err != nil {

@@ -26,11 +26,12 @@ const (
 // Object is a pointer to one of the types of this package.
 type Object interface{ Metadata() *Meta }
 
-// Mirror keeps a copy of a collection, without labels and annotations.
+// Mirror keeps a copy of a collection.
 type Mirror[T Object] struct {
 	Client  *Client
 	Path    string
 	Keep    func(T) bool // says which objects the mirror needs
+	Labels  bool         // it keeps labels and annotations too
 	Changed wait.Kick    // the mirror wakes it after each change
 	Logger  *slog.Logger
 
@@ -84,7 +85,7 @@ func (m *Mirror[T]) list(ctx context.Context) (string, error) {
 		}
 		for _, o := range page.Items {
 			if m.Keep(o) {
-				objects[o.Metadata().Key()] = slim(o)
+				objects[o.Metadata().Key()] = m.slim(o)
 			}
 		}
 		if query.Set("continue", page.Meta.Continue); page.Meta.Continue != "" {
@@ -142,7 +143,7 @@ func (m *Mirror[T]) apply(o T, keep bool) {
 	_, had := m.objects[key]
 	switch {
 	case keep:
-		m.objects[key] = slim(o)
+		m.objects[key] = m.slim(o)
 	case had:
 		delete(m.objects, key)
 	default:
@@ -152,7 +153,9 @@ func (m *Mirror[T]) apply(o T, keep bool) {
 }
 
 // slim drops what can take kilobytes in each object.
-func slim[T Object](o T) T {
-	o.Metadata().Labels, o.Metadata().Annotations = nil, nil
+func (m *Mirror[T]) slim(o T) T {
+	if !m.Labels {
+		o.Metadata().Labels, o.Metadata().Annotations = nil, nil
+	}
 	return o
 }

@@ -2,11 +2,13 @@ package kube
 
 import (
 	"net/url"
+	"slices"
 	"time"
 )
 
 // Paths of collections.
 const (
+	Namespaces      = "/api/v1/namespaces"
 	Nodes           = "/api/v1/nodes"
 	Pods            = "/api/v1/pods"
 	Claims          = "/api/v1/persistentvolumeclaims"
@@ -54,6 +56,7 @@ type Reference struct {
 	Namespace  string `json:"namespace,omitempty"`
 	Name       string `json:"name,omitempty"`
 	UID        string `json:"uid,omitempty"`
+	Controller bool   `json:"controller,omitempty"` // of an owner
 }
 
 // Key returns the key of the named object.
@@ -71,9 +74,24 @@ type Secret struct {
 	Data map[string][]byte `json:"data,omitempty"`
 }
 
+// ConfigMap holds text.
+type ConfigMap struct {
+	Meta `json:"metadata"`
+	Data map[string]string `json:"data,omitempty"`
+}
+
 // Node is a machine.
 type Node struct {
 	Meta `json:"metadata"`
+	Spec struct {
+		Unschedulable bool `json:"unschedulable"`
+		Taints        []struct {
+			Key string `json:"key"`
+		} `json:"taints"`
+	} `json:"spec,omitzero"`
+	Status struct {
+		Conditions []Condition `json:"conditions"`
+	} `json:"status,omitzero"`
 }
 
 // Pod is a group of containers on one node.
@@ -95,7 +113,8 @@ func (p *Pod) Ended() bool { return p.Status.Phase == "Succeeded" || p.Status.Ph
 type PodVolume struct {
 	Name  string `json:"name"`
 	Claim struct {
-		Name string `json:"claimName"`
+		Name     string `json:"claimName"`
+		ReadOnly bool   `json:"readOnly"`
 	} `json:"persistentVolumeClaim,omitzero"`
 	Ephemeral *struct{} `json:"ephemeral,omitempty"` // Kubernetes makes the claim POD-NAME
 }
@@ -120,6 +139,11 @@ type Volume struct {
 			ReadOnly bool   `json:"readOnly"`
 		} `json:"csi"`
 	} `json:"spec"`
+}
+
+// OnlyRead reports whether no pod may write to the volume.
+func (v *Volume) OnlyRead() bool {
+	return v.Spec.CSI.ReadOnly || !slices.ContainsFunc(v.Spec.AccessModes, func(mode string) bool { return mode != "ReadOnlyMany" })
 }
 
 // SigningRequest is a CertificateSigningRequest.
@@ -151,8 +175,9 @@ func (r *SigningRequest) Refused() *Condition {
 
 // Condition is a fact about an object.
 type Condition struct {
-	Type    string `json:"type"`
-	Status  string `json:"status"`
-	Reason  string `json:"reason,omitempty"`
-	Message string `json:"message,omitempty"`
+	Type    string    `json:"type"`
+	Status  string    `json:"status"`
+	Reason  string    `json:"reason,omitempty"`
+	Message string    `json:"message,omitempty"`
+	Since   time.Time `json:"lastTransitionTime,omitzero"`
 }

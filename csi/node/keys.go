@@ -27,6 +27,7 @@ const (
 	lookFirst    = 50 * time.Millisecond // between two looks at a request for a certificate
 	lookMax      = 3 * time.Second
 	requestAgain = 30 * time.Second // at the earliest, so that a failure fills Kubernetes with no requests
+	requestEvery = 6 * time.Hour    // restored metadata may lack the certificate, and trusts it only for some days
 )
 
 // keys gets the node's certificate through Kubernetes, which vouches for the node's name.
@@ -92,9 +93,7 @@ func (k *keys) run(ctx context.Context) {
 		if !wait.For(ctx, requestAgain) {
 			return
 		}
-		select {
-		case <-k.doubt:
-		case <-ctx.Done():
+		if !k.doubt.Wait(ctx, requestEvery) {
 			return
 		}
 	}

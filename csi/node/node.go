@@ -4,10 +4,10 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"sync"
 	"time"
@@ -51,12 +51,16 @@ func Run(ctx context.Context, cfg Config) error {
 	defer all.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if _, err := os.Stat(filepath.Join(cfg.KubeletDir, registryDir)); err != nil {
+		return fmt.Errorf("%s is not the folder of the kubelet: set node.kubeletDir to its --root-dir (%w)", cfg.KubeletDir, err)
+	}
 	keys, err := openKeys(&cfg)
 	if err != nil {
 		return err
 	}
 	all.Go(func() { keys.run(ctx) })
-	s := &service{cfg: &cfg, keys: keys, logger: cfg.Host.Logger}
+	s := &service{cfg: &cfg, keys: keys, masters: openAddresses(cfg.StateDir, cfg.Masters), logger: cfg.Host.Logger}
+	all.Go(func() { s.masters.run(ctx, s.logger) })
 	s.pods = podNames{dir: filepath.Join(cfg.StateDir, "pods"), kube: cfg.Kube}
 	s.groups = groups{base: ctx, all: &all, dial: s.dialAside, logger: s.logger}
 	cfg.Host.Keeper, cfg.Host.Dir = KeeperSocket(cfg.StateDir), filepath.Join(cfg.StateDir, "mounts")
@@ -66,10 +70,8 @@ func Run(ctx context.Context, cfg Config) error {
 	if s.host, err = mounthost.Start(ctx, cfg.Host); err != nil {
 		return err
 	}
-	err = cmp.Or(cfg.Ready(), ctx.Err())
-	if err == nil {
-		err = s.serve(ctx, &all)
-	}
+	all.Go(func() { s.becomeReady(ctx) })
+	err = s.serve(ctx, &all)
 	last, stop := context.WithTimeout(context.WithoutCancel(ctx), handOverTimeout)
 	defer stop()
 	if errors.Is(err, context.Canceled) {
@@ -109,7 +111,7 @@ func (s *service) dial(ctx context.Context, volume string, c client.Config) (*cl
 	if err := s.keys.await(ctx); err != nil {
 		return nil, err
 	}
-	c.Masters, c.Host, c.Version, c.Volume = s.cfg.Masters, s.cfg.Node, s.cfg.Version, volume
+	c.Masters, c.Host, c.Version, c.Volume = s.masters.all(), s.cfg.Node, s.cfg.Version, volume
 	c.Keys, c.OnKeys = s.keys.ring, s.keys.keep
 	fs, err := client.Dial(ctx, c)
 	if err != nil && !errors.Is(err, client.ErrNotAdmitted) {

@@ -9,14 +9,16 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"dfs"
+	"dfs/csi/kube"
 	"dfs/csi/plugin"
+	"dfs/internal/mounthost"
 	"dfs/internal/mountinfo"
 )
 
@@ -35,8 +37,12 @@ func (s *service) NodePublishVolume(ctx context.Context, req *csi.NodePublishVol
 		if err != nil {
 			return err
 		}
-		// The admission lets a node write if one of its PersistentVolumes with this handle does.
-		readOnly := req.Readonly || strings.HasPrefix(req.VolumeId, "/") && plugin.OnlyRead(req.VolumeCapability)
+		readOnly := req.Readonly // then the container runtime keeps the pod from writing
+		if !readOnly {
+			if readOnly, err = s.checkRights(ctx, m, req); err != nil {
+				return err
+			}
+		}
 		if group := req.VolumeCapability.GetMount().GetVolumeMountGroup(); group != "" && !readOnly {
 			if err := s.groups.give(ctx, m, group, req.VolumeContext[plugin.GroupKey]); err != nil {
 				return err
@@ -48,6 +54,29 @@ func (s *service) NodePublishVolume(ctx context.Context, req *csi.NodePublishVol
 		single := req.VolumeCapability.AccessMode.Mode == csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER
 		return publish(m.Mountpoint, req.TargetPath, readOnly, single)
 	})
+}
+
+// checkRights refuses a pod whose PersistentVolume has other rights than the node's one mount of that handle. A read-only
+// bind mount would not do, because the container runtime clears its flag.
+func (s *service) checkRights(ctx context.Context, m mounthost.Mounted, req *csi.NodePublishVolumeRequest) (readOnly bool, _ error) {
+	if m.OnlyReads() || m.FS.Root().InSnapshot() {
+		return true, nil
+	}
+	has, wants := m.FS.Restrictions()&dfs.ReadOnly != 0, plugin.OnlyRead(req.VolumeCapability)
+	if has || wants { // the kubelet passes only the first access mode. Its folders are named PERSISTENT-VOLUME/mount
+		var v kube.Volume
+		if err := s.cfg.Kube.Get(ctx, kube.Named(kube.Volumes, filepath.Base(filepath.Dir(req.TargetPath))), &v); err == nil {
+			wants = v.OnlyRead()
+		} else if !kube.IsNotFound(err) {
+			return false, err
+		}
+	}
+	if has == wants {
+		return has, nil
+	}
+	rights := map[bool]string{true: "read-only", false: "writable"}
+	return false, status.Errorf(codes.FailedPrecondition, "this node has the volume %s for other pods, and this pod needs it %s: end those pods, and then create this one again. "+
+		"Give each PersistentVolume of one folder its own volumeHandle, such as /models#team-a", rights[has], rights[wants])
 }
 
 // publish shows a staged volume in the folder of a pod. With single, no other pod may have it.

@@ -13,7 +13,10 @@ import (
 	"dfs/internal/wait"
 )
 
-const registerAgain = 5 * time.Second
+const (
+	registerAgain = 5 * time.Second
+	registryDir   = "plugins_registry" // the kubelet makes it
+)
 
 // registrar tells the kubelet about the plugin.
 type registrar struct {
@@ -25,7 +28,7 @@ type registrar struct {
 // register keeps a socket where the kubelet looks for plugins, until ctx ends.
 func register(ctx context.Context, cfg *Config) error {
 	r := &registrar{cfg: cfg, refused: wait.NewKick()}
-	socket := filepath.Join(cfg.KubeletDir, "plugins_registry", cfg.Driver+"-reg.sock")
+	socket := filepath.Join(cfg.KubeletDir, registryDir, cfg.Driver+"-reg.sock")
 	for {
 		stop, err := plugin.Serve(socket, cfg.Host.Logger, func(s grpc.ServiceRegistrar) { registration.RegisterRegistrationServer(s, r) })
 		if err != nil {

@@ -30,13 +30,14 @@ const (
 // service answers the kubelet.
 type service struct {
 	csi.UnimplementedNodeServer
-	cfg    *Config
-	logger *slog.Logger
-	host   *mounthost.Host
-	keys   *keys
-	groups groups
-	pods   podNames
-	busy   busy
+	cfg     *Config
+	logger  *slog.Logger
+	host    *mounthost.Host
+	keys    *keys
+	masters *addresses
+	groups  groups
+	pods    podNames
+	busy    busy
 }
 
 // busy lets one call at a time change the mounts of a volume.
@@ -133,7 +134,11 @@ func (s *service) stage(ctx context.Context, volume, path string, c *csi.VolumeC
 	defer cancel()
 	spec := mounthost.Spec{ID: volume, Mountpoint: path, Source: volume, Options: c.GetMount().GetMountFlags()}
 	for pause := admitFirst; ; pause = min(2*pause, admitMax) {
+		began := time.Now()
 		m, err := s.mount(ctx, spec)
+		if errors.Is(err, context.DeadlineExceeded) && pause > admitFirst && time.Since(began) < stageTimeout/2 {
+			return m, client.ErrNotAdmitted // the masters have answered, and the wait for the admission has used up the time
+		}
 		if !errors.Is(err, client.ErrNotAdmitted) || !wait.For(ctx, pause) { // the controller sees the pod when the kubelet does
 			return m, err
 		}

@@ -224,6 +224,22 @@ func (h *Host) forget(v *volume) {
 	}
 }
 
+// Unprepared returns why the older host must not end yet. It returns nil if there is none, or if this host has a session for
+// each of its mounts.
+func (h *Host) Unprepared() error {
+	select {
+	case <-h.leads:
+		return nil
+	default:
+	}
+	for _, v := range h.list() {
+		if err := v.unprepared(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Serving is closed when this process serves: at once, or when the older host has handed over or died.
 func (h *Host) Serving() <-chan struct{} { return h.serving }
 

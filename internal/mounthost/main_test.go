@@ -137,6 +137,8 @@ func (o order) carryOut(ctx context.Context, h *Host) (a answer) {
 	switch o.Verb {
 	case "serving":
 		<-h.Serving()
+	case "prepared":
+		err = h.Unprepared()
 	case "mount":
 		err = h.Mount(ctx, o.Spec)
 	case "unmount":

@@ -35,6 +35,12 @@ func (s Spec) Check() error {
 	return err
 }
 
+// OnlyReads reports whether the mount is read-only by its own wish.
+func (s Spec) OnlyReads() bool {
+	_, f, _ := s.configs() // Check reports wrong options
+	return f.ReadOnly
+}
+
 // configs returns what the options say to the client and to the kernel.
 func (s Spec) configs() (c client.Config, f fuse.Config, err error) {
 	c.Mountpoint = s.Mountpoint

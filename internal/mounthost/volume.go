@@ -25,10 +25,11 @@ type volume struct {
 	tried   chan struct{} // closed when inherit has a session, or has failed once
 	settled chan struct{} // closed when inherit or the first Mount has ended
 
-	mu      sync.Mutex
-	rec     record // +checklocks:mu
-	serving *mount // +checklocks:mu — nil: this host does not serve it
-	failure error  // +checklocks:mu — of the last attempt to take it over
+	mu       sync.Mutex
+	rec      record // +checklocks:mu
+	serving  *mount // +checklocks:mu — nil: this host does not serve it
+	prepared bool   // +checklocks:mu — it has its session, and only the other host is in the way
+	failure  error  // +checklocks:mu — of the last attempt to take it over
 }
 
 // Bounds of attempts to take a mount over.
@@ -81,6 +82,16 @@ func (v *volume) mounted() (Mounted, bool) {
 		m.Trouble = "programs wait until the next process has taken the mount over"
 	}
 	return m, v.rec.Key != ""
+}
+
+// unprepared returns why this host would serve the volume worse than the other one. The masters refuse both alike.
+func (v *volume) unprepared() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.prepared || refuses(v.failure) {
+		return nil
+	}
+	return fmt.Errorf("no session for the volume %s: %w", v.ID, cmp.Or(v.failure, errors.New("the masters have not answered yet")))
 }
 
 // isRefused reports whether the masters let this host write nothing of the volume any more.
@@ -213,7 +224,13 @@ func (v *volume) inherit() {
 	defer vacant.end()
 	for pause, admitted := retryMin, time.Now(); ; pause = min(2*pause, retryMax) {
 		vacant.begin(v)
-		err := v.takeOver(v.ctx, func() { vacant.end(); tried() })
+		err := v.takeOver(v.ctx, func() {
+			vacant.end()
+			v.mu.Lock()
+			v.prepared = true
+			v.mu.Unlock()
+			tried()
+		})
 		if !errors.Is(err, client.ErrNotAdmitted) {
 			admitted = time.Now()
 		} else if time.Since(admitted) > cmp.Or(v.h.cfg.fencedFor, fencedFor) {

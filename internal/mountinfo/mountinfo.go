@@ -11,6 +11,7 @@ import (
 // Mount is one line of the table.
 type Mount struct {
 	Device string // MAJOR:MINOR
+	Root   string // the folder of the file system that is mounted; not / for most bind mounts
 	Point  string // the folder
 	Type   string
 	Source string
@@ -49,7 +50,7 @@ func Parse(line string) (m Mount, ok bool) {
 	if len(fields) < 6 || len(tail) < 2 {
 		return Mount{}, false
 	}
-	m = Mount{Device: fields[2], Point: unescape(fields[4]), Type: tail[0], Source: unescape(tail[1])}
+	m = Mount{Device: fields[2], Root: unescape(fields[3]), Point: unescape(fields[4]), Type: tail[0], Source: unescape(tail[1])}
 	m.Flags = strings.Split(fields[5], ",")
 	if len(tail) > 2 {
 		m.Options = strings.Split(tail[2], ",")

@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -36,9 +38,17 @@ func controllerCommand() *cobra.Command {
 		if cfg.Kube, err = kube.InCluster(); err != nil {
 			return err
 		}
+		// Once ready, it stays so without masters: a rollout would replace all unready pods at once.
+		var ready atomic.Bool
+		cfg.Ready = func() { ready.Store(true) }
+		health := func() error {
+			if !ready.Load() {
+				return errors.New("the controller has no access to the cluster yet: its log says why")
+			}
+			return nil
+		}
 		if healthListen != "" {
-			// The controller is healthy without masters too: a restart would not bring them back.
-			server, err := admin.Serve(admin.Config{Addr: healthListen, Health: func() error { return nil }, Guard: strangers{}})
+			server, err := admin.Serve(admin.Config{Addr: healthListen, Health: health, Guard: strangers{}})
 			if err != nil {
 				return err
 			}
@@ -50,6 +60,7 @@ func controllerCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&endpoint, "endpoint", "unix:///csi/csi.sock", "socket for the sidecars")
 	f.StringVar(&cfg.KeysSecret.Name, "keys-secret", "dfs-csi-keys", "Secret in POD_NAMESPACE that keeps the controller's certificate")
+	f.StringVar(&cfg.TokenSecret, "token-secret", "", "Secret in POD_NAMESPACE in which the masters renew the token")
 	f.StringVar(&account, "node-account", "", "service account of the node plugins, NAMESPACE/NAME")
 	f.StringVar(&healthListen, "health-listen", "", "address of /healthz; empty: none")
 	return cmd

@@ -24,6 +24,10 @@ const (
 func respawnCommand() *cobra.Command {
 	var cmd *cobra.Command
 	cmd = daemon("respawn -- COMMAND...", "Run a command, and run it again at once when it crashes", func(ctx context.Context, logger *slog.Logger) error {
+		// The kubelet gives this score only to a class that preempts. Each pod with a volume depends on the plugin.
+		if err := os.WriteFile("/proc/self/oom_score_adj", []byte("-997"), 0); err != nil {
+			logger.Info("the kernel may end the plugin before other pods when memory is short", "err", err)
+		}
 		return respawn(ctx, logger, cmd.Flags().Args())
 	})
 	cmd.Args = cobra.MinimumNArgs(1)

@@ -65,7 +65,8 @@ func newRig(t *testing.T) *rig {
 		KeysSecret: kube.Reference{Namespace: "dfs", Name: "keys"}, NodeAccount: kube.Reference{Namespace: "dfs", Name: "node"},
 	}
 	r.cfg.Pod = kube.Reference{Namespace: namespace, Name: "controller"}
-	r.ok(r.schedule("controller", "", ""))
+	r.cfg.Ready = func() {}
+	r.ok(r.kube.Create(r.ctx(), kube.Namespaces, map[string]any{"metadata": kube.Meta{Name: "kube-system"}}, nil))
 	r.startController()
 	r.ControllerClient = csi.NewControllerClient(r.connect(r.cfg.Socket))
 	return r
@@ -158,11 +159,12 @@ type machine struct {
 	// Of the next mounts.
 	mode    csi.VolumeCapability_AccessMode_Mode
 	options []string
+	claimed string
 }
 
 func (r *rig) node(name string) *machine {
 	dir := filepath.Join(r.dir, name)
-	r.ok(os.Mkdir(dir, 0o700))
+	r.ok(os.MkdirAll(filepath.Join(dir, "plugins_registry"), 0o700))
 	m := &machine{rig: r, mode: csi.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER, cfg: node.Config{
 		Identity: r.cfg.Identity, Node: name, Masters: r.cluster.Masters(), KubeletDir: dir, StateDir: dir,
 		Kube: r.server.Client("dfs:node", name), Host: mounthost.Config{Logger: r.logger.With("node", name)},
@@ -234,7 +236,7 @@ func (r *rig) claim(req *csi.CreateVolumeRequest, mode string) *csi.Volume {
 
 // mount does what the kubelet does for a pod, and returns the pod's folder. The volume is unmounted at the end of the test.
 func (m *machine) mount(ctx context.Context, v *csi.Volume, pod, group string, readOnly bool) (string, error) {
-	staged, target := filepath.Join(m.cfg.KubeletDir, "staged", fmt.Sprintf("%x", v.VolumeId)), filepath.Join(m.cfg.KubeletDir, "pods", pod)
+	staged, target := filepath.Join(m.cfg.KubeletDir, "staged", fmt.Sprintf("%x", v.VolumeId)), filepath.Join(m.cfg.KubeletDir, "pods", pod, "pv-"+m.claimed, "mount")
 	c := capability(m.mode, group)
 	c.GetMount().MountFlags = m.options
 	if _, err := m.NodeStageVolume(ctx, &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: staged, VolumeCapability: c}); err != nil {
@@ -256,6 +258,7 @@ func (m *machine) mount(ctx context.Context, v *csi.Volume, pod, group string, r
 func (m *machine) start(pod, claim string, v *csi.Volume, group string) string {
 	m.t.Helper()
 	m.ok(m.schedule(pod, claim, m.cfg.Node))
+	m.claimed = claim
 	dir, err := m.mount(m.ctx(), v, pod, group, false)
 	m.ok(err)
 	return dir

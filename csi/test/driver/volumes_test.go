@@ -185,12 +185,13 @@ func TestReplacedControllerFencesNobody(t *testing.T) {
 	a, b := r.node("a"), r.node("b")
 	v := r.claim(request("data", 1<<20, nil), "ReadWriteOnce")
 	dir := a.start("old", "data", v, "")
-	r.ok(errors.Join(r.deletePod("controller"), r.deletePod("old"), r.schedule("new", "data", "b")))
+	r.giveLease("another")
+	r.ok(errors.Join(r.deletePod("old"), r.schedule("new", "data", "b")))
 	_, err := b.mount(r.within(5*time.Second), v, "new", "", false)
 	r.refused(err, codes.FailedPrecondition, "has not admitted the node b")
 	r.prints(dir, "echo still mine >f; sync f", "")
 
-	r.ok(r.schedule("controller", "", ""))
+	r.giveLease("")
 	dir, err = b.mount(r.ctx(), v, "new", "", false)
 	r.ok(err)
 	r.prints(dir, "cat f", "still mine")
@@ -207,9 +208,11 @@ func TestVolumesOfOneFolderKeepTheirOwnRights(t *testing.T) {
 	r.fails(labelled, "touch g", "Read-only")
 
 	a.mode = csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
-	same, err := a.mount(r.ctx(), v, "same-handle", "", false)
-	r.ok(err)
-	r.fails(same, "touch g", "Read-only")
+	_, err = a.mount(r.ctx(), v, "same-handle", "", false)
+	r.refused(err, codes.FailedPrecondition, "this pod needs it read-only")
+	a.claimed = "write" // as with [ReadOnlyMany, ReadWriteMany], of which the kubelet passes the first
+	_, err = a.mount(r.ctx(), &csi.Volume{VolumeId: "/models#team"}, "late-writer", "", false)
+	r.refused(err, codes.FailedPrecondition, "this pod needs it writable")
 	a.options = []string{"root-squash"}
 	_, err = a.mount(r.ctx(), v, "squashed", "", false)
 	r.refused(err, codes.AlreadyExists, "its own volumeHandle")

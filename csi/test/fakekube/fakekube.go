@@ -61,6 +61,26 @@ func (s *Server) Client(account, node string) *kube.Client {
 	return &kube.Client{URL: s.http.URL, HTTP: s.http.Client(), TokenFile: file}
 }
 
+// InMemory returns a client that needs no network, for tests in virtual time. It cannot watch. While cut reports true, it gets no answer.
+func (s *Server) InMemory(cut func() bool) *kube.Client {
+	return &kube.Client{URL: s.http.URL, HTTP: &http.Client{Transport: direct{s, cut}}}
+}
+
+type direct struct {
+	s   *Server
+	cut func() bool
+}
+
+func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
+	if d.cut() {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	w := httptest.NewRecorder()
+	d.s.serve(w, r)
+	return w.Result(), nil
+}
+
 // Forget ends all watches, and makes a change that none of them sees.
 func (s *Server) Forget(kind, namespace, name string) {
 	s.mu.Lock()
@@ -72,8 +92,9 @@ func (s *Server) Forget(kind, namespace, name string) {
 }
 
 func parse(path string) (p place) {
-	parts := strings.Split(strings.TrimPrefix(strings.TrimPrefix(path, "/api/v1/"), "/apis/certificates.k8s.io/v1/"), "/")
-	if parts[0] == "namespaces" {
+	_, rest, _ := strings.Cut(path, "/v1/")
+	parts := strings.Split(rest, "/")
+	if parts[0] == "namespaces" && len(parts) > 2 {
 		p.namespace, parts = parts[1], parts[2:]
 	}
 	if p.kind = parts[0]; len(parts) > 1 {

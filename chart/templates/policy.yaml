@@ -1,0 +1,34 @@
+{{- $name := printf "%s.%s.dfs.io" .Release.Name .Release.Namespace }}
+# The API server refuses the changes that would stop the cluster or its mounts, whichever tool applies them.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: {{ $name }}}
+spec:
+  matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}
+    objectSelector:
+      matchLabels: {app.kubernetes.io/name: dfs, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+    resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets, daemonsets, deployments], scope: "*"}]
+  variables:
+    - {name: was, expression: "oldObject.metadata.?annotations.orValue({})"}
+    - {name: now, expression: "object.metadata.?annotations.orValue({})"}
+  validations:
+    {{- range $key, $message := dict
+      "dfs.io/state-dir" "node.stateDir and driver cannot change without an uninstall, because the nodes find their mounts by "
+      "dfs.io/master-dir" "the folder of the masters cannot change, also not by a new first disk: set cluster.masterDir=" }}
+    - expression: "!('{{ $key }}' in variables.was && '{{ $key }}' in variables.now) || variables.was['{{ $key }}'] == variables.now['{{ $key }}']"
+      messageExpression: "'{{ $message }}' + string(variables.was['{{ $key }}'])"
+    {{- end }}
+    - expression: >-
+        !('dfs.io/voters' in variables.was) || dyn(object.spec).replicas >= dyn(oldObject.spec).replicas ||
+        dyn(object.spec).replicas >= int(variables.was['dfs.io/voters'])
+      message: >-
+        cluster.masters is less than the number of masters. First run
+        'kubectl annotate --namespace {{ .Release.Namespace }} statefulset {{ .Release.Name }}-master dfs.io/shrink-to=NUMBER'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: {{ $name }}}
+spec: {policyName: {{ $name }}, validationActions: [Deny]}
